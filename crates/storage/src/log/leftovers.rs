@@ -1,5 +1,8 @@
 //! Resolves the files left by an interrupted deletion, cleaning or replacement before the log is loaded
 //! (storage-formats §10, rules 1 to 3).
+//!
+//! This can be interrupted too, and a power loss may keep any subset of a directory's unsynced changes. So the `.swap` and
+//! `.cleaned` files that justify a step are durable before it, and go only once that step is durable.
 
 use std::collections::BTreeSet;
 
@@ -53,15 +56,16 @@ pub(crate) fn settle(disk: &dyn Disk, directory: &str) -> Result<LiveFiles, Stor
 /// above the lowest `.cleaned` one. Source: KAFKA-6264.
 fn remove_unfinished(disk: &dyn Disk, directory: &str) -> DiskResult<()> {
     let files = offset_files(disk, directory)?;
+    if files.iter().any(|(_, file)| matches!(file.stage, FileStage::Swap | FileStage::Cleaned)) {
+        disk.sync_dir(directory)?;
+    }
     let cleaned = files.iter().filter(|(_, file)| file.stage == FileStage::Cleaned);
     let lowest_cleaned = cleaned.map(|(_, file)| file.offset).min();
+    remove_durably(disk, directory, &files, |file| {
+        file.stage == FileStage::Swap && lowest_cleaned.is_some_and(|lowest| file.offset >= lowest)
+    })?;
     for (name, file) in &files {
-        let goes = match file.stage {
-            FileStage::Live => false,
-            FileStage::Deleted | FileStage::Cleaned => true,
-            FileStage::Swap => lowest_cleaned.is_some_and(|lowest| file.offset >= lowest),
-        };
-        if goes {
+        if matches!(file.stage, FileStage::Deleted | FileStage::Cleaned) {
             disk.remove(&join(directory, name))?;
         }
     }
@@ -87,16 +91,32 @@ fn finish_swaps(disk: &dyn Disk, directory: &str) -> Result<(), StorageError> {
         }
     }
     if let Some((low, high)) = range {
-        let replaced =
-            |file: &OffsetFile| file.stage == FileStage::Live && (low..high).contains(&file.offset);
-        for (name, _) in files.iter().filter(|(_, file)| replaced(file)) {
-            disk.remove(&join(directory, name))?;
-        }
+        remove_durably(disk, directory, &files, |file| {
+            file.stage == FileStage::Live && (low..high).contains(&file.offset)
+        })?;
     }
     for (name, file) in swaps {
         disk.rename(&join(directory, name), &join(directory, &offset_file(file.offset, file.kind)))?;
+        if file.kind == FileKind::Log {
+            // The parts of a split must get their names in order: a live one between two `.swap` ones would count as replaced.
+            disk.sync_dir(directory)?;
+        }
     }
     Ok(())
+}
+
+fn remove_durably(
+    disk: &dyn Disk,
+    directory: &str,
+    files: &[(String, OffsetFile)],
+    goes: impl Fn(&OffsetFile) -> bool,
+) -> DiskResult<()> {
+    let mut names = files.iter().filter(|(_, file)| goes(file)).map(|(name, _)| name).peekable();
+    if names.peek().is_none() {
+        return Ok(());
+    }
+    names.try_for_each(|name| disk.remove(&join(directory, name)))?;
+    disk.sync_dir(directory)
 }
 
 /// The end offset of a log file. Fails unless the whole file is valid.

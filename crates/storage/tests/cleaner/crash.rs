@@ -1,10 +1,11 @@
 //! Crashes at every disk operation (C5). Recovery must find the log as it was either before or after the replacement.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use fencepost_kit::{CrashModel, TestDisk};
-use fencepost_storage::{Cleaning, CleaningStep, CleaningTurn, Disk, LogConfig, StorageError};
+use fencepost_storage::{Cleaning, CleaningStep, CleaningTurn, Disk, Log, LogConfig, StorageError};
 use fencepost_types::Offset;
 
 use crate::common::*;
@@ -60,7 +61,7 @@ fn stop(disk: &TestDisk, how: Stop, seed: u64) {
 
 /// Cleans a synced log, crashes at disk change number `calls` and restarts. Returns whether the pass finished before
 /// the crash.
-fn crash_at(calls: u64, how: Stop, seed: u64) -> bool {
+fn crash_at(calls: u64, how: Stop, seed: u64, is_recovery_interrupted: bool) -> bool {
     let mut writer = written(TestDisk::new());
     writer.sync();
     let (values, all) = (newest_values(&writer.log, 300), bounds(&writer.log));
@@ -76,6 +77,11 @@ fn crash_at(calls: u64, how: Stop, seed: u64) -> bool {
         }
     }
     stop(&writer.disk, how, seed);
+    if is_recovery_interrupted {
+        let (disk, recovery) = (Arc::new(writer.disk.clone()), unclean(recovery_point.0));
+        let recover = || Log::open(disk.clone(), partition("t-0"), ID, config(), recovery, at(T));
+        interrupt(&writer.disk, seed << 16 | calls, recover);
+    }
     writer.log.set_cleaner_checkpoint(None);
     writer.reopen(unclean(recovery_point.0));
     let what = format!("{how:?} at call {calls}, seed {seed}");
@@ -92,11 +98,39 @@ fn crash_at(calls: u64, how: Stop, seed: u64) -> bool {
 /// A crash at any disk operation leaves each replacement either complete or undone.
 #[test]
 fn a_crash_at_every_call() {
+    crash_at_every_call(|how| if matches!(how, Stop::Kill) { 1 } else { 4 }, false);
+}
+
+/// Recovery completes or undoes a replacement in several steps, and may be interrupted too.
+#[test]
+fn a_crash_during_the_recovery_from_a_crash() {
+    crash_at_every_call(|_| fencepost_kit::scaled(2), true);
+}
+
+/// Kafka splits a segment whose offsets overflow, and a crash leaves several `.swap` logs.
+#[test]
+fn a_crash_while_recovery_completes_a_split() {
+    for seed in 0..fencepost_kit::scaled(100) {
+        let mut writer = written(TestDisk::new());
+        writer.sync();
+        let (values, all) = (newest_values(&writer.log, 300), bounds(&writer.log));
+        let (disk, recovery) = (Arc::new(writer.disk.clone()), unclean(writer.log.recovery_point().0));
+        for name in writer.files().iter().filter(|name| name.ends_with(".log")).take(5) {
+            disk.rename(&format!("t-0/{name}"), &format!("t-0/{name}.swap")).unwrap();
+        }
+        disk.sync_dir("t-0").unwrap();
+        interrupt(&disk, seed, || Log::open(disk.clone(), partition("t-0"), ID, config(), recovery, at(T)));
+        writer.reopen(recovery);
+        assert_eq!((newest_values(&writer.log, 300), bounds(&writer.log)), (values, all), "seed {seed}");
+    }
+}
+
+fn crash_at_every_call(seeds: fn(Stop) -> u64, is_recovery_interrupted: bool) {
     for how in [Stop::Kill, Stop::Crash, Stop::CrashOutOfOrder] {
-        let seeds = if matches!(how, Stop::Kill) { 1 } else { 4 };
         let mut calls = 0;
         loop {
-            let over: Vec<bool> = (0..seeds).map(|seed| crash_at(calls, how, seed)).collect();
+            let over: Vec<bool> =
+                (0..seeds(how)).map(|seed| crash_at(calls, how, seed, is_recovery_interrupted)).collect();
             if over.into_iter().all(|over| over) {
                 break;
             }

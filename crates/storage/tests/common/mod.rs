@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use fencepost_kit::{CrashModel, Rng, TestDisk};
 use fencepost_partition::{AbortedTxn, Marker, ProducerStates};
 use fencepost_records::{Batch, Batches, EndTxnMarker};
 use fencepost_storage::{
@@ -16,6 +17,20 @@ use serde_json::Value;
 /// The clock of a test.
 pub fn at(wall_ms: i64) -> Now {
     Now { wall: Millis(wall_ms), mono: Nanos(0) }
+}
+
+/// Starts `recover` a few times, and ends each start at a random change to the disk, by a kill or a power loss.
+pub fn interrupt<T>(disk: &TestDisk, seed: u64, recover: impl Fn() -> Result<T, StorageError>) {
+    let mut dice = Rng::new(seed);
+    for _ in 0..dice.range(1, 4) {
+        let calls_max = dice.pick(&[8, 32, 128]);
+        disk.faults.power_off_at(dice.below(calls_max), dice.one_in(2));
+        if let Err(error) = recover() {
+            assert!(disk.faults.is_off(), "seed {seed}: {error}");
+        }
+        disk.seed(dice.bits());
+        if dice.one_in(4) { disk.kill() } else { disk.crash_with(CrashModel::UNIFORM) }
+    }
 }
 
 /// Where Kafka's directories are.

@@ -24,12 +24,16 @@ struct Follower {
 
 impl Follower {
     fn open(disk: TestDisk) -> Self {
+        Self::try_open(disk).unwrap()
+    }
+
+    fn try_open(disk: TestDisk) -> Result<Self, StorageError> {
         let (cluster_id, id) = ("AAAAAAAAAAAAAAAAAAAAAQ".to_owned(), Uuid::from_u128(777));
         let meta = MetaProperties { cluster_id, node_id: BrokerId(1), directory_id: Some(id) };
-        let log_dir = LogDir::open(Arc::new(disk.clone()), meta).unwrap();
+        let log_dir = LogDir::open(Arc::new(disk.clone()), meta)?;
         let config = LogConfig { is_replicated: true, ..crate::config() };
-        let log = log_dir.open_log(partition(DIRECTORY), id, config, at(T)).unwrap();
-        Self { disk, log_dir, log }
+        let log = log_dir.open_log(partition(DIRECTORY), id, config, at(T))?;
+        Ok(Self { disk, log_dir, log })
     }
 
     fn with(batches: &[Batch]) -> Self {

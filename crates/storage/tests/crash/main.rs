@@ -212,7 +212,11 @@ impl Life {
     }
 
     fn crash(&mut self) {
-        self.disk.crash(self.dice.bits());
+        let seed = self.dice.bits();
+        self.disk.crash(seed);
+        if seed.is_multiple_of(2) {
+            interrupt(&self.disk, seed, || try_open(&self.disk, self.remembered()));
+        }
         self.reopen_after_crash();
     }
 
@@ -480,8 +484,12 @@ impl Life {
 }
 
 fn open(disk: &TestDisk, recovery: Recovery) -> Log {
+    try_open(disk, recovery).unwrap()
+}
+
+fn try_open(disk: &TestDisk, recovery: Recovery) -> Result<Log, StorageError> {
     let shared: Arc<dyn Disk> = Arc::new(disk.clone());
-    Log::open(shared, partition(DIRECTORY), Uuid::from_u128(77), config(), recovery, at(T)).unwrap()
+    Log::open(shared, partition(DIRECTORY), Uuid::from_u128(77), config(), recovery, at(T))
 }
 
 proptest! {

@@ -10,7 +10,7 @@ use fencepost_types::{
 
 use super::Follower;
 use crate::T;
-use crate::common::{at, fold, read_all};
+use crate::common::{at, fold, interrupt, read_all};
 
 /// Seeds that found lost epochs, a lost first segment, and retention or a restart that looked like damage.
 const ONCE_FAILED: &[u64] = &[
@@ -131,7 +131,7 @@ impl Follower {
     }
 }
 
-fn live(seed: u64) {
+fn live(seed: u64, interrupts_recovery: bool) {
     let (mut dice, mut follower) = (Rng::new(seed), Follower::open(TestDisk::new()));
     let mut leader = Leader { batches: Vec::new(), start: Offset(0), epoch: LeaderEpoch(0) };
     let (deletes, model) =
@@ -152,8 +152,12 @@ fn live(seed: u64) {
         let stepped = follower.step(&leader, &mut dice);
         if follower.disk.faults.is_off() {
             let disk = follower.disk.copy();
-            disk.seed(dice.bits());
+            let seed = dice.bits();
+            disk.seed(seed);
             disk.crash_with(model);
+            if interrupts_recovery {
+                interrupt(&disk, seed, || Follower::try_open(disk.clone()));
+            }
             follower = Follower::open(disk);
         } else if let Err(error) = stepped {
             assert!(error.shortage().is_some(), "{error}");
@@ -169,7 +173,9 @@ fn live(seed: u64) {
 fn a_follower_ends_up_equal_to_its_leader() {
     let failed: Vec<_> = (0..scaled(40))
         .chain(ONCE_FAILED.iter().copied())
-        .filter(|seed| std::panic::catch_unwind(|| live(*seed)).is_err())
+        .filter(|seed| {
+            std::panic::catch_unwind(|| [false, true].map(|interrupts| live(*seed, interrupts))).is_err()
+        })
         .collect();
     assert!(failed.is_empty(), "seeds {failed:?}");
 }
