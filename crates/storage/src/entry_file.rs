@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use crate::disk::{Disk, DiskFile, DiskResult, read_whole, remove_if_there};
+use crate::disk::{Disk, DiskFile, DiskResult, read_whole, remove_if_there, replace_unsynced};
 
 /// No index file is ever longer than this: `segment.index.bytes` cannot be set higher than an i32.
 const INDEX_BYTES_MAX: u64 = i32::MAX as u64;
@@ -90,11 +90,31 @@ impl<E: Entry> EntryFile<E> {
         if self.pending() == 0 {
             return Ok(());
         }
-        let mut bytes = Vec::with_capacity(self.pending() * E::BYTES);
-        self.entries[self.written..].iter().for_each(|entry| entry.encode(&mut bytes));
+        let bytes = self.encode_from(self.written);
         let position = (self.written * E::BYTES) as u64;
         self.handle(disk)?.write_at(position, &[&bytes])?;
         self.written = self.entries.len();
+        Ok(())
+    }
+
+    fn encode_from(&self, first: usize) -> Vec<u8> {
+        let mut bytes = Vec::with_capacity((self.entries.len() - first) * E::BYTES);
+        self.entries[first..].iter().for_each(|entry| entry.encode(&mut bytes));
+        bytes
+    }
+
+    /// Drops the entries in memory. The file keeps its own until [`Self::replace`].
+    pub(crate) fn forget(&mut self) {
+        self.entries.clear();
+        self.written = 0;
+    }
+
+    /// Replaces the file with a synced one that has all entries. A crash must not leave a part of them, because a short
+    /// index looks sound. The directory still needs a sync.
+    pub(crate) fn replace(&mut self, disk: &dyn Disk) -> DiskResult<()> {
+        self.handle = None;
+        replace_unsynced(disk, &self.path, &self.encode_from(0))?;
+        (self.written, self.exists) = (self.entries.len(), true);
         Ok(())
     }
 
@@ -129,8 +149,7 @@ impl<E: Entry> EntryFile<E> {
 
     /// Removes the file, if there is one, and all entries.
     pub(crate) fn remove(&mut self, disk: &dyn Disk) -> DiskResult<()> {
-        self.entries.clear();
-        self.written = 0;
+        self.forget();
         self.handle = None;
         self.exists = false;
         remove_if_there(disk, &self.path)

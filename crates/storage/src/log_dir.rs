@@ -154,8 +154,9 @@ impl LogDir {
         }
         if self.was_clean() {
             remove_if_there(&*self.disk, CLEAN_SHUTDOWN)?;
-            self.disk.sync_dir("")?;
         }
+        // Also without the file: an earlier start may have been killed just after removing it.
+        self.disk.sync_dir("")?;
         self.remove_deleted()
     }
 

@@ -335,20 +335,38 @@ impl Segment {
 
     /// Clears all three indexes for a full rebuild.
     pub(crate) fn clear_indexes(&mut self, disk: &dyn Disk) -> DiskResult<()> {
-        self.clear_positions(disk)?;
+        self.forget_positions();
+        self.offset_index.truncate(disk, 0)?;
+        self.time_index.truncate(disk, 0)?;
         self.txn_index.remove(disk)?;
         self.end_offset = self.base_offset;
         Ok(())
     }
 
-    /// Clears `.index` and `.timeindex`.
-    pub(crate) fn clear_positions(&mut self, disk: &dyn Disk) -> DiskResult<()> {
-        self.offset_index.truncate(disk, 0)?;
-        self.time_index.truncate(disk, 0)?;
+    /// Builds `.index` and `.timeindex` anew from the batches before `end`. A crash leaves each file old or new.
+    pub(crate) fn rebuild_positions(
+        &mut self,
+        disk: &dyn Disk,
+        end: u64,
+        interval_bytes: u64,
+    ) -> DiskResult<()> {
+        self.forget_positions();
+        let log = self.log.clone();
+        let mut walk = Scan::walk(&*log, 0, end);
+        while let Some(batch) = walk.next()? {
+            self.index_batch(&batch, interval_bytes);
+        }
+        self.add_time_entry();
+        self.time_index.replace(disk)?;
+        self.offset_index.replace(disk)
+    }
+
+    fn forget_positions(&mut self) {
+        self.offset_index.forget();
+        self.time_index.forget();
         self.largest = LargestTimestamp::NONE;
         self.first_timestamp = None;
         self.bytes_since_entry = 0;
-        Ok(())
     }
 
     /// Truncates the file at `position` and drops index entries at or above `end`.

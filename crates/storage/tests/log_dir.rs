@@ -225,3 +225,18 @@ fn checkpoints_survive_crashes() {
         assert!(log_dir.unreadable_files().is_empty());
     }
 }
+
+/// Recovery rewrites indexes in place, so a start after a power loss must not find the clean-shutdown file again.
+#[test]
+fn a_removed_clean_shutdown_file_does_not_return() {
+    for seed in 0..8 {
+        let disk = TestDisk::new();
+        let open = || LogDir::open(Arc::new(disk.clone()), meta(1)).unwrap();
+        open().mark_clean(1).unwrap();
+        disk.remove(".kafka_cleanshutdown").unwrap();
+        disk.kill();
+        assert!(!open().was_clean());
+        disk.crash(seed);
+        assert!(!open().was_clean(), "seed {seed}");
+    }
+}

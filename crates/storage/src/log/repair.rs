@@ -5,7 +5,8 @@ use fencepost_types::{LeaderEpoch, Millis, Offset};
 
 use super::read::damaged;
 use super::replay::Verified;
-use super::{EPOCH_FILE, Log, segment_files};
+use super::sync::SyncStep;
+use super::{EPOCH_FILE, Log};
 use crate::batch_order::BatchOrder;
 use crate::error::StorageError;
 use crate::leader_epochs::LeaderEpochs;
@@ -53,17 +54,11 @@ impl Log {
                 return Err(damaged(segment, position));
             }
             // Only now: the old index may be all that leads the next startup to the damage.
-            segment.clear_positions(&*disk)?;
-            let mut walk = Scan::walk(&*log, 0, position);
-            while let Some(batch) = walk.next()? {
-                segment.index_batch(&batch, interval_bytes);
-            }
-            segment.finish(&*disk)?;
+            segment.rebuild_positions(&*disk, position, interval_bytes)?;
             if segment.bytes > 0 {
                 self.report.rebuilt.extend(segment.position_paths().map(str::to_owned));
             }
-            let files = segment_files(segment, &*disk)?;
-            self.sync.owe(files);
+            self.sync.owe([SyncStep::Directory(self.directory.clone())]);
         }
         self.segments.iter_mut().take(first_recovered).for_each(Segment::read_largest);
         Ok(())
@@ -143,12 +138,15 @@ impl Log {
             self.replay_aborts(at, now, Verified::All)?;
             self.report.rebuilt.push(self.segments[at].txn_index.path().to_owned());
         }
-        let (disk, segment) = (self.disk.clone(), &mut self.segments[at]);
-        segment.txn_index.remove(&*disk)?;
-        aborted.into_iter().for_each(|aborted| segment.txn_index.push(aborted));
-        segment.txn_index.write_pending(&*disk)?;
-        let files = segment_files(segment, &*disk)?;
-        self.sync.owe(files);
+        let index = &mut self.segments[at].txn_index;
+        index.forget();
+        aborted.into_iter().for_each(|aborted| index.push(aborted));
+        if index.entries().is_empty() {
+            index.remove(&*self.disk)?
+        } else {
+            index.replace(&*self.disk)?
+        }
+        self.sync.owe([SyncStep::Directory(self.directory.clone())]);
         Ok(())
     }
 

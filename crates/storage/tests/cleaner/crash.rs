@@ -1,6 +1,7 @@
 //! Crashes at every disk operation (C5). Recovery must find the log as it was either before or after the replacement.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -61,7 +62,7 @@ fn stop(disk: &TestDisk, how: Stop, seed: u64) {
 
 /// Cleans a synced log, crashes at disk change number `calls` and restarts. Returns whether the pass finished before
 /// the crash.
-fn crash_at(calls: u64, how: Stop, seed: u64, is_recovery_interrupted: bool) -> bool {
+fn crash_at(calls: u64, how: Stop, seed: u64) -> bool {
     let mut writer = written(TestDisk::new());
     writer.sync();
     let (values, all) = (newest_values(&writer.log, 300), bounds(&writer.log));
@@ -77,11 +78,6 @@ fn crash_at(calls: u64, how: Stop, seed: u64, is_recovery_interrupted: bool) -> 
         }
     }
     stop(&writer.disk, how, seed);
-    if is_recovery_interrupted {
-        let (disk, recovery) = (Arc::new(writer.disk.clone()), unclean(recovery_point.0));
-        let recover = || Log::open(disk.clone(), partition("t-0"), ID, config(), recovery, at(T));
-        interrupt(&writer.disk, seed << 16 | calls, recover);
-    }
     writer.log.set_cleaner_checkpoint(None);
     writer.reopen(unclean(recovery_point.0));
     let what = format!("{how:?} at call {calls}, seed {seed}");
@@ -98,39 +94,11 @@ fn crash_at(calls: u64, how: Stop, seed: u64, is_recovery_interrupted: bool) -> 
 /// A crash at any disk operation leaves each replacement either complete or undone.
 #[test]
 fn a_crash_at_every_call() {
-    crash_at_every_call(|how| if matches!(how, Stop::Kill) { 1 } else { 4 }, false);
-}
-
-/// Recovery completes or undoes a replacement in several steps, and may be interrupted too.
-#[test]
-fn a_crash_during_the_recovery_from_a_crash() {
-    crash_at_every_call(|_| fencepost_kit::scaled(2), true);
-}
-
-/// Kafka splits a segment whose offsets overflow, and a crash leaves several `.swap` logs.
-#[test]
-fn a_crash_while_recovery_completes_a_split() {
-    for seed in 0..fencepost_kit::scaled(100) {
-        let mut writer = written(TestDisk::new());
-        writer.sync();
-        let (values, all) = (newest_values(&writer.log, 300), bounds(&writer.log));
-        let (disk, recovery) = (Arc::new(writer.disk.clone()), unclean(writer.log.recovery_point().0));
-        for name in writer.files().iter().filter(|name| name.ends_with(".log")).take(5) {
-            disk.rename(&format!("t-0/{name}"), &format!("t-0/{name}.swap")).unwrap();
-        }
-        disk.sync_dir("t-0").unwrap();
-        interrupt(&disk, seed, || Log::open(disk.clone(), partition("t-0"), ID, config(), recovery, at(T)));
-        writer.reopen(recovery);
-        assert_eq!((newest_values(&writer.log, 300), bounds(&writer.log)), (values, all), "seed {seed}");
-    }
-}
-
-fn crash_at_every_call(seeds: fn(Stop) -> u64, is_recovery_interrupted: bool) {
     for how in [Stop::Kill, Stop::Crash, Stop::CrashOutOfOrder] {
+        let seeds = if matches!(how, Stop::Kill) { 1 } else { 4 };
         let mut calls = 0;
         loop {
-            let over: Vec<bool> =
-                (0..seeds(how)).map(|seed| crash_at(calls, how, seed, is_recovery_interrupted)).collect();
+            let over: Vec<bool> = (0..seeds).map(|seed| crash_at(calls, how, seed)).collect();
             if over.into_iter().all(|over| over) {
                 break;
             }
@@ -138,6 +106,92 @@ fn crash_at_every_call(seeds: fn(Stop) -> u64, is_recovery_interrupted: bool) {
         }
         assert!(calls > 30, "{how:?}: only {calls} calls");
     }
+}
+
+/// Cleans until the disk fails after `calls` changes. Returns whether the pass finished before that.
+fn clean_until(writer: &mut Writer<TestDisk>, calls: u64) -> bool {
+    let mut cleaning = writer.log.start_cleaning(at(T), &cleaner()).unwrap().unwrap();
+    writer.disk.faults.fail_after(calls);
+    drive(writer, &mut cleaning).is_ok()
+}
+
+/// Interrupts the recovery from the state that `stop_in` leaves, if that has `.swap` files. Returns the result of `stop_in`.
+fn interrupt_recovery<R>(seeds: Range<u64>, stop_in: impl FnOnce(&mut Writer<TestDisk>) -> R) -> R {
+    let mut writer = written(TestDisk::new());
+    writer.sync();
+    let expected = (newest_values(&writer.log, 300), bounds(&writer.log));
+    let recovery_points = [writer.log.recovery_point().0, 0];
+    let stopped = stop_in(&mut writer);
+    let files = writer.files();
+    for seed in seeds.filter(|_| files.iter().any(|name| name.ends_with(".swap"))) {
+        let (disk, recovery) = (Arc::new(writer.disk.copy()), unclean(recovery_points[seed as usize % 2]));
+        let recover = || Log::open(disk.clone(), partition("t-0"), ID, config(), recovery, at(T));
+        interrupt(&disk, seed, recover);
+        let mut log = recover().unwrap();
+        log.update_high_watermark(log.log_end_offset());
+        assert_eq!((newest_values(&log, 300), bounds(&log)), expected, "seed {seed} after {files:?}");
+        check_files(&*disk, &log);
+    }
+    stopped
+}
+
+/// Recovery completes or undoes a replacement in several steps, and may be interrupted too.
+#[test]
+fn a_crash_during_the_recovery_of_a_replacement() {
+    let seeds = fencepost_kit::scaled(24);
+    let is_over = |calls: &u64| {
+        interrupt_recovery(calls * seeds..(calls + 1) * seeds, |writer| clean_until(writer, *calls))
+    };
+    assert!((0..).find(is_over) > Some(30));
+}
+
+/// Recovery takes `.swap` files above a `.cleaned` one for unfinished, so one that an earlier pass has left must go first.
+#[test]
+fn a_file_of_an_abandoned_cleaning_does_not_undo_a_replacement() {
+    let is_over = |calls: &u64| {
+        interrupt_recovery(0..1, |writer| {
+            writer.disk.put("t-0/00000000000000000001.log.cleaned", b"");
+            clean_until(writer, *calls)
+        })
+    };
+    assert!((0..).find(is_over) > Some(30));
+}
+
+/// An empty or short index looks sound, so a rebuild must not leave one.
+#[test]
+fn a_crash_while_indexes_are_rebuilt() {
+    for kind in [".index", ".timeindex", ".txnindex"] {
+        let mut writer = written(TestDisk::new());
+        writer.sync();
+        let recovery = unclean(writer.log.recovery_point().0);
+        for name in writer.files().iter().filter(|name| name.ends_with(kind)) {
+            writer.disk.remove(&format!("t-0/{name}")).unwrap();
+        }
+        writer.disk.sync_dir("t-0").unwrap();
+        let indexes = |seed: Option<u64>| {
+            let disk = Arc::new(writer.disk.copy());
+            let recover = || Log::open(disk.clone(), partition("t-0"), ID, config(), recovery, at(T));
+            seed.into_iter().for_each(|seed| interrupt(&disk, seed, recover));
+            recover().unwrap();
+            let paths = disk.files().into_iter().filter(|path| path.ends_with("index"));
+            paths.map(|path| (disk.content(&path), path)).collect::<Vec<_>>()
+        };
+        let expected = indexes(None);
+        for seed in 0..fencepost_kit::scaled(30) {
+            assert_eq!(indexes(Some(seed)), expected, "{kind}, seed {seed}");
+        }
+    }
+}
+
+/// Kafka splits a segment whose offsets overflow, and a crash leaves several `.swap` logs.
+#[test]
+fn a_crash_during_the_recovery_of_a_split() {
+    interrupt_recovery(0..fencepost_kit::scaled(200), |writer| {
+        for name in writer.files().iter().filter(|name| name.ends_with(".log")).take(5) {
+            writer.disk.rename(&format!("t-0/{name}"), &format!("t-0/{name}.swap")).unwrap();
+        }
+        writer.disk.sync_dir("t-0").unwrap();
+    });
 }
 
 /// Even if nothing was synced before, as with page-cache durability, a record is removed only after its successor is

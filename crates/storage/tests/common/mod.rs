@@ -23,13 +23,13 @@ pub fn at(wall_ms: i64) -> Now {
 pub fn interrupt<T>(disk: &TestDisk, seed: u64, recover: impl Fn() -> Result<T, StorageError>) {
     let mut dice = Rng::new(seed);
     for _ in 0..dice.range(1, 4) {
-        let calls_max = dice.pick(&[8, 32, 128]);
+        let calls_max = dice.pick(&[4, 16, 16, 96]);
         disk.faults.power_off_at(dice.below(calls_max), dice.one_in(2));
         if let Err(error) = recover() {
             assert!(disk.faults.is_off(), "seed {seed}: {error}");
         }
         disk.seed(dice.bits());
-        if dice.one_in(4) { disk.kill() } else { disk.crash_with(CrashModel::UNIFORM) }
+        if dice.one_in(4) { disk.kill() } else { disk.crash_with(CrashModel::UNORDERED_NAMES) }
     }
 }
 

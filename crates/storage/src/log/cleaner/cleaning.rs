@@ -13,7 +13,7 @@ use super::output::{CleanedSegment, SWAP};
 use super::plan::{Plan, Source, group};
 use super::reader::BatchReader;
 use super::transactions::{CleanedTransactions, KeptTransactions};
-use crate::disk::{join, remove_if_there};
+use crate::disk::{DiskResult, join, remove_if_there};
 use crate::error::StorageError;
 use crate::file_name::{FileStage, OffsetFile};
 use crate::log::{Log, read_snapshot};
@@ -228,7 +228,7 @@ impl Cleaning {
         }
     }
 
-    /// Removes unfinished files on a best-effort basis. The next startup removes any that remain.
+    /// Removes unfinished files on a best-effort basis. The next pass or startup removes any that remain.
     pub fn abandon(mut self) {
         self.remove_unfinished();
     }
@@ -241,14 +241,18 @@ impl Cleaning {
 
     fn remove_unfinished(&mut self) {
         self.output = None;
+        let _ = self.remove_cleaned_files();
+    }
+
+    fn remove_cleaned_files(&self) -> DiskResult<()> {
         let disk = &*self.plan.disk;
-        let Ok(entries) = disk.list(&self.plan.directory) else { return };
-        for entry in entries {
+        for entry in disk.list(&self.plan.directory)? {
             let stage = OffsetFile::parse(&entry.name).map(|file| file.stage);
             if stage == Some(FileStage::Cleaned) {
-                let _ = remove_if_there(disk, &join(&self.plan.directory, &entry.name));
+                remove_if_there(disk, &join(&self.plan.directory, &entry.name))?;
             }
         }
+        Ok(())
     }
 
     /// Records the newest offset of each key in the dirty part, until the offset map is full.
@@ -342,6 +346,8 @@ impl Cleaning {
             Some(file) => file.sync()?,
             None => {
                 self.plan.journal.as_ref().map_or(Ok(()), |journal| journal.run())?;
+                // One that an earlier pass has left would make recovery take this pass's `.swap` files for unfinished.
+                self.remove_cleaned_files()?;
                 self.plan.disk.sync_dir(&self.plan.directory)?;
                 self.stage = Stage::Rewriting;
                 self.at = 0;
