@@ -15,7 +15,7 @@ use crate::writer::*;
 
 /// Two groups of three segments each, with transactions that span them.
 fn config() -> LogConfig {
-    LogConfig { segment_bytes: 500, ..compacted() }
+    LogConfig { segment_bytes: 2_200, ..compacted() }
 }
 
 fn written(disk: TestDisk) -> Writer<TestDisk> {
@@ -25,6 +25,9 @@ fn written(disk: TestDisk) -> Writer<TestDisk> {
         writer.transactional(1, number, &[(&key, Some(&value)), ("both", Some(&value))]);
         writer.plain(&[(&key, (number % 3 != 0).then_some("plain"))]);
         writer.end(1, number, number % 3 != 1, 2);
+        if number % 2 == 1 {
+            writer.roll();
+        }
     }
     writer
 }
@@ -86,6 +89,7 @@ fn crash_at(calls: u64, how: Stop, seed: u64) -> bool {
     // Leftover files are gone, and the next pass succeeds.
     assert!(!writer.files().iter().any(|name| name.ends_with(".cleaned") || name.ends_with(".swap")));
     assert!(writer.clean(), "{what}");
+    assert!(bases(&writer.disk, "t-0").len() <= 3, "{what}: groups have several segments");
     assert_eq!(newest_values(&writer.log, 300), values, "{what}");
     check_files(&writer.disk, &writer.log);
     is_over
@@ -143,6 +147,19 @@ fn a_crash_during_the_recovery_of_a_replacement() {
         interrupt_recovery(calls * seeds..(calls + 1) * seeds, |writer| clean_until(writer, *calls))
     };
     assert!((0..).find(is_over) > Some(30));
+}
+
+/// The state in which recovery has the most to do: the replacement is complete, and all old segments are still there.
+#[test]
+fn a_crash_while_recovery_removes_replaced_segments() {
+    interrupt_recovery(0..fencepost_kit::scaled(400), |writer| {
+        let mut cleaning = writer.log.start_cleaning(at(T), &cleaner()).unwrap().unwrap();
+        while !writer.files().iter().any(|name| name.ends_with(".swap")) {
+            if cleaning.step(200).unwrap() == CleaningStep::WantsLog {
+                cleaning.with_log(&mut writer.log).unwrap();
+            }
+        }
+    });
 }
 
 /// Recovery takes `.swap` files above a `.cleaned` one for unfinished, so one that an earlier pass has left must go first.
@@ -250,7 +267,7 @@ fn a_full_disk_ends_a_cleaning() {
         writer.plain(&[("more", Some("v"))]);
         writer.roll();
         assert!(writer.clean() && failed);
-        assert_eq!(newest_values(&writer.log, 300).len(), values.len() + 2);
+        assert_eq!(newest_values(&writer.log, 300).len(), values.len() + 1);
         writer.disk.list("t-0").unwrap();
     }
 }
