@@ -174,6 +174,10 @@ impl Lease {
         self.0.is_revoked.load(Ordering::SeqCst)
     }
 
+    pub(crate) fn is_same(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+
     pub(crate) fn failed_read(&self) -> Option<&DiskError> {
         self.0.failed_read.get()
     }

@@ -5,6 +5,7 @@ use fencepost_types::{Millis, Offset};
 
 use crate::disk::{Disk, DiskResult};
 use crate::entry_file::{Entry, EntryFile};
+use crate::index_block::Lookup;
 
 /// `.index`: the batch that ends at this offset starts at this byte (storage-formats trap 1).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -17,6 +18,9 @@ pub(crate) struct OffsetEntry {
 
 impl Entry for OffsetEntry {
     const BYTES: usize = 8;
+    const BLOCK_ENTRIES: usize = 896;
+    /// The first batch of a segment is never indexed, so no entry is all zeros.
+    const PREALLOCATED_ABOVE: usize = 0;
 
     fn encode(&self, out: &mut Vec<u8>) {
         out.extend(self.relative_offset.to_be_bytes());
@@ -42,6 +46,9 @@ pub(crate) struct TimeEntry {
 
 impl Entry for TimeEntry {
     const BYTES: usize = 12;
+    const BLOCK_ENTRIES: usize = 896;
+    /// A file's only entry may be real.
+    const PREALLOCATED_ABOVE: usize = 1;
 
     fn encode(&self, out: &mut Vec<u8>) {
         out.extend(self.timestamp.0.to_be_bytes());
@@ -59,6 +66,8 @@ impl Entry for TimeEntry {
 
 impl Entry for AbortedTxn {
     const BYTES: usize = ABORTED_TXN_BYTES;
+    const BLOCK_ENTRIES: usize = 384;
+    const PREALLOCATED_ABOVE: usize = usize::MAX;
 
     fn encode(&self, out: &mut Vec<u8>) {
         out.extend(AbortedTxn::encode(self));
@@ -76,98 +85,78 @@ pub(crate) type TimeIndex = EntryFile<TimeEntry>;
 /// The `.txnindex` of a segment.
 pub(crate) type TxnIndex = EntryFile<AbortedTxn>;
 
+impl OffsetEntry {
+    fn precedes(self, next: Self) -> bool {
+        self.relative_offset < next.relative_offset && self.position < next.position
+    }
+}
+
 impl OffsetIndex {
+    /// [Loads](Self::load) it. Offsets and positions must increase, and stay within a segment of `bytes` bytes that holds
+    /// `offsets` offsets.
+    pub(crate) fn open(disk: &dyn Disk, path: String, bytes: u64, offsets: i64) -> DiskResult<(Self, bool)> {
+        Self::load(disk, path, |last, entry| {
+            last.is_none_or(|last| last.precedes(entry))
+                && (0..offsets).contains(&i64::from(entry.relative_offset))
+                && (1..bytes).contains(&(entry.position as u64))
+        })
+    }
+
     /// Adds an entry unless it is out of order, which keeps lookups correct if the log contains a duplicated batch.
     pub(crate) fn add(&mut self, entry: OffsetEntry) {
-        let last = self.entries().last();
-        if last
-            .is_none_or(|last| last.relative_offset < entry.relative_offset && last.position < entry.position)
-        {
+        if self.last().is_none_or(|last| last.precedes(entry)) {
             self.push(entry);
         }
     }
 
-    /// The last entry at or below `relative_offset`: scanning starts there.
+    /// The entries at or below `relative_offset`, and above it.
+    pub(crate) fn around(&self, relative_offset: i64) -> Lookup<OffsetEntry> {
+        self.look_up(relative_offset, |entry, key| i64::from(entry.relative_offset) <= key)
+    }
+
+    /// The entries before byte `position`, and at or after it.
+    pub(crate) fn around_position(&self, position: u64) -> Lookup<OffsetEntry> {
+        self.look_up(position as i64, |entry, key| i64::from(entry.position) < key)
+    }
+
+    /// Reads the last entry at or below `relative_offset`: scanning starts there.
     pub(crate) fn floor(&self, relative_offset: i64) -> Option<OffsetEntry> {
-        let above =
-            self.entries().partition_point(|entry| i64::from(entry.relative_offset) <= relative_offset);
-        above.checked_sub(1).map(|at| self.entries()[at])
-    }
-
-    /// The first entry at or after byte `position`.
-    pub(crate) fn ceiling_position(&self, position: u64) -> Option<OffsetEntry> {
-        let at = self.entries().partition_point(|entry| (entry.position as u64) < position);
-        self.entries().get(at).copied()
-    }
-
-    /// Drops the zero entries at the end: unused slots of a file that Kafka had preallocated (storage-formats trap 13).
-    /// The first batch of a segment is never indexed, so no entry is all zeros.
-    pub(crate) fn drop_unused(&mut self, disk: &dyn Disk) -> DiskResult<()> {
-        let used = self.entries().iter().rposition(|entry| entry.relative_offset != 0 || entry.position != 0);
-        let count = used.map_or(0, |last| last + 1);
-        if count < self.entries().len() { self.truncate(disk, count) } else { Ok(()) }
-    }
-
-    /// Whether offsets and positions increase and stay within a segment of `bytes` bytes that holds `offsets` offsets.
-    pub(crate) fn is_sound(&self, bytes: u64, offsets: i64) -> bool {
-        let rises = |pair: &[OffsetEntry]| {
-            pair[0].relative_offset < pair[1].relative_offset && pair[0].position < pair[1].position
-        };
-        let within = |entry: &OffsetEntry| {
-            (0..offsets).contains(&i64::from(entry.relative_offset))
-                && (1..bytes).contains(&(entry.position as u64))
-        };
-        self.entries().windows(2).all(rises)
-            && self.entries().first().is_none_or(within)
-            && self.entries().last().is_none_or(within)
+        self.around(relative_offset).narrow().before
     }
 }
 
 impl TimeIndex {
+    /// [Loads](Self::load) it. Timestamps must increase, and offsets must not decrease or leave a segment that holds `offsets`
+    /// offsets.
+    pub(crate) fn open(disk: &dyn Disk, path: String, offsets: i64) -> DiskResult<(Self, bool)> {
+        Self::load(disk, path, |last, entry| {
+            let last = last.unwrap_or(TimeEntry { timestamp: Millis::NONE, relative_offset: 0 });
+            last.timestamp < entry.timestamp
+                && (i64::from(last.relative_offset)..offsets).contains(&i64::from(entry.relative_offset))
+        })
+    }
+
     /// Adds an entry only if its timestamp is non-negative and greater than the last entry's.
     pub(crate) fn add(&mut self, entry: TimeEntry) {
-        if entry.timestamp > self.entries().last().map_or(Millis::NONE, |last| last.timestamp) {
+        if entry.timestamp > self.last().map_or(Millis::NONE, |last| last.timestamp) {
             self.push(entry);
         }
     }
 
-    /// The last entry with a timestamp below `timestamp`. All records up to its offset are earlier than `timestamp`.
+    /// Reads the last entry with a timestamp below `timestamp`. All records up to its offset are earlier than `timestamp`.
     pub(crate) fn below(&self, timestamp: Millis) -> Option<TimeEntry> {
-        let at = self.entries().partition_point(|entry| entry.timestamp < timestamp);
-        at.checked_sub(1).map(|at| self.entries()[at])
-    }
-
-    /// Drops trailing zero entries, which are unused slots. A file's only entry is kept, because it may be real.
-    pub(crate) fn drop_unused(&mut self, disk: &dyn Disk) -> DiskResult<()> {
-        let is_zero = |entry: &TimeEntry| entry.timestamp.0 == 0 && entry.relative_offset == 0;
-        let used = self.entries().iter().rposition(|entry| !is_zero(entry));
-        let count = used.map_or(usize::from(self.entries().len() == 1), |last| last + 1);
-        if count < self.entries().len() { self.truncate(disk, count) } else { Ok(()) }
-    }
-
-    /// Whether timestamps increase, offsets do not decrease, and all stay within a segment that holds `offsets`
-    /// offsets.
-    pub(crate) fn is_sound(&self, offsets: i64) -> bool {
-        let rises = |pair: &[TimeEntry]| {
-            pair[0].timestamp < pair[1].timestamp && pair[0].relative_offset <= pair[1].relative_offset
-        };
-        let within = |entry: &TimeEntry| (0..offsets).contains(&i64::from(entry.relative_offset));
-        self.entries().windows(2).all(rises)
-            && self.entries().first().is_none_or(|first| first.timestamp.0 >= 0 && within(first))
-            && self.entries().last().is_none_or(within)
+        self.look_up(timestamp.0, |entry, key| entry.timestamp.0 < key).narrow().before
     }
 }
 
 impl TxnIndex {
-    /// Whether marker offsets increase and are within `[base, end)`, and no transaction ends before it began.
-    pub(crate) fn is_sound(&self, base: Offset, end: Offset) -> bool {
-        let plausible = |entry: &AbortedTxn| {
-            (base..end).contains(&entry.last_offset)
+    /// [Loads](Self::load) it. Marker offsets must increase within `[base, end)`, and no transaction may end before it began.
+    pub(crate) fn open(disk: &dyn Disk, path: String, base: Offset, end: Offset) -> DiskResult<(Self, bool)> {
+        Self::load(disk, path, |last, entry| {
+            (last.map_or(base, |last| last.last_offset.next())..end).contains(&entry.last_offset)
                 && (Offset(0)..=entry.last_offset).contains(&entry.first_offset)
                 && entry.producer_id.0 >= 0
                 && entry.last_stable_offset <= entry.last_offset.next()
-        };
-        self.entries().iter().all(plausible)
-            && self.entries().windows(2).all(|pair| pair[0].last_offset < pair[1].last_offset)
+        })
     }
 }

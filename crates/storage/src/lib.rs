@@ -49,6 +49,7 @@ mod failed_syncs;
 mod fetched;
 mod file_name;
 mod index;
+mod index_block;
 mod journal;
 mod leader_epochs;
 #[doc(hidden)]
@@ -70,6 +71,7 @@ pub use error::{AppendError, FollowError, ReadError, Shortage, StorageError};
 pub use fetched::{BatchFault, FetchedBatches};
 pub use file_name::{PartitionDirKind, is_topic_name};
 pub use journal::{Journal, JournalReplay};
+pub use log::{AbortSearch, LogSearch, SearchStep};
 pub use log::{
     AppendOutcome, Appended, Counted, Cut, FlushScope, FlushTicket, FoundTimestamp, FutureLog, FuturePiece,
     Inspection, Log, LogFault, LogPosition, LogRecords, MarkerAppend, ReadSlice, Recovery, RecoveryReport,
@@ -77,7 +79,6 @@ pub use log::{
 };
 pub use log::{Cleanable, CleanerConfig, Cleaning, CleaningReport, CleaningStep, CleaningTurn};
 pub use log::{CutTxn, ExpectedLog, Losses, Salvage, for_each_intact_batch};
-pub use log::{LogSearch, SearchStep};
 pub use log_dir::{Checkpoint, LogDir, LogOffsets, PartitionDir};
 pub use memory_disk::MemoryDisk;
 pub use scan::batch_facts;

@@ -8,7 +8,7 @@ use fencepost_types::{Millis, Offset};
 use crate::batch_order::{BatchOrder, Gaps};
 use crate::config::LogConfig;
 use crate::disk::{Disk, DiskFile, DiskResult, join};
-use crate::entry_file::EntryFile;
+use crate::entry_file::Entry;
 use crate::error::StorageError;
 use crate::file_name::{FileKind, offset_file};
 use crate::index::{OffsetEntry, OffsetIndex, TimeEntry, TimeIndex, TxnIndex};
@@ -92,8 +92,8 @@ impl Segment {
         segment.txn_index.remove(disk)?;
         segment.offset_index.ensure_exists(disk)?;
         segment.time_index.ensure_exists(disk)?;
-        segment.offset_index.truncate(disk, 0)?;
-        segment.time_index.truncate(disk, 0)?;
+        segment.offset_index.clear(disk)?;
+        segment.time_index.clear(disk)?;
         // Many segments never get an index entry. The first entry reopens the files.
         segment.close_indexes();
         Ok(segment)
@@ -132,44 +132,42 @@ impl Segment {
         let path = |kind| join(directory, &offset_file(base_offset, kind));
         let log = disk.open(&path(FileKind::Log))?;
         let bytes = log.bytes()?;
-        let offset_index = OffsetIndex::load(disk, path(FileKind::OffsetIndex))?;
-        let time_index = TimeIndex::load(disk, path(FileKind::TimeIndex))?;
-        let txn_index = TxnIndex::load(disk, path(FileKind::TxnIndex))?;
-        let whole = offset_index.as_ref().is_some_and(|loaded| loaded.is_whole)
-            && time_index.as_ref().is_some_and(|loaded| loaded.is_whole);
+        let offsets = end_bound.map_or(i64::from(i32::MAX) + 1, |end| end.0 - base_offset.0);
+        let (offset_index, are_offsets_sound) =
+            OffsetIndex::open(disk, path(FileKind::OffsetIndex), bytes, offsets)?;
+        let (time_index, are_times_sound) = TimeIndex::open(disk, path(FileKind::TimeIndex), offsets)?;
+        let (txn_index, are_txns_sound) =
+            TxnIndex::open(disk, path(FileKind::TxnIndex), base_offset, base_offset.plus(offsets))?;
         let mut faults = IndexFaults {
-            positions: !whole,
-            transactions: txn_index.as_ref().is_some_and(|loaded| !loaded.is_whole),
-            transactions_absent: txn_index.is_none(),
+            positions: !(are_offsets_sound
+                && are_times_sound
+                && offset_index.exists()
+                && time_index.exists()),
+            transactions: !are_txns_sound,
+            transactions_absent: !txn_index.exists(),
         };
-        let mut segment = Self {
+        let segment = Self {
             base_offset,
             end_offset: end_bound.unwrap_or(base_offset),
             bytes,
             log_path: path(FileKind::Log),
-            offset_index: EntryFile::or_absent(offset_index, path(FileKind::OffsetIndex)),
-            time_index: EntryFile::or_absent(time_index, path(FileKind::TimeIndex)),
-            txn_index: EntryFile::or_absent(txn_index, path(FileKind::TxnIndex)),
+            offset_index,
+            time_index,
+            txn_index,
             largest: LargestTimestamp::NONE,
             first_timestamp: None,
             created: Some(log.modified()?).filter(|at| *at != Millis::NONE).unwrap_or(now),
             bytes_since_entry: 0,
             log,
         };
-        segment.offset_index.drop_unused(disk)?;
-        segment.time_index.drop_unused(disk)?;
-        let offsets = end_bound.map_or(i64::from(i32::MAX) + 1, |end| end.0 - base_offset.0);
-        faults.positions |= !segment.offset_index.is_sound(bytes, offsets)
-            || !segment.time_index.is_sound(offsets)
-            || !segment.last_entry_hits()?;
-        faults.transactions |= !segment.txn_index.is_sound(base_offset, base_offset.plus(offsets));
+        faults.positions = faults.positions || !segment.last_entry_hits()?;
         Ok((segment, faults))
     }
 
     /// Whether the last `.index` entry points at the batch it names.
     fn last_entry_hits(&self) -> DiskResult<bool> {
-        match self.offset_index.entries().last() {
-            Some(entry) => self.entry_hits(entry),
+        match self.offset_index.last() {
+            Some(entry) => self.entry_hits(&entry),
             None => Ok(true),
         }
     }
@@ -184,7 +182,7 @@ impl Segment {
     /// Whether the file is valid from the last index entry to its end. With `is_contiguous`, its offsets must also
     /// reach the next segment.
     pub(crate) fn ends_whole(&self, is_contiguous: bool) -> DiskResult<bool> {
-        let last_entry = self.offset_index.entries().last();
+        let last_entry = self.offset_index.last();
         let mut walk = self.walk_from(last_entry.map_or(0, |entry| entry.position as u64));
         let mut end_offset = self.base_offset;
         while let Some(batch) = walk.next()? {
@@ -198,7 +196,7 @@ impl Segment {
 
     /// The end offset according to the headers after the last index entry; `None` if one is unreadable.
     pub(crate) fn end_by_headers(&self) -> DiskResult<Option<Offset>> {
-        let last_entry = self.offset_index.entries().last();
+        let last_entry = self.offset_index.last();
         let mut scan = self.search_from(last_entry.map_or(0, |entry| entry.position as u64));
         let mut end_offset = self.base_offset;
         while let Some(batch) = scan.next()? {
@@ -209,7 +207,7 @@ impl Segment {
 
     /// Takes the largest timestamp from the time index.
     pub(crate) fn read_largest(&mut self) {
-        self.largest = match self.time_index.entries().last() {
+        self.largest = match self.time_index.last() {
             Some(entry) => LargestTimestamp {
                 timestamp: entry.timestamp,
                 offset: self.base_offset.plus(i64::from(entry.relative_offset)),
@@ -224,7 +222,7 @@ impl Segment {
     pub(crate) fn read_tail(&mut self, gaps: Gaps) -> DiskResult<u64> {
         self.read_largest();
         self.first_timestamp = self.search_from(0).next()?.map(|batch| batch.header.max_timestamp);
-        let last_entry = self.offset_index.entries().last().copied();
+        let last_entry = self.offset_index.last();
         let log = self.log.clone();
         let mut scan = Scan::search(&*log, last_entry.map_or(0, |entry| entry.position as u64), self.bytes);
         let (mut end, mut order) = (scan.position(), BatchOrder::new(self.base_offset, gaps));
@@ -317,16 +315,26 @@ impl Segment {
         self.txn_index.write_pending(disk)
     }
 
+    /// [`Self::write_indexes`] once many entries are pending. It bounds the memory of a loop over [`Self::index_batch`].
+    pub(crate) fn spill_indexes(&mut self, disk: &dyn Disk) -> DiskResult<()> {
+        let pending = self.offset_index.pending() + self.txn_index.pending();
+        if pending >= OffsetEntry::BLOCK_ENTRIES { self.write_indexes(disk) } else { Ok(()) }
+    }
+
     /// Completes the indexes before the segment is closed or rolled. Always adds the largest timestamp to the time
     /// index.
     pub(crate) fn finish(&mut self, disk: &dyn Disk) -> DiskResult<()> {
         self.add_time_entry();
         self.offset_index.ensure_exists(disk)?;
         self.time_index.ensure_exists(disk)?;
-        self.write_indexes(disk)
+        self.write_indexes(disk)?;
+        self.offset_index.shrink();
+        self.time_index.shrink();
+        self.txn_index.shrink();
+        Ok(())
     }
 
-    /// Closes the index files of a segment that will not be appended to any more.
+    /// Closes the index files of a segment that will not be appended to any more, except those that lookups read.
     pub(crate) fn close_indexes(&mut self) {
         self.offset_index.close();
         self.time_index.close();
@@ -336,8 +344,8 @@ impl Segment {
     /// Clears all three indexes for a full rebuild.
     pub(crate) fn clear_indexes(&mut self, disk: &dyn Disk) -> DiskResult<()> {
         self.forget_positions();
-        self.offset_index.truncate(disk, 0)?;
-        self.time_index.truncate(disk, 0)?;
+        self.offset_index.clear(disk)?;
+        self.time_index.clear(disk)?;
         self.txn_index.remove(disk)?;
         self.end_offset = self.base_offset;
         Ok(())
@@ -370,22 +378,17 @@ impl Segment {
     }
 
     /// Truncates the file at `position` and drops index entries at or above `end`.
-    pub(crate) fn cut(&mut self, disk: &dyn Disk, position: u64, end: Offset) -> DiskResult<()> {
+    pub(crate) fn cut(&mut self, disk: &dyn Disk, position: u64, end: Offset) -> Result<(), StorageError> {
         self.log.truncate(position)?;
         // Sync, so that a power loss cannot mix the old bytes with the next write.
         self.log.sync()?;
         self.bytes = position;
         let relative = end.0 - self.base_offset.0;
-        let kept = self.offset_index.entries();
-        let offsets = kept.partition_point(|entry| {
+        self.offset_index.truncate(disk, |entry| {
             i64::from(entry.relative_offset) < relative && (entry.position as u64) < position
-        });
-        self.offset_index.truncate(disk, offsets)?;
-        let kept = self.time_index.entries();
-        let times = kept.partition_point(|entry| i64::from(entry.relative_offset) < relative);
-        self.time_index.truncate(disk, times)?;
-        let kept = self.txn_index.entries().partition_point(|entry| entry.last_offset < end);
-        self.txn_index.truncate(disk, kept)
+        })?;
+        self.time_index.truncate(disk, |entry| i64::from(entry.relative_offset) < relative)?;
+        self.txn_index.truncate(disk, |entry| entry.last_offset < end)
     }
 
     /// Whether the batch must begin a new segment.
@@ -414,8 +417,8 @@ impl Segment {
     /// How many more entries both position indexes can take. A batch adds at most one.
     pub(crate) fn free_index_slots(&self, config: &LogConfig) -> usize {
         let slots = |entry_bytes: u64| (config.segment_index_bytes / entry_bytes) as usize;
-        let offsets = slots(8).saturating_sub(self.offset_index.entries().len());
-        offsets.min(slots(12).saturating_sub(1 + self.time_index.entries().len()))
+        let offsets = slots(8).saturating_sub(self.offset_index.len());
+        offsets.min(slots(12).saturating_sub(1 + self.time_index.len()))
     }
 
     /// The timestamp for time-based retention: the largest record timestamp, else the first emptied batch's timestamp,

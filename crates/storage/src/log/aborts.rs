@@ -17,7 +17,7 @@ impl Log {
     ///
     /// Differs from Kafka, which trusts any entry with a valid version and increasing offsets.
     pub(super) fn aborts_hit(&self, at: usize) -> Result<bool, StorageError> {
-        for entry in self.segments[at].txn_index.entries() {
+        for entry in &self.segments[at].txn_index.read_all()? {
             if !self.is_abort(at, entry)? {
                 return Ok(false);
             }

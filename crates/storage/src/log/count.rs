@@ -38,16 +38,20 @@ impl Log {
             }
         }
         let reached = headers.last().map_or(from, BatchHeader::next_offset);
-        let aborted = self.aborted_by_producer(from, reached);
+        let aborted = self.aborted_by_producer(from, reached)?;
         let records = headers.iter().map(|header| records_of(header, from, &aborted)).sum();
         let next_offset = if is_cut { reached } else { end.max(from) };
         Ok(Counted { records, batches: headers.len(), next_offset })
     }
 
     /// First offsets of the aborted transactions in a range, by producer and the offset of the marker.
-    fn aborted_by_producer(&self, from: Offset, to: Offset) -> BTreeMap<(ProducerId, Offset), Offset> {
-        let aborted = self.aborted_transactions_in(from, to).into_iter();
-        aborted.map(|txn| ((txn.producer_id, txn.last_offset), txn.first_offset)).collect()
+    fn aborted_by_producer(
+        &self,
+        from: Offset,
+        to: Offset,
+    ) -> Result<BTreeMap<(ProducerId, Offset), Offset>, ReadError> {
+        let aborted = self.try_aborted_transactions_in(from, to)?.into_iter();
+        Ok(aborted.map(|txn| ((txn.producer_id, txn.last_offset), txn.first_offset)).collect())
     }
 }
 

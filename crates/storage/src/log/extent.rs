@@ -9,6 +9,7 @@ use super::slice::ReadSlice;
 use crate::disk::{DiskError, DiskFile, DiskResult};
 use crate::error::StorageError;
 use crate::index::OffsetEntry;
+use crate::index_block::Lookup;
 use crate::scan::{PlacedBatch, Scan};
 use crate::segment::Segment;
 
@@ -68,9 +69,9 @@ pub(super) struct Wanted {
     pub(super) available: usize,
 }
 
-/// The index entry from which the search for `offset` begins.
-pub(super) fn floor_entry(segment: &Segment, offset: Offset) -> Option<OffsetEntry> {
-    segment.offset_index.floor(offset.0.saturating_sub(segment.base_offset.0))
+/// The search for `offset` begins at the index entry before it.
+pub(super) fn entries_around(segment: &Segment, offset: Offset) -> Lookup<OffsetEntry> {
+    segment.offset_index.around(offset.0.saturating_sub(segment.base_offset.0))
 }
 
 impl Extent {

@@ -1,5 +1,6 @@
 //! The log of one partition: what Kafka calls UnifiedLog.
 
+mod abort_search;
 mod aborts;
 mod append;
 mod clean;
@@ -46,6 +47,7 @@ use crate::leader_epochs::LeaderEpochs;
 use crate::segment::Segment;
 use crate::text_file::{format_epochs, format_partition_metadata};
 
+pub use abort_search::AbortSearch;
 pub use append::{AppendOutcome, Appended, MarkerAppend};
 pub use cleaner::{Cleanable, CleanerConfig, Cleaning, CleaningReport, CleaningStep, CleaningTurn};
 pub use count::Counted;

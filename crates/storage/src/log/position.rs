@@ -3,10 +3,12 @@
 use fencepost_types::Offset;
 
 use super::Log;
-use super::extent::{Extent, floor_entry};
+use super::extent::{Extent, entries_around};
 use super::read::find_batch;
 use crate::cached_reads::without_waiting;
 use crate::error::ReadError;
+use crate::index::OffsetEntry;
+use crate::index_block::Lookup;
 use crate::segment::Segment;
 
 /// The physical position of an offset: its segment, and the byte at which its batch starts.
@@ -47,11 +49,12 @@ impl Log {
         Ok(self.end_position(offset))
     }
 
-    /// [`Self::offset_position`] without waiting for the device. If the headers are not in memory, it is the position of the
+    /// [`Self::offset_position`] without waiting for the device. If the headers are not in memory, it is the position of an
     /// index entry before `offset`.
     pub fn position_at_most(&self, offset: Offset) -> Result<LogPosition, ReadError> {
-        let before =
-            |segment: &Segment| floor_entry(segment, offset).map_or(0, |entry| entry.position as u64);
+        let before = |segment: &Segment| {
+            cached_entries(segment, offset).before.map_or(0, |entry| entry.position as u64)
+        };
         Ok(self.find_position(offset, before)?.0)
     }
 
@@ -64,10 +67,9 @@ impl Log {
             return Ok(known);
         }
         let after = |segment: &Segment| {
-            let entries = segment.offset_index.entries();
-            let relative = offset.0 - segment.base_offset.0;
-            let at = entries.partition_point(|entry| i64::from(entry.relative_offset) < relative);
-            entries.get(at).map_or(segment.bytes, |entry| entry.position as u64)
+            cached_entries(segment, offset.plus(-1))
+                .after
+                .map_or(segment.bytes, |entry| entry.position as u64)
         };
         let (position, is_exact) = self.find_position(offset, after)?;
         if is_exact && offset == self.high_watermark {
@@ -87,7 +89,9 @@ impl Log {
         self.check_range(offset)?;
         for segment in self.segments_from(offset).take_while(|_| offset < self.log_end_offset) {
             let at = |position| LogPosition { offset, segment_base: segment.base_offset, position };
-            let entry = floor_entry(segment, offset);
+            let Lookup { before: entry, between: None, .. } = cached_entries(segment, offset) else {
+                return Ok((at(estimate(segment)), false));
+            };
             match without_waiting(&*segment.log, |file| Extent::of(segment).find_batch(file, entry, offset)) {
                 None => return Ok((at(estimate(segment)), false)),
                 Some(Err(fault)) => return Err(fault.in_segment(segment).into()),
@@ -124,4 +128,11 @@ impl Log {
         self.known_positions.last_stable_offset = Some(position);
         Ok(position)
     }
+}
+
+/// The nearest index entries around `offset` that can be found without waiting for the device.
+fn cached_entries(segment: &Segment, offset: Offset) -> Lookup<OffsetEntry> {
+    let mut entries = entries_around(segment, offset);
+    entries.try_narrow();
+    entries
 }

@@ -1,13 +1,10 @@
-//! Reading records, and the aborted transactions that go with them.
-
-use std::convert::Infallible;
+//! Reading records.
 
 use bytes::Bytes;
-use fencepost_partition::{AbortedTxn, collect_aborted};
 use fencepost_types::Offset;
 
 use super::Log;
-use super::extent::{Extent, Fault, floor_entry};
+use super::extent::{Extent, Fault, entries_around};
 use super::search::LogSearch;
 use super::slice::{LogRecords, ReadSlice};
 use crate::disk::DiskError;
@@ -77,47 +74,6 @@ impl Log {
         self.lease.failed_read()
     }
 
-    /// The aborted transactions for `slice`, which [`Log::read`] returned for `offset`, ordered by first offset. May
-    /// include some beyond the data.
-    ///
-    /// Source: Kafka LocalLog.addAbortedTransactions.
-    pub fn aborted_transactions<R>(&self, offset: Offset, slice: &ReadSlice<R>) -> Vec<AbortedTxn> {
-        let upper_bound = self.upper_bound(slice);
-        let from = self.segments.partition_point(|segment| segment.base_offset < slice.segment_base);
-        self.collect(offset, upper_bound, from)
-    }
-
-    /// The aborted transactions that overlap `[from, to)`, ordered by first offset.
-    pub fn aborted_transactions_in(&self, from: Offset, to: Offset) -> Vec<AbortedTxn> {
-        self.collect(from, to, self.floor_index(from).unwrap_or(0))
-    }
-
-    fn collect(&self, from: Offset, upper_bound: Offset, first_segment: usize) -> Vec<AbortedTxn> {
-        let segments = self.segments.get(first_segment..).unwrap_or(&[]);
-        // Binary search skips transactions that ended before the range, so a read does not scan a long index.
-        let entries = segments.iter().flat_map(|segment| {
-            let entries = segment.txn_index.entries();
-            entries.split_at(entries.partition_point(|entry| entry.last_offset < from)).1
-        });
-        let entries = entries.copied();
-        let Ok(found) = collect_aborted(from, upper_bound, entries.map(Ok::<_, Infallible>));
-        found
-    }
-
-    /// An exclusive upper bound for the offsets in `slice`. As in Kafka, it is derived from byte positions, not from
-    /// the batches (producer-state trap 28).
-    fn upper_bound<R>(&self, slice: &ReadSlice<R>) -> Offset {
-        let at = self.segments.partition_point(|segment| segment.base_offset < slice.segment_base);
-        let Some(segment) = self.segments.get(at).filter(|found| found.base_offset == slice.segment_base)
-        else {
-            return slice.next_offset;
-        };
-        let entry = segment.offset_index.ceiling_position(slice.end_position);
-        let next_base = self.segments.get(at + 1).map_or(self.log_end_offset, |next| next.base_offset);
-        let bound = entry.map(|entry| segment.base_offset.plus(i64::from(entry.relative_offset)));
-        bound.unwrap_or(next_base).max(slice.next_offset)
-    }
-
     pub(super) fn check_range(&self, offset: Offset) -> Result<(), ReadError> {
         self.check_online()?;
         if offset < self.log_start_offset || offset > self.log_end_offset {
@@ -148,7 +104,8 @@ impl Log {
 
 /// The first batch of `segment` that ends at or after `offset`; `None` if all end before.
 pub(super) fn find_batch(segment: &Segment, offset: Offset) -> Result<Option<PlacedBatch>, StorageError> {
-    let found = Extent::of(segment).find_batch(&*segment.log, floor_entry(segment, offset), offset);
+    let entry = entries_around(segment, offset).narrow().before;
+    let found = Extent::of(segment).find_batch(&*segment.log, entry, offset);
     found.map_err(|fault| fault.in_segment(segment))
 }
 

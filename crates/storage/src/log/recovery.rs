@@ -364,6 +364,7 @@ impl Log {
             order.pass(&batch.header);
             repair_magic(&*log, &batch)?;
             segment.index_batch(&batch, interval_bytes);
+            segment.spill_indexes(&*disk)?;
             self.epochs_changed |= self.epochs.assign(batch.header.leader_epoch, batch.header.base_offset);
             let completed = self.producers.replay(None, &walk.facts(&batch)?);
             if let Some(aborted) = completed.and_then(|completed| self.producers.aborted_txn(&completed)) {

@@ -77,7 +77,7 @@ impl Log {
         let (mut to_check, mut to_scan) = (ABORTS_CHECKED_MAX, ABORTS_SCANNED_BYTES_MAX);
         for (at, faults) in faults.iter().enumerate().take(first_recovered).rev() {
             let segment = &self.segments[at];
-            let count = segment.txn_index.entries().len();
+            let count = segment.txn_index.len();
             let is_looked_at = is_crash || count <= to_check;
             to_check -= count.min(to_check);
             let bytes = segment.bytes;
@@ -122,7 +122,7 @@ impl Log {
             return Ok(true);
         }
         let aborted = self.replay_segment(at, base, Verified::Markers)?;
-        let entries = self.segments[at].txn_index.entries();
+        let entries = self.segments[at].txn_index.read_all()?;
         let agrees = |(entry, found): (&AbortedTxn, &AbortedTxn)| {
             entry == found || entry.first_offset.min(found.first_offset) < first
         };
@@ -133,7 +133,7 @@ impl Log {
     /// producer state, which recovery rebuilds afterwards.
     fn rebuild_aborts(&mut self, at: usize, now: Millis) -> Result<(), StorageError> {
         let aborted = self.replay_aborts(at, now, Verified::Markers)?;
-        if self.segments[at].txn_index.entries() != aborted {
+        if self.segments[at].txn_index.read_all()? != aborted {
             // The fault may be in a batch instead. An index built from a damaged one would expose aborted records.
             self.replay_aborts(at, now, Verified::All)?;
             self.report.rebuilt.push(self.segments[at].txn_index.path().to_owned());
@@ -141,7 +141,7 @@ impl Log {
         let index = &mut self.segments[at].txn_index;
         index.forget();
         aborted.into_iter().for_each(|aborted| index.push(aborted));
-        if index.entries().is_empty() {
+        if index.last().is_none() {
             index.remove(&*self.disk)?
         } else {
             index.replace(&*self.disk)?

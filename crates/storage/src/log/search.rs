@@ -11,12 +11,13 @@ use std::sync::Arc;
 use fencepost_types::{LeaderEpoch, Offset};
 
 use super::Log;
-use super::extent::{Extent, Fault, Wanted, floor_entry};
+use super::extent::{Extent, Fault, Wanted, entries_around};
 use super::slice::{LogRecords, ReadSlice};
 use crate::cached_reads::without_waiting;
 use crate::disk::{DiskFile, FilePart, Lease};
 use crate::error::ReadError;
 use crate::index::OffsetEntry;
+use crate::index_block::Lookup;
 use crate::segment::Segment;
 
 /// The most reads of emptied batches that one Fetch of a partition skips, and their most bytes. The next Fetch goes on.
@@ -45,7 +46,7 @@ type Probed = Result<Option<ReadSlice<LogRecords>>, Fault>;
 pub enum SearchStep {
     /// [`LogSearch::read`] or [`LogSearch::try_read`].
     Read,
-    /// Nothing. The slice's segment is still in the log, so [`Log::aborted_transactions`] holds for it until the log changes.
+    /// Nothing. The slice's segment is still in the log, so an [`super::AbortSearch`] may begin before the log changes.
     Found(ReadSlice<LogRecords>),
     /// To begin again: the segment was truncated, cleaned, moved or removed while it was read.
     Outdated,
@@ -66,7 +67,7 @@ struct Probe {
     limits: Limits,
     file: Arc<dyn DiskFile>,
     extent: Extent,
-    entry: Option<OffsetEntry>,
+    entries: Lookup<OffsetEntry>,
     epoch_max: LeaderEpoch,
     lease: Lease,
     is_replicated: bool,
@@ -127,7 +128,7 @@ impl LogSearch {
             limits: Limits { min_one_message, ..self.limits },
             file: Arc::clone(&segment.log),
             extent: Extent::of(segment),
-            entry: floor_entry(segment, offset),
+            entries: entries_around(segment, offset),
             epoch_max: log.epochs.latest().unwrap_or(LeaderEpoch(i32::MAX)),
             lease: log.lease.clone(),
             is_replicated: log.config.is_replicated,
@@ -137,12 +138,18 @@ impl LogSearch {
 
     /// Does the reads that [`Self::advance`] has asked for. They may wait for the device.
     pub fn read(&mut self) {
-        self.probed = self.probe.as_ref().map(|probe| probe.read(&*probe.file));
+        self.probed = self.probe.as_mut().map(|probe| {
+            probe.entries.narrow();
+            probe.read(&*probe.file)
+        });
     }
 
     /// [`Self::read`], or false if that might wait.
     pub fn try_read(&mut self) -> bool {
-        let Some(probe) = &self.probe else { return true };
+        let Some(probe) = &mut self.probe else { return true };
+        if !probe.entries.try_narrow() {
+            return false;
+        }
         self.probed = without_waiting(&*probe.file, |file| probe.read(file));
         self.probed.is_some()
     }
@@ -190,7 +197,7 @@ impl Probe {
     fn read(&self, file: &dyn DiskFile) -> Probed {
         let Self { offset, extent, epoch_max, .. } = *self;
         let Limits { bytes_max, end_bound, min_one_message, held_bytes_max } = self.limits;
-        let Some(first) = extent.find_batch(file, self.entry, offset)? else { return Ok(None) };
+        let Some(first) = extent.find_batch(file, self.entries.before, offset)? else { return Ok(None) };
         let limit = if min_one_message { bytes_max.max(first.header.total_bytes()) } else { bytes_max };
         let available = (extent.bytes - first.position).min(limit as u64) as usize;
         let wanted = Wanted { offset, end_bound, epoch_max, first, available };

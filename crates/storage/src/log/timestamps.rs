@@ -73,8 +73,7 @@ impl TimestampSearch {
         if self.from >= self.end || segment.largest.timestamp < self.at_least {
             return Ok(None);
         }
-        let earlier = segment.time_index.below(self.at_least).map_or(0, |entry| entry.relative_offset);
-        let from = self.from.max(segment.base_offset.plus(i64::from(earlier)));
+        let from = self.start_in(segment)?;
         let Some(first) = find_batch(segment, from)? else { return Ok(None) };
         let mut scan = segment.ordered_search_from(first.position);
         while let Some(batch) = scan.next()? {
@@ -83,6 +82,15 @@ impl TimestampSearch {
             }
         }
         if scan.position() < segment.bytes { Err(damaged(segment, scan.position())) } else { Ok(None) }
+    }
+
+    /// Skips what the time index shows to be too early. An entry is trusted only if its batch has its timestamp (L5).
+    fn start_in(&self, segment: &Segment) -> Result<Offset, StorageError> {
+        let Some(entry) = segment.time_index.below(self.at_least) else { return Ok(self.from) };
+        let named = segment.base_offset.plus(i64::from(entry.relative_offset));
+        let skips = named > self.from
+            && find_batch(segment, named)?.is_some_and(|batch| batch.header.max_timestamp == entry.timestamp);
+        Ok(if skips { named } else { self.from })
     }
 
     /// Looks through the records of the batch that [`Self::next_batch`] returned.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use fencepost_engine::{Cx, FetchIsolation, Flow, IdleSet, IdleWatch, Replica, ReplicaState};
 use fencepost_partition::AbortedTxn;
-use fencepost_storage::{LogRecords, LogSearch, ReadError, SearchStep};
+use fencepost_storage::{AbortSearch, Log, LogRecords, LogSearch, ReadError, SearchStep};
 use fencepost_types::{BrokerId, ErrorCode, LeaderEpoch, Offset};
 
 use super::session::{FetchKey, FetchParams};
@@ -80,10 +80,62 @@ pub(super) struct Reader {
 
 struct Current {
     search: LogSearch,
+    /// The records that were found, while the index entries of their aborted transactions are read.
+    found: Option<Box<(LogRecords, AbortSearch)>>,
     at: Watermarks,
     /// Whether its records count toward the leader's throttle.
     is_counted: bool,
     idle: Option<IdleWatch>,
+}
+
+/// How far the read of a partition has come.
+enum Progress {
+    NeedsRead,
+    Outdated,
+    Found(LogRecords, Option<Vec<AbortedTxn>>),
+}
+
+impl Current {
+    /// Returns false if it has stopped at a read that `reads` does not allow.
+    fn read(&mut self, reads: Reads) -> bool {
+        match (self.found.as_deref_mut(), reads) {
+            (None, Reads::Cached) => return self.search.try_read(),
+            (Some((_, aborts)), Reads::Cached) => return aborts.try_read(),
+            (None, Reads::Any) => self.search.read(),
+            (Some((_, aborts)), Reads::Any) => aborts.read(),
+        }
+        true
+    }
+
+    /// Takes in what was read. It reads no file.
+    fn advance(
+        &mut self,
+        log: &Log,
+        offset: Offset,
+        isolation: FetchIsolation,
+    ) -> Result<Progress, ReadError> {
+        let (records, aborts) = match self.found.take() {
+            Some(found) => *found,
+            None => {
+                let slice = match self.search.advance(log)? {
+                    SearchStep::Found(slice) => slice,
+                    SearchStep::Read => return Ok(Progress::NeedsRead),
+                    SearchStep::Outdated => return Ok(Progress::Outdated),
+                };
+                let is_committed = isolation == FetchIsolation::TxnCommitted;
+                if !is_committed || slice.records.bytes() == 0 {
+                    return Ok(Progress::Found(slice.records, is_committed.then(Vec::new)));
+                }
+                let aborts = AbortSearch::new(log, offset, &slice);
+                (slice.records, aborts)
+            }
+        };
+        if aborts.needs_read() {
+            self.found = Some(Box::new((records, aborts)));
+            return Ok(Progress::NeedsRead);
+        }
+        Ok(aborts.finish(log)?.map_or(Progress::Outdated, |aborted| Progress::Found(records, Some(aborted))))
+    }
 }
 
 impl Reader {
@@ -97,12 +149,8 @@ impl Reader {
     pub(super) fn read_on(&mut self, cx: &mut Cx, throttle: &Throttle, reads: Reads) -> bool {
         let wanted = Arc::clone(&self.wanted);
         while let Some(one) = wanted.get(self.parts.len()) {
-            if let Some(Current { search, .. }) = &mut self.current {
-                if reads == Reads::Any {
-                    search.read();
-                } else if !search.try_read() {
-                    return false;
-                }
+            if self.current.as_mut().is_some_and(|current| !current.read(reads)) {
+                return false;
             }
             let outcome = match &one.found {
                 Ok(replica) => {
@@ -140,10 +188,11 @@ impl Reader {
             None => self.begin(cx, throttle, one, replica, state, at),
         };
         let current = self.current.insert(current);
-        let slice = match current.search.advance(&state.log) {
-            Ok(SearchStep::Found(slice)) => slice,
-            Ok(SearchStep::Read) => return Ok(None),
-            Ok(SearchStep::Outdated) => {
+        let (records, aborted) = match current.advance(&state.log, one.params.offset, self.reading.isolation)
+        {
+            Ok(Progress::Found(records, aborted)) => (records, aborted),
+            Ok(Progress::NeedsRead) => return Ok(None),
+            Ok(Progress::Outdated) => {
                 self.current = None;
                 return Ok(None);
             }
@@ -154,14 +203,10 @@ impl Reader {
                 return Err(refused(error.code()));
             }
         };
-        let bytes = slice.records.bytes();
-        let aborted = (self.reading.isolation == FetchIsolation::TxnCommitted).then(|| {
-            if bytes == 0 { Vec::new() } else { state.log.aborted_transactions(one.params.offset, &slice) }
-        });
         if current.is_counted {
-            throttle.record(cx.now.mono, bytes);
+            throttle.record(cx.now.mono, records.bytes());
         }
-        Ok(Some(Read { at: current.at, records: slice.records, aborted, read_replica: one.read_replica }))
+        Ok(Some(Read { at: current.at, records, aborted, read_replica: one.read_replica }))
     }
 
     fn begin(
@@ -199,7 +244,7 @@ impl Reader {
         let at_least_one = !self.has_found_records && params.bytes_max >= 0;
         let search = LogSearch::new(params.offset, bytes_max, end, at_least_one, self.limits.held_bytes_max);
         let search = if self.reading.follower.is_some() { search } else { search.for_consumer() };
-        Current { search, at, is_counted, idle }
+        Current { search, found: None, at, is_counted, idle }
     }
 }
 

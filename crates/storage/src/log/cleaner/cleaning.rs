@@ -464,6 +464,7 @@ impl Cleaning {
         if let Some(aborted) = self.kept_transactions.take(written) {
             output.index_aborted(aborted);
         }
+        output.segment.spill_indexes(&*self.plan.disk)?;
         output.append(written, self.plan.index_interval_bytes)
     }
 }

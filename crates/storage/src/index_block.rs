@@ -1,0 +1,94 @@
+//! The parts of an index that are only on disk. Index files have no checksums, so the log remembers one for each block.
+
+use std::sync::Arc;
+
+use crate::cached_reads::without_waiting;
+use crate::disk::{DiskFile, DiskResult};
+use crate::entry_file::Entry;
+
+/// What stays in memory of a run of entries.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Summary<E> {
+    pub(crate) last: E,
+    /// The number of entries in the file up to and including `last`.
+    pub(crate) end: u32,
+    pub(crate) crc: u32,
+}
+
+/// All that it takes to read a run of entries without the log.
+#[derive(Clone, Debug)]
+pub(crate) struct Block<E> {
+    pub(crate) file: Arc<dyn DiskFile>,
+    /// The number of entries before it.
+    pub(crate) start: u32,
+    pub(crate) summary: Summary<E>,
+}
+
+impl<E: Entry> Block<E> {
+    /// Its entries; `None` if the file no longer has them.
+    pub(crate) fn read(&self) -> DiskResult<Option<Vec<E>>> {
+        self.read_from(&*self.file)
+    }
+
+    /// [`Self::read`], or `None` if that might wait for the device.
+    pub(crate) fn try_read(&self) -> Option<DiskResult<Option<Vec<E>>>> {
+        without_waiting(&*self.file, |file| self.read_from(file))
+    }
+
+    /// Where it begins in the file.
+    pub(crate) fn position(&self) -> u64 {
+        u64::from(self.start) * E::BYTES as u64
+    }
+
+    fn read_from(&self, file: &dyn DiskFile) -> DiskResult<Option<Vec<E>>> {
+        let count = (self.summary.end - self.start) as usize;
+        let bytes = file.read(self.position(), count * E::BYTES)?;
+        let mut entries = Vec::with_capacity(count);
+        entries.extend(bytes.chunks_exact(E::BYTES).map_while(E::decode));
+        Ok((entries.len() == count && crc32c::crc32c(&bytes) == self.summary.crc).then_some(entries))
+    }
+}
+
+/// The entries on both sides of a key. They are right at once, and the nearest ones after the block between them was read. A
+/// block that cannot be read therefore only makes a search scan more of the log.
+#[derive(Clone, Debug)]
+pub(crate) struct Lookup<E> {
+    pub(crate) before: Option<E>,
+    pub(crate) after: Option<E>,
+    pub(crate) between: Option<Block<E>>,
+    pub(crate) key: i64,
+    pub(crate) is_before: fn(&E, i64) -> bool,
+}
+
+impl<E: Entry> Lookup<E> {
+    /// Finds the nearest entries. It may wait for the device.
+    pub(crate) fn narrow(&mut self) -> &Self {
+        if let Some(block) = &self.between {
+            self.take_in(block.read());
+        }
+        self
+    }
+
+    /// [`Self::narrow`], or false if that might wait.
+    pub(crate) fn try_narrow(&mut self) -> bool {
+        if let Some(read) = self.between.as_ref().and_then(Block::try_read) {
+            self.take_in(read);
+        }
+        self.between.is_none()
+    }
+
+    fn take_in(&mut self, read: DiskResult<Option<Vec<E>>>) {
+        self.between = None;
+        if let Ok(Some(entries)) = read {
+            self.narrow_to(&entries);
+        }
+    }
+
+    /// Finds the nearest ones among `entries`, which follow [`Self::before`].
+    #[inline]
+    pub(crate) fn narrow_to(&mut self, entries: &[E]) {
+        let at = entries.partition_point(|entry| (self.is_before)(entry, self.key));
+        self.before = entries[..at].last().copied().or(self.before);
+        self.after = entries.get(at).copied().or(self.after);
+    }
+}
