@@ -16,8 +16,8 @@
 //!
 //! A [`Log`] corresponds to Kafka's UnifiedLog and has one owner at a time, through the partition's lock. This crate
 //! never sleeps, reads a clock or starts a thread. Reads and successful appends do not sync: that is left to
-//! [`FlushTicket::run`], which needs no lock, and to [`Log::open`] and [`Log::close`]. Only a roll may
-//! sync: the journal, or a log too young for its checkpoints.
+//! [`FlushTicket::run`], which needs no lock, and to [`Log::open`] and [`Log::close`]. Only a log's first
+//! append syncs its `partition.metadata`, and a roll may sync the journal, or a log too young for its checkpoints.
 //!
 //! Invariants
 //! - L1: the `.log` files are authoritative. Every index, snapshot and leader-epoch file is derived from them, and

@@ -198,21 +198,22 @@ fn segments_that_come_back_stay_deleted() {
     for seed in 0..fencepost_kit::scaled(40) {
         let world = World::with(&[("log.retention.check.interval.ms", "100")]);
         world.create_topic_with("t", 2, &[("segment.ms", "10"), ("file.delete.delay.ms", "1000000")]);
-        write(&world, "t", 1, 1);
+        write(&world, "t", 1, 2);
         for _ in 0..4 {
             write(&world, "t", 0, 1);
             world.advance_ms(11);
         }
         assert_eq!(delete(&world, &[(0, 2)]), [(2, 0)]);
-        // Run the chores, but no sync.
+        // The second segment goes after the sync of the first. Its own removal is not synced.
         world.advance_ms(100);
+        assert!(world.sync_one() && world.tick_if_due());
         let deleted =
             |world: &World| world.disk.files().iter().filter(|path| path.ends_with(".log.deleted")).count();
         assert_eq!(deleted(&world), 2);
         // A request for another partition rewrites the checkpoint.
         assert_eq!(delete_without_sync(&world, 1, 1), (1, 0));
         let log_is_back =
-            |world: &World| world.disk.files().iter().any(|path| path == "t-0/00000000000000000000.log");
+            |world: &World| world.disk.files().iter().any(|path| path == "t-0/00000000000000000001.log");
         if seed % 2 == 0 {
             world.kill();
             world.disk.crash(seed);

@@ -5,6 +5,7 @@ use std::vec::IntoIter;
 
 use fencepost_events::Kind;
 use fencepost_storage::{Disk, DiskErrorKind, StorageError};
+use fencepost_types::Offset;
 
 use super::Replica;
 use super::set::Replicas;
@@ -18,7 +19,7 @@ impl Replicas {
     /// Applies retention to every replica.
     pub fn apply_retention(&self, cx: &mut Cx) {
         for replica in self.all() {
-            replica.run_retention(cx);
+            replica.run_retention(cx, replica.log_end_offset());
         }
     }
 
@@ -42,9 +43,9 @@ impl Replicas {
 }
 
 impl Replica {
-    /// [`Self::apply_retention`] as a chore.
-    pub(super) fn run_retention(self: &Arc<Self>, cx: &mut Cx) {
-        let applied = self.apply_retention(cx);
+    /// [`Self::apply_retention`] as a chore, for the segments that begin below `end`.
+    pub(super) fn run_retention(self: &Arc<Self>, cx: &mut Cx, end: Offset) {
+        let applied = self.retire_below(cx, end);
         self.end_chore(cx, applied);
     }
 
@@ -61,22 +62,27 @@ impl Replica {
     ///
     /// Errors: the disk fails, or a segment is damaged.
     pub fn apply_retention(self: &Arc<Self>, cx: &mut Cx) -> Result<(), StorageError> {
+        self.retire_below(cx, self.log_end_offset())
+    }
+
+    fn retire_below(self: &Arc<Self>, cx: &mut Cx, end: Offset) -> Result<(), StorageError> {
         let retired = self.with(|state| -> Result<_, StorageError> {
             let start_before = state.log.log_start_offset();
-            let retired = state.log.apply_retention(cx.now)?;
+            let retired = state.log.apply_retention_below(cx.now, end)?;
             if state.log.log_start_offset() > start_before {
                 state.wake_satisfied_fetches(cx);
             }
             if retired.awaits_sync {
-                state.sync.is_retention_waiting = true;
+                state.sync.retention_end = state.sync.retention_end.max(Some(end));
+            }
+            // The sync also makes the renames durable. Until then the checkpoint holds the log start offset.
+            if retired.awaits_sync || !retired.segments.is_empty() {
                 self.queue(cx, state);
             }
             Ok(retired.files)
         });
         let files = retired.unwrap_or(Ok(Vec::new()))?;
         if !files.is_empty() {
-            // The sync makes the renames durable. Until then the checkpoint holds the log start offset.
-            self.queue_sync(cx);
             self.unlink_later(cx, files);
         }
         Ok(())

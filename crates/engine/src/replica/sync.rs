@@ -7,6 +7,7 @@
 use std::sync::Arc;
 
 use fencepost_storage::{FlushScope, FlushTicket};
+use fencepost_types::Offset;
 
 use super::config::HighWatermarkRule;
 use super::directory::Directory;
@@ -30,8 +31,8 @@ pub(super) struct SyncState {
     has_deadline: bool,
     /// Whether `flush.messages` or `flush.ms` requires the next round to sync the active segment too.
     pub(super) is_flush_due: bool,
-    /// Whether retention continues after the next round.
-    pub(super) is_retention_waiting: bool,
+    /// The offset up to which retention continues after the next round.
+    pub(super) retention_end: Option<Offset>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -165,9 +166,9 @@ impl Replica {
             self.advance_own_end(cx, &mut state, durable_end);
         }
         state.following.wake(cx);
-        if std::mem::take(&mut state.sync.is_retention_waiting) {
+        if let Some(end) = state.sync.retention_end.take() {
             let replica = Arc::clone(self);
-            cx.after(Lane::Chores, 0, move |cx| replica.run_retention(cx));
+            cx.after(Lane::Chores, 0, move |cx| replica.run_retention(cx, end));
         }
         if std::mem::take(&mut state.sync.phase) == SyncPhase::RunningAndDirty {
             self.queue(cx, &mut state);

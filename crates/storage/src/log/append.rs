@@ -253,6 +253,7 @@ impl Log {
     /// Writes batches at the end of the active segment and returns their position. A failed write is truncated away. If
     /// that fails too, the log goes offline.
     pub(super) fn write_at_end(&mut self, slices: &[&[u8]]) -> Result<u64, StorageError> {
+        self.sync_topic_id()?;
         let active = self.segments.last().expect("room was made");
         let position = active.bytes;
         if let Err(error) = active.log.write_at(position, slices) {

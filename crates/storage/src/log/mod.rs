@@ -340,7 +340,7 @@ impl Log {
         // A snapshot beyond the journal would tell its replay that another broker has been here.
         self.commit_journal()?;
         self.write_epochs()?;
-        self.write_snapshot()?;
+        self.write_snapshot_if_room()?;
         let active = self.segments.last_mut().expect("there is a directory, so there is a segment");
         active.finish(&*disk)?;
         let files = segment_files(active, &*disk)?;
@@ -371,6 +371,7 @@ impl Log {
         disk.create_dir(&self.directory)?;
         self.write_metadata()?;
         let segment = self.create_segment(self.log_end_offset, now)?;
+        self.sync.owe_topic_id();
         // A log that restarted on a full disk ends above 0 here, and must not claim a recovery point without its files.
         self.sync.owe_for(Offset(0), [SyncStep::Directory(String::new())]);
         self.segments.push(segment);

@@ -3,10 +3,10 @@
 //! A removed segment is first renamed, so that recovery ignores it. The caller unlinks the files later, outside the
 //! partition's lock, because unlinking a large file is slow. Readers can keep using files that they have open.
 
-use fencepost_types::{Millis, Now, Offset};
+use fencepost_types::{Millis, Now, Offset, Uuid};
 
 use super::Log;
-use crate::disk::{DiskErrorKind, DiskResult};
+use crate::disk::{DiskErrorKind, DiskResult, remove_if_there, unless_shortage};
 use crate::error::{ReadError, StorageError};
 use crate::file_name::retired_dir;
 use crate::segment::Segment;
@@ -36,18 +36,35 @@ pub struct Retired {
 impl Log {
     /// Removes segments that are below the log start or exceed size or time retention, provided that they are below the
     /// high watermark. The active segment is rolled first, so the log always has a segment. Without the `delete`
-    /// policy, only the log start applies. Advances the log start to the first remaining segment. A replicated log
-    /// removes one segment per sync.
+    /// policy, only the log start applies. Advances the log start to the first remaining segment.
+    ///
+    /// Each removal waits for a sync of the steps before it. A replicated log leaves that to the caller, and removes one
+    /// segment per sync. Any other syncs by itself.
     ///
     /// Source: Kafka UnifiedLog.deleteOldSegments.
     pub fn apply_retention(&mut self, now: Now) -> Result<Retired, StorageError> {
+        self.retire_below(now, self.log_end_offset, !self.config.is_replicated)
+    }
+
+    /// [`Self::apply_retention`] for the segments that begin below `end`. It sets [`Retired::awaits_sync`] instead of syncing.
+    /// Call it with the same `end` after that sync, or a busy log would roll at every sync.
+    pub fn apply_retention_below(&mut self, now: Now, end: Offset) -> Result<Retired, StorageError> {
+        self.retire_below(now, end, false)
+    }
+
+    fn retire_below(&mut self, now: Now, end: Offset, may_sync: bool) -> Result<Retired, StorageError> {
         self.check_online()?;
         let mut retired = Retired::default();
         if self.replacing.is_some() {
             // Segments must not change during a replacement. The next call catches up.
             return Ok(retired);
         }
-        match self.retire_old_segments(now, &mut retired) {
+        let mut done = self.retire_old_segments(now.wall, end, &mut retired);
+        while may_sync && std::mem::take(&mut retired.awaits_sync) {
+            self.sync_now()?;
+            done = self.retire_old_segments(now.wall, end, &mut retired);
+        }
+        match done {
             // Unlinking the files retired so far frees resources. The next call does the rest.
             Err(error) if error.shortage().is_some() && retired != Retired::default() => {}
             done => done?,
@@ -55,35 +72,53 @@ impl Log {
         Ok(retired)
     }
 
-    fn retire_old_segments(&mut self, now: Now, retired: &mut Retired) -> Result<(), StorageError> {
-        while let Some(reason) = self.retention_reason(now.wall)? {
+    /// Goes as far as it can without a sync. A power loss may keep any subset of the unsynced changes, so each of these steps
+    /// is durable before the next:
+    ///
+    /// 1. The roll, whose snapshot is all that will be left of the segment's producers.
+    /// 2. The removal of the segment.
+    /// 3. The removal of its snapshots, which it needs if it comes back, and of the next segment, which would leave a gap.
+    fn retire_old_segments(&mut self, now: Millis, end: Offset, retired: &mut Retired) -> DiskResult<()> {
+        // The metadata log has no producers, and loses only what a durable snapshot of the metadata covers.
+        let is_ordered = self.topic_id != Uuid::METADATA_TOPIC;
+        while !is_ordered || self.is_retirement_durable() {
+            let base = self.first_segment_base();
+            self.retire_snapshots_below(base, retired)?;
+            let Some(reason) = self.retention_reason(now)?.filter(|_| base < end) else {
+                return self.write_epochs();
+            };
             if self.segments.len() == 1 {
-                self.roll(now.wall)?;
+                self.roll(now)?;
             }
-            let base = self.segments[0].base_offset;
-            // A power loss may keep any subset of the unsynced renames, and recovery would take the gaps for damage.
-            if self.config.is_replicated && (!self.is_retirement_durable() || self.sync.owes_for(base)) {
-                retired.awaits_sync = true;
+            if is_ordered && self.sync.owes_for(base) {
                 break;
             }
-            self.retire_first_segment(retired)?;
-            retired.segments.push((base, reason));
-            self.sync.owe_retirement(self.directory.clone());
-            self.start_at(self.log_start_offset.max(self.segments[0].base_offset));
+            self.retire_first_segment(reason, retired)?;
         }
-        self.write_epochs()?;
+        retired.awaits_sync = true;
         Ok(())
+    }
+
+    /// Renames the files of the first segment to `.deleted`. Producer state is kept (storage-formats trap 21, L8).
+    fn retire_first_segment(&mut self, reason: RetentionReason, retired: &mut Retired) -> DiskResult<()> {
+        // The segment stays part of the log for as long as recovery would load it.
+        self.retire_file(self.segments[0].log_path().to_owned(), retired)?;
+        let segment = self.segments.remove(0);
+        retired.segments.push((segment.base_offset, reason));
+        self.sync.owe_retirement(self.directory.clone());
+        self.start_at(self.segments[0].base_offset);
+        segment.paths().into_iter().skip(1).try_for_each(|path| self.retire_file(path, retired))
     }
 
     /// The reason to remove the first segment now, if any.
     fn retention_reason(&self, now: Millis) -> DiskResult<Option<RetentionReason>> {
         let Some(first) = self.segments.first() else { return Ok(None) };
         let next_base = self.segments.get(1).map_or(self.log_end_offset, |next| next.base_offset);
-        let is_empty_active = self.segments.len() == 1 && first.base_offset == self.log_end_offset;
-        if next_base > self.high_watermark || is_empty_active {
+        if next_base > self.high_watermark || first.base_offset == self.log_end_offset {
             return Ok(None);
         }
-        if self.segments.len() > 1 && next_base <= self.log_start_offset {
+        // Differs from Kafka, which keeps an active segment whose records are all deleted.
+        if next_base <= self.log_start_offset {
             return Ok(Some(RetentionReason::LogStart));
         }
         if !self.config.cleanup_policy.delete {
@@ -102,17 +137,6 @@ impl Log {
         Ok(None)
     }
 
-    /// Removes the first segment by renaming its files and its snapshot to `.deleted`. Producer state is kept
-    /// (storage-formats trap 21, L8).
-    fn retire_first_segment(&mut self, retired: &mut Retired) -> DiskResult<()> {
-        let segment = self.segments.remove(0);
-        self.retire_files(&segment, retired)?;
-        if self.snapshots.remove(&segment.base_offset) {
-            self.retire_snapshot(segment.base_offset, retired)?;
-        }
-        Ok(())
-    }
-
     pub(super) fn retire_files(&self, segment: &Segment, retired: &mut Retired) -> DiskResult<()> {
         // Rename the `.log` first: recovery removes an index without a log, but loads a log without an index.
         segment.paths().into_iter().try_for_each(|path| self.retire_file(path, retired))
@@ -122,6 +146,8 @@ impl Log {
         let deleted = format!("{path}.deleted");
         match self.disk.rename(&path, &deleted) {
             Err(error) if error.kind == DiskErrorKind::NotFound => Ok(()),
+            // A new name may need a new block, and unlinking needs none.
+            Err(error) if error.kind == DiskErrorKind::NoSpace => remove_if_there(&*self.disk, &path),
             renamed => {
                 renamed?;
                 retired.files.push(deleted);
@@ -155,7 +181,8 @@ impl Log {
         }
         if new_log_start_offset > self.log_start_offset {
             self.start_at(new_log_start_offset);
-            self.write_epochs().map_err(StorageError::from)?;
+            // On a full disk a later call writes the epochs. Recovery trims them too.
+            unless_shortage(self.write_epochs()).map_err(StorageError::from)?;
         }
         Ok(self.log_start_offset)
     }

@@ -8,7 +8,7 @@ use fencepost_types::{Millis, Offset};
 
 use super::Log;
 use super::retire::Retired;
-use crate::disk::{Disk, DiskErrorKind, DiskResult, join, read_whole, remove_if_there};
+use crate::disk::{Disk, DiskErrorKind, DiskResult, join, read_whole, remove_if_there, unless_shortage};
 use crate::file_name::{FileKind, offset_file};
 
 /// Maximum snapshot size, enough for more than a million producers on one partition.
@@ -37,6 +37,11 @@ impl Log {
         self.replace_file(&offset_file(offset, FileKind::Snapshot), &content)?;
         self.snapshots.insert(offset);
         Ok(())
+    }
+
+    /// [`Self::write_snapshot`] for a snapshot that only shortens the next replay. A full disk skips it.
+    pub(super) fn write_snapshot_if_room(&mut self) -> DiskResult<()> {
+        unless_shortage(self.write_snapshot())
     }
 
     /// Replaces the producer state with the newest usable snapshot at or below `offset`, or with an empty state at the
@@ -98,6 +103,15 @@ impl Log {
         [FileKind::Snapshot, FileKind::Window]
             .into_iter()
             .try_for_each(|kind| self.retire_file(self.path(&offset_file(offset, kind)), retired))
+    }
+
+    /// Retires the snapshots below `offset`, where the log is about to begin. No replay could continue them.
+    pub(super) fn retire_snapshots_below(&mut self, offset: Offset, retired: &mut Retired) -> DiskResult<()> {
+        while let Some(oldest) = self.snapshots.first().copied().filter(|oldest| *oldest < offset) {
+            self.snapshots.remove(&oldest);
+            self.retire_snapshot(oldest, retired)?;
+        }
+        Ok(())
     }
 
     /// Removes the snapshots above `offset`.

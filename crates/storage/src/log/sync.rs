@@ -46,6 +46,8 @@ pub(crate) struct SyncState {
     done: u64,
     /// The value that `done` must reach for the latest segment removal to be durable.
     retired_at: u64,
+    /// The value that `done` must reach for `partition.metadata` to be durable.
+    topic_id_at: u64,
     /// Counts truncations. A ticket issued before a truncation must not advance the durable end.
     truncations: u64,
 }
@@ -112,6 +114,7 @@ impl SyncState {
             owed: Vec::new(),
             done: 0,
             retired_at: 0,
+            topic_id_at: 0,
             truncations: 0,
         }
     }
@@ -171,6 +174,11 @@ impl SyncState {
         self.retired_at = self.done + self.owed.len() as u64;
     }
 
+    /// Notes that the steps so far make a new `partition.metadata` durable.
+    pub(crate) fn owe_topic_id(&mut self) {
+        self.topic_id_at = self.done + self.owed.len() as u64;
+    }
+
     /// Makes the outstanding tickets of `previous`, whose log this one replaces, count for nothing here.
     pub(crate) fn succeed(&mut self, previous: &Self) {
         self.done = self.done.max(previous.done + previous.owed.len() as u64);
@@ -213,6 +221,23 @@ impl Log {
             owed_end: self.sync.done + self.sync.owed.len() as u64,
             truncations: self.sync.truncations,
         })
+    }
+
+    /// Makes a new `partition.metadata` durable. This precedes the first batch, which the kernel may write at any time.
+    ///
+    /// Source: Kafka UnifiedLog.maybeFlushMetadataFile.
+    pub(super) fn sync_topic_id(&mut self) -> DiskResult<()> {
+        while self.sync.done < self.sync.topic_id_at {
+            let step = self.sync.owed[0].step.clone();
+            match &step {
+                SyncStep::File(file) => file.sync()?,
+                SyncStep::Directory(path) => self.disk.sync_dir(path)?,
+            }
+            let count = self.sync.owed.iter().take_while(|owed| owed.step.is_same(&step)).count();
+            self.sync.owed.drain(..count);
+            self.sync.done += count as u64;
+        }
+        Ok(())
     }
 
     /// Makes everything durable on the calling thread.

@@ -7,6 +7,7 @@ mod common;
 mod follower;
 mod journal;
 mod old_formats;
+mod removal;
 
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
