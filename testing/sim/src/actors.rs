@@ -186,6 +186,21 @@ impl Handle {
     }
 }
 
+/// Starts the futures in their order, and waits for all. The world wakes nobody, so each is polled after every event.
+pub(crate) async fn join_all<T>(futures: impl Iterator<Item = impl Future<Output = T>>) -> Vec<T> {
+    let mut all: Vec<_> = futures.map(|future| (Box::pin(future), None)).collect();
+    std::future::poll_fn(|context| {
+        for (future, output) in all.iter_mut().filter(|(_, output)| output.is_none()) {
+            if let Poll::Ready(ready) = future.as_mut().poll(context) {
+                *output = Some(ready);
+            }
+        }
+        if all.iter().all(|(_, output)| output.is_some()) { Poll::Ready(()) } else { Poll::Pending }
+    })
+    .await;
+    all.into_iter().filter_map(|(_, output)| output).collect()
+}
+
 /// What kind of actor it is: `teller` for `teller-2`.
 pub(crate) fn role(actor: &str) -> &str {
     actor.split('-').next().unwrap_or(actor)

@@ -10,7 +10,7 @@ use fencepost_kit::{Rng, decode_response, with_sasl};
 use fencepost_protocol::{ApiKey, Request, encode_request};
 use fencepost_types::ErrorCode;
 
-use crate::actors::Handle;
+use crate::actors::{Handle, join_all};
 use crate::cluster::Routes;
 use crate::describe::describe;
 use crate::network::{SimConnection, listener};
@@ -25,7 +25,7 @@ const THROTTLE_MS_MAX: u64 = 300;
 /// A request that needs more attempts counts as hung.
 const TRIES_MAX: u32 = 5_000;
 
-/// One client, with one request in flight.
+/// One client.
 pub struct SimClient {
     handle: Handle,
     name: String,
@@ -98,6 +98,12 @@ impl SimClient {
     /// Sends a request once. `None` if there is no response; the request may still have been executed.
     pub async fn call<R: Request>(&mut self, version: i16, request: &R) -> Option<R::Response> {
         let call = self.encode(version, request);
+        let to = self.reach::<R>(&call).await?;
+        self.exchange::<R>(to, call).await
+    }
+
+    /// Finds the broker for `call`, and logs in there if need be.
+    async fn reach<R: Request>(&mut self, call: &Call) -> Option<i32> {
         let to = match &self.handle {
             Handle::Alone(_) => 0,
             Handle::Cluster(world) => {
@@ -109,7 +115,7 @@ impl SimClient {
         if let Some(mechanism) = self.login {
             self.log_in(to, mechanism).await?;
         }
-        self.exchange::<R>(to, call).await
+        Some(to)
     }
 
     fn encode<R: Request>(&mut self, version: i16, request: &R) -> Call {
@@ -124,27 +130,40 @@ impl SimClient {
     }
 
     async fn exchange<R: Request>(&mut self, to: i32, call: Call) -> Option<R::Response> {
-        let Call { version, correlation_id, frame, label } = call;
-        // Without a response, the connection and its session are gone.
-        let session = self.sessions.remove(&to);
-        let response = if let (Handle::Cluster(world), Some(routes)) = (&self.handle, &self.routes) {
-            world
-                .call::<R>(routes, to, frame, &label, self.patience_ms)
-                .await
-                .or_else(|| self.learn_patience())?
+        self.exchange_all::<R>(to, &[call]).await.pop()
+    }
+
+    /// Returns the responses up to the first that is missing.
+    async fn exchange_all<R: Request>(&mut self, to: i32, calls: &[Call]) -> Vec<R::Response> {
+        let responses = if let (Handle::Cluster(world), Some(routes)) = (&self.handle, &self.routes) {
+            let sent = calls
+                .iter()
+                .map(|it| world.call::<R>(routes, to, it.frame.clone(), &it.label, self.patience_ms));
+            join_all(sent).await
         } else {
-            let mut connection = self.connection.take().unwrap_or_else(|| {
+            let connection = self.connection.get_or_insert_with(|| {
                 let listener = if self.login.is_some() { with_sasl(listener()) } else { listener() };
                 self.handle.with_world(|world| world.connect(self.bears_late, listener))
             });
             let is_login = matches!(R::API_KEY, ApiKey::SaslHandshake | ApiKey::SaslAuthenticate);
             connection.bears_copies = self.bears_copies && !is_login;
-            let answer = self.handle.exchange(&connection, frame, &label, self.patience_ms).await?;
-            self.connection = Some(connection);
-            decode_response::<R>(version, correlation_id, answer)
+            let (handle, connection, patience_ms) = (&self.handle, &*connection, self.patience_ms);
+            let sent = calls.iter().map(|call| async move {
+                let frame = handle.exchange(connection, call.frame.clone(), &call.label, patience_ms).await?;
+                Some(decode_response::<R>(call.version, call.correlation_id, frame))
+            });
+            join_all(sent).await
         };
-        self.sessions.extend(session.map(|session| (to, session)));
-        Some(response)
+        let responses: Vec<_> = responses.into_iter().map_while(|response| response).collect();
+        if responses.len() < calls.len() {
+            // Without a response, the connection and its session are gone.
+            self.connection = None;
+            self.sessions.remove(&to);
+            if self.handle.is_cluster() {
+                self.learn_patience::<()>();
+            }
+        }
+        responses
     }
 
     /// Retries that come faster than slow disks can replicate them would overload any cluster for good. Returns `None`.
@@ -196,9 +215,7 @@ impl SimClient {
                 }
                 None => is_certain = false,
             }
-            self.forget_leaders();
-            let pause = self.rng.range(BACKOFF_MS.0, BACKOFF_MS.1);
-            self.handle.sleep(pause).await;
+            self.back_off().await;
         }
         None
     }
@@ -215,6 +232,47 @@ impl SimClient {
             Some(tries) => self.try_ask(version, request, code, tries).await,
             None => Some(self.ask(version, request, code).await),
         }
+    }
+
+    /// [`Self::ask_within`] with all `requests` in flight on one connection. Like Kafka's producer, it sends again from the first
+    /// that has not succeeded. Returns the answers up to the first error that is final, or until the tries run out.
+    pub(crate) async fn ask_all<R: Request>(
+        &mut self,
+        version: i16,
+        requests: &[R],
+        code: impl Fn(&R::Response) -> ErrorCode,
+        tries: Option<u32>,
+    ) -> Vec<Answer<R::Response>> {
+        let mut answers = Vec::new();
+        for _ in 0..tries.unwrap_or(TRIES_MAX) {
+            let calls: Vec<_> = requests[answers.len()..].iter().map(|it| self.encode(version, it)).collect();
+            let responses = match self.reach::<R>(&calls[0]).await {
+                Some(to) => self.exchange_all::<R>(to, &calls).await,
+                None => Vec::new(),
+            };
+            for response in responses {
+                let code = code(&response);
+                self.handle.note(&format!("{} {}: {code}", self.name, R::API_KEY.name()));
+                if code.is_retriable() {
+                    break;
+                }
+                answers.push(Answer { response, code, is_certain: false });
+                if !code.is_none() || answers.len() == requests.len() {
+                    return answers;
+                }
+            }
+            if requests.len() - answers.len() > 1 {
+                self.handle.mark(&self.name, "repeats several requests");
+            }
+            self.back_off().await;
+        }
+        answers
+    }
+
+    async fn back_off(&mut self) {
+        self.forget_leaders();
+        let pause = self.rng.range(BACKOFF_MS.0, BACKOFF_MS.1);
+        self.handle.sleep(pause).await;
     }
 
     /// Makes the next request look up its broker again.

@@ -143,7 +143,7 @@ impl ClusterWorld {
 
     /// Creates a topic with two partitions on all brokers. Each replica compacts at its own pace, so their bytes may differ.
     pub(crate) fn create_topic(&self, name: &str, configs: &[(&str, &str)]) {
-        let is_compared = !configs.contains(&COMPACTED);
+        let is_compared = !compacts(configs);
         let configs = [&[("min.insync.replicas", "2"), self.election_rule()], configs].concat();
         self.cluster.create_topic(name, &[&[1, 2, 3], &[2, 3, 1]], &configs);
         self.watch.borrow_mut().add(&self.cluster, name, is_compared);
@@ -265,13 +265,19 @@ impl ClusterWorld {
     ) -> Option<R::Response> {
         self.note(&format!("{label}: to broker {to}"));
         let ending = Rc::new(Cell::new(None));
-        let (line, slot) = (Line::of_client(routes.client, to, routes.bears_late), Rc::clone(&ending));
+        let (line, slot) =
+            (Line::of_client(routes.client, to, routes.bears_late).pipelined(), Rc::clone(&ending));
         let line = if routes.has_sasl { line.with_sasl() } else { line };
         self.cluster.post(line, frame, patience_ms as i64, Box::new(move |it| slot.set(Some(it))));
         let answer = std::future::poll_fn(|_| ending.take().map_or(Poll::Pending, Poll::Ready)).await.ok()?;
         self.trace.borrow_mut().bytes(&answer.body);
         Some(answer.decode().unwrap_or_else(|error| panic!("{label}: {error}")))
     }
+}
+
+/// Whether a topic with these settings is compacted.
+pub(crate) fn compacts(configs: &[(&str, &str)]) -> bool {
+    configs.iter().any(|(key, policy)| *key == COMPACTED.0 && policy.contains(COMPACTED.1))
 }
 
 /// The partition whose leader serves a request; `None` if any broker does. Each internal topic has one partition.

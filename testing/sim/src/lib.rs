@@ -46,6 +46,10 @@
 //! 16. A client that follows the protocol, and whose transactions do not time out, gets no fatal error.
 //! 17. Once the faults end, every transaction is decided and every reader and group reaches the end, within 15 s, or 30 s in a
 //!     cluster.
+//!
+//! On one broker:
+//!
+//! 18. A partition forgets no acknowledged epoch, sequence or end of a transaction, even if the records are gone.
 
 pub mod actors;
 mod cast;

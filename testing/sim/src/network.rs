@@ -22,6 +22,8 @@ pub struct SimConnection {
     generation: u64,
     connection: Arc<Connection>,
     is_open: Rc<Cell<bool>>,
+    /// When its newest request arrives; `None` once it has lost one, and so loses all later ones.
+    last_arrival: Cell<Option<u64>>,
     bears_late: bool,
     has_login: bool,
     /// Whether the network may duplicate its next request.
@@ -109,6 +111,7 @@ impl World {
             has_login: listener.protocol == SecurityProtocol::SaslPlaintext,
             connection: Connection::new(id, ([127, 0, 0, 1], 0).into(), listener),
             is_open: Rc::new(Cell::new(true)),
+            last_arrival: Cell::new(Some(0)),
             bears_late,
             bears_copies: true,
         }
@@ -126,6 +129,7 @@ impl World {
             self.arrive_later(arrival, None);
             return;
         }
+        let Some(last_arrival) = connection.last_arrival.take() else { return };
         if self.rng.one_in(self.faults.lose_request) {
             self.note(&format!("fault: {label} is lost"));
             return;
@@ -141,7 +145,8 @@ impl World {
             label: Rc::clone(label),
             arrival: (!is_repeat).then(|| Rc::clone(arrival)),
         };
-        let after = self.latency();
+        let after = self.latency().max(last_arrival.saturating_sub(self.now));
+        connection.last_arrival.set(Some(self.now + after));
         self.plan(after, Event::Deliver(delivery(false)));
         if connection.bears_copies && self.rng.one_in(self.faults.repeat_request) {
             let late =

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use fencepost_broker::{Broker, Durability, Edge, SyncRound};
-use fencepost_kit::{CrashModel, ErrorRates, TestEdge};
+use fencepost_kit::{CrashModel, ErrorRates, Rng, TestEdge};
 use fencepost_storage::{Disk, StorageError};
 use fencepost_types::{Nanos, Now};
 
@@ -69,8 +69,7 @@ impl World {
         let started = Broker::start(disk, as_edge, self.settings.clone(), listener(), &|| clock);
         if self.disk.faults.is_off() {
             self.note("the accident comes during the start");
-            let accident = self.armed.take().expect("the disk is off only during an accident");
-            return self.lose(accident);
+            return self.accident_came();
         }
         let broker = match started {
             Ok(broker) => broker,
@@ -141,9 +140,24 @@ impl World {
         self.armed = Some(accident);
     }
 
-    /// Handles an armed accident that cut the disk's power during a step.
+    /// From now on, the n-th call of each kind, such as the renaming of a `.log`, ends in an accident once in `rarity` × n times.
+    /// A countdown over all calls nearly always ends at an append or its sync.
+    pub(crate) fn crash_at_rare_calls(&mut self, rarity: u64, mut rng: Rng) {
+        let mut counts: BTreeMap<(&str, String), u64> = BTreeMap::new();
+        self.disk.faults.power_off_after(Some(Box::new(move |operation, path| {
+            let suffix = path.rsplit(['/', '.', '-']).next().unwrap_or_default();
+            let count = counts.entry((operation, suffix.to_owned())).or_default();
+            *count += 1;
+            rng.one_in(rarity * *count)
+        })));
+    }
+
+    /// Handles an accident that cut the disk's power during a step.
     pub(crate) fn accident_came(&mut self) {
-        let accident = self.armed.take().expect("the disk is off only during an accident");
+        let accident = self.armed.take().unwrap_or(match self.durability {
+            Durability::Fsync => Accident::MachineCrashMidStep,
+            Durability::PageCache => Accident::ProcessKillMidStep,
+        });
         self.lose(accident);
     }
 

@@ -188,6 +188,7 @@ impl World {
     pub fn make_peace(&mut self) {
         (self.faults, self.is_at_peace) = (Faults::NONE, true);
         self.set_disk_faults();
+        self.disk.faults.power_off_after(None);
         if self.armed.take().is_some() {
             self.disk.faults.power_on();
         }

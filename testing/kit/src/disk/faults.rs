@@ -30,11 +30,15 @@ pub struct ErrorRates {
     pub read_error_permille: u32,
 }
 
+/// Chooses calls by their operation and path.
+type Choice = Box<dyn FnMut(&'static str, &str) -> bool + Send>;
+
 #[derive(Default)]
 pub(super) struct Plan {
     rates: ErrorRates,
     /// The number of the call at which the power fails, and whether that call still takes effect.
     power_fails_at: Option<(u64, bool)>,
+    power_fails_after: Option<Choice>,
     is_off: bool,
     /// The number of the first call that a broken disk refuses.
     breaks_at: Option<u64>,
@@ -58,6 +62,11 @@ impl Faults {
     pub fn power_off_at(&self, calls: u64, is_made: bool) {
         let mut plan = self.plan();
         plan.power_fails_at = Some((plan.calls + calls, is_made));
+    }
+
+    /// Cuts the power after each call that `choice` accepts, given its operation and path. Only `None` turns it off.
+    pub fn power_off_after(&self, choice: Option<Choice>) {
+        self.plan().power_fails_after = choice;
     }
 
     /// Restores the power, or cancels a planned power failure.
@@ -260,6 +269,7 @@ impl Plan {
         self.is_off |= self.power_fails_at == Some((call, false));
         self.check_power(operation, path)?;
         self.is_off |= self.power_fails_at == Some((call, true));
+        self.is_off |= self.power_fails_after.as_mut().is_some_and(|chooses| chooses(operation, path));
         self.calls += 1;
         fail_if(self.breaks_at.is_some_and(|at| call >= at), operation, path)
     }

@@ -44,6 +44,8 @@ pub(crate) enum Duty {
     /// Writes an abort marker for an open transaction of this topic.
     Abort(&'static str),
     DeleteRecords(&'static str),
+    /// Deletes records all the time, as Kafka Streams does in a repartition topic.
+    Purge(&'static str),
     RecreateTopic,
     /// Changes the settings of topics, of the brokers, and of this streams group.
     Configure(&'static str),
@@ -70,6 +72,7 @@ impl Operator {
             Duty::Fence => "operator-fence",
             Duty::Abort(_) => "operator-abort",
             Duty::DeleteRecords(_) => "operator-records",
+            Duty::Purge(_) => "operator-purge",
             Duty::RecreateTopic => "operator-topics",
             Duty::Configure(_) => "operator-settings",
             Duty::Feature => "operator-features",
@@ -79,7 +82,8 @@ impl Operator {
     }
 
     async fn work(mut self, duty: Duty) {
-        let (handle, pause_ms_max) = (self.stage.handle.clone(), self.rng.pick(&[200, 1_000]));
+        let pauses_ms = if matches!(duty, Duty::Purge(_)) { [40, 200] } else { [200, 1_000] };
+        let (handle, pause_ms_max) = (self.stage.handle.clone(), self.rng.pick(&pauses_ms));
         for step in self.stage.steps(u64::MAX) {
             handle.sleep(self.rng.below(pause_ms_max)).await;
             if handle.is_at_peace() {
@@ -88,7 +92,7 @@ impl Operator {
             match duty {
                 Duty::Fence => self.fence(step).await,
                 Duty::Abort(topic) => _ = self.abort(topic).await,
-                Duty::DeleteRecords(topic) => _ = self.delete_records(topic).await,
+                Duty::DeleteRecords(topic) | Duty::Purge(topic) => _ = self.delete_records(topic).await,
                 Duty::RecreateTopic => self.recreate_topic().await,
                 Duty::Configure(group) => self.configure(group).await,
                 Duty::Feature => {

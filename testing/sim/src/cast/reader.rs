@@ -152,7 +152,8 @@ impl Follower {
     /// Goes on at the log's start. The history takes that as a read without records, which only a deletion excuses.
     async fn reset(&mut self, partition: &TopicPartition, from: i64) -> Option<i64> {
         self.client.forget_leaders();
-        if from >= self.stage.known(partition).deleted_below {
+        let known = self.stage.known(partition);
+        if from >= known.deleted_below && known.retention_ms.is_none() {
             // A follower may be behind.
             if !self.stage.handle.is_cluster() {
                 self.stage.record_fatal(&self.name, "Fetch", ErrorCode::OffsetOutOfRange);
@@ -162,6 +163,7 @@ impl Follower {
         let asked_us = self.stage.handle.elapsed_us();
         let start =
             self.stage.log_start(&self.name, &mut self.client, partition).await.filter(|it| *it > from)?;
+        self.stage.record_retention(partition, start);
         self.stage.record_read(&self.name, partition, self.is_committed(), asked_us, from..start, Vec::new());
         self.stage.handle.mark(&self.name, "skips deleted records");
         Some(start)

@@ -24,6 +24,9 @@ pub(super) struct Terms<'a> {
     pub(super) sources: &'a [Source],
 }
 
+/// A batch with the names of its records.
+type SentBatch = (TopicPartition, Batch, Vec<String>);
+
 /// The response to a Fetch of one partition.
 pub(super) struct Fetched {
     pub(super) next: i64,
@@ -43,19 +46,55 @@ impl Stage {
         tries: Option<u32>,
         terms: Terms<'_>,
     ) -> Option<Answer<ProduceResponse>> {
+        let batches = self.record_request(request, &terms);
+        let answer = client.ask_within(version, request, produce_code, tries).await;
+        self.record_answer(batches, answer.as_ref(), &terms);
+        client.obey(answer.as_ref().map_or(0, |answer| answer.response.throttle_time_ms)).await;
+        answer
+    }
+
+    /// [`Self::produce`] with all `requests` in flight at once. Returns the first code that is an error, or `None` if the
+    /// tries run out.
+    pub(super) async fn produce_all(
+        &self,
+        client: &mut SimClient,
+        version: i16,
+        requests: &[ProduceRequest],
+        tries: Option<u32>,
+        terms: Terms<'_>,
+    ) -> Option<ErrorCode> {
+        let sent: Vec<_> = requests.iter().map(|request| self.record_request(request, &terms)).collect();
+        let answers = client.ask_all(version, requests, produce_code, tries).await;
+        for (at, batches) in sent.into_iter().enumerate() {
+            self.record_answer(batches, answers.get(at), &terms);
+        }
+        let last = answers.last()?;
+        client.obey(last.response.throttle_time_ms).await;
+        (answers.len() == requests.len() || !last.code.is_none()).then_some(last.code)
+    }
+
+    fn record_request(&self, request: &ProduceRequest, terms: &Terms) -> Vec<SentBatch> {
         let mut batches = Vec::new();
         for topic in &request.topic_data {
             for data in &topic.partition_data {
                 let partition = TopicPartition::new(&*topic.name, data.index);
                 let batch =
                     Batch::parse(data.records.clone().unwrap_or_default()).expect("it was built here");
-                let values = self.record_sends(&partition, &batch, &terms);
+                let values = self.record_sends(&partition, &batch, terms);
                 batches.push((partition, batch, values));
             }
         }
-        let answer = client.ask_within(version, request, produce_code, tries).await;
+        batches
+    }
+
+    fn record_answer(
+        &self,
+        batches: Vec<SentBatch>,
+        answer: Option<&Answer<ProduceResponse>>,
+        terms: &Terms,
+    ) {
         for (partition, batch, values) in batches {
-            let (outcome, base_offset) = outcome_of(answer.as_ref(), &partition);
+            let (outcome, base_offset) = outcome_of(answer, &partition);
             for (delta, value) in (0..).zip(values) {
                 let offset = base_offset.map(|base| base + delta);
                 self.handle.record(
@@ -68,10 +107,9 @@ impl Stage {
             {
                 known.end = known.end.max(base_offset + i64::from(batch.header().record_count));
                 self.check_committed("acknowledged", &partition, base_offset, &batch);
+                self.batches.borrow_mut().push((partition, base_offset, batch.header().max_timestamp));
             }
         }
-        client.obey(answer.as_ref().map_or(0, |answer| answer.response.throttle_time_ms)).await;
-        answer
     }
 
     /// Returns the records' names; none if the history is not about the partition.

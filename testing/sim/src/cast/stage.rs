@@ -8,12 +8,12 @@ use fencepost_client::requests::code;
 use fencepost_history::{Event, Kind, Outcome, judge};
 use fencepost_kit::{Rng, requests};
 use fencepost_protocol::messages::create_topics_request::Configs;
-use fencepost_types::{ErrorCode, TopicPartition};
+use fencepost_types::{ErrorCode, Millis, TopicPartition};
 
 use crate::actors::{Actor, Handle, role};
 use crate::client::SimClient;
 use crate::client::login::Mechanism;
-use crate::cluster::COMPACTED;
+use crate::cluster::compacts;
 
 /// The partitions of every topic.
 pub(crate) const PARTITIONS: [i32; 2] = [0, 1];
@@ -29,6 +29,8 @@ pub(crate) struct Stage {
     pub(crate) logins: RefCell<Vec<Option<Mechanism>>>,
     /// The partitions that the history is about.
     pub(super) partitions: RefCell<BTreeMap<TopicPartition, Known>>,
+    /// The base offset and timestamp of each acknowledged batch in those.
+    pub(super) batches: RefCell<Vec<(TopicPartition, i64, Millis)>>,
     /// The groups' offsets that it is about.
     pub(super) offsets: RefCell<BTreeSet<(String, TopicPartition)>>,
     /// The ids of the idempotent producers.
@@ -47,16 +49,19 @@ pub(super) struct Known {
     pub(super) end: i64,
     /// The highest offset that DeleteRecords was sent with.
     pub(super) deleted_below: i64,
+    /// The age from which retention may remove a record.
+    pub(super) retention_ms: Option<i64>,
 }
 
 impl Stage {
     pub(crate) fn new(handle: Handle) -> Rc<Self> {
-        let (logins, partitions, offsets, producer_ids, transactional_ids, at_work, deadline_ms) =
+        let (logins, partitions, batches, offsets, producer_ids, transactional_ids, at_work, deadline_ms) =
             Default::default();
         Rc::new(Self {
             handle,
             logins,
             partitions,
+            batches,
             offsets,
             producer_ids,
             transactional_ids,
@@ -67,7 +72,15 @@ impl Stage {
 
     /// Creates a topic that the history is about. It runs the world, so no actor may call it.
     pub(crate) fn create_topic(&self, name: &str, configs: &[(&str, &str)]) {
-        self.expect_topic(name, configs.contains(&COMPACTED));
+        self.expect_topic(name, compacts(configs));
+        let retention_ms = configs.iter().find_map(|(key, value)| match *key {
+            "retention.ms" => value.parse().ok().filter(|ms| *ms >= 0),
+            "retention.bytes" => Some(0),
+            _ => None,
+        });
+        for (_, known) in self.partitions.borrow_mut().iter_mut().filter(|(it, _)| *it.topic == *name) {
+            known.retention_ms = retention_ms;
+        }
         if let Handle::Cluster(world) = &self.handle {
             return world.create_topic(name, configs);
         }
@@ -142,6 +155,19 @@ impl Stage {
 
     pub(super) fn known(&self, partition: &TopicPartition) -> Known {
         self.partitions.borrow().get(partition).copied().unwrap_or_default()
+    }
+
+    /// Tells the history that retention has removed the records below `start`, except those that are too young for it.
+    pub(super) fn record_retention(&self, partition: &TopicPartition, start: i64) {
+        let Some(retention_ms) = self.known(partition).retention_ms else { return };
+        let (batches, now) = (self.batches.borrow(), self.handle.wall());
+        let young = batches.iter().filter(|(of, _, time)| of == partition && now.since(*time) < retention_ms);
+        let before = young.map(|(_, offset, _)| *offset).fold(start, i64::min);
+        if before > self.known(partition).deleted_below {
+            self.handle
+                .record("retention", Event::DeleteRecords { partition: partition.to_string(), before });
+            self.handle.mark("retention", "removes records");
+        }
     }
 
     pub(super) fn record_fatal(&self, client: &str, request: &str, code: ErrorCode) {

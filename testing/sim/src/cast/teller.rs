@@ -40,6 +40,8 @@ pub(crate) struct Habits {
     pub(crate) group: Option<String>,
     /// Pause between two steps, at most.
     pub(crate) pause_ms_max: u64,
+    /// The most Produce requests that it has in flight.
+    pub(crate) in_flight_max: u64,
     /// How many different keys it uses.
     pub(crate) keys: u64,
     /// Whether the network spares its InitProducerId from copies, so that it is never fenced by itself.
@@ -97,6 +99,7 @@ impl Habits {
             dawdle_ms: timeout_ms as u64,
             group: None,
             pause_ms_max: 0,
+            in_flight_max: 1,
             keys: u64::MAX,
             inits_once: false,
             scribbles_one_in: 0,
@@ -214,11 +217,19 @@ impl Teller {
 
     async fn produce(&mut self, key: i64, sides: &[(i32, i64)]) -> Result<(), Lost> {
         let sides: Vec<_> = sides.iter().map(|(index, amount)| (self.account(*index), *amount)).collect();
-        let batches: Vec<_> =
-            sides.iter().map(|(to, amount)| self.producer.batch(to, &[(Some(key), *amount)])).collect();
-        let request = self.producer.identity.produce(&batches, PRODUCE_TIMEOUT_MS);
-        self.last_write = Some((self.producer.identity.clone(), request.clone()));
-        let code = self.send(&request).await;
+        let count =
+            if self.habits.in_flight_max > 1 { 1 + self.rng.below(self.habits.in_flight_max) } else { 1 };
+        let mut requests = Vec::new();
+        for _ in 0..count {
+            let batches: Vec<_> =
+                sides.iter().map(|(to, amount)| self.producer.batch(to, &[(Some(key), *amount)])).collect();
+            requests.push(self.producer.identity.produce(&batches, PRODUCE_TIMEOUT_MS));
+        }
+        self.last_write = requests.last().map(|last| (self.producer.identity.clone(), last.clone()));
+        let code = match &requests[..] {
+            [request] => self.send(request).await,
+            requests => self.send_all(requests).await,
+        };
         self.accept("Produce", code)
     }
 
@@ -238,6 +249,11 @@ impl Teller {
         let answer =
             self.stage.produce(&mut self.client, version, request, Some(tries), self.producer.terms()).await;
         answer.map(|answer| answer.code)
+    }
+
+    async fn send_all(&mut self, requests: &[ProduceRequest]) -> Option<ErrorCode> {
+        let (version, tries) = (self.habits.dialect.versions().produce, self.tries(WRITE_TRIES_MAX));
+        self.stage.produce_all(&mut self.client, version, requests, Some(tries), self.producer.terms()).await
     }
 
     async fn commit_offset(&mut self, group: &str, offset: u64) -> Result<(), Lost> {

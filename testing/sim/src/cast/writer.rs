@@ -16,6 +16,8 @@ use crate::client::SimClient;
 use crate::cluster::Promise;
 
 const PRODUCE_VERSION: i16 = 12;
+/// A broker remembers this many batches of a producer.
+const IN_FLIGHT_MAX: u64 = 5;
 
 pub(crate) struct Writer {
     stage: Rc<Stage>,
@@ -38,6 +40,26 @@ impl Writer {
     /// producer of its partition. Its last batch is written after the faults have ended.
     pub(crate) fn idempotent(self, partition: TopicPartition) -> Option<Actor> {
         Rc::clone(&self.stage).cast(&self.name.clone(), self.produce_exactly_once(partition))
+    }
+
+    /// An idempotent producer with several requests in flight.
+    pub(crate) fn pipelining(mut self, to: TopicPartition) -> Option<Actor> {
+        Rc::clone(&self.stage).cast(&self.name.clone(), async move {
+            let (producer, stage) = (self.new_producer().await, self.stage);
+            let (mut sequences, mut steps) = (0.., stage.steps(u64::MAX));
+            while !stage.handle.is_at_peace() && steps.next().is_some() {
+                let request = |sequence| {
+                    let records = batch(producer, sequence, false, stage.handle.wall(), &["x"]);
+                    requests::produce(None, -1, vec![(&to.topic, to.partition.0, records)])
+                };
+                let count = 1 + self.rng.below(IN_FLIGHT_MAX) as usize;
+                let requests: Vec<_> = sequences.by_ref().take(count).map(request).collect();
+                let terms = Terms { client: &self.name, ..Terms::default() };
+                let code = stage.produce_all(&mut self.client, PRODUCE_VERSION, &requests, None, terms).await;
+                assert!(code == Some(ErrorCode::None), "fatal error: Produce to {to} is answered {code:?}");
+                stage.handle.sleep(self.rng.below(150)).await;
+            }
+        })
     }
 
     /// Writes with `acks=1`, which makes the logs of a cluster diverge.

@@ -5,6 +5,7 @@
 //!
 //! Source: Groce et al., Swarm Testing.
 
+mod aging;
 mod mix;
 
 use std::rc::Rc;
@@ -17,12 +18,14 @@ use super::bank::settings;
 use super::extras::Extras;
 use crate::actors::Handle;
 use crate::cast::ending::finish;
+use crate::cast::inspector::inspect;
 use crate::cast::reader::Bench;
 use crate::cast::stage::Stage;
 use crate::cluster::{ClusterWorld, GROUP_SETTINGS, Promise, disturb};
 use crate::faults::{Accident, Faults};
 use crate::trace::Trace;
 use crate::world::World;
+use aging::Aging;
 use mix::Mix;
 
 /// Separates its generator from that of other scenarios with the same seed.
@@ -34,6 +37,8 @@ const RESTART_PAUSE_MS: u64 = 100;
 pub fn run(seed: u64, trace: Trace, is_canary: bool) -> Summary {
     let mut rng = Rng::new(seed ^ SALT);
     let mut mix = Mix::draw(rng.fork(), &trace.notebook().cut);
+    let aging = Aging::of(seed).filter(|_| !is_canary);
+    mix.settings.extend(aging.iter().flat_map(|aging| &aging.settings));
     let mut settings = settings(seed, &mut rng, &[&GROUP_SETTINGS, &mix.settings[..]].concat());
     let promised = if is_canary { Durability::Fsync } else { settings.durability };
     if is_canary {
@@ -45,6 +50,11 @@ pub fn run(seed: u64, trace: Trace, is_canary: bool) -> Summary {
     let (stage, bench) = (Stage::new(Handle::new(&world)), Bench::default());
 
     let mut actors = mix.actors(&stage, &bench);
+    actors.extend(aging.into_iter().flat_map(|aging| aging.actors(&stage, &bench)));
+    // The canary shows what the history's checker finds.
+    if !is_canary && stage.keeps("inspector") {
+        actors.push(Box::pin(inspect(Rc::clone(&stage))));
+    }
     // Sessions must have time to expire.
     let faults_ms = if mix.has_groups() { rng.pick(&[1_500, 5_000]) } else { rng.pick(&[300, 1_000, 2_500]) };
     let handle = stage.handle.clone();
@@ -66,12 +76,15 @@ pub fn run(seed: u64, trace: Trace, is_canary: bool) -> Summary {
 pub fn run_in_cluster(seed: u64, trace: Trace) -> Summary {
     let mut rng = Rng::new(seed ^ SALT);
     let mut mix = Mix::draw(rng.fork(), &trace.notebook().cut);
+    let aging = Aging::of(seed);
+    mix.settings.extend(aging.iter().flat_map(|aging| &aging.settings));
     let promise = rng.pick(&[Promise::AnyPowerCut, Promise::OnePowerCut, Promise::AnyKill]);
     let world = ClusterWorld::new(rng.fork(), promise, &mix.settings, trace);
     world.create_internal_topics();
     let (stage, bench) = (Stage::new(Handle::Cluster(Rc::clone(&world))), Bench::default());
 
     let mut actors = mix.actors(&stage, &bench);
+    actors.extend(aging.into_iter().flat_map(|aging| aging.actors(&stage, &bench)));
     actors.push(Box::pin(disturb(Rc::clone(&world))));
     actors.push(Box::pin(Rc::clone(&stage).keep_time()));
     let mut extras = Extras::of(rng.bits());

@@ -36,7 +36,7 @@ impl Network for Outbox {
     }
 }
 
-/// A connection that is opened again whenever it has failed. It carries one call at a time.
+/// A connection that is opened again whenever it has failed. It carries one call at a time, unless it is pipelined.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Line {
     pub(super) from: i32,
@@ -44,17 +44,23 @@ pub struct Line {
     number: usize,
     bears_late: bool,
     has_sasl: bool,
+    is_pipelined: bool,
 }
 
 impl Line {
     /// The connection of client `number` to broker `to`. With `bears_late`, a request may arrive after its timeout.
     pub fn of_client(number: usize, to: i32, bears_late: bool) -> Self {
-        Self { from: CLIENTS, to, number, bears_late, has_sasl: false }
+        Self { from: CLIENTS, to, number, bears_late, has_sasl: false, is_pipelined: false }
     }
 
     /// The same to the listener `SASL_PLAINTEXT`, which the brokers' settings must have.
     pub fn with_sasl(self) -> Self {
         Self { has_sasl: true, ..self }
+    }
+
+    /// The same, but a request leaves as soon as those before it have arrived.
+    pub fn pipelined(self) -> Self {
+        Self { is_pipelined: true, ..self }
     }
 }
 
@@ -111,6 +117,13 @@ struct Call {
     finish: Option<Box<dyn FnOnce(Ending)>>,
 }
 
+impl Call {
+    fn holds_its_line(&self) -> bool {
+        let has_arrived = matches!(self.stage, Stage::Served(_) | Stage::Response { ending: Ok(_), .. });
+        self.finish.is_some() && !(self.line.is_pipelined && has_arrived)
+    }
+}
+
 enum Stage {
     Queued,
     Request {
@@ -162,7 +175,7 @@ impl Cluster {
         for position in 0..calls.len() {
             let (earlier, [call, ..]) = calls.split_at_mut(position) else { unreachable!() };
             match &call.stage {
-                Stage::Queued if !earlier.iter().any(|it| it.line == call.line && it.finish.is_some()) => {
+                Stage::Queued if !earlier.iter().any(|it| it.line == call.line && it.holds_its_line()) => {
                     if let Some(node) = self.find(call.line.to) {
                         call.connection = Some(
                             connections.entry(call.line).or_insert_with(|| accept(node, call.line)).clone(),
@@ -190,7 +203,14 @@ impl Cluster {
         let to = route.peer.host.rsplit('-').next().and_then(|id| id.parse().ok()).unwrap_or(i32::MAX);
         let mut wires = self.wires.borrow_mut();
         let bears_late = self.jitter.borrow().as_ref().is_none_or(|it| it.has_late_requests);
-        let new = Line { from: node.id, to, number: wires.lines.len(), bears_late, has_sasl: false };
+        let new = Line {
+            from: node.id,
+            to,
+            number: wires.lines.len(),
+            bears_late,
+            has_sasl: false,
+            is_pipelined: false,
+        };
         let (line, correlation_id) =
             (*wires.lines.entry((node.id, route)).or_insert(new), wires.calls_made as i32);
         let Some((request, timeout_ms, done)) = call else {

@@ -21,7 +21,8 @@ use crate::scenarios::bank::ACCOUNTS;
 use crate::scenarios::replication::EVENTS;
 
 /// The roles that write records.
-const WRITERS: &[&str] = &["teller", "idempotent", "plain", "hasty", FEEDER, COPIERS.role, COUNTERS.role];
+pub(super) const WRITERS: &[&str] =
+    &["teller", "idempotent", "plain", "hasty", FEEDER, COPIERS.role, COUNTERS.role];
 
 /// What is decided before the brokers start. What a cut leaves out is drawn all the same, so the rest stays as it is.
 pub(super) struct Mix {
@@ -178,7 +179,7 @@ impl Mix {
         let (count, has_twins) = (self.rng.range(1, 4), self.rng.one_in(3));
         let mut twins_init_once = None;
         let cast = |number| {
-            let mut habits = self.teller_habits(stage, "teller", number, ACCOUNTS);
+            let mut habits = teller_habits(&mut self.rng, stage, "teller", number, ACCOUNTS);
             habits.scribbles_one_in = if has_scratch { 3 } else { 0 };
             if has_twins && number < 2 {
                 habits.transactional_id = "twins".to_owned();
@@ -190,31 +191,6 @@ impl Mix {
             teller(stage, habits)
         };
         (0..count).map(cast).collect()
-    }
-
-    fn teller_habits(
-        &mut self,
-        stage: &Stage,
-        role: &str,
-        number: u64,
-        topic: &'static str,
-    ) -> teller::Habits {
-        let rng = &mut self.rng;
-        let old: &[Dialect] = if bears_old_versions(stage) { &[Dialect::V0, Dialect::V1] } else { &[] };
-        let dialect = rng.pick(&[old, &[Dialect::V2, Dialect::V2, Dialect::TwoPhase]].concat());
-        let dawdle_ms = rng.pick(&[100, 300, 900]);
-        let times_out = dialect == Dialect::TwoPhase || !rng.one_in(3);
-        let timeout_ms = if times_out { dawdle_ms } else { ENDLESS_MS };
-        teller::Habits {
-            dawdle_ms: dawdle_ms as u64,
-            group: rng.one_in(2).then(|| format!("{role}-group-{number}")),
-            pause_ms_max: rng.pick(&[20, 60, 200]),
-            keys: rng.pick(&[2, 10, u64::MAX]),
-            inits_once: !rng.one_in(4),
-            stops_at_peace: true,
-            vanishes: rng.one_in(2) && times_out && dialect != Dialect::TwoPhase,
-            ..teller::Habits::new(role, number, topic, dialect, TRANSFERS_MAX - 1, timeout_ms)
-        }
     }
 
     fn writers(&mut self, stage: &Rc<Stage>) -> Vec<Option<Actor>> {
@@ -247,7 +223,7 @@ impl Mix {
             actors.push(stage.cast(FEEDER, Writer::new(stage, FEEDER, None).plain(INPUT, 3)));
         }
         if is_transactional {
-            actors.push(teller(stage, self.teller_habits(stage, FEEDER, 1, INPUT)));
+            actors.push(teller(stage, teller_habits(&mut self.rng, stage, FEEDER, 1, INPUT)));
         }
         actors
     }
@@ -274,6 +250,30 @@ impl Mix {
             pipeline.worker(number, habits)
         };
         protocols.into_iter().enumerate().take(count).map(cast).collect()
+    }
+}
+
+pub(super) fn teller_habits(
+    rng: &mut Rng,
+    stage: &Stage,
+    role: &str,
+    number: u64,
+    topic: &'static str,
+) -> teller::Habits {
+    let old: &[Dialect] = if bears_old_versions(stage) { &[Dialect::V0, Dialect::V1] } else { &[] };
+    let dialect = rng.pick(&[old, &[Dialect::V2, Dialect::V2, Dialect::TwoPhase]].concat());
+    let dawdle_ms = rng.pick(&[100, 300, 900]);
+    let times_out = dialect == Dialect::TwoPhase || !rng.one_in(3);
+    let timeout_ms = if times_out { dawdle_ms } else { ENDLESS_MS };
+    teller::Habits {
+        dawdle_ms: dawdle_ms as u64,
+        group: rng.one_in(2).then(|| format!("{role}-group-{number}")),
+        pause_ms_max: rng.pick(&[20, 60, 200]),
+        keys: rng.pick(&[2, 10, u64::MAX]),
+        inits_once: !rng.one_in(4),
+        stops_at_peace: true,
+        vanishes: rng.one_in(2) && times_out && dialect != Dialect::TwoPhase,
+        ..teller::Habits::new(role, number, topic, dialect, TRANSFERS_MAX - 1, timeout_ms)
     }
 }
 
