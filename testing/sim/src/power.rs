@@ -95,6 +95,21 @@ impl World {
         self.verify();
     }
 
+    /// The broker that would come up after a crash at this moment. It has a copy of the disk.
+    pub(crate) fn rehearse_crash(&mut self, rng: &mut Rng) -> Arc<Broker> {
+        self.note("a crash is rehearsed");
+        let (disk, edge) = (self.disk.copy(), Arc::new(TestEdge::new(rng.fork())));
+        if self.durability == Durability::Fsync {
+            disk.seed(rng.bits());
+            disk.crash_with(CrashModel::UNIFORM);
+        }
+        let clock = Now { wall: self.wall(), mono: Nanos(MONO_START_NS) };
+        let started =
+            Broker::start(Arc::new(disk), edge.clone(), self.settings.clone(), listener(), &|| clock);
+        edge.drop_works();
+        started.unwrap_or_else(|error| panic!("the broker failed to recover: {error}"))
+    }
+
     /// Possibly triggers an accident after an engine step that sent `answered` responses.
     pub(crate) fn count_down_to_accident(&mut self, answered: usize) {
         let Some(node) = &self.node else { return };

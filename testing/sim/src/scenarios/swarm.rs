@@ -37,23 +37,28 @@ const RESTART_PAUSE_MS: u64 = 100;
 pub fn run(seed: u64, trace: Trace, is_canary: bool) -> Summary {
     let mut rng = Rng::new(seed ^ SALT);
     let mut mix = Mix::draw(rng.fork(), &trace.notebook().cut);
-    let aging = Aging::of(seed).filter(|_| !is_canary);
+    let mut aging = Aging::of(seed).filter(|_| !is_canary);
     mix.settings.extend(aging.iter().flat_map(|aging| &aging.settings));
+    mix.settings.extend(aging.iter_mut().flat_map(Aging::journal_settings));
     let mut settings = settings(seed, &mut rng, &[&GROUP_SETTINGS, &mix.settings[..]].concat());
     let promised = if is_canary { Durability::Fsync } else { settings.durability };
     if is_canary {
         settings.durability = Durability::PageCache;
     }
-    let faults = Faults::any(&mut rng, promised);
+    let mut faults = Faults::any(&mut rng, promised);
+    if aging.as_ref().is_some_and(|aging| aging.lives_long) {
+        (faults.accident_every_steps, faults.accident_after_answer) = (0, 0);
+    }
     let world = World::new(rng.bits(), faults, settings, trace);
     world.borrow_mut().durability = promised;
     let (stage, bench) = (Stage::new(Handle::new(&world)), Bench::default());
 
     let mut actors = mix.actors(&stage, &bench);
+    let rehearsals = aging.as_mut().and_then(Aging::rehearsals).filter(|_| stage.keeps("rehearsals"));
     actors.extend(aging.into_iter().flat_map(|aging| aging.actors(&stage, &bench)));
     // The canary shows what the history's checker finds.
     if !is_canary && stage.keeps("inspector") {
-        actors.push(Box::pin(inspect(Rc::clone(&stage))));
+        actors.push(Box::pin(inspect(Rc::clone(&stage), rehearsals)));
     }
     // Sessions must have time to expire.
     let faults_ms = if mix.has_groups() { rng.pick(&[1_500, 5_000]) } else { rng.pick(&[300, 1_000, 2_500]) };

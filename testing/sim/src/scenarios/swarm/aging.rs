@@ -27,6 +27,8 @@ const FIRST_NUMBER: u64 = 5;
 pub(super) struct Aging {
     rng: Rng,
     pub(super) settings: Vec<Setting>,
+    /// Whether the crashes of a standalone broker are only rehearsed.
+    pub(super) lives_long: bool,
 }
 
 impl Aging {
@@ -37,11 +39,22 @@ impl Aging {
             return None;
         }
         let settings = vec![
-            ("log.retention.check.interval.ms", rng.pick(&["20", "100", "1000"])),
+            ("log.retention.check.interval.ms", rng.pick(&["20", "100", "1000", "300000"])),
             ("log.flush.offset.checkpoint.interval.ms", rng.pick(&["30", "100"])),
             ("log.segment.delete.delay.ms", rng.pick(&["0", "100", "60000"])),
         ];
-        Some(Self { rng, settings })
+        Some(Self { lives_long: rng.one_in(2), rng, settings })
+    }
+
+    /// Most standalone brokers sync, and have a journal that holds many seconds of writes.
+    pub(super) fn journal_settings(&mut self) -> Vec<Setting> {
+        let usual = vec![("fencepost.durability", "fsync"), ("fencepost.journal.bytes", "1048576")];
+        if self.rng.one_in(3) { Vec::new() } else { usual }
+    }
+
+    /// The generator for the inspector's rehearsals, if there are any.
+    pub(super) fn rehearsals(&mut self) -> Option<Rng> {
+        self.lives_long.then(|| self.rng.fork())
     }
 
     /// Creates the topic, and returns the actors.
@@ -89,7 +102,7 @@ impl Aging {
         };
         let configs = [
             ("cleanup.policy", if is_compacted { "compact,delete" } else { "delete" }),
-            ("internal.segment.bytes", self.rng.pick(&["300", "1000", "1000000"])),
+            ("internal.segment.bytes", self.rng.pick(&["300", "300", "1000", "1000000"])),
             ("min.compaction.lag.ms", self.rng.pick(&["0", "86400000"])),
             self.rng.pick(limits),
         ];
@@ -100,7 +113,7 @@ impl Aging {
     /// Those of one broker.
     fn faults(&mut self, stage: &Rc<Stage>) -> Vec<Option<Actor>> {
         let (rarity, rng) = (self.rng.pick(&[None, Some(30), Some(120)]), self.rng.fork());
-        if let Some(rarity) = rarity.filter(|_| stage.keeps("crashes-at-rare-calls")) {
+        if let Some(rarity) = rarity.filter(|_| !self.lives_long && stage.keeps("crashes-at-rare-calls")) {
             stage.handle.with_world(|world| world.crash_at_rare_calls(rarity, rng));
         }
         let mut actors = Vec::new();
