@@ -270,8 +270,7 @@ impl Drop for Broker {
             self.node.outboxes.markers.clear();
             self.node.outboxes.verifications.clear();
             self.node.hanging.clear();
-            self.node.transactions.resign_all(cx);
-            self.node.groups.resign_all(cx);
+            self.node.coordinators.iter().rev().for_each(|coordinator| coordinator.resign_all(cx));
             self.node.replicas.clear(cx);
         });
     }

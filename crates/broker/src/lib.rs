@@ -10,6 +10,7 @@
 //! hanging/           detection and healing of hanging transactions
 //! transactions/      the transaction coordinator's host, markers, producer ids
 //! groups/            the group coordinator's host
+//! coordinators.rs    what startup, shutdown and the checks ask of every coordinator
 //! directories/       the log directories at startup, and in the metadata
 //! replication/       the followers' fetchers, and the leaders' ISR changes
 //! quotas.rs          the quotas in effect, and their accounts
@@ -35,6 +36,7 @@ mod access;
 mod api;
 mod broker;
 mod cluster;
+mod coordinators;
 mod directories;
 mod groups;
 mod hanging;

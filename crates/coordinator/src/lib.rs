@@ -14,6 +14,7 @@
 //! - C1: `decide` does not modify state, so a failed append leaves the state unchanged.
 //! - C2: state after any run equals state replayed from the log.
 //! - C3: pending work (markers, expiry) is derived from the state, never tracked separately.
+//! - C4: only an append runs ahead of the records that it follows from, and only where one journal orders local logs.
 //!
 //! Source: Kafka CoordinatorShard, CoordinatorResult, CoordinatorRuntime.
 
@@ -22,6 +23,7 @@
 
 extern crate alloc;
 
+pub mod ordering;
 mod unacknowledged;
 
 use alloc::vec::Vec;

@@ -125,6 +125,10 @@ pub const LOST_DECISION: Claim =
 pub const RESUMED_DECISION: Claim =
     sometimes("a failover resumes a decision", |_, world| world.sight == Some(Sight::ResumedDecision));
 
+/// One sync of the journal covers a coordinator's record and a partition's batch.
+pub const SHARED_SYNC: Claim =
+    sometimes("two steps share a sync", |_, world| world.sight == Some(Sight::SharedSync));
+
 const fn always(name: &'static str, condition: fn(&Scenario, &World) -> bool) -> Claim {
     Property { expectation: Expectation::Always, name, condition }
 }

@@ -3,6 +3,7 @@
 use std::sync::LazyLock;
 
 use bytes::Bytes;
+use fencepost_coordinator::ordering::{Outcome, Purpose, Wait};
 use fencepost_coordinator::{LogPosition, Record as _, Refusal as _, Shard, Token};
 use fencepost_transaction::{
     AddPartitions, Arrival, Arrivals, ConnectionNumber, EndTxn, ExpectedProducer, InitProducerId,
@@ -15,7 +16,8 @@ use fencepost_types::{
     TransactionVersion,
 };
 
-use crate::message::{Call, Identity, Marker, Message, Response, Sender, Verification};
+use crate::disk::Write;
+use crate::message::{Call, Identity, Marker, Message, Output, Sender, Verification};
 use crate::scenario::{Rule, Scenario};
 use crate::world::{Sight, Turn};
 
@@ -43,12 +45,6 @@ pub(crate) struct Coordinator {
     held: Vec<Output>,
     /// Whether something has happened for which a correct producer may be fenced.
     pub(crate) has_cause_to_fence: bool,
-}
-
-#[derive(Clone, Copy, PartialEq, Hash)]
-enum Output {
-    Respond(Sender, Response),
-    Send(Message),
 }
 
 impl Coordinator {
@@ -96,6 +92,13 @@ impl Coordinator {
         is_current && arrival == Some(Arrival::Doubtful)
     }
 
+    /// The high watermark reaches the end of the log. Returns what has waited for that.
+    pub(crate) fn acknowledge(&mut self) -> Vec<Output> {
+        self.unacknowledged = 0;
+        self.log.drain(..self.log.len().saturating_sub(1));
+        std::mem::take(&mut self.held)
+    }
+
     /// Replaces the shard with one that has replayed the log.
     fn load(&mut self) {
         self.shard = TransactionShard::new(self.shard.config().clone());
@@ -121,9 +124,8 @@ impl Turn<'_> {
             self.respond(sender, Err(ErrorCode::ConcurrentTransactions));
             return Some(());
         }
-        let log_end_offset = self.world.coordinators[index].log_end_offset;
-        let response = match self.decide(index, Now::default(), |fresh| request(call, script.version, fresh))
-        {
+        let (answer, outcome) = self.ask(index, |fresh| request(call, script.version, fresh));
+        let response = match answer {
             Err(Refusal::Completing { .. }) => return None,
             Err(refusal) => Err(self.code_of(index, call, &refusal)),
             Ok(Reply::Fencing { .. }) => Err(ErrorCode::ConcurrentTransactions),
@@ -133,7 +135,7 @@ impl Turn<'_> {
             ) => Ok((producer_id != ProducerId::NONE).then_some(Identity { producer_id, epoch })),
             Ok(_) => Ok(None),
         };
-        if self.world.coordinators[index].log_end_offset > log_end_offset {
+        if outcome == Outcome::Appended {
             match call {
                 // An InitProducerId that arrives late looks like that of a new instance.
                 Call::Init { .. }
@@ -145,7 +147,8 @@ impl Turn<'_> {
                 Call::Add { .. } | Call::End { .. } => self.note_write(sender.producer),
             }
         }
-        self.output(index, Output::Respond(sender, response));
+        let wait = self.scenario.wait_for(Purpose::Respond, outcome, &[]);
+        self.output(index, wait, Output::Respond(sender, response));
         Some(())
     }
 
@@ -198,13 +201,17 @@ impl Turn<'_> {
             let version = OLD_PRODUCE_VERSION + i16::from(script.version.bumps_epoch());
             Output::Respond(batch.sender, Err(produce_code(version, code)))
         };
-        let output = match self.decide(script.transactional_id, Now::default(), ask) {
+        let (answer, outcome) = self.ask(script.transactional_id, ask);
+        let output = match answer {
             Err(Refusal::Completing { .. }) => return None,
             Err(refusal) => refuse(refusal.code()),
             Ok(Reply::PartitionsVerified(rows)) if !rows[0].1 => refuse(ErrorCode::TransactionAbortable),
             Ok(_) => Output::Send(Message::Verified(waiting)),
         };
-        self.output(script.transactional_id, output);
+        // A verification may find the partition missing, and then the producer is told.
+        let purpose = if script.version.bumps_epoch() { Purpose::Append } else { Purpose::Respond };
+        let wait = self.scenario.wait_for(purpose, outcome, &[batch.partition]);
+        self.output(script.transactional_id, wait, output);
         Some(())
     }
 
@@ -245,6 +252,22 @@ impl Turn<'_> {
         }
     }
 
+    /// [`Self::decide`] for a caller that waits.
+    fn ask(
+        &mut self,
+        index: usize,
+        ask: impl Fn(Option<ProducerId>) -> Request,
+    ) -> (Result<Reply, Refusal>, Outcome) {
+        let log_end_offset = self.world.coordinators[index].log_end_offset;
+        let answer = self.decide(index, Now::default(), ask);
+        let outcome = match answer {
+            Err(_) => Outcome::Refused { is_final: false },
+            Ok(_) if self.world.coordinators[index].log_end_offset > log_end_offset => Outcome::Appended,
+            Ok(_) => Outcome::Unchanged { is_final: false },
+        };
+        (answer, outcome)
+    }
+
     /// Decide, append, replay. `ask` makes the request from a fresh producer id.
     fn decide(
         &mut self,
@@ -274,6 +297,7 @@ impl Turn<'_> {
         }
         decision.soft.into_iter().for_each(|soft| coordinator.shard.absorb(now, soft));
         coordinator.shard.check();
+        decision.records.iter().for_each(|_| self.write(Write::Record(index)));
         if let Some(value) = decision.records.last().and_then(|record| record.value.as_ref()) {
             self.tell(|| {
                 format!("the coordinator writes {} at epoch {}", value.txn.state, value.txn.producer_epoch)
@@ -290,46 +314,52 @@ impl Turn<'_> {
         let Some(owed) = coordinator.shard.markers_owed_by(&ID) else {
             return self.tick(index, Now::default());
         };
-        for name in &owed.partitions {
+        let partitions: Vec<_> = owed.partitions.iter().map(|name| name.partition.0 as usize).collect();
+        let wait = match self.scenario.has(Rule::MarkersAwaitDecision) {
+            true => self.scenario.wait_for(Purpose::Append, Outcome::Appended, &partitions),
+            false => Wait::JournalOrder,
+        };
+        for partition in partitions {
             let marker = Message::Marker(Marker {
                 coordinator: index,
                 coordinator_epoch,
                 decided_at: owed.decided_at,
-                partition: name.partition.0 as usize,
+                partition,
                 identity: Identity { producer_id: owed.producer_id, epoch: owed.producer_epoch },
                 result: owed.result,
                 version: owed.transaction_version,
                 is_awaited: true,
             });
-            if self.scenario.has(Rule::MarkersAwaitDecision) {
-                self.output(index, Output::Send(marker));
-            } else {
-                self.send(marker);
-            }
+            self.output(index, wait, Output::Send(marker));
         }
     }
 
-    fn output(&mut self, index: usize, output: Output) {
+    /// Lets out what follows from a coordinator's log, now or once that is acknowledged.
+    fn output(&mut self, index: usize, wait: Wait, output: Output) {
         let coordinator = &mut self.world.coordinators[index];
-        match output {
-            _ if coordinator.unacknowledged > 0 => coordinator.edit().held.push(output),
-            Output::Respond(to, response) => self.respond(to, response),
-            Output::Send(message) => self.send(message),
+        if coordinator.unacknowledged > 0 && !wait.is_over() {
+            coordinator.edit().held.push(output);
+        } else {
+            self.release(output);
         }
     }
 
     /// The followers have the whole log.
     pub(crate) fn acknowledge(&mut self, index: usize) {
-        let coordinator = self.world.coordinators[index].edit();
-        coordinator.unacknowledged = 0;
-        coordinator.log.drain(..coordinator.log.len() - 1);
-        for output in std::mem::take(&mut coordinator.held) {
-            self.output(index, output);
+        for output in self.world.coordinators[index].edit().acknowledge() {
+            self.release(output);
         }
     }
 
-    /// Another broker takes over, without the newest `lost` records.
-    pub(crate) fn fail_over(&mut self, index: usize, lost: usize) {
+    /// The same broker loads the log without the newest `lost` records. Recovery has synced the rest.
+    pub(crate) fn restart_coordinator(&mut self, index: usize, lost: usize) {
+        self.replace_coordinator(index, lost);
+        self.acknowledge(index);
+        self.start_completion(index);
+    }
+
+    /// Returns what the old one was holding back.
+    fn replace_coordinator(&mut self, index: usize, lost: usize) -> Vec<Output> {
         let coordinator = self.world.coordinators[index].edit();
         let was_completing = coordinator.is_completing();
         let unanswered = std::mem::take(&mut coordinator.held);
@@ -345,6 +375,12 @@ impl Turn<'_> {
             false => was_completing.then_some(Sight::LostDecision),
         };
         self.tell(|| format!("a new coordinator takes over, lacks {lost} of the records, and loads {state}"));
+        unanswered
+    }
+
+    /// Another broker takes over, without the newest `lost` records.
+    pub(crate) fn fail_over(&mut self, index: usize, lost: usize) {
+        let unanswered = self.replace_coordinator(index, lost);
         self.disconnect(index);
         for output in unanswered {
             match output {
@@ -352,7 +388,7 @@ impl Turn<'_> {
                 Output::Send(Message::Verified(waiting)) => {
                     self.respond(waiting.batch.sender, Err(ErrorCode::NotEnoughReplicas));
                 }
-                Output::Send(_) => {}
+                Output::Send(_) | Output::Written(_) => {}
             }
         }
         self.start_completion(index);

@@ -23,6 +23,15 @@ pub(crate) enum Message {
     Marker(Marker),
 }
 
+/// What follows from a log, and may have to wait for it.
+#[derive(Clone, Copy, PartialEq, Hash)]
+pub(crate) enum Output {
+    Respond(Sender, Response),
+    Send(Message),
+    /// The coordinator learns that its marker is written.
+    Written(Marker),
+}
+
 /// A producer's request to its coordinator.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Call {

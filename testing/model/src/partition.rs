@@ -2,13 +2,15 @@
 
 use std::convert::Infallible;
 
+use fencepost_coordinator::ordering::{Outcome, Purpose};
 use fencepost_partition::{
     AbortedTxn, AppendOrigin, BatchContent, BatchFacts, ProducerStates, Staged, VerificationGuard,
     collect_aborted,
 };
 use fencepost_types::{ErrorCode, Millis, Offset, ProducerId, Sequence};
 
-use crate::message::{Batch, Identity, Marker, Message, Record, Verification};
+use crate::disk::Write;
+use crate::message::{Batch, Identity, Marker, Message, Output, Record, Verification};
 use crate::scenario::Rule;
 use crate::world::{Sight, Turn};
 
@@ -63,7 +65,11 @@ impl Partition {
         if let Some(completed) = self.states.replay(Some(Millis(0)), facts) {
             self.aborted.extend(self.states.aborted_txn(&completed));
         }
-        self.states.on_high_watermark(facts.next_offset());
+    }
+
+    /// The high watermark reaches the end of the log.
+    pub(crate) fn acknowledge(&mut self) {
+        self.states.on_high_watermark(self.states.map_end_offset());
         self.states.check();
         self.visible = self.read_committed().iter().fold(0, |set, record| set | record.bit());
     }
@@ -109,26 +115,36 @@ impl Turn<'_> {
         // A coordinator's batches have no sequences.
         let origin =
             if self.scenario.has(Rule::Sequences) { AppendOrigin::Client } else { AppendOrigin::Coordinator };
-        match partition.states.stage(origin, &facts, guard, self.scenario.has(Rule::Verification)) {
-            Ok(Staged::Append) => {
-                self.tell(|| format!("it appends the record at offset {}", facts.base_offset));
-                let partition = self.world.partitions[batch.partition].edit();
-                partition.records.push((facts.base_offset, facts.producer_id, batch.record));
-                partition.append(&facts);
-                self.note_write(batch.sender.producer);
-            }
-            Ok(Staged::Duplicate { base_offset, .. }) => {
-                self.tell(|| format!("it has the record at offset {base_offset} already"));
-                self.world.sight = Some(Sight::Duplicate);
-            }
-            Err(refusal) => {
-                if guard.is_some() {
-                    self.world.sight = Some(Sight::OvertakenBatch);
+        let outcome =
+            match partition.states.stage(origin, &facts, guard, self.scenario.has(Rule::Verification)) {
+                Ok(Staged::Append) => {
+                    self.tell(|| format!("it appends the record at offset {}", facts.base_offset));
+                    self.append(batch.partition, &facts, Some(batch.record));
+                    self.note_write(batch.sender.producer);
+                    Outcome::Appended
                 }
-                return self.refuse_batch(batch, refusal.code());
-            }
-        }
-        self.respond(batch.sender, Ok(None));
+                Ok(Staged::Duplicate { base_offset, .. }) => {
+                    self.tell(|| format!("it has the record at offset {base_offset} already"));
+                    self.world.sight = Some(Sight::Duplicate);
+                    Outcome::Unchanged { is_final: false }
+                }
+                Err(refusal) => {
+                    if guard.is_some() {
+                        self.world.sight = Some(Sight::OvertakenBatch);
+                    }
+                    return self.refuse_batch(batch, refusal.code());
+                }
+            };
+        let wait = self.scenario.wait_for(Purpose::Respond, outcome, &[batch.partition]);
+        self.output_of_partition(batch.partition, wait, Output::Respond(batch.sender, Ok(None)));
+    }
+
+    fn append(&mut self, index: usize, facts: &BatchFacts, record: Option<Record>) {
+        let before = self.world.partitions[index].clone();
+        let partition = self.world.partitions[index].edit();
+        partition.records.extend(record.map(|record| (facts.base_offset, facts.producer_id, record)));
+        partition.append(facts);
+        self.write(Write::Batch(index, before));
     }
 
     fn refuse_batch(&mut self, batch: Batch, code: ErrorCode) {
@@ -158,7 +174,7 @@ impl Turn<'_> {
         let content = BatchContent::Marker(fencepost_partition::Marker { result, coordinator_epoch });
         let facts = partition.facts(identity, Sequence::NONE, content);
         self.tell(|| format!("it appends the marker at offset {}", facts.base_offset));
-        self.world.partitions[marker.partition].edit().append(&facts);
+        self.append(marker.partition, &facts, None);
         ErrorCode::None
     }
 

@@ -73,6 +73,10 @@ impl Turn<'_> {
         self.tell(|| {
             format!("{} gets no response, and sends its request again on a new connection", name(producer))
         });
+        self.reconnect(producer);
+    }
+
+    pub(crate) fn reconnect(&mut self, producer: usize) {
         self.world.producers[producer].connection += 1;
         self.send_request(producer);
     }

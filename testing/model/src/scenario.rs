@@ -9,6 +9,8 @@ use crate::claims::Claim;
 pub struct Scenario {
     /// At most four. One that has the transactional id of an earlier one is its successor, and starts at any time after it.
     pub producers: &'static [Script],
+    /// Where the logs are.
+    pub brokers: Brokers,
     /// The finalized level of `transaction.version`.
     pub level: TransactionVersion,
     /// The first epoch of each transactional id.
@@ -21,6 +23,19 @@ pub struct Scenario {
     pub without: Option<Rule>,
     /// What is checked.
     pub claims: Vec<Claim>,
+}
+
+/// Where the coordinators and the partitions run.
+#[derive(Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Brokers {
+    /// Every log is replicated.
+    Cluster,
+    /// One broker with `fsync`.
+    Standalone {
+        /// The partitions that share the coordinators' journal. Any other is synced by itself.
+        journaled: &'static [usize],
+    },
 }
 
 /// What one producer does. It may commit or abort each transaction.
@@ -51,6 +66,8 @@ pub enum Fault {
     Failover,
     /// A partition has no leader for a while.
     Leaderless,
+    /// A standalone broker starts again, and may lack writes that were not synced.
+    PowerCut,
 }
 
 /// A protection that can be switched off, to show that the models notice its absence.
@@ -72,6 +89,10 @@ pub enum Rule {
     Sequences,
     /// A new instance fences its predecessor through InitProducerId.
     Fencing,
+    /// A step runs ahead of a sync only between logs that share a journal.
+    OneJournal,
+    /// Recovery cuts from each log what the journal does not confirm.
+    RecoveryCuts,
 }
 
 impl Scenario {

@@ -1,12 +1,14 @@
 //! One state of the cluster, and the steps that lead out of it.
 
-use fencepost_types::TransactionResult;
+use fencepost_coordinator::ordering::{Outcome, Purpose};
+use fencepost_types::{ErrorCode, TransactionResult};
 
 use crate::coordinator::Coordinator;
-use crate::message::{Marker, Message, Sender};
+use crate::disk::Disk;
+use crate::message::{Marker, Message, Output, Sender};
 use crate::partition::Partition;
 use crate::producer::{Phase, Producer};
-use crate::scenario::{Fault, Scenario};
+use crate::scenario::{Brokers, Fault, Scenario};
 use crate::shared::Shared;
 
 pub(crate) const PARTITIONS: usize = 2;
@@ -18,6 +20,7 @@ pub struct World {
     /// By transactional id.
     pub(crate) coordinators: Vec<Shared<Coordinator>>,
     pub(crate) partitions: [Shared<Partition>; PARTITIONS],
+    pub(crate) disk: Shared<Disk>,
     /// Sorted, so that the order of sending does not tell states apart.
     pub(crate) in_flight: Vec<Message>,
     faults_left: u8,
@@ -42,6 +45,7 @@ pub(crate) enum Sight {
     Doubtful,
     LostDecision,
     ResumedDecision,
+    SharedSync,
 }
 
 /// One event. The numbers are indexes of messages in flight, producers, coordinators or partitions.
@@ -59,10 +63,14 @@ pub enum Step {
     Elect(usize),
     /// A transaction times out after all else has come to rest.
     Expire(usize),
-    /// A fault other than a failover strikes.
+    /// A fault other than a failover or a power cut strikes.
     Strike(Fault, usize),
     /// A coordinator fails over, and loses this many records.
     FailOver(usize, usize),
+    /// A partition outside the journal is synced, or else the journal.
+    Sync(Option<usize>),
+    /// The power fails, and this set of the unsynced writes is lost.
+    CutPower(u32),
 }
 
 /// A step in the making. The files of the producer, the coordinator and the partition add what each of them does.
@@ -80,6 +88,7 @@ impl World {
             producers: vec![Producer::default(); scenario.producers.len()],
             coordinators: (0..ids).map(|index| Shared::new(Coordinator::new(scenario, index))).collect(),
             partitions: std::array::from_fn(|_| Shared::new(Partition::default())),
+            disk: Shared::new(Disk::default()),
             in_flight: Vec::new(),
             faults_left: scenario.faults_max,
             commits_asked: 0,
@@ -102,17 +111,20 @@ impl World {
             steps.push(Step::End(producer, TransactionResult::Commit));
             steps.push(Step::End(producer, TransactionResult::Abort));
         }
-        steps.extend(indexes(&self.coordinators, |it| it.unacknowledged > 0).map(Step::Acknowledge));
+        if scenario.brokers == Brokers::Cluster {
+            steps.extend(indexes(&self.coordinators, |it| it.unacknowledged > 0).map(Step::Acknowledge));
+        }
+        steps.extend(self.disk.syncs(scenario).map(Step::Sync));
         steps.extend(indexes(&self.partitions, |it| it.is_leaderless).map(Step::Elect));
         if self.is_idle(scenario) {
             steps.extend(indexes(&self.coordinators, |it| it.is_ongoing()).map(Step::Expire));
         }
         if self.faults_left > 0 {
-            scenario.faults.iter().for_each(|fault| self.strikes(*fault, steps));
+            scenario.faults.iter().for_each(|fault| self.strikes(scenario, *fault, steps));
         }
     }
 
-    fn strikes(&self, fault: Fault, steps: &mut Vec<Step>) {
+    fn strikes(&self, scenario: &Scenario, fault: Fault, steps: &mut Vec<Step>) {
         let strike = |index| Step::Strike(fault, index);
         let is_awaited_marker = |it: &Message| matches!(it, Message::Marker(marker) if marker.is_awaited);
         match fault {
@@ -129,6 +141,7 @@ impl World {
             Fault::ResendMarker => steps.extend(indexes(&self.in_flight, is_awaited_marker).map(strike)),
             Fault::Timeout => steps.extend(indexes(&self.coordinators, |it| it.is_ongoing()).map(strike)),
             Fault::Leaderless => steps.extend(indexes(&self.partitions, |it| !it.is_leaderless).map(strike)),
+            Fault::PowerCut => steps.extend(self.disk.power_cuts(scenario)),
             Fault::Failover => {
                 for (index, coordinator) in self.coordinators.iter().enumerate() {
                     steps.extend((0..=coordinator.unacknowledged).map(|lost| Step::FailOver(index, lost)));
@@ -154,6 +167,7 @@ impl World {
         self.in_flight.iter().rev().all(is_parked)
             && self.producers.iter().all(|it| it.phase != Phase::Deciding)
             && self.coordinators.iter().all(|it| it.unacknowledged == 0)
+            && self.disk.is_synced()
             && self.partitions.iter().all(|it| !it.is_leaderless)
     }
 
@@ -196,15 +210,28 @@ impl Turn<'_> {
                 self.world.faults_left -= 1;
                 self.fail_over(coordinator, lost);
             }
-        }
-        // If no record can be lost any more, a slow acknowledgement is only a slow message.
-        if self.world.faults_left == 0 || !self.scenario.faults.contains(&Fault::Failover) {
-            while let Some(coordinator) = self.world.coordinators.iter().position(|it| it.unacknowledged > 0)
-            {
-                self.acknowledge(coordinator);
+            Step::Sync(file) => self.sync(file),
+            Step::CutPower(lost) => {
+                self.world.faults_left -= 1;
+                self.cut_power(lost);
             }
         }
+        // If no record can be lost any more, a slow acknowledgement is only a slow message.
+        let loses_records = |fault: &Fault| matches!(fault, Fault::Failover | Fault::PowerCut);
+        if self.world.faults_left == 0 || !self.scenario.faults.iter().any(loses_records) {
+            self.acknowledge_all();
+        }
         Some(())
+    }
+
+    fn acknowledge_all(&mut self) {
+        while !self.world.disk.is_synced() {
+            let files: Vec<_> = self.world.disk.syncs(self.scenario).collect();
+            files.into_iter().for_each(|file| self.sync(file));
+        }
+        while let Some(coordinator) = self.world.coordinators.iter().position(|it| it.unacknowledged > 0) {
+            self.acknowledge(coordinator);
+        }
     }
 
     fn deliver(&mut self, index: usize) -> Option<()> {
@@ -225,7 +252,11 @@ impl Turn<'_> {
             Message::Verified(waiting) => self.verified(waiting),
             Message::Marker(marker) => {
                 let code = self.write_marker(marker);
-                if marker.is_awaited {
+                if marker.is_awaited && code.is_none() {
+                    let wait =
+                        self.scenario.wait_for(Purpose::Append, Outcome::Appended, &[marker.partition]);
+                    self.output_of_partition(marker.partition, wait, Output::Written(marker));
+                } else if marker.is_awaited {
                     self.settle(marker, code);
                 }
             }
@@ -253,7 +284,15 @@ impl Turn<'_> {
             }
             Fault::Timeout => self.time_out(index),
             Fault::Leaderless => self.lose_leader(index),
-            Fault::Failover => unreachable!("it has a step of its own"),
+            Fault::Failover | Fault::PowerCut => unreachable!("it has a step of its own"),
+        }
+    }
+
+    pub(crate) fn release(&mut self, output: Output) {
+        match output {
+            Output::Respond(to, response) => self.respond(to, response),
+            Output::Send(message) => self.send(message),
+            Output::Written(marker) => self.settle(marker, ErrorCode::None),
         }
     }
 

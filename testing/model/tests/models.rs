@@ -1,8 +1,8 @@
 //! The models. With all rules, each must find nothing. With one rule switched off, each must find the bug that the rule prevents.
 
-use fencepost_model::Fault::{Crash, Failover, GiveUp, Leaderless, Resend, ResendMarker, Timeout};
+use fencepost_model::Fault::{Crash, Failover, GiveUp, Leaderless, PowerCut, Resend, ResendMarker, Timeout};
 use fencepost_model::claims::*;
-use fencepost_model::{Fault, Rule, Scenario, Script};
+use fencepost_model::{Brokers, Fault, Rule, Scenario, Script};
 use fencepost_types::ProducerEpoch;
 use fencepost_types::TransactionVersion::{self, V0, V1, V2};
 
@@ -23,7 +23,16 @@ const fn script(
 
 fn model(producers: &'static [Script], faults: &'static [Fault], faults_max: u8) -> Scenario {
     let first_epoch = ProducerEpoch(0);
-    Scenario { producers, level: V2, first_epoch, faults, faults_max, without: None, claims: Vec::new() }
+    Scenario {
+        producers,
+        brokers: Brokers::Cluster,
+        level: V2,
+        first_epoch,
+        faults,
+        faults_max,
+        without: None,
+        claims: Vec::new(),
+    }
 }
 
 /// One producer with two transactions.
@@ -49,6 +58,12 @@ fn zombie() -> Scenario {
 /// The same with older clients.
 fn old_zombie() -> Scenario {
     model(const { &[script(0, V1, &[&[0, 1]]), script(0, V1, &[&[1]])] }, ALL_FAULTS, 1)
+}
+
+/// The same producers on one broker, with these partitions in the coordinator's journal.
+fn standalone(scenario: Scenario, journaled: &'static [usize]) -> Scenario {
+    let faults = &[PowerCut, Resend, GiveUp, Crash, Timeout];
+    Scenario { brokers: Brokers::Standalone { journaled }, faults, ..scenario }
 }
 
 /// Asserts that exactly-once holds in every state, and that each of `reached` is true in some.
@@ -122,6 +137,23 @@ mod holds {
     }
 
     #[test]
+    fn through_power_cuts_with_one_journal() {
+        for scenario in [version_2(), version_1()] {
+            holds(standalone(scenario, &[0, 1]), &[SHARED_SYNC, LOST_DECISION, RESUMED_DECISION, DUPLICATE]);
+        }
+    }
+
+    #[test]
+    fn through_power_cuts_with_a_partition_outside_the_journal() {
+        holds(standalone(version_2(), &[0]), &[SHARED_SYNC, LOST_DECISION, RESUMED_DECISION]);
+    }
+
+    #[test]
+    fn against_a_zombie_through_a_power_cut() {
+        holds(standalone(zombie(), &[0, 1]), &[SHARED_SYNC, LOST_DECISION, FENCED]);
+    }
+
+    #[test]
     fn at_the_last_epoch() {
         for first_epoch in [ProducerEpoch(LAST_EPOCH.0 - 1), LAST_EPOCH] {
             holds(Scenario { first_epoch, faults_max: 1, ..version_2() }, &[ROTATED, LATE_COMMIT]);
@@ -180,6 +212,31 @@ mod finds {
     fn markers_sent_for_an_uncommitted_prepare() {
         let story = ["PrepareAbort", "appends the marker", "loads Ongoing", "commit is confirmed"];
         breaks(single(&[Failover, Timeout]), Rule::MarkersAwaitDecision, NOTHING_TEARS, &story);
+    }
+
+    #[test]
+    fn steps_that_run_ahead_without_a_common_journal() {
+        let story =
+            ["partition 1 is synced", "the power fails", "lacks 1 of the records", "commit is confirmed"];
+        breaks(one_power_cut(single(&[]), &[0]), Rule::OneJournal, NOTHING_IS_LOST, &story);
+        let story = ["CompleteCommit", "the power fails", "partition 1 loses offset 1"];
+        breaks(one_power_cut(old_single(), &[0]), Rule::OneJournal, NOTHING_IS_LOST, &story);
+    }
+
+    #[test]
+    fn a_recovery_that_does_not_cut_to_the_journal() {
+        let scenario = Scenario { faults: &[PowerCut, Timeout], ..standalone(old_single(), &[0, 1]) };
+        let story = ["Prepare", "appends the marker", "the power fails"];
+        breaks(scenario, Rule::RecoveryCuts, NOTHING_TEARS, &story);
+    }
+
+    fn one_power_cut(scenario: Scenario, journaled: &'static [usize]) -> Scenario {
+        Scenario { faults: &[PowerCut], faults_max: 1, ..standalone(scenario, journaled) }
+    }
+
+    /// An older client waits for the adding of its partitions, so only markers and completions run ahead.
+    fn old_single() -> Scenario {
+        model(const { &[script(0, V1, &[&[0, 1]])] }, &[], 2)
     }
 
     #[test]

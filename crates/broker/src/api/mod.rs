@@ -22,6 +22,7 @@ use fencepost_types::{ErrorCode, PartitionIndex, TopicPartition, Uuid};
 
 use crate::cluster::controller::ControllerClient;
 use crate::cluster::view::ClusterView;
+use crate::coordinators::Coordinator;
 use crate::directories::Directories;
 use crate::groups::GroupCoordinator;
 use crate::groups::creations::Creations;
@@ -49,6 +50,8 @@ pub(crate) struct Node {
     pub(crate) log_starts: Arc<LogStarts>,
     pub(crate) fetchers: Arc<Fetchers>,
     pub(crate) alter_partitions: Arc<AlterPartitions>,
+    /// Every coordinator, each after those that it needs.
+    pub(crate) coordinators: Vec<Arc<dyn Coordinator>>,
     pub(crate) groups: Arc<GroupCoordinator>,
     /// The internal topics of streams groups that this broker has asked the controller for.
     pub(crate) streams_topics: Creations,

@@ -5,16 +5,21 @@ pub(crate) mod config;
 pub(crate) mod creations;
 
 use std::cell::LazyCell;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use fencepost_config::ResourceType;
+use fencepost_config::{BrokerConfig, InternalTopic, ResourceType, offsets_topic};
 use fencepost_engine::{Cx, Replicas, ShardCell, ShardHost, ShardLog, Shards};
-use fencepost_group::{FullReply, FullRequest, FullShard, GroupRefusal, Reply, TopicsDeleted};
+use fencepost_group::{
+    ClassicMetadata, Durable, FullReply, FullRequest, FullShard, Group, GroupId, GroupRefusal, Reply,
+    StreamsGroup, TopicsDeleted,
+};
 use fencepost_storage::StorageError;
 use fencepost_types::{ErrorCode, Sequence};
 
 use crate::cluster::appliers::{Applier, Change, ChangedConfigs};
 use crate::cluster::view::ClusterView;
+use crate::coordinators::CoordinatorHost;
 use config::{group_config, streams_config};
 
 /// All group shards of this broker.
@@ -26,6 +31,28 @@ pub(crate) type GroupCell = ShardCell<GroupHost>;
 pub(crate) struct GroupHost {
     pub(crate) cluster: Arc<ClusterView>,
     pub(crate) replicas: Arc<Replicas>,
+}
+
+impl CoordinatorHost for GroupHost {
+    type Replayable = (Durable, BTreeMap<GroupId, StreamsGroup>);
+
+    fn internal_topic(config: &BrokerConfig) -> InternalTopic {
+        offsets_topic(config)
+    }
+
+    fn empty_shard(&self) -> FullShard {
+        FullShard::new(group_config(&self.cluster), streams_config(&self.cluster))
+    }
+
+    /// As in Kafka, a group created only by offset commits stays in memory after its last offset is deleted, but a load of the
+    /// compacted log may not find it.
+    fn replayable(shard: &FullShard) -> Self::Replayable {
+        let mut durable = shard.durable().clone();
+        let Durable { groups, offsets } = &mut durable;
+        let was_written = |group: &Group| *group != Group::Classic(ClassicMetadata::default());
+        groups.retain(|id, group| was_written(group) || offsets.of_group(id).next().is_some());
+        (durable, shard.streams_groups().clone())
+    }
 }
 
 impl ShardLog for GroupHost {

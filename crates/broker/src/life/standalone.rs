@@ -3,7 +3,6 @@
 
 use std::sync::Arc;
 
-use fencepost_config::{offsets_topic, transaction_state_topic};
 use fencepost_engine::{Ask, Cx, Lock};
 use fencepost_metadata::controller::{NewTopic, RegisterController};
 use fencepost_metadata::lifecycle::{Outcome, Wish};
@@ -125,8 +124,8 @@ impl Broker {
 
     fn create_internal_topics(&self, image: &Image, clock: &dyn Fn() -> Now) -> Result<(), StartError> {
         let config = self.node.cluster.config();
-        let topics: Vec<NewTopic> = [offsets_topic(&config), transaction_state_topic(&config)]
-            .into_iter()
+        let wanted = self.node.coordinators.iter().map(|coordinator| coordinator.internal_topic(&config));
+        let topics: Vec<NewTopic> = wanted
             .filter(|topic| image.topic_by_name(topic.name).is_none())
             .map(|topic| NewTopic {
                 name: topic.name.to_owned(),

@@ -81,24 +81,22 @@ impl Broker {
         })
     }
 
-    /// The appliers in their order. Shards need their replicas, and markers need the group shards.
+    /// The appliers in their order. Shards need their replicas.
     pub(super) fn appliers(&self) -> Vec<Arc<dyn Applier>> {
-        let Node { cluster, replicas, groups, transactions, .. } = &*self.node;
+        let Node { cluster, replicas, coordinators, .. } = &*self.node;
         let replicas = ReplicaApplier {
             cluster: Arc::clone(cluster),
             replicas: Arc::clone(replicas),
             durability: self.durability,
         };
-        let mut appliers: Vec<Arc<dyn Applier>> = vec![
-            Arc::new(replicas),
-            self.node.directories.clone(),
-            self.node.fetchers.clone(),
-            groups.clone(),
-            transactions.clone(),
+        let mut appliers: Vec<Arc<dyn Applier>> =
+            vec![Arc::new(replicas), self.node.directories.clone(), self.node.fetchers.clone()];
+        appliers.extend(coordinators.iter().map(|coordinator| coordinator.clone() as Arc<dyn Applier>));
+        appliers.extend([
             self.node.hanging.applier(&self.kernel),
             self.source.snapshots(),
             self.node.quotas.clone(),
-        ];
+        ]);
         if let Some(forwarder) = self.node.controller.forwarder() {
             appliers.insert(0, Guard::new(cluster.clone()));
             appliers.push(forwarder.clone());
@@ -140,6 +138,8 @@ fn node(
     let log_starts = LogStarts::new(replicas.clone());
     let fetchers = Fetchers::new(cluster.clone(), replicas.clone(), network, log_starts.clone());
     Arc::new(Node {
+        // Markers need the group shards.
+        coordinators: vec![groups.clone(), transactions.clone()],
         hanging,
         outboxes: Outboxes { markers: marker_outbox, verifications: coordinators.outbox.clone() },
         txn_peers: coordinators,

@@ -3,18 +3,14 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use fencepost_coordinator::Shard;
-use fencepost_engine::{Replica, ShardCell, ShardHost, load};
-use fencepost_group::{ClassicMetadata, Durable, FullShard, Group, GroupShard};
+use fencepost_engine::Replica;
 use fencepost_metadata::Image;
 use fencepost_partition::{BatchFacts, DescribedProducer, Marker, ProducerStates};
 use fencepost_records::{Batch, EndTxnMarker};
 use fencepost_storage::batch_facts;
-use fencepost_transaction::TransactionShard;
 use fencepost_types::{CoordinatorEpoch, ErrorCode, Millis, Offset, TopicPartition};
 
 use crate::broker::Broker;
-use crate::groups::config::{group_config, streams_config};
 
 /// How much of each producer's window was restored at startup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,8 +34,7 @@ impl Broker {
 
     /// Panics if an invariant of a shard is broken.
     pub fn check(&self) {
-        self.node.transactions.all().iter().for_each(|cell| cell.read(Shard::check));
-        self.node.groups.all().iter().for_each(|cell| cell.read(Shard::check));
+        self.node.coordinators.iter().for_each(|coordinator| coordinator.check());
     }
 
     /// Panics unless the live state of every partition, every coordinator and the metadata is what a replay of its log
@@ -49,17 +44,7 @@ impl Broker {
         for replica in self.node.replicas.all() {
             verify_producers(&replica, windows, self.producers_evicted() > 0);
         }
-        for cell in self.node.transactions.all() {
-            verify_shard(&cell, TransactionShard::new(cell.read(|shard| shard.config().clone())), |shard| {
-                shard.as_loaded().map(|(id, txn)| (id.clone(), txn)).collect::<Vec<_>>()
-            });
-        }
-        let config = group_config(&self.node.cluster);
-        let streams = streams_config(&self.node.cluster);
-        for cell in self.node.groups.all() {
-            let fresh = FullShard::new(config.clone(), streams.clone());
-            verify_shard(&cell, fresh, |shard| (written(shard), shard.streams_groups().clone()));
-        }
+        self.node.coordinators.iter().for_each(|coordinator| coordinator.verify_replay());
         self.source.verify();
     }
 }
@@ -142,36 +127,6 @@ fn logged(states: &ProducerStates) -> Vec<DescribedProducer> {
         ..producer
     };
     states.describe_producers().map(without_markers).collect()
-}
-
-/// The group state that survives compaction. As in Kafka, a group created only by offset commits stays in memory after
-/// its last offset is deleted, but a load of the compacted log may not find it.
-fn written(shard: &GroupShard) -> Durable {
-    let mut durable = shard.durable().clone();
-    let Durable { groups, offsets } = &mut durable;
-    let was_written = |group: &Group| *group != Group::Classic(ClassicMetadata::default());
-    groups.retain(|id, group| was_written(group) || offsets.of_group(id).next().is_some());
-    durable
-}
-
-/// C2: a shard's durable state matches a fresh load of its log.
-fn verify_shard<H: ShardHost, T: PartialEq + std::fmt::Debug>(
-    cell: &ShardCell<H>,
-    fresh: H::Shard,
-    durable: impl Fn(&H::Shard) -> T,
-) {
-    let name = &cell.replica.name;
-    match load::<H>(&cell.replica, fresh, Offset(0)) {
-        Ok(loaded) => {
-            let live = cell.read(|shard| {
-                shard.check();
-                durable(shard)
-            });
-            loaded.check();
-            assert_eq!(live, durable(&loaded), "the live and the replayed state of {name}");
-        }
-        Err(code) => assert_ne!(code, ErrorCode::CorruptMessage, "the log of {name} cannot be read"),
-    }
 }
 
 fn facts(batch: &Batch) -> Result<BatchFacts, ErrorCode> {

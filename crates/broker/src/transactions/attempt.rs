@@ -2,26 +2,29 @@
 
 use std::sync::Arc;
 
-use fencepost_engine::{Ask, AskError, CoordinatorAppend, Cx};
+use fencepost_coordinator::ordering::Purpose;
+use fencepost_engine::{Ask, AskError, CoordinatorAppend, Cx, Submission};
 use fencepost_events::{Asker, Event, Kind};
 use fencepost_transaction::{Refusal, TxnMetadata};
 use fencepost_types::{ErrorCode, ProducerEpoch, ProducerId, TransactionResult};
 
 use super::{TransactionCell, TransactionHost};
 
-/// What the event says about the request.
+/// Why a request is made, and what its event says about it.
 pub(crate) struct Attempt {
     pub(crate) asker: Asker,
     /// The producer id and epoch in the request, if it has any.
     pub(crate) producer: Option<(ProducerId, ProducerEpoch)>,
     /// What an EndTxn requests.
     pub(crate) asked: Option<TransactionResult>,
+    /// What the caller does with the reply.
+    pub(crate) purpose: Purpose,
 }
 
 impl Attempt {
     /// A request of this producer, other than EndTxn.
     pub(crate) fn new(asker: Asker, producer_id: ProducerId, epoch: ProducerEpoch) -> Self {
-        Self { asker, producer: Some((producer_id, epoch)), asked: None }
+        Self { asker, producer: Some((producer_id, epoch)), asked: None, purpose: Purpose::Respond }
     }
 
     /// Asks `cell`. An error reaches `then` as the code before any mapping for old clients.
@@ -33,11 +36,12 @@ impl Attempt {
         then: impl FnOnce(&mut Cx, Result<A::Reply, ErrorCode>) + Send + 'static,
     ) {
         let append = CoordinatorAppend { asker: Some(self.asker.clone()), ..CoordinatorAppend::default() };
-        let asked = Arc::clone(cell);
-        cell.call_with(cx, append, ask, move |cx, reply| {
+        let (asked, purpose) = (Arc::clone(cell), self.purpose);
+        let submission = Submission::new::<TransactionHost, A>(ask, move |cx, reply| {
             let reply = reply.inspect_err(|error| self.report(cx, &asked, error));
             then(cx, reply.map_err(|error| error.code()));
         });
+        cell.submit_for(cx, purpose, Submission { append, ..submission });
     }
 
     /// Reports that the request is doubtful, and returns the code for that.

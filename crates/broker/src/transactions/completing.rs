@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use fencepost_coordinator::ordering::Purpose;
 use fencepost_engine::{Cx, DeadlineKey, Lane, ShardHost, Submission};
 use fencepost_transaction::{Refusal, TransactionShard, TransactionalId};
 
@@ -37,6 +38,7 @@ type Key = (TransactionalId, u64);
 /// The completion and the deadline race for an entry. The one that removes it from the map continues the request.
 struct Parked {
     cell: Arc<TransactionCell>,
+    purpose: Purpose,
     submission: Submission<TransactionShard>,
     deadline: DeadlineKey,
 }
@@ -48,10 +50,11 @@ impl Completing {
         cx: &mut Cx,
         cell: &Arc<TransactionCell>,
         id: &TransactionalId,
+        purpose: Purpose,
         mut submission: Submission<TransactionShard>,
     ) {
         let refusal = Refusal::Completing { transactional_id: Arc::clone(id), is_given_up: false };
-        let limit_ms = if submission.append.asker.as_ref().is_some_and(|asker| cell.host.is_batched(asker)) {
+        let limit_ms = if purpose == Purpose::RespondInBatch && cell.host.may_fail_over() {
             let age_ms = cell.read(|shard| shard.get(id).map_or(0, |txn| cx.now.wall.since(txn.last_update)));
             (FRESH_DECISION_MS - age_ms.clamp(0, FRESH_DECISION_MS)).min(PARKED_FOR_BROKER_MS_MAX)
         } else {
@@ -73,7 +76,7 @@ impl Completing {
                 parked.submission.refuse(cx, refusal);
             }
         });
-        state.parked.insert(key, Parked { cell: Arc::clone(cell), submission, deadline });
+        state.parked.insert(key, Parked { cell: Arc::clone(cell), purpose, submission, deadline });
         drop(state);
         // Another thread may have completed the transaction, or given it up, since the refusal.
         if !cell.read(|shard| shard.is_completing(id) && !shard.is_given_up(id)) {
@@ -100,7 +103,7 @@ impl Completing {
 impl Parked {
     fn resume(self, cx: &mut Cx) {
         cx.kernel.cancel(self.deadline);
-        cx.push(move |cx| self.cell.submit(cx, self.submission));
+        cx.push(move |cx| self.cell.submit_for(cx, self.purpose, self.submission));
     }
 }
 

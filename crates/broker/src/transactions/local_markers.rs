@@ -4,6 +4,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use fencepost_coordinator::ordering::{Outcome, Purpose, wait_for};
 use fencepost_engine::{Cx, Gather, OpenTxn, Replica, Replicas, Tenure};
 use fencepost_protocol::messages::{WriteTxnMarkersRequest, write_txn_markers_request as wire};
 use fencepost_storage::MarkerAppend;
@@ -100,8 +101,10 @@ impl LocalMarkers {
 
     /// Whether the coordinator may complete the transaction before its marker in `replica` is durable.
     fn precedes_completion(&self, replica: &Replica, origin: &MarkerOrigin) -> bool {
-        let name = origin.coordinator_log.as_ref().filter(|_| replica.has_journal());
-        name.and_then(|name| self.replicas.get(name)).is_some_and(|log| replica.precedes(&log))
+        let Some(name) = &origin.coordinator_log else { return false };
+        let is_ordered =
+            || replica.has_journal() && self.replicas.get(name).is_some_and(|log| replica.precedes(&log));
+        wait_for(Purpose::Append, Outcome::Appended, replica.log_kind(), is_ordered).is_over()
     }
 
     /// What puts the result of one marker into its slot.

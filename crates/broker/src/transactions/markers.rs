@@ -14,6 +14,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use fencepost_coordinator::ordering::{Outcome, Purpose, wait_for};
 use fencepost_engine::{CoordinatorAppend, Cx, Gather, Lane, Task};
 use fencepost_protocol::messages::write_txn_markers_request as wire;
 use fencepost_storage::MarkerAppend;
@@ -61,14 +62,15 @@ pub(super) fn after_replay(
     if decided.is_empty() {
         return None;
     }
-    let is_ordered = precedes_all(cell, decided.iter().flat_map(|owed| &owed.partitions));
+    let is_ordered = || precedes_all(cell, decided.iter().flat_map(|owed| &owed.partitions));
+    let wait = wait_for(Purpose::Append, Outcome::Appended, cell.log_kind(), is_ordered);
     let cell = Arc::clone(cell);
     let send_markers = move |cx: &mut Cx| {
         for owed in decided {
             MarkerRound::send(cx, &cell, owed, RETRY_MS_MIN);
         }
     };
-    if is_ordered {
+    if wait.is_over() {
         cx.push(send_markers);
         return None;
     }

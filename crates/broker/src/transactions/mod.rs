@@ -27,19 +27,21 @@ pub(crate) mod witness;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 
+use fencepost_config::{BrokerConfig, InternalTopic, transaction_state_topic};
+use fencepost_coordinator::ordering::Purpose;
 use fencepost_engine::{Cx, Outage, Replicas, ShardCell, ShardHost, ShardLog, Shards, Submission, Task};
 use fencepost_events::{Asker, Event};
 use fencepost_peers::ControllerLink;
-use fencepost_protocol::ApiKey;
-use fencepost_protocol::messages::AddPartitionsToTxnRequest;
 use fencepost_storage::StorageError;
 use fencepost_transaction::{
-    Refusal, Reply, Request, ShardConfig, TransactionRecord, TransactionShard, TransactionState, append_code,
+    Refusal, Reply, Request, ShardConfig, TransactionRecord, TransactionShard, TransactionState,
+    TransactionalId, TxnMetadata, append_code,
 };
 use fencepost_types::{ErrorCode, Offset, ProducerEpoch, ProducerId, Sequence, TopicPartition};
 
 use crate::cluster::appliers::{Applier, Change, ChangedConfigs};
 use crate::cluster::view::ClusterView;
+use crate::coordinators::CoordinatorHost;
 use crate::probe::ProbeSlot;
 use budget::IdBudget;
 use completing::Completing;
@@ -128,7 +130,7 @@ pub(crate) fn cell_for_id(
 
 impl Applier for TransactionCoordinator {
     fn apply(&self, cx: &mut Cx, change: &Change) -> Result<(), StorageError> {
-        change.move_shards(cx, self, &self.host.replicas, || TransactionShard::new(self.host.shard_config()));
+        change.move_shards(cx, self, &self.host.replicas, || self.host.empty_shard());
         Ok(())
     }
 
@@ -143,6 +145,22 @@ impl Applier for TransactionCoordinator {
 
     fn activate(self: Arc<Self>, cx: &mut Cx) {
         Shards::activate(&self, cx);
+    }
+}
+
+impl CoordinatorHost for TransactionHost {
+    type Replayable = Vec<(TransactionalId, TxnMetadata)>;
+
+    fn internal_topic(config: &BrokerConfig) -> InternalTopic {
+        transaction_state_topic(config)
+    }
+
+    fn empty_shard(&self) -> TransactionShard {
+        TransactionShard::new(self.shard_config())
+    }
+
+    fn replayable(shard: &TransactionShard) -> Self::Replayable {
+        shard.as_loaded().map(|(id, txn)| (id.clone(), txn)).collect()
     }
 }
 
@@ -172,12 +190,6 @@ impl ShardHost for TransactionHost {
         txn.map_or(i32::MAX, |txn| txn.timeout_ms).min(self.cluster.config().request_timeout_ms).into()
     }
 
-    fn is_batched(&self, asker: &Asker) -> bool {
-        self.may_fail_over()
-            && asker.request.api == ApiKey::AddPartitionsToTxn.name()
-            && asker.request.api_version >= AddPartitionsToTxnRequest::TRANSACTIONS_FROM
-    }
-
     /// Transactional ids are independent of each other.
     fn depends_on(shard: &TransactionShard, request: &Request) -> Option<Offset> {
         let offset = shard.offset_of(producer_of(request)?);
@@ -197,11 +209,8 @@ impl ShardHost for TransactionHost {
         }
     }
 
-    /// A partition leader in this process adds a partition in order to append to it, and responds only when that is durable.
-    fn replies_early(cell: &TransactionCell, request: &Request, asker: Option<&Asker>) -> bool {
-        let Request::AddPartitions(add) = request else { return false };
-        let appends = |api| api == ApiKey::Produce.name() || api == ApiKey::TxnOffsetCommit.name();
-        asker.is_some_and(|asker| appends(asker.request.api)) && precedes_all(cell, &add.partitions)
+    fn precedes_appends(cell: &TransactionCell, request: &Request) -> bool {
+        matches!(request, Request::AddPartitions(add) if precedes_all(cell, &add.partitions))
     }
 
     fn describe_load(shard: &TransactionShard, event: Event) -> Event {
@@ -246,18 +255,19 @@ impl ShardHost for TransactionHost {
         markers::after_replay(cx, cell, shard, records)
     }
 
-    fn refused(
+    fn refused_for(
         cell: &Arc<TransactionCell>,
         cx: &mut Cx,
+        purpose: Purpose,
         submission: Submission<TransactionShard>,
         refusal: Refusal,
     ) {
         if let Refusal::Completing { transactional_id, is_given_up: false } = &refusal
             && producer_of(&submission.request).is_some()
         {
-            cell.host.completing.park(cx, cell, transactional_id, submission);
+            cell.host.completing.park(cx, cell, transactional_id, purpose, submission);
         } else if refusal == Refusal::ProducerIdNeeded {
-            NeedsProducerId { cell: Arc::clone(cell), submission }.fetch(cx);
+            NeedsProducerId { cell: Arc::clone(cell), purpose, submission }.fetch(cx);
         } else {
             submission.refuse(cx, refusal);
         }
@@ -267,6 +277,7 @@ impl ShardHost for TransactionHost {
 /// A request that the shard can decide only with a fresh producer id.
 struct NeedsProducerId {
     cell: Arc<TransactionCell>,
+    purpose: Purpose,
     submission: Submission<TransactionShard>,
 }
 
@@ -287,7 +298,7 @@ impl NeedsProducerId {
             (Err(code), _) => self.submission.fail(cx, code),
             (Ok(fresh), Some(slot @ None)) => {
                 *slot = Some(fresh);
-                self.cell.submit(cx, self.submission);
+                self.cell.submit_for(cx, self.purpose, self.submission);
             }
             // One id at most, so that a shard that keeps asking cannot loop.
             (Ok(_), Some(Some(_)) | None) => self.submission.refuse(cx, Refusal::ProducerIdNeeded),

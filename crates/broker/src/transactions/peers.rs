@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use fencepost_coordinator::ordering::Purpose;
 use fencepost_engine::Cx;
 use fencepost_events::Asker;
 use fencepost_transaction::{AddPartitions, ProducerName, VerifyPartitions};
@@ -47,7 +48,7 @@ impl Verdict {
 pub(crate) fn add_or_verify(
     coordinator: &TransactionCoordinator,
     cx: &mut Cx,
-    asker: Asker,
+    (asker, purpose): (Asker, Purpose),
     producer: ProducerName<'_>,
     partitions: Vec<TopicPartition>,
     mode: AddOrVerify,
@@ -59,7 +60,7 @@ pub(crate) fn add_or_verify(
         Err(code) => return then(cx, Verdict(Err(code))),
     };
     let transactional_id = asker.transactional_id.clone().unwrap_or_else(|| transactional_id.into());
-    let attempt = Attempt::new(asker, producer_id, producer_epoch);
+    let attempt = Attempt { purpose, ..Attempt::new(asker, producer_id, producer_epoch) };
     match mode {
         AddOrVerify::Add(transaction_version) => {
             let add = AddPartitions {

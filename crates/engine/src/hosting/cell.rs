@@ -1,7 +1,7 @@
 //! A cell: one shard over one replica, for one tenure.
 //!
 //! ```text
-//! call ─► decide ─► append (one batch) ─► replay ─► absorb ─► wait for the high watermark ─► reply
+//! call ─► decide ─► append (one batch) ─► replay ─► absorb ─► wait as `wait_for` says ─► reply
 //! ```
 //!
 //! The shard's lock is held from `decide` until the wait is registered, and the replica's lock inside it for the append.
@@ -11,6 +11,7 @@ mod host;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use fencepost_coordinator::ordering::{LogKind, Outcome, Purpose, Wait, wait_for};
 use fencepost_coordinator::{Decision, LogPosition, Shard, Token};
 use fencepost_records::Batch;
 use fencepost_storage::MarkerAppend;
@@ -43,6 +44,7 @@ pub struct ShardCell<H: ShardHost> {
     pub tenure: Tenure,
     /// The end of the log that it was loaded from.
     pub(super) loaded_end: Offset,
+    log_kind: LogKind,
     state: Lock<CellState<H::Shard>>,
 }
 
@@ -114,6 +116,7 @@ where
             alarm: Alarm::default(),
         };
         Arc::new(Self {
+            log_kind: if host.may_fail_over() { LogKind::Replicated } else { replica.log_kind() },
             host,
             loaded_end: replica.log_end_offset(),
             replica,
@@ -145,10 +148,21 @@ where
 
     /// Has the shard decide a request, and carries out the decision.
     pub fn submit(self: &Arc<Self>, cx: &mut Cx, submission: Submission<S>) {
-        self.decide(cx, submission, PARKED_MAX);
+        self.submit_for(cx, Purpose::Respond, submission);
     }
 
-    fn decide(self: &Arc<Self>, cx: &mut Cx, mut submission: Submission<S>, parked_max: usize) {
+    /// [`Self::submit`] for a caller that says what it does with the reply.
+    pub fn submit_for(self: &Arc<Self>, cx: &mut Cx, purpose: Purpose, submission: Submission<S>) {
+        self.decide(cx, purpose, submission, PARKED_MAX);
+    }
+
+    fn decide(
+        self: &Arc<Self>,
+        cx: &mut Cx,
+        purpose: Purpose,
+        mut submission: Submission<S>,
+        parked_max: usize,
+    ) {
         let mut state = self.state.lock();
         if state.has_resigned || state.parked.len() >= parked_max {
             let code = if state.has_resigned { Self::moved() } else { ErrorCode::CoordinatorLoadInProgress };
@@ -158,20 +172,23 @@ where
         let token = self.prepare(&mut state, &mut submission.request);
         let decision = match state.shard.decide(cx.now, token, &submission.request) {
             Ok(decision) => decision,
-            Err(refusal) if self.host.may_fail_over() => {
-                return self.refuse_when_acknowledged(cx, &state.shard, submission, refusal);
-            }
             Err(refusal) => {
+                let outcome = Outcome::Refused { is_final: H::is_final(Err(&refusal)) };
+                let wait = wait_for(purpose, outcome, self.log_kind, || false);
+                if !wait.is_over() {
+                    return self.refuse_after(cx, wait, &state.shard, purpose, submission, refusal);
+                }
                 drop(state);
                 // After its disk has failed, the state may rest on records that are lost.
                 return match self.replica.leader_epoch_in(self.tenure) {
-                    Ok(_) => H::refused(self, cx, submission, refusal),
+                    Ok(_) => H::refused_for(self, cx, purpose, submission, refusal),
                     Err(code) => submission.fail(cx, H::append_error(code)),
                 };
             }
         };
-        state.parked.insert(token, submission.on_reply);
-        let code = match self.carry_out(cx, &mut state, &submission.request, decision, &submission.append) {
+        let Submission { request, append, on_reply, .. } = submission;
+        state.parked.insert(token, on_reply);
+        let code = match self.carry_out(cx, &mut state, purpose, &request, decision, &append) {
             Err(code) => H::append_error(code),
             // During shutdown, the request that would release this one may never come.
             Ok(()) if cx.kernel.health.is_stopping() => Self::moved(),
@@ -210,26 +227,22 @@ where
         Ok(decision.replies.pop().expect("a read is answered at once").1)
     }
 
-    fn refuse_when_acknowledged(
+    fn refuse_after(
         self: &Arc<Self>,
         cx: &mut Cx,
+        wait: Wait,
         shard: &S,
+        purpose: Purpose,
         submission: Submission<S>,
         refusal: S::Refusal,
     ) {
         let end = self.end_needed(cx, shard, &submission.request, &submission.append);
-        let limits = self.limits(cx, shard, &submission.request, &submission.append);
+        let limits = self.limits(cx, shard, purpose, &submission.request, &submission.append);
         let cell = Arc::clone(self);
-        self.answer_when_certain(
-            cx,
-            end,
-            limits,
-            H::is_final(Err(&refusal)),
-            move |cx, certain| match certain {
-                Ok(()) => H::refused(&cell, cx, submission, refusal),
-                Err(code) => submission.fail(cx, H::append_error(code)),
-            },
-        );
+        self.answer_when_certain(cx, end, limits, wait, move |cx, certain| match certain {
+            Ok(()) => H::refused_for(&cell, cx, purpose, submission, refusal),
+            Err(code) => submission.fail(cx, H::append_error(code)),
+        });
     }
 
     /// Append, replay, absorb, wait. An error means that the append failed and nothing has changed.
@@ -237,6 +250,7 @@ where
         self: &Arc<Self>,
         cx: &mut Cx,
         state: &mut CellState<S>,
+        purpose: Purpose,
         request: &S::Request,
         decision: Decision<S::Record, S::Soft, S::Reply>,
         append: &CoordinatorAppend,
@@ -254,17 +268,24 @@ where
         state.absorb(cx, soft);
         check_in_debug(&state.shard);
         pending.replies = state.unpark(replies);
-        if H::replies_early(self, request, append.asker.as_ref()) {
+        let outcome = if records.is_empty() {
+            Outcome::Unchanged { is_final: pending.replies.iter().any(|(_, reply)| H::is_final(Ok(reply))) }
+        } else {
+            Outcome::Appended
+        };
+        let wait = if H::replies_early(self, request, append.asker.as_ref()) {
+            wait_for(Purpose::Append, outcome, self.log_kind, || true)
+        } else {
+            wait_for(purpose, outcome, self.log_kind, || H::precedes_appends(self, request))
+        };
+        if wait.is_over() {
             pending.reply_early(cx);
         }
         if !pending.is_empty() {
-            // A record that the followers acknowledge confirms the leadership by itself.
-            let confirms =
-                records.is_empty() && pending.replies.iter().any(|(_, reply)| H::is_final(Ok(reply)));
-            let limits = self.limits(cx, &state.shard, request, append);
+            let limits = self.limits(cx, &state.shard, purpose, request, append);
             let cell = Arc::clone(self);
             let end = pending.end;
-            self.answer_when_certain(cx, end, limits, confirms, move |cx, certain| {
+            self.answer_when_certain(cx, end, limits, wait, move |cx, certain| {
                 cell.finish(cx, pending, certain)
             });
         }
@@ -331,9 +352,18 @@ where
         newest.map_or_else(|| self.replica.log_end_offset(), Offset::next)
     }
 
-    fn limits(&self, cx: &Cx, shard: &S, request: &S::Request, append: &CoordinatorAppend) -> Limits {
+    fn limits(
+        &self,
+        cx: &Cx,
+        shard: &S,
+        purpose: Purpose,
+        request: &S::Request,
+        append: &CoordinatorAppend,
+    ) -> Limits {
         let timeout_ms = self.host.commit_timeout_ms(shard, request);
-        if append.asker.as_ref().is_some_and(|asker| self.host.is_batched(asker)) {
+        if purpose == Purpose::RespondInBatch
+            || append.asker.as_ref().is_some_and(|asker| self.host.is_batched(asker))
+        {
             let patience_ms = self.replica.patience_ms(cx);
             // The followers that still respond may be enough for a confirmation.
             let confirmation_ms = if patience_ms > 0 { BATCHED_CONFIRMATION_MS } else { GRACE_MS };
@@ -342,17 +372,17 @@ where
         Limits { records_ms: timeout_ms, confirmation_ms: timeout_ms }
     }
 
-    /// Calls `then` once the log is acknowledged up to `end` and, if it `confirms`, once the leadership is confirmed.
+    /// Calls `then` once the log is acknowledged up to `end` and, if `wait` says so, once the leadership is confirmed.
     fn answer_when_certain(
         &self,
         cx: &mut Cx,
         end: Offset,
         limits: Limits,
-        confirms: bool,
+        wait: Wait,
         then: impl FnOnce(&mut Cx, Result<(), ErrorCode>) + Send + 'static,
     ) {
         let tenure = self.tenure;
-        let unconfirmed = (confirms && self.host.may_fail_over()).then(|| Arc::clone(&self.replica));
+        let unconfirmed = (wait == Wait::ConfirmedLeadership).then(|| Arc::clone(&self.replica));
         self.replica.wait_within(
             cx,
             end,
@@ -419,6 +449,11 @@ where
         change(&mut self.state.lock().shard);
     }
 
+    /// Whether other brokers can come to lead the shard's log.
+    pub fn log_kind(&self) -> LogKind {
+        self.log_kind
+    }
+
     /// The epoch in which this shard's decisions are sent to others. Errors: its tenure is over.
     pub fn coordinator_epoch(&self) -> Result<CoordinatorEpoch, ErrorCode> {
         self.replica.leader_epoch_in(self.tenure).map(|epoch| CoordinatorEpoch(epoch.0))
@@ -471,7 +506,8 @@ where
         if state.alarm.fire(cx, deadline) {
             drop(state);
             // No limit: a tick is what releases the requests of a full shard.
-            self.decide(cx, Submission::untyped(S::tick(), Box::new(|_, _| ())), usize::MAX);
+            let tick = Submission::untyped(S::tick(), Box::new(|_, _| ()));
+            self.decide(cx, Purpose::Respond, tick, usize::MAX);
             state = self.state.lock();
         }
         self.arm(cx, &mut state);

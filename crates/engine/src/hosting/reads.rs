@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use fencepost_coordinator::Shard;
+use fencepost_coordinator::ordering::{Outcome, Purpose, Wait, wait_for};
 use fencepost_types::ErrorCode;
 
 use super::ask::{Ask, AskResult, Submission};
@@ -59,13 +60,15 @@ impl<H: ShardHost> Read<H> {
             return self.catch_up(cx);
         }
         let cell = Arc::clone(&self.cell);
+        let outcome = Outcome::Unchanged { is_final: self.freshness == Freshness::Confirmed };
+        let wait = wait_for(Purpose::Respond, outcome, cell.log_kind(), || false);
         cell.replica.wait_within(
             cx,
             cell.loaded_end,
             cell.tenure,
             self.timeout_ms,
             move |cx, waited| match (waited, self.freshness) {
-                (Ok(()), Freshness::Confirmed) => self.confirm(cx),
+                (Ok(()), _) if wait == Wait::ConfirmedLeadership => self.confirm(cx),
                 (Ok(()), _) | (Err(ErrorCode::NotEnoughReplicasAfterAppend), Freshness::Inherited) => {
                     self.catch_up(cx)
                 }

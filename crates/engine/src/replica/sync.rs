@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 
+use fencepost_coordinator::ordering::LogKind;
 use fencepost_storage::{FlushScope, FlushTicket};
 use fencepost_types::Offset;
 
@@ -46,14 +47,19 @@ enum SyncPhase {
 }
 
 impl Replica {
+    /// Whether other brokers can come to lead its log.
+    pub fn log_kind(&self) -> LogKind {
+        if self.state.lock().log.config().is_replicated { LogKind::Replicated } else { LogKind::Local }
+    }
+
     /// Whether its directory has a journal. Without one it [precedes](Self::precedes) nothing.
     pub fn has_journal(&self) -> bool {
         self.directory().is_some_and(|directory| directory.log_dir.journal().is_some())
     }
 
     /// Whether a crash that keeps anything appended to `later` from now on also keeps all that this replica has now, and no
-    /// such append is acknowledged before that is durable. A step that depends on this replica's records then need not wait for
-    /// their sync.
+    /// such append is acknowledged before that is durable. This says nothing about followers:
+    /// [`wait_for`](fencepost_coordinator::ordering::wait_for) decides whether a step may rely on it.
     pub fn precedes(&self, later: &Self) -> bool {
         let directory = self.directory();
         // In this order: the guard must outlast the moment at which the journal has the records.

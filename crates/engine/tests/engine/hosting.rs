@@ -4,10 +4,14 @@ use std::convert::Infallible;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use fencepost_coordinator::ordering::Purpose;
 use fencepost_coordinator::{Decision, LogPosition, Record, Refusal, Shard, Token};
 use fencepost_engine::{
-    Ask, HighWatermarkRule, Lane, PartitionState, Replica, ShardHost, ShardLog, Shards, asks,
+    Ask, HighWatermarkRule, Lane, PartitionState, Replica, ShardCell, ShardHost, ShardLog, Shards,
+    Submission, asks,
 };
+use fencepost_events::Asker;
+use fencepost_storage::LogConfig;
 use fencepost_types::ErrorCode::{self, CoordinatorLoadInProgress, NotCoordinator};
 use fencepost_types::wire::DecodeError;
 use fencepost_types::{Deadline, LeaderEpoch, Now, PartitionIndex, Sequence};
@@ -87,7 +91,10 @@ impl Refusal for Full {
     }
 }
 
-struct CounterHost;
+#[derive(Default)]
+struct CounterHost {
+    replies_early: bool,
+}
 
 impl ShardLog for CounterHost {
     type Shard = Counter;
@@ -99,7 +106,16 @@ impl ShardLog for CounterHost {
     }
 }
 
-impl ShardHost for CounterHost {}
+/// Every hook is optional. These two claim that a journal orders the logs.
+impl ShardHost for CounterHost {
+    fn replies_early(cell: &ShardCell<Self>, _: &Request, _: Option<&Asker>) -> bool {
+        cell.host.replies_early
+    }
+
+    fn precedes_appends(_: &ShardCell<Self>, _: &Request) -> bool {
+        true
+    }
+}
 
 asks! {
     CounterHost, Request => Option<u32>;
@@ -116,8 +132,12 @@ struct Hosted {
 
 impl Hosted {
     fn new() -> Self {
-        let (engine, shards) = (Engine::new(), Shards::new("counters", CounterHost));
-        let replica = engine.open("counters", HighWatermarkRule::OwnDisk);
+        Self::with(CounterHost::default(), LogConfig::default())
+    }
+
+    fn with(host: CounterHost, log_config: LogConfig) -> Self {
+        let (engine, shards) = (Engine::new(), Shards::new("counters", host));
+        let replica = engine.open_with("counters", HighWatermarkRule::OwnDisk, log_config);
         shards.set_partition_count(1);
         let hosted = Self { engine, replica, shards, replies: Seen::new() };
         hosted.elect(0);
@@ -149,6 +169,31 @@ fn replies_wait_for_the_high_watermark() {
     assert_eq!(hosted.replies.take(), [Err(ErrorCode::PolicyViolation)]);
     hosted.engine.sync();
     assert_eq!(hosted.replies.take(), [1, 2, 3, 3].map(Ok));
+}
+
+/// C4: a reply runs ahead of the sync if its purpose or the host's hook says that an append follows. That never holds for a
+/// replicated log, even if the host does not say that it may fail over.
+#[test]
+fn only_a_local_log_replies_early() {
+    let cases =
+        [(Purpose::Respond, false, false), (Purpose::Append, false, true), (Purpose::Respond, true, true)];
+    for (purpose, replies_early, appends) in cases {
+        for is_replicated in [false, true] {
+            let hosted = Hosted::with(
+                CounterHost { replies_early },
+                LogConfig { is_replicated, ..LogConfig::default() },
+            );
+            let (cell, record) = (hosted.shards.cell_for("key").unwrap(), hosted.replies.recorder());
+            let submission = Submission::new::<CounterHost, _>(Request::Increment, move |_, reply| {
+                record(reply.map_err(|error| error.code()))
+            });
+            hosted.engine.enter(|cx| cell.submit_for(cx, purpose, submission));
+            let early = hosted.replies.take();
+            assert_eq!(!early.is_empty(), appends && !is_replicated, "{purpose:?}, {replies_early}");
+            hosted.engine.sync();
+            assert_eq!([early, hosted.replies.take()].concat(), [Ok(1)]);
+        }
+    }
 }
 
 /// A resignation fails waiting, parked and later requests, and cancels the timer. The next shard has what the log has.

@@ -50,11 +50,20 @@ impl Engine {
 
     /// Opens partition 0 of `topic` as leader in epoch 0.
     fn open(&self, topic: &str, high_watermark_rule: HighWatermarkRule) -> Arc<Replica> {
+        self.open_with(topic, high_watermark_rule, LogConfig::default())
+    }
+
+    fn open_with(
+        &self,
+        topic: &str,
+        high_watermark_rule: HighWatermarkRule,
+        log_config: LogConfig,
+    ) -> Arc<Replica> {
         let new = NewReplica {
             name: TopicPartition::new(topic, 0),
             topic_id: Uuid::from_random(self.kernel.edge.random()),
             leader_epoch: LeaderEpoch(0),
-            log_config: LogConfig::default(),
+            log_config,
             config: ReplicaConfig {
                 high_watermark_rule,
                 rules: Default::default(),

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use fencepost_config::is_internal;
+use fencepost_coordinator::ordering::Purpose;
 use fencepost_engine::{ConnectionId, Cx, Gather};
 use fencepost_events::Asker;
 use fencepost_protocol::messages::AddPartitionsToTxnRequest;
@@ -126,12 +127,12 @@ impl AddPartitionsJob {
             let code = Attempt::new(asker, producer.producer_id, producer.producer_epoch).doubtful(cx);
             return self.results.put(cx, self.slot, codes(&self.entry, |_| code));
         }
-        let mode = match self.client {
-            Some(_) => AddOrVerify::Add(TransactionVersion::V0),
-            None => AddOrVerify::before_append(!self.entry.verify_only),
+        let (mode, purpose) = match self.client {
+            Some(_) => (AddOrVerify::Add(TransactionVersion::V0), Purpose::Respond),
+            None => (AddOrVerify::before_append(!self.entry.verify_only), Purpose::RespondInBatch),
         };
         let finish = Box::new(|cx: &mut Cx, verdict| self.finish(cx, &verdict));
-        add_or_verify(&node.transactions, cx, asker, producer, partitions, mode, finish);
+        add_or_verify(&node.transactions, cx, (asker, purpose), producer, partitions, mode, finish);
     }
 
     /// Step 3: turns the verdict into a code for each partition.

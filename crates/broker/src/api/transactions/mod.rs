@@ -9,6 +9,7 @@ pub(crate) mod write_markers;
 
 use std::sync::Arc;
 
+use fencepost_coordinator::ordering::Purpose;
 use fencepost_engine::Cx;
 use fencepost_events::Asker;
 use fencepost_protocol::messages::{
@@ -66,6 +67,7 @@ pub(crate) fn init_producer_id(node: &Node, cx: &mut Cx, exchange: Exchange, req
         asker: Asker { is_admin_fence, ..exchange.asker(Some(Arc::clone(&ask.transactional_id))) },
         producer: expected.map(|it| (it.producer_id, it.producer_epoch)),
         asked: None,
+        purpose: Purpose::Respond,
     };
     let bumped = expected.and_then(|expected| ProducerName::after_bump(&ask.transactional_id, expected));
     if bumped.is_some_and(|it| is_doubtful(&node.transactions, exchange.connection.id, it, &Step::Add)) {
@@ -190,5 +192,6 @@ pub(crate) fn add_offsets_to_txn(
     let added = move |_: &mut Cx, verdict: Verdict| {
         respond(exchange, verdict.of(&partition).err().unwrap_or(ErrorCode::None))
     };
-    add_or_verify(&node.transactions, cx, asker, producer, partitions, add, Box::new(added));
+    let caller = (asker, Purpose::Respond);
+    add_or_verify(&node.transactions, cx, caller, producer, partitions, add, Box::new(added));
 }

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use fencepost_coordinator::ordering::Purpose;
 use fencepost_engine::{ConnectionId, Cx, Lane};
 use fencepost_events::Asker;
 use fencepost_peers::{Answer, Channel, Network, Outgoing, PeerError, error_code};
@@ -61,7 +62,8 @@ impl Coordinators {
         cluster.leader_of(&self.local.partition_for(id).ok()?).filter(|leader| *leader != cluster.node_id)
     }
 
-    /// [`peers::add_or_verify`], wherever the coordinator runs.
+    /// [`peers::add_or_verify`], wherever the coordinator runs. `then` appends to the partitions, and reports success only
+    /// once they have acknowledged that.
     pub(crate) fn add_or_verify(
         &self,
         cx: &mut Cx,
@@ -79,7 +81,8 @@ impl Coordinators {
             });
         }
         let Some(coordinator) = self.remote(producer.transactional_id) else {
-            return peers::add_or_verify(&self.local, cx, asker, producer, partitions, mode, then);
+            let caller = (asker, Purpose::Append);
+            return peers::add_or_verify(&self.local, cx, caller, producer, partitions, mode, then);
         };
         let config = self.local.host.cluster.config();
         let verification = Verification {

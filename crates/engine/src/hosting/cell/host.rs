@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use fencepost_coordinator::Shard;
+use fencepost_coordinator::ordering::Purpose;
 use fencepost_events::{Asker, Event};
 use fencepost_types::Offset;
 
@@ -21,8 +22,8 @@ pub trait ShardHost: ShardLog + Send + Sync + Sized + 'static {
         true
     }
 
-    /// Whether other brokers take turns at leading the logs. A successor may lack what is not acknowledged, so a refusal then
-    /// waits for the high watermark too.
+    /// Whether other brokers take turns at leading the logs. A successor may lack what is not acknowledged, so reads then
+    /// leave that out. Answers from a replicated log wait for its followers whatever this says.
     fn may_fail_over(&self) -> bool {
         false
     }
@@ -33,7 +34,7 @@ pub trait ShardHost: ShardLog + Send + Sync + Sized + 'static {
     }
 
     /// Whether `asker` is another broker, whose other producers wait behind this request. It then waits only while the
-    /// followers respond.
+    /// followers respond. A caller can say the same with [`Purpose::RespondInBatch`].
     fn is_batched(&self, _asker: &Asker) -> bool {
         false
     }
@@ -51,11 +52,18 @@ pub trait ShardHost: ShardLog + Send + Sync + Sized + 'static {
 
     /// Called under the shard's lock once a decision's records are appended. Whether its replies need not wait for them,
     /// because all that their caller does is to append to logs that the shard's [precedes](crate::Replica::precedes).
+    /// It stands for [`Purpose::Append`] and [`Self::precedes_appends`] together, so it has no effect on a replicated log.
     fn replies_early(
         _cell: &ShardCell<Self>,
         _request: &<Self::Shard as Shard>::Request,
         _asker: Option<&Asker>,
     ) -> bool {
+        false
+    }
+
+    /// Called under the shard's lock, for [`Purpose::Append`]. Whether the shard's log [precedes](crate::Replica::precedes)
+    /// every log that the caller of `request` appends to.
+    fn precedes_appends(_cell: &ShardCell<Self>, _request: &<Self::Shard as Shard>::Request) -> bool {
         false
     }
 
@@ -103,5 +111,16 @@ pub trait ShardHost: ShardLog + Send + Sync + Sized + 'static {
         refusal: <Self::Shard as Shard>::Refusal,
     ) {
         submission.refuse(cx, refusal);
+    }
+
+    /// [`Self::refused`] for a host that submits again with the caller's purpose.
+    fn refused_for(
+        cell: &Arc<ShardCell<Self>>,
+        cx: &mut Cx,
+        _purpose: Purpose,
+        submission: Submission<Self::Shard>,
+        refusal: <Self::Shard as Shard>::Refusal,
+    ) {
+        Self::refused(cell, cx, submission, refusal);
     }
 }
