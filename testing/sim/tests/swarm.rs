@@ -78,6 +78,10 @@ fn every_actor_reaches_its_paths_on_one_broker() {
         "client: Plain renewal NONE",
         "client: Scram login NONE",
         "observer: waits for a transaction",
+        "teller: repeats several requests",
+        "idempotent: repeats several requests",
+        "retention: removes records",
+        "inspector: rehearses a crash",
         "fault: power-cut-mid-step",
         "fault: kill-mid-step",
     ];
