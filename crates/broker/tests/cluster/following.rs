@@ -99,6 +99,22 @@ fn a_former_leader_truncates_its_uncommitted_tail() {
     assert_eq!(topics.map(|topic| topic.partitions[0].fetch_offset).min(), Some(1));
 }
 
+/// It ignores the high watermark in the response that makes it truncate, so its fetch session must send that again.
+#[test]
+fn a_follower_learns_the_high_watermark_after_a_truncation() {
+    let c = pair(&[], &[]);
+    assert_eq!(c.produce("t", 0, -1, &["a"]), 0);
+    c.cut(1, 2);
+    assert_eq!(c.produce("t", 0, 1, &["lost"]), 0);
+    // Its high watermark was never checkpointed.
+    c.kill(1);
+    c.heal();
+    c.run_until(|| c.leader("t", 0) == 2);
+    rejoin(&c, 1);
+    c.advance_ms(2_000);
+    assert_eq!(c.node(1).standing("t", 0).high_watermark, Offset(1));
+}
+
 /// The new leader has copied a compacted log, whose batches must still tell where the next epoch began.
 #[test]
 fn an_uncommitted_tail_in_a_compacted_gap_is_truncated() {

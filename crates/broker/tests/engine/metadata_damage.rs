@@ -354,6 +354,27 @@ fn an_interrupted_first_start() {
     panic!("a start takes more than 2,000 calls");
 }
 
+/// The second startup snapshots what the first has left unsynced, and a power cut can keep only that snapshot.
+#[test]
+fn a_producer_snapshot_alone_is_no_sign_of_use() {
+    let world = World::new();
+    world.kill();
+    for calls in 0.. {
+        world.disk.restore(&TestDisk::default());
+        world.disk.faults.power_off_at(calls, true);
+        assert!(world.try_start().is_err(), "the start has ended without a record");
+        if world.disk.files().iter().any(|path| path == LOG) && !world.disk.content(LOG).is_empty() {
+            break;
+        }
+    }
+    world.disk.kill();
+    world.disk.put(LOG, &[]);
+    let snapshot = fencepost_partition::ProducerStates::new(Offset(1)).encode_snapshot();
+    world.disk.put("__cluster_metadata-0/00000000000000000001.snapshot", &snapshot);
+    world.try_start().unwrap();
+    world.create_topic("a", 1);
+}
+
 /// A controller write starts only after the previous one is durable. A crash can therefore tear only the last
 /// write, and an invalid batch before a valid one must be damage.
 #[test]

@@ -50,6 +50,27 @@ fn a_deposed_leader_reports_nothing() {
     assert_no_alarm(&cluster);
 }
 
+/// The same for a leader that was alone in its ISR, and whose successor was only eligible (KIP-966).
+#[test]
+fn a_leader_deposed_by_an_eligible_replica_reports_nothing() {
+    let cluster = Cluster::with(4, &[COORDINATES, HEAL]);
+    cluster.create_topic(TRANSACTION_STATE_TOPIC, &[&[1]], &[("min.insync.replicas", "1")]);
+    cluster.create_topic("t", &[&[3, 2, 4]], &[("min.insync.replicas", "2")]);
+    let producer = begun(&cluster, "x");
+    cluster.stop(4);
+    cluster.stop(2);
+    cluster.advance_ms(100);
+    assert_eq!(cluster.isr("t", 0), [3]);
+    cluster.cut(3, QUORUM);
+    cluster.start_all(&[2, 4]);
+    cluster.run_until(|| cluster.leader("t", 0) == 2 && cluster.isr("t", 0).len() == 2);
+    producer.end(5, true);
+    cluster.advance_ms(20_000);
+    assert_eq!(aborted(&cluster), Some(0));
+    assert_eq!(cluster.node(3).standing("t", 0).open_transactions, 1);
+    assert_no_alarm(&cluster);
+}
+
 /// The coordinator owes no marker to a topic that is deleted, of which the leader has not heard.
 #[test]
 fn the_leader_of_a_deleted_topic_reports_nothing() {
