@@ -16,6 +16,8 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use fencepost_types::Millis;
 
+use crate::text_file::TEXT_FILE_BYTES_MAX;
+
 /// The kinds of failure that callers handle differently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum DiskErrorKind {
@@ -270,12 +272,23 @@ impl Eq for FilePart {}
 /// A held lock, released on drop.
 pub trait DiskLock: Send + Sync + fmt::Debug {}
 
+/// Opens a file; `None` if it does not exist.
+pub(crate) fn open_if_there(disk: &dyn Disk, path: &str) -> DiskResult<Option<Arc<dyn DiskFile>>> {
+    match disk.open(path) {
+        Err(error) if error.kind == DiskErrorKind::NotFound => Ok(None),
+        opened => opened.map(Some),
+    }
+}
+
+/// Reads a text file; `None` if it does not exist. Invalid UTF-8 becomes replacement characters.
+pub(crate) fn read_text(disk: &dyn Disk, path: &str) -> DiskResult<Option<String>> {
+    let content = read_whole(disk, path, TEXT_FILE_BYTES_MAX)?;
+    Ok(content.map(|content| String::from_utf8_lossy(&content).into_owned()))
+}
+
 /// Reads a whole file; `None` if it does not exist. A file longer than `bytes_max` is an error.
 pub(crate) fn read_whole(disk: &dyn Disk, path: &str, bytes_max: u64) -> DiskResult<Option<Bytes>> {
-    let file = match disk.open(path) {
-        Err(error) if error.kind == DiskErrorKind::NotFound => return Ok(None),
-        opened => opened?,
-    };
+    let Some(file) = open_if_there(disk, path)? else { return Ok(None) };
     let bytes = file.bytes()?;
     if bytes > bytes_max {
         let text = format!("{bytes} bytes, more than the {bytes_max} that such a file may have");

@@ -3,6 +3,7 @@
 use fencepost_types::limits::TOPIC_NAME_CHARS_MAX;
 use fencepost_types::{Offset, TopicPartition};
 
+pub(crate) const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
 pub(crate) const EPOCH_FILE: &str = "leader-epoch-checkpoint";
 pub(crate) const METADATA_FILE: &str = "partition.metadata";
 /// An empty file in a partition's directory, in which a sync has failed. Kafka ignores it.

@@ -70,7 +70,7 @@ pub use disk::{
 pub use error::{AppendError, FollowError, ReadError, Shortage, StorageError};
 pub use fetched::{BatchFault, FetchedBatches};
 pub use file_name::{PartitionDirKind, is_topic_name};
-pub use journal::{Journal, JournalReplay};
+pub use journal::{Journal, JournalReplay, JournaledBatches};
 pub use log::{AbortSearch, LogSearch, SearchStep};
 pub use log::{
     AppendOutcome, Appended, Counted, Cut, FlushScope, FlushTicket, FoundTimestamp, FutureLog, FuturePiece,

@@ -12,24 +12,22 @@ use fencepost_types::{Now, Offset, TopicPartition, Uuid};
 use crate::checkpoint_copy;
 use crate::config::LogConfig;
 use crate::disk::{
-    Disk, DiskErrorKind, DiskLock, DiskResult, join, read_whole, remove_if_there, replace_unsynced,
-    write_atomically,
+    Disk, DiskErrorKind, DiskLock, join, read_text, remove_if_there, replace_unsynced, write_atomically,
 };
 use crate::error::StorageError;
 use crate::failed_syncs::remember_failed_syncs;
-use crate::file_name::{PartitionDirKind, retired_dir};
+use crate::file_name::{CLEAN_SHUTDOWN, PartitionDirKind, retired_dir};
 use crate::journal::Journal;
 use crate::lock::Lock;
 use crate::log::{CleanerEntries, Log, METADATA_FILE, Recovery};
 use crate::text_file::{
-    MetaProperties, TEXT_FILE_BYTES_MAX, format_clean_shutdown, format_offsets, parse_clean_shutdown,
-    parse_offsets, parse_partition_metadata,
+    MetaProperties, format_clean_shutdown, format_offsets, parse_clean_shutdown, parse_offsets,
+    parse_partition_metadata,
 };
 
 pub use offsets::LogOffsets;
 
 const META_PROPERTIES: &str = "meta.properties";
-const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
 const LOCK: &str = ".lock";
 const METADATA_TOPIC: &str = "__cluster_metadata";
 /// Subdirectories that are not partitions: Kafka's cache of remote indexes, and what a file system puts at its root.
@@ -440,10 +438,4 @@ fn whose(disk: &dyn Disk, new: MetaProperties) -> Result<(MetaProperties, Owed),
     }
     meta.directory_id = new.directory_id;
     Ok((meta, Owed::DirectoryId))
-}
-
-/// Reads a text file; `None` if it does not exist. Invalid UTF-8 becomes replacement characters.
-fn read_text(disk: &dyn Disk, path: &str) -> DiskResult<Option<String>> {
-    let content = read_whole(disk, path, TEXT_FILE_BYTES_MAX)?;
-    Ok(content.map(|content| String::from_utf8_lossy(&content).into_owned()))
 }

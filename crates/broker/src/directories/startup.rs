@@ -165,6 +165,13 @@ pub(crate) fn report_replay(directory: &str, replay: &JournalReplay) {
     for (file, bytes) in &replay.cuts {
         tracing::warn!(directory, file, bytes, "truncated the end of a log, which was never acknowledged");
     }
+    for (file, reason) in &replay.omitted_cuts {
+        tracing::warn!(
+            directory,
+            file,
+            "kept the end of a log that the journal does not confirm, because {reason}; if the machine has crashed, a transaction may be torn"
+        );
+    }
     for (file, reason) in &replay.skipped {
         tracing::warn!(
             directory,

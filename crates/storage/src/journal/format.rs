@@ -16,6 +16,8 @@ use bytes::{Buf, BufMut};
 use fencepost_types::{LeaderEpoch, Offset, Uuid};
 
 pub(super) const JOURNAL_FILE: &str = "fencepost.journal";
+/// An empty file that exists only while the journal durably does, so that the journal's loss is noticed (data format 4).
+pub(super) const JOURNALED_FILE: &str = ".fencepost_journaled";
 pub(super) const SECTOR_BYTES: usize = 512;
 pub(super) const PAYLOAD_BYTES: usize = CRC_AT - PAYLOAD_AT;
 
@@ -40,19 +42,26 @@ pub(super) fn header(capacity: u64) -> Vec<u8> {
     header
 }
 
-/// The capacity that a header names, or what is wrong with it.
-pub(super) fn parse_header(sector: &[u8]) -> Result<u64, String> {
+/// What the first sector of a journal says.
+pub(super) enum Header {
+    Intact { capacity: u64 },
+    Damaged,
+    OtherFormat(u16),
+}
+
+pub(super) fn parse_header(sector: &[u8]) -> Header {
     let fields = sector.strip_prefix(MAGIC).filter(|_| sector.len() == SECTOR_BYTES);
-    let mut fields = fields.ok_or("it has no header")?;
+    let Some(mut fields) = fields else { return Header::Damaged };
     let format = fields.get_u16();
     let capacity = u64::from(fields.get_u32());
-    if format != FORMAT {
-        return Err(format!("it has format {format}, and this version reads format {FORMAT}"));
+    let crc = crc32c::crc32c(&sector[..SECTOR_BYTES - fields.len()]);
+    if format != FORMAT && fields.get_u32() == crc {
+        Header::OtherFormat(format)
+    } else if capacity > 0 && sector == header(capacity) {
+        Header::Intact { capacity }
+    } else {
+        Header::Damaged
     }
-    if capacity == 0 || sector != header(capacity) {
-        return Err("its header is damaged".to_owned());
-    }
-    Ok(capacity)
 }
 
 /// Where a sector lies in the file.
@@ -139,9 +148,9 @@ pub(super) fn parse_sector(sector: &[u8; SECTOR_BYTES]) -> Slot {
     if is_sound { Slot::Intact(label) } else { Slot::Damaged(number) }
 }
 
-/// The payload of an intact sector.
-pub(super) fn payload(sector: &[u8], label: Label) -> &[u8] {
-    &sector[PAYLOAD_AT..][..usize::from(label.used)]
+/// The payload of a sector, with its padding.
+pub(super) fn payload(sector: &[u8; SECTOR_BYTES]) -> &[u8] {
+    &sector[PAYLOAD_AT..CRC_AT]
 }
 
 /// Names a segment's `.log` file. The topic id tells it from that of an earlier topic of the same name.

@@ -15,18 +15,23 @@
 //! decision is durable, and both share one sync (decision 85).
 
 mod format;
+mod inspect;
 mod replay;
+mod ring;
+mod survey;
+mod verdict;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
 use crate::disk::{Disk, DiskError, DiskErrorKind, DiskFile, DiskResult, remove_if_there, write_atomically};
 use crate::lock::Lock;
-use format::{JOURNAL_FILE, SECTOR_BYTES, sectors_for};
+use format::{JOURNAL_FILE, JOURNALED_FILE, SECTOR_BYTES, sectors_for};
 
 pub(crate) use format::{SegmentName, Write};
-pub(crate) use replay::Checkpointed;
+pub use inspect::JournaledBatches;
 pub use replay::JournalReplay;
+pub(crate) use survey::Checkpointed;
 
 /// The most that one log adds to a group. Beyond it, a sync of its own segment costs less than writing everything twice.
 pub(crate) const LOG_BYTES_MAX: usize = 64 * 1024;
@@ -339,11 +344,7 @@ impl Journal {
         let added = allocated.clamp(FIRST_SECTORS, GROWTH_SECTORS_MAX).min(self.capacity - allocated);
         let zeros = vec![0; added as usize * SECTOR_BYTES];
         let grown = match file {
-            // A file under the journal's name always has its header.
-            None => {
-                write_atomically(&*self.disk, JOURNAL_FILE, &[format::header(self.capacity), zeros].concat())
-                    .and_then(|()| self.disk.open(JOURNAL_FILE))
-            }
+            None => self.create(&zeros),
             Some(file) => self.extend(&*file, allocated, &zeros).map(|()| file),
         };
         let mut state = self.state.lock();
@@ -356,6 +357,14 @@ impl Journal {
             Err(error) => return Err(error),
         }
         Ok(())
+    }
+
+    fn create(&self, zeros: &[u8]) -> DiskResult<Arc<dyn DiskFile>> {
+        // A file under the journal's name always has its header.
+        write_atomically(&*self.disk, JOURNAL_FILE, &[&format::header(self.capacity), zeros].concat())?;
+        self.disk.create(JOURNALED_FILE)?;
+        self.disk.sync_dir("")?;
+        self.disk.open(JOURNAL_FILE)
     }
 
     fn extend(&self, file: &dyn DiskFile, allocated: u64, zeros: &[u8]) -> DiskResult<()> {
@@ -383,6 +392,8 @@ impl Journal {
         // No later maintenance makes a new file.
         self.state.lock().appends_until_growth = u32::MAX;
         remove_if_there(&*self.disk, &format!("{JOURNAL_FILE}.tmp"))?;
+        remove_if_there(&*self.disk, JOURNALED_FILE)?;
+        self.disk.sync_dir("")?;
         remove_if_there(&*self.disk, JOURNAL_FILE)?;
         self.disk.sync_dir("")
     }

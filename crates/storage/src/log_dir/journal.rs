@@ -19,19 +19,30 @@ impl LogDir {
             recovery_point: self.offset(Checkpoint::RecoveryPoint, partition),
             clean_end: self.offset(Checkpoint::Cleaner, partition),
         };
-        Ok(JournalReplay::plan(&*self.disk, self.was_clean(), &checkpointed)?)
+        JournalReplay::plan(&*self.disk, "", self.was_clean(), &checkpointed)
     }
 
-    /// Carries out a plan, even that of a damaged journal, and leaves only Kafka's files in use.
+    /// Carries out a plan, even that of a damaged journal, and leaves only Kafka's files in use. After a plan with damage or a
+    /// doubt, [look](Self::look) at the directory again.
     ///
     /// Errors: the disk fails or is full. Nothing is lost then, and a new plan continues the work.
     pub fn replay(&self, plan: &mut JournalReplay) -> Result<(), StorageError> {
-        Ok(plan.run(&*self.disk)?)
+        plan.restore(&*self.disk)?;
+        if !plan.holes.is_empty() {
+            // Above the recovery point a hole would pass for a torn tail, and all that follows it would be cut.
+            let mut points = self.checkpoints[&Checkpoint::RecoveryPoint].clone();
+            for (partition, hole) in &plan.holes {
+                let point = points.entry(partition.clone()).or_default();
+                *point = hole.end.max(*point);
+            }
+            self.write_checkpoint(Checkpoint::RecoveryPoint, || points)?;
+        }
+        Ok(plan.finish(&*self.disk)?)
     }
 
     /// Plans and carries out the replay of an intact journal. [`Self::take_over`] does this too, without a report.
     ///
-    /// Errors: those of [`Self::replay`]; [`StorageError::Corrupt`] for a damaged journal, before anything is changed.
+    /// Errors: those of [`Self::replay`]; [`StorageError::Corrupt`] for a damaged, missing or doubtful journal, before anything is changed.
     pub fn replay_journal(&self) -> Result<Option<JournalReplay>, StorageError> {
         let Some(mut plan) = self.plan_replay()? else { return Ok(None) };
         plan.check()?;

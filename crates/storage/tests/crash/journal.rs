@@ -1,5 +1,7 @@
 //! Several logs that share a journal, on a disk that loses and tears writes.
 
+mod replay;
+
 use std::sync::Arc;
 
 use fencepost_kit::{CrashModel, ErrorRates, Rng, TestDisk};

@@ -16,6 +16,7 @@ fn lose_markers(x: &Producer, version: i16, committed: bool) {
     world.kill();
     // Its replay would bring the markers back.
     world.disk.remove("fencepost.journal").unwrap();
+    world.disk.remove(".fencepost_journaled").unwrap();
     for path in
         before.files().iter().filter(|path| path.starts_with("t-") || path.starts_with("__consumer_offsets-"))
     {
