@@ -4,7 +4,10 @@
 use fencepost_storage::{DirEntry, Disk, DiskError, DiskErrorKind, PartitionDirKind};
 
 use crate::index_file::{bad_name, dump_offset_index, dump_time_index};
-use crate::kind::{FileKind, base_offset, file_name, leftover_of, snapshot_id};
+use crate::journal::{check_replay, dump_journal};
+use crate::kind::{
+    FileKind, JOURNAL, base_offset, file_name, is_brokers_own, is_journal, leftover_of, snapshot_id,
+};
 use crate::log_file::dump_log;
 use crate::options::DumpOptions;
 use crate::output::{Output, Stop, Summary, Walked};
@@ -59,6 +62,12 @@ impl Run<'_, '_> {
         let files: Vec<&str> =
             entries.iter().filter(|entry| !entry.is_dir).map(|entry| entry.name.as_str()).collect();
         self.whole(path, &files)?;
+        if files.contains(&"meta.properties") && !self.options.like_kafka {
+            check_replay(self.disk, path, files.contains(&JOURNAL), self.output)?;
+            if files.contains(&JOURNAL) {
+                self.file(&format!("{path}/{JOURNAL}"), None)?;
+            }
+        }
         let mut ordered: Vec<(u8, i64, FileKind, &str)> =
             files.iter().filter_map(|name| order(name)).collect();
         ordered.sort_unstable();
@@ -90,8 +99,9 @@ impl Run<'_, '_> {
             );
             self.output.problem(&Problem::notice("leftovers", text))?;
         }
-        let known =
-            |name: &str| leftover_of(name).is_some() || FileKind::of_name(name).is_some() || name == ".lock";
+        let known = |name: &str| {
+            leftover_of(name).is_some() || FileKind::of_name(name).is_some() || is_brokers_own(name)
+        };
         for name in files.iter().filter(|name| !known(name)) {
             let text = format!("{name} has an unknown file type");
             self.output.problem(&Problem::notice("unknown-file", text))?;
@@ -172,7 +182,8 @@ impl Run<'_, '_> {
             bytes: opened.as_ref().ok().map(FileWindow::bytes),
         };
         self.output.file(head.clone())?;
-        let is_unknown = kind == FileKind::Unknown || (self.options.like_kafka && !kind.is_known_to_kafka());
+        let is_unknown = (kind == FileKind::Unknown && !is_journal(name))
+            || (self.options.like_kafka && !kind.is_known_to_kafka());
         // Kafka's tool ignores a name of an unknown type without looking whether the file exists.
         let is_as_kafka = self.options.like_kafka && !self.options.problems_only;
         if is_unknown && (opened.is_ok() || is_as_kafka) {
@@ -182,6 +193,7 @@ impl Run<'_, '_> {
         }
         self.has_checked = true;
         let walked = match opened {
+            Ok(_) if is_journal(name) => dump_journal(self.disk, path, self.options, self.output),
             Ok(file) => self.content(file, &head, check),
             Err(error) => Err(Stop::Disk(error)),
         };

@@ -103,6 +103,19 @@ impl FileKind {
     }
 }
 
+/// The journal of a log directory. It has no [`FileKind`], because programs may match on all of those.
+pub(crate) const JOURNAL: &str = "fencepost.journal";
+
+/// Whether this is the journal, or one that a replay has set aside.
+pub(crate) fn is_journal(name: &str) -> bool {
+    matches!(name.strip_prefix(JOURNAL), Some("" | ".kept"))
+}
+
+/// Whether this is a lock, or another file that a broker keeps for itself.
+pub(crate) fn is_brokers_own(name: &str) -> bool {
+    name == ".lock" || name.starts_with("fencepost.") || name.starts_with(".fencepost_")
+}
+
 /// The name without its temporary suffix, if it has one.
 pub(crate) fn leftover_of(name: &str) -> Option<&str> {
     LEFTOVER_SUFFIXES.into_iter().find_map(|suffix| name.strip_suffix(suffix))

@@ -3,7 +3,7 @@
 //! ```text
 //!  paths ─► directory.rs ─► log_file.rs   ─► batches, records ─► content.rs (decoders by layout/)
 //!             │             index_file.rs ─► entries, compared with the log beside them
-//!             │             txn_index.rs, snapshot.rs, producer_windows.rs, text_file.rs
+//!             │             txn_index.rs, snapshot.rs, producer_windows.rs, text_file.rs, journal.rs
 //!             ▼                  │ Row, Problem
 //!        partition_check.rs      ▼
 //!                             Sink ─► render/: Kafka's text, JSON, a table
@@ -14,7 +14,7 @@
 //! - D2: it never panics on file content: unreadable data is reported as a [`Problem`], and the dump continues
 //!   with the next file.
 //! - D3: memory is bounded whatever a file announces: 64 KiB of each open file, one batch of at most 128 MiB and its records
-//!   where records are read, a record of at most a million values, a text file of at most 32 MiB.
+//!   where records are read, a record of at most a million values, a text file of at most 32 MiB, the live entries of a journal.
 //!
 //! Source: Kafka DumpLogSegments.
 #![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm))]
@@ -27,6 +27,7 @@ mod batches;
 mod content;
 mod directory;
 mod index_file;
+mod journal;
 mod kind;
 mod layout;
 mod log_file;

@@ -7,7 +7,7 @@ use fencepost_records::{Attributes, BatchHeader, CompressionType, TimestampType}
 use fencepost_types::{Millis, Offset};
 
 use crate::Json;
-use crate::kind::FileKind;
+use crate::kind::{FileKind, file_name, is_journal};
 
 /// The file that the rows after it come from.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,6 +22,13 @@ pub struct FileHead {
     pub snapshot_id: Option<(i64, i32)>,
     /// Its length in bytes, where it could be opened.
     pub bytes: Option<u64>,
+}
+
+impl FileHead {
+    /// The name of its type in the output.
+    pub(crate) fn kind_name(&self) -> &'static str {
+        if is_journal(file_name(&self.path)) { "journal" } else { self.kind.name() }
+    }
 }
 
 /// One thing found in a file.

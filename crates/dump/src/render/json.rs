@@ -93,7 +93,7 @@ impl Sink for JsonText<'_> {
 }
 
 fn head(file: &FileHead) -> Vec<(&'static str, Json)> {
-    let mut fields = vec![("kind", Json::text(file.kind.name()))];
+    let mut fields = vec![("kind", Json::text(file.kind_name()))];
     fields.extend(file.bytes.map(|bytes| ("bytes", Json::Int(bytes as i64))));
     match file.snapshot_id {
         Some((offset, epoch)) => {

@@ -79,7 +79,7 @@ impl Sink for TableText<'_> {
         self.shapes.clear();
         let blank = if self.has_file { "\n" } else { "" };
         self.has_file = true;
-        write!(self.out, "{blank}{} ({}", one_line(&file.path), file.kind.name())?;
+        write!(self.out, "{blank}{} ({}", one_line(&file.path), file.kind_name())?;
         if let Some(bytes) = file.bytes {
             write!(self.out, ", {bytes} bytes")?;
         }
