@@ -73,7 +73,7 @@ pub use fencepost_metadata::lifecycle::{BrokerState, FENCE_WAIT_MS, Rejection};
 pub use fencepost_transaction::{HangingReason, Remedy};
 pub use hanging::{HangingCounts, HangingTransaction};
 pub use life::reload::Reloaded;
-pub use life::repair::{DamagedLog, Repair};
+pub use life::repair::{DamagedLog, Repair, RepairKeeps};
 pub use observe::census::{Census, DirectoryCensus, PartitionCensus, TopicCensus, TransactionCensus};
 pub use observe::cluster_lag::{ClusterLag, LagGroups, PeerCalls};
 pub use observe::lag::{GroupLag, LagLimits, LagReport, PartitionLag, RecordsLeft};

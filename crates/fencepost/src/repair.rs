@@ -1,9 +1,9 @@
-//! `fencepost repair`: cuts the damage out of the logs of a stopped broker, so that it serves them again.
+//! `fencepost repair`: takes the damage out of the logs of a stopped broker, so that it serves them again.
 
-use clap::Args;
+use clap::{Args, ValueEnum};
 use fencepost_cli::{Failure, Plan, Program, Session, Spec, Table};
 use fencepost_inspect::view::Partition;
-use fencepost_server::{DamagedLog, Repair, plan_repair, run_repair};
+use fencepost_server::{DamagedLog, Repair, RepairKeeps, plan_repair_keeping, run_repair};
 
 use crate::serve::{SettingsArguments, read_settings};
 
@@ -16,7 +16,9 @@ fencepost_inspect::view! {
         checked: usize,
         /// The damaged ones.
         partitions: Vec<Damaged>,
-        /// The transactions that the cuts touch.
+        /// Each range of offsets that goes while the batches around it stay.
+        losses: Vec<Loss>,
+        /// The transactions that lose or may lose a batch.
         transactions: Vec<Touched>,
         /// The journals that a crash has left. They are replayed first, except with `--dry-run`.
         journals: Vec<Journal>,
@@ -25,8 +27,25 @@ fencepost_inspect::view! {
     struct Journal {
         /// Its log directory.
         directory: String,
-        /// Why only its beginning can be replayed.
+        /// What is wrong with it.
         damage: Option<String>,
+        /// Why it is unknown whether another broker has used the directory since the crash.
+        doubt: Option<String>,
+        /// Whether entries may be lost. The last records of any partition may have been among them.
+        may_lack_entries: bool,
+        /// The bytes that its replay brings back.
+        restored_bytes: u64,
+    }
+
+    struct Loss {
+        /// Such as `orders/0`.
+        partition: String,
+        /// Its first offset.
+        first_offset: i64,
+        /// Its last offset.
+        last_offset: i64,
+        /// What is wrong there.
+        problem: String,
     }
 
     struct Damaged {
@@ -36,6 +55,8 @@ fencepost_inspect::view! {
         directory: String,
         /// The first thing that is wrong, with its file.
         problem: String,
+        /// `intact` if only the `losses` go, or `prefix` if the log is cut.
+        keeps: &'static str,
         /// The first offset that goes; none if no record does.
         first_offset: Option<i64>,
         /// The last offset that goes, as far as checkpoints and intact batches tell.
@@ -63,7 +84,9 @@ fencepost_inspect::view! {
         records_cut: Option<u64>,
         /// `commit` or `abort`: its producer's next readable marker, which goes too.
         marker_cut: Option<&'static str>,
-        /// `left_open` if it begins before the cut, `removed` if after it, or `state_reverted` for a cut in `__transaction_state`.
+        /// `commit` or `abort`: the marker that ends it after the repair, unless the log is cut.
+        outcome: Option<&'static str>,
+        /// `loses_records`, `marker_restored`, `aborted_in_doubt` or `left_open`. With a cut: `left_open` if it begins before the cut, `removed` if after it, or `state_reverted` in `__transaction_state`.
         effect: &'static str,
     }
 }
@@ -74,22 +97,35 @@ pub struct RepairArguments {
     /// The partitions to check and repair [default: all].
     #[arg(value_name = "TOPIC/PARTITION")]
     partitions: Vec<Partition>,
+    /// What a damaged log keeps [default: intact, or prefix if the partition has other replicas].
+    #[arg(long, value_enum, value_name = "WHAT")]
+    keep: Option<Keep>,
     #[command(flatten)]
     settings: SettingsArguments,
 }
 
+#[derive(Clone, Copy, ValueEnum)]
+enum Keep {
+    /// Every intact batch, at its offset.
+    Intact,
+    /// The batches before the first damage.
+    Prefix,
+}
+
 impl Program for RepairArguments {
-    const SPEC: Spec = Spec::new("repair", "Cut the damage out of a stopped broker's logs, and keep what is cut")
+    const SPEC: Spec = Spec::new("repair", "Take the damage out of a stopped broker's logs, and keep all that is intact")
         .examples(&[
             ("See which offsets and transactions would go", "repair --data fencepost-data --dry-run"),
             ("Bring an offline partition back", "repair orders/0 --config server.properties"),
+            ("End a log before its damage instead", "repair orders/0 --data fencepost-data --keep prefix"),
         ])
         .prints::<Report>(&[
             Table::new(
                 "partitions",
-                "partition FIRST-CUT=first_offset LAST-CUT=last_offset bytes +next_offset +directory problem kept_in",
+                "partition FIRST-CUT=first_offset LAST-CUT=last_offset bytes +next_offset +directory problem kept_in +keeps",
             ),
-            Table::new("transactions", "partition transactional_id producer_id first_offset records_cut marker_cut effect"),
+            Table::new("transactions", "partition transactional_id producer_id first_offset records_cut marker_cut effect outcome"),
+            Table::new("losses", "partition FIRST-LOST=first_offset LAST-LOST=last_offset problem"),
         ])
         .offline()
         .changes();
@@ -98,7 +134,13 @@ impl Program for RepairArguments {
         let hint = "stop the broker, and give this command the same --config, --data and -X as `serve`";
         let settings = read_settings(&self.settings, None, None).map_err(Failure::local)?;
         let only: Vec<_> = self.partitions.into_iter().map(|it| (it.topic, it.partition)).collect();
-        let plan = || plan_repair(&settings, &only).map_err(|error| Failure::local(error).hint(hint));
+        let keeps = match self.keep {
+            Some(Keep::Intact) => RepairKeeps::Intact,
+            Some(Keep::Prefix) => RepairKeeps::Prefix,
+            None => RepairKeeps::ByReplicas,
+        };
+        let plan =
+            || plan_repair_keeping(keeps, &settings, &only).map_err(|error| Failure::local(error).hint(hint));
         let mut repair = plan()?;
         let journals = settle_journals(session, &repair)?;
         if !journals.is_empty() && !session.is_dry_run() {
@@ -124,36 +166,88 @@ impl Program for RepairArguments {
     }
 }
 
-/// Lists the journals. The replay of a damaged one needs a confirmation.
+/// Lists the journals. The replay of one that a startup refuses needs a confirmation.
 fn settle_journals(session: &Session, repair: &Repair) -> Result<Vec<Journal>, Failure> {
     let mut journals = Vec::new();
-    for (directory, damage) in repair.journals() {
-        if let Some(damage) = damage {
+    for (directory, replay) in repair.replays() {
+        let journal = Journal {
+            directory: directory.to_owned(),
+            damage: replay.damage.clone(),
+            doubt: replay.doubt.clone(),
+            may_lack_entries: replay.may_lack_entries,
+            restored_bytes: replay.restored_bytes,
+        };
+        let problems = [
+            replay.damage.as_ref().map(|damage| format!("the journal of {directory}: {damage}")),
+            replay.doubt.as_ref().map(|doubt| format!("another broker may have used {directory}: {doubt}")),
+        ];
+        problems.iter().flatten().for_each(|problem| session.warn(problem));
+        if replay.may_lack_entries {
+            session.warn("if the machine has crashed, the last acknowledged records of a partition may be lost unnoticed, and a transaction may be torn");
+        }
+        for (file, reason) in &replay.skipped {
+            session.warn(format!(
+                "{file} is not restored, because {reason}; acknowledged records may be missing"
+            ));
+        }
+        for (file, reason) in &replay.omitted_cuts {
+            session.warn(format!("{file} keeps an unconfirmed end, because {reason}; if the machine has crashed, a transaction may be torn"));
+        }
+        if problems.iter().any(Option::is_some) {
             let effect = format!(
-                "The journal of {directory} is replayed only in part: {damage}. If the machine has crashed, the last \
-                 acknowledged records may be lost, and a transaction may be torn."
+                "The replay restores {} bytes in {directory} (unacknowledged ends cut: {}, ranges of offsets lost: {}).",
+                replay.restored_bytes,
+                replay.cuts.len(),
+                replay.holes.len()
             );
             if session.is_dry_run() {
-                session.warn(effect);
+                session.note(effect);
             } else {
                 session.approve(&Plan::dangerous(effect))?;
             }
         }
-        journals.push(Journal { directory: directory.to_owned(), damage: damage.map(str::to_owned) });
+        journals.push(journal);
     }
     Ok(journals)
 }
 
 /// What the repair of one log does, for the confirmation.
 fn effect(log: &DamagedLog) -> String {
-    let (damaged, losses) = (Damaged::of(log), log.losses());
+    let losses = log.losses();
     let transactions =
         (losses.transactions.len() + log.reverted_ids.len()) as u64 + losses.unlisted_transactions;
-    let offsets = match damaged.first_offset.zip(damaged.last_offset) {
-        Some((first, last)) => format!("offsets {first} to {last}"),
-        None => "no readable record".to_owned(),
+    let cut = is_cut(log).then_some(losses.first_offset..losses.end_offset).filter(|cut| !cut.is_empty());
+    let ranges = losses.ranges.iter().map(|range| &range.offsets).chain(&cut).take(RANGES_ASKED_MAX);
+    let mut ranges: Vec<_> = ranges.map(|range| format!("{} to {}", range.start, range.end.0 - 1)).collect();
+    ranges.extend((losses.ranges.len() > RANGES_ASKED_MAX).then(|| "and more".to_owned()));
+    let offsets = if ranges.is_empty() {
+        "no readable record".to_owned()
+    } else {
+        format!("offsets {}", ranges.join(", "))
     };
-    format!("{} loses {offsets} (bytes: {}, transactions: {transactions}).", damaged.partition, losses.bytes)
+    format!("{} loses {offsets} (bytes: {}, transactions: {transactions}).", name_of(log), losses.bytes)
+}
+
+fn is_cut(log: &DamagedLog) -> bool {
+    let losses = log.losses();
+    losses.ranges.is_empty() && (losses.bytes > 0 || losses.end_offset > losses.first_offset)
+}
+
+/// A journal's holes are in the logs once it is replayed, so only a dry run lists them as its own.
+fn losses_of(repair: &Repair) -> Vec<Loss> {
+    let holes = repair.replays().flat_map(|(_, replay)| &replay.holes);
+    let holes = holes
+        .map(|(name, offsets)| (name, offsets, "the journal has them damaged, and the segment lacks them"));
+    let ranges = repair.damaged.iter().flat_map(|log| {
+        log.losses().ranges.iter().map(|range| (log.partition(), &range.offsets, range.problem.as_str()))
+    });
+    let losses = holes.chain(ranges).map(|(name, offsets, problem)| Loss {
+        partition: format!("{}/{}", name.topic, name.partition),
+        first_offset: offsets.start.0,
+        last_offset: offsets.end.0 - 1,
+        problem: problem.to_owned(),
+    });
+    losses.collect()
 }
 
 impl Report {
@@ -161,15 +255,21 @@ impl Report {
         let mut transactions = Vec::new();
         for log in &repair.damaged {
             let losses = log.losses();
-            transactions.extend(losses.transactions.iter().map(|txn| Touched {
-                partition: name_of(log),
-                transactional_id: repair.transactional_ids.get(&txn.producer_id).map(ToString::to_string),
-                producer_id: Some(txn.producer_id.0),
-                first_offset: Some(txn.first_offset.0),
-                records_cut: Some(txn.records),
-                marker_cut: txn.marker.map(|result| if result.is_commit() { "commit" } else { "abort" }),
-                effect: if txn.first_offset < losses.first_offset { LEFT_OPEN } else { "removed" },
-            }));
+            for txn in &losses.transactions {
+                let marker = txn.marker.map(|result| if result.is_commit() { "commit" } else { "abort" });
+                let effect_of_cut =
+                    if txn.first_offset < losses.first_offset { LEFT_OPEN } else { "removed" };
+                transactions.push(Touched {
+                    partition: name_of(log),
+                    transactional_id: repair.transactional_ids.get(&txn.producer_id).map(ToString::to_string),
+                    producer_id: Some(txn.producer_id.0),
+                    first_offset: Some(txn.first_offset.0),
+                    records_cut: Some(txn.records),
+                    marker_cut: marker.filter(|_| txn.effect.is_none()),
+                    outcome: marker.filter(|_| txn.effect.is_some()),
+                    effect: txn.effect.map_or(effect_of_cut, |effect| effect.name()),
+                });
+            }
             transactions.extend(log.reverted_ids.iter().map(|id| Touched {
                 partition: name_of(log),
                 transactional_id: Some(id.to_string()),
@@ -177,6 +277,7 @@ impl Report {
                 first_offset: None,
                 records_cut: None,
                 marker_cut: None,
+                outcome: None,
                 effect: "state_reverted",
             }));
         }
@@ -184,6 +285,7 @@ impl Report {
             repaired,
             checked: repair.checked,
             partitions: repair.damaged.iter().map(Damaged::of).collect(),
+            losses: losses_of(repair),
             transactions,
             journals: Vec::new(),
         }
@@ -200,11 +302,15 @@ impl Report {
                 log.partition, log.unlisted_transactions
             ));
         }
-        if self.partitions.is_empty() {
+        if self.partitions.is_empty()
+            && self.journals.iter().any(|it| it.damage.is_some() || it.doubt.is_some())
+        {
+            session.note(format!("logs checked besides the journal: {}", self.checked));
+        } else if self.partitions.is_empty() {
             session.note(format!("no damage found (logs checked: {})", self.checked));
         } else if !self.repaired {
             session.note("dry run: nothing was changed");
-        } else if self.partitions.iter().any(|log| log.first_offset.is_some()) {
+        } else if self.partitions.iter().any(|log| log.keeps == PREFIX) {
             session.hint("new records reuse the offsets that were cut; move groups beyond them back with `fencepost group seek`");
         }
         if self.repaired && self.transactions.iter().any(|txn| txn.effect == LEFT_OPEN) {
@@ -216,6 +322,9 @@ impl Report {
 }
 
 const RETRY: &str = "nothing is lost; remove the cause and run this command again";
+/// The most lost ranges of a log that the confirmation lists.
+const RANGES_ASKED_MAX: usize = 10;
+const PREFIX: &str = "prefix";
 const LEFT_OPEN: &str = "left_open";
 
 impl Damaged {
@@ -226,9 +335,10 @@ impl Damaged {
             partition: name_of(log),
             directory: log.directory.clone(),
             problem: log.problem().to_owned(),
+            keeps: if is_cut(log) { PREFIX } else { "intact" },
             first_offset: has_offsets.then_some(losses.first_offset.0),
             last_offset: has_offsets.then_some(losses.end_offset.0 - 1),
-            next_offset: losses.first_offset.0,
+            next_offset: losses.next_offset.0,
             bytes: losses.bytes,
             unlisted_transactions: losses.unlisted_transactions,
             kept_in: log.kept_in.clone(),

@@ -78,7 +78,7 @@ pub use log::{
     RetentionReason, Retired, SegmentCheck, TimestampSearch, inspect_log,
 };
 pub use log::{Cleanable, CleanerConfig, Cleaning, CleaningReport, CleaningStep, CleaningTurn};
-pub use log::{CutTxn, ExpectedLog, Losses, Salvage, for_each_intact_batch};
+pub use log::{CutTxn, ExpectedLog, Losses, LostRange, Salvage, TxnEffect, for_each_intact_batch};
 pub use log_dir::{Checkpoint, LogDir, LogOffsets, PartitionDir};
 pub use memory_disk::MemoryDisk;
 pub use scan::batch_facts;

@@ -281,10 +281,25 @@ impl LogDir {
     ) -> Result<Log, StorageError> {
         let recovery = self.recovery_of(&partition);
         let mut log = Log::open(self.disk.clone(), partition, topic_id, config, recovery, now)?;
+        if !log.recovery_report().gaps.is_empty() {
+            self.record_gaps(&log)?;
+        }
         log.cleaner_entries = self.cleaner_entries.clone();
         log.update_high_watermark(recovery.high_watermark);
         self.share_journal(&mut log);
         Ok(log)
+    }
+
+    /// Writes the cleaner entry by which recovery accepts the gaps of `log`, before a recovery point beyond them makes them damage.
+    fn record_gaps(&self, log: &Log) -> Result<(), StorageError> {
+        self.write_checkpoints(&[Checkpoint::Cleaner], || {
+            let text = read_text(&*self.disk, Checkpoint::Cleaner.file())?;
+            let mut offsets = LogOffsets::default();
+            offsets.cleaner_checkpoints = text.as_deref().and_then(parse_offsets).unwrap_or_default();
+            offsets.cleaner_checkpoints.remove(log.partition());
+            offsets.add(log);
+            Ok(offsets)
+        })
     }
 
     fn recovery_of(&self, partition: &TopicPartition) -> Recovery {

@@ -60,7 +60,7 @@ struct Order {
 
 impl Order {
     /// Whether the batch may come next. An exact duplicate of the previous batch is harmless (see
-    /// `Log::recover_segment`).
+    /// `BatchOrder`).
     fn admits(&self, header: &BatchHeader) -> bool {
         let goes_on = header.base_offset >= self.from && header.last_offset() < self.end;
         goes_on || self.previous.as_ref() == Some(header)

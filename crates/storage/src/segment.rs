@@ -22,7 +22,7 @@ pub(crate) struct LargestTimestamp {
 }
 
 /// After a clean shutdown, startup verifies the checksums of the newest batches up to this size.
-const TAIL_CHECKED_BYTES_MAX: usize = 64 * 1024;
+pub(crate) const TAIL_CHECKED_BYTES_MAX: usize = 64 * 1024;
 
 /// This many entries share a write to an index file. Reads use those in memory, and recovery rebuilds the active segment's.
 const INDEX_ENTRIES_GATHERED: usize = 32;
@@ -177,32 +177,6 @@ impl Segment {
         let named = self.base_offset.plus(i64::from(entry.relative_offset));
         let found = self.search_from(entry.position as u64).next()?;
         Ok(found.is_some_and(|batch| batch.header.last_offset() == named))
-    }
-
-    /// Whether the file is valid from the last index entry to its end. With `is_contiguous`, its offsets must also
-    /// reach the next segment.
-    pub(crate) fn ends_whole(&self, is_contiguous: bool) -> DiskResult<bool> {
-        let last_entry = self.offset_index.last();
-        let mut walk = self.walk_from(last_entry.map_or(0, |entry| entry.position as u64));
-        let mut end_offset = self.base_offset;
-        while let Some(batch) = walk.next()? {
-            end_offset = batch.header.next_offset();
-            if end_offset > self.end_offset || !walk.is_intact(&batch)? {
-                return Ok(false);
-            }
-        }
-        Ok(walk.position() == self.bytes && (end_offset == self.end_offset || !is_contiguous))
-    }
-
-    /// The end offset according to the headers after the last index entry; `None` if one is unreadable.
-    pub(crate) fn end_by_headers(&self) -> DiskResult<Option<Offset>> {
-        let last_entry = self.offset_index.last();
-        let mut scan = self.search_from(last_entry.map_or(0, |entry| entry.position as u64));
-        let mut end_offset = self.base_offset;
-        while let Some(batch) = scan.next()? {
-            end_offset = batch.header.next_offset();
-        }
-        Ok((scan.position() == self.bytes).then_some(end_offset))
     }
 
     /// Takes the largest timestamp from the time index.

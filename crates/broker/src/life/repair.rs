@@ -1,4 +1,4 @@
-//! `fencepost repair`: finds and cuts the damage in the logs of a stopped broker (decision 72).
+//! `fencepost repair`: finds and removes the damage in the logs of a stopped broker (decision 72).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,8 +10,8 @@ use fencepost_records::Batch;
 use fencepost_storage::{
     ExpectedLog, JournalReplay, LogConfig, LogDir, Losses, Salvage, StorageError, for_each_intact_batch,
 };
-use fencepost_transaction::TransactionRecord;
-use fencepost_types::{Now, ProducerId, TopicPartition};
+use fencepost_transaction::{TransactionRecord, TransactionState};
+use fencepost_types::{Now, ProducerEpoch, ProducerId, TopicPartition};
 
 use crate::cluster::metadata_log::{CheckedLog, format};
 use crate::cluster::observer::last_image;
@@ -33,6 +33,18 @@ pub struct Repair {
     /// The transactional ids of the producers that a cut touches, as far as this broker has them.
     pub transactional_ids: BTreeMap<ProducerId, Arc<str>>,
     directories: Vec<Directory>,
+}
+
+/// What the repair of a log keeps.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum RepairKeeps {
+    /// Every intact batch, at its offset.
+    Intact,
+    /// The batches before the first damage.
+    Prefix,
+    /// `Prefix` if the partition has other replicas, which can then supply the rest. Otherwise `Intact`.
+    ByReplicas,
 }
 
 /// A damaged log.
@@ -82,6 +94,17 @@ impl Repair {
         only: &[TopicPartition],
         random: &dyn Fn() -> u128,
     ) -> Result<Self, StartError> {
+        Self::plan_keeping(RepairKeeps::Prefix, disks, settings, only, random)
+    }
+
+    /// [`Self::plan`], which keeps a prefix of each log, with a choice.
+    pub fn plan_keeping(
+        keeps: RepairKeeps,
+        disks: &Disks,
+        settings: &BrokerSettings,
+        only: &[TopicPartition],
+        random: &dyn Fn() -> u128,
+    ) -> Result<Self, StartError> {
         let (node_id, is_standalone) = (settings.node_id, settings.statics.is_standalone());
         let first =
             format::look(Arc::clone(&disks.metadata), settings.cluster_id.as_deref(), node_id, random)?;
@@ -104,8 +127,15 @@ impl Repair {
             }
         }
         for name in names {
+            let cuts = match keeps {
+                RepairKeeps::Intact => false,
+                RepairKeeps::Prefix => true,
+                RepairKeeps::ByReplicas => {
+                    image.partition(&name.topic, name.partition).is_some_and(|it| it.replicas.len() > 1)
+                }
+            };
             match expected(&image, settings, &name) {
-                Some(expected) => repair.check(expected, has_every_directory),
+                Some(expected) => repair.check(expected, cuts, has_every_directory),
                 // Startup sets such a directory aside.
                 None if only.is_empty() => {}
                 None => return Err(StartError::Setting(format!("this broker has no replica of {name}"))),
@@ -117,9 +147,12 @@ impl Repair {
 
     /// The directories in which a crash has left a journal, each with that journal's damage, if it has any.
     pub fn journals(&self) -> impl Iterator<Item = (&str, Option<&str>)> {
-        self.directories
-            .iter()
-            .filter_map(|it| Some((it.path.as_str(), it.journal.as_ref()?.damage.as_deref())))
+        self.replays().map(|(path, replay)| (path, replay.damage.as_deref()))
+    }
+
+    /// Those directories, each with what the replay of its journal does.
+    pub fn replays(&self) -> impl Iterator<Item = (&str, &JournalReplay)> {
+        self.directories.iter().filter_map(|it| Some((it.path.as_str(), it.journal.as_ref()?)))
     }
 
     /// Replays those journals as far as they are intact, which leaves only Kafka's files. The logs need a new plan afterwards.
@@ -189,7 +222,7 @@ impl Repair {
         })
     }
 
-    fn check(&mut self, expected: ExpectedLog, has_every_directory: bool) {
+    fn check(&mut self, expected: ExpectedLog, cuts: bool, has_every_directory: bool) {
         let name = expected.partition.clone();
         let mut homes = self.directories.iter().filter(|it| it.partitions.contains(&name));
         let home = match (homes.next(), homes.next()) {
@@ -219,7 +252,16 @@ impl Repair {
             }
         };
         if let Some(home) = home {
-            match home.log_dir.plan_salvage(expected, &mut visit_cut) {
+            let planned = if cuts {
+                home.log_dir.plan_salvage(expected, &mut visit_cut)
+            } else {
+                home.log_dir.plan_patching(
+                    expected,
+                    &|id, epoch| self.has_only_committed(id, epoch),
+                    &mut visit_cut,
+                )
+            };
+            match planned {
                 Ok(None) => {}
                 Ok(Some(salvage)) => {
                     self.damaged.push(DamagedLog {
@@ -238,20 +280,45 @@ impl Repair {
     fn find_transactional_ids(&mut self) {
         let touched = self.damaged.iter().flat_map(|log| &log.losses().transactions);
         let wanted: BTreeSet<ProducerId> = touched.map(|txn| txn.producer_id).collect();
-        let mut visit = |batch: &Batch| {
-            for TransactionRecord { transactional_id, value } in transaction_records(batch) {
-                if let Some(producer_id) = value.map(|it| it.txn.producer_id).filter(|id| wanted.contains(id))
-                {
-                    self.transactional_ids.insert(producer_id, transactional_id);
-                }
+        if wanted.is_empty() {
+            return;
+        }
+        let mut ids = BTreeMap::new();
+        // The ids only label the producers, so a log that cannot be read must not stop the repair of another.
+        self.read_transaction_logs(&mut |TransactionRecord { transactional_id, value }| {
+            let producer_id = value.map(|it| it.txn.producer_id).filter(|id| wanted.contains(id));
+            ids.extend(producer_id.map(|id| (id, transactional_id)));
+        });
+        self.transactional_ids = ids;
+    }
+
+    /// Whether this broker's coordinators have a commit, and no abort, that may be of a producer's records at `epoch`.
+    fn has_only_committed(&self, producer_id: ProducerId, epoch: ProducerEpoch) -> bool {
+        // The end of a transaction may raise the epoch.
+        let epochs = epoch.0..=epoch.0.saturating_add(1);
+        let (mut has_committed, mut has_aborted) = (false, false);
+        let is_read = self.read_transaction_logs(&mut |record| {
+            let Some(txn) = record.value.map(|value| value.txn) else { return };
+            if txn.producer_id == producer_id && epochs.contains(&txn.producer_epoch.0) {
+                has_committed |=
+                    matches!(txn.state, TransactionState::PrepareCommit | TransactionState::CompleteCommit);
+                has_aborted |=
+                    matches!(txn.state, TransactionState::PrepareAbort | TransactionState::CompleteAbort);
             }
-        };
-        for Directory { log_dir, partitions, .. } in self.directories.iter().filter(|_| !wanted.is_empty()) {
+        });
+        is_read && has_committed && !has_aborted
+    }
+
+    /// Returns whether all could be read.
+    fn read_transaction_logs(&self, visit: &mut dyn FnMut(TransactionRecord)) -> bool {
+        let mut visit = |batch: &Batch| transaction_records(batch).for_each(&mut *visit);
+        let mut is_read = true;
+        for Directory { log_dir, partitions, .. } in &self.directories {
             for name in partitions.iter().filter(|name| &*name.topic == TRANSACTION_STATE_TOPIC) {
-                // The ids only label the producers, so a log that cannot be read must not stop the repair of another.
-                let _unnamed = for_each_intact_batch(&**log_dir.disk(), name, &mut visit);
+                is_read &= for_each_intact_batch(&**log_dir.disk(), name, &mut visit).is_ok();
             }
         }
+        is_read
     }
 }
 

@@ -22,11 +22,11 @@ use crate::kernel::deadlines::Lane;
 
 /// What an operator can do about a damaged log.
 const REMEDY: &str = "the partition is offline and its files are unchanged; restore the damaged file from a backup, or delete \
-    the topic; to keep the records before the damage, stop the broker and run `fencepost repair` with its settings";
+    the topic; to keep the intact records, stop the broker and run `fencepost repair` with its settings";
 
 /// What happens to a damaged log in a cluster.
 const REPLICATED_REMEDY: &str = "the replica is offline and its files are unchanged; it is copied again as soon as another \
-    replica leads; if none can, `fencepost repair` keeps the records before the damage; see docs/operations.md";
+    replica leads; if none can, `fencepost repair --keep intact` keeps the intact records; see docs/operations.md";
 
 /// What an operator can do about a log that was not found.
 const MISSING_REMEDY: &str = "the replica is offline; restore its files and restart, or give up its records with \

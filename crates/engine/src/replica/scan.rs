@@ -44,6 +44,10 @@ impl Scan {
             return Ok(None);
         }
         let slice = log.read(self.at, bytes_max, end, true).map_err(|error| error.code())?;
+        if slice.next_offset <= self.at && log.active_segment_base() == end {
+            // Recovery has accepted this gap before the empty active segment.
+            return Ok(None);
+        }
         if slice.next_offset <= self.at {
             // A wrong offset in a header hides the rest of the log, and partial state is worse than none.
             tracing::error!(partition = %self.partition, offset = %self.at, %end, "a log cannot be read to its end");

@@ -33,20 +33,52 @@ fn an_offline_partition_is_served_again() {
     broker.stop().unwrap();
 
     repair("payments/0").fails(1, "no replica of payments-0");
-    repair("").fails(2, "orders/0 loses offsets 3 to 5");
-    let planned = repair("--dry-run").data();
+    repair("").fails(2, "orders/0 loses offsets 3 to 3");
+    repair("--keep prefix").fails(2, "orders/0 loses offsets 3 to 5");
+    let planned = repair("--keep prefix --dry-run").data();
     let cut = &planned["partitions"][0];
     assert_eq!(json!([planned["repaired"], cut["first_offset"], cut["last_offset"]]), json!([false, 3, 5]));
     assert_eq!(column(&planned["transactions"], "transactional_id"), json!(["till-2"]));
     assert_eq!(column(&planned["transactions"], "marker_cut"), json!(["abort"]));
     assert_eq!(fs::read(&log).unwrap(), bytes);
 
-    let repaired = repair("orders/0 --yes").data();
+    let repaired = repair("orders/0 --keep prefix --yes").data();
     let kept_in = repaired["partitions"][0]["kept_in"].as_str().unwrap();
     assert_eq!(fs::read(format!("{kept_in}/00000000000000000000.log")).unwrap(), bytes);
     broker.restart().unwrap();
     broker.ok("produce orders next");
     assert_eq!(broker.ok("consume orders --exit"), "kept\nfirst\nnext\n");
+}
+
+/// Only the bad batches go. The log has no transaction index, so the coordinator's log shows that the lost marker was a commit.
+/// Covers: damage/repair-keeps-intact
+#[test]
+fn all_intact_records_stay() {
+    let directory = tempfile::tempdir().unwrap();
+    let broker = Broker(TestBroker::builder().data(directory.path()).topic("orders", 1).start().unwrap());
+    for record in ["damaged", "first --transactional-id till", "second --transactional-id till"] {
+        broker.ok(&format!("produce orders {record}"));
+    }
+    broker.ok("wait lso orders/0");
+    broker.stop().unwrap();
+    let log = directory.path().join("orders-0/00000000000000000000.log");
+    let mut bytes = fs::read(&log).unwrap();
+    let [damaged, first] =
+        [b"damag", b"first"].map(|text| bytes.windows(5).position(|it| it == text).unwrap());
+    bytes[damaged] ^= 1;
+    bytes[first + 6..][..78].fill(0);
+    fs::write(&log, &bytes).unwrap();
+
+    let repaired = run(&format!("repair --data {:?} -o json --yes", directory.path())).data();
+    assert_eq!(column(&repaired["losses"], "first_offset"), json!([0, 2]));
+    let txn = &repaired["transactions"][0];
+    assert_eq!(
+        json!([txn["transactional_id"], txn["effect"], txn["outcome"]]),
+        json!(["till", "marker_restored", "commit"])
+    );
+    broker.restart().unwrap();
+    broker.ok("produce orders next");
+    assert_eq!(broker.ok("consume orders --exit -f '%o %s,'"), "1 first,3 second,5 next,");
 }
 
 /// A wrong path is an error, and is not created.

@@ -1,6 +1,6 @@
 //! Repairing the logs of a stopped broker on the real disk.
 
-use fencepost_broker::{Edge, Repair};
+use fencepost_broker::{Edge, Repair, RepairKeeps};
 use fencepost_types::TopicPartition;
 
 use crate::clock::Clock;
@@ -12,6 +12,15 @@ use crate::threads::edge::RealEdge;
 
 /// Runs [`Repair::plan`] on the directories of `settings`, for the partitions given by topic and index or else for all.
 pub fn plan_repair(settings: &ServerSettings, only: &[(String, i32)]) -> Result<Repair, ServerError> {
+    plan_repair_keeping(RepairKeeps::Prefix, settings, only)
+}
+
+/// The same for [`Repair::plan_keeping`].
+pub fn plan_repair_keeping(
+    keeps: RepairKeeps,
+    settings: &ServerSettings,
+    only: &[(String, i32)],
+) -> Result<Repair, ServerError> {
     // Opening a disk would create the directory.
     if !matches!(&settings.storage, Storage::Directory(path) if path.join("meta.properties").exists()) {
         let path = settings.broker.log_dir_path.clone();
@@ -20,7 +29,9 @@ pub fn plan_repair(settings: &ServerSettings, only: &[(String, i32)]) -> Result<
     let only: Vec<_> =
         only.iter().map(|(topic, index)| TopicPartition::new(topic.as_str(), *index)).collect();
     let edge = RealEdge::new(Health::default(), None, None)?;
-    Ok(Repair::plan(&open_disks(settings, false)?, &settings.broker, &only, &|| edge.random())?)
+    Ok(Repair::plan_keeping(keeps, &open_disks(settings, false)?, &settings.broker, &only, &|| {
+        edge.random()
+    })?)
 }
 
 /// Runs [`Repair::run`].

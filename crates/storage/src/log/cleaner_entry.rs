@@ -30,20 +30,6 @@ impl Log {
         }
     }
 
-    /// Remembers the last gap that recovery has accepted for want of an entry.
-    pub(super) fn note_unrecorded_gap(&mut self) -> DiskResult<()> {
-        if !self.config.cleanup_policy.compact || self.cleaner_checkpoint.is_some() {
-            return Ok(());
-        }
-        for (segment, next) in self.segments.iter().zip(self.segments.iter().skip(1)).rev() {
-            if segment.end_by_headers()?.is_some_and(|end| self.is_gap(end, next.base_offset)) {
-                self.unrecorded_gap_end = Some(next.base_offset);
-                break;
-            }
-        }
-        Ok(())
-    }
-
     /// Makes the active segment durable before the next one exists, if recovery would take its lost end for a cleaner's gap.
     /// The durable end stays, because requests wait for the sync round that moves it.
     pub(super) fn sync_before_roll(&self) -> DiskResult<()> {

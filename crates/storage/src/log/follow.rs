@@ -7,7 +7,7 @@ use fencepost_records::{BatchHeader, MAGIC};
 use fencepost_types::{LeaderEpoch, Millis, Now, Offset};
 
 use super::Log;
-use super::order::SEGMENT_OFFSETS_MAX;
+use super::recovery::SEGMENT_OFFSETS_MAX;
 use crate::error::{FollowError, StorageError};
 use crate::fetched::{Entry, FetchedBatches, check_order, entries};
 use crate::scan::PlacedBatch;

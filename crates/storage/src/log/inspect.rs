@@ -4,11 +4,10 @@
 use fencepost_records::{Batch, MAGIC};
 use fencepost_types::{LeaderEpoch, Offset};
 
-use super::leftovers::offset_files;
 use super::torn::{has_unwritten_start, is_torn, whole_batch_after};
 use crate::disk::{Disk, DiskErrorKind, DiskFile, join};
 use crate::error::StorageError;
-use crate::file_name::{FileKind, FileStage};
+use crate::file_name::{FileKind, FileStage, OffsetFile};
 use crate::scan::{PlacedBatch, Scan};
 
 /// The result of inspecting a log.
@@ -60,10 +59,12 @@ pub fn inspect_log(
     count_from: Offset,
     visit: &mut dyn FnMut(&Batch) -> Result<(), String>,
 ) -> Result<Inspection, StorageError> {
-    let files = match offset_files(disk, directory) {
+    let entries = match disk.list(directory) {
         Err(error) if error.kind == DiskErrorKind::NotFound => return Ok(Inspection::default()),
         found => found?,
     };
+    let names = entries.iter().filter(|entry| !entry.is_dir).map(|entry| &entry.name);
+    let files: Vec<_> = names.filter_map(|name| Some((name, OffsetFile::parse(name)?))).collect();
     let of_kind = |kind: FileKind| {
         let live = files.iter().filter(move |(_, file)| file.stage == FileStage::Live && file.kind == kind);
         live.map(|(name, file)| (file.offset, join(directory, name))).collect::<Vec<_>>()

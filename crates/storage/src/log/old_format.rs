@@ -2,17 +2,11 @@
 
 use crate::disk::DiskFile;
 use crate::error::StorageError;
-use crate::segment::Segment;
 
 /// Maximum size at which a message is recognized as format 0 or 1.
 const OLD_MESSAGE_BYTES_MAX: u32 = 16 * 1024 * 1024;
 
 /// Rejects a segment that begins with a valid message of format 0 or 1. Treating it as torn would destroy its data.
-pub(super) fn refuse_old_format(segment: &Segment) -> Result<(), StorageError> {
-    refuse_old_file(&*segment.log, segment.log_path())
-}
-
-/// [`refuse_old_format`] for a segment that is not open.
 pub(super) fn refuse_old_file(log: &dyn DiskFile, path: &str) -> Result<(), StorageError> {
     const CHECKSUMMED_FROM: usize = 16;
     let start = log.read(0, CHECKSUMMED_FROM + 1)?;

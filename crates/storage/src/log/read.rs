@@ -112,11 +112,3 @@ pub(super) fn find_batch(segment: &Segment, offset: Offset) -> Result<Option<Pla
 pub(super) fn damaged(segment: &Segment, position: u64) -> StorageError {
     Fault::NoBatchAt(position).in_segment(segment)
 }
-
-/// The error for durable offsets that are missing after the segment's `end`.
-pub(super) fn missing(segment: &Segment, end: Offset, durable_end: Offset) -> StorageError {
-    StorageError::Corrupt {
-        path: segment.log_path().to_owned(),
-        problem: format!("offsets {end} to {} are missing, which were durable", durable_end.0 - 1),
-    }
-}

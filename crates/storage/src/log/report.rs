@@ -3,9 +3,10 @@
 use fencepost_types::Offset;
 
 use super::Log;
+use super::recovery::{Boundary, Source};
 use super::torn::whole_batch_after;
 use crate::disk::DiskResult;
-use crate::segment::Segment;
+use crate::scan::Scan;
 
 /// What recovery found and did. The caller should log a warning unless [`Self::is_quiet`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -47,22 +48,25 @@ pub struct Cut {
 }
 
 impl Cut {
-    /// A cut at `position` of a segment, with nothing counted yet.
-    pub(super) fn new(segment: &Segment, position: u64) -> Self {
-        Self {
-            path: segment.log_path().to_owned(),
-            position,
+    /// The cut of all that follows `end` in the first of `segments`.
+    pub(super) fn of(segments: &[Source], end: Boundary) -> DiskResult<Self> {
+        let mut cut = Self {
+            path: segments[0].path.clone(),
+            position: end.position,
             bytes: 0,
             batches: 0,
-            end_offset: segment.end_offset,
-            previous_end_offset: segment.end_offset,
-        }
+            end_offset: end.offset,
+            previous_end_offset: end.offset,
+        };
+        cut.count(&segments[0], end.position)?;
+        segments[1..].iter().try_for_each(|later| cut.count(later, 0))?;
+        Ok(cut)
     }
 
     /// Counts the contents of a segment from `position` on.
-    pub(super) fn count(&mut self, segment: &Segment, position: u64) -> DiskResult<()> {
+    fn count(&mut self, segment: &Source, position: u64) -> DiskResult<()> {
         self.bytes += segment.bytes - position;
-        let (mut walk, mut at) = (segment.walk_from(position), Some(position));
+        let (mut walk, mut at) = (Scan::walk(&*segment.file, position, segment.bytes), Some(position));
         while let Some(from) = at {
             walk.seek(from);
             while let Some(batch) = walk.next()? {
@@ -70,7 +74,8 @@ impl Cut {
                 self.previous_end_offset = self.previous_end_offset.max(batch.header.next_offset());
             }
             // More batches may follow a hole.
-            let next = whole_batch_after(&*segment.log, walk.position() + 1, segment.bytes, self.end_offset)?;
+            let next =
+                whole_batch_after(&*segment.file, walk.position() + 1, segment.bytes, self.end_offset)?;
             at = next.map(|(position, _)| position);
         }
         Ok(())

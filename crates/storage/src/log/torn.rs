@@ -22,7 +22,7 @@ const CHECKSUMMED_FROM: u64 = 21;
 /// Bytes read at a time.
 const CHUNK_BYTES: u64 = 64 * 1024;
 /// How far past a broken batch to search, byte by byte, for a valid one. Takes about a second.
-const SEARCHED_BYTES_MAX: u64 = 64 * 1024 * 1024;
+pub(super) const SEARCHED_BYTES_MAX: u64 = 64 * 1024 * 1024;
 /// Maximum offset distance to a batch found by that search, which is the offset range of a segment.
 const OFFSETS_AHEAD_MAX: i64 = i32::MAX as i64;
 

@@ -1,7 +1,7 @@
 //! The log directory's part in a [`Salvage`]: the checkpoints before it and after it.
 
 use fencepost_records::Batch;
-use fencepost_types::Now;
+use fencepost_types::{Now, ProducerEpoch, ProducerId};
 
 use super::{Checkpoint, LogDir, LogOffsets};
 use crate::error::StorageError;
@@ -18,7 +18,19 @@ impl LogDir {
         visit_cut: &mut dyn FnMut(&Batch),
     ) -> Result<Option<Salvage>, StorageError> {
         let recovery = self.recovery_of(&expected.partition);
-        Salvage::plan(&self.disk, expected, recovery, visit_cut)
+        Salvage::plan(&*self.disk, expected, recovery, None, visit_cut)
+    }
+
+    /// [`Self::plan_salvage`] that keeps the intact batches after the damage, wherever that is safe. `only_committed` tells
+    /// whether the coordinator's log has a commit, and no abort, that may be of a producer's records at an epoch.
+    pub fn plan_patching(
+        &self,
+        expected: ExpectedLog,
+        only_committed: &dyn Fn(ProducerId, ProducerEpoch) -> bool,
+        visit_cut: &mut dyn FnMut(&Batch),
+    ) -> Result<Option<Salvage>, StorageError> {
+        let recovery = self.recovery_of(&expected.partition);
+        Salvage::plan(&*self.disk, expected, recovery, Some(only_committed), visit_cut)
     }
 
     /// Carries out a plan, after [`Self::take_over`]. Returns the directory that keeps what was cut, if anything was.

@@ -1,38 +1,42 @@
-//! The offsets and transactions that a cut removes.
+//! The offsets and transactions that a repair removes.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use fencepost_partition::BatchContent;
 use fencepost_records::Batch;
 use fencepost_types::{Offset, ProducerId, TransactionResult};
 
-use super::sources::Sources;
-use super::survey::Survey;
-use crate::disk::DiskResult;
-use crate::file_name::{FileKind, FileStage};
-use crate::log::{Log, Recovery, read_snapshot};
+use super::markers::TxnEffect;
+use super::survey::{Place, Rules, Survey};
+use crate::disk::{Disk, DiskResult};
+use crate::log::read_snapshot;
 use crate::scan::facts_of;
 
 /// The most transactions that are listed although they go entirely. One that begins before the cut is always listed.
 const REMOVED_TXNS_LISTED_MAX: usize = 1_000;
 
-/// What a cut removes.
+/// What a repair removes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Losses {
-    /// The first offset that goes, which the next record gets.
+    /// The first offset that goes.
     pub first_offset: Offset,
     /// The offset after the last one that goes, as far as checkpoints and intact batches tell.
     pub end_offset: Offset,
+    /// The offset that the next record gets. After a cut it is `first_offset`.
+    pub next_offset: Offset,
+    /// What goes if the batches after the damage stay. A cut has none.
+    pub ranges: Vec<LostRange>,
     /// The bytes of batches that go.
     pub bytes: u64,
-    /// The transactions that are open at the cut or begin after it, by first offset.
+    /// The transactions that lose or may lose a batch, by first offset.
     pub transactions: Vec<CutTxn>,
     /// How many more go entirely.
     pub unlisted_transactions: u64,
 }
 
-/// A transaction that a cut touches.
+/// A transaction that a repair touches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct CutTxn {
@@ -44,23 +48,68 @@ pub struct CutTxn {
     pub records: u64,
     /// Its producer's next readable marker. A damaged one may precede that.
     pub marker: Option<TransactionResult>,
+    /// What becomes of it if the batches after the damage stay. `marker` is then its outcome after the repair.
+    pub effect: Option<TxnEffect>,
+}
+
+/// Offsets whose batches are dropped, while those around them stay.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct LostRange {
+    /// The offsets.
+    pub offsets: Range<Offset>,
+    /// The damaged bytes; 0 if the batches are missing.
+    pub bytes: u64,
+    /// What is wrong, with its file.
+    pub problem: String,
+}
+
+/// What a cut leaves.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Prefix {
+    /// The last batch. Without one, the log starts over.
+    pub(super) last: Option<Place>,
+    pub(super) end_offset: Offset,
+}
+
+impl Prefix {
+    pub(super) fn before_first_hole(rules: Rules<'_>, survey: &Survey) -> Option<Self> {
+        let first_base = rules.files.segments.get(survey.first).map_or(Offset(0), |first| first.base_offset);
+        let start = rules.table.recovery.log_start_offset.max(first_base);
+        let last = survey.holes.first()?.before.filter(|last| last.batch.header.next_offset() > start);
+        Some(Self { last, end_offset: last.map_or(start, |last| last.batch.header.next_offset()) })
+    }
 }
 
 impl Losses {
-    pub(super) fn of(
-        log: &Log,
-        sources: &Sources,
+    pub(super) fn of_ranges(
+        ranges: Vec<LostRange>,
+        mut transactions: Vec<CutTxn>,
+        next_offset: Offset,
+    ) -> Self {
+        transactions.sort_by_key(|txn| txn.first_offset);
+        Self {
+            first_offset: ranges.first().map_or(next_offset, |first| first.offsets.start),
+            end_offset: ranges.last().map_or(next_offset, |last| last.offsets.end),
+            next_offset,
+            bytes: ranges.iter().map(|range| range.bytes).sum(),
+            ranges,
+            transactions,
+            unlisted_transactions: 0,
+        }
+    }
+
+    pub(super) fn of_cut(
+        disk: &dyn Disk,
+        rules: Rules<'_>,
         survey: &Survey,
-        recovery: Recovery,
+        prefix: Prefix,
         visit_cut: &mut dyn FnMut(&Batch),
     ) -> DiskResult<Self> {
-        let first_offset = survey.end_offset;
-        let mut losses = Self { first_offset, end_offset: first_offset, ..Self::default() };
-        if !survey.is_cut {
-            return Ok(losses);
-        }
-        let cut = survey.last.map_or((survey.first, 0), |last| (last.segment, last.batch.end()));
-        let (from, mut open) = open_at_snapshot(log, sources, first_offset)?;
+        let (sources, recovery, first_offset) = (rules.files, rules.table.recovery, prefix.end_offset);
+        let mut losses = Self { first_offset, next_offset: first_offset, ..Self::default() };
+        let cut = prefix.last.map_or((survey.first, 0), |last| (last.segment, last.batch.end()));
+        let (from, mut open) = open_at_snapshot(disk, rules, first_offset)?;
         let mut read_end = first_offset;
         let segments = sources.segments.iter().enumerate().skip(survey.first);
         let before_snapshot =
@@ -122,26 +171,22 @@ impl Losses {
 
 impl CutTxn {
     fn begun(producer_id: ProducerId, first_offset: Offset) -> Self {
-        Self { producer_id, first_offset, records: 0, marker: None }
+        Self { producer_id, first_offset, records: 0, marker: None, effect: None }
     }
 }
 
 /// The offset of the newest readable snapshot up to `end`, and the transactions that are open in it.
 fn open_at_snapshot(
-    log: &Log,
-    sources: &Sources,
+    disk: &dyn Disk,
+    rules: Rules<'_>,
     end: Offset,
 ) -> DiskResult<(Offset, BTreeMap<ProducerId, CutTxn>)> {
-    for (_, file) in sources.files.iter().rev() {
-        if file.kind == FileKind::Snapshot
-            && file.stage == FileStage::Live
-            && file.offset <= end
-            && let Some(snapshot) = read_snapshot(&*log.disk, &log.directory, file.offset)?
-        {
+    for offset in rules.files.snapshots().range(..=end).rev() {
+        if let Some(snapshot) = read_snapshot(disk, rules.directory, *offset)? {
             let open = snapshot.entries.iter().filter(|entry| entry.current_txn_first_offset >= Offset(0));
             let open =
                 open.map(|it| (it.producer_id, CutTxn::begun(it.producer_id, it.current_txn_first_offset)));
-            return Ok((file.offset, open.collect()));
+            return Ok((*offset, open.collect()));
         }
     }
     Ok((Offset(0), BTreeMap::new()))

@@ -1,29 +1,36 @@
-//! Brings a damaged log back into service by cutting it after its last trustworthy batch (decision 72).
+//! Brings a damaged log back into service (decision 72). Only run.rs changes a file.
 //!
 //! ```text
-//! survey.rs: where is the damage? ─► losses.rs: what would go? ─► cut.rs: keep the files, shorten the log, open it
-//!            reads only                         reads only
+//! survey.rs: where are the holes? ─┬─► patch.rs: what fills each? ─────────────────┬─► run.rs
+//!                                  │     mend.rs, crossings.rs, markers.rs         │
+//!                                  └─► losses.rs: what goes with a cut at the first?
 //! ```
 
-mod cut;
+mod crossings;
+mod intact;
 mod losses;
-mod sources;
+mod markers;
+mod mend;
+mod patch;
+mod run;
 mod survey;
-
-use std::sync::Arc;
 
 use fencepost_records::Batch;
 use fencepost_types::{LeaderEpoch, Offset, TopicPartition, Uuid};
 
-use super::{Log, METADATA_FILE, Recovery};
+use super::recovery::{Files, Owner, Table};
+use super::{EPOCH_FILE, METADATA_FILE, Recovery};
 use crate::config::LogConfig;
-use crate::disk::{Disk, read_whole};
+use crate::disk::{Disk, DiskResult, join, read_text};
 use crate::error::StorageError;
-use crate::text_file::{TEXT_FILE_BYTES_MAX, parse_partition_metadata};
-pub use losses::{CutTxn, Losses};
-use sources::Sources;
-pub use sources::for_each_intact_batch;
-use survey::Survey;
+use crate::leader_epochs::LeaderEpochs;
+use crate::text_file::parse_epochs;
+pub use intact::for_each_intact_batch;
+use losses::Prefix;
+pub use losses::{CutTxn, Losses, LostRange};
+pub use markers::TxnEffect;
+use patch::OnlyCommitted;
+use survey::{Rules, Survey};
 
 /// What the metadata says about a log.
 #[derive(Clone, Debug)]
@@ -48,60 +55,102 @@ pub struct Salvage {
     /// What the log loses.
     pub losses: Losses,
     recovery: Recovery,
-    sources: Sources,
+    files: Files,
     survey: Survey,
+    remedy: Remedy,
+}
+
+/// What happens to the batches.
+#[derive(Debug)]
+enum Remedy {
+    /// Each hole gets these bytes.
+    Patch(Vec<Vec<u8>>),
+    /// Only this stays.
+    Cut(Prefix),
 }
 
 impl Salvage {
-    /// Reads the whole log without changing it, and passes every intact batch that would go to `visit_cut`. Returns `None` if the
-    /// log has no damage. A torn tail is none, because recovery truncates it.
+    /// Reads the whole log without changing it. Returns `None` if it has no damage. A torn tail is none, because recovery
+    /// truncates it. Without `patches` the log is cut at its first damage. A cut passes each intact batch that goes to `visit_cut`.
     ///
     /// Errors: a read fails, or the log is in a format that cannot be checked.
     pub(crate) fn plan(
-        disk: &Arc<dyn Disk>,
+        disk: &dyn Disk,
         expected: ExpectedLog,
-        mut recovery: Recovery,
+        recovery: Recovery,
+        patches: Option<OnlyCommitted<'_>>,
         visit_cut: &mut dyn FnMut(&Batch),
     ) -> Result<Option<Self>, StorageError> {
-        let ExpectedLog { partition, topic_id, config, .. } = expected.clone();
-        let mut log = Log::absent(Arc::clone(disk), partition, topic_id, config, Offset(0));
-        log.cleaner_checkpoint = recovery.cleaner_checkpoint;
-        let sources = Sources::find(&**disk, &log.directory)?;
-        let mut survey = Survey::of(&log, &sources, recovery, expected.leader_epoch)?;
-        let had_data = recovery.recovery_point.max(recovery.high_watermark) > Offset(0);
-        let start = recovery.log_start_offset;
-        if !survey.is_cut && survey.end_offset < start && (had_data || recovery.clean) {
-            // The batches are intact, so the checkpoint is wrong.
-            recovery.log_start_offset = Offset(0);
-            survey = Survey::of(&log, &sources, recovery, expected.leader_epoch)?;
-            survey
-                .note(&log.directory, format!("the log starts at {start} by its checkpoint, beyond its end"));
+        let directory = expected.partition.to_string();
+        let files = intact::files_of(disk, &directory)?;
+        let epoch_max = expected.leader_epoch.unwrap_or(LeaderEpoch(i32::MAX));
+        let table = Table::new(&expected.config, recovery);
+        let mut rules = Rules { directory: &directory, files: &files, table, epoch_max };
+        let mut survey = Survey::of(rules)?;
+        if survey.has_wrong_start {
+            // The batches reach the other checkpoints, so this one is wrong.
+            let start = std::mem::take(&mut rules.table.recovery.log_start_offset);
+            survey = Survey::of(rules)?;
+            survey.note(&directory, format!("the log starts at {start} by its checkpoint, beyond its end"));
         }
-        match log.stored_topic_id()? {
-            Some(found) if found == topic_id => {}
+        let mut prefix = Prefix::before_first_hole(rules, &survey);
+        let had_data = recovery.recovery_point.max(recovery.high_watermark) > Offset(0);
+        let topic_id = expected.topic_id;
+        match table.owner(files.topic_id, topic_id, files.last_with_data().is_some()) {
+            Owner::Expected => {}
             // Startup sets the directory of an earlier topic aside, and a copy of the metadata may not know a later one.
-            Some(found) if is_unrelated(found, topic_id) && log.config.is_replicated => return Ok(None),
-            Some(_) | None if !had_data => return Ok(None),
-            Some(found) if is_unrelated(found, topic_id) => {
-                survey = Survey::nothing_kept(recovery.log_start_offset);
+            Owner::Other(found) if is_unrelated(found, topic_id) && table.is_replicated => return Ok(None),
+            Owner::Other(_) | Owner::Unwritten if !had_data => return Ok(None),
+            Owner::Other(found) if is_unrelated(found, topic_id) => {
+                prefix = Some(Prefix { last: None, end_offset: recovery.log_start_offset });
+                survey = Survey::default();
                 survey.note(
-                    &log.directory,
+                    &directory,
                     format!("the directory belongs to topic id {found}, not to {topic_id}"),
                 );
             }
-            Some(_) | None => survey.note(&log.path(METADATA_FILE), "the topic id is missing or damaged"),
+            Owner::Other(_) | Owner::Unwritten | Owner::Damage => {
+                survey.note(&join(&directory, METADATA_FILE), "the topic id is missing or damaged");
+            }
         }
-        let Some(problem) = survey.problem.take().or(sources.problem.clone()) else { return Ok(None) };
-        let losses = Losses::of(&log, &sources, &survey, recovery, visit_cut)?;
-        Ok(Some(Self { expected, problem, losses, recovery, sources, survey }))
+        check_last_epoch(disk, rules, &mut survey)?;
+        let problem = survey.holes.first().map(|hole| hole.problem.clone()).or(survey.problem.take());
+        let Some(mut problem) = problem.or(files.swap_damage.as_ref().map(ToString::to_string)) else {
+            return Ok(None);
+        };
+
+        let patches = patches.filter(|_| !survey.holes.is_empty() && !files.segments.is_empty());
+        let patched =
+            patches.map(|only_committed| patch::plan(disk, rules, &survey, only_committed)).transpose()?;
+        if let Some(Err(reason)) = patched {
+            problem = format!("{problem}; the log is cut there, because {reason}");
+        }
+        let (remedy, losses) = match (patched.and_then(Result::ok), prefix) {
+            (Some((patches, losses)), _) => (Remedy::Patch(patches), losses),
+            (None, Some(prefix)) => {
+                (Remedy::Cut(prefix), Losses::of_cut(disk, rules, &survey, prefix, visit_cut)?)
+            }
+            (None, None) => {
+                (Remedy::Patch(Vec::new()), Losses::of_ranges(Vec::new(), Vec::new(), survey.end_offset))
+            }
+        };
+        let recovery = rules.table.recovery;
+        Ok(Some(Self { expected, problem, losses, recovery, files, survey, remedy }))
     }
 }
 
-impl Log {
-    fn stored_topic_id(&self) -> Result<Option<Uuid>, StorageError> {
-        let content = read_whole(&*self.disk, &self.path(METADATA_FILE), TEXT_FILE_BYTES_MAX)?;
-        Ok(content.and_then(|content| parse_partition_metadata(&String::from_utf8_lossy(&content))))
+/// Startup refuses a last batch that alone contradicts the epoch file. The batch is within the partition's epochs, so
+/// rebuilding the file loses nothing.
+fn check_last_epoch(disk: &dyn Disk, rules: Rules<'_>, survey: &mut Survey) -> DiskResult<()> {
+    let Some(header) = survey.last.map(|last| last.batch.header) else { return Ok(()) };
+    let (path, recovery) = (join(rules.directory, EPOCH_FILE), rules.table.recovery);
+    let entries = read_text(disk, &path)?.as_deref().and_then(parse_epochs).unwrap_or_default();
+    let listed = LeaderEpochs::new(entries).epoch_for(header.base_offset);
+    let was_durable = recovery.clean || header.base_offset < recovery.durable_end();
+    if was_durable && listed.is_some_and(|listed| listed < header.leader_epoch) {
+        survey.note(&path, format!("it lacks leader epoch {} of the last batch", header.leader_epoch));
     }
+    Ok(())
 }
 
 /// Two random ids differ in nearly every byte. Damage that leaves an id readable changes only a few.

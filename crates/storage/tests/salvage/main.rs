@@ -1,6 +1,9 @@
 //! Repairs of damaged logs: what they announce, what they keep, and that the log opens afterwards.
 
+#[path = "../common/mod.rs"]
 mod common;
+mod patching;
+mod table;
 
 use std::sync::Arc;
 
@@ -36,28 +39,22 @@ impl Stopped {
         Self::with(false, 0)
     }
 
-    /// Segments hold five batches.
     fn with(is_compacted: bool, log_start: i64) -> Self {
+        Self::filled(is_compacted, log_start, |log| {
+            for producer in 0..TRANSACTIONS {
+                (0..2).for_each(|sequence| append_record(log, producer, sequence));
+                append_marker(log, producer, producer % 2 == 0);
+            }
+        })
+    }
+
+    /// Segments hold five batches.
+    fn filled(is_compacted: bool, log_start: i64, fill: impl FnOnce(&mut Log)) -> Self {
         let mut config = LogConfig { segment_bytes: 400, ..LogConfig::default() };
         config.cleanup_policy.compact = is_compacted;
         let mut stopped = Self { disk: TestDisk::new(), config, written: Vec::new() };
         let (log_dir, mut log) = stopped.open().unwrap();
-        for producer in 0..TRANSACTIONS {
-            for sequence in 0..2 {
-                let records = fencepost_kit::batch((producer, 0), sequence, true, Millis(T), &["value"]);
-                let origin = AppendOrigin::Client { produce_version: 12 };
-                let batch = validate(Some(records), &AppendRules::default(), origin, Millis(T)).unwrap();
-                log.append_as_leader(at(T), &batch, LeaderEpoch(1), None, false).unwrap();
-            }
-            let marker = MarkerAppend {
-                producer_id: ProducerId(producer),
-                producer_epoch: ProducerEpoch(0),
-                result: TransactionResult::from_committed(producer % 2 == 0),
-                coordinator_epoch: CoordinatorEpoch(0),
-                transaction_version: None,
-            };
-            log.append_marker(at(T), marker, LeaderEpoch(1)).unwrap();
-        }
+        fill(&mut log);
         log.update_high_watermark(Offset(END));
         stopped.written = read_all(&log);
         log.delete_records(Offset(log_start)).unwrap();
@@ -83,11 +80,17 @@ impl Stopped {
         Ok((log_dir, log))
     }
 
+    fn expected(&self) -> ExpectedLog {
+        ExpectedLog {
+            partition: partition(NAME),
+            topic_id: ID,
+            leader_epoch: Some(EPOCH),
+            config: self.config.clone(),
+        }
+    }
+
     fn plan_in(&self, log_dir: &LogDir) -> Result<Option<Salvage>, StorageError> {
-        let config = self.config.clone();
-        let expected =
-            ExpectedLog { partition: partition(NAME), topic_id: ID, leader_epoch: Some(EPOCH), config };
-        log_dir.plan_salvage(expected, &mut |_| {})
+        log_dir.plan_salvage(self.expected(), &mut |_| {})
     }
 
     fn plan(&self) -> Option<Salvage> {
@@ -138,6 +141,24 @@ impl Stopped {
         let position: usize = before.iter().map(|batch| batch.bytes().len()).sum();
         self.disk.flip_bits(&segment(offset - offset % 5), position + byte, mask);
     }
+}
+
+fn append_record(log: &mut Log, producer: i64, sequence: i32) {
+    let records = fencepost_kit::batch((producer, 0), sequence, true, Millis(T), &["value"]);
+    let origin = AppendOrigin::Client { produce_version: 12 };
+    let batch = validate(Some(records), &AppendRules::default(), origin, Millis(T)).unwrap();
+    log.append_as_leader(at(T), &batch, LeaderEpoch(1), None, false).unwrap();
+}
+
+fn append_marker(log: &mut Log, producer: i64, commits: bool) {
+    let marker = MarkerAppend {
+        producer_id: ProducerId(producer),
+        producer_epoch: ProducerEpoch(0),
+        result: TransactionResult::from_committed(commits),
+        coordinator_epoch: CoordinatorEpoch(0),
+        transaction_version: None,
+    };
+    log.append_marker(at(T), marker, LeaderEpoch(1)).unwrap();
 }
 
 /// A test disk renames only within a directory. This one moves a file so that a crash keeps at least one of its names.
