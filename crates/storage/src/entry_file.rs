@@ -311,7 +311,7 @@ impl<E: Entry> EntryFile<E> {
 
     /// Renames the file. If it does not exist yet, it will be created under the new name.
     pub(crate) fn rename(&mut self, disk: &dyn Disk, path: String) -> DiskResult<()> {
-        if self.exists {
+        if self.exists && self.path != path {
             disk.rename(&self.path, &path)?;
         }
         self.path = path;

@@ -1,5 +1,7 @@
 //! Batches that come from a leader. They are checked without the log, and so without its lock.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use fencepost_partition::BatchFacts;
 use fencepost_records::{Batch, BatchError, BatchHeader};
@@ -17,6 +19,11 @@ pub(crate) const BATCH_OFFSETS_MAX: i32 = 1 << 30;
 pub struct FetchedBatches {
     bytes: Bytes,
     fault: Option<BatchFault>,
+    /// The base offset and leader epoch of the first batch.
+    first: Option<(Offset, LeaderEpoch)>,
+    /// Whether the epoch changes across a gap between two of the batches.
+    has_epoch_in_gap: bool,
+    leader_epochs: Option<Arc<[(LeaderEpoch, Offset)]>>,
 }
 
 /// Why a leader's batch cannot be appended.
@@ -41,6 +48,7 @@ impl FetchedBatches {
     pub fn check(records: Bytes, epoch_max: LeaderEpoch) -> Self {
         let (mut valid_bytes, mut fault) = (0, None);
         let (mut end, mut epoch) = (Offset(0), LeaderEpoch::NONE);
+        let (mut first, mut has_epoch_in_gap) = (None, false);
         for batch in entries(records.clone()) {
             let checked = batch.map_err(BatchFault::from).and_then(|batch| {
                 batch.verify_crc()?;
@@ -49,9 +57,26 @@ impl FetchedBatches {
             fault = checked.err();
             let Some(header) = checked.ok().filter(|header| header.leader_epoch <= epoch_max) else { break };
             valid_bytes += header.total_bytes();
+            has_epoch_in_gap |= first.is_some() && header.base_offset > end && header.leader_epoch != epoch;
+            first.get_or_insert((header.base_offset, header.leader_epoch));
             (end, epoch) = (header.next_offset(), header.leader_epoch);
         }
-        Self { bytes: records.slice(..valid_bytes), fault }
+        Self { bytes: records.slice(..valid_bytes), fault, first, has_epoch_in_gap, leader_epochs: None }
+    }
+
+    /// Whether a leader epoch may begin in a gap, if the batches follow a log that ends at `end` in `epoch`.
+    pub fn may_hide_epochs(&self, end: Offset, epoch: LeaderEpoch) -> bool {
+        self.has_epoch_in_gap
+            || self.first.is_some_and(|(base, first_epoch)| base > end && first_epoch != epoch)
+    }
+
+    /// Adds where the leader's epochs begin, in ascending order. The log takes those that begin in gaps.
+    pub fn with_leader_epochs(self, leader_epochs: Arc<[(LeaderEpoch, Offset)]>) -> Self {
+        Self { leader_epochs: Some(leader_epochs), ..self }
+    }
+
+    pub(crate) fn leader_epochs(&self) -> &[(LeaderEpoch, Offset)] {
+        self.leader_epochs.as_deref().unwrap_or_default()
     }
 
     /// The valid batches.

@@ -104,7 +104,9 @@ impl Segment {
     pub(crate) fn rename(&mut self, disk: &dyn Disk, directory: &str, suffix: &str) -> DiskResult<()> {
         let base_offset = self.base_offset;
         let path = |kind| join(directory, &format!("{}{suffix}", offset_file(base_offset, kind)));
-        disk.rename(&self.log_path, &path(FileKind::Log))?;
+        if self.log_path != path(FileKind::Log) {
+            disk.rename(&self.log_path, &path(FileKind::Log))?;
+        }
         self.log_path = path(FileKind::Log);
         self.offset_index.rename(disk, path(FileKind::OffsetIndex))?;
         self.time_index.rename(disk, path(FileKind::TimeIndex))?;

@@ -115,7 +115,7 @@ fn a_follower_learns_the_high_watermark_after_a_truncation() {
     assert_eq!(c.node(1).standing("t", 0).high_watermark, Offset(1));
 }
 
-/// The new leader has copied a compacted log, whose batches must still tell where the next epoch began.
+/// The new leader has copied a compacted log, and must still know where the next epoch began.
 #[test]
 fn an_uncommitted_tail_in_a_compacted_gap_is_truncated() {
     let c = Cluster::with(3, &[("log.cleaner.backoff.ms", "1000")]);
@@ -145,6 +145,32 @@ fn an_uncommitted_tail_in_a_compacted_gap_is_truncated() {
     c.start(1);
     c.run_until(|| c.isr("t", 0) == [1, 3]);
     assert_eq!(with_records(1), [0, 7, 8]);
+}
+
+/// Compaction has removed whole epochs. A new replica learns them from its leader, and has them after a power cut.
+#[test]
+fn a_copy_of_a_compacted_log_has_the_leaders_epochs() {
+    let c = Cluster::with(3, &[("log.cleaner.backoff.ms", "1000")]);
+    let compacted = [SMALL_SEGMENTS, ("cleanup.policy", "compact"), ("min.cleanable.dirty.ratio", "0")];
+    c.create_topic("t", &[&[1, 2, 3]], &compacted);
+    c.stop(3);
+    for leader in [2, 1, 2, 1] {
+        c.move_leader("t", 0, leader);
+        c.advance_ms(100);
+        for _ in 0..3 {
+            append(&c, None, single_batch(c.wall(), Some(b"key"), b"value"));
+        }
+    }
+    c.advance_ms(3_000);
+    assert_eq!(c.batches(1, "t", 0).iter().map(|it| it.base_offset().0).collect::<Vec<_>>(), [10, 11]);
+    let epochs = |id| String::from_utf8(c.disk(id, 0).content("t-0/leader-epoch-checkpoint")).unwrap();
+    assert!(epochs(1).starts_with("0\n4\n"), "{}", epochs(1));
+    for seed in 0..2 {
+        c.start(3);
+        c.run_until(|| c.isr("t", 0).len() == 3);
+        assert_eq!(epochs(3), epochs(1));
+        c.power_cut(3, seed);
+    }
 }
 
 /// After an unclean election it drops checkpointed records too, and the next startup does not take that for damage.

@@ -8,7 +8,7 @@ use fencepost_kit::requests::{
 };
 use fencepost_kit::{Client, Producer, World, values_of};
 use fencepost_records::{BatchBuilder, Batches};
-use fencepost_storage::Disk;
+use fencepost_storage::{Disk, DiskErrorKind};
 use fencepost_types::{LeaderEpoch, Millis, Offset};
 
 /// `log.cleaner.backoff.ms` in these tests.
@@ -392,4 +392,26 @@ fn transactions_leave_what_is_live() {
         let state = transaction_state(&world.client(), &format!("id {number}"));
         assert!(state.starts_with("Complete"), "{state}");
     }
+}
+
+/// Any one call of a pass or of its checkpoints lacks a file handle. The broker goes on, and so does the cleaning.
+#[test]
+fn a_cleaning_outlasts_a_shortage_at_any_call() {
+    let is_reached = |calls: &u64| {
+        let world = World::page_cache_with(&[("log.cleaner.backoff.ms", "1000")]);
+        let [policy, _, ratio, _] = COMPACTED;
+        world.create_topic_with("t", 1, &[policy, ratio, ("internal.segment.bytes", "150")]);
+        let client = world.client();
+        for (key, value) in [("a", "0"), ("b", "1"), ("b", "2"), ("b", "3"), ("b", "4")] {
+            put(&client, "t", key, value);
+        }
+        let refused = world.disk.faults.calls() + calls;
+        world.disk.faults.refuse_once(*calls, DiskErrorKind::NoHandles);
+        (0..16).for_each(|_| world.advance_ms(BACKOFF_MS / 4));
+        assert_eq!(world.stops(), [""; 0], "call {calls}");
+        assert_eq!(values(&client, "t"), ["0", "3", "4"], "call {calls}");
+        assert_eq!(Batches::new(world.disk.content(FIRST_LOG).into()).count(), 1, "call {calls}");
+        world.disk.faults.calls() > refused
+    };
+    assert!((0..).take_while(is_reached).count() > 60);
 }

@@ -22,6 +22,8 @@ const STEP_BYTES: u64 = 1 << 20;
 const SECOND_MS: f64 = 1_000.0;
 /// The longest pause that the throttle puts between two steps.
 const THROTTLE_MS_MAX: f64 = 60_000.0;
+/// The pause before a swap of segments goes on that has lacked space or a file handle.
+const SWAP_RETRY_MS: i64 = 250;
 
 /// How fast the cleaner works.
 #[derive(Clone, Copy, Debug)]
@@ -60,10 +62,14 @@ struct Pass {
     cleaning: Cleaning,
     /// Whether it keeps all markers and tombstones.
     waits_for_replicas: bool,
+    /// Whether a swap has had to wait, which is logged once.
+    has_waited: bool,
 }
 
 enum Stepped {
     Continues(Box<Pass>),
+    /// It lacks space or a file handle in the middle of a swap.
+    Waits(Box<Pass>, StorageError),
     Ended,
     Failed,
 }
@@ -106,22 +112,35 @@ impl Cleaner {
 
     /// Before a clean shutdown: completes a swap of segments that has begun, and abandons the rest of the pass.
     pub fn stop(&self, cx: &mut Cx) {
+        if let Err(error) = self.end_pass(cx) {
+            tracing::warn!(%error, "a swap of compacted segments is left to the next start");
+        }
+    }
+
+    /// [`Self::stop`] if the current pass is over `replica`. Call it in the chores lane.
+    ///
+    /// Errors: the swap lacks space or a file handle. The pass then goes on.
+    pub(super) fn release(&self, cx: &mut Cx, replica: &Arc<Replica>) -> Result<(), StorageError> {
+        let is_current = self.current.lock().as_ref().is_some_and(|pass| Arc::ptr_eq(&pass.replica, replica));
+        if is_current { self.end_pass(cx) } else { Ok(()) }
+    }
+
+    fn end_pass(&self, cx: &mut Cx) -> Result<(), StorageError> {
         let mut current = self.current.lock().take();
         while let Some(swapping) = current.take_if(|pass| !pass.cleaning.is_harmless()) {
-            if let Stepped::Continues(pass) = self.step(cx, swapping) {
-                current = Some(pass);
+            match self.step(cx, swapping) {
+                Stepped::Continues(pass) => current = Some(pass),
+                Stepped::Waits(pass, error) => {
+                    *self.current.lock() = Some(pass);
+                    return Err(error);
+                }
+                Stepped::Ended | Stepped::Failed => {}
             }
         }
         if let Some(pass) = current {
             pass.cleaning.abandon();
         }
-    }
-
-    /// [`Self::stop`] if the current pass is over `replica`. Call it in the chores lane.
-    pub(super) fn release(&self, cx: &mut Cx, replica: &Arc<Replica>) {
-        if self.current.lock().as_ref().is_some_and(|pass| Arc::ptr_eq(&pass.replica, replica)) {
-            self.stop(cx);
-        }
+        Ok(())
     }
 
     /// Schedules the next step after `delay_ms`, or after the back-off if there is none.
@@ -145,6 +164,13 @@ impl Cleaner {
                 let delay_ms = moved as f64 * SECOND_MS / (self.pace)().bytes_per_second_max.max(1.0);
                 Some(delay_ms.min(THROTTLE_MS_MAX) as i64)
             }
+            Stepped::Waits(mut pass, error) => {
+                if !std::mem::replace(&mut pass.has_waited, true) {
+                    tracing::warn!(partition = %pass.replica.name, %error, "a log cannot be compacted for now");
+                }
+                *self.current.lock() = Some(pass);
+                Some(SWAP_RETRY_MS)
+            }
             Stepped::Ended => Some(0),
             Stepped::Failed => None,
         }
@@ -165,7 +191,10 @@ impl Cleaner {
             }
             Ok(CleaningTurn::Stale) => {
                 pass.cleaning.abandon();
-                Stepped::Ended
+                if pass.has_waited { Stepped::Failed } else { Stepped::Ended }
+            }
+            Err(error) if error.shortage().is_some() && !pass.cleaning.is_harmless() => {
+                Stepped::Waits(pass, error)
             }
             Err(error) => {
                 self.pass_failed(cx, *pass, &error);
@@ -175,14 +204,13 @@ impl Cleaner {
     }
 
     fn pass_failed(&self, cx: &mut Cx, Pass { replica, cleaning, .. }: Pass, error: &StorageError) {
-        let is_harmless = cleaning.is_harmless();
         cleaning.abandon();
         if replica.is_offline() {
             return;
         }
         if matches!(error, StorageError::Corrupt { .. }) {
             self.mark_uncleanable(cx, &replica, error);
-        } else if error.shortage().is_some() && is_harmless {
+        } else if error.shortage().is_some() {
             tracing::warn!(partition = %replica.name, %error, "a log cannot be compacted for now");
         } else {
             replica.fail(cx, error);
@@ -209,7 +237,12 @@ impl Cleaner {
         let mut cleaning = started.inspect_err(|error| self.cannot_begin(cx, &replica, error)).ok()??;
         let horizon_max = replica.with(|state| state.copies.horizon_max(cx.now)).ok().flatten();
         cleaning.limit_horizon(horizon_max.unwrap_or(Millis(i64::MIN)));
-        Some(Box::new(Pass { replica, cleaning, waits_for_replicas: horizon_max.is_none() }))
+        Some(Box::new(Pass {
+            replica,
+            cleaning,
+            waits_for_replicas: horizon_max.is_none(),
+            has_waited: false,
+        }))
     }
 
     /// The share of dirty bytes in a compacted log, and whether a pass is due.
@@ -249,6 +282,7 @@ impl Pass {
         if self.replica.is_offline() {
             return Ok(CleaningTurn::Stale);
         }
+        self.cleaning.trim(|| self.replica.write_checkpoints(&[Checkpoint::Cleaner]))?;
         match self.cleaning.step(STEP_BYTES)? {
             CleaningStep::More => Ok(CleaningTurn::GoOn),
             CleaningStep::WantsLog => {

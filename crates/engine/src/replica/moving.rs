@@ -180,7 +180,7 @@ impl Mover {
         let target = &self.replicas.directories[current.target];
         if current.stage() == Stage::Waiting {
             *current.stage.lock() = Stage::Copying;
-            self.cleaner.release(cx, replica);
+            self.cleaner.release(cx, replica)?;
         }
         if !self.copy(cx, replica, current)? {
             return Ok(());

@@ -1,24 +1,30 @@
 //! The log's side of compaction: measuring how dirty it is, planning a cleaning and swapping in cleaned segments. See
 //! [`super::cleaner`].
 
+use std::collections::VecDeque;
+use std::sync::Arc;
+
 use fencepost_types::{Millis, Now, Offset};
 
-use super::Log;
 use super::cleaner::{Cleanable, CleanerConfig, Cleaning, GroupLimits, Plan, SWAP, Source};
 use super::position::KnownPositions;
 use super::retire::Retired;
-use crate::disk::{DiskResult, remove_if_there};
+use super::{FlushScope, Log};
+use crate::disk::{DiskError, DiskResult, remove_if_there};
 use crate::error::StorageError;
 use crate::file_name::{FileKind, offset_file};
 use crate::segment::Segment;
+
+/// The most files that are renamed in one turn under the partition's lock.
+const RETIRED_AT_ONCE: usize = 64;
 
 /// The stage of a segment replacement.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Replacing {
     /// The old segments serve reads while the new one, with this base offset, is renamed to `.swap`.
     Claimed(Offset),
-    /// The new segment, with this base offset, serves reads from its `.swap` files. The old ones are `.deleted`.
-    Serving(Offset),
+    /// The new segment, with this base offset, serves reads from its `.swap` files. These old files are not yet `.deleted`.
+    Serving(Offset, VecDeque<String>),
 }
 
 impl Log {
@@ -102,6 +108,7 @@ impl Log {
             last_records: self.producers.last_records(),
             is_replicated: self.config.is_replicated,
             unsynced: unsynced.collect(),
+            side_files: self.dirty(FlushScope::All),
             journal: self.before_replacement(),
             lease: self.lease.clone(),
         })))
@@ -117,79 +124,96 @@ impl Log {
         true
     }
 
-    /// Replaces `sources` with `cleaned`. Renames their files to `.deleted`, along with snapshots at base offsets that
-    /// no longer exist. Other snapshots stay valid because offsets do not change. Returns the files to unlink later, or
-    /// `None` if the log was truncated meanwhile.
+    /// Serves `cleaned` in place of `sources`, and gives up the snapshots inside their range. Other snapshots stay valid because
+    /// offsets do not change. It touches no file. Returns false if the log was truncated meanwhile.
     ///
     /// Source: Kafka LocalLog.replaceSegments.
-    pub(crate) fn enter(
-        &mut self,
-        sources: &[Source],
-        mut cleaned: Segment,
-    ) -> Result<Option<Vec<String>>, StorageError> {
+    pub(crate) fn enter(&mut self, sources: &[Source], mut cleaned: Segment) -> Result<bool, StorageError> {
         self.check_online()?;
         let base = sources[0].base_offset;
         let claimed = self.replacing == Some(Replacing::Claimed(base));
-        let Some(at) = self.position_of(sources).filter(|_| claimed) else { return Ok(None) };
+        let Some(at) = self.position_of(sources).filter(|_| claimed) else { return Ok(false) };
         cleaned.end_offset = sources[sources.len() - 1].next_base;
-        let mut retired = Retired::default();
-        let renamed = self.retire_sources(at, sources, &mut retired);
-        if let Err(error) = renamed {
-            self.fail(format!("segments were being replaced: {error}"));
-            return Err(error.into());
+        let snapshots: Vec<Offset> = self.snapshots.range(base.next()..cleaned.end_offset).copied().collect();
+        let replaced = self.segments.splice(at..at + sources.len(), [cleaned]);
+        let mut old_files: VecDeque<String> = replaced.flat_map(|segment| segment.paths()).collect();
+        for offset in snapshots {
+            self.snapshots.remove(&offset);
+            old_files.extend(
+                [FileKind::Snapshot, FileKind::Window].map(|kind| self.path(&offset_file(offset, kind))),
+            );
         }
-        self.segments.splice(at..at + sources.len(), [cleaned]);
         self.known_positions = KnownPositions::default();
-        self.replacing = Some(Replacing::Serving(base));
-        Ok(Some(retired.files))
+        self.replacing = Some(Replacing::Serving(base, old_files));
+        Ok(true)
     }
 
-    fn retire_sources(&mut self, at: usize, sources: &[Source], retired: &mut Retired) -> DiskResult<()> {
-        for (segment, source) in self.segments[at..].iter().zip(sources) {
-            self.retire_files(segment, retired)?;
-            if source.base_offset > sources[0].base_offset && self.snapshots.remove(&source.base_offset) {
-                self.retire_snapshot(source.base_offset, retired)?;
-            }
+    /// Renames some of the replaced files to `.deleted`, and adds them to those `to_unlink`. Returns whether none is left.
+    pub(crate) fn retire_replaced(&mut self, to_unlink: &mut Vec<String>) -> Result<bool, StorageError> {
+        self.check_online()?;
+        for _ in 0..RETIRED_AT_ONCE {
+            let Some(path) = self.old_files().and_then(|files| files.front().cloned()) else {
+                return Ok(true);
+            };
+            let mut retired = Retired::default();
+            self.retire_file(path, &mut retired).map_err(|error| self.replacement_failed(error))?;
+            to_unlink.append(&mut retired.files);
+            self.old_files().and_then(VecDeque::pop_front);
         }
-        Ok(())
+        Ok(false)
+    }
+
+    fn old_files(&mut self) -> Option<&mut VecDeque<String>> {
+        match self.replacing.as_mut()? {
+            Replacing::Claimed(_) => None,
+            Replacing::Serving(_, old_files) => Some(old_files),
+        }
+    }
+
+    /// Takes the log offline, unless the step has only lacked space or a file handle.
+    fn replacement_failed(&mut self, error: DiskError) -> StorageError {
+        let error = StorageError::from(error);
+        if error.shortage().is_none() {
+            self.fail(format!("segments were being replaced: {error}"));
+        }
+        error
     }
 
     /// Finishes the replacement by removing the `.swap` suffix. Returns false if the log was truncated meanwhile. The
     /// old segments' renames must be durable before this call, and this rename before the next replacement.
     pub(crate) fn name_replacement(&mut self) -> Result<bool, StorageError> {
         self.check_online()?;
-        let Some(Replacing::Serving(base)) = self.replacing.take() else { return Ok(false) };
+        let Some(Replacing::Serving(base, _)) = self.replacing else { return Ok(false) };
         let disk = self.disk.clone();
         let at = self.segments.partition_point(|segment| segment.base_offset < base);
         let segment = self.segments.get_mut(at).filter(|segment| segment.base_offset == base);
         let segment = segment.expect("a log keeps the segment that has replaced others");
-        if let Err(error) = segment.rename(&*disk, &self.directory, "") {
-            self.fail(format!("segments were being replaced: {error}"));
-            return Err(error.into());
-        }
+        segment.rename(&*disk, &self.directory, "").map_err(|error| self.replacement_failed(error))?;
+        self.replacing = None;
         Ok(true)
     }
 
-    /// Prepares for truncation: completes a replacement that already serves reads, and cancels one that does not.
+    /// Completes a replacement that already serves reads. It can be repeated after a lack of space or file handles.
+    pub(super) fn complete_replacement(&mut self) -> Result<(), StorageError> {
+        let Some(Replacing::Serving(_, old_files)) = &mut self.replacing else { return Ok(()) };
+        old_files.iter().try_for_each(|path| remove_if_there(&*self.disk, path))?;
+        old_files.clear();
+        self.disk.sync_dir(&self.directory)?;
+        self.name_replacement()?;
+        Ok(self.disk.sync_dir(&self.directory)?)
+    }
+
+    /// Completes a replacement that already serves reads, and cancels one that does not.
     pub(super) fn end_replacement(&mut self) -> Result<(), StorageError> {
-        match self.replacing.clone() {
-            None => Ok(()),
-            Some(Replacing::Serving(_)) => {
-                self.disk.sync_dir(&self.directory)?;
-                self.name_replacement()?;
-                Ok(self.disk.sync_dir(&self.directory)?)
-            }
-            Some(Replacing::Claimed(base)) => {
-                self.replacing = None;
-                // Remove the `.log.swap` last. Without it, recovery would attach the swap indexes to the old segment.
-                for kind in [FileKind::TxnIndex, FileKind::TimeIndex, FileKind::OffsetIndex, FileKind::Log] {
-                    let staged = self.path(&format!("{}{SWAP}", offset_file(base, kind)));
-                    remove_if_there(&*self.disk, &staged)?;
-                    self.disk.sync_dir(&self.directory)?;
-                }
-                Ok(())
-            }
+        let Some(Replacing::Claimed(base)) = self.replacing else { return self.complete_replacement() };
+        // Remove the `.log.swap` last. Without it, recovery would attach the swap indexes to the old segment.
+        for kind in [FileKind::TxnIndex, FileKind::TimeIndex, FileKind::OffsetIndex, FileKind::Log] {
+            let staged = self.path(&format!("{}{SWAP}", offset_file(base, kind)));
+            remove_if_there(&*self.disk, &staged)?;
+            self.disk.sync_dir(&self.directory)?;
         }
+        self.replacing = None;
+        Ok(())
     }
 
     /// The index of the first of `sources`, if all are present, unchanged and followed by another segment.
@@ -197,7 +221,7 @@ impl Log {
         let at = self.segments.partition_point(|segment| segment.base_offset < sources[0].base_offset);
         let segments = self.segments.get(at..at + sources.len() + 1)?;
         let is_same = |(segment, source): (&Segment, &Source)| {
-            std::sync::Arc::ptr_eq(&segment.log, &source.log) && segment.bytes == source.bytes
+            Arc::downgrade(&segment.log).ptr_eq(&source.log) && segment.bytes == source.bytes
         };
         segments.iter().zip(sources).all(is_same).then_some(at)
     }
@@ -216,7 +240,7 @@ fn source(segment: &Segment, next_base: Offset) -> Source {
         bytes: segment.bytes,
         offset_entries: segment.offset_index.len(),
         time_entries: segment.time_index.len(),
-        log: segment.log.clone(),
+        log: Arc::downgrade(&segment.log),
         log_path: segment.log_path().to_owned(),
     }
 }

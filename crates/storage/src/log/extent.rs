@@ -67,6 +67,13 @@ pub(super) struct Wanted {
     pub(super) first: PlacedBatch,
     /// The maximum number of bytes to read.
     pub(super) available: usize,
+    /// Whether to read only emptied batches, or only others.
+    pub(super) is_one_run: bool,
+}
+
+/// Whether a cleaner has removed all its records. The size shows that the count is not merely damaged.
+pub(super) fn is_emptied(header: &BatchHeader) -> bool {
+    header.record_count == 0 && header.total_bytes() == HEADER_BYTES
 }
 
 /// The search for `offset` begins at the index entry before it.
@@ -199,10 +206,14 @@ impl Extent {
             if header.total_bytes() > wanted.available - whole {
                 break;
             }
+            if wanted.is_one_run && is_emptied(&header) != is_emptied(&wanted.first.header) {
+                (slice.end_position, slice.ends_run) = (position, true);
+                break;
+            }
             slice.base_offset.get_or_insert(header.base_offset);
             slice.next_offset = slice.next_offset.max(header.next_offset());
             slice.records += header.total_bytes();
-            slice.has_records |= header.record_count != 0;
+            slice.has_records |= !is_emptied(&header);
         }
         Ok(slice)
     }

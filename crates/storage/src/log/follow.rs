@@ -22,7 +22,7 @@ impl Log {
         let mut rest = fetched.bytes().clone();
         while let Some(first) = batches(rest.clone()).next() {
             self.check_next(&first)?;
-            self.prepare_for(now.wall, first.header())?;
+            self.prepare_for(now.wall, first.header(), fetched.leader_epochs())?;
             let run = rest.split_to(self.run_bytes(now.wall, first.header(), &rest));
             let mut position = self.write_at_end(&[&run])?;
             for batch in batches(run) {
@@ -78,7 +78,12 @@ impl Log {
     }
 
     /// Gives the batch a segment, and its epoch an entry.
-    fn prepare_for(&mut self, now: Millis, header: &BatchHeader) -> Result<(), StorageError> {
+    fn prepare_for(
+        &mut self,
+        now: Millis,
+        header: &BatchHeader,
+        leader_epochs: &[(LeaderEpoch, Offset)],
+    ) -> Result<(), StorageError> {
         let end = self.log_end_offset;
         self.make_room(now, header)?;
         if self.epochs.epoch_for(header.base_offset) != Some(header.leader_epoch) {
@@ -88,9 +93,14 @@ impl Log {
             }
             // An epoch in which this replica led without writing may be above the batch's.
             self.epochs_changed |= self.epochs.truncate_from_end(end);
+            self.assign_epochs_before(header, leader_epochs);
             self.epochs_changed |= self.epochs.assign(header.leader_epoch, header.base_offset);
         }
         self.write_epochs()?;
+        if header.base_offset > end && self.last_batch_epoch() != Some(header.leader_epoch) {
+            // Recovery believes what the epoch file says about a gap.
+            self.sync_now()?;
+        }
         if header.last_offset().0 - end.0 >= SEGMENT_OFFSETS_MAX {
             self.leap_to(now, header.base_offset)?;
         }

@@ -4,6 +4,7 @@ mod abort_search;
 mod aborts;
 mod append;
 mod clean;
+mod cleaned_aborts;
 mod cleaner;
 mod cleaner_entry;
 mod count;
@@ -11,6 +12,7 @@ mod epoch_check;
 mod extent;
 mod follow;
 mod future;
+mod gap_epochs;
 mod inspect;
 mod journaling;
 mod old_format;
@@ -398,6 +400,9 @@ impl Log {
         let temporary = format!("{path}.tmp");
         let file = self.disk.create(&temporary)?;
         file.write_at(0, &[content])?;
+        if name == EPOCH_FILE && self.may_have_epochs_in_gaps() {
+            file.sync()?;
+        }
         self.disk.rename(&temporary, &path)?;
         self.sync.owe([SyncStep::File(file), SyncStep::Directory(self.directory.clone())]);
         Ok(())

@@ -49,9 +49,8 @@ impl Log {
         LogSearch::new(offset, bytes_max, end_bound, min_one_message, held_bytes_max).run(self)
     }
 
-    /// Like [`Log::find`], but skips reads that hold only emptied batches, unless nothing follows them below `end_bound`.
-    /// librdkafka takes a response without a record for a batch that did not fit, and gives up after ten of them. A follower
-    /// needs those batches, and must use [`Log::find`].
+    /// Like [`Log::find`], but leaves out emptied batches, unless nothing else follows below `end_bound`. kafka-go panics on two in a
+    /// row, and librdkafka gives up after ten responses without a record. A follower needs them, and must use [`Log::find`].
     ///
     /// Errors: as [`Log::read`].
     pub fn find_for_consumer(

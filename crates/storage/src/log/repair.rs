@@ -136,7 +136,9 @@ impl Log {
         if self.segments[at].txn_index.read_all()? != aborted {
             // The fault may be in a batch instead. An index built from a damaged one would expose aborted records.
             self.replay_aborts(at, now, Verified::All)?;
-            self.report.rebuilt.push(self.segments[at].txn_index.path().to_owned());
+            if !self.differs_by_cleaning(&self.segments[at].txn_index.read_all()?, &aborted)? {
+                self.report.rebuilt.push(self.segments[at].txn_index.path().to_owned());
+            }
         }
         let index = &mut self.segments[at].txn_index;
         index.forget();

@@ -8,14 +8,16 @@
 
 use std::sync::Arc;
 
+use bytes::BytesMut;
 use fencepost_types::{LeaderEpoch, Offset};
 
 use super::Log;
-use super::extent::{Extent, Fault, Wanted, entries_around};
+use super::extent::{Extent, Fault, Wanted, entries_around, is_emptied};
 use super::slice::{LogRecords, ReadSlice};
 use crate::cached_reads::without_waiting;
 use crate::disk::{DiskFile, FilePart, Lease};
 use crate::error::ReadError;
+use crate::fetched::entries;
 use crate::index::OffsetEntry;
 use crate::index_block::Lookup;
 use crate::segment::Segment;
@@ -71,6 +73,7 @@ struct Probe {
     epoch_max: LeaderEpoch,
     lease: Lease,
     is_replicated: bool,
+    skips_emptied: bool,
 }
 
 impl LogSearch {
@@ -132,6 +135,7 @@ impl LogSearch {
             epoch_max: log.epochs.latest().unwrap_or(LeaderEpoch(i32::MAX)),
             lease: log.lease.clone(),
             is_replicated: log.config.is_replicated,
+            skips_emptied: self.skips_emptied,
         });
         Ok(SearchStep::Read)
     }
@@ -200,15 +204,38 @@ impl Probe {
         let Some(first) = extent.find_batch(file, self.entries.before, offset)? else { return Ok(None) };
         let limit = if min_one_message { bytes_max.max(first.header.total_bytes()) } else { bytes_max };
         let available = (extent.bytes - first.position).min(limit as u64) as usize;
-        let wanted = Wanted { offset, end_bound, epoch_max, first, available };
-        if available <= held_bytes_max {
-            return Ok(Some(extent.read(file, &wanted)?.with(LogRecords::Held)));
+        let wanted =
+            Wanted { offset, end_bound, epoch_max, first, available, is_one_run: self.skips_emptied };
+        let slice = self.read_range(file, &wanted)?;
+        if !(slice.ends_run && slice.has_records && slice.records.bytes() < held_bytes_max) {
+            return Ok(Some(slice));
+        }
+        // Where emptied batches are frequent, a response for each run would be slow.
+        let mixed = Wanted { available: available.min(held_bytes_max), is_one_run: false, ..wanted };
+        Ok(Some(without_emptied(extent.read(file, &mixed)?).with(LogRecords::Held)))
+    }
+
+    fn read_range(&self, file: &dyn DiskFile, wanted: &Wanted) -> Result<ReadSlice<LogRecords>, Fault> {
+        if wanted.available <= self.limits.held_bytes_max {
+            return Ok(self.extent.read(file, wanted)?.with(LogRecords::Held));
         }
         // Only a follower truncates its log.
         let is_final = !self.is_replicated;
         let part = |bytes| {
-            FilePart::new(Arc::clone(&self.file), first.position, bytes, self.lease.clone(), is_final)
+            FilePart::new(Arc::clone(&self.file), wanted.first.position, bytes, self.lease.clone(), is_final)
         };
-        Ok(Some(extent.measure(file, &wanted)?.with(|bytes| LogRecords::File(part(bytes)))))
+        Ok(self.extent.measure(file, wanted)?.with(|bytes| LogRecords::File(part(bytes))))
     }
+}
+
+fn without_emptied(mut slice: ReadSlice) -> ReadSlice {
+    let (mut kept, mut rest) = (BytesMut::new(), slice.records.clone());
+    for entry in entries(rest.clone()).map_while(Result::ok) {
+        let bytes = rest.split_to(entry.header().total_bytes());
+        if !is_emptied(entry.header()) {
+            kept.extend_from_slice(&bytes);
+            slice.next_offset = entry.header().next_offset();
+        }
+    }
+    slice.with(|_| kept.freeze())
 }

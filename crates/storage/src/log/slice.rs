@@ -39,6 +39,8 @@ pub struct ReadSlice<R = Bytes> {
     pub(super) end_position: u64,
     /// Whether any of the batches has a record. A cleaner leaves some without.
     pub(super) has_records: bool,
+    /// Whether it was ended early, so as not to mix batches with and without records.
+    pub(super) ends_run: bool,
 }
 
 impl<R> ReadSlice<R> {
@@ -50,11 +52,28 @@ impl<R> ReadSlice<R> {
             segment_base,
             end_position,
             has_records: false,
+            ends_run: false,
         }
     }
 
     pub(super) fn with<T>(self, records: impl FnOnce(R) -> T) -> ReadSlice<T> {
-        let Self { records: all, base_offset, next_offset, segment_base, end_position, has_records } = self;
-        ReadSlice { records: records(all), base_offset, next_offset, segment_base, end_position, has_records }
+        let Self {
+            records: all,
+            base_offset,
+            next_offset,
+            segment_base,
+            end_position,
+            has_records,
+            ends_run,
+        } = self;
+        ReadSlice {
+            records: records(all),
+            base_offset,
+            next_offset,
+            segment_base,
+            end_position,
+            has_records,
+            ends_run,
+        }
     }
 }

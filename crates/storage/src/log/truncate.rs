@@ -35,6 +35,8 @@ impl Log {
         if end >= self.log_end_offset {
             return Ok(false);
         }
+        // Here a full disk only postpones the truncation.
+        self.complete_replacement()?;
         let limit = self.find_new_end(end)?.map_or(Offset(0), |new| new.offset);
         self.checkpoint_limit = Some(limit);
         Ok(limit < self.durable_end().max(self.high_watermark) || Some(limit) < self.cleaner_checkpoint)

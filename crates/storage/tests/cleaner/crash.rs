@@ -6,7 +6,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use fencepost_kit::{CrashModel, TestDisk};
-use fencepost_storage::{Cleaning, CleaningStep, CleaningTurn, Disk, Log, LogConfig, StorageError};
+use fencepost_storage::{
+    Cleaning, CleaningStep, CleaningTurn, Disk, DiskErrorKind, Log, LogConfig, Recovery, StorageError,
+};
 use fencepost_types::Offset;
 
 use crate::common::*;
@@ -15,7 +17,7 @@ use crate::writer::*;
 
 /// Two groups of three segments each, with transactions that span them.
 fn config() -> LogConfig {
-    LogConfig { segment_bytes: 2_200, ..compacted() }
+    LogConfig { segment_bytes: 2_450, ..compacted() }
 }
 
 fn written(disk: TestDisk) -> Writer<TestDisk> {
@@ -26,6 +28,8 @@ fn written(disk: TestDisk) -> Writer<TestDisk> {
         writer.plain(&[(&key, (number % 3 != 0).then_some("plain"))]);
         writer.end(1, number, number % 3 != 1, 2);
         if number % 2 == 1 {
+            // So that a group loses its last batch, and leaves a gap.
+            writer.plain(&[("both", Some("last"))]);
             writer.roll();
         }
     }
@@ -35,6 +39,11 @@ fn written(disk: TestDisk) -> Writer<TestDisk> {
 /// Drives a cleaning until it is over, or a call to the disk fails.
 fn drive(writer: &mut Writer<TestDisk>, cleaning: &mut Cleaning) -> Result<(), StorageError> {
     loop {
+        cleaning.trim(|| {
+            writer.disk.sync_dir("")?;
+            writer.checkpointed = writer.log.cleaner_checkpoint();
+            Ok(())
+        })?;
         match cleaning.step(200)? {
             CleaningStep::More => {}
             CleaningStep::WantsLog => match cleaning.with_log(&mut writer.log)? {
@@ -73,6 +82,7 @@ fn crash_at(calls: u64, how: Stop, seed: u64) -> bool {
     let mut cleaning = writer.log.start_cleaning(at(T), &cleaner()).unwrap().unwrap();
     writer.disk.faults.fail_after(calls);
     let is_over = drive(&mut writer, &mut cleaning).is_ok();
+    assert!(!is_over || writer.checkpointed > Some(Offset(0)), "the pass leaves a gap");
     if !is_over {
         // Reads still succeed unless the log is offline.
         if let Ok(slice) = writer.log.read(Offset(0), 1, Offset(1 << 30), true) {
@@ -81,7 +91,7 @@ fn crash_at(calls: u64, how: Stop, seed: u64) -> bool {
         }
     }
     stop(&writer.disk, how, seed);
-    writer.log.set_cleaner_checkpoint(None);
+    writer.log.set_cleaner_checkpoint(writer.checkpointed);
     writer.reopen(unclean(recovery_point.0));
     let what = format!("{how:?} at call {calls}, seed {seed}");
     assert_eq!(newest_values(&writer.log, 300), values, "{what}");
@@ -129,6 +139,7 @@ fn interrupt_recovery<R>(seeds: Range<u64>, stop_in: impl FnOnce(&mut Writer<Tes
     let files = writer.files();
     for seed in seeds.filter(|_| files.iter().any(|name| name.ends_with(".swap"))) {
         let (disk, recovery) = (Arc::new(writer.disk.copy()), unclean(recovery_points[seed as usize % 2]));
+        let recovery = Recovery { cleaner_checkpoint: writer.checkpointed, ..recovery };
         let recover = || Log::open(disk.clone(), partition("t-0"), ID, config(), recovery, at(T));
         interrupt(&disk, seed, recover);
         let mut log = recover().unwrap();
@@ -232,8 +243,7 @@ fn nothing_is_deleted_before_its_successor_is_durable() {
             writer.disk.faults.fail_after(calls);
             is_over &= drive(&mut writer, &mut cleaning).is_ok();
             stop(&writer.disk, Stop::Crash, seed);
-            // The checkpoint of a log that has never finished a cleaning.
-            writer.log.set_cleaner_checkpoint(Some(Offset(0)));
+            writer.log.set_cleaner_checkpoint(writer.checkpointed);
             writer.reopen(unclean(0));
             let end = writer.log.log_end_offset();
             let before = written.iter().filter(|(offset, _, _)| *offset < end);
@@ -270,4 +280,46 @@ fn a_full_disk_ends_a_cleaning() {
         assert_eq!(newest_values(&writer.log, 300).len(), values.len() + 1);
         writer.disk.list("t-0").unwrap();
     }
+}
+
+/// Any one call of a pass lacks space or a file handle. The pass goes on or ends, the log is served throughout, and it also
+/// survives a clean shutdown at that point.
+#[test]
+fn a_shortage_at_every_call() {
+    for kind in [DiskErrorKind::NoSpace, DiskErrorKind::NoHandles] {
+        assert!((0..).find(|calls| !is_short_at(*calls, kind)) > Some(60));
+    }
+}
+
+/// Returns whether the pass had that many calls.
+fn is_short_at(calls: u64, kind: DiskErrorKind) -> bool {
+    let mut writer = written(TestDisk::new());
+    writer.sync();
+    let seen = |log: &Log| (newest_values(log, 300), bounds(log));
+    let expected = seen(&writer.log);
+    let mut cleaning = writer.log.start_cleaning(at(T), &cleaner()).unwrap().unwrap();
+    let refused = writer.disk.faults.calls() + calls;
+    writer.disk.faults.refuse_once(calls, kind);
+    let Err(error) = drive(&mut writer, &mut cleaning) else { return writer.disk.faults.calls() > refused };
+    assert!(error.shortage().is_some(), "{error}");
+    assert_eq!(seen(&writer.log), expected, "{error}");
+
+    let recovery_point = writer.log.close().unwrap();
+    let recovery = Recovery { cleaner_checkpoint: writer.checkpointed, recovery_point, ..clean() };
+    let mut restarted = open_log(&writer.disk.copy(), &config(), recovery, T);
+    restarted.update_high_watermark(recovery_point);
+    assert_eq!(seen(&restarted), expected, "{error}");
+
+    while !cleaning.is_harmless() {
+        cleaning.trim(|| Ok(())).unwrap();
+        if cleaning.step(200).unwrap() == CleaningStep::WantsLog {
+            cleaning.with_log(&mut writer.log).unwrap();
+        }
+    }
+    cleaning.take_retired().iter().for_each(|file| writer.disk.remove(file).unwrap());
+    cleaning.abandon();
+    assert!(writer.clean(), "{error}");
+    assert_eq!(seen(&writer.log), expected, "{error}");
+    check_files(&writer.disk, &writer.log);
+    true
 }

@@ -33,7 +33,7 @@ fn before(disk: &MemoryDisk) {
 }
 
 /// Our pass over the same segments, at the same time, writes what Kafka's wrote, byte for byte: logs, indexes, no
-/// transaction index. The one exception is C4: the last batch of a replacement stays, emptied.
+/// transaction index.
 /// Covers: golden/transactions/compacted-0
 #[test]
 fn kafkas_pass_again() {
@@ -61,14 +61,7 @@ fn kafkas_pass_again() {
     for name in live(&kafkas) {
         let path = format!("compacted-0/{name}");
         let (ours, wanted) = (read(&disk, &path).unwrap(), read(&kafkas, &path).unwrap());
-        if name == "00000000000000000024.log" {
-            assert_eq!(ours[..wanted.len()], wanted[..], "{name}");
-            let last = batches_of(&disk, &path).pop().unwrap();
-            assert_eq!((last.base_offset(), last.header().next_offset()), (Offset(42), Offset(43)));
-            assert_eq!((last.header().record_count, ours.len() - wanted.len()), (0, 61));
-        } else {
-            assert_eq!(ours, wanted, "{name}");
-        }
+        assert_eq!(ours, wanted, "{name}");
     }
     let kafka_retired = names(&kafkas, "compacted-0").into_iter().filter(|name| {
         // Ignore files left by an earlier Kafka pass.
@@ -81,6 +74,7 @@ fn kafkas_pass_again() {
 fn run_on(cleaning: &mut fencepost_storage::Cleaning, log: &mut fencepost_storage::Log) {
     use fencepost_storage::{CleaningStep, CleaningTurn};
     loop {
+        cleaning.trim(|| Ok(())).unwrap();
         match cleaning.step(100).unwrap() {
             CleaningStep::More => {}
             CleaningStep::WantsLog => match cleaning.with_log(log).unwrap() {

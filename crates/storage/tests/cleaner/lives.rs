@@ -161,6 +161,7 @@ impl Life {
         self.writer.log.close().unwrap();
         self.writer.reopen(Recovery { log_start_offset: all.0, ..clean() });
         assert_eq!(bounds(&self.writer.log), all);
+        assert_eq!(self.writer.log.recovery_report().rebuilt, [""; 0]);
         self.check();
     }
 

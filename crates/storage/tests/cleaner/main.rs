@@ -5,6 +5,7 @@
 mod common;
 
 mod crash;
+mod epochs;
 mod golden;
 mod lives;
 mod rules;

@@ -49,35 +49,36 @@ fn the_newest_record_of_a_key_stays() {
     assert_eq!(slice.base_offset, Some(Offset(4)), "a read steps over what is gone");
 }
 
-/// Each cleaned segment keeps an emptied batch (C4). A consumer's read skips those, unless its position could then not advance.
+/// Many producers have written once, and every fourth record is left. A consumer gets none of the emptied batches (C3), unless its
+/// position could then not advance.
 #[test]
-fn a_consumer_reads_past_emptied_segments() {
+fn a_consumer_gets_no_emptied_batches() {
     let mut writer = writer();
-    for _ in 0..24 {
-        writer.plain(&[("roll", Some("old"))]);
-        writer.roll();
+    for producer in 0..24 {
+        writer.idempotent(producer, &[(&format!("{}", producer / 4), Some("v"))]);
     }
-    let newest = writer.plain(&[("roll", Some("new"))]);
-    writer.roll();
-    writer.log.update_config(LogConfig { segment_bytes: 120, ..compacted() });
+    let end = writer.roll();
     writer.clean();
-    let (log, end) = (&writer.log, writer.log.log_end_offset());
-    assert_eq!(
-        log.find(Offset(0), 1 << 20, end, true, 0).unwrap().records.bytes(),
-        61,
-        "a follower gets them"
-    );
-    for (bytes_max, min_one_message) in [(1 << 20, true), (1 << 20, false), (1, true)] {
-        let slice = log.find_for_consumer(Offset(0), bytes_max, end, min_one_message, 0).unwrap();
-        assert_eq!(slice.base_offset, Some(newest));
+    assert_eq!(writer.batches().len(), 25, "a follower gets them");
+    let responses = |bytes_max, held_bytes_max| {
+        let (mut at, mut responses) = (Offset(0), Vec::new());
+        while at < end {
+            let slice = writer.log.find_for_consumer(at, bytes_max, end, true, held_bytes_max).unwrap();
+            responses.push((slice.base_offset.unwrap().0, slice.records.bytes()));
+            at = slice.next_offset;
+        }
+        responses
+    };
+    let one = batch_at(&writer, 3).unwrap().bytes().len();
+    assert_eq!(responses(1 << 20, 1 << 20), [(3, 6 * one)]);
+    assert_eq!(responses(1 << 20, 700), [(3, 3 * one), (15, 3 * one)]);
+    for (bytes_max, held_bytes_max) in [(1 << 20, 0), (1, 1 << 20), (200, 1 << 20)] {
+        assert_eq!(responses(bytes_max, held_bytes_max), [3, 7, 11, 15, 19, 23].map(|offset| (offset, one)));
     }
-    assert_eq!(
-        log.find_for_consumer(Offset(0), 61, end, false, 0).unwrap().base_offset,
-        None,
-        "no record fits"
-    );
-    let bound = Offset(21);
-    assert_eq!(log.find_for_consumer(Offset(0), 1 << 20, bound, true, 0).unwrap().next_offset, bound);
+    let find =
+        |bytes_max, bound| writer.log.find_for_consumer(Offset(0), bytes_max, bound, false, 0).unwrap();
+    assert_eq!(find(61, end).base_offset, None, "no record fits");
+    assert_eq!(find(1 << 20, Offset(2)).next_offset, Offset(2));
 }
 
 /// Keyless records, written before the topic was compacted, are removed.
@@ -238,44 +239,83 @@ fn a_replicated_log_keeps_the_batch_that_a_truncation_makes_the_last() {
     assert_eq!(writer.shape(), ["0-0 [0]", "1-1 []", "2-2 [2]", "3-3 [3]"]);
 }
 
-/// C6: the batch that begins an epoch stays for ever. As a marker without a record it would stop Python's consumers, and with
-/// its producer it would give a new replica a stale sequence or an open transaction.
+/// Cleans each segment by itself and restarts without having trimmed any, as after a crash.
+fn leave_placeholders(writer: &mut Writer<MemoryDisk>) {
+    writer.log.update_config(LogConfig { segment_bytes: 120, ..compacted() });
+    let mut cleaning = writer.log.start_cleaning(at(writer.now_ms), &cleaner()).unwrap().unwrap();
+    while cleaning.step(100).unwrap() == CleaningStep::More
+        || cleaning.with_log(&mut writer.log).unwrap() == CleaningTurn::GoOn
+    {}
+    writer.log.close().unwrap();
+    writer.reopen(clean());
+}
+
+/// C5: a placeholder that a crash has left goes at the next cleaning. Until then, as a marker without a record it would stop
+/// Python's consumers, and with its producer it would give a new replica a stale sequence or an open transaction.
 #[test]
 fn a_placeholder_has_no_producer() {
-    let firsts: [fn(&mut Writer<MemoryDisk>) -> Offset; 3] = [
+    let lasts: [fn(&mut Writer<MemoryDisk>) -> Offset; 3] = [
         |writer| writer.idempotent(9, &[("a", Some("1"))]),
         |writer| writer.transactional(9, 0, &[("a", Some("1"))]),
         |writer| writer.end(9, 0, true, 0),
     ];
-    for first in firsts {
-        let mut writer = Writer::new(MemoryDisk::new(), LogConfig { is_replicated: true, ..compacted() });
-        first(&mut writer);
-        let leader_epoch = batch_at(&writer, 0).unwrap().header().leader_epoch;
+    for last in lasts {
+        let mut writer = writer();
+        writer.plain(&[("kept", Some("1"))]);
+        last(&mut writer);
+        writer.roll();
         writer.end(9, 1, true, 0);
         writer.plain(&[("a", Some("2"))]);
-        writer.log.producer_states_mut().expire(Millis(writer.now_ms + 100_000_000), 86_400_000);
-        for _ in 0..4 {
+        while batch_at(&writer, 1).unwrap().header().record_count > 0 {
             writer.roll();
-            writer.clean();
+            leave_placeholders(&mut writer);
             writer.now_ms += DELETE_RETENTION_MS;
         }
-        assert_eq!(writer.shape()[..2], ["0-0 []", "2-2 [2]"]);
-        assert_eq!(batch_at(&writer, 0).unwrap().header().leader_epoch, leader_epoch);
-        rebuild(&mut writer);
-        assert!(writer.log.producer_states().producer(ProducerId(9)).is_none());
+        let header = *batch_at(&writer, 1).unwrap().header();
+        assert!(!header.has_producer_id() && !header.is_control() && !header.is_transactional());
+        assert_eq!(header.leader_epoch, LEADER);
+        writer.roll();
+        writer.clean();
+        writer.reopen(unclean(0));
+        assert!(writer.batches().iter().all(|batch| batch.header().record_count > 0));
+    }
+}
+
+/// C2: a snapshot has an aborted transaction open, of which the cleaner has left nothing. That is no lost index.
+#[test]
+fn a_cleaned_abort_is_not_reported_as_rebuilt() {
+    for (version, is_index_lost) in [(2, false), (0, false), (0, true)] {
+        let mut writer = writer();
+        for key in ["a", "b"] {
+            writer.transactional(9, 0, &[("aborted", Some("1"))]);
+            writer.plain(&[(key, Some("1"))]);
+            writer.roll();
+        }
+        writer.end(9, 0, false, version);
+        writer.roll();
+        writer.log.update_config(LogConfig { segment_bytes: 120, ..compacted() });
+        writer.clean();
+        writer.log.close().unwrap();
+        if is_index_lost {
+            writer.disk.remove("t-0/00000000000000000005.txnindex").unwrap();
+        }
+        writer.reopen(clean());
+        assert_eq!(writer.log.recovery_report().rebuilt.len(), usize::from(is_index_lost), "{version}");
     }
 }
 
 /// The index of a later segment may name a placeholder as a transaction's first batch. A start need not write it again.
 #[test]
 fn a_placeholder_does_not_discredit_a_transaction_index() {
-    let mut writer = Writer::new(MemoryDisk::new(), LogConfig { is_replicated: true, ..compacted() });
+    let mut writer = writer();
+    writer.plain(&[("kept", Some("1"))]);
     writer.transactional(9, 0, &[("a", Some("1"))]);
+    writer.roll();
     writer.transactional(9, 0, &[("a", Some("2"))]);
     writer.roll();
     writer.end(9, 0, false, 0);
-    writer.clean();
-    assert!(!batch_at(&writer, 0).unwrap().header().has_producer_id());
+    leave_placeholders(&mut writer);
+    assert!(!batch_at(&writer, 1).unwrap().header().has_producer_id());
     writer.sync();
     let path = format!("t-0/{}", writer.files().iter().rfind(|name| name.ends_with(".txnindex")).unwrap());
     let before = writer.disk.open(&path).unwrap();
@@ -391,48 +431,46 @@ fn transactions_span_passes() {
     let mut writer = writer();
     writer.transactional(1, 0, &[("a", Some("aborted"))]);
     writer.roll();
-    writer.transactional(1, 0, &[("b", Some("aborted"))]);
+    writer.transactional(1, 0, &[("b", Some("aborted")), ("c", Some("aborted"))]);
     writer.roll();
     writer.end(1, 0, false, 0);
     writer.clean();
-    // The producer's last batch is retained, and the first segment still extends to the next (C4).
-    assert_eq!(writer.shape(), ["1-1 [1]", "2-2 []", "3-3 [3]", "4-4! [4]"]);
+    // The last batch of a pass keeps one record until the next pass (C4).
+    assert_eq!(writer.shape(), ["1-1 [1]", "2-3 [3]", "4-4 [4]", "5-5! [5]"]);
+    assert_eq!(newest_values(&writer.log, 99).keys().collect::<Vec<_>>(), ["roll"]);
     writer.roll();
     writer.clean();
+    assert_eq!(writer.shape()[0], "2-3 []");
     let aborted = writer.log.aborted_transactions_in(Offset(0), Offset(9));
     assert_eq!(aborted.len(), 1, "data of it, though emptied, is still there");
     assert_eq!(newest_values(&writer.log, 99).keys().collect::<Vec<_>>(), ["roll"]);
 }
 
-/// C4, storage-formats trap 7: a segment with no retained records keeps its last batch, emptied, until it is merged
-/// with the next segment.
+/// C4, storage-formats trap 7: what would be an empty segment, or end with an emptied batch, is merged with the next one.
 /// Covers: storage-formats trap 7
 #[test]
-fn a_segment_reaches_up_to_the_next() {
+fn a_segment_ends_with_records() {
     let config = LogConfig { segment_bytes: 250, ..compacted() };
     let mut writer = Writer::new(MemoryDisk::new(), config.clone());
-    for number in 0..12 {
+    for number in 0..16 {
         let value = format!("{number:040}");
-        writer.plain(&[("a", Some(&value))]);
+        match number {
+            4 | 6 => writer.plain(&[(&format!("{number}"), Some(&value))]),
+            7 => writer.idempotent(9, &[("a", Some(&value))]),
+            _ => writer.plain(&[("a", Some(&value))]),
+        };
     }
+    assert_eq!(writer.log.segment_count(), 8);
     writer.clean();
     check_files(&writer.disk, &writer.log);
-    let emptied = |writer: &Writer<MemoryDisk>| {
-        writer.batches().iter().filter(|batch| batch.header().record_count == 0).count()
+    let in_file = |base| {
+        let batches = batches_of(&writer.disk, &format!("t-0/{base:020}.log"));
+        batches.iter().map(|batch| batch.base_offset().0).collect::<Vec<_>>()
     };
-    let (closed, empty) = (writer.log.segment_count() - 1, emptied(&writer));
-    assert!(closed > 2, "{closed}");
-    assert_eq!(empty, closed - 1, "the last closed one has the newest record below the active one");
-    writer.plain(&[("a", Some("x"))]);
-    writer.roll();
-    for _ in 0..4 {
-        writer.clean_with(&CleanerConfig { min_cleanable_dirty_ratio: 0.0, ..cleaner() });
-        writer.roll();
-    }
-    assert!(writer.log.segment_count() <= 4, "what is small is put together: {:?}", writer.files());
-    check_files(&writer.disk, &writer.log);
+    let files: Vec<_> = bases(&writer.disk, "t-0").into_iter().map(in_file).collect();
+    assert_eq!(files, [vec![4], vec![6, 7, 13], vec![14, 15]]);
 
-    // Gaps between segments would make crash recovery truncate the log after a policy change.
+    // The cleaner checkpoint explains the gap between the segments, also after a change of the policy.
     let values = newest_values(&writer.log, 99);
     let delete = CleanupPolicy { delete: true, compact: false };
     writer.log.update_config(LogConfig { cleanup_policy: delete, ..config });
@@ -639,10 +677,10 @@ fn retention_and_a_cleaning_do_not_meet() {
     let policy = CleanupPolicy { delete: true, compact: true };
     let config =
         LogConfig { cleanup_policy: policy, retention_ms: 50_000, segment_bytes: 120, ..compacted() };
-    for turns_before in 0..4 {
+    for turns_before in 0..5 {
         let mut writer = Writer::new(MemoryDisk::new(), config.clone());
-        for _ in 0..3 {
-            writer.plain(&[("a", Some("1"))]);
+        for key in ["a", "b", "c"] {
+            writer.plain(&[(key, Some("1"))]);
         }
         let mut cleaning = writer.log.start_cleaning(at(T), &cleaner()).unwrap().unwrap();
         let (mut turns, mut is_stale) = (0, false);
@@ -652,7 +690,7 @@ fn retention_and_a_cleaning_do_not_meet() {
             }
             if turns == turns_before {
                 let retired = writer.log.apply_retention(at(T + 100_000)).unwrap();
-                assert_eq!(retired.segments.is_empty(), matches!(turns, 1 | 2), "turn {turns}");
+                assert_eq!(retired.segments.is_empty(), matches!(turns, 1..=3), "turn {turns}");
             }
             turns += 1;
             match cleaning.with_log(&mut writer.log).unwrap() {
@@ -661,7 +699,7 @@ fn retention_and_a_cleaning_do_not_meet() {
                 CleaningTurn::Stale => is_stale = true,
             }
         }
-        assert_eq!(is_stale, matches!(turns_before, 0 | 3), "{turns_before}");
+        assert_eq!(is_stale, matches!(turns_before, 0 | 4), "{turns_before}");
         assert!(!writer.files().iter().any(|name| name.ends_with(".cleaned") || name.ends_with(".swap")));
         assert!(cleaning.step(10).unwrap() == CleaningStep::WantsLog, "it stays over");
     }
@@ -679,6 +717,7 @@ fn a_log_is_used_while_it_is_cleaned() {
     let mut values = newest_values(&writer.log, 500);
     let mut cleaning = writer.log.start_cleaning(at(T), &cleaner()).unwrap().unwrap();
     for number in 0.. {
+        cleaning.trim(|| Ok(())).unwrap();
         if cleaning.step(150).unwrap() == CleaningStep::WantsLog
             && cleaning.with_log(&mut writer.log).unwrap() == CleaningTurn::Done
         {
@@ -701,7 +740,7 @@ fn a_log_is_used_while_it_is_cleaned() {
 /// Truncation during a replacement completes or cancels it, and lowers the checkpoint.
 #[test]
 fn truncation_in_the_middle_of_a_replacement() {
-    for stop_at in 0..14 {
+    for stop_at in 0..16 {
         let mut writer = writer();
         writer.plain(&[("a", Some("1")), ("b", Some("1"))]);
         writer.plain(&[("a", Some("2"))]);

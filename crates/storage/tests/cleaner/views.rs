@@ -6,7 +6,7 @@ use bytes::Bytes;
 use fencepost_partition::DescribedProducer;
 use fencepost_records::{Batch, Batches, EndTxnMarker};
 use fencepost_storage::{Disk, Log};
-use fencepost_types::{Offset, ProducerEpoch, ProducerId, Sequence};
+use fencepost_types::Offset;
 
 use crate::common::*;
 
@@ -76,7 +76,6 @@ fn records(batches: &[Batch]) -> BTreeMap<Offset, String> {
 }
 
 /// Retained batches keep their offset ranges, producers, epochs and sequences, and retained records are unchanged.
-/// A placeholder has neither records nor a producer.
 pub fn check_kept(before: &[Batch], after: &[Batch]) {
     let identity = |batch: &Batch| {
         let header = batch.header();
@@ -88,12 +87,8 @@ pub fn check_kept(before: &[Batch], after: &[Batch]) {
         before.iter().map(|batch| (batch.base_offset(), identity(batch))).collect();
     for batch in after {
         batch.verify_crc().unwrap();
-        let mut wanted = known[&batch.base_offset()];
-        if batch.header().record_count == 0 && !batch.header().has_producer_id() {
-            (wanted.3, wanted.4.0, wanted.4.1) =
-                ((ProducerId::NONE, ProducerEpoch::NONE, Sequence::NONE), false, false);
-        }
-        assert_eq!(identity(batch), wanted);
+        assert!(batch.header().record_count > 0 || batch.header().has_producer_id(), "no placeholder (C4)");
+        assert_eq!(identity(batch), known[&batch.base_offset()]);
     }
     let (before, after) = (records(before), records(after));
     for (offset, record) in &after {
@@ -101,7 +96,7 @@ pub fn check_kept(before: &[Batch], after: &[Batch]) {
     }
 }
 
-/// The indexes of every cleaned segment match a rebuild from its log, and each segment extends to the next. (The
+/// The indexes of every cleaned segment match a rebuild from its log, and any other extends to the next. (The
 /// indexes of others depend on when the log was opened, storage-formats §9.)
 pub fn check_files(disk: &dyn Disk, log: &Log) {
     let directory = log.partition().to_string();
@@ -111,8 +106,12 @@ pub fn check_files(disk: &dyn Disk, log: &Log) {
         let batches = batches_of(disk, &format!("{directory}/{base:020}.log"));
         let Some(next) = bases.get(at + 1) else { continue };
         let last = batches.last().expect("a closed segment has a batch (C4)");
-        assert_eq!(last.header().next_offset(), Offset(*next), "segment {base} reaches up to the next (C4)");
         if log.cleaner_checkpoint().is_none_or(|clean_end| Offset(*next) > clean_end) {
+            assert_eq!(
+                last.header().next_offset(),
+                Offset(*next),
+                "segment {base} reaches up to the next (C5)"
+            );
             continue;
         }
         let (offsets, times) = index_files(&batches, *base, log.config().index_interval_bytes);

@@ -47,6 +47,8 @@ pub struct Writer<D> {
     pub log: Log,
     pub now_ms: i64,
     pub codec: CompressionType,
+    /// The cleaner checkpoint on the disk, for tests that lose the one in memory.
+    pub checkpointed: Option<Offset>,
     sequences: BTreeMap<(i64, i16), i32>,
 }
 
@@ -58,7 +60,14 @@ impl<D: Disk + Clone + 'static> Writer<D> {
 
     /// Wraps an open log.
     pub fn over(disk: D, log: Log) -> Self {
-        Self { disk, log, now_ms: T, codec: CompressionType::None, sequences: BTreeMap::new() }
+        Self {
+            disk,
+            log,
+            now_ms: T,
+            codec: CompressionType::None,
+            checkpointed: Some(Offset(0)),
+            sequences: BTreeMap::new(),
+        }
     }
 
     /// Reopens the log after a close or crash. Sequences continue from the recovered producer state.
@@ -175,6 +184,7 @@ impl<D: Disk + Clone + 'static> Writer<D> {
     /// Drives a cleaning to its end, `bytes` at a time.
     pub fn run(&mut self, mut cleaning: Cleaning, bytes: u64) {
         loop {
+            cleaning.trim(|| Ok(())).unwrap();
             match cleaning.step(bytes).unwrap() {
                 CleaningStep::More => {}
                 CleaningStep::WantsLog => match cleaning.with_log(&mut self.log).unwrap() {

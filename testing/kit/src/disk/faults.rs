@@ -42,6 +42,8 @@ pub(super) struct Plan {
     is_off: bool,
     /// The number of the first call that a broken disk refuses.
     breaks_at: Option<u64>,
+    /// The number of one call that is refused, and why.
+    refuses_at: Option<(u64, DiskErrorKind)>,
     free_bytes: Option<u64>,
     full_prefix: Option<String>,
     fails_renames: bool,
@@ -79,6 +81,12 @@ impl Faults {
     pub fn fail_after(&self, calls: u64) {
         let mut plan = self.plan();
         plan.breaks_at = Some(plan.calls + calls);
+    }
+
+    /// Lets `calls` more calls succeed, and makes only the next one fail, without effect.
+    pub fn refuse_once(&self, calls: u64, kind: DiskErrorKind) {
+        let mut plan = self.plan();
+        plan.refuses_at = Some((plan.calls + calls, kind));
     }
 
     /// Limits the bytes by which files can still grow. A write that does not fit is written in part and fails.
@@ -266,6 +274,9 @@ impl Plan {
     fn count_call(&mut self, operation: &'static str, path: &str) -> DiskResult<()> {
         assert!(!self.is_read_only, "{operation} {path} on a read-only disk");
         let call = self.calls;
+        if let Some((_, kind)) = self.refuses_at.take_if(|(at, _)| *at == call) {
+            return Err(DiskError::new(kind, operation, path, "simulated shortage"));
+        }
         self.is_off |= self.power_fails_at == Some((call, false));
         self.check_power(operation, path)?;
         self.is_off |= self.power_fails_at == Some((call, true));

@@ -3,11 +3,12 @@
 //! ```text
 //! image ─► Fetchers: which leader ─► roster.rs: what has changed ─► round.rs: Fetch ─► response.rs ─► Replica
 //!                                        ▲                                                │
-//!                                        └─ back-off, throttle, truncation, range.rs ◄────┘
+//!                                        └─ back-off, truncation, range.rs, epochs.rs ◄───┘
 //! ```
 //!
 //! Source: cluster §10.3, cluster §11.1, Kafka ReplicaFetcherManager.
 
+mod epochs;
 mod range;
 mod response;
 mod roster;

@@ -11,6 +11,7 @@ use fencepost_protocol::messages::{FetchResponse, fetch_response};
 use fencepost_storage::FetchedBatches;
 use fencepost_types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex};
 
+use super::epochs::EpochSearch;
 use super::roster::{Entry, Key, Line, Pause, Phase, Roster};
 use super::round::{Fetcher, State};
 
@@ -22,6 +23,7 @@ const QUIET_SETBACKS: u32 = 9;
 struct Aftermath {
     truncations: Vec<Truncation>,
     out_of_range: Vec<(Pause, FetchPosition)>,
+    epoch_searches: Vec<EpochSearch>,
     log_starts: Vec<(Arc<Replica>, Offset)>,
 }
 
@@ -102,6 +104,7 @@ impl Fetcher {
         }
         Truncation::schedule(cx, aftermath.truncations);
         self.find_range(cx, roster, aftermath.out_of_range);
+        self.find_epochs(cx, aftermath.epoch_searches);
         if !aftermath.log_starts.is_empty() {
             // A failure is logged, and the periodic checkpoint makes up for it.
             self.shared.log_starts.checkpoint(cx, aftermath.log_starts, |_, _| {});
@@ -115,7 +118,7 @@ impl Fetcher {
         roster: &mut Roster,
         key: Key,
         position: FetchPosition,
-        part: fetch_response::Partitions,
+        mut part: fetch_response::Partitions,
         aftermath: &mut Aftermath,
     ) {
         if part.records.as_ref().is_some_and(|records| !records.is_empty()) {
@@ -141,7 +144,19 @@ impl Fetcher {
         if !code.is_none() {
             return self.back_off(cx, roster, key, &code);
         }
-        match self.append(cx, entry, position, part, aftermath) {
+        let records = part.records.take().map(|records| records.into_bytes()).unwrap_or_default();
+        if !records.is_empty() && entry.is_throttled() {
+            self.shared.cluster.throttles.follower.record(cx.now.mono, records.len());
+        }
+        let mut batches = FetchedBatches::check(records, position.leader_epoch);
+        if batches.may_hide_epochs(position.fetch_offset, position.last_fetched_epoch) {
+            let Some(starts) = entry.epoch_starts.clone() else {
+                let name = entry.replica.name.clone();
+                return aftermath.epoch_searches.push(EpochSearch::new(roster.pause(key), name, position));
+            };
+            batches = batches.with_leader_epochs(starts);
+        }
+        match self.append(cx, entry, position, &part, &batches, aftermath) {
             Ok(()) | Err(Setback::Outdated) => return roster.make_due(key),
             Err(Setback::Truncate(target)) => {
                 let pause = roster.pause(key);
@@ -158,7 +173,8 @@ impl Fetcher {
         cx: &mut Cx,
         entry: &mut Entry,
         position: FetchPosition,
-        part: fetch_response::Partitions,
+        part: &fetch_response::Partitions,
+        batches: &FetchedBatches,
         aftermath: &mut Aftermath,
     ) -> Result<(), Setback> {
         if let fetch_response::DivergingEpoch { epoch: epoch @ 0.., end_offset } = part.diverging_epoch {
@@ -167,15 +183,10 @@ impl Fetcher {
                 Offset(end_offset),
             )));
         }
-        let records = part.records.map(|records| records.into_bytes()).unwrap_or_default();
-        if !records.is_empty() && entry.is_throttled() {
-            self.shared.cluster.throttles.follower.record(cx.now.mono, records.len());
-        }
-        let batches = FetchedBatches::check(records, position.leader_epoch);
         let (high_watermark, log_start) = (Offset(part.high_watermark), Offset(part.log_start_offset));
         // The lag if the append fails.
         entry.lag = Some(high_watermark.0.saturating_sub(position.fetch_offset.0).max(0));
-        let followed = entry.replica.append_as_follower(cx, position, &batches, high_watermark, log_start)?;
+        let followed = entry.replica.append_as_follower(cx, position, batches, high_watermark, log_start)?;
         aftermath.log_starts.extend(followed.new_log_start.map(|start| (Arc::clone(&entry.replica), start)));
         (entry.lag, entry.setbacks) = (Some(followed.lag), 0);
         if std::mem::take(&mut entry.has_failed) {

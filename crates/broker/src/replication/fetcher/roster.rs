@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use fencepost_engine::{FetchPosition, Replica};
-use fencepost_types::{LeaderEpoch, PartitionIndex, Uuid};
+use fencepost_types::{LeaderEpoch, Offset, PartitionIndex, Uuid};
 
 /// A partition as a Fetch names it.
 pub(super) type Key = (Uuid, PartitionIndex);
@@ -49,6 +49,8 @@ pub(super) struct Entry {
     pub(super) setbacks: u32,
     /// Whether it counts as failed in the metrics.
     pub(super) has_failed: bool,
+    /// Where the leader's epochs begin, once a gap has made it necessary to ask.
+    pub(super) epoch_starts: Option<Arc<[(LeaderEpoch, Offset)]>>,
     /// Whether it was in the ISR when this epoch began.
     began_in_sync: bool,
     phase: Phase,
@@ -113,6 +115,7 @@ impl Roster {
             lag: None,
             setbacks: 0,
             has_failed: false,
+            epoch_starts: None,
             began_in_sync: is_in_sync,
             phase: Phase::Waiting,
             is_due,

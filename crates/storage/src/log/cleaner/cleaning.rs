@@ -2,18 +2,19 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
+use std::sync::Arc;
 
 use fencepost_partition::{LastRecord, SnapshotEntry};
 use fencepost_records::Batch;
-use fencepost_types::{LeaderEpoch, Millis, Offset, ProducerId};
+use fencepost_types::{Millis, Offset, ProducerId};
 
 use super::keep::{Keeper, Kept};
 use super::key_offsets::KeyOffsets;
 use super::output::{CleanedSegment, SWAP};
-use super::plan::{Plan, Source, group};
+use super::plan::{Plan, Source, can_join, group};
 use super::reader::BatchReader;
 use super::transactions::{CleanedTransactions, KeptTransactions};
-use crate::disk::{DiskResult, join, remove_if_there};
+use crate::disk::{DiskFile, DiskResult, join, remove_if_there};
 use crate::error::StorageError;
 use crate::file_name::{FileStage, OffsetFile};
 use crate::log::{Log, read_snapshot};
@@ -30,8 +31,6 @@ pub struct Cleaning {
     last_records_at_end: BTreeMap<ProducerId, LastRecord>,
     /// Whether the rewrite has passed a batch that is too large to filter.
     follows_unfiltered: bool,
-    /// The epoch of the last batch that the rewrite has passed.
-    leader_epoch: LeaderEpoch,
     horizon_max: Millis,
     stage: Stage,
     /// Index of the source segment being read.
@@ -40,6 +39,8 @@ pub struct Cleaning {
     /// Sources that are still to be replaced, each group by one segment.
     groups: VecDeque<Range<usize>>,
     output: Option<CleanedSegment>,
+    /// The file of the latest replacement while it ends with a placeholder, and its size without.
+    untrimmed: Option<(Arc<dyn DiskFile>, u64)>,
     report: CleaningReport,
     retired: Vec<String>,
 }
@@ -57,14 +58,20 @@ enum Stage {
     Claiming,
     /// Gives the replacement its `.swap` names.
     Staging,
+    /// Removes a replacement that did not get all of them.
+    Undoing,
     /// Swaps the replacement into the log.
     Entering,
+    /// Renames the files of the old segments.
+    Retiring,
     /// Syncs the renames of the old segments.
     Entered,
     /// Removes the `.swap` suffix.
     Naming,
     /// Advances the log's cleaner checkpoint.
     Ending,
+    /// A segment has left the log before it was read.
+    Outdated,
     /// There is nothing left to do.
     Over,
 }
@@ -117,13 +124,13 @@ impl Cleaning {
             last_records_at_end: BTreeMap::new(),
             horizon_max: plan.now,
             follows_unfiltered: false,
-            leader_epoch: LeaderEpoch::NONE,
             plan,
             stage: Stage::Mapping,
             at: 0,
             reader: None,
             groups: VecDeque::new(),
             output: None,
+            untrimmed: None,
             report,
             retired: Vec::new(),
         }
@@ -136,8 +143,9 @@ impl Cleaning {
 
     /// Processes about `bytes_max` bytes, or performs one sync. The log stays available meanwhile.
     ///
-    /// Errors: [`StorageError::Corrupt`] if a batch is unreadable. The log then cannot be cleaned but is unharmed. Call
-    /// [`Cleaning::abandon`] after any error.
+    /// Errors: [`StorageError::Corrupt`] if a batch is unreadable. The log then cannot be cleaned but is unharmed. After
+    /// a lack of space or file handles, go on for as long as it is not [harmless](Cleaning::is_harmless). Call
+    /// [`Cleaning::abandon`] after any other error.
     pub fn step(&mut self, bytes_max: u64) -> Result<CleaningStep, StorageError> {
         if self.plan.lease.is_revoked() {
             return Ok(CleaningStep::WantsLog);
@@ -145,10 +153,15 @@ impl Cleaning {
         match self.stage {
             Stage::Mapping => self.map(bytes_max)?,
             Stage::Syncing => self.sync_sources()?,
-            Stage::Rewriting => self.rewrite(bytes_max)?,
+            Stage::Rewriting => {
+                self.untrimmed = None;
+                self.rewrite(bytes_max)?;
+            }
             Stage::Staging => {
                 let output = self.output.as_mut().expect("a replacement is there");
-                output.segment.rename(&*self.plan.disk, &self.plan.directory, SWAP)?;
+                let renamed = output.segment.rename(&*self.plan.disk, &self.plan.directory, SWAP);
+                // Waiting would hold up retention, and keep the replacement's space.
+                renamed.inspect_err(|_| self.stage = Stage::Undoing)?;
                 self.plan.disk.sync_dir(&self.plan.directory)?;
                 self.stage = Stage::Entering;
             }
@@ -156,7 +169,14 @@ impl Cleaning {
                 self.plan.disk.sync_dir(&self.plan.directory)?;
                 self.stage = Stage::Naming;
             }
-            Stage::Claiming | Stage::Entering | Stage::Naming | Stage::Ending | Stage::Over => {
+            Stage::Claiming
+            | Stage::Undoing
+            | Stage::Entering
+            | Stage::Retiring
+            | Stage::Outdated
+            | Stage::Naming
+            | Stage::Ending
+            | Stage::Over => {
                 return Ok(CleaningStep::WantsLog);
             }
         }
@@ -164,9 +184,10 @@ impl Cleaning {
     }
 
     /// Performs the steps that need exclusive access to the log: renaming files and swapping segments. It is short and
-    /// does not sync.
+    /// syncs only to undo a replacement.
     ///
     /// Errors: a disk failure takes the log offline, and recovery resolves the partial replacement at the next startup.
+    /// After a lack of space or file handles the log is still served, and the call can be repeated.
     pub fn with_log(&mut self, log: &mut Log) -> Result<CleaningTurn, StorageError> {
         if self.plan.lease.is_revoked() {
             return self.stale();
@@ -180,19 +201,35 @@ impl Cleaning {
                 }
                 self.stage = Stage::Staging;
             }
+            Stage::Undoing => {
+                log.end_replacement()?;
+                return self.stale();
+            }
+            Stage::Outdated => return self.stale(),
             Stage::Entering => {
-                let CleanedSegment { segment, .. } = self.output.take().expect("a replacement is there");
+                let CleanedSegment { segment, removed_last, .. } =
+                    self.output.take().expect("a replacement is there");
                 self.report.bytes_before += sources.iter().map(|source| source.bytes).sum::<u64>();
                 self.report.bytes_after += segment.bytes;
-                match log.enter(sources, segment)? {
-                    Some(retired) => self.retired.extend(retired),
-                    None => return self.stale(),
+                self.untrimmed = removed_last.map(|_| (Arc::clone(&segment.log), segment.bytes));
+                if !log.enter(sources, segment)? {
+                    return self.stale();
                 }
-                self.stage = Stage::Entered;
+                self.stage = Stage::Retiring;
+            }
+            Stage::Retiring => {
+                if log.retire_replaced(&mut self.retired)? {
+                    self.stage = Stage::Entered;
+                }
             }
             Stage::Naming => {
                 if !log.name_replacement()? {
                     return self.stale();
+                }
+                if self.untrimmed.is_some() {
+                    // This is not the last group, so the offset map covers all of it.
+                    let group_end = sources[sources.len() - 1].next_base;
+                    log.set_cleaner_checkpoint(Some(group_end.max(self.plan.first_dirty)));
                 }
                 self.groups.pop_front();
                 self.stage = Stage::Rewriting;
@@ -209,6 +246,24 @@ impl Cleaning {
         Ok(CleaningTurn::GoOn)
     }
 
+    /// Cuts the placeholder off a segment that has just replaced others (C5). Call it before each step, without holding the log.
+    /// Otherwise the placeholder stays in the file until the next cleaning. `write_checkpoint` must make the log's
+    /// [cleaner checkpoint](Log::cleaner_checkpoint) durable.
+    ///
+    /// Errors: as [`Cleaning::step`].
+    pub fn trim(
+        &mut self,
+        write_checkpoint: impl FnOnce() -> Result<(), StorageError>,
+    ) -> Result<(), StorageError> {
+        let is_due = self.stage == Stage::Rewriting && !self.plan.lease.is_revoked();
+        let Some((file, bytes)) = self.untrimmed.as_ref().filter(|_| is_due) else { return Ok(()) };
+        write_checkpoint()?;
+        file.truncate(*bytes)?;
+        file.sync()?;
+        self.untrimmed = None;
+        Ok(())
+    }
+
     /// Takes the files replaced since the last call. The caller unlinks them later.
     pub fn take_retired(&mut self) -> Vec<String> {
         std::mem::take(&mut self.retired)
@@ -222,15 +277,24 @@ impl Cleaning {
     /// Whether an error at this stage leaves the log intact, because no replacement is partly installed.
     pub fn is_harmless(&self) -> bool {
         match self.stage {
-            Stage::Mapping | Stage::Syncing | Stage::Rewriting | Stage::Claiming => true,
-            Stage::Staging | Stage::Entering | Stage::Entered | Stage::Naming => false,
-            Stage::Ending | Stage::Over => true,
+            Stage::Mapping | Stage::Syncing | Stage::Claiming => true,
+            Stage::Rewriting => self.untrimmed.is_none(),
+            Stage::Staging
+            | Stage::Undoing
+            | Stage::Entering
+            | Stage::Retiring
+            | Stage::Entered
+            | Stage::Naming => false,
+            Stage::Ending | Stage::Outdated | Stage::Over => true,
         }
     }
 
     /// Removes unfinished files on a best-effort basis. The next pass or startup removes any that remain.
     pub fn abandon(mut self) {
-        self.remove_unfinished();
+        // Only the `.cleaned` files tell recovery that a set of `.swap` files is incomplete.
+        if self.stage != Stage::Undoing {
+            self.remove_unfinished();
+        }
     }
 
     fn stale(&mut self) -> Result<CleaningTurn, StorageError> {
@@ -255,14 +319,22 @@ impl Cleaning {
         Ok(())
     }
 
+    /// The reader of the current source, where the last step left it. `None` ends the cleaning.
+    fn take_reader(&mut self) -> Option<BatchReader> {
+        let new = || BatchReader::new(&self.plan.sources[self.at], self.plan.config.io_buffer_bytes);
+        let reader = self.reader.take().or_else(new);
+        if reader.is_none() {
+            self.stage = Stage::Outdated;
+        }
+        reader
+    }
+
     /// Records the newest offset of each key in the dirty part, until the offset map is full.
     fn map(&mut self, bytes_max: u64) -> Result<(), StorageError> {
         let mut left = bytes_max;
         while let Some(source) = self.plan.sources.get(self.at) {
             if source.next_base > self.plan.first_dirty {
-                let io_buffer_bytes = self.plan.config.io_buffer_bytes;
-                let mut reader =
-                    self.reader.take().unwrap_or_else(|| BatchReader::new(source, io_buffer_bytes));
+                let Some(mut reader) = self.take_reader() else { return Ok(()) };
                 while let Some(batch) = reader.next()? {
                     let is_taken = self.map_batch(&batch).map_err(|problem| reader.corrupt(problem))?;
                     if !is_taken {
@@ -345,6 +417,7 @@ impl Cleaning {
         match self.plan.unsynced.pop() {
             Some(file) => file.sync()?,
             None => {
+                self.plan.side_files.take().map_or(Ok(()), |ticket| ticket.run())?;
                 self.plan.journal.as_ref().map_or(Ok(()), |journal| journal.run())?;
                 // One that an earlier pass has left would make recovery take this pass's `.swap` files for unfinished.
                 self.remove_cleaned_files()?;
@@ -376,13 +449,10 @@ impl Cleaning {
         self.at = self.at.max(group.start);
         let mut left = bytes_max;
         while self.at < group.end {
-            let io_buffer_bytes = self.plan.config.io_buffer_bytes;
-            let source = &self.plan.sources[self.at];
-            let mut reader = self.reader.take().unwrap_or_else(|| BatchReader::new(source, io_buffer_bytes));
+            let Some(mut reader) = self.take_reader() else { return Ok(()) };
             while let Some(batch) = reader.next()? {
-                let is_last = self.at == last_with_data && reader.is_at_end();
-                let is_landmark = self.begins_epoch(&batch) || is_last;
-                self.rewrite_batch(&batch, is_landmark, &mut output, &reader)?;
+                let ends_pass = self.groups.len() == 1 && self.at == last_with_data && reader.is_at_end();
+                self.rewrite_batch(&batch, ends_pass, &mut output, &reader)?;
                 left = left.saturating_sub(batch.bytes().len() as u64);
                 if left == 0 {
                     self.reader = Some(reader);
@@ -392,19 +462,26 @@ impl Cleaning {
             }
             self.at += 1;
         }
-        output.finish(&*self.plan.disk, &self.plan.directory)?;
+        if output.ends_with_records || !self.join_next_group(output.segment.bytes) {
+            output.finish(&*self.plan.disk, &self.plan.directory)?;
+            self.stage = Stage::Claiming;
+        }
         self.output = Some(output);
-        self.stage = Stage::Claiming;
         Ok(())
     }
 
-    /// Whether a replica that copies this log learns from `batch` where a leader epoch begins. Without it, that replica would
-    /// later, as a leader, let a follower keep uncommitted records, or make it truncate committed markers and tombstones.
-    ///
-    /// Differs from Kafka, which may remove that batch.
-    fn begins_epoch(&mut self, batch: &Batch) -> bool {
-        let epoch = batch.header().leader_epoch;
-        std::mem::replace(&mut self.leader_epoch, epoch) != epoch && self.plan.is_replicated
+    /// Makes one group of the first two, if their replacement fits a segment (C4).
+    fn join_next_group(&mut self, output_bytes: u64) -> bool {
+        let (Some(group), Some(next)) = (self.groups.front().cloned(), self.groups.get(1)) else {
+            return false;
+        };
+        let Plan { sources, limits, .. } = &self.plan;
+        let fits = can_join(&sources[group.clone()], output_bytes, &sources[group.end..next.end], *limits);
+        if fits {
+            self.groups.pop_front();
+            self.groups[0].start = group.start;
+        }
+        fits
     }
 
     /// Reads the snapshot at the start of a group, since a rebuild of producer state may start from it. Snapshots
@@ -427,7 +504,7 @@ impl Cleaning {
     fn rewrite_batch(
         &mut self,
         batch: &Batch,
-        is_landmark: bool,
+        ends_pass: bool,
         output: &mut CleanedSegment,
         reader: &BatchReader,
     ) -> Result<(), StorageError> {
@@ -441,15 +518,18 @@ impl Cleaning {
         };
         let kept = if batch.header().is_control() {
             let used = self.transactions.control(batch);
-            keeper.control(batch, used, is_landmark)
+            keeper.control(batch, used, ends_pass)
         } else {
             let is_aborted = self.transactions.data(batch.header());
-            keeper.data(batch, is_aborted, is_landmark)
+            keeper.data(batch, is_aborted, ends_pass)
         };
         self.report.bytes_moved += batch.bytes().len() as u64;
         let rewritten;
         let written = match kept.map_err(|problem| reader.corrupt(problem))? {
-            Kept::Nothing => return Ok(()),
+            Kept::Nothing => {
+                output.removed_last = Some(*batch.header());
+                return Ok(());
+            }
             Kept::Whole => batch,
             Kept::Unfiltered => {
                 self.follows_unfiltered = true;

@@ -38,31 +38,32 @@ pub(crate) struct Keeper<'a> {
 }
 
 impl Keeper<'_> {
-    /// Decides what to retain of a control batch. A landmark leaves at least a placeholder: it ends a replacement (C4), or
-    /// begins a leader epoch (C6).
-    pub(crate) fn control(&self, batch: &Batch, used: ControlUse, is_landmark: bool) -> Result<Kept, String> {
+    /// Decides what to retain of a control batch. `ends_pass` marks the last batch that the pass reads (C4).
+    pub(crate) fn control(&self, batch: &Batch, used: ControlUse, ends_pass: bool) -> Result<Kept, String> {
         let header = batch.header();
-        let is_pinned = self.is_last_of_producer(header);
+        let is_pinned = ends_pass || self.is_last_of_producer(header);
         let is_past = header.delete_horizon().is_some_and(|horizon| horizon <= self.horizon_max);
         match used {
             ControlUse::Needed => Ok(Kept::Whole),
             ControlUse::Empty if is_pinned => Ok(Kept::Whole),
-            ControlUse::Empty => removed(header, is_landmark),
+            ControlUse::Empty => Ok(Kept::Nothing),
             // C3: keep the record, because a rebuild cannot recover the epoch from an emptied marker.
             ControlUse::Outlived if is_past && is_pinned => Ok(Kept::Whole),
-            ControlUse::Outlived if is_past => removed(header, is_landmark),
+            ControlUse::Outlived if is_past => Ok(Kept::Nothing),
             ControlUse::Outlived if header.delete_horizon().is_some() => Ok(Kept::Whole),
             ControlUse::Outlived => rewrite(batch, Some(self.new_horizon()), &records_of(batch)?, |_| true),
         }
     }
 
     /// Decides what to retain of a data batch. `is_aborted` is whether its transaction was aborted.
-    pub(crate) fn data(&self, batch: &Batch, is_aborted: bool, is_landmark: bool) -> Result<Kept, String> {
+    pub(crate) fn data(&self, batch: &Batch, is_aborted: bool, ends_pass: bool) -> Result<Kept, String> {
         let header = batch.header();
-        let without_records = || match self.is_last_of_producer(header) {
-            false => removed(header, is_landmark),
+        let without_records = || match ends_pass || self.is_last_of_producer(header) {
+            false => Ok(Kept::Nothing),
             true if header.record_count == 0 => Ok(Kept::Whole),
-            true => emptied(header),
+            // Nothing in this pass has superseded its last record, so the next pass finds the same reason to remove it.
+            true if ends_pass => only_last_record(batch),
+            true => emptied(header).map(Kept::Rewritten),
         };
         if is_aborted {
             return without_records();
@@ -157,13 +158,18 @@ fn rewrite(
     builder.build().map(Kept::Rewritten).map_err(|error| error.to_string())
 }
 
-/// What is left of a batch that nothing depends on. A landmark's placeholder has its offsets and leader epoch, but no
-/// producer: it may stay for ever, and a new replica would take it for a live producer or an open transaction. It is no
-/// control batch either, because aiokafka and kafka-python fail on an empty one.
-fn removed(header: &BatchHeader, is_landmark: bool) -> Result<Kept, String> {
-    if !is_landmark {
-        return Ok(Kept::Nothing);
-    }
+fn only_last_record(batch: &Batch) -> Result<Kept, String> {
+    let records = match batch.records() {
+        Err(error) if error.is_too_large_to_hold() => return Ok(Kept::Unfiltered),
+        read => read.map_err(|error| error.to_string())?,
+    };
+    let last = records.clone().map_while(Result::ok).last().map(|record| record.offset_delta);
+    rewrite(batch, None, &records, |record| Some(record.offset_delta) == last)
+}
+
+/// An empty batch with the offsets and leader epoch of a removed one (C5). A crash can leave it in the log. So it has no
+/// producer, which a replay would take for a live one, and is no control batch, on which aiokafka and kafka-python fail.
+pub(crate) fn placeholder(header: &BatchHeader) -> Result<Batch, String> {
     emptied(&BatchHeader {
         attributes: header.attributes.with_transactional(false).with_control(false),
         producer_id: ProducerId::NONE,
@@ -174,8 +180,8 @@ fn removed(header: &BatchHeader, is_landmark: bool) -> Result<Kept, String> {
 }
 
 /// An empty batch with the same header, except for the codec and timestamps.
-fn emptied(header: &BatchHeader) -> Result<Kept, String> {
+fn emptied(header: &BatchHeader) -> Result<Batch, String> {
     let attributes = header.attributes.with_delete_horizon(false);
     let builder = BatchBuilder::rewrite(&BatchHeader { attributes, ..*header }, Compression::NONE);
-    builder.build().map(Kept::Rewritten).map_err(|error| error.to_string())
+    builder.build().map_err(|error| error.to_string())
 }

@@ -17,18 +17,21 @@
 //! Invariants cited by tests
 //! - C1: the newest record of a key is never removed unless it is a tombstone, and neither is anything that a later
 //!   pass needs.
-//! - C2: aborted data is removed immediately. Its marker is removed only after a pass has found no data of the
-//!   transaction and the delete horizon has passed (storage-formats traps 8 and 9). The new transaction index equals
-//!   what a rebuild would produce. A retained snapshot below the marker that has the transaction open counts as data.
+//! - C2: aborted data is removed immediately, but see C4. Its marker is removed only after a pass has found no data of the
+//!   transaction and the delete horizon has passed (storage-formats traps 8 and 9). The new transaction index hides
+//!   the same batches as a rebuilt one. A retained snapshot below the marker that has the transaction open counts as data.
 //! - C3: the batch that a live producer's state depends on is retained. A data batch may be emptied, but a marker stays
 //!   whole, because a rebuild ignores an emptied marker (producer-state traps 35 and 36). Differs from Kafka, which
 //!   empties the marker too.
-//! - C4: the last batch of every replacement is retained, at least as an empty placeholder. A segment thus extends to the next one,
-//!   and the offsets of an interrupted replacement show which segments it replaces. Differs from Kafka, which retains
-//!   only the last batch of a pass and may leave a segment empty (storage-formats §6, trap 7).
-//! - C5: a crash at any point leaves the log as it was before a replacement or as it is after it.
-//! - C6: a replicated log also retains the first batch of each leader epoch, at least as a placeholder, and each producer's
-//!   last batch in the cleaned range. A copy of it then has the same epochs, and after a truncation the same sequences.
+//! - C4: the only empty batches are those of C3 and C6, and a segment ends with records. Kafka's responses end with the segment, and
+//!   several clients never get past one without records. So a replacement that would end otherwise takes in the next group, if that
+//!   fits. The last batch of a pass keeps a record, which also lets readers reach the log end. Differs from Kafka, which empties that
+//!   batch, and leaves emptied batches anywhere (storage-formats §6, trap 7).
+//! - C5: a crash at any point leaves the log as it was before a replacement or as it is after it. If the last batch of a group is
+//!   removed, a placeholder stands for it in the file until the cleaner checkpoint covers the gap. So the offsets of a `.swap` file
+//!   show which segments it replaces, and recovery never takes the gap for lost records.
+//! - C6: a replicated log also retains each producer's last batch in the cleaned range, so that a copy has the same sequences after a
+//!   truncation. For leader epochs that lose their first batch, see `gap_epochs.rs`.
 //!
 //! Source: Kafka Cleaner, CleanedTransactionMetadata, LogCleanerManager; KIP-58, KIP-98, KIP-354, KIP-534.
 

@@ -2,9 +2,10 @@
 //! it is renamed.
 
 use fencepost_partition::AbortedTxn;
-use fencepost_records::{Batch, MAGIC};
+use fencepost_records::{Batch, BatchHeader, MAGIC};
 use fencepost_types::{Millis, Offset};
 
+use super::keep::placeholder;
 use crate::disk::{Disk, DiskResult};
 use crate::error::StorageError;
 use crate::log::segment_files;
@@ -29,12 +30,16 @@ pub(crate) struct CleanedSegment {
     pending: Vec<u8>,
     /// Bytes of the file that are durable.
     synced: u64,
+    /// Whether it has a batch, and the last one has records.
+    pub(crate) ends_with_records: bool,
+    /// The last batch of the sources so far, if that was removed.
+    pub(crate) removed_last: Option<BatchHeader>,
 }
 
 impl CleanedSegment {
     pub(crate) fn create(disk: &dyn Disk, directory: &str, base: Offset, now: Millis) -> DiskResult<Self> {
         let segment = Segment::create(disk, directory, base, CLEANED, now)?;
-        Ok(Self { segment, pending: Vec::new(), synced: 0 })
+        Ok(Self { segment, pending: Vec::new(), synced: 0, ends_with_records: false, removed_last: None })
     }
 
     /// Appends a batch. Errors: [`StorageError::Corrupt`] if the segment would outgrow the positions that an index can
@@ -47,6 +52,7 @@ impl CleanedSegment {
             return Err(StorageError::Corrupt { path: self.segment.log_path().to_owned(), problem });
         }
         self.segment.index_batch(&placed, index_interval_bytes);
+        (self.ends_with_records, self.removed_last) = (batch.header().record_count != 0, None);
         self.pending.extend_from_slice(batch.bytes());
         if self.pending.len() >= WRITE_BYTES {
             self.write()?;
@@ -70,13 +76,18 @@ impl CleanedSegment {
         Ok(())
     }
 
-    /// Syncs the files and the directory.
-    pub(crate) fn finish(&mut self, disk: &dyn Disk, directory: &str) -> DiskResult<()> {
+    /// Syncs the files and the directory. A placeholder is written behind the segment's bytes, where only recovery reads (C5).
+    pub(crate) fn finish(&mut self, disk: &dyn Disk, directory: &str) -> Result<(), StorageError> {
         self.write()?;
+        if let Some(removed) = &self.removed_last {
+            let path = self.segment.log_path().to_owned();
+            let batch = placeholder(removed).map_err(|problem| StorageError::Corrupt { path, problem })?;
+            self.segment.log.write_at(self.segment.bytes, &[batch.bytes()])?;
+        }
         self.segment.finish(disk)?;
         let files = segment_files(&mut self.segment, disk)?;
         files.iter().filter_map(|step| step.file()).try_for_each(|file| file.sync())?;
         self.segment.close_indexes();
-        disk.sync_dir(directory)
+        Ok(disk.sync_dir(directory)?)
     }
 }

@@ -2,13 +2,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use fencepost_partition::{AbortedTxn, LastRecord};
 use fencepost_types::{Millis, Offset, ProducerId};
 
 use crate::disk::{Disk, DiskFile, Lease};
-use crate::log::BeforeReplacement;
+use crate::log::{BeforeReplacement, FlushTicket};
+
+/// No group is joined to one that has this many bytes, so that a long pass frees space as it goes.
+const JOINED_BYTES_MAX: u64 = 4 << 30;
+/// The most bytes that joining may give a replacement. Rewritten batches can grow, and positions have 31 bits.
+const JOINED_OUTPUT_BYTES_MAX: u64 = 3 << 29;
 
 /// The cleaner's settings for one log, with Kafka's names. Times are in milliseconds, sizes in bytes.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -77,7 +82,8 @@ pub(crate) struct Source {
     pub(crate) bytes: u64,
     pub(crate) offset_entries: usize,
     pub(crate) time_entries: usize,
-    pub(crate) log: Arc<dyn DiskFile>,
+    /// Weak, because a removed file keeps a handle and its space for as long as anyone holds it.
+    pub(crate) log: Weak<dyn DiskFile>,
     pub(crate) log_path: String,
 }
 
@@ -106,6 +112,8 @@ pub(crate) struct Plan {
     /// Files to sync before replacing any segment. Otherwise a crash could lose a record after the older record that it
     /// supersedes was removed.
     pub(crate) unsynced: Vec<Arc<dyn DiskFile>>,
+    /// The same for the snapshots and leader epochs, which alone remember some of what the removed batches told.
+    pub(crate) side_files: Option<FlushTicket>,
     /// The same for the journal, if the log has one.
     pub(crate) journal: Option<BeforeReplacement>,
     /// A truncation ends the cleaning, because it may remove the records that supersede others.
@@ -148,6 +156,16 @@ pub(crate) fn group(sources: &[Source], limits: GroupLimits) -> Vec<Range<usize>
     groups
 }
 
+/// Whether the replacement of `group`, which has `output_bytes` so far, can also take the sources that are `next`.
+pub(crate) fn can_join(group: &[Source], output_bytes: u64, next: &[Source], limits: GroupLimits) -> bool {
+    let bytes = |sources: &[Source]| sources.iter().map(|source| source.bytes).sum::<u64>();
+    let span = next[next.len() - 1].next_base.0 - 1 - group[0].base_offset.0;
+    output_bytes <= limits.segment_bytes
+        && output_bytes + bytes(next) <= JOINED_OUTPUT_BYTES_MAX
+        && bytes(group) < JOINED_BYTES_MAX
+        && span <= i64::from(i32::MAX)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -165,7 +183,7 @@ mod tests {
             bytes: *bytes,
             offset_entries: 1,
             time_entries: 1,
-            log: log.clone(),
+            log: Arc::downgrade(&log),
             log_path: String::new(),
         };
         bases_and_bytes.iter().zip(ends).map(source).collect()

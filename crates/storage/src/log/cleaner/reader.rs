@@ -37,9 +37,10 @@ pub(crate) struct BatchReader {
 }
 
 impl BatchReader {
-    pub(crate) fn new(source: &Source, io_buffer_bytes: usize) -> Self {
-        Self {
-            file: source.log.clone(),
+    /// `None` if the segment has left the log.
+    pub(crate) fn new(source: &Source, io_buffer_bytes: usize) -> Option<Self> {
+        Some(Self {
+            file: source.log.upgrade()?,
             path: source.log_path.clone(),
             position: 0,
             end: source.bytes,
@@ -48,7 +49,7 @@ impl BatchReader {
             from: source.base_offset,
             end_offset: source.next_base,
             previous: None,
-        }
+        })
     }
 
     /// The next batch; `None` at the end.

@@ -27,12 +27,11 @@ impl Log {
         self.epochs = listed.clone();
         self.fold_segments(first_recovered, now)?;
         if is_epoch_file_lost || self.lacks_first_epoch(recovery.log_start_offset)? {
-            self.rebuild_epochs()
-        } else if self.topic_id == Uuid::METADATA_TOPIC {
-            Ok(())
-        } else {
-            self.check_epochs(&listed, recovery)
+            self.rebuild_epochs()?;
+        } else if self.topic_id != Uuid::METADATA_TOPIC {
+            self.check_epochs(&listed, recovery)?;
         }
+        self.restore_epochs_in_gaps(&listed)
     }
 
     fn fold_segments(&mut self, first_recovered: usize, now: Millis) -> Result<(), StorageError> {
