@@ -171,9 +171,9 @@ impl ProducerStates {
         let verification = self.verification(facts.producer_id);
         // Under transaction version 2 every transaction starts at 0, so anything else is a gap (KAFKA-18202).
         let bumps = verification.is_some_and(|entry| entry.supports_epoch_bump);
-        // A partition that has never held a record has forgotten no producer (KAFKA-15591, Kafka 4.5).
-        let is_new = self.map_end_offset == Offset(0);
-        let expected = expected_sequence(entry, facts.producer_epoch, bumps || is_new);
+        // On a partition that has never held a record, 0 waits for no sequence before the wrap, which the leader may never take.
+        let is_first = self.map_end_offset == Offset(0) && facts.base_sequence == Sequence(0);
+        let expected = expected_sequence(entry, facts.producer_epoch, bumps || is_first);
         match refused_sequence(expected, verification, facts.base_sequence) {
             Some(expected) => {
                 Err(ProduceRefusal::OutOfOrderSequence { expected, found: facts.base_sequence })

@@ -7,7 +7,7 @@ pub(crate) mod dispatch;
 pub(crate) mod fetch;
 mod forward;
 mod groups;
-mod produce;
+pub(crate) mod produce;
 pub(crate) mod request;
 mod response;
 mod security;
@@ -35,6 +35,7 @@ use crate::transactions::local_markers::LocalMarkers;
 use crate::transactions::remote::Outboxes;
 use crate::transactions::remote::verification::Coordinators;
 use fetch::FetchSessions;
+use produce::first_batches::FirstBatches;
 use request::audit::Audit;
 use request::exchange::Exchange;
 use request::rights::{Authorization, Rights};
@@ -48,6 +49,7 @@ pub(crate) struct Node {
     pub(crate) authorization: Option<Arc<Authorization>>,
     pub(crate) replicas: Arc<Replicas>,
     pub(crate) log_starts: Arc<LogStarts>,
+    pub(crate) first_batches: Arc<FirstBatches>,
     pub(crate) fetchers: Arc<Fetchers>,
     pub(crate) alter_partitions: Arc<AlterPartitions>,
     /// Every coordinator, each after those that it needs.

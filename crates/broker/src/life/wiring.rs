@@ -11,6 +11,7 @@ use fencepost_security::acl::Authorizer;
 use crate::api::Node;
 use crate::api::dispatch;
 use crate::api::fetch::FetchSessions;
+use crate::api::produce::first_batches::FirstBatches;
 use crate::api::request::audit::Audit;
 use crate::api::request::rights::Authorization;
 use crate::api::request::versions::ServedVersions;
@@ -89,8 +90,12 @@ impl Broker {
             replicas: Arc::clone(replicas),
             durability: self.durability,
         };
-        let mut appliers: Vec<Arc<dyn Applier>> =
-            vec![Arc::new(replicas), self.node.directories.clone(), self.node.fetchers.clone()];
+        let mut appliers: Vec<Arc<dyn Applier>> = vec![
+            self.node.first_batches.clone(),
+            Arc::new(replicas),
+            self.node.directories.clone(),
+            self.node.fetchers.clone(),
+        ];
         appliers.extend(coordinators.iter().map(|coordinator| coordinator.clone() as Arc<dyn Applier>));
         appliers.extend([
             self.node.hanging.applier(&self.kernel),
@@ -151,6 +156,7 @@ fn node(
         alter_partitions: AlterPartitions::new(cluster.clone(), link.clone(), &replicas),
         directories: Directories::new(&cluster, &replicas, &publisher, fetchers.clone(), link, cleaner),
         fetchers,
+        first_batches: FirstBatches::new(replicas.clone()),
         streams_topics: Default::default(),
         fetch_waits: Default::default(),
         fetch_sessions: Arc::new(FetchSessions::new(&cluster.config())),

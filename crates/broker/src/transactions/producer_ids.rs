@@ -26,6 +26,8 @@ const PREFETCH_AT: i64 = 100;
 const RETRY_MS: i64 = 50;
 /// What a request gets if there is no id for it now. Every client retries it.
 const NO_ID: ErrorCode = ErrorCode::CoordinatorLoadInProgress;
+/// Keeps the ids of a broker that starts without data apart from those that clients still hold.
+const SHIFT_KEY: &str = "fencepost.test.initial.producer.id";
 
 /// The blocks of this broker, and the requests that wait for the next.
 pub(crate) struct ProducerIds {
@@ -96,8 +98,11 @@ impl ProducerIds {
     }
 
     fn allocated(self: Arc<Self>, cx: &mut Cx, response: Result<AllocateProducerIdsResponse, PeerError>) {
+        let shift = self.cluster.statics().get(SHIFT_KEY).and_then(|text| text.trim().parse().ok());
+        let shift = shift.filter(|_| self.cluster.is_standalone()).unwrap_or(0);
         let mut state = self.state.lock();
-        let accepted = response.map_err(|error| error.to_string()).and_then(|it| state.accept(cx, &it));
+        let accepted =
+            response.map_err(|error| error.to_string()).and_then(|it| state.accept(cx, &it, shift));
         if let Err(why) = &accepted {
             if let Some(allowed) = self.failures.allow(cx.now.mono) {
                 tracing::warn!(
@@ -136,11 +141,16 @@ impl State {
     }
 
     /// Takes a new block, and serves the waiting requests from it in order. Errors: why there is no usable block.
-    fn accept(&mut self, cx: &mut Cx, response: &AllocateProducerIdsResponse) -> Result<(), String> {
+    fn accept(
+        &mut self,
+        cx: &mut Cx,
+        response: &AllocateProducerIdsResponse,
+        shift: i64,
+    ) -> Result<(), String> {
         if response.error_code != 0 {
             return Err(error_code(response.error_code).to_string());
         }
-        let start = response.producer_id_start;
+        let start = response.producer_id_start.saturating_add(shift);
         let block = start..start.saturating_add(response.producer_id_len.into());
         if block.is_empty() || start < self.block.end {
             return Err(format!(

@@ -17,6 +17,7 @@ mod fetch_idle;
 mod fetch_memory;
 mod fetch_reads;
 mod fetch_waits;
+mod first_batches;
 mod group_offsets;
 mod groups;
 mod heavy_work;

@@ -48,6 +48,8 @@ pub(super) const KEYS: &[Key] = &[
         "Time for a clean shutdown after SIGTERM or SIGINT; then the process exits, and the next start runs recovery. A controlled shutdown may take half of it.").used(),
     key("fencepost.test.initial.producer.epoch", Short, Some("0"), Between(0, 32_766), ReadOnly,
         "Epoch that new transactional ids begin with, for tests of exhausted epochs.").used().internal(),
+    key("fencepost.test.initial.producer.id", Long, Some("0"), AtLeast(0), ReadOnly,
+        "Added to the producer ids of a standalone node. `fencepost dev` varies it if its data is in memory. Never lower it on the same data.").used().internal(),
     key("fencepost.transactional.ids.max", Long, Some("2000000"), AtLeast(1), ClusterWide,
         "Transactional ids that the coordinators of this broker remember together; beyond it new ones are refused.").used(),
 ];

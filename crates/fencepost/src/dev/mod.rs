@@ -5,7 +5,7 @@ mod routes;
 use std::fs::File;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use clap::Args;
 use fencepost_cli::prelude::*;
@@ -22,6 +22,7 @@ const DEFAULT_PORT: u16 = 9092;
 const DEFAULT_ADMIN_PORT: u16 = 9644;
 const ADMIN_LISTENER: &str = "fencepost.admin.listener";
 const SEED_BYTES_MAX: u64 = 256 << 20;
+const FIRST_PRODUCER_IDS: u128 = 10_000_000;
 const HELP: &str = "`fencepost dev --help` has examples";
 /// How long a clean shutdown may take. An exit without one is as safe as a crash.
 const STOP_MAX: Duration = Duration::from_millis(850);
@@ -144,6 +145,12 @@ impl Dev {
 
     fn options(&self) -> Result<Builder, Failure> {
         let mut builder = TestBroker::builder();
+        if self.data.is_none() {
+            // A producer that outlives the previous run must not share its id, and so its sequences, with a new one.
+            let now_ms = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis();
+            builder =
+                builder.set("fencepost.test.initial.producer.id", (now_ms % FIRST_PRODUCER_IDS).to_string());
+        }
         if let Some(path) = &self.seed {
             let unreadable = |error| Failure::usage(format!("cannot read {}: {error}", path.display()));
             let seed =

@@ -20,16 +20,16 @@ fn an_unknown_producer_begins_anywhere() {
     assert_eq!(replica.produce(txn(2, 0, 9, 1)), Ok(5));
 }
 
-/// A later batch cannot overtake the first one on a partition that has never held a record (KAFKA-15591).
-/// Covers: producer-state trap 12
+/// A refused batch from before the wrap does not lock a producer out of a new partition.
 #[test]
-fn a_new_partition_begins_at_sequence_0() {
-    for batch in [data, txn] {
-        let mut replica = Replica::new();
-        assert_eq!(replica.produce(batch(1, 0, 5, 1)), OUT_OF_ORDER);
-        assert_eq!(replica.produce(batch(1, 0, 0, 5)), Ok(0));
-        assert_eq!(replica.produce(batch(1, 0, 5, 1)), Ok(5));
-    }
+fn a_new_partition_always_takes_sequence_0() {
+    let mut replica = Replica::new();
+    let crate::BatchFacts { producer_id, producer_epoch, base_sequence, .. } = txn(1, 0, i32::MAX, 1);
+    replica
+        .states
+        .start_verification(fencepost_types::Millis(0), producer_id, producer_epoch, base_sequence, false)
+        .unwrap();
+    assert_eq!(replica.produce(txn(1, 0, 0, 1)), Ok(0));
 }
 
 /// Under transaction version 2, an unknown producer's transaction must start at sequence 0 (KAFKA-18202,

@@ -6,6 +6,7 @@
 //!
 //! Source: wire-apis §5, producer-state §2, cluster §12.3, KIP-890.
 
+pub(crate) mod first_batches;
 mod results;
 
 use std::collections::VecDeque;
@@ -31,6 +32,7 @@ use super::request::weight::{COMPRESSION_WEIGHT, PLAIN_BYTES_LIGHT_MAX, span_of_
 use crate::cluster::session::Lease;
 use crate::transactions::peers::{AddOrVerify, Verdict};
 use crate::transactions::remote::verification::Coordinators;
+use first_batches::{Admission, FirstBatches, Sent};
 use results::{PartitionResult, Results};
 
 /// From this version on the leader adds partitions to the transaction (KIP-890).
@@ -56,6 +58,7 @@ pub(crate) fn produce(node: &Node, cx: &mut Cx, exchange: Exchange, request: Pro
         has_lease: true,
         timeout_ms: i64::from(request.timeout_ms),
         results: Results::of(Arc::clone(&node.cluster), &request),
+        first_batches: Arc::clone(&node.first_batches),
         ready: VecDeque::new(),
         appended: Vec::new(),
     };
@@ -65,6 +68,17 @@ pub(crate) fn produce(node: &Node, cx: &mut Cx, exchange: Exchange, request: Pro
     }
     let lease = node.cluster.session.lease(cx.now.mono, request.acks);
     if lease == Lease::Revoked {
+        for topic in &request.topic_data {
+            let id = (job.exchange.version() >= TopicData::TOPIC_ID_FROM).then_some(topic.topic_id);
+            for data in &topic.partition_data {
+                node.first_batches.note_refused(Sent::of(
+                    data.records.as_ref(),
+                    id,
+                    &topic.name,
+                    PartitionIndex(data.index),
+                ));
+            }
+        }
         job.results.all(ErrorCode::NotLeaderOrFollower);
         return job.wait(cx);
     }
@@ -83,6 +97,7 @@ struct ProduceJob {
     has_lease: bool,
     timeout_ms: i64,
     results: Results,
+    first_batches: Arc<FirstBatches>,
     /// The parts that have passed the steps so far. A request can name very many, so all steps share this one queue.
     ready: VecDeque<Part>,
     appended: Vec<Appended>,
@@ -129,7 +144,11 @@ impl ProduceJob {
                     Ok(replica) => {
                         self.ready.push_back(Part { slot, replica, records, transactional, guard: None })
                     }
-                    Err(code) => self.results.put(slot, PartitionResult::refused(code)),
+                    Err(code) => {
+                        let sent = Sent::of(records.as_ref(), id, &topic.name, PartitionIndex(data.index));
+                        self.first_batches.note_refused(sent.filter(|_| code.is_retriable()));
+                        self.results.put(slot, PartitionResult::refused(code));
+                    }
                 }
             }
         }
@@ -143,6 +162,7 @@ impl ProduceJob {
             let is_followed =
                 part.replica.with(|state| !state.has_followers() || state.is_followed(cx.now.mono, span_ms));
             if is_followed == Ok(false) {
+                self.first_batches.note_refused(part.sent(self.exchange.version()));
                 self.results.put(part.slot, PartitionResult::refused(ErrorCode::NotLeaderOrFollower));
             }
             is_followed != Ok(false)
@@ -156,7 +176,7 @@ impl ProduceJob {
         for _ in 0..self.ready.len() {
             let Some(part) = self.ready.pop_front() else { break };
             match part.start_verification(cx, &self.asker) {
-                Err(code) => self.results.put(part.slot, PartitionResult::refused(code)),
+                Err(code) => self.refuse(&part, PartitionResult::refused(code)),
                 Ok(None) => self.verified(cx, peers, part, Ok(())),
                 Ok(guard) => guarded.push(Part { guard, ..part }),
             }
@@ -234,22 +254,47 @@ impl ProduceJob {
     /// Appends one ready part. Returns false if there was none.
     fn append_next(&mut self, cx: &mut Cx) -> bool {
         let Some(part) = self.ready.pop_front() else { return false };
-        let (slot, replica, bytes) =
-            (part.slot, Arc::clone(&part.replica), part.records.as_ref().map_or(0, Bytes::len));
+        let bytes = part.records.as_ref().map_or(0, Bytes::len);
         // As in Kafka these checks follow the verification, so a partition that was added stays in its transaction.
         let appended = if !matches!(self.acks, -1..=1) {
             Err(PartitionResult::refused(ErrorCode::InvalidRequiredAcks))
         } else if is_internal(&part.replica.name.topic) && self.exchange.client_id() != ADMIN_CLIENT_ID {
             Err(PartitionResult::refused(ErrorCode::InvalidTopicException))
         } else {
-            part.append(cx, &self.asker, self.acks)
+            part.append(cx, self)
         };
-        replica.traffic.count_produce(bytes, appended.as_ref().err().map(|result| result.code));
+        part.replica.traffic.count_produce(bytes, appended.as_ref().err().map(|result| result.code));
         match appended {
             Ok(appended) => self.appended.push(appended),
-            Err(result) => self.results.put(slot, result),
+            Err(result) => self.refuse(&part, result),
         }
         true
+    }
+
+    fn refuse(&mut self, part: &Part, result: PartitionResult) {
+        if result.code.is_retriable() {
+            self.first_batches.note_refused(part.sent(self.exchange.version()));
+        }
+        self.results.put(part.slot, result);
+    }
+
+    /// Checks a batch above sequence 0 whose producer the partition does not know.
+    #[cold]
+    fn admit_first(&self, cx: &Cx, part: &Part, is_new: bool) -> Result<(), ErrorCode> {
+        let version = self.exchange.version();
+        // Under transaction version 2, the partition itself takes only sequence 0.
+        let bumps = version >= IMPLICIT_ADD_FROM && part.guard.is_some();
+        let Some(sent) = part.sent(version).filter(|_| !bumps) else { return Ok(()) };
+        let (reason, code) =
+            match self.first_batches.admit(sent, self.exchange.client_id(), &part.replica.name, is_new) {
+                Admission::Append => return Ok(()),
+                // Every client retries this error.
+                Admission::Retry => ("unknown_producer", ErrorCode::NotEnoughReplicas),
+                Admission::OutOfOrder => ("sequence_gap", ErrorCode::OutOfOrderSequenceNumber),
+            };
+        let event = part.replica.rejection(&self.asker, (sent.producer_id, sent.epoch), reason, code);
+        cx.emit(event.with("expected", Sequence(0)).with("got", sent.sequence));
+        Err(code)
     }
 
     /// Step 5: lets the connection's next Produce start, and responds when every appended part is acknowledged.
@@ -332,19 +377,28 @@ impl Part {
     }
 
     /// Validates the records without a lock, then appends them.
-    fn append(self, cx: &mut Cx, asker: &Asker, acks: i16) -> Result<Appended, PartitionResult> {
+    fn append(&self, cx: &mut Cx, job: &ProduceJob) -> Result<Appended, PartitionResult> {
+        let (asker, acks) = (&job.asker, job.acks);
         let produce_version = asker.request.api_version;
-        let Self { slot, replica, records, guard, .. } = self;
+        let (slot, replica, guard) = (self.slot, Arc::clone(&self.replica), self.guard);
+        let header = self.records.as_ref().and_then(|records| BatchHeader::parse(records).ok());
+        let continuing = header.filter(|header| header.base_sequence.0 > 0).map(|header| header.producer_id);
         let current = replica.with(|state| {
             let replicas = (acks == ACKS_ALL && state.has_followers()).then(|| state.check_enough_replicas());
-            Ok((state.tenure()?, state.config.rules, state.log.log_start_offset(), replicas))
+            let unknown = continuing.filter(|id| state.log.producer_states().producer(*id).is_none());
+            let first_at = unknown.map(|_| state.log.log_end_offset());
+            Ok((state.tenure()?, state.config.rules, state.log.log_start_offset(), replicas, first_at))
         });
-        let (tenure, rules, log_start_offset, replicas) =
+        let (tenure, rules, log_start_offset, replicas, first_at) =
             current.flatten().map_err(PartitionResult::refused)?;
         let result = |code| PartitionResult { log_start_offset, ..PartitionResult::refused(code) };
         let is_replicated = replicas.transpose().map_err(result)?.is_some();
-        let batch = validate(records, &rules, AppendOrigin::Client { produce_version }, cx.now.wall)
-            .map_err(|refusal| PartitionResult::content(&refusal, &replica.name, log_start_offset))?;
+        let batch =
+            validate(self.records.clone(), &rules, AppendOrigin::Client { produce_version }, cx.now.wall)
+                .map_err(|refusal| PartitionResult::content(&refusal, &replica.name, log_start_offset))?;
+        if let Some(offset) = first_at {
+            job.admit_first(cx, self, offset == Offset(0)).map_err(result)?;
+        }
         let (guard, tenure) = guard.map_or((None, tenure), |(guard, tenure)| (Some(guard), tenure));
         let outcome = replica.append_as_leader(cx, tenure, &batch, guard, Some(asker)).map_err(result)?;
         let (base_offset, last_offset, log_append_time) = match outcome {
@@ -355,6 +409,11 @@ impl Part {
         };
         let result = PartitionResult { base_offset, log_append_time, ..result(ErrorCode::None) };
         Ok(Appended { slot, replica, tenure, end_offset: last_offset.next(), is_replicated, result })
+    }
+
+    fn sent(&self, version: i16) -> Option<Sent> {
+        let id = (version >= TopicData::TOPIC_ID_FROM).then_some(self.replica.topic_id);
+        Sent::of(self.records.as_ref(), id, &self.replica.name.topic, self.replica.name.partition)
     }
 
     fn is_single_batch(&self, version: i16) -> bool {

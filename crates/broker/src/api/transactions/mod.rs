@@ -45,8 +45,10 @@ pub(crate) fn init_producer_id(node: &Node, cx: &mut Cx, exchange: Exchange, req
     let Ok(expected) = expected else {
         return respond_init(exchange, Err(ErrorCode::InvalidRequest));
     };
+    let first_batches = Arc::clone(&node.first_batches);
     let Some(transactional_id) = request.transactional_id else {
         return node.transactions.host.producer_ids.take(cx, move |_, id| {
+            let id = id.inspect(|id| first_batches.note_initialized(*id, exchange.client_id()));
             respond_init(exchange, id.map(|id| (id, ProducerEpoch(0))));
         });
     };
@@ -74,7 +76,10 @@ pub(crate) fn init_producer_id(node: &Node, cx: &mut Cx, exchange: Exchange, req
         return respond_init(exchange, Err(attempt.doubtful(cx)));
     }
     attempt.call(cx, &cell, ask, move |_, reply| match reply {
-        Ok(Initialized::Ready(id, epoch)) => respond_init(exchange, Ok((id, epoch))),
+        Ok(Initialized::Ready(id, epoch)) => {
+            first_batches.note_initialized(id, exchange.client_id());
+            respond_init(exchange, Ok((id, epoch)));
+        }
         Ok(Initialized::Fencing) => respond_init(exchange, Err(ErrorCode::ConcurrentTransactions)),
         Err(code) => respond_init(exchange, Err(code)),
     });

@@ -107,7 +107,12 @@ func (p *producer) Send(ctx context.Context, topic string, records []contract.Re
 	for _, r := range records {
 		all = append(all, outgoing(topic, r))
 	}
-	return p.client.ProduceSync(ctx, all...).FirstErr()
+	err := p.client.ProduceSync(ctx, all...).FirstErr()
+	if errors.Is(err, kerr.UnknownTopicID) {
+		// This client writes to a recreated topic only after the application has told it to forget the old one.
+		p.client.PurgeTopicsFromProducing(topic)
+	}
+	return err
 }
 
 func (p *producer) Begin() error { return p.client.BeginTransaction() }
