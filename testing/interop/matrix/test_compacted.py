@@ -1,5 +1,6 @@
 """Every client reads a log that Fencepost has compacted: from Fencepost, from Kafka on the same directory, and from a Java replica."""
 import asyncio
+import resource
 import signal
 
 import pytest
@@ -115,3 +116,17 @@ def test_from_a_java_replica(lab, client):
         return java
 
     check(lab, client, lab.shared(start), {'epochs': ['a']})
+
+
+def test_more_segments_than_file_handles(lab):
+    """A segment that was replaced and unlinked holds no handle for the rest of the pass."""
+    node = lab.broker('log.cleaner.backoff.ms=200', 'log.segment.delete.delay.ms=0', 'fencepost.durability=page-cache', start=False)
+    node.options['preexec_fn'] = lambda: resource.setrlimit(resource.RLIMIT_NOFILE, (160, 160))
+    node.start()
+    with node.connect() as raw:
+        raw.create_topic('many', [[1]], SEGMENT)
+    keys = [str(number) for number in range(200)]
+    write(lab, node, 'many', *[line for key in keys for line in (f'k:{LARGE}', f'{key}:1')])
+    compact(lab, node, 'many')
+    assert 'Too many open files' not in node.output()
+    check(lab, 'librdkafka', node, {'many': keys})

@@ -400,7 +400,7 @@ fn compaction_and_retention_run_on_followers() {
     c.stop(2);
     overwrite();
     rejoin(&c, 2);
-    assert_eq!(bases(), [0, 6, 7], "the first batch of an epoch stays");
+    assert_eq!(bases(), [6, 7]);
     c.kill(2);
     rejoin(&c, 2);
     overwrite();

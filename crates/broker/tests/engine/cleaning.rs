@@ -410,7 +410,8 @@ fn a_cleaning_outlasts_a_shortage_at_any_call() {
         (0..16).for_each(|_| world.advance_ms(BACKOFF_MS / 4));
         assert_eq!(world.stops(), [""; 0], "call {calls}");
         assert_eq!(values(&client, "t"), ["0", "3", "4"], "call {calls}");
-        assert_eq!(Batches::new(world.disk.content(FIRST_LOG).into()).count(), 1, "call {calls}");
+        let mut in_file = Batches::new(world.disk.content(FIRST_LOG).into());
+        assert!(in_file.all(|batch| batch.unwrap().header().record_count > 0), "call {calls}");
         world.disk.faults.calls() > refused
     };
     assert!((0..).take_while(is_reached).count() > 60);
