@@ -16,6 +16,7 @@
 //! quotas.rs          the quotas in effect, and their accounts
 //! cluster/           the metadata image and its appliers, the controller, the metadata log
 //! access/            the listeners, and what logins are checked against
+//! memory_budget.rs   the limit on a coordinator's memory
 //! probe.rs           how the edge times requests and markers
 //! ```
 //!
@@ -41,6 +42,7 @@ mod directories;
 mod groups;
 mod hanging;
 mod life;
+mod memory_budget;
 mod observe;
 mod probe;
 mod quotas;
@@ -74,6 +76,7 @@ pub use fencepost_transaction::{HangingReason, Remedy};
 pub use hanging::{HangingCounts, HangingTransaction};
 pub use life::reload::Reloaded;
 pub use life::repair::{DamagedLog, Repair, RepairKeeps};
+pub use memory_budget::CoordinatorMemory;
 pub use observe::census::{Census, DirectoryCensus, PartitionCensus, TopicCensus, TransactionCensus};
 pub use observe::cluster_lag::{ClusterLag, LagGroups, PeerCalls};
 pub use observe::lag::{GroupLag, LagLimits, LagReport, PartitionLag, RecordsLeft};

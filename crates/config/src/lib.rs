@@ -23,6 +23,7 @@ mod broker;
 mod documentation;
 mod environment;
 mod internal_topics;
+mod memory_limits;
 mod overrides;
 mod placeholder;
 mod properties;
@@ -41,6 +42,7 @@ pub use internal_topics::{
     transaction_state_topic,
 };
 pub use keys::{Durability, split_listener_key};
+pub use memory_limits::MemoryLimits;
 pub use overrides::{ConfigResource, ConfigValues, Configs, ResourceType};
 pub use placeholder::Placeholder;
 pub use properties::{PropertiesError, parse_properties};

@@ -16,9 +16,16 @@ use crate::partitioning::Layout;
 use crate::streams_record::{CurrentTasks, StreamsMemberMetadata, UserEndpoint};
 use crate::task::{EpochTasks, TaskRole};
 
+/// The memory of an entry, and of each topic in it, beyond what grows with the encoded length.
+const ENTRY_BYTES: usize = 1_024;
+const TOPIC_BYTES: usize = 160;
+
 /// One entry for each member with an endpoint. Cloning it takes constant time.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub struct EndpointList(SharedMap<MemberId, Arc<(EndpointPartitions, KeptBytes)>>);
+pub struct EndpointList {
+    entries: SharedMap<MemberId, Arc<(EndpointPartitions, KeptBytes)>>,
+    kept_bytes: usize,
+}
 
 /// The input partitions whose state one member can be asked for.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -53,21 +60,30 @@ impl EndpointList {
             standby: partitions(&current.assigned, &[TaskRole::Standby, TaskRole::Warmup], layout),
         };
         let encoded = entry.encode();
-        self.0.insert(member_id.clone(), Arc::new((entry, encoded)));
+        let entry = Arc::new((entry, encoded));
+        self.kept_bytes += entry_bytes(&entry);
+        self.kept_bytes -= self.entries.insert(member_id.clone(), entry).as_deref().map_or(0, entry_bytes);
     }
 
     /// Returns whether the member had an entry.
     pub(crate) fn remove(&mut self, member_id: &MemberId) -> bool {
-        self.0.remove(member_id).is_some()
+        let removed = self.entries.remove(member_id);
+        self.kept_bytes -= removed.as_deref().map_or(0, entry_bytes);
+        removed.is_some()
+    }
+
+    /// About how much memory the list takes.
+    pub(crate) fn kept_bytes(&self) -> usize {
+        self.kept_bytes
     }
 
     pub(crate) fn entries(&self) -> impl Iterator<Item = &EndpointPartitions> {
-        self.0.values().map(|entry| &entry.0)
+        self.entries.values().map(|entry| &entry.0)
     }
 
     /// Each entry as an element of `PartitionsByUserEndpoint` in a StreamsGroupHeartbeat response.
     pub fn encoded(&self) -> impl Iterator<Item = &[u8]> {
-        self.0.values().map(|entry| &*entry.1)
+        self.entries.values().map(|entry| &*entry.1)
     }
 }
 
@@ -90,6 +106,11 @@ impl EndpointPartitions {
         w.uvarint(NO_TAGS);
         KeptBytes::copy_of(&w.into_bytes())
     }
+}
+
+/// A partition takes three times as much in its set as in the encoding.
+fn entry_bytes((entry, encoded): &(EndpointPartitions, KeptBytes)) -> usize {
+    ENTRY_BYTES + TOPIC_BYTES * (entry.active.len() + entry.standby.len()) + 4 * encoded.len()
 }
 
 /// The existing partitions that the tasks in these roles read.

@@ -41,6 +41,7 @@ mod config;
 mod consumer;
 mod dispatch;
 mod endpoints;
+mod memory;
 mod offsets;
 mod partitioning;
 mod record;
@@ -66,6 +67,7 @@ pub use config::{
 pub use endpoints::{EndpointList, EndpointPartitions};
 pub use fencepost_re2::{Alphabet, NamePattern};
 pub use fencepost_types::{SharedMap, SharedSet};
+pub use memory::Growth;
 pub use offsets::txn::Membership;
 pub use partitioning::{StatusCode, StreamsStatus};
 pub use record::{

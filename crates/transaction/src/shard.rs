@@ -8,6 +8,7 @@ use fencepost_types::{Deadline, Millis, Nanos, Now, Offset, ProducerEpoch, Produ
 
 use crate::errors::Refusal;
 use crate::index::{Index, Owners};
+use crate::memory::entry_bytes;
 use crate::progress::{MarkerProgress, Progress};
 use crate::record::{TransactionRecord, TransactionValue, value_version};
 use crate::request::{Reply, Request};
@@ -70,6 +71,7 @@ pub struct TransactionShard {
     /// Secondary indexes over `entries`.
     pub(crate) index: Index,
     pub(crate) owners: Owners,
+    pub(crate) kept_bytes: usize,
     /// Marker progress since the decision or the last load. Not persisted.
     pub(crate) progress: BTreeMap<TransactionalId, Progress>,
     /// Deadlines of open transactions. Not persisted; the log has only their wall-clock start times.
@@ -110,6 +112,7 @@ impl TransactionShard {
             entries: BTreeMap::new(),
             index: Index::default(),
             owners: Owners::default(),
+            kept_bytes: 0,
             progress: BTreeMap::new(),
             timeouts: Timeouts::default(),
             unacknowledged: Unacknowledged::default(),
@@ -285,6 +288,8 @@ impl Shard for TransactionShard {
             }
             None => self.entries.remove(id),
         };
+        self.kept_bytes += entry_bytes(id, record.value.as_ref().map(|new| &new.txn));
+        self.kept_bytes -= entry_bytes(id, old.as_ref().map(|old| &old.txn));
         self.owners.update(id, old.as_ref().map(|old| &old.txn), record.value.as_ref().map(|new| &new.txn));
         if let Some(old) = &old {
             self.index.remove(id, &old.txn);

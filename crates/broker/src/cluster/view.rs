@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
-use fencepost_config::{BrokerConfig, ConfigView, StaticConfig, TopicConfig};
+use fencepost_config::{BrokerConfig, ConfigView, MemoryLimits, StaticConfig, TopicConfig};
 use fencepost_engine::Cx;
 use fencepost_group::{TopicFacts, Topics};
 use fencepost_metadata::image::{BrokerEpoch, LeaderRecoveryState};
@@ -35,6 +35,7 @@ pub(crate) struct ClusterView {
     pub(crate) acl_changes: AtomicU64,
     image: ArcSwap<Image>,
     topic_facts: ArcSwap<Topics>,
+    memory_limits: ArcSwap<MemoryLimits>,
     statics: ArcSwap<StaticConfig>,
     config: ArcSwap<BrokerConfig>,
 }
@@ -71,6 +72,11 @@ impl ClusterView {
             acl_changes: AtomicU64::new(0),
             image: ArcSwap::default(),
             topic_facts: ArcSwap::default(),
+            memory_limits: ArcSwap::from_pointee(MemoryLimits::resolve(ConfigView {
+                statics: &settings.statics,
+                configs: &Default::default(),
+                node_id: settings.node_id,
+            })),
             statics: ArcSwap::from_pointee(settings.statics.clone()),
             config: ArcSwap::from_pointee(config),
         })
@@ -123,6 +129,10 @@ impl ClusterView {
     /// The broker's current settings. The guard is cheaper than a reference count; do not keep it in a continuation.
     pub(crate) fn config(&self) -> arc_swap::Guard<Arc<BrokerConfig>> {
         self.config.load()
+    }
+
+    pub(crate) fn memory_limits(&self) -> MemoryLimits {
+        **self.memory_limits.load()
     }
 
     /// A topic's current settings.
@@ -223,6 +233,7 @@ impl ClusterView {
         let view = self.config_view(&statics, &image);
         self.config.store(Arc::new(BrokerConfig::resolve(view)));
         self.throttles.configure(view, &self.config());
+        self.memory_limits.store(Arc::new(MemoryLimits::resolve(view)));
         self.logins.reconfigure(view);
         if let Some(Err(why)) = self.listeners.edge.as_ref().map(|edge| edge.reconfigure(view)) {
             tracing::error!("a listener keeps its previous settings: {why}");

@@ -1,6 +1,7 @@
 //! The group coordinator's host: one shard for each partition of `__consumer_offsets` that this broker leads.
 
 mod asks;
+pub(crate) mod budget;
 pub(crate) mod config;
 pub(crate) mod creations;
 
@@ -8,7 +9,7 @@ use std::cell::LazyCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use fencepost_config::{BrokerConfig, InternalTopic, ResourceType, offsets_topic};
+use fencepost_config::{BrokerConfig, InternalTopic, MemoryLimits, ResourceType, offsets_topic};
 use fencepost_engine::{Cx, Replicas, ShardCell, ShardHost, ShardLog, Shards};
 use fencepost_group::{
     ClassicMetadata, Durable, FullReply, FullRequest, FullShard, Group, GroupId, GroupRefusal, Reply,
@@ -20,6 +21,8 @@ use fencepost_types::{ErrorCode, Sequence};
 use crate::cluster::appliers::{Applier, Change, ChangedConfigs};
 use crate::cluster::view::ClusterView;
 use crate::coordinators::CoordinatorHost;
+use crate::memory_budget::MemoryBudget;
+use budget::{Applicant, GroupDecision};
 use config::{group_config, streams_config};
 
 /// All group shards of this broker.
@@ -31,6 +34,13 @@ pub(crate) type GroupCell = ShardCell<GroupHost>;
 pub(crate) struct GroupHost {
     pub(crate) cluster: Arc<ClusterView>,
     pub(crate) replicas: Arc<Replicas>,
+    pub(crate) memory: MemoryBudget,
+}
+
+impl GroupHost {
+    pub(crate) fn new(cluster: Arc<ClusterView>, replicas: Arc<Replicas>) -> Self {
+        Self { cluster, replicas, memory: MemoryBudget::new(MemoryLimits::GROUPS_KEY) }
+    }
 }
 
 impl CoordinatorHost for GroupHost {
@@ -106,6 +116,7 @@ impl ShardHost for GroupHost {
 
     /// The settings may have changed during the load. A crash may have come between the deletion of a topic and the tombstones of its offsets.
     fn activated(cell: &Arc<GroupCell>, cx: &mut Cx) {
+        cell.host.memory.grant(cell.read(FullShard::kept_bytes));
         let cell = Arc::clone(cell);
         cx.push(move |cx| {
             if cell.host.may_fail_over() {
@@ -114,6 +125,24 @@ impl ShardHost for GroupHost {
             }
             delete_stale_offsets(cx, cell, TopicsDeleted::default());
         });
+    }
+
+    fn admit(
+        &self,
+        cx: &Cx,
+        shard: &FullShard,
+        request: &FullRequest,
+        decision: &GroupDecision,
+    ) -> Result<(), ErrorCode> {
+        Applicant::of(request).map_or(Ok(()), |it| it.admit(self, cx, shard, decision))
+    }
+
+    fn kept_bytes(shard: &FullShard) -> usize {
+        shard.kept_bytes()
+    }
+
+    fn resized(&self, before_bytes: usize, after_bytes: usize) {
+        self.memory.resize(before_bytes, after_bytes);
     }
 
     fn refresh(&self, request: &mut FullRequest) {

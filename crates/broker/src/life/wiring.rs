@@ -123,8 +123,7 @@ fn node(
         ControllerSite::Embedded(own) => ControllerClient::Embedded(own.clone()),
         ControllerSite::Remote(_) => ControllerClient::Remote(Forwarder::new(link.clone())),
     };
-    let groups =
-        Shards::new(OFFSETS_TOPIC, GroupHost { cluster: cluster.clone(), replicas: replicas.clone() });
+    let groups = Shards::new(OFFSETS_TOPIC, GroupHost::new(cluster.clone(), replicas.clone()));
     let marker_versions = versions.advertised_range(ApiKey::WriteTxnMarkers);
     let markers = LocalMarkers::new(marker_versions, replicas.clone(), groups.clone());
     let leaders = Leaders::new(cluster.clone(), network.clone(), markers.clone(), decorate);

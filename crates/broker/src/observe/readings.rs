@@ -6,6 +6,7 @@ use fencepost_types::{ErrorCode, Millis, Now, Offset, TopicPartition};
 use crate::api::request::audit::{AuditCount, LoginCounts};
 use crate::broker::Broker;
 use crate::hanging::{HangingCounts, HangingTransaction};
+use crate::memory_budget::CoordinatorMemory;
 use crate::quotas::{QuotaKind, QuotaReport};
 
 /// The current offsets of a partition.
@@ -71,6 +72,18 @@ impl Broker {
     /// The number of new transactional ids rejected because of that limit, since startup.
     pub fn transactional_ids_refused(&self) -> u64 {
         self.node.transactions.host.id_budget.refused()
+    }
+
+    /// The use of `fencepost.transactional.ids.max.bytes`.
+    pub fn transaction_memory(&self) -> CoordinatorMemory {
+        let setting = self.node.cluster.memory_limits().transactional_ids_bytes;
+        self.node.transactions.host.memory.reading(&*self.kernel.edge, setting)
+    }
+
+    /// The use of `fencepost.groups.max.bytes`.
+    pub fn group_memory(&self) -> CoordinatorMemory {
+        let setting = self.node.cluster.memory_limits().groups_bytes;
+        self.node.groups.host.memory.reading(&*self.kernel.edge, setting)
     }
 
     /// The use of one kind of quota.

@@ -1,4 +1,4 @@
-//! The limit on transactional ids in all shards. Clients choose how many they use, and each takes memory until it expires.
+//! The limits on the number and size of transactional ids. Clients choose how many they use, and each takes memory until it expires.
 //!
 //! At the limit a new id is rejected, and known ids keep working. Unlike producer state, an id is never evicted early: once
 //! forgotten, it would no longer fence its older instances.
@@ -10,10 +10,18 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
+use fencepost_engine::Cx;
+use fencepost_transaction::{TransactionRecord, TransactionShard};
 use fencepost_types::{ErrorCode, PartitionIndex};
 
-use super::TransactionCell;
 use super::stripes::Stripes;
+use super::{TransactionCell, TransactionHost};
+use crate::memory_budget::Claim;
+
+/// No framework makes longer ids.
+const SHORT_ID_BYTES_MAX: usize = 512;
+/// Enough for about 150 partitions.
+const SMALL_TXN_BYTES_MAX: usize = 16 << 10;
 
 /// Counts transactional ids and rejections.
 #[derive(Debug, Default)]
@@ -73,5 +81,41 @@ impl IdBudget {
             );
         }
         Err(ErrorCode::PolicyViolation)
+    }
+}
+
+impl TransactionHost {
+    /// Fails if `transactional_id` is new and does not fit into `fencepost.transactional.ids.max.bytes`.
+    pub(super) fn admit_id(
+        &self,
+        cx: &Cx,
+        cell: &TransactionCell,
+        transactional_id: &str,
+    ) -> Result<(), ErrorCode> {
+        if cell.read(|shard| shard.get(transactional_id).is_some()) {
+            return Ok(());
+        }
+        let claim = if transactional_id.len() > SHORT_ID_BYTES_MAX { Claim::LargeNew } else { Claim::New };
+        self.claim(cx, claim, transactional_id, TransactionShard::bytes_of_id(transactional_id))
+    }
+
+    /// Fails if the partitions that `record` adds to a transaction do not fit.
+    pub(super) fn admit_partitions(
+        &self,
+        cx: &Cx,
+        shard: &TransactionShard,
+        record: &TransactionRecord,
+    ) -> Result<(), ErrorCode> {
+        let (before, after) = shard.bytes_around(record);
+        let claim = if after > SMALL_TXN_BYTES_MAX { Claim::Large } else { Claim::Small };
+        self.claim(cx, claim, &record.transactional_id, after.saturating_sub(before))
+    }
+
+    fn claim(&self, cx: &Cx, claim: Claim, transactional_id: &str, bytes: usize) -> Result<(), ErrorCode> {
+        let setting = self.cluster.memory_limits().transactional_ids_bytes;
+        self.memory
+            .admits(cx, setting, claim, transactional_id, bytes)
+            .then_some(())
+            .ok_or(ErrorCode::PolicyViolation)
     }
 }

@@ -27,14 +27,15 @@ pub(crate) mod witness;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 
-use fencepost_config::{BrokerConfig, InternalTopic, transaction_state_topic};
+use fencepost_config::{BrokerConfig, InternalTopic, MemoryLimits, transaction_state_topic};
+use fencepost_coordinator::Decision;
 use fencepost_coordinator::ordering::Purpose;
 use fencepost_engine::{Cx, Outage, Replicas, ShardCell, ShardHost, ShardLog, Shards, Submission, Task};
 use fencepost_events::{Asker, Event};
 use fencepost_peers::ControllerLink;
 use fencepost_storage::StorageError;
 use fencepost_transaction::{
-    Refusal, Reply, Request, ShardConfig, TransactionRecord, TransactionShard, TransactionState,
+    Refusal, Reply, Request, ShardConfig, Soft, TransactionRecord, TransactionShard, TransactionState,
     TransactionalId, TxnMetadata, append_code,
 };
 use fencepost_types::{ErrorCode, Offset, ProducerEpoch, ProducerId, Sequence, TopicPartition};
@@ -42,6 +43,7 @@ use fencepost_types::{ErrorCode, Offset, ProducerEpoch, ProducerId, Sequence, To
 use crate::cluster::appliers::{Applier, Change, ChangedConfigs};
 use crate::cluster::view::ClusterView;
 use crate::coordinators::CoordinatorHost;
+use crate::memory_budget::MemoryBudget;
 use crate::probe::ProbeSlot;
 use budget::IdBudget;
 use completing::Completing;
@@ -60,6 +62,7 @@ pub(crate) type TransactionCell = ShardCell<TransactionHost>;
 pub(crate) struct TransactionHost {
     pub(crate) producer_ids: Arc<ProducerIds>,
     pub(crate) id_budget: IdBudget,
+    pub(crate) memory: MemoryBudget,
     pub(crate) watches: Watches,
     pub(crate) probe: ProbeSlot,
     /// Completions whose append has failed and waits for its retry.
@@ -83,6 +86,7 @@ impl TransactionHost {
         Self {
             producer_ids: ProducerIds::new(Arc::clone(&cluster), link),
             id_budget: IdBudget::default(),
+            memory: MemoryBudget::new(MemoryLimits::TRANSACTIONAL_IDS_KEY),
             watches: Watches::default(),
             probe: ProbeSlot::default(),
             completions_retried: AtomicUsize::new(0),
@@ -221,6 +225,7 @@ impl ShardHost for TransactionHost {
     }
 
     fn activated(cell: &Arc<TransactionCell>, cx: &mut Cx) {
+        cell.host.memory.grant(cell.read(TransactionShard::kept_bytes));
         cell.read(|shard| cell.host.id_budget.set_count(cell, shard.transactions().len()));
         markers::after_load(cx, cell);
         // The settings may have changed during the load. Once this task runs, the applier finds the shard itself.
@@ -231,6 +236,28 @@ impl ShardHost for TransactionHost {
     fn resigned(cell: &Arc<TransactionCell>, cx: &mut Cx) {
         cell.host.id_budget.set_count(cell, 0);
         cell.host.completing.resume_all_of(cx, cell);
+    }
+
+    /// A new id was checked before it took a producer id. No other step adds memory, so a transaction can always end.
+    fn admit(
+        &self,
+        cx: &Cx,
+        shard: &TransactionShard,
+        request: &Request,
+        decision: &Decision<TransactionRecord, Soft, Reply>,
+    ) -> Result<(), ErrorCode> {
+        match (request, decision.records.first()) {
+            (Request::AddPartitions(_), Some(record)) => self.admit_partitions(cx, shard, record),
+            _ => Ok(()),
+        }
+    }
+
+    fn kept_bytes(shard: &TransactionShard) -> usize {
+        shard.kept_bytes()
+    }
+
+    fn resized(&self, before_bytes: usize, after_bytes: usize) {
+        self.memory.resize(before_bytes, after_bytes);
     }
 
     fn decided(
@@ -284,7 +311,7 @@ struct NeedsProducerId {
 impl NeedsProducerId {
     /// Step 1: takes a producer id, unless it would be wasted on a transactional id that the budget rejects.
     fn fetch(self, cx: &mut Cx) {
-        match self.check_budget() {
+        match self.check_budget(cx) {
             Err(code) => self.submission.fail(cx, code),
             Ok(()) => {
                 Arc::clone(&self.cell.host.producer_ids).take(cx, move |cx, fresh| self.resubmit(cx, fresh))
@@ -294,7 +321,7 @@ impl NeedsProducerId {
 
     /// Step 2: submits the request again. The budget may have filled up meanwhile.
     fn resubmit(mut self, cx: &mut Cx, fresh: Result<ProducerId, ErrorCode>) {
-        match (self.check_budget().and(fresh), producer_id_slot(&mut self.submission.request)) {
+        match (self.check_budget(cx).and(fresh), producer_id_slot(&mut self.submission.request)) {
             (Err(code), _) => self.submission.fail(cx, code),
             (Ok(fresh), Some(slot @ None)) => {
                 *slot = Some(fresh);
@@ -305,9 +332,10 @@ impl NeedsProducerId {
         }
     }
 
-    fn check_budget(&self) -> Result<(), ErrorCode> {
+    fn check_budget(&self, cx: &Cx) -> Result<(), ErrorCode> {
         let Request::InitProducerId(init) = &self.submission.request else { return Ok(()) };
         let host = &self.cell.host;
+        host.admit_id(cx, &self.cell, &init.transactional_id)?;
         host.id_budget.admit(&self.cell, &init.transactional_id, host.cluster.config().transactional_ids_max)
     }
 }

@@ -6,6 +6,7 @@ mod allocations;
 mod amplification;
 mod cleaning;
 mod completing;
+mod coordinator_memory;
 mod crash_points;
 mod damaged_logs;
 mod delayed_requests;

@@ -26,6 +26,8 @@ pub(super) const KEYS: &[Key] = &[
         "Kafka listener whose logins apply to the console; by default the first that authenticates its clients.").used(),
     key("fencepost.durability", String, Some("fsync"), OneOf(Durability::NAMES), ReadOnly,
         "What an acknowledged record survives: fsync a crash of the machine, page-cache one of the process.").used().in_cluster("page-cache"),
+    key("fencepost.groups.max.bytes", Long, None, AtLeast(1), ClusterWide,
+        "Memory for the groups of this broker, with their members and offsets; beyond it new ones are refused. By default an eighth of what the process may use.").used(),
     key("fencepost.hanging.transactions", String, Some("report"), OneOf(HangingMode::NAMES), ClusterWide,
         "What is done about an open transaction that no coordinator will end: off nothing, report an event and a metric, heal also a marker if the outcome is proven.").used(),
     key("fencepost.journal.bytes", Long, Some("16777216"), Between(0, 1 << 30), ReadOnly,
@@ -52,4 +54,6 @@ pub(super) const KEYS: &[Key] = &[
         "Added to the producer ids of a standalone node. `fencepost dev` varies it if its data is in memory. Never lower it on the same data.").used().internal(),
     key("fencepost.transactional.ids.max", Long, Some("2000000"), AtLeast(1), ClusterWide,
         "Transactional ids that the coordinators of this broker remember together; beyond it new ones are refused.").used(),
+    key("fencepost.transactional.ids.max.bytes", Long, None, AtLeast(1), ClusterWide,
+        "Memory for the transactional ids of this broker, with their open transactions; beyond it new ones are refused. By default an eighth of what the process may use.").used(),
 ];

@@ -55,6 +55,8 @@ struct CellState<S: Shard> {
     /// Requests that the shard has accepted and not yet replied to, such as a JoinGroup during a rebalance.
     parked: BTreeMap<Token, OnReply<S>>,
     alarm: Alarm,
+    /// The size that the host was last told.
+    kept_bytes: usize,
 }
 
 impl<S: Shard> CellState<S> {
@@ -114,6 +116,7 @@ where
             tokens_issued: 0,
             parked: BTreeMap::new(),
             alarm: Alarm::default(),
+            kept_bytes: 0,
         };
         Arc::new(Self {
             log_kind: if host.may_fail_over() { LogKind::Replicated } else { replica.log_kind() },
@@ -255,6 +258,7 @@ where
         decision: Decision<S::Record, S::Soft, S::Reply>,
         append: &CoordinatorAppend,
     ) -> Result<(), ErrorCode> {
+        self.host.admit(cx, &state.shard, request, &decision)?;
         let Decision { records, transactional, soft, replies } = decision;
         let appended = self.append(cx, &records, transactional, append)?;
         H::decided(self, cx, &state.shard, request, append.asker.as_ref(), &records);
@@ -266,6 +270,7 @@ where
             }
         };
         state.absorb(cx, soft);
+        self.report_size(state);
         check_in_debug(&state.shard);
         pending.replies = state.unpark(replies);
         let outcome = if records.is_empty() {
@@ -423,6 +428,7 @@ where
             LogPosition { offset, producer_id, producer_epoch, is_transactional: true },
             result,
         );
+        self.report_size(&mut state);
         check_in_debug(&state.shard);
         self.arm(cx, &mut state);
         Ok(offset)
@@ -479,6 +485,7 @@ where
         let mut state = self.state.lock();
         assert_eq!(state.tokens_issued, 0, "{} has decided before it was active", self.replica.name);
         state.shard.loaded(cx.now);
+        self.report_size(&mut state);
         self.arm(cx, &mut state);
         drop(state);
         H::activated(self, cx);
@@ -489,9 +496,17 @@ where
         let mut state = self.state.lock();
         state.has_resigned = true;
         state.alarm.disarm(cx);
+        self.report_size(&mut state);
         drop(state);
         self.release_parked(cx);
         H::resigned(self, cx);
+    }
+
+    fn report_size(&self, state: &mut CellState<S>) {
+        let bytes = if state.has_resigned { 0 } else { H::kept_bytes(&state.shard) };
+        if bytes != state.kept_bytes {
+            self.host.resized(std::mem::replace(&mut state.kept_bytes, bytes), bytes);
+        }
     }
 
     fn arm(self: &Arc<Self>, cx: &Cx, state: &mut CellState<S>) {

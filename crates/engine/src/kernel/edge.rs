@@ -50,6 +50,11 @@ pub trait Edge: Send + Sync {
     /// A monotonic time that keeps running within an entry. Only the difference between two readings has a meaning.
     fn stopwatch(&self) -> Nanos;
 
+    /// How much memory the process may use, if that is known. Requests call this, so it must be quick.
+    fn memory_bytes(&self) -> Option<u64> {
+        None
+    }
+
     /// 128 random bits, for topic ids, member ids and incarnation ids.
     fn random(&self) -> u128;
 

@@ -39,7 +39,7 @@ impl Draft<'_> {
     /// JoinGroup has timed out. An unused pending member id is dropped.
     pub fn session_is_over(mut self, token: Token, member_id: &MemberId) -> GroupDecision {
         self.disarm(TimerKind::Session(member_id.clone()));
-        if self.group.pending_members.remove(member_id).is_some() {
+        if self.group.remove_pending(member_id) {
             self.try_complete_join();
         } else if self.is_silent(member_id) {
             self.remove(member_id, ErrorCode::UnknownMemberId);

@@ -88,7 +88,7 @@ impl Draft<'_> {
             return self
                 .answer(token, Reply::Join(JoinReply::error(ErrorCode::RebalanceInProgress, "".into())));
         }
-        self.group.pending_members.put(member_id.clone());
+        self.group.add_pending(member_id.clone());
         self.arm(TimerKind::Session(member_id.clone()), request.session_timeout_ms);
         let reply = JoinReply::error(ErrorCode::MemberIdRequired, member_id);
         self.answer(token, Reply::Join(reply))

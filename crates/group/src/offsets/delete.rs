@@ -20,6 +20,10 @@ use crate::{
 
 /// Maximum tombstones per `TopicsDeleted` request, which keeps the batch well below `max.message.bytes`.
 const TOMBSTONES_PER_STEP_MAX: usize = 1_000;
+/// A step that deletes offsets ends once its tombstones have this size. Each repeats the group id, which can be long.
+pub(super) const STEP_BYTES: usize = 256 << 10;
+/// The size of a tombstone without its names.
+const TOMBSTONE_BYTES: usize = 24;
 
 /// A group's subscribed topics, whose offsets cannot be deleted. `None` means all topics.
 type Subscribed = Option<BTreeSet<String>>;
@@ -31,13 +35,16 @@ impl GroupShard {
             return Err(GroupRefusal::InvalidGroupId);
         }
         let subscribed = self.subscribed(&request.group)?;
+        let mut deleted = BTreeSet::new();
         let mut records = Vec::new();
         let mut answer = Vec::with_capacity(request.topics.len());
         for topic in &request.topics {
             let is_read = subscribed.as_ref().is_none_or(|topics| topics.contains(&*topic.topic));
             let error = if is_read { ErrorCode::GroupSubscribedToTopic } else { ErrorCode::None };
             if !is_read {
-                records.extend(self.topic_tombstones(&request.group, topic));
+                // A request can name a partition many times, and each tombstone would repeat the group id.
+                let keys = self.with_offsets(&request.group, topic).filter(|key| deleted.insert(key.clone()));
+                records.extend(keys.map(|key| tombstone(&request.group, &key)));
             }
             answer.push(TopicErrors {
                 topic: topic.topic.clone(),
@@ -69,18 +76,17 @@ impl GroupShard {
         }
     }
 
-    /// A tombstone for each partition that has an offset, committed or pending.
-    fn topic_tombstones<'a>(
+    /// Each partition that has an offset, committed or pending.
+    fn with_offsets<'a>(
         &'a self,
         group: &'a GroupId,
         topic: &'a TopicPartitions,
-    ) -> impl Iterator<Item = GroupRecord> + 'a {
+    ) -> impl Iterator<Item = TopicPartition> + 'a {
         let keys = topic
             .partitions
             .iter()
             .map(|partition| TopicPartition { topic: topic.topic.clone(), partition: *partition });
-        let there = keys.filter(|key| self.durable.offsets.get(group, key).is_some());
-        there.map(|key| tombstone(group, &key))
+        keys.filter(|key| self.durable.offsets.get(group, key).is_some())
     }
 
     /// The tombstones of all offsets of a group.
@@ -91,12 +97,14 @@ impl GroupShard {
     /// Performs one bounded step of deleting the offsets of deleted topics from all groups.
     pub(crate) fn topics_deleted(&self, token: Token, request: &TopicsDeleted) -> Decided {
         let mut records = Vec::new();
+        let mut bytes = 0;
         for (group, key, offsets) in self.durable.offsets.after(request.after.as_ref()) {
             if !is_gone(request, key, offsets) {
                 continue;
             }
             records.push(tombstone(group, key));
-            if records.len() == TOMBSTONES_PER_STEP_MAX {
+            bytes += tombstone_bytes(group, &key.topic);
+            if records.len() == TOMBSTONES_PER_STEP_MAX || bytes >= STEP_BYTES {
                 let next = Some((group.clone(), key.clone()));
                 return Ok(Decision::write(records, token, Reply::OffsetsForgotten(next)));
             }
@@ -113,6 +121,10 @@ fn is_gone(request: &TopicsDeleted, key: &TopicPartition, offsets: &PartitionOff
         Uuid::ZERO => request.names.contains(&key.topic) || request.existing.get(&key.topic).is_none(),
         id => !request.existing.has(id),
     })
+}
+
+pub(super) fn tombstone_bytes(group: &str, topic: &str) -> usize {
+    TOMBSTONE_BYTES + group.len() + topic.len()
 }
 
 /// The record that deletes an offset.

@@ -5,14 +5,13 @@
 
 use alloc::collections::BTreeSet;
 use alloc::string::String;
-use alloc::vec::Vec;
 use core::ops::Bound;
 
 use fencepost_coordinator::{Decision, Token};
 use fencepost_types::{Millis, Now};
 
 use crate::classic::draft::GroupDecision;
-use crate::offsets::delete::tombstone;
+use crate::offsets::delete::{STEP_BYTES, tombstone, tombstone_bytes};
 use crate::shard::Found;
 use crate::state::classic_group::{ClassicGroup, ClassicState};
 use crate::state::offsets::PartitionOffsets;
@@ -42,19 +41,23 @@ impl GroupShard {
             Some(after) => Bound::Excluded(after.clone()),
             None => Bound::Unbounded,
         };
-        let mut after = None;
+        let mut after = self.volatile.expiry.after.clone();
+        let mut bytes = 0;
         let range = (from, Bound::Unbounded);
         let others = self.durable.groups.range::<GroupId, _>(range.clone()).map(|(id, _)| id);
         let streams = self.streams.range::<GroupId, _>(range).map(|(id, _)| id);
         let groups: BTreeSet<&GroupId> =
             others.take(GROUPS_PER_STEP_MAX + 1).chain(streams.take(GROUPS_PER_STEP_MAX + 1)).collect();
         for (looked_at, id) in groups.into_iter().enumerate() {
-            if looked_at == GROUPS_PER_STEP_MAX || decision.records.len() >= RECORDS_PER_STEP {
+            let is_full = decision.records.len() >= RECORDS_PER_STEP || bytes >= STEP_BYTES;
+            if looked_at == GROUPS_PER_STEP_MAX
+                || is_full
+                || !self.expire_group(now, id, &mut decision, &mut bytes)
+            {
                 let soft = Soft::Expiry(Expiry { due: now.mono, after });
                 decision.soft.push(soft);
                 return decision;
             }
-            self.expire_group(now, id, &mut decision);
             after = Some(id.clone());
         }
         let due = now.mono.plus_ms(self.config.offsets_retention_check_interval_ms);
@@ -63,12 +66,12 @@ impl GroupShard {
     }
 
     /// Tombstones for the old offsets of a group, and for the group if it has nothing left: no member, no offset,
-    /// nothing pending.
-    fn expire_group(&self, now: Now, id: &GroupId, decision: &mut GroupDecision) {
+    /// nothing pending. Adds their size to `bytes`, and returns false if the next step must go on with this group.
+    fn expire_group(&self, now: Now, id: &GroupId, decision: &mut GroupDecision, bytes: &mut usize) -> bool {
         let group = self.find(id);
         let age_from = age_from(&group);
         let subscribed = match &group {
-            Found::Nothing | Found::Unserved(_) => return,
+            Found::Nothing | Found::Unserved(_) => return true,
             Found::Classic(group) => group.subscribed_topics(),
             Found::Streams(group) => Some(group.subscribed_topics().map(|it| String::from(&**it)).collect()),
             Found::Consumer(group) => {
@@ -77,19 +80,24 @@ impl GroupShard {
             }
         };
         let is_read = |topic: &str| subscribed.as_ref().is_none_or(|topics| topics.contains(topic));
-        let mut tombstones: Vec<GroupRecord> = Vec::new();
         let mut is_kept = false;
         for (key, offsets) in self.durable.offsets.of_group(id) {
             if !is_read(&key.topic) && self.is_expired(now, &age_from, offsets) {
-                tombstones.push(tombstone(id, key));
+                if *bytes >= STEP_BYTES {
+                    return false;
+                }
+                *bytes += tombstone_bytes(id, &key.topic);
+                decision.records.push(tombstone(id, key));
             } else {
                 is_kept = true;
             }
         }
-        decision.records.append(&mut tombstones);
         if !is_kept {
+            let before = decision.records.len();
             self.delete_if_empty(id, &group, decision);
+            *bytes += (decision.records.len() - before) * tombstone_bytes(id, "");
         }
+        true
     }
 
     fn is_expired(&self, now: Now, age_from: &AgeFrom, offsets: &PartitionOffsets) -> bool {

@@ -14,6 +14,13 @@ use crate::{GroupId, GroupRefusal, InstanceId, JoinedMember, MemberId, SharedMap
 /// The protocol type of consumers. Groups of other types (Connect, for one) keep their own rules.
 pub const CONSUMER_PROTOCOL_TYPE: &str = "consumer";
 
+/// The memory of a member id in the group's maps, with its timer.
+const MEMBER_ID_BYTES: usize = 512;
+/// The memory of a member, with its parked request.
+const MEMBER_BYTES: usize = 1_024;
+/// The memory of a protocol, with its entry in the group's counts.
+const PROTOCOL_BYTES: usize = 256;
+
 /// The state of a classic group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ClassicState {
@@ -70,6 +77,8 @@ pub struct ClassicGroup {
     pub(super) joining_count: usize,
     /// How many members support each protocol.
     pub(super) protocol_counts: SharedMap<Arc<str>, usize>,
+    /// About how much memory the members and pending ids take. Their assignments count with the group's record.
+    member_bytes: usize,
 }
 
 /// The first rebalance of an empty group, which waits a little for more members.
@@ -114,6 +123,12 @@ impl ClassicMember {
         self.protocols.iter().find(|(name, _)| **name == *protocol).map(|(_, metadata)| metadata)
     }
 
+    /// Its parked request has another copy of the names.
+    fn bytes(&self) -> usize {
+        let names = self.client_id.len() + self.instance_id.as_ref().map_or(0, |id| id.len());
+        MEMBER_BYTES + 2 * names + protocol_bytes(&self.protocols)
+    }
+
     /// The distinct names of its supported protocols.
     fn protocol_names(&self) -> BTreeSet<&Arc<str>> {
         self.protocols.iter().map(|(name, _)| name).collect()
@@ -137,6 +152,7 @@ impl ClassicGroup {
             pending_sync: SharedSet::default(),
             initial: None,
             joining_count: 0,
+            member_bytes: 0,
             protocol_counts: SharedMap::default(),
         }
     }
@@ -157,19 +173,19 @@ impl ClassicGroup {
             self.protocol_type = Some(protocol_type.clone());
         }
         self.leader.get_or_insert_with(|| member_id.clone());
-        self.pending_members.remove(&member_id);
-        self.count(&member);
+        self.remove_pending(&member_id);
+        self.count(&member_id, &member);
         let other = self.members.insert(member_id, Arc::new(member));
         assert!(other.is_none(), "a member of group {} was there already", self.id);
     }
 
     /// Removes a member or pending member id, and picks a new leader if necessary.
     pub fn remove(&mut self, member_id: &MemberId) -> Option<Arc<ClassicMember>> {
-        self.pending_members.remove(member_id);
+        self.remove_pending(member_id);
         self.pending_sync.remove(member_id);
         let removed = self.members.remove(member_id);
         if let Some(member) = &removed {
-            self.discount(member);
+            self.discount(member_id, member);
         }
         if let Some(instance_id) = removed.as_ref().and_then(|member| member.instance_id.as_ref()) {
             self.static_members.remove(instance_id);
@@ -198,10 +214,10 @@ impl ClassicGroup {
         token: Token,
     ) -> Option<&mut ClassicMember> {
         let before = self.members.get(member_id)?.clone();
-        self.discount(&before);
+        self.discount(member_id, &before);
         let mut after = ClassicMember::clone(&before);
         (after.protocols, after.joining) = (protocols, Some(token));
-        self.count(&after);
+        self.count(member_id, &after);
         let slot = self.member_mut(member_id)?;
         *slot = after;
         Some(slot)
@@ -218,6 +234,7 @@ impl ClassicGroup {
     pub fn rename(&mut self, old_id: &MemberId, new_id: &MemberId, instance_id: &InstanceId) {
         let member = self.members.remove(old_id).expect("an instance id belongs to a member");
         self.members.insert(new_id.clone(), member);
+        self.member_bytes = self.member_bytes.saturating_sub(id_bytes(old_id)) + id_bytes(new_id);
         self.static_members.insert(instance_id.clone(), new_id.clone());
         if self.is_leader(old_id) {
             self.leader = Some(new_id.clone());
@@ -227,8 +244,36 @@ impl ClassicGroup {
         }
     }
 
-    /// Adds a member to the joining and protocol counts.
-    pub(super) fn count(&mut self, member: &ClassicMember) {
+    /// Notes an id that was handed out.
+    pub(crate) fn add_pending(&mut self, member_id: MemberId) {
+        let bytes = id_bytes(&member_id);
+        if self.pending_members.insert(member_id, ()).is_none() {
+            self.member_bytes += bytes;
+        }
+    }
+
+    /// Returns whether the id was pending.
+    pub(crate) fn remove_pending(&mut self, member_id: &MemberId) -> bool {
+        let was_pending = self.pending_members.remove(member_id).is_some();
+        if was_pending {
+            self.member_bytes = self.member_bytes.saturating_sub(id_bytes(member_id));
+        }
+        was_pending
+    }
+
+    pub(crate) fn member_bytes(&self) -> usize {
+        self.member_bytes
+    }
+
+    pub(crate) fn check_member_bytes(&self) {
+        let ids = self.members.keys().chain(self.pending_members.keys()).map(|id| id_bytes(id));
+        let bytes = ids.chain(self.members.values().map(|member| member.bytes())).sum();
+        assert_eq!(self.member_bytes, bytes, "the members of {} are miscounted", self.id);
+    }
+
+    /// Adds a member to the counts.
+    pub(super) fn count(&mut self, member_id: &str, member: &ClassicMember) {
+        self.member_bytes += id_bytes(member_id) + member.bytes();
         self.joining_count += usize::from(member.joining.is_some());
         for name in member.protocol_names() {
             let count = self.protocol_counts.get(name).copied().unwrap_or(0);
@@ -236,8 +281,9 @@ impl ClassicGroup {
         }
     }
 
-    /// Removes a member from the joining and protocol counts.
-    fn discount(&mut self, member: &ClassicMember) {
+    /// Removes a member from the counts.
+    fn discount(&mut self, member_id: &str, member: &ClassicMember) {
+        self.member_bytes = self.member_bytes.saturating_sub(id_bytes(member_id) + member.bytes());
         self.joining_count -= usize::from(member.joining.is_some());
         for name in member.protocol_names() {
             match self.protocol_counts[name] {
@@ -414,6 +460,16 @@ impl ClassicGroup {
             "{id} must have a leader iff it has members"
         );
     }
+}
+
+/// The group, the timer and the parked request can each have a copy.
+fn id_bytes(member_id: &str) -> usize {
+    MEMBER_ID_BYTES + 3 * member_id.len()
+}
+
+/// About how much memory a member's protocols take.
+pub(crate) fn protocol_bytes(protocols: &[(Arc<str>, KeptBytes)]) -> usize {
+    protocols.iter().map(|(name, metadata)| PROTOCOL_BYTES + name.len() + metadata.len()).sum()
 }
 
 /// The bucket of `text` in a 16-bucket Java `HashMap`.

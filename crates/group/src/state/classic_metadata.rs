@@ -70,7 +70,7 @@ impl ClassicGroup {
         group.leader = leader.or_else(|| members.keys().next().cloned());
         let is_there = |(_, member_id): &(InstanceId, MemberId)| members.contains_key(member_id);
         group.static_members = static_members.into_iter().filter(is_there).collect();
-        members.values().for_each(|member| group.count(member));
+        members.iter().for_each(|(member_id, member)| group.count(member_id, member));
         group.members =
             members.into_iter().map(|(member_id, member)| (member_id, Arc::new(member))).collect();
         group

@@ -81,6 +81,10 @@ impl Offsets {
         for (group, partition) in self.pending_by_producer.remove(&producer).unwrap_or_default() {
             let entry = self.entry(&group, &partition);
             let ended = entry.pending.remove(&producer).expect("every indexed pending offset exists");
+            if entry.pending.is_empty() {
+                // An emptied map keeps its node, which is three times the size of an offset.
+                entry.pending = BTreeMap::new();
+            }
             let is_later = |counts: &LoggedOffset| counts.record_offset >= ended.record_offset;
             if result.is_commit() && !entry.committed.as_ref().is_some_and(is_later) {
                 entry.committed = Some(ended);

@@ -12,6 +12,7 @@ use fencepost_coordinator::{Decision, LogPosition, Shard, Token};
 use fencepost_types::{Deadline, Now, Offset, TransactionResult};
 
 use crate::config::StreamsConfig;
+use crate::memory::{Growth, Ledger, classic_bytes, streams_bytes};
 use crate::state::streams_group::StreamsGroup;
 use crate::state::streams_memory::StreamsMemory;
 use crate::streams::messages::{
@@ -21,7 +22,7 @@ use crate::{GroupConfig, GroupId, GroupRecord, GroupRefusal, GroupShard, Reply, 
 
 /// The groups of one partition of `__consumer_offsets`, with every request that they take.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct FullShard(GroupShard);
+pub struct FullShard(GroupShard, Ledger);
 
 /// A request to a [`FullShard`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -82,7 +83,7 @@ impl FullRequest {
 impl FullShard {
     /// A coordinator without groups, before its log is replayed.
     pub fn new(config: Arc<GroupConfig>, streams_config: Arc<StreamsConfig>) -> Self {
-        Self(GroupShard { streams_config, ..GroupShard::new(config) })
+        Self(GroupShard { streams_config, ..GroupShard::new(config) }, Ledger::default())
     }
 
     /// Replaces the configuration. Running timers keep their deadlines.
@@ -94,6 +95,23 @@ impl FullShard {
     /// The durable state of the streams groups, for comparison with another replay of the log.
     pub fn streams_groups(&self) -> &BTreeMap<GroupId, StreamsGroup> {
         &self.0.streams
+    }
+
+    /// About how much memory the groups take, with their members and offsets.
+    pub fn kept_bytes(&self) -> usize {
+        self.1.total_bytes()
+    }
+
+    /// How a decision about `group` would change that group's share in [`Self::kept_bytes`].
+    pub fn growth(&self, group: &GroupId, decision: &FullDecision) -> Growth {
+        let soft_bytes = decision.soft.iter().rev().find_map(|soft| match &soft.0 {
+            Change::Group(Soft::PutClassic(group)) => Some(classic_bytes(group)),
+            Change::Group(Soft::Forget(_)) => Some(0),
+            Change::Group(_) => None,
+            Change::Streams(_, memory) => Some(streams_bytes(memory)),
+        });
+        let producer = decision.transactional.map(|(producer_id, _)| producer_id);
+        self.1.growth(&self.0, group, &decision.records, producer, soft_bytes)
     }
 
     fn heartbeat(
@@ -151,11 +169,11 @@ impl Shard for FullShard {
     }
 
     fn replay(&mut self, at: LogPosition, record: &GroupRecord) {
-        self.0.replay(at, record);
+        self.1.replay(&mut self.0, at, record);
     }
 
     fn replay_marker(&mut self, at: LogPosition, result: TransactionResult) {
-        self.0.replay_marker(at, result);
+        self.1.replay_marker(&mut self.0, at, result);
     }
 
     fn hold_back(&mut self, end_offset: Offset, record: &GroupRecord) {
@@ -168,9 +186,10 @@ impl Shard for FullShard {
 
     fn absorb(&mut self, now: Now, soft: FullSoft) {
         match soft.0 {
-            Change::Group(soft) => self.0.absorb(now, soft),
+            Change::Group(soft) => self.1.absorb(&mut self.0, now, soft),
             Change::Streams(group, memory) => {
-                self.0.volatile.streams.insert(group, *memory);
+                self.0.volatile.streams.insert(group.clone(), *memory);
+                self.1.count_soft(&self.0, &group);
             }
         }
     }
@@ -189,6 +208,7 @@ impl Shard for FullShard {
 
     fn check(&self) {
         self.0.check();
+        self.1.check(&self.0);
     }
 }
 

@@ -87,6 +87,24 @@ pub(super) const PRODUCERS: &[Metric] = metrics! {
     Counter fencepost_transactional_ids_refused_total {}
         "New transactional ids refused because of that limit."
         => |it, out| out.one(it.broker.transactional_ids_refused());
+    Gauge fencepost_transaction_memory_bytes {}
+        "Estimated memory of the transactional ids and their open transactions."
+        => |it, out| out.one(it.broker.transaction_memory().bytes);
+    Gauge fencepost_transaction_memory_max_bytes {}
+        "The setting fencepost.transactional.ids.max.bytes, or its default for this process."
+        => |it, out| out.one(it.broker.transaction_memory().bytes_max);
+    Counter fencepost_transaction_memory_refused_total {}
+        "Requests refused because of that limit."
+        => |it, out| out.one(it.broker.transaction_memory().refused);
+    Gauge fencepost_group_memory_bytes {}
+        "Estimated memory of the groups, with their members and offsets."
+        => |it, out| out.one(it.broker.group_memory().bytes);
+    Gauge fencepost_group_memory_max_bytes {}
+        "The setting fencepost.groups.max.bytes, or its default for this process."
+        => |it, out| out.one(it.broker.group_memory().bytes_max);
+    Counter fencepost_group_memory_refused_total {}
+        "Requests refused because of that limit."
+        => |it, out| out.one(it.broker.group_memory().refused);
     Gauge fencepost_producer_entries {}
         "Producers that the partitions remember, counted once in each."
         => |it, out| out.one(it.broker.producer_entries());

@@ -162,6 +162,10 @@ impl Edge for RealEdge {
         Nanos(self.started.elapsed().as_nanos() as u64)
     }
 
+    fn memory_bytes(&self) -> Option<u64> {
+        super::memory::limit_bytes()
+    }
+
     fn random(&self) -> u128 {
         let mut pool = self.random.lock();
         if pool.used + 16 > RANDOM_POOL_BYTES {

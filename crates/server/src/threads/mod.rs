@@ -2,6 +2,7 @@
 
 pub(crate) mod disk_threads;
 pub(crate) mod edge;
+mod memory;
 pub(crate) mod network_threads;
 pub(crate) mod syncers;
 mod timer;

@@ -21,6 +21,7 @@ use crate::api::request::rights::{OPERATIONS_UNKNOWN, Operation, Right, Rights};
 use crate::api::response::duplicates::limit_duplicates;
 use crate::api::response::error_response::refuse;
 use crate::api::response::response_size::ResponseSize;
+use crate::groups::budget::NO_MEMORY;
 
 /// The least level of `group.version` at which there are consumer groups (KIP-848).
 const CONSUMER_GROUPS_FROM: i16 = 1;
@@ -90,6 +91,7 @@ pub(crate) fn heartbeat(
                     Some(format!("Group {group} is not a consumer group."))
                 }
                 AskError::Refused(refusal) => refusal.message(),
+                AskError::Failed(ErrorCode::GroupMaxSizeReached) => Some(NO_MEMORY.to_owned()),
                 AskError::Failed(_) => None,
             };
             exchange.respond(ConsumerGroupHeartbeatResponse {

@@ -24,6 +24,7 @@ use crate::api::request::exchange::Exchange;
 use crate::api::request::rights::{Operation, Right, Rights};
 use crate::api::response::error_response::refuse;
 use crate::api::response::fault::Fault;
+use crate::groups::budget::NO_MEMORY;
 
 /// The least level of `streams.version` at which there are streams groups.
 const STREAMS_GROUPS_FROM: i16 = 1;
@@ -80,6 +81,9 @@ pub(crate) fn heartbeat(
             }
         }
         Ok(Err(refusal)) => exchange.respond(failed(fault_of(&refusal, &group_id))),
+        Err(error) if error.code() == ErrorCode::GroupMaxSizeReached => {
+            exchange.respond(failed(Fault::new(error.code(), NO_MEMORY)))
+        }
         Err(error) => exchange.respond(failed(error.code().into())),
     });
 }

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use fencepost_coordinator::Shard;
 use fencepost_coordinator::ordering::Purpose;
+use fencepost_coordinator::{Decision, Shard};
 use fencepost_events::{Asker, Event};
-use fencepost_types::Offset;
+use fencepost_types::{ErrorCode, Offset};
 
 use super::ShardCell;
 use crate::hosting::ask::Submission;
@@ -14,6 +14,8 @@ use crate::kernel::{Cx, Task};
 
 /// The default of [`ShardHost::commit_timeout_ms`].
 const COMMIT_TIMEOUT_MS: i64 = 5_000;
+
+type DecisionOf<S> = Decision<<S as Shard>::Record, <S as Shard>::Soft, <S as Shard>::Reply>;
 
 /// What a coordinator does around its shards: everything that a pure state machine cannot do itself.
 pub trait ShardHost: ShardLog + Send + Sync + Sized + 'static {
@@ -80,6 +82,25 @@ pub trait ShardHost: ShardLog + Send + Sync + Sized + 'static {
 
     /// Called under the shard's lock before `decide`. Updates the outside facts that the request carries.
     fn refresh(&self, _request: &mut <Self::Shard as Shard>::Request) {}
+
+    /// Called under the shard's lock before a decision is carried out. An error fails the request, and nothing changes.
+    fn admit(
+        &self,
+        _cx: &Cx,
+        _shard: &Self::Shard,
+        _request: &<Self::Shard as Shard>::Request,
+        _decision: &DecisionOf<Self::Shard>,
+    ) -> Result<(), ErrorCode> {
+        Ok(())
+    }
+
+    /// About how much memory the shard takes.
+    fn kept_bytes(_shard: &Self::Shard) -> usize {
+        0
+    }
+
+    /// Called under a shard's lock when its [`Self::kept_bytes`] have changed. A shard that does not serve counts as 0.
+    fn resized(&self, _before_bytes: usize, _after_bytes: usize) {}
 
     /// Called under the shard's lock once a decision stands: its records, if any, are appended and not yet replayed.
     fn decided(

@@ -11,7 +11,7 @@ use fencepost_testkit::{Fault, TestBroker};
 use super::watch::{Moved, Watch};
 use crate::{begin, socket};
 
-pub const SCENES: &[fn(&mut Moved)] = &[a_slow_commit, aborts, hanging, sequences, limits];
+pub const SCENES: &[fn(&mut Moved)] = &[a_slow_commit, aborts, hanging, sequences, limits, memory];
 
 const MINUTE: Duration = Duration::from_secs(60);
 
@@ -172,5 +172,23 @@ fn limits(moved: &mut Moved) {
          fencepost_transactional_ids_refused_total 1
          fencepost_producer_entries_refused_total 1
          fencepost_producer_entries_evicted_total 1",
+    );
+}
+
+fn memory(moved: &mut Moved) {
+    let builder = TestBroker::builder().set("fencepost.transactional.ids.max.bytes", "500");
+    let mut watch = Watch::start(builder.set("fencepost.groups.max.bytes", "4000"), moved);
+    let mut client = socket(&watch.broker);
+    for id in ["a", "b"] {
+        client.call(4, &requests::init(id, 60_000));
+        client.call(8, &requests::commit_offset(id, 1));
+    }
+    watch.expect_since_start(
+        "fencepost_transaction_memory_bytes up
+         fencepost_transaction_memory_max_bytes 500
+         fencepost_transaction_memory_refused_total 1
+         fencepost_group_memory_bytes up
+         fencepost_group_memory_max_bytes 4000
+         fencepost_group_memory_refused_total 1",
     );
 }
