@@ -19,6 +19,7 @@ EARLIEST = -2
 LATEST = -1
 GROUP = 0
 TRANSACTION = 1
+TOPIC_RESOURCE = 2
 BROKER_RESOURCE = 4
 TIMEOUT_MS = 30_000
 BYTES_MAX = 1 << 20
@@ -173,6 +174,14 @@ class Client:
     def delete_topics(self, topics: Sequence[str]) -> None:
         check(*(one.error_code for one in self.call('DeleteTopics', 5, topic_names=list(topics), timeout_ms=TIMEOUT_MS).responses))
 
+    def delete_records(self, topic: str, partition: int, before: int) -> None:
+        wanted = {'name': topic, 'partitions': [{'partition_index': partition, 'offset': before}]}
+        check(self.call('DeleteRecords', 2, topics=[wanted], timeout_ms=TIMEOUT_MS).topics[0].partitions[0].error_code)
+
+    def set_topic_config(self, topic: str, key: str, value: str) -> None:
+        resource = {'resource_type': TOPIC_RESOURCE, 'resource_name': topic, 'configs': [{'name': key, 'config_operation': 0, 'value': value}]}
+        check(self.call('IncrementalAlterConfigs', 1, resources=[resource]).responses[0].error_code)
+
     def reassign(self, topic: str, partition: int, replicas: Sequence[int]) -> None:
         wanted = {'name': topic, 'partitions': [{'partition_index': partition, 'replicas': list(replicas)}]}
         response = self.call('AlterPartitionReassignments', 0, topics=[wanted], timeout_ms=TIMEOUT_MS)
@@ -230,10 +239,9 @@ class Client:
         """Whether no transaction is open in the partition."""
         return self.list_offset(topic, partition) <= self.list_offset(topic, partition, committed=True)
 
-    def read(self, topic: str, partition: int = 0) -> list[bytes]:
+    def read(self, topic: str, partition: int = 0, offset: int = 0) -> list[bytes]:
         """The values that a read_committed consumer gets now. This takes as many requests as it needs."""
         values: list[bytes] = []
-        offset = 0
         while True:
             wanted = {'topic': topic, 'partitions': [{'partition': partition, 'fetch_offset': offset, 'partition_max_bytes': BYTES_MAX}]}
             response = self.call('Fetch', 11, replica_id=-1, max_bytes=BYTES_MAX, isolation_level=1, topics=[wanted])

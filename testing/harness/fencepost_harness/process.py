@@ -53,13 +53,14 @@ class Node:
     """A broker that can be restarted on the same directory and port. As a context manager it kills the broker on exit.
 
     `settings` are `key=value` strings. The broker's stderr is appended to `log`, by default a file beside the directory.
-    Every start passes `options` to Popen.
+    Every start passes `options` to Popen, and puts `launcher` before the command.
     """
 
     def __init__(self, executable: Path, data: Path, *settings: str, port: int | None = None, log: Path | None = None) -> None:
         self.port = port or free_port()
         self.process: subprocess.Popen[bytes] | None = None
         self.options: dict[str, Any] = {}
+        self.launcher: list[str] = []
         self.began = 0.0
         self.bootstrap = f'127.0.0.1:{self.port}'
         self.configure(executable, data, *settings, log=log)
@@ -84,7 +85,7 @@ class Node:
         with self.log.open('ab') as log:
             self.began = time.monotonic()
             options['stderr'] = options.get('stderr') or log
-            self.process = subprocess.Popen(self.command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, **options)
+            self.process = subprocess.Popen([*self.launcher, *self.command], stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, **options)
 
     def start(self) -> None:
         """Starts the broker, and waits until it is ready."""

@@ -9,7 +9,7 @@ import pathlib
 import random
 import sys
 import time
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import Any
 
 from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
@@ -39,10 +39,10 @@ class History:
     def add(self, op: str, **fields: object) -> None:
         self.file.write(json.dumps({'at_us': now_us(), 'client': self.client, 'op': op, **fields}).encode() + b'\n')
 
-    def send(self, producer: Producer, topic: str, index: int, value: str, **fields: object) -> None:
+    def send(self, producer: Producer, topic: str, index: int, value: str, key: str | None = None, **fields: object) -> None:
         partition = f'{topic}-{index}'
-        self.add('send', partition=partition, value=value, **fields)
-        producer.produce(topic, value, partition=index, on_delivery=functools.partial(self._sent, partition, value))
+        self.add('send', partition=partition, value=value, key=key, **fields)
+        producer.produce(topic, value, key, partition=index, on_delivery=functools.partial(self._sent, partition, value))
 
     def _sent(self, partition: str, value: str, error: KafkaError | None, message: Any) -> None:
         # An earlier attempt may have been written, whatever the last error says. A duplicate may be acknowledged without its offset.
@@ -112,8 +112,8 @@ def follow(history: History, bootstrap: str) -> None:
         reader.poll()
 
 
-def copy(history: History, bootstrap: str) -> None:
-    """Copies the input in transactions, of which it aborts some. It prints each commit, and ends at its first error."""
+def copy(history: History, bootstrap: str, also: Callable[[History, Producer, str], None] = lambda *_: None) -> None:
+    """Copies the input in transactions, of which it aborts some. `also` adds to each. It prints each commit, and ends at its first error."""
     producer = Producer(SETTINGS | {
         'bootstrap.servers': bootstrap, 'transactional.id': TRANSACTIONAL_ID, 'transaction.timeout.ms': TIMEOUT_MS, 'linger.ms': 0})
     reader = Reader(history, bootstrap)
@@ -130,6 +130,7 @@ def copy(history: History, bootstrap: str) -> None:
         for message in messages:
             source = {'group': GROUP, 'partition': f'{INPUT}-{message.partition()}', 'offset': message.offset()}
             history.send(producer, OUTPUT, message.partition(), f'{txn}:{message.offset()}', txn=txn, source=source)
+        also(history, producer, txn)
         producer.flush(CALL_S)
         offsets = [TopicPartition(topic, index, offset) for (topic, index), offset in reader.positions.items()]
         for one in offsets:
@@ -149,10 +150,13 @@ def copy(history: History, bootstrap: str) -> None:
             print('committed', flush=True)
 
 
+ROLES: dict[str, Callable[[History, str], None]] = {'feed': feed, 'follow': follow, 'copy': copy}
+
+
 def main(role: str, name: str, bootstrap: str, folder: str) -> None:
     history = History(pathlib.Path(folder), name)
     try:
-        {'feed': feed, 'follow': follow, 'copy': copy}[role](history, bootstrap)
+        ROLES[role](history, bootstrap)
     except (KafkaException, SystemError) as exception:
         # A fatal error that is raised just before a delivery callback arrives as the cause of a SystemError.
         error = (exception.__cause__ or exception).args[0]

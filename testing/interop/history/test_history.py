@@ -23,6 +23,8 @@ RECOVERY_S = 120
 
 
 class Run:
+    topics = (INPUT, OUTPUT)
+
     def __init__(self, lab, nodes, leader):
         """`leader` finds the node that leads a topic's partition."""
         self.lab, self.nodes, self.leader = lab, nodes, leader
@@ -34,7 +36,10 @@ class Run:
 
     def start(self, role):
         name = f'{role}-{next(self.numbers)}'
-        return self.lab.talker(name, [sys.executable, '-B', clients.__file__, role, name, self.bootstrap, self.lab.folder])
+        return self.lab.talker(name, [*self.command(role), name, self.bootstrap, self.lab.folder])
+
+    def command(self, role):
+        return [sys.executable, '-B', clients.__file__, role]
 
     def await_commits(self):
         """Waits for two commits and a moment more. Replaces a worker that has given up."""
@@ -62,20 +67,31 @@ class Run:
     def finish(self):
         self.feeder.kill()
         self.history.add('peace', within_ms=RECOVERY_S * 1000)
-        reader = clients.Reader(self.history, self.bootstrap)
-        self.lab.defer(reader.consumer.close)
+        reader = self.reader()
         until('the last output', lambda: self.is_copied(reader), RECOVERY_S)
         self.worker.kill()
         until('the last marker', self.is_decided, RECOVERY_S)
-        ends = {place: self.end(*place) for place in clients.starts([INPUT, OUTPUT])}
-        reader.start_at(clients.starts([INPUT, OUTPUT]))
-        deadline = time.monotonic() + RECOVERY_S
-        while reader.positions != ends and time.monotonic() < deadline:
-            reader.poll()
+        ends = self.read_everything(reader)
         reader.committed()
         outputs = {(f'{OUTPUT}-{index}', ends[OUTPUT, index]) for index in PARTITIONS}
         until('the follower', lambda: outputs <= {(it['partition'], it.get('next')) for it in self.entries('follow-*')}, RECOVERY_S)
         self.follower.kill()
+
+    def reader(self):
+        reader = clients.Reader(self.history, self.bootstrap)
+        self.lab.defer(reader.consumer.close)
+        return reader
+
+    def starts(self):
+        return clients.starts(self.topics)
+
+    def read_everything(self, reader):
+        ends = {place: self.end(*place) for place in clients.starts(self.topics)}
+        reader.start_at(self.starts())
+        deadline = time.monotonic() + RECOVERY_S
+        while reader.positions != ends and time.monotonic() < deadline:
+            reader.poll()
+        return ends
 
     def is_copied(self, reader):
         if self.worker.process.poll() is not None:

@@ -52,6 +52,7 @@ const LISTED: &[Part] = &[
     interop("restarts", 30).scaled("--rounds", 30),
     interop("bounce", 45).scaled("--rounds", 20),
     interop("crash", 60).scaled("--rounds", 20),
+    interop("power", 60).scaled("--rounds", 40),
     interop("damage", 60).scaled("--rounds", 200),
     interop("differential", 45).scaled("--rounds", 300),
     interop("swap", 30).scaled("--swaps", 40),

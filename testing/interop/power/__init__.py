@@ -1,0 +1,1 @@
+"""Real file systems lose their power and fill up."""
