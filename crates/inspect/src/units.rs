@@ -2,7 +2,7 @@
 
 use std::time::{Duration, UNIX_EPOCH};
 
-use crate::text::SIZE_UNITS;
+use crate::text::{SIZE_UNITS, timestamp};
 
 const DECIMAL_UNITS: [(&str, u64); 5] = [
     ("PB", 1000_u64.pow(5)),
@@ -82,10 +82,11 @@ fn sum_of_terms(mut text: &str) -> Option<Duration> {
 }
 
 /// Milliseconds since 1970, from such a number, a date, or a duration before now. As for Kafka's tools, a date without a
-/// time zone is in UTC.
+/// time zone is in UTC. A number that fails [`check_time_unit`] is refused.
 pub fn parse_time_ms(text: &str) -> Result<i64, String> {
     let text = text.trim();
     let text = text.strip_prefix('@').unwrap_or(text);
+    text.parse().map_or(Ok(()), check_time_unit)?;
     let age = text.strip_suffix("ago").unwrap_or(text).trim_end();
     let relative = || Some(UNIX_EPOCH.elapsed().ok()?.saturating_sub(parse_duration(age).ok()?));
     let since_1970 = text.parse().ok().map(Duration::from_millis).or_else(|| date(text)).or_else(relative);
@@ -94,6 +95,29 @@ pub fn parse_time_ms(text: &str) -> Result<i64, String> {
          or milliseconds since 1970"
             .to_owned()
     })
+}
+
+/// Fails if a number of milliseconds since 1970 was probably meant otherwise. The error says what to write. It is not converted,
+/// because test data does have times in 1970, and a wrong guess could delete it.
+pub fn check_time_unit(number: i64) -> Result<(), String> {
+    let digits = number.to_string();
+    let (unit, ms) = match digits.len() {
+        // The largest number is a common way to say "never".
+        _ if number < 0 || number == i64::MAX => return Ok(()),
+        8 | 12 | 14 if digits.starts_with("20") => {
+            let day = format!("{}-{}-{}", &digits[..4], &digits[4..6], &digits[6..8]);
+            return date(&day)
+                .map_or(Ok(()), |_| Err(format!("{number} looks like a date, which is written as {day}")));
+        }
+        10 => ("seconds", number * 1_000),
+        15..=17 => ("microseconds", number / 1_000),
+        18.. => ("nanoseconds", number / 1_000_000),
+        _ => return Ok(()),
+    };
+    Err(format!(
+        "{number} looks like {unit} since 1970, but the unit is milliseconds: {} is {ms}",
+        timestamp(ms)
+    ))
 }
 
 /// The time from 1970 to a date of ISO 8601, which may lack the seconds, the time of day or the zone.

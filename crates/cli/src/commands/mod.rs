@@ -25,6 +25,7 @@ mod tests;
 mod top;
 mod topic;
 mod traffic;
+mod trim;
 mod txn;
 mod user;
 mod version;

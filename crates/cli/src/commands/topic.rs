@@ -14,6 +14,7 @@ use fencepost_inspect::view::{Omission, TopicListing, TopicReport};
 
 use super::change::{self, Outcome, listed, misrouted};
 use super::positions::{self, Offsets, Position, Selector};
+use super::trim::Trim;
 use crate::prelude::*;
 
 #[derive(Args)]
@@ -249,12 +250,8 @@ impl Command for DeleteRecords {
     async fn run(&self, session: &Session) -> Result<(), Failure> {
         let cluster = session.cluster().await?;
         let partitions = positions::select(session, &self.partitions).await?;
-        let starts = self.before.find(&cluster, &partitions).await?;
-        let cuts = starts
-            .iter()
-            .map(|(partition, offset)| format!("{} before offset {offset}", positions::name(partition)));
-        let mut plan =
-            Plan::dangerous(format!("Delete the records of {}. This cannot be undone.", listed(cuts)));
+        let Trim { starts, effect } = Trim::plan(session, &partitions, self.before).await?;
+        let mut plan = Plan::dangerous(effect);
         let mut requests = Vec::new();
         for (leader, partitions) in by_leader(&cluster, &partitions).await? {
             let request = delete_records(&partitions, &starts, session.timeout_ms());

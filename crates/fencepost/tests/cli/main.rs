@@ -21,4 +21,5 @@ mod support;
 mod terminal;
 mod time_search;
 mod traffic;
+mod trim;
 mod txn;

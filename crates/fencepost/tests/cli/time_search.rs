@@ -122,15 +122,20 @@ fn no_command_deletes_or_skips_records_that_a_search_has_missed() {
 #[test]
 fn the_largest_timestamp_confirms_a_search_without_a_read() {
     let (broker, fetches) = trimmed_topic(Blindness::SearchByTime);
-    broker.ok("topic delete-records t --before @10001 -y");
-    assert_eq!(log_start(&broker), json!([11]));
+    broker.ok("group seek g t --to @10001 -y");
     assert_eq!(fetches.load(Ordering::Relaxed), 0);
+    assert_eq!(
+        column(&broker.json("group describe g")["groups"][0]["offsets"], "committed_offset"),
+        json!([11])
+    );
 }
 
 #[test]
 fn a_search_that_cannot_be_confirmed_is_refused() {
     let (broker, _) = trimmed_topic(Blindness::AlsoFetch);
-    let ran = broker.run("topic delete-records t --before @1000 -y --timeout 2s");
-    assert!(ran.code != 0 && ran.stderr.contains("could not be confirmed"), "{ran:?}");
+    for command in ["topic delete-records t --before", "group seek g t --to"] {
+        let ran = broker.run(&format!("{command} @1000 -y --timeout 2s"));
+        assert!(ran.code != 0 && ran.stderr.contains("could not be confirmed"), "{ran:?}");
+    }
     assert_eq!(log_start(&broker), json!([3]));
 }

@@ -170,6 +170,7 @@ impl Command for Produce {
             is_topic_new,
             lines: 0,
             has_warned: false,
+            has_warned_of_unit: false,
             producer: Producer::open(session.cluster().await?, self.delivery()).await?,
             turn: producer::now().0 as usize,
             batches: BTreeMap::new(),
@@ -251,6 +252,7 @@ struct Writer<'a> {
     lines: u64,
     /// Whether the user knows that uncommitted records are being copied.
     has_warned: bool,
+    has_warned_of_unit: bool,
     producer: Producer,
     /// Picks the partition for records without a key. It moves on after each send. Source: KIP-480.
     turn: usize,
@@ -329,6 +331,12 @@ impl Writer<'_> {
         };
         if record.is_uncommitted() && !std::mem::replace(&mut self.has_warned, true) {
             self.session.warn("the input has aborted or undecided records, which become visible in the copy");
+        }
+        if let Some(Err(why)) = record.timestamp_ms.map(fencepost_inspect::units::check_time_unit)
+            && !std::mem::replace(&mut self.has_warned_of_unit, true)
+        {
+            // A copy must keep whatever the original has.
+            self.session.warn(format!("timestamp_ms is written as it is, although {why}"));
         }
         let mut headers = record.take_headers();
         headers.extend_from_slice(&self.command.header);

@@ -1,0 +1,157 @@
+//! Where `topic delete-records` cuts each partition.
+//!
+//! A broker's search by time cannot say that: it passes over records without a timestamp, and stops at markers, which have the
+//! broker's time. So a trim by time reads all that it deletes.
+
+use std::collections::BTreeMap;
+use std::ops::ControlFlow;
+use std::time::Instant;
+
+use fencepost_client::committed::classify;
+use fencepost_client::consumer::Isolation;
+use fencepost_client::protocol::messages::fetch_response;
+use fencepost_client::types::{Offset, TopicPartition};
+use fencepost_client::{ClientError, Cluster};
+use fencepost_inspect::text;
+
+use super::change::listed;
+use super::positions::{self, Offsets, Position};
+use crate::prelude::*;
+
+/// How long a leader may hold a Fetch that has no records.
+const FETCH_WAIT_MS: i32 = 200;
+
+/// A deletion that is yet to be approved.
+pub(super) struct Trim {
+    /// The new start of each log.
+    pub(super) starts: Offsets,
+    /// The question for the user.
+    pub(super) effect: String,
+}
+
+impl Trim {
+    pub(super) async fn plan(
+        session: &Session,
+        partitions: &[TopicPartition],
+        before: Position,
+    ) -> Result<Self, Failure> {
+        let cluster = session.cluster().await?;
+        let ends = Position::Latest.find(&cluster, partitions).await?;
+        let firsts = Position::Earliest.find(&cluster, partitions).await?;
+        let (starts, what) = match before {
+            Position::TimeMs(ms) if ms > text::now_ms() => {
+                let failure = Failure::usage(format!("{} is in the future", text::timestamp(ms)));
+                return Err(failure
+                    .hint("a date without a zone is in UTC; to delete all records, use --before latest"));
+            }
+            Position::TimeMs(before_ms) => {
+                let mut scan = Scan { before_ms, positions: firsts, ends, older: 0, untimed: Vec::new() };
+                scan.run(session, &cluster).await?;
+                if !scan.untimed.is_empty() {
+                    let places = listed(&scan.untimed);
+                    session.warn(format!("a record without a timestamp is not known to be old, and stays with all after it: {places}"));
+                }
+                (scan.positions, format!("{} older than {}", records(scan.older), text::timestamp(before_ms)))
+            }
+            Position::Earliest | Position::Latest | Position::Stable | Position::Offset(_) => {
+                let starts = before.find(&cluster, partitions).await?;
+                // Markers and compacted records have offsets too.
+                let offsets = starts.iter().map(|(it, start)| start.saturating_sub(firsts[it]).max(0));
+                let what = format!("up to {}", records(offsets.fold(0, i64::saturating_add)));
+                (starts, what)
+            }
+        };
+        let cuts =
+            listed(starts.iter().map(|(it, start)| format!("{} before offset {start}", positions::name(it))));
+        Ok(Self { starts, effect: format!("Delete the records of {cuts}: {what}. This cannot be undone.") })
+    }
+}
+
+/// Reads each partition up to its first record that is not known to be older than `before_ms`.
+struct Scan {
+    before_ms: i64,
+    /// All records below these offsets are older.
+    positions: Offsets,
+    /// Where the reading stops.
+    ends: Offsets,
+    older: i64,
+    /// The places where it has stopped at a record without a timestamp.
+    untimed: Vec<String>,
+}
+
+impl Scan {
+    /// A large log takes its time, so the timeout only limits the time without progress.
+    async fn run(&mut self, session: &Session, cluster: &Cluster) -> Result<(), Failure> {
+        let progress = session.progress("old records", None);
+        let mut advanced_at = Instant::now();
+        loop {
+            let unread = self.positions.iter().filter(|(it, at)| **at < self.ends[*it]);
+            let unread: BTreeMap<_, _> = unread.map(|(it, at)| (it.clone(), Offset(*at))).collect();
+            if unread.is_empty() {
+                progress.finish_and_clear();
+                return Ok(());
+            }
+            if advanced_at.elapsed() > session.timeout() {
+                let names = listed(unread.keys().map(positions::name));
+                let message = format!(
+                    "the age of the records of {names} could not be confirmed, because none were returned"
+                );
+                return Err(Failure::unreachable(message).hint("give an offset or a longer timeout"));
+            }
+            for (partition, fetched) in
+                cluster.fetch(&unread, Isolation::ReadUncommitted, FETCH_WAIT_MS).await
+            {
+                let Some(from) = unread.get(&partition) else { continue };
+                let next = match fetched {
+                    Ok(fetched) => self.read(&partition, &fetched, *from)?,
+                    Err(error) => {
+                        // Retention may have overtaken the reading.
+                        let first =
+                            Position::Earliest.find(cluster, std::slice::from_ref(&partition)).await?;
+                        first.into_values().find(|first| *first > from.0).ok_or(error)?
+                    }
+                };
+                if next > from.0 {
+                    advanced_at = Instant::now();
+                    self.positions.insert(partition, next);
+                }
+            }
+            progress.set_position(self.older.unsigned_abs());
+        }
+    }
+
+    /// Takes one response, and returns the next position.
+    fn read(
+        &mut self,
+        partition: &TopicPartition,
+        fetched: &fetch_response::Partitions,
+        from: Offset,
+    ) -> Result<i64, ClientError> {
+        let mut end = self.ends[partition];
+        let next = classify(fetched, from, &mut |record| {
+            if record.offset.0 >= end {
+                return ControlFlow::Break(());
+            }
+            if record.batch.is_control() {
+                return ControlFlow::Continue(());
+            }
+            if (0..self.before_ms).contains(&record.timestamp.0) {
+                self.older += 1;
+                return ControlFlow::Continue(());
+            }
+            end = record.offset.0;
+            if record.timestamp.0 < 0 {
+                self.untimed.push(format!("{}@{end}", positions::name(partition)));
+            }
+            ControlFlow::Break(())
+        });
+        let next =
+            next.map_err(|source| ClientError::Records { partition: partition.to_string(), source })?;
+        self.ends.insert(partition.clone(), end);
+        Ok(next.0.min(end))
+    }
+}
+
+fn records(count: i64) -> String {
+    format!("{count} record{}", if count == 1 { "" } else { "s" })
+}
