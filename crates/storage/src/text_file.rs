@@ -123,7 +123,7 @@ impl MetaProperties {
     }
 
     /// Writes version 1.
-    pub(crate) fn format(&self) -> String {
+    pub fn format(&self) -> String {
         let mut text = String::from("#\n");
         let cluster_id = escape_property(&self.cluster_id);
         if let Some(directory_id) = self.directory_id {

@@ -11,6 +11,7 @@ use fencepost_storage::{
 use fencepost_types::{BrokerId, TopicPartition, Uuid};
 
 use crate::cluster::metadata_log::METADATA_TOPIC;
+use crate::cluster::metadata_log::format::restore_meta;
 use crate::cluster::placement::placement;
 use crate::cluster::view::ClusterView;
 use crate::start_error::StartError;
@@ -43,7 +44,7 @@ impl Disks {
     /// Formats the log directories that lack `meta.properties` for the cluster of the metadata directory, which must be
     /// formatted. Returns their paths.
     ///
-    /// Errors: a directory is locked, belongs to another node or cluster, or has partitions; a disk fails.
+    /// Errors: a directory is locked, or belongs to another node or cluster; a disk fails.
     pub fn format_others(
         &self,
         node_id: BrokerId,
@@ -55,12 +56,34 @@ impl Disks {
             let LogDisk::Own(path, disk) = entry else { continue };
             let log_dir = look(disk, &metadata, random).map_err(|error| refusal(path, &error))?;
             if log_dir.is_new() {
-                check_unused(path, &log_dir, "it has no meta.properties")?;
-                log_dir.take_over().map_err(|error| refusal(path, &error))?;
+                let is_unused = log_dir.partitions().map_err(|error| refusal(path, &error))?.is_empty();
+                let written = if is_unused { log_dir.take_over() } else { restore_meta(&log_dir, None) };
+                written.map_err(|error| refusal(path, &error))?;
                 formatted.push(path.clone());
             }
         }
         Ok(formatted)
+    }
+
+    /// Fails if a standalone node's metadata log is in another of its directories than the settings say.
+    pub(crate) fn check_place_of_metadata(&self) -> Result<(), StartError> {
+        let name = TopicPartition::new(METADATA_TOPIC, 0).to_string();
+        let has_log = |disk: &dyn Disk| {
+            disk.list(&name)
+                .is_ok_and(|files| files.iter().any(|it| it.name.ends_with(".log") && it.bytes > 0))
+        };
+        for entry in &self.log_dirs {
+            if let LogDisk::Own(path, Ok(disk)) = entry
+                && has_log(&**disk)
+                && self.metadata.list(&name).is_err_and(|error| error.kind == DiskErrorKind::NotFound)
+            {
+                let problem = format!(
+                    "it holds the metadata log {name}, which the settings expect elsewhere; set metadata.log.dir={path}"
+                );
+                return Err(refusal(path, &problem));
+            }
+        }
+        Ok(())
     }
 
     /// Locks and checks the other directories without changing them, and returns an empty set of replicas over all. Only
@@ -98,7 +121,7 @@ impl Disks {
             tracing::error!(
                 directory = path,
                 error,
-                "a log directory is offline until the next restart; a new one needs `fencepost format --ignore-formatted`"
+                "a log directory is offline until the next restart; one without meta.properties needs `fencepost format --ignore-formatted`, which keeps its data"
             );
             unusable.push(path.clone());
         }

@@ -17,7 +17,7 @@ use crate::api::request::versions::ServedVersions;
 use crate::broker::{Broker, ControllerSite};
 use crate::cluster::appliers::Publisher;
 use crate::cluster::membership::sentences;
-use crate::cluster::metadata_log::{CheckedLog, MetadataLog, format};
+use crate::cluster::metadata_log::{CheckedLog, FORMAT_ADVICE, MetadataLog, format};
 use crate::cluster::observer::RemoteQuorum;
 use crate::cluster::view::ClusterView;
 use crate::directories::startup::{self, Disks};
@@ -72,6 +72,9 @@ impl Broker {
             &|| edge.random(),
         )?;
         let (statics, node_id) = (&settings.statics, settings.node_id);
+        if statics.is_standalone() {
+            disks.check_place_of_metadata()?;
+        }
         // In a cluster, the dynamic settings arrive with the first image.
         let own_log = statics.is_standalone().then(|| CheckedLog::of(&log_dir, &settings)).transpose()?;
         let known = own_log.as_ref().map(|checked| checked.image().clone()).unwrap_or_default();
@@ -129,8 +132,14 @@ impl Broker {
     fn start_in_cluster(cx: &mut Cx, parts: Parts) -> Result<Arc<Self>, StartError> {
         let Parts { settings, cluster, replicas, publisher, network, .. } = &parts;
         if replicas.log_dir.is_new() {
+            if !replicas.log_dir.partitions()?.is_empty() {
+                let path = &settings.log_dir_path;
+                return Err(StartError::Setting(format!(
+                    "meta.properties is missing in {path}; {FORMAT_ADVICE}"
+                )));
+            }
             // The cluster id is never learned from a controller (cluster §3.1). Kafka's images format with CLUSTER_ID.
-            if settings.cluster_id.is_none() || !replicas.log_dir.partitions()?.is_empty() {
+            if settings.cluster_id.is_none() {
                 return Err(StartError::Unformatted(settings.log_dir_path.clone()));
             }
             startup::take_over(cx, replicas)?;

@@ -8,6 +8,7 @@ mod handles;
 mod lifecycle;
 mod listeners;
 mod logging;
+mod lost_meta;
 mod memory;
 mod process;
 mod signals;

@@ -24,7 +24,9 @@ pub fn plan_repair_keeping(
     // Opening a disk would create the directory.
     if !matches!(&settings.storage, Storage::Directory(path) if path.join("meta.properties").exists()) {
         let path = settings.broker.log_dir_path.clone();
-        return Err(ServerError::Data { path, text: "it has no meta.properties".to_owned() });
+        let text = "it has no meta.properties; if the path is right, `fencepost format --cluster-id ID` with the same settings \
+                    writes that file again, and keeps all data";
+        return Err(ServerError::Data { path, text: text.to_owned() });
     }
     let only: Vec<_> =
         only.iter().map(|(topic, index)| TopicPartition::new(topic.as_str(), *index)).collect();

@@ -22,7 +22,7 @@ pub(crate) fn of(
     match rejection {
         Rejection::WrongClusterId => format!(
             "the controllers do not have the cluster id {cluster_id} of meta.properties (INCONSISTENT_CLUSTER_ID); correct their \
-             addresses, or format an empty directory with their id"
+             addresses, or cluster.id in that file if it was mistyped"
         ),
         Rejection::DuplicateId => format!(
             "another broker with node.id={id} is running{at} (DUPLICATE_BROKER_REGISTRATION); stop it, or give this one its own id"
@@ -31,7 +31,7 @@ pub(crate) fn of(
         Rejection::UnservedFeatures => unserved(&unserved_features(image).unwrap_or_default()),
         Rejection::InvalidDirectories => {
             "the controller refuses a directory.id in meta.properties (INVALID_REGISTRATION); if the \
-             directory was copied from another broker, format an empty one"
+             directory was copied from another broker, remove that line, and it gets an id of its own"
                 .to_owned()
         }
         Rejection::Refused(code @ ErrorCode::ClusterAuthorizationFailed) => {

@@ -29,7 +29,12 @@ use crate::settings::BrokerSettings;
 use crate::start_error::StartError;
 
 /// The advice at the end of every error message about damage.
-const ADVICE: &str = "no file was changed: restore a backup, or start with an empty log directory";
+const ADVICE: &str = "no file was changed: restore a backup";
+/// The advice if there is no log at all, which is more often a matter of settings than a loss.
+const ABSENT_ADVICE: &str = "no file was changed: the metadata log belongs in metadata.log.dir, or else in the first of log.dirs; \
+    correct these, mount its disk, or restore it from a backup";
+/// The advice for a directory that lacks only its identity.
+pub(crate) const FORMAT_ADVICE: &str = "`fencepost format --ignore-formatted --cluster-id ID` with the same settings writes it again, and keeps all data";
 
 /// A metadata log that has passed all checks, so this node may lead it.
 pub(crate) struct CheckedLog {
@@ -61,13 +66,27 @@ impl CheckedLog {
     /// Errors: the log is damaged or unreadable, begins above 0 without a snapshot, is missing from a directory that
     /// was in use, or belongs to a quorum with other voters.
     pub(crate) fn of(log_dir: &LogDir, settings: &BrokerSettings) -> Result<Self, StartError> {
+        let checked = Self::with_any_identity(log_dir, settings)?;
+        if log_dir.is_new() && checked.controller.is_bootstrapped() {
+            return Err(StartError::Setting(format!(
+                "meta.properties is missing in {}, whose metadata log is whole; {FORMAT_ADVICE}. If the id is lost, a \
+                 standalone node can take a new one",
+                settings.log_dir_path
+            )));
+        }
+        Ok(checked)
+    }
+
+    /// [`Self::of`], but a directory that was in use may lack `meta.properties`.
+    pub(super) fn with_any_identity(log_dir: &LogDir, settings: &BrokerSettings) -> Result<Self, StartError> {
         let name = TopicPartition::new(METADATA_TOPIC, 0);
         let (disk, directory) = (&**log_dir.disk(), name.to_string());
         if is_copy(disk)? {
+            let id = &log_dir.meta().cluster_id;
+            let cluster = if log_dir.is_new() { "a cluster".to_owned() } else { format!("the cluster {id}") };
             return Err(StartError::Setting(format!(
-                "this directory belongs to a broker of the cluster {}, and a standalone node would diverge from it; \
-                 set process.roles=broker and name the controllers",
-                log_dir.meta().cluster_id
+                "this directory belongs to a broker of {cluster}, and a standalone node would diverge from it; \
+                 set process.roles=broker and name the controllers"
             )));
         }
         let state = read_state(disk, &directory)?;
@@ -102,7 +121,8 @@ impl CheckedLog {
             torn,
             has_unreadable_snapshots: !newest.unreadable.is_empty(),
         };
-        checked.check_voters(settings.node_id, log_dir.directory_id(), state.as_ref())?;
+        let directory_id = (is_empty || !log_dir.is_new()).then(|| log_dir.directory_id());
+        checked.check_voters(settings.node_id, directory_id, state.as_ref())?;
         for (path, error) in newest.unreadable {
             tracing::warn!(
                 path,
@@ -127,7 +147,7 @@ impl CheckedLog {
     fn check_voters(
         &self,
         node_id: BrokerId,
-        directory_id: Uuid,
+        directory_id: Option<Uuid>,
         state: Option<&QuorumState>,
     ) -> Result<(), StartError> {
         let logged = self.controller.image();
@@ -139,10 +159,15 @@ impl CheckedLog {
                 Some(voters) => Err(other_quorum(voters.iter().map(ToString::to_string).collect())),
             };
         }
-        let is_ours = |voter: &Voter| voter.id == node_id && voter.directory_id == directory_id;
+        let is_ours =
+            |voter: &Voter| voter.id == node_id && directory_id.is_none_or(|id| id == voter.directory_id);
         match image.voters() {
             [] => Ok(()),
             [voter] if is_ours(voter) => Ok(()),
+            [Voter { id, directory_id, .. }] => Err(StartError::Metadata(format!(
+                "this node is not the only voter of the metadata quorum; the voters are {id} in directory {directory_id}. If \
+                 this is that directory, it needs node.id={id}, and directory.id={directory_id} in meta.properties"
+            ))),
             voters => {
                 let name = |voter: &Voter| format!("{} in directory {}", voter.id, voter.directory_id);
                 Err(other_quorum(voters.iter().map(name).collect()))
@@ -191,22 +216,16 @@ impl Checks<'_> {
         Err(StartError::Metadata(format!("the log begins at offset {start}, and {lost}; {ADVICE}")))
     }
 
-    /// Accepts an empty log or a missing `meta.properties` only if nothing shows that the directory was in use.
+    /// Accepts an empty log only if nothing shows that the directory was in use.
     fn is_not_lost(&self, is_empty: bool, formatted: &Formatted) -> Result<(), StartError> {
-        if !is_empty && !self.log_dir.is_new() {
+        if !is_empty {
             return Ok(());
         }
-        let evidence = match self.evidence(formatted)? {
-            Some(evidence) => evidence,
-            None if is_empty => return Ok(()),
-            None => format!("{} has records", self.directory),
-        };
-        let lost = if is_empty {
-            format!("{} has no records", self.directory)
-        } else {
-            "meta.properties is missing".to_owned()
-        };
-        Err(StartError::Metadata(format!("{lost}, and this directory was in use: {evidence}; {ADVICE}")))
+        let Some(evidence) = self.evidence(formatted)? else { return Ok(()) };
+        Err(StartError::Metadata(format!(
+            "{} has no records, and this directory was in use: {evidence}; {ABSENT_ADVICE}",
+            self.directory
+        )))
     }
 
     /// Evidence that the directory was in use. An interrupted first startup leaves none: its recovery point checkpoint
@@ -274,11 +293,12 @@ impl Checks<'_> {
         let (floor, source) = self.floor();
         let Some(fault) = &self.found.fault else {
             let (directory, end) = (self.directory, self.found.end_offset);
+            let advice = if end == Offset(0) { ABSENT_ADVICE } else { ADVICE };
             return if end >= floor {
                 Ok(None)
             } else {
                 Err(StartError::Metadata(format!(
-                    "{directory} ends at offset {end}, and {source} is {floor}: records are missing; {ADVICE}"
+                    "{directory} ends at offset {end}, and {source} is {floor}: records are missing; {advice}"
                 )))
             };
         };

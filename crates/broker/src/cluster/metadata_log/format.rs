@@ -12,12 +12,13 @@ use fencepost_security::sasl::NewUser;
 use fencepost_storage::{Disk, LogDir, MetaProperties, StorageError, write_atomically};
 use fencepost_types::{BrokerId, LeaderEpoch, Millis, Offset, Secret, TopicPartition, Uuid};
 
-use super::{CheckedLog, METADATA_TOPIC};
+use super::{CheckedLog, FORMAT_ADVICE, METADATA_TOPIC};
 use crate::access::listeners::{Listener, Listeners};
-use crate::cluster::metadata_files::{BOOTSTRAP_FILE, mark_as_copy, snapshot_bytes, snapshot_path};
+use crate::cluster::metadata_files::{BOOTSTRAP_FILE, is_copy, mark_as_copy, snapshot_bytes, snapshot_path};
 use crate::settings::BrokerSettings;
 use crate::start_error::StartError;
 
+const META_PROPERTIES: &str = "meta.properties";
 const BOOTSTRAP_SCRAM: &str = "fencepost.bootstrap.scram";
 
 /// The arguments of Kafka's `kafka-storage format`.
@@ -37,10 +38,10 @@ pub struct Format {
 
 impl Format {
     /// Formats the log directory and returns its cluster id; `None` if it is formatted already, and was left alone.
-    /// `meta.properties` comes last, so an interrupted run can be repeated.
+    /// `meta.properties` comes last, so an interrupted run can be repeated. A directory that was in use gets only that file.
     ///
-    /// Errors: an argument is invalid; the directory is locked, belongs to another node or cluster, or has data without
-    /// `meta.properties`; the disk fails.
+    /// Errors: an argument is invalid; the directory is locked, belongs to another node or cluster, or was in use and
+    /// no cluster id is given; the disk fails.
     pub fn run(
         &self,
         disk: &Arc<dyn Disk>,
@@ -69,7 +70,12 @@ impl Format {
         if disk.open(&voters_file).is_ok() && disk.list(&directory).is_ok_and(|files| files.len() == 1) {
             disk.remove(&voters_file).map_err(StorageError::from)?;
         }
-        CheckedLog::of(&log_dir, settings)?;
+        let check = if cluster_id.is_some() { CheckedLog::with_any_identity } else { CheckedLog::of };
+        let checked = check(&log_dir, settings)?;
+        if checked.controller.is_bootstrapped() {
+            restore_meta(&log_dir, former_directory_id(checked.image(), &log_dir)?)?;
+            return Ok(Some(log_dir.meta().cluster_id.clone()));
+        }
         write_snapshot(&**disk, BOOTSTRAP_FILE, image, now)?;
         if levels[features::KRAFT_VERSION] > 0 {
             let endpoints = voter_endpoints(&settings.statics)?;
@@ -100,16 +106,41 @@ impl Format {
         let Some(cluster_id) = cluster_id else {
             return refuse("--cluster-id must give the id of the controllers' cluster");
         };
-        if let Some(found) = log_dir.partitions()?.first() {
-            let name = &found.partition;
-            return Err(StartError::Setting(format!(
-                "meta.properties is missing, but the directory holds {name}"
-            )));
+        if !log_dir.partitions()?.is_empty() {
+            // Nothing shows that the copy of the metadata is of this cluster, and the controllers have the original.
+            if is_copy(&**disk)? {
+                log_dir.set_aside(&TopicPartition::new(METADATA_TOPIC, 0), random())?;
+                mark_as_copy(&**disk)?;
+            }
+            restore_meta(&log_dir, None)?;
+            return Ok(Some(cluster_id.to_owned()));
         }
         log_dir.take_over()?;
         mark_as_copy(&**disk)?;
         Ok(Some(cluster_id.to_owned()))
     }
+}
+
+/// Writes only `meta.properties`, so that the next start finds the journal and the clean-shutdown file as they were. Without
+/// its former id the directory gets a new one, as in Kafka, and the broker then reports where its replicas are.
+pub(crate) fn restore_meta(log_dir: &LogDir, former_id: Option<Uuid>) -> Result<(), StorageError> {
+    let directory_id = former_id.or(log_dir.meta().directory_id);
+    let text = MetaProperties { directory_id, ..log_dir.meta().clone() }.format();
+    Ok(write_atomically(&**log_dir.disk(), META_PROPERTIES, text.as_bytes())?)
+}
+
+/// The id that a standalone node's metadata has for the directory that holds it. Errors: it is another node's.
+fn former_directory_id(image: &Image, log_dir: &LogDir) -> Result<Option<Uuid>, StartError> {
+    if let [voter] = image.voters() {
+        return Ok(Some(voter.directory_id));
+    }
+    let own = image.broker(log_dir.meta().node_id);
+    if let (None, Some(other)) = (&own, image.brokers().keys().next()) {
+        return Err(StartError::Setting(format!("this directory was used with node.id={other}")));
+    }
+    // A separate `metadata.log.dir` is not among the registered directories.
+    let has_replicas = log_dir.partitions()?.iter().any(|found| &*found.partition.topic != METADATA_TOPIC);
+    Ok(own.filter(|own| has_replicas && own.directories.len() == 1).map(|own| own.directories[0]))
 }
 
 /// [`LogDir::look`] at a directory that belongs to `cluster_id`, or will once it is formatted. `None` stands for any.
@@ -120,7 +151,13 @@ pub(crate) fn look(
     random: &dyn Fn() -> u128,
 ) -> Result<LogDir, StorageError> {
     let expected = cluster_id.map_or_else(|| Uuid::from_random(random()).to_text(), str::to_owned);
-    let log_dir = LogDir::look(disk, MetaProperties::new(&expected, node_id, Uuid::from_random(random())))?;
+    let mut looked = LogDir::look(disk, MetaProperties::new(&expected, node_id, Uuid::from_random(random())));
+    if let Err(StorageError::Corrupt { path, problem }) = &mut looked
+        && path == META_PROPERTIES
+    {
+        *problem = format!("{problem}; once the file is deleted, {FORMAT_ADVICE}");
+    }
+    let log_dir = looked?;
     let found = log_dir.meta().cluster_id.clone();
     if cluster_id.is_some() && found != expected {
         return Err(StorageError::WrongOwner { what: "cluster.id", expected, found });

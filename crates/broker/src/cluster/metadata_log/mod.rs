@@ -26,7 +26,7 @@ use super::view::ClusterView;
 use crate::settings::replica_config;
 use crate::start_error::StartError;
 
-pub(crate) use checks::CheckedLog;
+pub(crate) use checks::{CheckedLog, FORMAT_ADVICE};
 use source::OwnLog;
 
 /// Name of the topic that holds the metadata log.

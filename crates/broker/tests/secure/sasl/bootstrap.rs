@@ -39,9 +39,9 @@ fn first_users_are_written_once() {
     assert_eq!(["a", "b", "c"].map(|user| logs_in(&world, user)), [false, false, true]);
 }
 
-/// Without `meta.properties`, an interrupted run is repeated, but a directory with data is refused.
+/// Without `meta.properties`, an interrupted run is repeated, but a directory with data keeps its users.
 #[test]
-fn only_an_unused_directory_is_formatted() {
+fn only_an_unused_directory_gets_first_users() {
     let disk = TestDisk::new();
     format(&disk, "a", 1).unwrap();
     disk.remove("meta.properties").unwrap();
@@ -50,5 +50,7 @@ fn only_an_unused_directory_is_formatted() {
     assert_eq!(["a", "b"].map(|user| logs_in(&world, user)), [false, true]);
     world.kill();
     world.disk.remove("meta.properties").unwrap();
-    assert!(format(&world.disk, "c", 1).unwrap_err().to_string().contains("was in use"));
+    format(&world.disk, "c", 1).unwrap();
+    world.start();
+    assert_eq!(["b", "c"].map(|user| logs_in(&world, user)), [true, false]);
 }
