@@ -47,7 +47,7 @@ class Disk:
         self._mount_point = lab.folder / name
         self._mount_point.mkdir()
         self.data = self._mount_point / 'data'
-        lab.defer(lambda: lab.has_failed() or self.image.unlink(missing_ok=True))
+        lab.defer(lambda: None if lab.has_failed() else self.image.unlink(missing_ok=True))
         holder = lab.talker(name, ['unshare', '--mount', 'sh', '-c', 'echo ready && read _'])
         if holder.next_line(time.monotonic() + WAIT_S) != 'ready':
             self._cannot_mount((lab.folder / f'{name}.log').read_text())

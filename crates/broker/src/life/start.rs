@@ -74,6 +74,11 @@ impl Broker {
         let (statics, node_id) = (&settings.statics, settings.node_id);
         if statics.is_standalone() {
             disks.check_place_of_metadata()?;
+        } else if log_dir.is_new() && !log_dir.partitions()?.is_empty() {
+            let path = &settings.log_dir_path;
+            return Err(StartError::Setting(format!(
+                "meta.properties is missing in {path}; {FORMAT_ADVICE}"
+            )));
         }
         // In a cluster, the dynamic settings arrive with the first image.
         let own_log = statics.is_standalone().then(|| CheckedLog::of(&log_dir, &settings)).transpose()?;
@@ -132,12 +137,6 @@ impl Broker {
     fn start_in_cluster(cx: &mut Cx, parts: Parts) -> Result<Arc<Self>, StartError> {
         let Parts { settings, cluster, replicas, publisher, network, .. } = &parts;
         if replicas.log_dir.is_new() {
-            if !replicas.log_dir.partitions()?.is_empty() {
-                let path = &settings.log_dir_path;
-                return Err(StartError::Setting(format!(
-                    "meta.properties is missing in {path}; {FORMAT_ADVICE}"
-                )));
-            }
             // The cluster id is never learned from a controller (cluster §3.1). Kafka's images format with CLUSTER_ID.
             if settings.cluster_id.is_none() {
                 return Err(StartError::Unformatted(settings.log_dir_path.clone()));
