@@ -152,6 +152,8 @@ impl Program for RepairArguments {
         if repairs {
             let effects: Vec<String> = repair.damaged.iter().map(effect).collect();
             session.approve(&Plan::dangerous(effects.join(" ")))?;
+        }
+        if !session.is_dry_run() {
             run_repair(&mut repair).map_err(|error| Failure::local(error).hint(RETRY))?;
         }
         let report = Report { journals, ..Report::of(&repair, repairs) };

@@ -58,6 +58,7 @@ mod log;
 mod log_dir;
 mod memory_disk;
 mod old_message;
+mod rewrite;
 mod scan;
 mod segment;
 mod text_file;

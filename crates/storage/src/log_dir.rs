@@ -16,7 +16,7 @@ use crate::disk::{
 };
 use crate::error::StorageError;
 use crate::failed_syncs::remember_failed_syncs;
-use crate::file_name::{CLEAN_SHUTDOWN, PartitionDirKind, retired_dir};
+use crate::file_name::{CLEAN_SHUTDOWN, FAILED_NAMES_FILE, PartitionDirKind, retired_dir};
 use crate::journal::Journal;
 use crate::lock::Lock;
 use crate::log::{CleanerEntries, Log, METADATA_FILE, Recovery};
@@ -121,7 +121,8 @@ impl LogDir {
         disk.create_dir("")?;
         let lock = disk.lock(LOCK)?;
         let (meta, owed) = whose(&*disk, new)?;
-        let mark = read_text(&*disk, CLEAN_SHUTDOWN)?;
+        let has_failed = read_text(&*disk, FAILED_NAMES_FILE)?.is_some();
+        let mark = read_text(&*disk, CLEAN_SHUTDOWN)?.filter(|_| !has_failed);
         let mut log_dir = Self {
             disk,
             meta,
@@ -150,9 +151,7 @@ impl LogDir {
         for (file, text) in &self.restored {
             checkpoint_copy::restore(&*self.disk, file, text)?;
         }
-        if self.was_clean() {
-            remove_if_there(&*self.disk, CLEAN_SHUTDOWN)?;
-        }
+        remove_if_there(&*self.disk, CLEAN_SHUTDOWN)?;
         // Also without the file: an earlier start may have been killed just after removing it.
         self.disk.sync_dir("")?;
         self.remove_deleted()

@@ -172,7 +172,7 @@ impl Repair {
     }
 
     /// Repairs the damaged logs. Their directories lose the clean-shutdown file, so that in a cluster this broker does not
-    /// claim to have all its records.
+    /// claim to have all its records. What a failed sync may have dropped is written again, in any log.
     ///
     /// Errors: a disk fails or is full. Nothing is lost then, and a new plan continues the work.
     pub fn run(&mut self, now: Now, random: &dyn Fn() -> u128) -> Result<(), StartError> {
@@ -189,6 +189,7 @@ impl Repair {
                 let kept_in = log_dir.salvage(&log.salvage, random(), now).map_err(failed)?;
                 log.kept_in = kept_in.map(|kept_in| format!("{path}/{kept_in}"));
             }
+            log_dir.rewrite_after_failed_syncs().map_err(failed)?;
         }
         Ok(())
     }

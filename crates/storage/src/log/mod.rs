@@ -23,7 +23,6 @@ mod repair;
 mod replay;
 mod report;
 mod retire;
-mod rewrite;
 mod salvage;
 mod search;
 mod segment_check;

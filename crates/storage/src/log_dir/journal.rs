@@ -6,6 +6,7 @@ use super::{Checkpoint, LogDir, METADATA_TOPIC};
 use crate::error::StorageError;
 use crate::journal::{Checkpointed, Journal, JournalReplay};
 use crate::log::Log;
+use crate::rewrite::renew_names;
 
 impl LogDir {
     /// What the journal of an earlier process holds for the segments; `None` without one. Changes nothing.
@@ -44,6 +45,7 @@ impl LogDir {
     ///
     /// Errors: those of [`Self::replay`]; [`StorageError::Corrupt`] for a damaged, missing or doubtful journal, before anything is changed.
     pub fn replay_journal(&self) -> Result<Option<JournalReplay>, StorageError> {
+        renew_names(&*self.disk, "")?;
         let Some(mut plan) = self.plan_replay()? else { return Ok(None) };
         plan.check()?;
         self.replay(&mut plan)?;

@@ -6,6 +6,7 @@ use fencepost_types::{Now, ProducerEpoch, ProducerId};
 use super::{Checkpoint, LogDir, LogOffsets};
 use crate::error::StorageError;
 use crate::log::{ExpectedLog, Salvage};
+use crate::rewrite::{renew_names, rewrite_after_failed_sync};
 
 impl LogDir {
     /// Checks every batch of a log without changing a file; `None` if it has no damage. Each intact batch that would be cut
@@ -31,6 +32,23 @@ impl LogDir {
     ) -> Result<Option<Salvage>, StorageError> {
         let recovery = self.recovery_of(&expected.partition);
         Salvage::plan(&*self.disk, expected, recovery, Some(only_committed), visit_cut)
+    }
+
+    /// Writes again what failed syncs may have dropped, as a startup does. Another broker would trust the page cache.
+    ///
+    /// Errors: the disk fails.
+    pub fn rewrite_after_failed_syncs(&self) -> Result<(), StorageError> {
+        renew_names(&*self.disk, "")?;
+        for found in self.partitions()? {
+            let (directory, recovery) = (found.partition.to_string(), self.recovery_of(&found.partition));
+            rewrite_after_failed_sync(
+                &*self.disk,
+                &directory,
+                self.disk.list(&directory)?,
+                recovery.recovery_point,
+            )?;
+        }
+        Ok(())
     }
 
     /// Carries out a plan, after [`Self::take_over`]. Returns the directory that keeps what was cut, if anything was.

@@ -196,3 +196,13 @@ pub fn fold(batches: &[Batch]) -> (ProducerStates, Vec<AbortedTxn>) {
     }
     (states, aborted)
 }
+
+/// Implements methods of [`Disk`] by those of the first field.
+#[macro_export]
+macro_rules! passed_on {
+    ($($name:ident -> $result:ty),*) => {
+        $(fn $name(&self, path: &str) -> DiskResult<$result> {
+            self.0.$name(path)
+        })*
+    };
+}

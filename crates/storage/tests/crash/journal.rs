@@ -504,3 +504,36 @@ fn no_sync_succeeds_after_one_has_failed() {
         assert_eq!([file.sync(), other.sync(), disk.sync_dir("")], [(); 3].map(|()| Err(failure.clone())));
     }
 }
+
+/// A new name must not vanish at a later power cut, nor a removed one come back.
+/// Covers: journal/restart-after-failed-directory-sync
+#[test]
+fn a_restart_renews_the_names_that_a_failed_sync_has_dropped() {
+    for (seed, directory) in (0..30).flat_map(|seed| [(seed, ""), (seed, "t-0/")]) {
+        let node = Node::warm();
+        let (disk, path) = (Arc::clone(node.log_dir.disk()), |name| format!("{directory}{name}"));
+        for name in ["removed", "renamed"] {
+            fencepost_storage::write_atomically(&*disk, &path(name), b"content").unwrap();
+        }
+        disk.remove(&path("removed")).unwrap();
+        disk.rename(&path("renamed"), &path("new")).unwrap();
+        disk.create_dir(&path("u-0")).unwrap();
+        node.disk.seed(seed);
+        node.disk.faults.set_rates(ErrorRates { sync_error_permille: 1000, ..ErrorRates::default() });
+        disk.sync_dir(directory.trim_end_matches('/')).unwrap_err();
+        node.disk.faults.set_rates(ErrorRates::default());
+        let disk = node.killed();
+        let log_dir = look(&disk);
+        disk.faults.power_off_at(seed, true);
+        drop(log_dir.rewrite_after_failed_syncs());
+        disk.kill();
+        let values = values_after_restart(&disk);
+        disk.crash(seed);
+        let mut names = crate::common::names(&disk, directory.trim_end_matches('/'));
+        names.retain(|name| {
+            ["removed", "renamed", "new", "u-0"].contains(&name.as_str()) || name.ends_with("stray")
+        });
+        assert_eq!(names, ["new", "u-0"], "seed {seed}, in {directory:?}");
+        assert_eq!(values_after_restart(&disk), values);
+    }
+}

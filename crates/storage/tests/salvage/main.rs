@@ -165,14 +165,6 @@ fn append_marker(log: &mut Log, producer: i64, commits: bool) {
 #[derive(Debug)]
 struct Moving(TestDisk);
 
-macro_rules! passed_on {
-    ($($name:ident -> $result:ty),*) => {
-        $(fn $name(&self, path: &str) -> DiskResult<$result> {
-            self.0.$name(path)
-        })*
-    };
-}
-
 impl Disk for Moving {
     passed_on!(open -> Arc<dyn DiskFile>, create -> Arc<dyn DiskFile>, list -> Vec<DirEntry>);
     passed_on!(remove -> (), remove_dir -> (), create_dir -> (), sync_dir -> (), lock -> Box<dyn DiskLock>);

@@ -20,12 +20,12 @@ use std::sync::Arc;
 use fencepost_types::{Now, Offset, TopicPartition, Uuid};
 
 use super::Log;
-use super::rewrite::rewrite_after_failed_sync;
 use crate::batch_order::Gaps;
 use crate::config::LogConfig;
 use crate::disk::{Disk, DiskErrorKind};
 use crate::error::StorageError;
 use crate::file_name::OFFSET_MAX;
+use crate::rewrite::rewrite_after_failed_sync;
 use plan::Plan;
 use survey::Survey;
 
@@ -82,7 +82,8 @@ impl Log {
             Err(error) if error.kind == DiskErrorKind::NotFound => return Ok(log),
             listed => listed?,
         };
-        rewrite_after_failed_sync(&*log.disk, &log.directory, &entries, recovery.recovery_point)?;
+        let entries =
+            rewrite_after_failed_sync(&*log.disk, &log.directory, entries, recovery.recovery_point)?;
         let table = Table::new(&log.config, recovery);
         let survey = Survey::of(&*log.disk, Files::survey(&*log.disk, &log.directory, &entries)?, table)?;
         let plan = Plan::of(&survey, table, &log.directory, topic_id)?;

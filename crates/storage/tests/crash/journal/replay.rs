@@ -1,5 +1,9 @@
 //! What a replay makes of misleading files, and of a damaged or missing journal.
 
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use fencepost_storage::{DirEntry, DiskFile, DiskLock, DiskResult};
+
 use super::*;
 
 /// Each log ends in a batch that the journal does not confirm.
@@ -151,4 +155,56 @@ fn the_entries_around_a_damaged_one_are_replayed() {
         losses += plan.holes.len();
     }
     assert!(losses > 0);
+}
+
+/// Counts the names that listings return.
+#[derive(Debug)]
+struct Listing(TestDisk, AtomicUsize);
+
+impl Disk for Listing {
+    crate::passed_on!(open -> Arc<dyn DiskFile>, create -> Arc<dyn DiskFile>, lock -> Box<dyn DiskLock>);
+    crate::passed_on!(remove -> (), remove_dir -> (), create_dir -> (), sync_dir -> ());
+
+    fn rename(&self, from: &str, to: &str) -> DiskResult<()> {
+        self.0.rename(from, to)
+    }
+
+    fn list(&self, path: &str) -> DiskResult<Vec<DirEntry>> {
+        self.0.list(path).inspect(|names| _ = self.1.fetch_add(names.len(), Ordering::Relaxed))
+    }
+}
+
+/// Covers: log/linear-start
+#[test]
+fn a_start_after_a_kill_is_linear_in_the_segments() {
+    let work = |segments: usize, has_snapshots: bool| {
+        let mut node = Node::start(&TestDisk::new(), 1 << 20, 150).unwrap();
+        for _ in 0..2 * segments {
+            node.append(0, b"a").unwrap();
+            node.sync(0).unwrap();
+            node.log_dir.journal().unwrap().maintain().unwrap();
+        }
+        let meta = node.log_dir.meta().clone();
+        let disk = node.killed();
+        if !has_snapshots {
+            write(
+                &disk,
+                "recovery-point-offset-checkpoint",
+                format!("0\n1\nt 0 {}\n", 2 * segments - 1).as_bytes(),
+            );
+            disk.files()
+                .iter()
+                .filter(|it| it.ends_with(".snapshot"))
+                .for_each(|it| disk.remove(it).unwrap());
+        }
+        let listing = Arc::new(Listing(disk.copy(), AtomicUsize::new(0)));
+        let log_dir = LogDir::open(listing.clone(), meta).unwrap();
+        let log = log_dir.open_log(name(0), Uuid::from_u128(7), LogConfig::default(), at(T)).unwrap();
+        assert_eq!(log.segment_count(), segments);
+        listing.1.load(Ordering::Relaxed) + listing.0.faults.reads() + listing.0.faults.calls() as usize
+    };
+    for has_snapshots in [true, false] {
+        let (small, large) = (work(10, has_snapshots), work(100, has_snapshots));
+        assert!(large < 11 * small, "{small}, then {large}; snapshots: {has_snapshots}");
+    }
 }
