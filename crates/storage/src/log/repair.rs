@@ -75,6 +75,7 @@ impl Log {
     ) -> Result<(), StorageError> {
         let is_crash = first_recovered < self.segments.len();
         let (mut to_check, mut to_scan) = (ABORTS_CHECKED_MAX, ABORTS_SCANNED_BYTES_MAX);
+        let mut lost = Vec::new();
         for (at, faults) in faults.iter().enumerate().take(first_recovered).rev() {
             let segment = &self.segments[at];
             let count = segment.txn_index.len();
@@ -95,11 +96,10 @@ impl Log {
                     snapshot.entries.iter().any(|entry| entry.coordinator_epoch.0 >= 0)
                 });
             }
-            if is_lost {
-                self.rebuild_aborts(at, now)?;
-            }
+            lost.extend(is_lost.then_some(at));
         }
-        Ok(())
+        lost.reverse();
+        self.rebuild_aborts(&lost, now)
     }
 
     /// Whether a cleaner may have removed batches from the segment, so that a replay cannot reproduce its index.
@@ -129,17 +129,31 @@ impl Log {
         Ok(entries.len() == aborted.len() && entries.iter().zip(&aborted).all(agrees))
     }
 
-    /// Rebuilds the `.txnindex` of a trusted segment from the producer state at its base offset. Overwrites the
-    /// producer state, which recovery rebuilds afterwards.
-    fn rebuild_aborts(&mut self, at: usize, now: Millis) -> Result<(), StorageError> {
-        let aborted = self.replay_aborts(at, now, Verified::Markers)?;
-        if self.segments[at].txn_index.read_all()? != aborted {
-            // The fault may be in a batch instead. An index built from a damaged one would expose aborted records.
-            self.replay_aborts(at, now, Verified::All)?;
+    /// Rebuilds the `.txnindex` of these trusted segments, in order. Overwrites the producer state, which recovery rebuilds
+    /// afterwards.
+    fn rebuild_aborts(&mut self, segments: &[usize], now: Millis) -> Result<(), StorageError> {
+        let (mut differing, mut previous) = (Vec::new(), None);
+        for &at in segments {
+            let aborted = self.replay_aborts(previous.replace(at), at, now, Verified::Markers)?;
+            if self.segments[at].txn_index.read_all()? == aborted {
+                self.write_aborts(at, aborted)?;
+            } else {
+                differing.push(at);
+            }
+        }
+        // The fault may be in a batch instead. An index built from a damaged one would expose aborted records.
+        let mut previous = None;
+        for at in differing {
+            let aborted = self.replay_aborts(previous.replace(at), at, now, Verified::All)?;
             if !self.differs_by_cleaning(&self.segments[at].txn_index.read_all()?, &aborted)? {
                 self.report.rebuilt.push(self.segments[at].txn_index.path().to_owned());
             }
+            self.write_aborts(at, aborted)?;
         }
+        Ok(())
+    }
+
+    fn write_aborts(&mut self, at: usize, aborted: Vec<AbortedTxn>) -> Result<(), StorageError> {
         let index = &mut self.segments[at].txn_index;
         index.forget();
         aborted.into_iter().for_each(|aborted| index.push(aborted));
@@ -152,15 +166,21 @@ impl Log {
         Ok(())
     }
 
-    /// The transactions that are aborted in the segment at `at`.
+    /// The transactions that are aborted in the segment at `at`. The producer state is that after the segment at `previous`, and
+    /// goes on from there unless a snapshot is nearer.
     fn replay_aborts(
         &mut self,
+        previous: Option<usize>,
         at: usize,
         now: Millis,
         verified: Verified,
     ) -> Result<Vec<AbortedTxn>, StorageError> {
         let base = self.segments[at].base_offset;
-        let from = self.load_snapshot_below(base, now)?;
+        let reached = previous.map(|previous| self.segments[previous + 1].base_offset);
+        let from = match reached.filter(|reached| self.snapshots.range(*reached..=base).next().is_none()) {
+            Some(reached) => reached,
+            None => self.load_snapshot_below(base, now)?,
+        };
         for before in self.floor_index(from).unwrap_or(0)..at {
             self.replay_segment(before, from, verified)?;
         }

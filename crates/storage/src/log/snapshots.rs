@@ -47,8 +47,7 @@ impl Log {
     /// Replaces the producer state with the newest usable snapshot at or below `offset`, or with an empty state at the
     /// beginning of the log. Removes unreadable snapshots. Returns the offset to replay from.
     pub(super) fn load_snapshot_below(&mut self, offset: Offset, now: Millis) -> DiskResult<Offset> {
-        let candidates: Vec<Offset> = self.snapshots.range(..=offset).rev().copied().collect();
-        for candidate in candidates {
+        while let Some(candidate) = self.snapshots.range(..=offset).next_back().copied() {
             let path = self.path(&offset_file(candidate, FileKind::Snapshot));
             let content = read_whole(&*self.disk, &path, SNAPSHOT_BYTES_MAX)?;
             let expiration_ms = self.config.producer_id_expiration_ms;
