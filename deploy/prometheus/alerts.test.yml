@@ -251,6 +251,20 @@ tests:
         eval_time: 6m
         exp_samples: [{labels: '{instance="bad"}', value: 1}]
 
+  - name: FencepostDamagedBatches ignores what heals at once
+    interval: 1m
+    input_series:
+      - series: fencepost_scrub_damaged_logs{instance="bad"}
+        values: 1x5
+      - series: fencepost_scrub_damaged_logs{instance="good"}
+        values: 1 0x4
+    alert_rule_test:
+      - {alertname: FencepostDamagedBatches, eval_time: 0m, exp_alerts: []}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="FencepostDamagedBatches",alertstate="firing"})
+        eval_time: 5m
+        exp_samples: [{labels: '{instance="bad"}', value: 1}]
+
   - name: FencepostFollowerFailed ignores a change of leader
     interval: 1m
     input_series:

@@ -180,6 +180,15 @@ groups:
           description: Each time, producers with acks=all wait for replica.lag.time.max.ms.
           runbook_url: https://github.com/fencepost/fencepost/blob/main/docs/runbook.md#replica-out-of-sync
 
+      - alert: FencepostDamagedBatches
+        expr: fencepost_scrub_damaged_logs > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} logs have damaged batches that no replica has restored"
+          description: Consumers stop there. The broker's log names the files and offsets.
+          runbook_url: https://github.com/fencepost/fencepost/blob/main/docs/runbook.md#damaged-batches
+
       - alert: FencepostFollowerFailed
         expr: kafka_server_replicafetchermanager_failedpartitionscount > 0
         for: 5m

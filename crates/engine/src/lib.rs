@@ -63,6 +63,7 @@ pub use replica::parked_fetch::FetchWait;
 pub use replica::placement::Placement;
 pub use replica::producer_budget::ProducerBudget;
 pub use replica::role::Tenure;
+pub use replica::scrubbing::ScrubReport;
 pub use replica::set::Replicas;
 pub use replica::space::Space;
 pub use replica::sync_round::SyncRound;

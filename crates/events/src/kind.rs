@@ -174,8 +174,8 @@ macro_rules! with_event_table {
                 "a coordinator stopped serving[ {topic}-{partition}]"
             CoordinatorRefused "coordinator.refused" Warn Incident [topic partition reason fix]
                 "this broker leads[ {topic}-{partition}] but does not serve its groups or transactions ({reason})"
-            RecoveryPartition "recovery.partition" Info Incident [topic partition source ms open_transactions truncated_bytes]
-                "a partition's producer state was restored from its {source} in {ms} ms"
+            RecoveryPartition "recovery.partition" Info Incident [topic partition source ms open_transactions truncated_bytes first_offset damaged_bytes]
+                "[a partition's producer state was restored from its {source} in {ms} ms][{damaged_bytes} bytes of a log are damaged, and need recovery]"
             ConfigUnmet "config.unmet" Warn Incident [setting value fix]
                 "{setting} cannot be met"
         }

@@ -66,6 +66,8 @@ impl Channel {
     pub const LOG_SEARCH: Self = Self::Fetcher(u16::MAX);
     /// What a broker asks to report the lag of groups.
     pub const LAG: Self = Self::Fetcher(u16::MAX - 1);
+    /// Its reads of other replicas, to restore damaged batches.
+    pub const MENDING: Self = Self::Fetcher(u16::MAX - 2);
 
     /// Whether its peers are controllers. That decides the security protocol.
     pub fn is_to_controller(self) -> bool {
@@ -82,6 +84,7 @@ impl Channel {
             | Self::Internal
             | Self::Forwarding => node.to_string(),
             Self::REVIEWS | Self::LOG_SEARCH => format!("broker-{node}-txn-reviewer"),
+            Self::MENDING => format!("broker-{node}-mender"),
             Self::LAG => format!("broker-{node}-lag-reporter"),
             Self::Fetcher(stripe) | Self::SideFetcher(stripe) => format!("broker-{node}-fetcher-{stripe}"),
             Self::Markers => format!("broker-{node}-txn-marker-sender"),

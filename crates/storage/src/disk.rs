@@ -128,6 +128,11 @@ pub trait DiskFile: Send + Sync + fmt::Debug {
         Ok(None)
     }
 
+    /// [`Self::read_at`] for bytes that will not be needed again, and should not displace others from the page cache.
+    fn read_once_at(&self, position: u64, buffer: &mut [u8]) -> DiskResult<usize> {
+        self.read_at(position, buffer)
+    }
+
     /// The edge's own object for this file, if the edge can send `count` bytes at `position` from it without a copy.
     fn as_source(&self, _position: u64, _count: usize) -> Option<&dyn Any> {
         None

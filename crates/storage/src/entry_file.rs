@@ -35,7 +35,7 @@ pub(crate) trait Entry: Copy + PartialEq + std::fmt::Debug {
 }
 
 /// The entries of one index, and how many have been written to its file.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct EntryFile<E> {
     path: String,
     blocks: Vec<Summary<E>>,
@@ -146,15 +146,18 @@ impl<E: Entry> EntryFile<E> {
     /// Reads all entries. Errors: the file has changed, or the disk fails.
     pub(crate) fn read_all(&self) -> Result<Vec<E>, StorageError> {
         let mut entries = Vec::with_capacity(self.len());
-        for block in (0..).map_while(|at| self.block(at)) {
+        for block in self.blocks() {
             entries.extend(block.read()?.ok_or_else(|| self.reject(&block))?);
         }
         entries.extend(&self.recent);
         Ok(entries)
     }
 
-    /// The block with this number.
-    pub(crate) fn block(&self, at: usize) -> Option<Block<E>> {
+    pub(crate) fn blocks(&self) -> Vec<Block<E>> {
+        (0..).map_while(|at| self.block(at)).collect()
+    }
+
+    fn block(&self, at: usize) -> Option<Block<E>> {
         let summary = *self.blocks.get(at)?;
         let file = self.handle.clone().expect("an index with blocks keeps its handle");
         Some(Block { file, start: self.entries_before(at) as u32, summary })

@@ -189,6 +189,10 @@ impl DiskFile for WatchedFile {
         self.file.read_at(position, buffer)
     }
 
+    fn read_once_at(&self, position: u64, buffer: &mut [u8]) -> DiskResult<usize> {
+        self.file.read_once_at(position, buffer)
+    }
+
     fn try_read_at(&self, position: u64, buffer: &mut [u8]) -> DiskResult<Option<usize>> {
         self.file.try_read_at(position, buffer)
     }

@@ -35,6 +35,13 @@ impl<E: Entry> Block<E> {
         without_waiting(&*self.file, |file| self.read_from(file))
     }
 
+    /// Whether the file still has its entries. It leaves the page cache as it is.
+    pub(crate) fn is_intact(&self) -> DiskResult<bool> {
+        let mut bytes = vec![0; (self.summary.end - self.start) as usize * E::BYTES];
+        let read = self.file.read_once_at(self.position(), &mut bytes)?;
+        Ok(crc32c::crc32c(&bytes[..read]) == self.summary.crc)
+    }
+
     /// Where it begins in the file.
     pub(crate) fn position(&self) -> u64 {
         u64::from(self.start) * E::BYTES as u64

@@ -42,6 +42,7 @@ mod batch_order;
 mod cached_reads;
 mod checkpoint_copy;
 mod config;
+mod damage;
 mod disk;
 mod entry_file;
 mod error;
@@ -64,6 +65,7 @@ mod segment;
 mod text_file;
 
 pub use config::{CleanupPolicy, LogConfig};
+pub use damage::Damage;
 pub use disk::{
     DirEntry, Disk, DiskError, DiskErrorKind, DiskFile, DiskLock, DiskResult, DiskSpace, FilePart,
     write_atomically,
@@ -80,6 +82,7 @@ pub use log::{
 };
 pub use log::{Cleanable, CleanerConfig, Cleaning, CleaningReport, CleaningStep, CleaningTurn};
 pub use log::{CutTxn, ExpectedLog, Losses, LostRange, Salvage, TxnEffect, for_each_intact_batch};
+pub use log::{Patch, Scrub, ScrubRead, ScrubStep, Scrubbed};
 pub use log_dir::{Checkpoint, LogDir, LogOffsets, PartitionDir};
 pub use memory_disk::MemoryDisk;
 pub use scan::batch_facts;

@@ -11,6 +11,8 @@ use crate::old_message::{self, OLD_HEAD_BYTES};
 
 /// Bytes read at a time on a long walk.
 const WALK_BUFFER_BYTES: usize = 64 * 1024;
+/// Bytes read at a time on a walk without read-ahead.
+const ONCE_BUFFER_BYTES: usize = 128 * 1024;
 /// Bytes read at a time when looking for one batch: about two index intervals.
 const SEARCH_BUFFER_BYTES: usize = 8 * 1024;
 /// A transaction marker is 78 to 82 bytes; a control batch larger than this is not treated as one.
@@ -45,6 +47,7 @@ pub(crate) struct Scan<'a> {
     buffer_at: u64,
     buffered: usize,
     order: Option<Order>,
+    reads_once: bool,
 }
 
 /// Checks that batch offsets increase and stay within the segment. The checksum does not cover the base offset, so this
@@ -77,13 +80,28 @@ impl<'a> Scan<'a> {
         Self::new(file, position, end, WALK_BUFFER_BYTES)
     }
 
+    /// A walk that leaves the page cache as it is.
+    pub(crate) fn once(file: &'a dyn DiskFile, end: u64) -> Self {
+        Self { reads_once: true, ..Self::new(file, 0, end, ONCE_BUFFER_BYTES) }
+    }
+
     /// A short scan from `position`, with a small buffer.
     pub(crate) fn search(file: &'a dyn DiskFile, position: u64, end: u64) -> Self {
         Self::new(file, position, end, SEARCH_BUFFER_BYTES)
     }
 
     fn new(file: &'a dyn DiskFile, position: u64, end: u64, buffer_bytes: usize) -> Self {
-        Self { file, position, end, buffer_bytes, buffer: Vec::new(), buffer_at: 0, buffered: 0, order: None }
+        Self {
+            file,
+            position,
+            end,
+            buffer_bytes,
+            buffer: Vec::new(),
+            buffer_at: 0,
+            buffered: 0,
+            order: None,
+            reads_once: false,
+        }
     }
 
     /// Makes the scan stop at a batch that overlaps the previous one or is outside `[base, end)`.
@@ -227,7 +245,11 @@ impl<'a> Scan<'a> {
     fn fill(&mut self, at: u64) -> DiskResult<()> {
         let count = self.end.saturating_sub(at).min(self.buffer_bytes as u64) as usize;
         self.buffer.resize(self.buffer.len().max(count), 0);
-        self.buffered = self.file.read_at(at, &mut self.buffer[..count])?;
+        // A failed read may have overwritten a part of the buffer.
+        self.buffered = 0;
+        let buffer = &mut self.buffer[..count];
+        self.buffered =
+            if self.reads_once { self.file.read_once_at(at, buffer) } else { self.file.read_at(at, buffer) }?;
         self.buffer_at = at;
         Ok(())
     }

@@ -7,6 +7,7 @@ use fencepost_types::{Millis, Offset};
 
 use crate::batch_order::{BatchOrder, Gaps};
 use crate::config::LogConfig;
+use crate::damage::KnownDamage;
 use crate::disk::{Disk, DiskFile, DiskResult, join};
 use crate::entry_file::Entry;
 use crate::error::StorageError;
@@ -45,6 +46,7 @@ pub(crate) struct Segment {
     pub(crate) offset_index: OffsetIndex,
     pub(crate) time_index: TimeIndex,
     pub(crate) txn_index: TxnIndex,
+    pub(crate) damage: KnownDamage,
     pub(crate) largest: LargestTimestamp,
     /// Largest timestamp of the first batch; `None` while there is none, or where it was not looked up.
     first_timestamp: Option<Millis>,
@@ -84,6 +86,7 @@ impl Segment {
             offset_index: OffsetIndex::absent(path(FileKind::OffsetIndex)),
             time_index: TimeIndex::absent(path(FileKind::TimeIndex)),
             txn_index: TxnIndex::absent(path(FileKind::TxnIndex)),
+            damage: KnownDamage::default(),
             largest: LargestTimestamp::NONE,
             first_timestamp: None,
             created: now,
@@ -156,6 +159,7 @@ impl Segment {
             offset_index,
             time_index,
             txn_index,
+            damage: KnownDamage::default(),
             largest: LargestTimestamp::NONE,
             first_timestamp: None,
             created: Some(log.modified()?).filter(|at| *at != Millis::NONE).unwrap_or(now),
@@ -359,6 +363,7 @@ impl Segment {
         // Sync, so that a power loss cannot mix the old bytes with the next write.
         self.log.sync()?;
         self.bytes = position;
+        self.damage.truncate(position, end);
         let relative = end.0 - self.base_offset.0;
         self.offset_index.truncate(disk, |entry| {
             i64::from(entry.relative_offset) < relative && (entry.position as u64) < position

@@ -35,8 +35,10 @@ const SAFE_DOWNGRADE: i8 = 2;
 const SYNCS_MAX: usize = 10_000;
 /// The same for deadlines.
 const TICKS_MAX: usize = 100_000;
-/// The settings that every test starts from: small internal topics, no rebalance delay, no automatic topics.
-const TEST_SETTINGS: [(&str, &str); 4] = [
+/// The settings that every test starts from: small internal topics, no rebalance delay, no automatic topics, and
+/// no background reads.
+const TEST_SETTINGS: [(&str, &str); 5] = [
+    ("fencepost.scrub.bytes.per.second", "0"),
     ("offsets.topic.num.partitions", "2"),
     ("transaction.state.log.num.partitions", "2"),
     ("group.initial.rebalance.delay.ms", "0"),

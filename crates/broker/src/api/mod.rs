@@ -30,6 +30,7 @@ use crate::hanging::Detector;
 use crate::quotas::Quotas;
 use crate::replication::alter_partition::AlterPartitions;
 use crate::replication::fetcher::Fetchers;
+use crate::replication::mending::Mender;
 use crate::transactions::TransactionCoordinator;
 use crate::transactions::local_markers::LocalMarkers;
 use crate::transactions::remote::Outboxes;
@@ -51,6 +52,7 @@ pub(crate) struct Node {
     pub(crate) log_starts: Arc<LogStarts>,
     pub(crate) first_batches: Arc<FirstBatches>,
     pub(crate) fetchers: Arc<Fetchers>,
+    pub(crate) mender: Arc<Mender>,
     pub(crate) alter_partitions: Arc<AlterPartitions>,
     /// Every coordinator, each after those that it needs.
     pub(crate) coordinators: Vec<Arc<dyn Coordinator>>,

@@ -1,7 +1,8 @@
-//! The recurring work of a broker: producer expiry, retention, checkpoints, token expiry and compaction.
+//! The recurring work of a broker: producer expiry, retention, checkpoints, token expiry, scrubbing and compaction.
 
 use std::sync::Arc;
 
+use fencepost_config::ScrubConfig;
 use fencepost_engine::Cx;
 use fencepost_storage::Checkpoint;
 
@@ -10,7 +11,7 @@ use crate::cluster::controller::ControllerClient;
 use crate::cluster::controller::asks::RemoveExpiredTokens;
 
 /// Schedules every chore.
-pub(super) fn start(broker: &Broker, cx: &Cx) {
+pub(super) fn start(broker: &Broker, cx: &mut Cx) {
     let config = broker.node.cluster.config();
 
     let replicas = Arc::clone(&broker.node.replicas);
@@ -43,6 +44,11 @@ pub(super) fn start(broker: &Broker, cx: &Cx) {
             remove_expired_tokens(cx, &controller)
         });
     }
+
+    let (cluster, mender) = (&broker.node.cluster, Arc::clone(&broker.node.mender));
+    let scrub = ScrubConfig::resolve(cluster.config_view(&cluster.statics(), &cluster.image()));
+    let rate = scrub.bytes_per_second.unsigned_abs();
+    broker.node.replicas.start_scrubbing(cx, rate, scrub.interval_ms, move |cx, it| mender.heal(cx, it));
 
     if config.log_cleaner_enable {
         broker.cleaner.start(cx);

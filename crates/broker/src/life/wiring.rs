@@ -31,6 +31,7 @@ use crate::hanging::Detector;
 use crate::quotas::Quotas;
 use crate::replication::alter_partition::AlterPartitions;
 use crate::replication::fetcher::Fetchers;
+use crate::replication::mending::Mender;
 use crate::settings::BrokerSettings;
 use crate::transactions::TransactionHost;
 use crate::transactions::local_markers::LocalMarkers;
@@ -140,6 +141,7 @@ fn node(
     );
     let audit: Arc<Audit> = Arc::default();
     let log_starts = LogStarts::new(replicas.clone());
+    let mender = Mender::new(cluster.clone(), network.clone());
     let fetchers = Fetchers::new(cluster.clone(), replicas.clone(), network, log_starts.clone());
     Arc::new(Node {
         // Markers need the group shards.
@@ -156,6 +158,7 @@ fn node(
         directories: Directories::new(&cluster, &replicas, &publisher, fetchers.clone(), link, cleaner),
         fetchers,
         first_batches: FirstBatches::new(replicas.clone()),
+        mender,
         streams_topics: Default::default(),
         fetch_waits: Default::default(),
         fetch_sessions: Arc::new(FetchSessions::new(&cluster.config())),

@@ -1,6 +1,6 @@
 //! What startup has found, and what it could not bring back.
 
-use fencepost_engine::{ShardCounts, Space};
+use fencepost_engine::{ScrubReport, ShardCounts, Space};
 
 use crate::broker::Broker;
 
@@ -52,6 +52,11 @@ impl Broker {
     /// The number of partitions that are offline because their logs are damaged.
     pub fn damaged_partitions(&self) -> usize {
         self.node.replicas.damaged().len()
+    }
+
+    /// What the background check of the logs has done.
+    pub fn scrub_report(&self) -> ScrubReport {
+        self.node.replicas.scrub_report()
     }
 
     /// The number of damaged replicas that have been set aside since startup, to be copied again.

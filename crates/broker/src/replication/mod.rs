@@ -2,3 +2,4 @@
 
 pub(crate) mod alter_partition;
 pub(crate) mod fetcher;
+pub(crate) mod mending;

@@ -15,6 +15,7 @@ mod leader;
 mod lifecycle;
 mod observer;
 mod outages;
+mod scrubbing;
 mod streams_groups;
 mod succession;
 mod transactions;

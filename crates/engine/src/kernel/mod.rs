@@ -121,6 +121,17 @@ impl<'k> Cx<'k> {
         self.kernel.edge.disk_work(self.as_work(connection, Span::Short, task));
     }
 
+    /// Hands a `task` of the broker's own to the disk threads after `delay_ms`. It is dropped once the process is stopping.
+    pub fn disk_work_after(&self, delay_ms: i64, task: impl FnOnce(&mut Cx) + Send + 'static) {
+        self.after(Lane::Chores, delay_ms, |cx| {
+            cx.disk_work(NO_CONNECTION, |cx| {
+                if !cx.kernel.health.is_stopping() {
+                    task(cx);
+                }
+            });
+        });
+    }
+
     fn as_work(
         &self,
         connection: ConnectionId,

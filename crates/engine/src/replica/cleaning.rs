@@ -226,6 +226,7 @@ impl Cleaner {
             ratio_max = ratio_max.max(ratio);
             if is_due
                 && !replica.is_being_copied()
+                && replica.first_damage().is_none()
                 && dirtiest.as_ref().is_none_or(|(highest, _)| ratio > *highest)
             {
                 dirtiest = Some((ratio, replica));

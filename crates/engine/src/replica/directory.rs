@@ -57,6 +57,10 @@ pub(super) struct Healing {
     pub(super) has_caught_up: AtomicBool,
     /// How often this process has copied the partition again.
     pub(super) recopies: AtomicU32,
+    /// Whether its log had damaged batches when the scrubber last looked.
+    pub(super) may_have_damage: AtomicBool,
+    /// Whether the scrubber is looking for the cause of a failed read.
+    pub(super) is_suspected: AtomicBool,
     /// Whether its last append lacked disk space.
     pub(super) is_full: AtomicBool,
     pub(super) next_handover: Lock<Nanos>,

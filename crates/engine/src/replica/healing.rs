@@ -141,8 +141,8 @@ impl Replica {
         }
     }
 
-    /// Takes the replica offline if the segment at `path` fails its checksums, and another replica can take its place.
-    /// Returns whether it did. What else keeps a cleaner from reading a segment is the same on every replica.
+    /// Has the replica healed if the segment at `path` fails its checksums, and another replica can take its place: by the scrubber,
+    /// or else by going offline. Returns whether it did. What else keeps a cleaner from reading a segment is the same on every replica.
     pub(super) fn give_up_if_damaged(&self, cx: &mut Cx, path: &str) -> bool {
         let check = self.with(|state| {
             let is_dispensable = state.tenure().is_err() || state.isr().size() > 1;
@@ -150,7 +150,19 @@ impl Replica {
         });
         let Ok(Some(check)) = check else { return false };
         let Err(error @ StorageError::Corrupt { .. }) = check.run() else { return false };
-        self.mark_damaged(cx, &error.to_string());
+        let Ok(Some((from, is_known))) = self.with(|state| {
+            state.log.segment_at(path).map(|(offsets, known)| (offsets.start, !known.is_empty()))
+        }) else {
+            return false;
+        };
+        if is_known {
+            // Nothing heals damage below the log start.
+            return self.first_damage().is_some();
+        }
+        let own = self.set.get(&self.name).filter(|own| std::ptr::eq(&**own, self));
+        if own.is_none_or(|own| own.with(|state| own.scrub_after(cx, state, from, &error)) != Ok(true)) {
+            self.mark_damaged(cx, &error.to_string());
+        }
         true
     }
 }

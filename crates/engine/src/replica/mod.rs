@@ -32,6 +32,7 @@ mod recovering;
 mod retention;
 pub(crate) mod role;
 pub(crate) mod scan;
+pub(crate) mod scrubbing;
 pub(crate) mod set;
 pub(crate) mod space;
 mod sync;

@@ -43,6 +43,7 @@ pub struct Replicas {
     pub(super) has_stale_checkpoints: Lock<bool>,
     pub(super) truncations: Arc<Digest>,
     pub(super) restarts: Arc<Digest>,
+    pub(super) scrubber: OnceLock<super::scrubbing::Scrubber>,
     txn_watcher: OnceLock<Weak<dyn TxnWatcher>>,
     isr_host: OnceLock<Weak<dyn IsrHost>>,
     /// Requests read it without a lock. It is replaced only under the write lock of `members`.
@@ -84,6 +85,7 @@ impl Replicas {
             has_stale_checkpoints: Lock::default(),
             truncations: Digest::new("a follower truncates records that its leader lacks"),
             restarts: Digest::new("a follower restarts its log at the leader's log start"),
+            scrubber: OnceLock::new(),
             txn_watcher: OnceLock::new(),
             isr_host: OnceLock::new(),
             by_name: ArcSwap::default(),

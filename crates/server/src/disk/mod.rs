@@ -255,6 +255,15 @@ impl DiskFile for RealFile {
         Ok(read)
     }
 
+    fn read_once_at(&self, position: u64, buffer: &mut [u8]) -> DiskResult<usize> {
+        let file = self.file.get().map_err(self.failed("read"))?;
+        if page_cache::read_uncached(&file, position, buffer) {
+            Ok(buffer.len())
+        } else {
+            self.read_at(position, buffer)
+        }
+    }
+
     fn try_read_at(&self, position: u64, buffer: &mut [u8]) -> DiskResult<Option<usize>> {
         let is_read = self.file.held().is_some_and(|file| self.page_cache.try_read(&file, position, buffer));
         Ok(is_read.then_some(buffer.len()))

@@ -5,6 +5,8 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::time::{Duration, Instant};
 
+pub(super) use system::read_uncached;
+
 /// A read from memory takes less than this, plus a nanosecond for each byte.
 const FAST_READ_MAX: Duration = Duration::from_micros(300);
 /// The slowness from which no read counts as one from memory. A single slow read may only have been preempted.
@@ -80,8 +82,10 @@ mod system {
     use std::fs::File;
     use std::io::{self, IoSliceMut};
     use std::os::fd::AsRawFd;
+    use std::os::unix::fs::FileExt;
     use std::path::Path;
 
+    use rustix::fs::{Advice, fadvise};
     use rustix::io::{ReadWriteFlags, preadv2};
 
     /// The number of cachestat(2), which Linux has since 6.5.
@@ -101,6 +105,24 @@ mod system {
     ) -> Option<usize> {
         let flags = if is_memory { ReadWriteFlags::empty() } else { ReadWriteFlags::NOWAIT };
         preadv2(file, &mut [IoSliceMut::new(buffer)], position, flags).ok()
+    }
+
+    /// Fills `buffer`, and drops its pages again unless they were cached before. After false, an ordinary read must follow.
+    pub(crate) fn read_uncached(file: &File, position: u64, buffer: &mut [u8]) -> bool {
+        // Read-ahead belongs to the open file, and the consumers need theirs.
+        let Ok(own) = File::open(format!("/proc/self/fd/{}", file.as_raw_fd())) else { return false };
+        let _ = fadvise(&own, 0, None, Advice::Random);
+        let was_cached = is_cached(&own, position, buffer.len())
+            .unwrap_or_else(|_| read_cached(&own, false, position, buffer) == Some(buffer.len()));
+        let is_read = own.read_exact_at(buffer, position).is_ok();
+        if !was_cached {
+            // Only whole pages are dropped.
+            let page_bytes = rustix::param::page_size() as u64;
+            let start = position - position % page_bytes;
+            let end = (position + buffer.len() as u64).next_multiple_of(page_bytes);
+            let _ = fadvise(&own, start, std::num::NonZeroU64::new(end - start), Advice::DontNeed);
+        }
+        is_read
     }
 
     #[allow(unsafe_code, reason = "neither std nor rustix has cachestat")]
@@ -131,6 +153,10 @@ mod system {
 
     pub(super) fn read_cached(_: &File, _: bool, _: u64, _: &mut [u8]) -> Option<usize> {
         None
+    }
+
+    pub(crate) fn read_uncached(_: &File, _: u64, _: &mut [u8]) -> bool {
+        false
     }
 
     pub(super) fn is_cached(_: &File, _: u64, _: usize) -> io::Result<bool> {

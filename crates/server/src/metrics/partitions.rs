@@ -117,6 +117,18 @@ pub(super) const REPLICATION: &[Metric] = metrics! {
     Gauge kafka_server_replicamanager_offlinereplicacount {}
         "Replicas here whose log or directory is unusable."
         => |it, out| total(it, out, |of| of.standing.is_none());
+    Gauge fencepost_scrub_damaged_logs {}
+        "Logs here with damaged batches, which are not served. The rest of such a log is."
+        => |it, out| out.one(it.broker.scrub_report().damaged_logs);
+    Counter fencepost_scrub_patches_total {}
+        "Damaged parts of logs that were restored from another replica. Each one is a reason to check the disk."
+        => |it, out| out.one(it.broker.scrub_report().patches);
+    Counter fencepost_scrub_bytes_total {}
+        "Bytes of logs that the background check has verified."
+        => |it, out| out.one(it.broker.scrub_report().bytes);
+    Counter fencepost_scrub_passes_total {}
+        "Passes of the background check over all logs."
+        => |it, out| out.one(it.broker.scrub_report().passes);
     Counter fencepost_replica_recopies_total {}
         "Damaged replicas that were set aside to be copied from their leaders. Each one is a reason to check the disk."
         => |it, out| out.one(it.broker.recopies());

@@ -25,12 +25,14 @@ thread_local! {
     static WINDOW: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
 }
 
-/// What a segment held at one moment. Appends do not change those bytes.
+/// What a segment held at one moment, between its known damage. Appends do not change those bytes.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Extent {
     pub(super) base_offset: Offset,
     end_offset: Offset,
+    first_position: u64,
     pub(super) bytes: u64,
+    ends_at_damage: bool,
 }
 
 /// Why a segment cannot be read.
@@ -82,8 +84,16 @@ pub(super) fn entries_around(segment: &Segment, offset: Offset) -> Lookup<Offset
 }
 
 impl Extent {
-    pub(super) fn of(segment: &Segment) -> Self {
-        Self { base_offset: segment.base_offset, end_offset: segment.end_offset, bytes: segment.bytes }
+    /// The part of `segment` in which a search for `offset` begins.
+    pub(super) fn of(segment: &Segment, offset: Offset) -> Self {
+        let (before, after) = segment.damage.around(offset);
+        Self {
+            base_offset: segment.base_offset,
+            end_offset: segment.end_offset,
+            first_position: before.map_or(0, |damage| damage.bytes.end),
+            bytes: after.map_or(segment.bytes, |damage| damage.bytes.start),
+            ends_at_damage: after.is_some(),
+        }
     }
 
     /// The first batch that ends at or after `offset`; `None` if all end before. The index `entry` is trusted only if it
@@ -94,14 +104,17 @@ impl Extent {
         entry: Option<OffsetEntry>,
         offset: Offset,
     ) -> Result<Option<PlacedBatch>, Fault> {
-        if let Some(entry) = entry {
+        if let Some(entry) = entry.filter(|entry| entry.position as u64 >= self.first_position) {
+            if entry.position as u64 >= self.bytes && self.ends_at_damage {
+                return Err(Fault::NoBatchAt(self.bytes));
+            }
             let named = self.base_offset.plus(i64::from(entry.relative_offset));
             let mut scan = self.ordered_search_from(file, entry.position as u64);
             if let Some(first) = scan.next()?.filter(|first| first.header.last_offset() == named) {
                 return self.walk_to(scan, Some(first), offset);
             }
         }
-        self.walk_to(self.ordered_search_from(file, 0), None, offset)
+        self.walk_to(self.ordered_search_from(file, self.first_position), None, offset)
     }
 
     /// Reads the whole batches of the range.
@@ -142,7 +155,7 @@ impl Extent {
             previous = Some(batch);
             next = scan.next()?;
         }
-        if next.is_none() && scan.position() < self.bytes {
+        if next.is_none() && (scan.position() < self.bytes || self.ends_at_damage) {
             return Err(Fault::NoBatchAt(scan.position()));
         }
         let begins = next.map_or(self.end_offset, |batch| batch.header.base_offset);

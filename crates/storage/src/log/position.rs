@@ -92,7 +92,9 @@ impl Log {
             let Lookup { before: entry, between: None, .. } = cached_entries(segment, offset) else {
                 return Ok((at(estimate(segment)), false));
             };
-            match without_waiting(&*segment.log, |file| Extent::of(segment).find_batch(file, entry, offset)) {
+            match without_waiting(&*segment.log, |file| {
+                Extent::of(segment, offset).find_batch(file, entry, offset)
+            }) {
                 None => return Ok((at(estimate(segment)), false)),
                 Some(Err(fault)) => return Err(fault.in_segment(segment).into()),
                 Some(Ok(Some(batch))) => return Ok((at(batch.position), true)),

@@ -104,7 +104,7 @@ impl Log {
 /// The first batch of `segment` that ends at or after `offset`; `None` if all end before.
 pub(super) fn find_batch(segment: &Segment, offset: Offset) -> Result<Option<PlacedBatch>, StorageError> {
     let entry = entries_around(segment, offset).narrow().before;
-    let found = Extent::of(segment).find_batch(&*segment.log, entry, offset);
+    let found = Extent::of(segment, offset).find_batch(&*segment.log, entry, offset);
     found.map_err(|fault| fault.in_segment(segment))
 }
 

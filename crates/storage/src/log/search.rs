@@ -130,7 +130,7 @@ impl LogSearch {
             offset,
             limits: Limits { min_one_message, ..self.limits },
             file: Arc::clone(&segment.log),
-            extent: Extent::of(segment),
+            extent: Extent::of(segment, offset),
             entries: entries_around(segment, offset),
             epoch_max: log.epochs.latest().unwrap_or(LeaderEpoch(i32::MAX)),
             lease: log.lease.clone(),

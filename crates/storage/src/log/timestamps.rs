@@ -76,7 +76,11 @@ impl TimestampSearch {
         let from = self.start_in(segment)?;
         let Some(first) = find_batch(segment, from)? else { return Ok(None) };
         let mut scan = segment.ordered_search_from(first.position);
+        let (_, damage) = segment.damage.around(from);
         while let Some(batch) = scan.next()? {
+            if damage.is_some_and(|damage| batch.end() > damage.bytes.start) {
+                return Err(damaged(segment, batch.position));
+            }
             if batch.header.max_timestamp >= self.at_least {
                 return scan.batch(&batch)?.map(Some).ok_or_else(|| damaged(segment, batch.position));
             }

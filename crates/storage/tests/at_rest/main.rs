@@ -8,3 +8,4 @@ mod writer;
 
 mod indexes;
 mod memory;
+mod scrub;

@@ -47,6 +47,8 @@ use session_table::SessionClaim;
 const CURRENT_LEADER_FROM: i16 = FetchResponse::NODE_ENDPOINTS_FROM;
 /// What a consumer needs.
 const READ: Right = Right::Topic(Operation::Read);
+/// Kafka's replica id for a reader that compares replicas. It reads as a consumer does.
+pub(crate) const DEBUGGING_REPLICA_ID: i32 = -2;
 /// The isolation level of read_committed.
 const READ_COMMITTED: i8 = 1;
 /// A Fetch whose unknown partitions take more memory than this does not wait and loses its session.
@@ -57,6 +59,8 @@ const UNKNOWN_BYTES_MAX: usize = 256 * 1024;
 pub(crate) struct Reading {
     /// `None` for a consumer.
     follower: Option<Follower>,
+    /// Whether it has [`DEBUGGING_REPLICA_ID`], and so gets emptied batches too.
+    is_debugging: bool,
     /// Whether a replica that does not lead refuses it (KIP-392).
     needs_leader: bool,
     /// Whether a leader may send it to a follower in its rack.
@@ -126,6 +130,10 @@ pub(crate) fn fetch(node: &Node, cx: &mut Cx, exchange: Exchange, request: Fetch
     let is_privileged =
         may_replicate == Some(Ok(())) && follower.is_some_and(|it| it.registered_epoch.is_some());
     let mut reading = Reading::of(node, &request, version, follower);
+    // A broker that mends its log need not have the right to consume.
+    let is_mending = reading.is_debugging && request.session_epoch < 0 && request.max_wait_ms == 0;
+    let may_replicate =
+        may_replicate.or_else(|| is_mending.then(|| require_replication(&rights)).filter(Result::is_ok));
     let by_id = version >= fetch_request::Topics::TOPIC_ID_FROM;
     let (wanted, forgotten) = named(&request);
     let plan = find_session(node, cx, &exchange, &request, is_privileged, by_id, &wanted, &forgotten);
@@ -232,6 +240,7 @@ impl Reading {
     fn of(node: &Node, request: &FetchRequest, version: i16, follower: Option<Follower>) -> Self {
         Self {
             follower,
+            is_debugging: request.replica_id == DEBUGGING_REPLICA_ID,
             needs_leader: follower.is_some() || version < FetchRequest::RACK_ID_FROM,
             may_be_redirected: follower.is_none() && read_replica::applies(&node.cluster, &request.rack_id),
             isolation: match (follower, request.isolation_level) {

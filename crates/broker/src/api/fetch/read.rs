@@ -197,7 +197,9 @@ impl Reader {
                 return Ok(None);
             }
             Err(error) => {
-                if let ReadError::Storage(error) = &error {
+                if let ReadError::Storage(error) = &error
+                    && !replica.scrub_after(cx, state, one.params.offset, error)
+                {
                     replica.read_failed(cx, state, error);
                 }
                 return Err(refused(error.code()));
@@ -243,7 +245,11 @@ impl Reader {
         let bytes_max = (params.bytes_max.max(0) as usize).min(self.limits.bytes_max);
         let at_least_one = !self.has_found_records && params.bytes_max >= 0;
         let search = LogSearch::new(params.offset, bytes_max, end, at_least_one, self.limits.held_bytes_max);
-        let search = if self.reading.follower.is_some() { search } else { search.for_consumer() };
+        let search = if self.reading.follower.is_some() || self.reading.is_debugging {
+            search
+        } else {
+            search.for_consumer()
+        };
         Current { search, found: None, at, is_counted, idle }
     }
 }

@@ -16,6 +16,10 @@ const EXEMPT: &[&str] = &[
     // The scenarios of `interop cluster` move these.
     "fencepost_partition_follower_lag",
     "fencepost_replica_recopies_total",
+    "fencepost_scrub_bytes_total",
+    "fencepost_scrub_damaged_logs",
+    "fencepost_scrub_passes_total",
+    "fencepost_scrub_patches_total",
     "kafka_log_logmanager_cordonedlogdirectorycount",
     "kafka_log_logmanager_logdirectoryoffline",
     "kafka_server_broker_metadata_metrics_last_applied_record_lag_ms",

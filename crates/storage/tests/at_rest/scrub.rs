@@ -1,0 +1,131 @@
+//! Finding damage in an open log, reading around it, and patching it.
+
+use bytes::Bytes;
+use fencepost_kit::TestDisk;
+use fencepost_storage::{Damage, Log, Patch, Scrub};
+use fencepost_types::{Millis, Offset};
+
+use crate::common::*;
+use crate::indexes::history;
+use crate::writer::{T, Writer, compacted};
+
+const FIRST: &str = "t-0/00000000000000000000.log";
+
+/// Runs a whole check, and returns the damage that is known afterwards.
+fn scrub(log: &mut Log, step_bytes: u64) -> Vec<Damage> {
+    let mut scrub = Scrub::new(Offset(0)..log.log_end_offset());
+    while let Some(step) = scrub.next_step(log) {
+        scrub.take_in(log, step.read(step_bytes)).unwrap();
+    }
+    log.damage().cloned().collect()
+}
+
+fn patch(log: &mut Log, damage: &Damage, segment: &[u8]) -> bool {
+    let records = Bytes::copy_from_slice(&segment[damage.bytes.start as usize..]);
+    Patch::new(log, damage).unwrap().fill(records).is_some_and(|patch| patch.apply(log).unwrap())
+}
+
+/// In an old and in the active segment. It costs at most two batches, no read returns it, and a patch undoes it.
+#[test]
+fn every_flipped_bit_is_found_and_patched() {
+    let Writer { disk, mut log, .. } = history(3);
+    let (batches, end) = (read_all(&log), log.log_end_offset());
+    for base in bases(&disk, "t-0") {
+        let path = format!("t-0/{base:020}.log");
+        let intact = disk.content(&path);
+        // Nothing in a segment tells that its first batch has too low an epoch.
+        for bit in (0..intact.len() * 8).filter(|bit| ![120, 121].contains(bit)) {
+            disk.flip_bits(&path, bit / 8, 1 << (bit % 8));
+            let found = scrub(&mut log, [1, 1 << 20][bit / 3 % 2]);
+            let [damage] = &found[..] else { panic!("{path}, bit {bit}: {found:?}") };
+            assert!(damage.bytes.contains(&(bit as u64 / 8)), "bit {bit}: {damage}");
+            assert!(damage.offsets.end.0 - damage.offsets.start.0 <= 2, "bit {bit}: {damage}");
+            for (at, batch) in batches.iter().enumerate() {
+                let read = read_both(&log, batch.base_offset(), 1 << 20, end, true);
+                assert_eq!(read.is_err(), damage.offsets.contains(&batch.base_offset()), "bit {bit}");
+                let rest = Vec::from_iter(batches[at..].iter().flat_map(|it| it.bytes().to_vec()));
+                assert!(read.iter().all(|it| !it.records.is_empty() && rest.starts_with(&it.records)));
+            }
+            assert!(patch(&mut log, damage, &intact), "bit {bit}: {damage}");
+            assert_eq!((disk.content(&path), log.damage().count()), (intact.clone(), 0));
+        }
+    }
+}
+
+/// A search by time does not skip it, and it is served again once the bytes are back.
+#[test]
+fn lost_sectors_cost_only_their_batches() {
+    let Writer { disk, mut log, .. } = history(100);
+    let intact = disk.content(FIRST);
+    damage(&disk, FIRST, |bytes| [1_024, 4_096].into_iter().for_each(|at| bytes[at..at + 1_024].fill(0)));
+    let found = scrub(&mut log, 500);
+    assert!(found.len() == 2 && found.iter().all(|it| it.bytes.end - it.bytes.start < 1_200), "{found:?}");
+    assert_eq!(scrub(&mut log, 700), found);
+    assert!(log.offset_for_timestamp(Millis(T + 70)).is_err());
+    write(&disk, FIRST, &intact);
+    assert_eq!(scrub(&mut log, 500), []);
+}
+
+/// The log changes after a step has begun, at each step in turn.
+#[test]
+fn a_changing_log_raises_no_alarm() {
+    let changes: [fn(&mut Writer<TestDisk>); 4] = [
+        |writer| assert!(writer.clean()),
+        |writer| drop(writer.log.truncate_to(Offset(9), at(T)).unwrap()),
+        |writer| drop(writer.log.truncate_fully_and_start_at(Offset(3), at(T)).unwrap()),
+        |writer| {
+            writer.log.delete_records(Offset(40)).unwrap();
+            assert!(!writer.log.apply_retention(at(T)).unwrap().files.is_empty());
+        },
+    ];
+    for (change, when) in changes.into_iter().flat_map(|change| (0..12).map(move |when| (change, when))) {
+        let (mut writer, mut check, mut steps) = (history(20), Scrub::new(Offset(0)..Offset(1_000)), 0);
+        while let Some(step) = check.next_step(&writer.log) {
+            if steps == when {
+                change(&mut writer);
+                (0..30).for_each(|_| _ = writer.plain(&[("another", Some("size")), ("of", None)]));
+            }
+            let found = check.take_in(&mut writer.log, step.read(300)).unwrap();
+            assert!(found.damage.is_none() && found.index_faults.is_empty(), "{found:?}");
+            steps += 1;
+        }
+        assert!(steps > when);
+        assert_eq!(scrub(&mut writer.log, 300), []);
+    }
+}
+
+/// Neither a batch of another epoch fits, nor a damaged one, nor one from which a cleaner has removed another record.
+#[test]
+fn only_the_same_batch_is_a_patch() {
+    let [mut ours, theirs] = ["a", "b"].map(|superseded| {
+        let mut writer = Writer::new(TestDisk::new(), compacted());
+        writer.plain(&[("a", Some("1")), ("b", Some("1"))]);
+        writer.plain(&[(superseded, Some("2"))]);
+        writer.roll();
+        assert!(writer.clean());
+        writer
+    });
+    let intact = ours.disk.content(FIRST);
+    ours.disk.flip_bits(FIRST, 68, 1);
+    let damage = scrub(&mut ours.log, 300).remove(0);
+    let mut of_other_epoch = intact.clone();
+    of_other_epoch[15] -= 1;
+    for other in [theirs.disk.content(FIRST), ours.disk.content(FIRST), of_other_epoch] {
+        assert_eq!(other.len(), intact.len());
+        assert!(!patch(&mut ours.log, &damage, &other));
+    }
+    assert!(patch(&mut ours.log, &damage, &intact));
+}
+
+/// The next start rebuilds it, although the entry looks plausible.
+#[test]
+fn a_changed_index_is_found() {
+    let mut writer = history(100);
+    writer.disk.flip_bits("t-0/00000000000000000000.timeindex", 12 * 5 + 7, 1);
+    let mut scrub = Scrub::new(Offset(0)..Offset(1));
+    let read = scrub.next_step(&writer.log).unwrap().read(1);
+    assert_eq!(scrub.take_in(&mut writer.log, read).unwrap().index_faults.len(), 1);
+    writer.log.close().unwrap();
+    writer.reopen(clean());
+    assert_eq!(writer.log.recovery_report().rebuilt.len(), 2);
+}
