@@ -1,6 +1,7 @@
 """Measures the broker's processor time for one unit of work at 1, 10 and 100 times the usual size.
 
 Prints a table of microseconds, and exits with 1 if a unit costs much more at the largest size than at the middle one.
+A second table has the heap at 1 and 10 times a size, which must not grow.
 """
 import argparse
 import contextlib
@@ -12,6 +13,7 @@ import sys
 import time
 from collections.abc import Callable, Iterator, Sequence
 
+import heap
 from fencepost_harness.client import Client, Identity, check
 from fencepost_harness.process import Node
 from kafka.record.default_records import DefaultRecordBatchBuilder
@@ -28,7 +30,7 @@ MINUTE_MS = 60_000
 # A periodic chore would be billed to whichever step it falls into.
 CHORES = ('log.flush.offset.checkpoint.interval.ms', 'log.retention.check.interval.ms', 'producer.id.expiration.check.interval.ms')
 SETTINGS = ('group.initial.rebalance.delay.ms=0', f'log.segment.bytes={16 * MIB}', f'fencepost.shutdown.timeout.ms={PATIENCE_S * 1000}',
-            *(f'{key}={60 * MINUTE_MS}' for key in CHORES))
+            'fencepost.scrub.bytes.per.second=0', *(f'{key}={60 * MINUTE_MS}' for key in CHORES))
 
 
 class Run:
@@ -200,6 +202,32 @@ def log_mib(run: Run, count: int) -> None:
         assert client.list_offset('t') == count * batches_per_mib
 
 
+def segments(run: Run, count: int) -> None:
+    with run.connect() as client:
+        client.create_topic('t', [[1]], 'internal.segment.bytes=1000')
+        with run.step('roll', count):
+            for _ in range(count):
+                client.produce('t', 0, bytes(600))
+    run.restart_after_kill(count)
+    run.restart_cleanly(count)
+    with run.connect() as client:
+        assert client.list_offset('t') == count
+
+
+def single_topics(run: Run, count: int) -> None:
+    names = [f't{number}' for number in range(count)]
+    with run.connect() as client:
+        with run.step('create, and write', count):
+            for name in names:
+                client.create_topic(name, [[1]])
+                client.produce(name, 0, b'x')
+    # So that the checkpoints name every topic.
+    run.restart_cleanly(count)
+    with run.connect() as client, run.step('delete one by one', count):
+        for name in names:
+            client.delete_topics([name])
+
+
 # What grows, with its usual size.
 SUBJECTS: dict[str, tuple[Callable[[Run, int], None], int]] = {
     'partitions': (partitions, 300),
@@ -207,6 +235,8 @@ SUBJECTS: dict[str, tuple[Callable[[Run, int], None], int]] = {
     'groups': (groups, 100),
     'transactional-ids': (transactional_ids, 100),
     'log-mib': (log_mib, 10),
+    'segments': (segments, 10),
+    'topics': (single_topics, 20),
 }
 
 
@@ -225,17 +255,42 @@ def measure(executable: pathlib.Path, scratch: pathlib.Path, subject: str, count
         shutil.rmtree(data, ignore_errors=True)
 
 
+def measure_heap(executable: pathlib.Path, scratch: pathlib.Path, subject: str, count: int) -> dict[str, float]:
+    data = scratch / f'{subject}-{count}'
+    try:
+        with Node(executable, data, 'fencepost.durability=page-cache', *SETTINGS, *heap.SETTINGS) as node:
+            node.start()
+            return heap.SUBJECTS[subject][0](node, count)
+    finally:
+        shutil.rmtree(data, ignore_errors=True)
+
+
+def compare_heaps(executable: pathlib.Path, scratch: pathlib.Path, subjects: Sequence[str]) -> list[str]:
+    """Prints the table, and returns the steps at which the heap grows."""
+    print('\n| what grows | step | MiB of heap at 1× | 10× |\n|---|---|---:|---:|')
+    growing = []
+    for subject in subjects:
+        _, count, growth_mib_max = heap.SUBJECTS[subject]
+        small, large = (measure_heap(executable, scratch, subject, size) for size in (count, 10 * count))
+        for step in small:
+            print(f'| {subject}, {count:,} to {10 * count:,} | {step} | {small[step]:.1f} | {large[step]:.1f} |', flush=True)
+            if large[step] - small[step] > growth_mib_max:
+                growing.append(f'{subject}: heap {step}')
+    return growing
+
+
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument('executable', type=pathlib.Path)
     parser.add_argument('scratch', type=pathlib.Path)
-    parser.add_argument('--subject', action='append', choices=SUBJECTS, help='measure only this; may be repeated')
+    parser.add_argument('--subject', action='append', choices=[*SUBJECTS, *heap.SUBJECTS], help='measure only this; may be repeated')
     options = parser.parse_args()
     _, handles_max = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (handles_max, handles_max))
     print('| what grows | step | µs for a unit at 1× | 10× | 100× | 100× against 10× |\n|---|---|---:|---:|---:|---:|')
     too_steep = []
-    for subject in options.subject or SUBJECTS:
+    chosen = options.subject or [*SUBJECTS, *heap.SUBJECTS]
+    for subject in (subject for subject in chosen if subject in SUBJECTS):
         counts = [SUBJECTS[subject][1] * factor for factor in FACTORS]
         small, middle, large = (measure(options.executable, options.scratch, subject, count) for count in counts)
         for step in small:
@@ -244,6 +299,7 @@ def main() -> int:
                   flush=True)
             if growth > GROWTH_MAX:
                 too_steep.append(f'{subject}: {step}')
+    too_steep += compare_heaps(options.executable, options.scratch, [subject for subject in chosen if subject in heap.SUBJECTS])
     for name in too_steep:
         print(f'The cost grows faster than the work: {name}', file=sys.stderr)
     return 1 if too_steep else 0

@@ -180,7 +180,7 @@ def faults(operation: Operation, counts: Counts, budgets: dict[str, Counts]) -> 
 @contextlib.contextmanager
 def under_callgrind(executable: pathlib.Path, client: pathlib.Path, folder: pathlib.Path, durability: str, *more_options: str) -> Iterator[Counted]:
     """A running broker that has what the operations of this durability read."""
-    with Node(executable, folder / 'data', f'fencepost.durability={durability}') as node:
+    with Node(executable, folder / 'data', f'fencepost.durability={durability}', 'fencepost.scrub.bytes.per.second=0') as node:
         if durability == 'page-cache':
             # Valgrind would make this slow.
             node.spawn()
