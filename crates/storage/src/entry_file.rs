@@ -47,12 +47,21 @@ pub(crate) struct EntryFile<E> {
     handle: Option<Arc<dyn DiskFile>>,
     /// Whether the file exists even without entries.
     exists: bool,
+    is_refuted: bool,
 }
 
 impl<E: Entry> EntryFile<E> {
     /// No entries and no file yet.
     pub(crate) fn absent(path: String) -> Self {
-        Self { path, blocks: Vec::new(), recent: Vec::new(), written: 0, handle: None, exists: false }
+        Self {
+            path,
+            blocks: Vec::new(),
+            recent: Vec::new(),
+            written: 0,
+            handle: None,
+            exists: false,
+            is_refuted: false,
+        }
     }
 
     /// Reads a file, if there is one, and cuts off its unused slots. `may_follow` judges an entry, given the one before it.
@@ -175,6 +184,20 @@ impl<E: Entry> EntryFile<E> {
         let problem =
             format!("the entries from byte {} on are damaged; a restart rebuilds them", block.position());
         StorageError::Corrupt { path: self.path.clone(), problem }
+    }
+
+    /// Records that the entries contradict the log, also for the next start, as [`Self::reject`] does.
+    pub(crate) fn refute(&mut self, disk: &dyn Disk) -> StorageError {
+        self.is_refuted = true;
+        let _ = self.handle(disk).and_then(|file| file.write_at(0, &[&vec![0xff; E::BYTES]]));
+        self.refutation().expect("it is refuted")
+    }
+
+    /// The error for a reader, after [`Self::refute`].
+    pub(crate) fn refutation(&self) -> Option<StorageError> {
+        let problem = "it does not match the log; a restart rebuilds it";
+        self.is_refuted
+            .then(|| StorageError::Corrupt { path: self.path.clone(), problem: problem.to_owned() })
     }
 
     fn entries_before(&self, block: usize) -> usize {

@@ -209,6 +209,15 @@ impl<'a> Scan<'a> {
         Ok(read.map_or_else(|| batch_facts(&batch.header, None), |read| facts_of(&read)))
     }
 
+    /// [`Self::facts`] through the buffer.
+    pub(crate) fn buffered_facts(&mut self, batch: &PlacedBatch) -> DiskResult<BatchFacts> {
+        let header = &batch.header;
+        let bytes =
+            if may_be_marker(header) { self.bytes_at(batch.position, header.total_bytes())? } else { None };
+        let read = bytes.and_then(|bytes| Batch::parse(bytes.to_vec().into()).ok());
+        Ok(read.map_or_else(|| batch_facts(header, None), |read| facts_of(&read)))
+    }
+
     /// The unvalidated header bytes at `at`, if they end at or before `end`.
     pub(crate) fn header_at(&mut self, at: u64, end: u64) -> DiskResult<Option<[u8; HEADER_BYTES]>> {
         if end.saturating_sub(at) < HEADER_BYTES as u64 {

@@ -7,7 +7,7 @@ use fencepost_types::Offset;
 
 use super::Log;
 use super::slice::ReadSlice;
-use crate::disk::{DiskError, DiskResult, Lease};
+use crate::disk::{DiskResult, Lease};
 use crate::error::StorageError;
 use crate::index::OffsetEntry;
 use crate::index_block::{Block, Lookup};
@@ -49,7 +49,7 @@ impl Ceiling {
 
 #[derive(Debug)]
 enum Failure {
-    Disk(DiskError),
+    Storage(StorageError),
     Changed(Block<AbortedTxn>),
 }
 
@@ -76,8 +76,13 @@ impl AbortSearch {
 
     fn within(log: &Log, from: Offset, upper_bound: Offset, first_segment: usize) -> Self {
         let segments = log.segments.get(first_segment..).unwrap_or(&[]);
-        let known =
-            segments.iter().flat_map(|segment| segment.txn_index.known_from(|it| it.last_offset < from));
+        let mut failure = None;
+        let known = segments.iter().flat_map(|segment| {
+            if let Some(error) = segment.txn_index.refutation() {
+                failure = Some(Failure::Storage(error));
+            }
+            segment.txn_index.known_from(|it| it.last_offset < from)
+        });
         let mut unread = Vec::new();
         // The last entry of a block tells whether the search must go on behind it.
         let entries = known.map(|(entry, block)| {
@@ -85,7 +90,7 @@ impl AbortSearch {
             Ok::<_, Infallible>(entry)
         });
         let Ok(found) = collect_aborted(from, upper_bound, entries);
-        Self { from, upper_bound, ceiling: None, found, unread, failure: None, lease: None }
+        Self { from, upper_bound, ceiling: None, found, unread, failure, lease: None }
     }
 
     /// Whether [`Self::read`] has anything to do.
@@ -128,7 +133,7 @@ impl AbortSearch {
                 self.found.extend(found);
             }
             Ok(None) => self.failure = Some(Failure::Changed(block)),
-            Err(error) => self.failure = Some(Failure::Disk(error)),
+            Err(error) => self.failure = Some(Failure::Storage(error.into())),
         }
     }
 
@@ -147,7 +152,7 @@ impl AbortSearch {
                 self.found.sort_by_key(|entry| (entry.first_offset, entry.last_offset));
                 Ok(Some(self.found))
             }
-            Some(Failure::Disk(error)) => Err(error.into()),
+            Some(Failure::Storage(error)) => Err(error),
             Some(Failure::Changed(block)) => {
                 let index = log.segments.iter().map(|it| &it.txn_index).find(|index| index.has(&block));
                 index.map_or(Ok(None), |index| Err(index.reject(&block)))

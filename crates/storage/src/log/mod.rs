@@ -1,5 +1,6 @@
 //! The log of one partition: what Kafka calls UnifiedLog.
 
+mod abort_check;
 mod abort_search;
 mod aborts;
 mod append;

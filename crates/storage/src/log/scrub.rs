@@ -14,11 +14,12 @@ use fencepost_records::{BatchHeader, MAGIC};
 use fencepost_types::{LeaderEpoch, Offset};
 
 use super::Log;
+use super::abort_check::AbortCheck;
 use crate::damage::Damage;
 use crate::disk::{DiskErrorKind, DiskFile, DiskResult, Lease};
 use crate::entry_file::{Entry, EntryFile};
 use crate::error::StorageError;
-use crate::index::{OffsetEntry, OffsetIndex, TimeEntry};
+use crate::index::{OffsetEntry, OffsetIndex, TimeEntry, TxnIndex};
 use crate::index_block::Block;
 use crate::scan::{PlacedBatch, Scan};
 use crate::segment::Segment;
@@ -29,6 +30,7 @@ pub struct Scrub {
     offsets: Range<Offset>,
     /// Where the last step has ended, if that was within a segment.
     paused: Option<(Version, Place)>,
+    aborts: AbortCheck,
 }
 
 /// Tells whether a position in a segment still has the same batch.
@@ -79,6 +81,8 @@ pub struct ScrubStep {
     bytes: u64,
     offsets: Range<Offset>,
     index: OffsetIndex,
+    txn_index: TxnIndex,
+    aborts: AbortCheck,
     from: Offset,
     place: Option<Place>,
     log_start_offset: Offset,
@@ -95,6 +99,7 @@ pub struct ScrubRead {
     /// Its `blocks` are the changed ones.
     step: ScrubStep,
     walked: DiskResult<Walked>,
+    refutes_txn_index: bool,
 }
 
 #[derive(Debug)]
@@ -113,14 +118,14 @@ pub struct Scrubbed {
     pub bytes: u64,
     /// Damage that was not known yet.
     pub damage: Option<Damage>,
-    /// An error for each index that has changed on disk. The next start rebuilds it.
+    /// An error for each index that is damaged. The next start rebuilds it.
     pub index_faults: Vec<StorageError>,
 }
 
 impl Scrub {
     /// A check of at least these offsets.
     pub fn new(offsets: Range<Offset>) -> Self {
-        Self { offsets, paused: None }
+        Self { offsets, paused: None, aborts: AbortCheck::default() }
     }
 
     /// The offsets that are left.
@@ -149,6 +154,8 @@ impl Scrub {
             bytes: segment.bytes,
             offsets: segment.base_offset..segment.end_offset,
             index: segment.offset_index.clone(),
+            txn_index: segment.txn_index.clone(),
+            aborts: place.map(|_| std::mem::take(&mut self.aborts)).unwrap_or_default(),
             from,
             place,
             log_start_offset: log.log_start_offset,
@@ -165,7 +172,7 @@ impl Scrub {
     ///
     /// Errors: a file could not be opened.
     pub fn take_in(&mut self, log: &mut Log, read: ScrubRead) -> Result<Scrubbed, StorageError> {
-        let ScrubRead { step, walked } = read;
+        let ScrubRead { step, walked, refutes_txn_index } = read;
         let version = Version { file: Arc::downgrade(&step.file), lease: step.lease };
         let at = log.floor_index(step.offsets.start).filter(|at| version.is_current(log, &log.segments[*at]));
         let Some(segment) = at.map(|at| &mut log.segments[at]) else { return Ok(Scrubbed::default()) };
@@ -181,11 +188,14 @@ impl Scrub {
         let end = damage_end.unwrap_or(intact_end);
         self.paused = (end.position < step.bytes).then_some((version, end));
         self.offsets.start = if self.paused.is_some() { end.offset } else { step.offsets.end };
+        self.aborts = step.aborts;
         let (offsets, times, txns) = &step.blocks;
         let faults = [
             reject(&segment.offset_index, offsets),
             reject(&segment.time_index, times),
-            reject(&segment.txn_index, txns),
+            refutes_txn_index
+                .then(|| segment.txn_index.refute(&*log.disk))
+                .or_else(|| reject(&segment.txn_index, txns)),
         ];
         Ok(Scrubbed {
             bytes: end.position - from_position,
@@ -201,16 +211,33 @@ impl ScrubStep {
         self.blocks.0.retain(has_changed);
         self.blocks.1.retain(has_changed);
         self.blocks.2.retain(has_changed);
-        ScrubRead { walked: self.walk(bytes_max), step: self }
+        let mut aborts = std::mem::take(&mut self.aborts);
+        let walked = self.walk(bytes_max, &mut aborts);
+        // Damage may hide a marker, or have moved one.
+        if walked.as_ref().is_ok_and(|walked| walked.damage_end.is_none()) {
+            self.aborts = aborts;
+        }
+        let refutes_txn_index = self.aborts.refutes(&self.txn_index) == Ok(true);
+        ScrubRead { step: self, walked, refutes_txn_index }
     }
 
-    fn walk(&self, bytes_max: u64) -> DiskResult<Walked> {
+    fn walk(&self, bytes_max: u64, aborts: &mut AbortCheck) -> DiskResult<Walked> {
         let mut scan = Scan::once(&*self.file, self.bytes);
         let mut place = self.place.map_or_else(|| self.find_start(&mut scan), Ok)?;
         let from_position = place.position;
         while place.position < self.bytes.min(from_position.saturating_add(bytes_max.max(1))) {
             let batch = self.intact_at(&mut scan, place.position)?;
             if let Some(batch) = batch.filter(|batch| self.may_follow(&place, &batch.header)) {
+                let header = &batch.header;
+                // After a gap, only the next batch confirms the offset. A cleaner keeps no entry for a batch that it has emptied.
+                if header.base_offset != place.offset {
+                    *aborts = AbortCheck::default();
+                } else if header.is_transactional()
+                    && (header.is_control() || header.record_count > 0)
+                    && !self.is_deleted(header)
+                {
+                    aborts.visit(&scan.buffered_facts(&batch)?);
+                }
                 place = place.after(batch);
                 continue;
             }

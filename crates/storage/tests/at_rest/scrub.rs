@@ -15,7 +15,7 @@ const FIRST: &str = "t-0/00000000000000000000.log";
 fn scrub(log: &mut Log, step_bytes: u64) -> Vec<Damage> {
     let mut scrub = Scrub::new(Offset(0)..log.log_end_offset());
     while let Some(step) = scrub.next_step(log) {
-        scrub.take_in(log, step.read(step_bytes)).unwrap();
+        assert_eq!(scrub.take_in(log, step.read(step_bytes)).unwrap().index_faults, []);
     }
     log.damage().cloned().collect()
 }
@@ -128,4 +128,57 @@ fn a_changed_index_is_found() {
     writer.log.close().unwrap();
     writer.reopen(clean());
     assert_eq!(writer.log.recovery_report().rebuilt.len(), 2);
+}
+
+/// The index has changed while the broker was stopped, in a segment that the start does not replay.
+#[test]
+fn a_wrong_transaction_index_is_found() {
+    let changes: [fn(&mut Vec<u8>); 3] =
+        [|index| index[17] += 1, |index| index[34 + 17] = 0, |index| index.truncate(34)];
+    for change in changes {
+        let mut writer = Writer::new(TestDisk::new(), compacted());
+        for committed in [false, true, false] {
+            (0..2).for_each(|_| _ = writer.transactional(1, 0, &[("key", None)]));
+            writer.end(1, 0, committed, 0);
+        }
+        let end = writer.roll();
+        let aborted = writer.log.aborted_transactions_in(Offset(0), end);
+        writer.log.close().unwrap();
+        damage(&writer.disk, "t-0/00000000000000000000.txnindex", change);
+        writer.reopen(clean());
+        let mut check = Scrub::new(Offset(0)..end);
+        while let Some(step) = check.next_step(&writer.log) {
+            check.take_in(&mut writer.log, step.read(1)).unwrap();
+        }
+        assert!(writer.log.try_aborted_transactions_in(Offset(0), end).is_err());
+        writer.reopen(clean());
+        assert_eq!(writer.log.aborted_transactions_in(Offset(0), end), aborted);
+    }
+}
+
+/// They have gaps, emptied batches and transaction indexes from Kafka's cleaner.
+#[test]
+#[allow(clippy::disallowed_methods)]
+fn kafkas_logs_raise_no_alarm() {
+    let mut checked = 0;
+    for set in std::fs::read_dir(testdata())
+        .unwrap()
+        .flatten()
+        .filter(|it| it.path().is_dir() && it.file_name() != "unclean")
+    {
+        let disk = fencepost_storage::MemoryDisk::new();
+        copy_in(&disk, set.file_name().to_str().unwrap(), "");
+        let has_log = |name: &String| {
+            !name.ends_with("-delete") && read(&disk, &format!("{name}/partition.metadata")).is_some()
+        };
+        for name in names(&disk, "").into_iter().filter(has_log) {
+            assert_eq!(
+                scrub(&mut open(&disk, &name, &compacted(), clean(), at(T)), 300),
+                [],
+                "{set:?} {name}"
+            );
+            checked += 1;
+        }
+    }
+    assert!(checked > 2);
 }
