@@ -91,6 +91,9 @@ mod system {
     /// The number of cachestat(2), which Linux has since 6.5.
     const CACHESTAT: libc::c_long = 451;
     const TMPFS: rustix::fs::FsWord = 0x0102_1994;
+    /// The largest folio. The kernel evicts only whole ones.
+    const UNIT_BYTES: u64 = 2 << 20;
+    const READ_AHEAD_BYTES_MAX: u64 = 32 << 20;
 
     pub(super) fn is_memory(directory: &Path) -> bool {
         rustix::fs::statfs(directory).is_ok_and(|system| system.f_type == TMPFS)
@@ -107,22 +110,34 @@ mod system {
         preadv2(file, &mut [IoSliceMut::new(buffer)], position, flags).ok()
     }
 
-    /// Fills `buffer`, and drops its pages again unless they were cached before. After false, an ordinary read must follow.
+    /// Fills `buffer`, and keeps its pages only where the file was cached before. After false, an ordinary read must follow.
     pub(crate) fn read_uncached(file: &File, position: u64, buffer: &mut [u8]) -> bool {
         // Read-ahead belongs to the open file, and the consumers need theirs.
         let Ok(own) = File::open(format!("/proc/self/fd/{}", file.as_raw_fd())) else { return false };
         let _ = fadvise(&own, 0, None, Advice::Random);
-        let was_cached = is_cached(&own, position, buffer.len())
-            .unwrap_or_else(|_| read_cached(&own, false, position, buffer) == Some(buffer.len()));
+        let units =
+            (position - position % UNIT_BYTES..position + buffer.len() as u64).step_by(UNIT_BYTES as usize);
+        let cold = Vec::from_iter(units.filter(|unit| !is_warm(&own, *unit)));
+        let evict = || {
+            for unit in &cold {
+                let _ = fadvise(&own, *unit, std::num::NonZeroU64::new(UNIT_BYTES), Advice::DontNeed);
+            }
+        };
+        // Where another reader has stopped, a marked page would start a read-ahead whatever the advice, and that one the next.
+        evict();
         let is_read = own.read_exact_at(buffer, position).is_ok();
-        if !was_cached {
-            // Only whole pages are dropped.
-            let page_bytes = rustix::param::page_size() as u64;
-            let start = position - position % page_bytes;
-            let end = (position + buffer.len() as u64).next_multiple_of(page_bytes);
-            let _ = fadvise(&own, start, std::num::NonZeroU64::new(end - start), Advice::DontNeed);
-        }
+        evict();
         is_read
+    }
+
+    /// Whether a read at `position` can load no page. Without cachestat, that is assumed for the end of a file that is being written.
+    fn is_warm(file: &File, position: u64) -> bool {
+        let Ok(metadata) = file.metadata() else { return false };
+        let rest = metadata.len().saturating_sub(position);
+        is_cached(file, position, rest.clamp(1, READ_AHEAD_BYTES_MAX) as usize).unwrap_or_else(|_| {
+            let age = metadata.modified().ok().and_then(|at| at.elapsed().ok());
+            rest <= READ_AHEAD_BYTES_MAX && age.is_none_or(|age| age.as_secs() < 60)
+        })
     }
 
     #[allow(unsafe_code, reason = "neither std nor rustix has cachestat")]
@@ -169,6 +184,29 @@ mod tests {
     use std::io::Write;
 
     use super::*;
+
+    /// Another reader has stopped in the cold half. It needs cachestat, and a file system that can evict pages.
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn an_uncached_read_neither_loads_nor_evicts_a_file() {
+        use std::os::unix::fs::FileExt;
+        const HALF: usize = 8 << 20;
+        let mut file = tempfile::tempfile().unwrap();
+        file.write_all(&vec![7; 2 * HALF]).and_then(|()| file.sync_all()).unwrap();
+        rustix::fs::fadvise(&file, 0, std::num::NonZeroU64::new(HALF as u64), rustix::fs::Advice::DontNeed)
+            .unwrap();
+        let mut buffer = vec![0; 10_000];
+        file.read_exact_at(&mut buffer, 0).unwrap();
+        let cached = || {
+            [(HALF / 2, 1), (HALF, HALF)].map(|(at, count)| system::is_cached(&file, at as u64, count).ok())
+        };
+        let before = cached();
+        for position in (0..2 * HALF - buffer.len()).step_by(buffer.len()) {
+            buffer.fill(0);
+            assert!(read_uncached(&file, position as u64, &mut buffer) && buffer[9_999] == 7);
+        }
+        assert_eq!(cached(), before);
+    }
 
     /// Reads that are slow without reporting a miss leave the network threads, and return when they are fast again. One slow
     /// read changes nothing.
