@@ -259,3 +259,20 @@ fn a_leader_epoch_from_the_future_is_damage() {
     world.try_start().unwrap();
     assert_eq!((fetched(&world, "t"), fetched(&world, "u")), (ErrorCode::KafkaStorageError.code(), 0));
 }
+
+/// Without syncs, a power cut can take the end of a segment and the content of the next. The coordinator serves what is left.
+/// Covers: damage/missing-unsynced-segment
+#[test]
+fn a_coordinator_loads_a_log_that_ends_in_a_gap() {
+    for next_segment in [&[][..], &[0; 100]] {
+        let world = World::page_cache_with(&[("transaction.state.log.num.partitions", "1")]);
+        let (id, epoch) = Producer::start(world.client(), "x").id.get();
+        world.kill();
+        world.disk.put("__transaction_state-0/00000000000000000005.log", next_segment);
+        world.disk.put("replication-offset-checkpoint", b"0\n1\n__transaction_state 0 6\n");
+        world.disk.put("replication-offset-checkpoint.tmp", b"");
+        world.start();
+        world.stop_and_start();
+        assert_eq!(Producer::start(world.client(), "x").id.get(), (id, epoch + 1));
+    }
+}

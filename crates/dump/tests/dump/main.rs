@@ -4,4 +4,5 @@ mod damage;
 mod files;
 mod golden;
 mod hostile;
+mod journal;
 mod kinds;
