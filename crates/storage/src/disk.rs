@@ -16,6 +16,7 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use fencepost_types::Millis;
 
+use crate::reserve::Reserve;
 use crate::text_file::TEXT_FILE_BYTES_MAX;
 
 /// The kinds of failure that callers handle differently.
@@ -85,6 +86,13 @@ pub trait Disk: Send + Sync + fmt::Debug {
     /// Removes an empty directory.
     fn remove_dir(&self, path: &str) -> DiskResult<()>;
 
+    /// Removes a directory with all that is in it. Of a symbolic link, at any depth, it removes only the link. The default cannot
+    /// tell a link from a directory, so it enters no subdirectory.
+    fn remove_all(&self, path: &str) -> DiskResult<()> {
+        self.list(path)?.iter().try_for_each(|entry| self.remove(&join(path, &entry.name)))?;
+        self.remove_dir(path)
+    }
+
     /// Creates a directory; one that exists is fine.
     fn create_dir(&self, path: &str) -> DiskResult<()>;
 
@@ -101,6 +109,11 @@ pub trait Disk: Send + Sync + fmt::Debug {
     /// The disk's capacity and free space; `None` if unknown.
     fn space(&self) -> DiskResult<Option<DiskSpace>> {
         Ok(None)
+    }
+
+    /// What [`Reserve::attach`] has added. A disk that wraps another passes it on.
+    fn reserve(&self) -> Option<&Reserve> {
+        None
     }
 }
 
@@ -152,6 +165,14 @@ pub trait DiskFile: Send + Sync + fmt::Debug {
 
     /// Truncates (or extends with zeros) to `bytes`.
     fn truncate(&self, bytes: u64) -> DiskResult<()>;
+
+    /// Extends the file to `bytes` with zeros that take up space. On failure, it may have grown by any part of that.
+    fn allocate(&self, bytes: u64) -> DiskResult<()> {
+        let zeros = vec![0; 64 * 1024];
+        (self.bytes()?..bytes).step_by(zeros.len()).try_for_each(|position| {
+            self.write_at(position, &[&zeros[..(bytes - position).min(zeros.len() as u64) as usize]])
+        })
+    }
 
     /// Makes the content durable. After a failure, even for lack of space, no later sync of the file may succeed.
     fn sync(&self) -> DiskResult<()>;

@@ -19,6 +19,7 @@ use crate::disk::{
 };
 use crate::file_name::{FAILED_NAMES_FILE, FAILED_SYNC_FILE};
 use crate::lock::Lock;
+use crate::reserve::Reserve;
 
 /// The advice where no note can be left.
 const REMOUNT: &str = "; mount the disk again before a restart";
@@ -173,6 +174,14 @@ impl Disk for WatchedDisk {
 
     fn space(&self) -> DiskResult<Option<DiskSpace>> {
         self.disk.space()
+    }
+
+    fn remove_all(&self, path: &str) -> DiskResult<()> {
+        self.gone(path, self.disk.remove_all(path))
+    }
+
+    fn reserve(&self) -> Option<&Reserve> {
+        self.disk.reserve()
     }
 }
 

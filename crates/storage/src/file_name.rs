@@ -7,7 +7,7 @@ pub(crate) const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
 pub(crate) const EPOCH_FILE: &str = "leader-epoch-checkpoint";
 pub(crate) const METADATA_FILE: &str = "partition.metadata";
 /// An empty file in a partition's directory, in which a sync has failed. Kafka ignores it.
-pub(crate) const FAILED_SYNC_FILE: &str = "fencepost.failed-sync";
+pub const FAILED_SYNC_FILE: &str = "fencepost.failed-sync";
 /// Lists the names whose change a failed sync of its directory may have dropped. Kafka ignores it.
 pub(crate) const FAILED_NAMES_FILE: &str = "fencepost.failed-sync-names";
 /// Holds the offset from which a repair has outdated a partition's indexes and snapshots, until recovery has rebuilt them.

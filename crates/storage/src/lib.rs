@@ -59,6 +59,7 @@ mod log;
 mod log_dir;
 mod memory_disk;
 mod old_message;
+mod reserve;
 mod rewrite;
 mod scan;
 mod segment;
@@ -72,7 +73,7 @@ pub use disk::{
 };
 pub use error::{AppendError, FollowError, ReadError, Shortage, StorageError};
 pub use fetched::{BatchFault, FetchedBatches};
-pub use file_name::{PartitionDirKind, is_topic_name};
+pub use file_name::{FAILED_SYNC_FILE, PartitionDirKind, is_topic_name};
 pub use journal::{Journal, JournalReplay, JournaledBatches};
 pub use log::{AbortSearch, LogSearch, SearchStep};
 pub use log::{
@@ -85,5 +86,6 @@ pub use log::{CutTxn, ExpectedLog, Losses, LostRange, Salvage, TxnEffect, for_ea
 pub use log::{Patch, Scrub, ScrubRead, ScrubStep, Scrubbed};
 pub use log_dir::{Checkpoint, LogDir, LogOffsets, PartitionDir};
 pub use memory_disk::MemoryDisk;
+pub use reserve::{Reserve, WritePriority};
 pub use scan::batch_facts;
 pub use text_file::MetaProperties;

@@ -1,5 +1,6 @@
 //! A log directory: its owner, its partitions and their checkpoints.
 
+mod deleted;
 mod journal;
 mod offsets;
 mod salvage;
@@ -12,7 +13,7 @@ use fencepost_types::{Now, Offset, TopicPartition, Uuid};
 use crate::checkpoint_copy;
 use crate::config::LogConfig;
 use crate::disk::{
-    Disk, DiskErrorKind, DiskLock, join, read_text, remove_if_there, replace_unsynced, write_atomically,
+    Disk, DiskError, DiskLock, join, read_text, remove_if_there, replace_unsynced, write_atomically,
 };
 use crate::error::StorageError;
 use crate::failed_syncs::remember_failed_syncs;
@@ -20,11 +21,13 @@ use crate::file_name::{CLEAN_SHUTDOWN, FAILED_NAMES_FILE, PartitionDirKind, reti
 use crate::journal::Journal;
 use crate::lock::Lock;
 use crate::log::{CleanerEntries, Log, METADATA_FILE, Recovery};
+use crate::reserve::Reserve;
 use crate::text_file::{
     MetaProperties, format_clean_shutdown, format_offsets, parse_clean_shutdown, parse_offsets,
     parse_partition_metadata,
 };
 
+pub(crate) use deleted::remove_partition_dir;
 pub use offsets::LogOffsets;
 
 const META_PROPERTIES: &str = "meta.properties";
@@ -80,6 +83,8 @@ pub struct LogDir {
     found: BTreeSet<Checkpoint>,
     checkpoints: BTreeMap<Checkpoint, BTreeMap<TopicPartition, Offset>>,
     forgotten: Lock<BTreeSet<TopicPartition>>,
+    /// Why directories of deleted partitions were left at startup.
+    unremoved: Lock<Vec<DiskError>>,
     cleaner_entries: CleanerEntries,
     unreadable: Vec<&'static str>,
     /// Checkpoint files that differ from their checksummed copies, with what they should contain.
@@ -117,7 +122,7 @@ impl LogDir {
     ///
     /// Errors: [`crate::DiskErrorKind::Locked`] while another process holds the lock; [`StorageError::WrongOwner`].
     pub fn look(disk: Arc<dyn Disk>, new: MetaProperties) -> Result<Self, StorageError> {
-        let disk = remember_failed_syncs(disk);
+        let disk = remember_failed_syncs(Reserve::attach(disk));
         disk.create_dir("")?;
         let lock = disk.lock(LOCK)?;
         let (meta, owed) = whose(&*disk, new)?;
@@ -131,6 +136,7 @@ impl LogDir {
             found: BTreeSet::new(),
             checkpoints: BTreeMap::new(),
             forgotten: Lock::default(),
+            unremoved: Lock::default(),
             cleaner_entries: CleanerEntries::default(),
             unreadable: Vec::new(),
             restored: Vec::new(),
@@ -218,20 +224,6 @@ impl LogDir {
             self.checkpoints.insert(checkpoint, parsed.flatten().unwrap_or_default());
         }
         Ok(())
-    }
-
-    fn remove_deleted(&self) -> Result<(), StorageError> {
-        for entry in self.disk.list("")?.into_iter().filter(|entry| entry.is_dir) {
-            if PartitionDirKind::parse(&entry.name) == Some(PartitionDirKind::Delete) {
-                self.remove_retired(&entry.name)?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Unlinks a directory that [`Log::delete`] has renamed, with all its files.
-    pub fn remove_retired(&self, name: &str) -> Result<(), StorageError> {
-        remove_retired(&*self.disk, name)
     }
 
     /// The directories of live partitions. Stray and future directories are skipped.
@@ -349,13 +341,27 @@ impl LogDir {
         which: &[Checkpoint],
         offsets: impl FnOnce() -> Result<LogOffsets, StorageError>,
     ) -> Result<(), StorageError> {
+        self.write_checkpoints_then(which, offsets, || ())
+    }
+
+    /// [`Self::write_checkpoints`] for offsets that the logs do not have yet. Once the files have them, `apply` passes them to the
+    /// logs, before another write can collect the old ones.
+    pub fn write_checkpoints_then(
+        &self,
+        which: &[Checkpoint],
+        offsets: impl FnOnce() -> Result<LogOffsets, StorageError>,
+        apply: impl FnOnce(),
+    ) -> Result<(), StorageError> {
         let _turn = self.turn.lock();
         let offsets = offsets()?;
         let files: Vec<_> = which.iter().map(|one| (one.file(), format_offsets(offsets.of(*one)))).collect();
         for (file, text) in &files {
             replace_unsynced(&*self.disk, file, text.as_bytes())?;
         }
-        self.disk.sync_dir("")?;
+        let synced = self.disk.sync_dir("");
+        // A restart may find the new files even if that has failed.
+        apply();
+        synced?;
         if which.contains(&Checkpoint::Cleaner) {
             *self.cleaner_entries.lock() = offsets.cleaner_checkpoints.into_keys().collect();
         }
@@ -419,19 +425,6 @@ impl LogDir {
     pub fn disk(&self) -> &Arc<dyn Disk> {
         &self.disk
     }
-}
-
-/// Unlinks a directory of files.
-fn remove_retired(disk: &dyn Disk, name: &str) -> Result<(), StorageError> {
-    let entries = match disk.list(name) {
-        Err(error) if error.kind == DiskErrorKind::NotFound => return Ok(()),
-        listed => listed?,
-    };
-    for entry in entries {
-        remove_if_there(disk, &join(name, &entry.name))?;
-    }
-    disk.remove_dir(name)?;
-    Ok(())
 }
 
 /// The directory's `meta.properties`, and the part of it that still has to be written.

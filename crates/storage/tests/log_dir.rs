@@ -240,3 +240,19 @@ fn a_removed_clean_shutdown_file_does_not_return() {
         assert!(!open().was_clean(), "seed {seed}");
     }
 }
+
+/// A follower's log start may pass what it has synced. A checkpoint records no more than is durable.
+#[test]
+fn no_checkpoint_is_ahead_of_its_log() {
+    let disk = MemoryDisk::new();
+    let log_dir = open_dir(&disk).unwrap();
+    let mut log = log_dir.open_log(TopicPartition::new("a", 0), ID, LogConfig::default(), at(T)).unwrap();
+    append(&mut log);
+    log.close().unwrap();
+    append(&mut log);
+    log.follow_offsets(Offset(2), Offset(2));
+    let mut offsets = LogOffsets::default();
+    offsets.add(&log);
+    log_dir.write_checkpoints(&[Checkpoint::LogStart], || Ok(offsets)).unwrap();
+    assert_eq!(read(&disk, "log-start-offset-checkpoint").unwrap(), "0\n1\na 0 1\n");
+}

@@ -19,7 +19,8 @@ use crate::seed::{Seed, Topic};
 use crate::supervisor::{AdminRoutes, Plan};
 
 /// Where a test broker differs from `fencepost serve`: it starts faster, and so do its groups.
-const DEFAULTS: [(&str, &str); 3] = [
+const DEFAULTS: [(&str, &str); 4] = [
+    ("fencepost.reserve.bytes", "2097152"),
     ("offsets.topic.num.partitions", "1"),
     ("transaction.state.log.num.partitions", "1"),
     ("group.initial.rebalance.delay.ms", "0"),

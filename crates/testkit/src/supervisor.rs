@@ -12,7 +12,7 @@ use fencepost_engine::Lock;
 use fencepost_server::{
     Format, Harness, Hooks, Server, ServerError, ServerSettings, StartOptions, Tracer, format_disk, open_disk,
 };
-use fencepost_storage::Disk;
+use fencepost_storage::{Disk, Reserve};
 use tokio::net::TcpSocket;
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
@@ -185,7 +185,10 @@ impl Supervisor {
         runtime.worker_threads(NETWORK_THREADS).enable_all().on_thread_start(move || log.capture_thread());
         let runtime = runtime.build().map_err(ServerError::from)?;
         let mut run = Run { runtime, server: None, ending: Ending(control.clone(), Arc::clone(&faults)) };
-        let disk = Arc::new(FaultyDisk { disk: Arc::clone(&self.disk), faults: Arc::clone(&faults) });
+        let disk = Arc::new(FaultyDisk {
+            disk: Reserve::attach(Arc::clone(&self.disk)),
+            faults: Arc::clone(&faults),
+        });
         let (seed, commands) = (std::mem::take(&mut self.plan.seed), self.commands.clone());
         let seams = Arc::new(Seams { control, faults, seed, seed_error: Lock::new(None), commands });
         let harness = Some(Harness { clock, disk, hooks: seams.clone() });

@@ -14,7 +14,7 @@ OPEN = 'txn-open'
 BATCHES, TRANSACTIONS, COMMITS = 60, 36, 12
 TRANSACTION_MAX_MS = 86_400_000
 START_S, STOP_S, ANSWER_S = 20, 20, 10
-SETTINGS = ('fencepost.durability=fsync', 'offsets.topic.num.partitions=2', 'transaction.state.log.num.partitions=2',
+SETTINGS = ('fencepost.durability=fsync', 'fencepost.reserve.bytes=0', 'offsets.topic.num.partitions=2', 'transaction.state.log.num.partitions=2',
             'metadata.log.max.record.bytes.between.snapshots=500',
             f'transaction.max.timeout.ms={TRANSACTION_MAX_MS}', 'log.cleaner.enable=false')
 

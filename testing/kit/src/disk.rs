@@ -6,6 +6,7 @@
 //!                           └──► pending ── sync: all; crash: a random part ──► durable
 //! ```
 
+mod capacity;
 mod content;
 mod crash;
 mod faults;
@@ -18,7 +19,9 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use fencepost_storage::{DirEntry, Disk, DiskError, DiskErrorKind, DiskFile, DiskLock, DiskResult};
+use fencepost_storage::{
+    DirEntry, Disk, DiskError, DiskErrorKind, DiskFile, DiskLock, DiskResult, DiskSpace,
+};
 use fencepost_types::Millis;
 
 use crate::rng::Rng;
@@ -43,6 +46,7 @@ pub struct TestDisk {
 /// Locked before [`Faults`] where both are needed.
 struct Machine {
     tree: Tree,
+    capacity: Option<capacity::Capacity>,
     rng: Rng,
     /// Incremented by every crash and kill, which invalidates older handles.
     generation: u64,
@@ -56,6 +60,7 @@ impl TestDisk {
     pub fn new() -> Self {
         let machine = Machine {
             tree: Tree::new(),
+            capacity: None,
             rng: Rng::new(0),
             generation: 0,
             locked: BTreeSet::new(),
@@ -154,6 +159,7 @@ impl TestDisk {
     fn changing(&self, operation: &'static str, path: &str) -> DiskResult<MutexGuard<'_, Machine>> {
         let mut machine = self.machine();
         self.faults.plan().admit_change(operation, path, &mut machine.rng)?;
+        machine.fit_name(operation, path)?;
         Ok(machine)
     }
 
@@ -205,6 +211,10 @@ impl Disk for TestDisk {
         let directory = tree.directory("sync", path)?;
         plan.sync(path, &mut tree.directories[directory], rng)
             .inspect_err(|_| *has_failed_directory_sync = true)
+    }
+
+    fn space(&self) -> DiskResult<Option<DiskSpace>> {
+        Ok(self.machine().space())
     }
 
     fn lock(&self, path: &str) -> DiskResult<Box<dyn DiskLock>> {

@@ -12,12 +12,12 @@ use std::sync::Arc;
 use fencepost_config::{ResourceType, StaticConfig};
 use fencepost_engine::{Cx, Lane, Lock, Recovering, Replicas, ShardHost, Shards};
 use fencepost_metadata::{Delta, Image, LocalChange, LocalChanges, PartitionDelta};
-use fencepost_storage::{Shortage, StorageError};
+use fencepost_storage::StorageError;
 use fencepost_types::TopicPartition;
 
 use super::view::ClusterView;
 
-/// Delay before a replica that lacked a file handle is opened again.
+/// Delay before a replica that lacked a file handle or disk space is opened again.
 const OPEN_RETRY_MS: i64 = 100;
 
 /// A part of the broker that follows the metadata. Appliers run one at a time, in a fixed order, and the new image is
@@ -169,8 +169,8 @@ impl Publisher {
             match applier.apply(cx, &change) {
                 Ok(()) => {}
                 // Until the retry, clients get a retriable error for these partitions.
-                Err(error) if error.shortage() == Some(Shortage::Handles) => {
-                    tracing::warn!(%error, "partitions wait to be opened: no file handle is left");
+                Err(error) if error.shortage().is_some() => {
+                    tracing::warn!(%error, "partitions wait to be opened: no file handle or disk space is left");
                     let (publisher, local) = (Arc::clone(self), change.local.clone());
                     cx.after(Lane::Prompt, OPEN_RETRY_MS, move |cx| publisher.retry(cx, &local));
                 }

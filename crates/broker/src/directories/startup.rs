@@ -171,6 +171,9 @@ pub(crate) fn take_over(cx: &mut Cx, replicas: &Replicas) -> Result<(), StorageE
         }
         log_dir.replay_journal()?.iter().for_each(|replay| report_replay(directory, replay));
         log_dir.take_over()?;
+        for error in log_dir.unremoved_directories() {
+            tracing::warn!(directory, %error, "a deleted partition could not be unlinked");
+        }
         for file in log_dir.restored_files() {
             tracing::warn!(
                 file,

@@ -12,10 +12,10 @@ use std::sync::Arc;
 use fencepost_config::{BrokerConfig, InternalTopic, MemoryLimits, ResourceType, offsets_topic};
 use fencepost_engine::{Cx, Replicas, ShardCell, ShardHost, ShardLog, Shards};
 use fencepost_group::{
-    ClassicMetadata, Durable, FullReply, FullRequest, FullShard, Group, GroupId, GroupRefusal, Reply,
-    StreamsGroup, TopicsDeleted,
+    ClassicMetadata, Durable, FullReply, FullRequest, FullShard, Group, GroupId, GroupRecord, GroupRefusal,
+    Reply, StreamsGroup, TopicsDeleted,
 };
-use fencepost_storage::StorageError;
+use fencepost_storage::{StorageError, WritePriority};
 use fencepost_types::{ErrorCode, Sequence};
 
 use crate::cluster::appliers::{Applier, Change, ChangedConfigs};
@@ -89,6 +89,13 @@ impl ShardLog for GroupHost {
 }
 
 impl ShardHost for GroupHost {
+    /// Consumers can read without committing, but not without their group. The offsets of a deleted topic must go before its
+    /// name is used again.
+    fn priority(record: &GroupRecord) -> WritePriority {
+        let GroupRecord::OffsetCommit { value, .. } = record else { return WritePriority::Upkeep };
+        if value.is_some() { WritePriority::Routine } else { WritePriority::Settings }
+    }
+
     fn is_enabled(&self) -> bool {
         self.cluster.coordinates()
     }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use fencepost_config::ScrubConfig;
+use fencepost_config::keys::{Scope, Value};
 use fencepost_engine::Cx;
 use fencepost_storage::Checkpoint;
 
@@ -13,6 +14,9 @@ use crate::cluster::controller::asks::RemoveExpiredTokens;
 /// Schedules every chore.
 pub(super) fn start(broker: &Broker, cx: &mut Cx) {
     let config = broker.node.cluster.config();
+
+    broker.node.replicas.keep_reserves(cx, reserve_bytes(broker));
+    broker.node.replicas.resume_retention(cx);
 
     let replicas = Arc::clone(&broker.node.replicas);
     cx.every(config.producer_id_expiration_check_interval_ms.into(), move |cx| replicas.expire_producers(cx));
@@ -53,6 +57,14 @@ pub(super) fn start(broker: &Broker, cx: &mut Cx) {
     if config.log_cleaner_enable {
         broker.cleaner.start(cx);
     }
+}
+
+/// `None` leaves the size to each directory.
+fn reserve_bytes(broker: &Broker) -> Option<u64> {
+    let cluster = &broker.node.cluster;
+    let key = Scope::Broker.find("fencepost.reserve.bytes")?;
+    let value = cluster.config_view(&cluster.statics(), &cluster.image()).broker_value(key);
+    if let Some(Value::Number(bytes)) = value { u64::try_from(bytes).ok() } else { None }
 }
 
 /// Asks until none is left. After a failure, the next interval tries again.

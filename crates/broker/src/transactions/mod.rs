@@ -33,7 +33,7 @@ use fencepost_coordinator::ordering::Purpose;
 use fencepost_engine::{Cx, Outage, Replicas, ShardCell, ShardHost, ShardLog, Shards, Submission, Task};
 use fencepost_events::{Asker, Event};
 use fencepost_peers::ControllerLink;
-use fencepost_storage::StorageError;
+use fencepost_storage::{StorageError, WritePriority};
 use fencepost_transaction::{
     Refusal, Reply, Request, ShardConfig, Soft, TransactionRecord, TransactionShard, TransactionState,
     TransactionalId, TxnMetadata, append_code,
@@ -180,6 +180,18 @@ impl ShardLog for TransactionHost {
 }
 
 impl ShardHost for TransactionHost {
+    fn priority(record: &TransactionRecord) -> WritePriority {
+        let ends = record.value.as_ref().is_some_and(|value| match value.txn.state {
+            TransactionState::Empty | TransactionState::Ongoing => false,
+            // A client can abort an empty transaction as often as it likes.
+            TransactionState::PrepareCommit | TransactionState::PrepareAbort => {
+                !value.txn.partitions.is_empty()
+            }
+            TransactionState::CompleteCommit | TransactionState::CompleteAbort => true,
+        });
+        if ends { WritePriority::TxnEnd } else { WritePriority::Routine }
+    }
+
     fn is_enabled(&self) -> bool {
         self.cluster.coordinates()
     }

@@ -8,6 +8,7 @@ mod failover;
 mod fetchers;
 mod following;
 mod forwarding;
+mod full_disk;
 mod hanging;
 mod healing;
 mod lag;

@@ -5,9 +5,7 @@ use std::rc::Rc;
 
 use fencepost_kit::requests::{READ_UNCOMMITTED, produce, read};
 use fencepost_kit::{Call, World, plain_batch, values_of};
-use fencepost_protocol::messages::{
-    DeleteRecordsRequest, DeleteRecordsResponse, DeleteTopicsRequest, delete_records_request,
-};
+use fencepost_protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse, delete_records_request};
 use fencepost_types::ErrorCode;
 
 const LOG_STARTS: &str = "log-start-offset-checkpoint";
@@ -243,14 +241,14 @@ fn delete_without_sync(world: &Rc<World>, partition: i32, offset: i64) -> (i64, 
     rows(&call.response())[0]
 }
 
-/// On a full disk the request fails and the broker keeps running. The log start offset has moved in memory,
-/// but a retry succeeds only once it is persisted.
+/// On a full disk the request fails and the broker keeps running. No record is deleted.
 #[test]
 fn a_full_disk() {
     let world = with_records(World::new(), 1);
     world.disk.faults.fail_writes(Some(LOG_STARTS));
     assert_eq!(delete(&world, &[(0, 5)]), [(-1, STORAGE_ERROR)]);
     assert_eq!(delete(&world, &[(0, 5)]), [(-1, STORAGE_ERROR)], "it is still not persisted");
+    assert_eq!(log_start(&world, "t", 0), 0);
     assert_eq!(world.stops(), Vec::<String>::new());
     write(&world, "t", 0, 1);
     world.disk.faults.fail_writes(None);
@@ -381,21 +379,13 @@ fn a_log_reaches_its_checkpointed_start() {
     }
 }
 
-/// Another checkpoint may come between the move of a log start and its sync. It records no more than is durable.
+/// Retention has rolled the segment, and the broker is killed before the sync that the removal waits for.
 #[test]
-fn no_checkpoint_is_ahead_of_its_log() {
-    let world = with_records(World::page_cache(), 1);
-    world.create_topic("other", 1);
-    world.stop_and_start();
-    write(&world, "t", 0, RECORDS);
-    let moving = send(&world, &[(0, 2 * RECORDS)]);
-    let request = DeleteTopicsRequest {
-        topic_names: vec!["other".to_owned()],
-        timeout_ms: 1_000,
-        ..Default::default()
-    };
-    let deletion = world.client().send(5, &request);
-    while world.sync_one() {}
-    assert!(deletion.is_done() && !moving.is_done());
-    assert_eq!(checkpoint(&world), format!("0\n1\nt 0 {RECORDS}\n"));
+fn a_start_finishes_an_interrupted_retention() {
+    let world = World::with(&[("log.retention.check.interval.ms", "100"), ("log.retention.ms", "1")]);
+    let world = with_records(world, 1);
+    world.advance_ms(100);
+    assert_eq!(log_start(&world, "t", 0), 0);
+    world.restart();
+    assert_eq!(log_start(&world, "t", 0), RECORDS);
 }

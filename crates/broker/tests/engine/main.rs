@@ -19,6 +19,7 @@ mod fetch_memory;
 mod fetch_reads;
 mod fetch_waits;
 mod first_batches;
+mod full_disk;
 mod group_offsets;
 mod groups;
 mod heavy_work;

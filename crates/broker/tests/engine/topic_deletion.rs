@@ -155,3 +155,27 @@ fn a_transaction_may_lose_all_its_partitions() {
         }
     }
 }
+
+/// The checkpoints list every partition, so a write for each deleted topic would take quadratic time.
+#[test]
+fn deletions_in_a_row_share_a_write_of_the_checkpoints() {
+    let world = World::new();
+    let topics: Vec<_> = (0..12).map(|number| format!("gone{number}")).collect();
+    let producer = Producer::start(world.client(), "x");
+    for topic in &topics {
+        world.create_topic(topic, 1);
+        producer.produce(12, topic, 0, &["v"]);
+    }
+    producer.end(5, true);
+    assert_eq!(world.delete_topic(&topics[0]), 0);
+    for topic in &topics[1..] {
+        let before = world.disk.faults.calls();
+        assert_eq!(world.delete_topic(topic), 0);
+        assert_eq!(world.disk.faults.calls() - before, 3, "the record, its sync, and a rename");
+    }
+    world.advance_ms(1_000);
+    let checkpoint = String::from_utf8(world.disk.content("recovery-point-offset-checkpoint")).unwrap();
+    assert!(!checkpoint.contains("gone"), "{checkpoint}");
+    world.advance_ms(60_000);
+    assert!(!world.disk.files().iter().any(|path| path.starts_with("gone")));
+}

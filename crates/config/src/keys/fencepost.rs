@@ -46,6 +46,8 @@ pub(super) const KEYS: &[Key] = &[
         "Producers that all partitions of this broker remember together; beyond it those go that were silent longest.").used(),
     key("fencepost.producer.entries.partition.max", Long, Some("1000000"), AtLeast(1), ReadOnly,
         "Producers that one partition remembers; beyond it those go that were silent longest.").used(),
+    key("fencepost.reserve.bytes", Long, Some("-1"), Between(-1, 1 << 40), ReadOnly,
+        "Space that each log directory holds back, to end transactions, delete data and restart on a full disk. -1 sizes it by the disk and its partitions; with 0 there is none.").used(),
     key("fencepost.scrub.bytes.per.second", Long, Some("8388608"), AtLeast(0), ReadOnly,
         "Rate at which a background check reads all logs to find damaged batches. With 0 there is no such check.").used(),
     key("fencepost.scrub.interval.ms", Long, Some("30000"), Between(1, 1 << 40), ReadOnly,

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use fencepost_coordinator::ordering::{LogKind, Outcome, Purpose, Wait, wait_for};
 use fencepost_coordinator::{Decision, LogPosition, Shard, Token};
 use fencepost_records::Batch;
-use fencepost_storage::MarkerAppend;
+use fencepost_storage::{MarkerAppend, WritePriority};
 use fencepost_types::{CoordinatorEpoch, ErrorCode, Offset, ProducerEpoch, ProducerId};
 
 use super::arming::Alarm;
@@ -310,7 +310,8 @@ where
             return Ok(None);
         }
         let batch = encode_batch::<H>(cx.now.wall, transactional, records)?;
-        let base = self.replica.append_as_coordinator(cx, self.tenure, &batch, append);
+        let priority = records.iter().map(H::priority).fold(WritePriority::Routine, Ord::max);
+        let base = self.replica.append_as_coordinator(cx, self.tenure, &batch, append, priority);
         self.replica.traffic.count_produce(batch.bytes().len(), base.err());
         Ok(Some((base?, batch)))
     }
@@ -440,7 +441,13 @@ where
     pub fn append_control(&self, cx: &mut Cx, build: impl FnOnce(Offset) -> Batch) -> Result<(), ErrorCode> {
         let mut state = self.state.lock();
         let batch = build(self.replica.log_end_offset());
-        self.replica.append_as_coordinator(cx, self.tenure, &batch, &CoordinatorAppend::default())?;
+        self.replica.append_as_coordinator(
+            cx,
+            self.tenure,
+            &batch,
+            &CoordinatorAppend::default(),
+            WritePriority::Essential,
+        )?;
         H::replay_control(&mut state.shard, &batch)
     }
 

@@ -89,6 +89,8 @@ impl Replicas {
 
     /// Whether topics may be created. Repeats [`Self::forget_deleted`] if a full disk prevented it.
     pub fn prepare_for_new_topics(&self, cx: &mut Cx) -> bool {
+        self.finish_deletions(cx);
+        let _turn = self.deletions.lock();
         let is_stale = || *self.has_stale_checkpoints.lock();
         if is_stale() {
             self.forget_deleted(cx);
@@ -107,6 +109,8 @@ impl Replicas {
     ///
     /// Errors: as for [`Self::in_each_directory`].
     pub fn close(&self, cx: &mut Cx) -> Result<(), StorageError> {
+        // A later write would find no replica online, and empty the checkpoints.
+        self.finish_deletions(cx);
         self.in_each_directory(cx, &mut |cx, directory| self.close_directory(cx, directory))
     }
 
@@ -130,7 +134,7 @@ impl Replicas {
         directory.log_dir.write_checkpoints(&Checkpoint::ALL, || Ok(offsets))
     }
 
-    fn log_offsets(&self, directory: &Directory) -> Result<LogOffsets, StorageError> {
+    pub(super) fn log_offsets(&self, directory: &Directory) -> Result<LogOffsets, StorageError> {
         let mut offsets = LogOffsets::default();
         for replica in self.all_with_unlisted() {
             // In this order, a move that ends meanwhile is seen at least once.

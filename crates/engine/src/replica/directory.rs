@@ -8,6 +8,7 @@ use fencepost_types::{Nanos, TopicPartition, Uuid};
 
 use super::space::Space;
 use super::sync_queue::SyncQueue;
+use super::unlinking::DelayedUnlinks;
 use crate::kernel::Cx;
 use crate::kernel::lock::Lock;
 
@@ -23,6 +24,7 @@ pub struct Directory {
     is_cordoned: AtomicBool,
     space: Space,
     pub(super) syncs: SyncQueue,
+    pub(super) unlinks: Arc<Lock<DelayedUnlinks>>,
     pub(super) replica_count: AtomicUsize,
     /// Its entries, kept while replicas are being looked for.
     pub(super) listing: Lock<Option<Arc<[DirEntry]>>>,
@@ -94,6 +96,7 @@ impl Directory {
             space: Space::new(Arc::clone(log_dir.disk())),
             log_dir: Arc::new(log_dir),
             syncs: SyncQueue::default(),
+            unlinks: Arc::default(),
             has_failed: AtomicBool::new(false),
             is_cordoned: AtomicBool::new(false),
             replica_count: AtomicUsize::new(0),

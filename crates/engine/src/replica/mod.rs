@@ -14,6 +14,7 @@ pub(crate) mod cleaning;
 pub(crate) mod config;
 mod contact;
 pub(crate) mod copies;
+mod deleting;
 pub(crate) mod directory;
 pub(crate) mod fetch_wait;
 pub(crate) mod following;
@@ -39,6 +40,7 @@ mod sync;
 mod sync_queue;
 pub(crate) mod sync_round;
 pub(crate) mod traffic;
+mod unlinking;
 pub(crate) mod waits;
 pub(crate) mod writers;
 
@@ -48,7 +50,7 @@ use std::sync::Arc;
 use fencepost_events::Asker;
 use fencepost_partition::VerificationGuard;
 use fencepost_records::{Batch, BatchHeader, ValidatedBatch};
-use fencepost_storage::{AppendError, AppendOutcome, Log, LogConfig, Shortage};
+use fencepost_storage::{AppendError, AppendOutcome, Log, LogConfig, Shortage, WritePriority};
 use fencepost_types::{
     ErrorCode, LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, TopicPartition, Uuid,
 };
@@ -253,12 +255,14 @@ impl Replica {
         tenure: Tenure,
         batch: &Batch,
         options: &CoordinatorAppend,
+        priority: WritePriority,
     ) -> Result<Offset, ErrorCode> {
         let data = Some((batch.header(), options.asker.as_ref()));
         let writer = if options.is_unhurried { Writer::UnhurriedBroker } else { Writer::Broker };
         self.append(cx, tenure, data, writer, |cx, state| {
             let (epoch, verifies) = (state.leader_epoch, state.config.verifies_transactions);
-            let appended = state.log.append_as_coordinator(cx.now, batch, epoch, options.guard, verifies)?;
+            let appended =
+                state.log.append_with_priority(cx.now, batch, epoch, options.guard, verifies, priority)?;
             self.track_batch(cx, state, batch.header(), options.guard.is_some());
             Ok(appended.base_offset)
         })

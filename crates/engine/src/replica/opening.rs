@@ -1,4 +1,4 @@
-//! Opening and deleting replicas. A replica whose log is damaged goes offline, and all others are served.
+//! Opening replicas. A replica whose log is damaged goes offline, and all others are served.
 //!
 //! Differs from Kafka, which after a crash truncates a log at the first broken batch, whatever follows it, and takes the
 //! whole log directory offline for a log that it cannot open (decision 14).
@@ -15,10 +15,8 @@ use super::Replica;
 use super::config::ReplicaConfig;
 use super::directory::{Directory, Healing, Home};
 use super::placement::{Located, Placement};
-use super::retention::unlink_in_turns;
 use super::set::Replicas;
 use crate::kernel::Cx;
-use crate::kernel::deadlines::Lane;
 
 /// What an operator can do about a damaged log.
 const REMEDY: &str = "the partition is offline and its files are unchanged; restore the damaged file from a backup, or delete \
@@ -67,6 +65,7 @@ impl Replicas {
     ///
     /// Errors: as for [`Self::in_each_directory`].
     pub fn open(self: &Arc<Self>, cx: &mut Cx, new: &NewReplica) -> Result<(), StorageError> {
+        self.finish_deletions(cx);
         self.open_recovered(cx, new, None)
     }
 
@@ -173,72 +172,6 @@ impl Replicas {
         replica.set_directory(&self.directories[0]);
         self.members_mut().unlisted.push(Arc::clone(&replica));
         replica
-    }
-
-    /// Deletes replicas, each given by its name, its topic id, and the milliseconds after which its renamed directory is removed.
-    ///
-    /// The checkpoints drop them first. An entry that outlived its directory in a crash would make a later topic of that name
-    /// look as if it had lost its records.
-    pub fn delete(self: &Arc<Self>, cx: &mut Cx, deleted: &[(TopicPartition, Uuid, i64)]) {
-        let mut removed = Vec::new();
-        for (name, topic_id, unlink_delay_ms) in deleted {
-            removed.extend(self.remove(cx, name, *topic_id).map(|replica| (replica, *unlink_delay_ms)));
-        }
-        if !deleted.is_empty() {
-            self.forget_deleted(cx);
-        }
-        for (replica, unlink_delay_ms) in removed {
-            // Files that cannot be reached now are strays at the next startup.
-            let Some(directory) = replica.directory().filter(|directory| directory.is_online()) else {
-                continue;
-            };
-            directory.replica_count.fetch_sub(1, SeqCst);
-            let renamed = replica.state.lock().log.delete(cx.random());
-            self.unlink_retired(cx, directory, renamed, unlink_delay_ms);
-        }
-    }
-
-    fn remove(&self, cx: &mut Cx, name: &TopicPartition, topic_id: Uuid) -> Option<Arc<Replica>> {
-        let replica = self.get(name).filter(|replica| replica.topic_id == topic_id)?;
-        {
-            let mut members = self.members_mut();
-            self.list(&mut members, name, None);
-            members.damaged.remove(name);
-            members.deleted.add_all(&replica.traffic);
-        }
-        replica.take_offline(cx, ErrorCode::UnknownTopicOrPartition);
-        self.producer_budget.set_count(&mut replica.state.lock().producers, 0);
-        Some(replica)
-    }
-
-    /// Takes the result of [`Log::delete`], and removes the files after `delay_ms`.
-    pub(super) fn unlink_retired(
-        &self,
-        cx: &mut Cx,
-        directory: &Directory,
-        renamed: Result<Option<String>, StorageError>,
-        delay_ms: i64,
-    ) {
-        let log_dir = Arc::clone(&directory.log_dir);
-        match renamed {
-            Ok(None) => {}
-            Ok(Some(directory)) => {
-                cx.after(Lane::Chores, delay_ms, move |cx| {
-                    let disk = Arc::clone(log_dir.disk());
-                    // If the listing fails, the last step tries again and reports it.
-                    let entries = disk.list(&directory).unwrap_or_default();
-                    let files: Vec<_> =
-                        entries.iter().map(|entry| format!("{directory}/{}", entry.name)).collect();
-                    let finish = move |_: &mut Cx| {
-                        if let Err(error) = log_dir.remove_retired(&directory) {
-                            tracing::warn!(directory, %error, "a deleted partition could not be unlinked");
-                        }
-                    };
-                    unlink_in_turns(cx, disk, files.into_iter(), Box::new(finish));
-                });
-            }
-            Err(error) => self.fail_directory(cx, directory, &error),
-        }
     }
 
     fn open_log(

@@ -1,25 +1,31 @@
 //! Removing old segments and idle producers.
 
 use std::sync::Arc;
-use std::vec::IntoIter;
 
 use fencepost_events::Kind;
-use fencepost_storage::{Disk, DiskErrorKind, StorageError};
+use fencepost_storage::StorageError;
 use fencepost_types::Offset;
 
 use super::Replica;
 use super::set::Replicas;
-use crate::kernel::deadlines::Lane;
-use crate::kernel::{Cx, Task};
-
-/// After this long, the files that remain to be unlinked let the other chores run.
-const UNLINK_TURN_MS: i64 = 50;
+use crate::kernel::Cx;
 
 impl Replicas {
     /// Applies retention to every replica.
     pub fn apply_retention(&self, cx: &mut Cx) {
         for replica in self.all() {
             replica.run_retention(cx, replica.log_end_offset());
+        }
+    }
+
+    /// Finishes what a crash has interrupted between a roll and the removal of the old segment. An empty active segment shows that.
+    pub fn resume_retention(&self, cx: &mut Cx) {
+        for replica in self.all() {
+            let has_rolled =
+                replica.with(|state| state.log.segment_count() > 1 && state.log.active_segment_bytes() == 0);
+            if has_rolled == Ok(true) && replica.directory().is_some_and(|it| !it.log_dir.was_clean()) {
+                replica.run_retention(cx, replica.log_end_offset());
+            }
         }
     }
 
@@ -91,29 +97,8 @@ impl Replica {
     /// Unlinks the files of removed segments after `file.delete.delay.ms`.
     pub(super) fn unlink_later(&self, cx: &Cx, files: Vec<String>) {
         let delay_ms = self.state.lock().config.file_delete_delay_ms;
-        let Some(disk) = self.directory().map(|directory| Arc::clone(directory.log_dir.disk())) else {
-            return;
-        };
-        cx.after(Lane::Chores, delay_ms, move |cx| {
-            unlink_in_turns(cx, disk, files.into_iter(), Box::new(|_| {}))
-        });
-    }
-}
-
-/// Unlinks `files` as a chore, and runs `then` afterwards. Between its turns a follower can truncate, which `acks=all` waits for.
-pub(super) fn unlink_in_turns(cx: &mut Cx, disk: Arc<dyn Disk>, mut files: IntoIter<String>, then: Task) {
-    let turn_ends = cx.kernel.edge.stopwatch().plus_ms(UNLINK_TURN_MS);
-    while let Some(file) = files.next() {
-        match disk.remove(&file) {
-            Ok(()) => {}
-            // The topic was deleted, or two removed segments had the same name.
-            Err(error) if error.kind == DiskErrorKind::NotFound => {}
-            Err(error) => tracing::warn!(file, %error, "an old segment could not be unlinked"),
-        }
-        if cx.kernel.edge.stopwatch() >= turn_ends {
-            cx.after(Lane::Chores, 0, move |cx| unlink_in_turns(cx, disk, files, then));
-            return;
+        if let Some(directory) = self.directory() {
+            directory.unlink_files(cx, files, delay_ms);
         }
     }
-    then(cx);
 }

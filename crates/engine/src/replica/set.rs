@@ -11,6 +11,7 @@ use fencepost_types::{
     BrokerId, ErrorCode, PartitionIndex, ProducerId, SharedMap, TopicName, TopicPartition, Uuid,
 };
 
+use super::deleting::Deletions;
 use super::directory::{Directory, DirectoryWatcher};
 use super::leading::IsrHost;
 use super::open_txns::TxnWatcher;
@@ -41,6 +42,7 @@ pub struct Replicas {
     pub(super) sync_turn: AtomicUsize,
     /// Whether the checkpoint files still have entries of deleted partitions.
     pub(super) has_stale_checkpoints: Lock<bool>,
+    pub(super) deletions: Lock<Deletions>,
     pub(super) truncations: Arc<Digest>,
     pub(super) restarts: Arc<Digest>,
     pub(super) scrubber: OnceLock<super::scrubbing::Scrubber>,
@@ -83,6 +85,7 @@ impl Replicas {
             producer_budget,
             sync_turn: AtomicUsize::new(0),
             has_stale_checkpoints: Lock::default(),
+            deletions: Lock::default(),
             truncations: Digest::new("a follower truncates records that its leader lacks"),
             restarts: Digest::new("a follower restarts its log at the leader's log start"),
             scrubber: OnceLock::new(),

@@ -6,16 +6,18 @@
 //! cache. A removed file keeps its handle.
 //!
 //! A file is synced before it is closed, because the OS reports a writeback error only to handles that were
-//! open when it occurred.
+//! open when it occurred. No caller waits for that sync, so its failure fails every later write and sync in the log directory.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::{File, OpenOptions};
 use std::io;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, MutexGuard, PoisonError, RwLock, Weak};
+use std::sync::{Arc, MutexGuard, OnceLock, PoisonError, RwLock, Weak};
+use std::time::Duration;
 
 use fencepost_broker::Lock;
+use fencepost_storage::FAILED_SYNC_FILE;
 use rustix::io::Errno;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
@@ -39,6 +41,8 @@ const RELEASED_AT_ONCE: usize = 8;
 const CLEAN_LOOKS_MAX: usize = 64;
 /// How often a call is retried for lack of handles. Files are closed before each retry.
 const OPEN_TRIES: usize = 8;
+/// The pause before a sync asks for a handle again.
+const HANDLE_PAUSE: Duration = Duration::from_millis(25);
 
 /// The file handle limit and its division between files and connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -99,6 +103,17 @@ pub(crate) fn is_out_of_handles(error: &io::Error) -> bool {
     code == Some(Errno::MFILE) || code == Some(Errno::NFILE)
 }
 
+/// Repeats an `open` that lacks a handle for a moment. The sync that needs it may be in the middle of a change that cannot be undone.
+pub(crate) fn wait_for_handle<T>(open: impl Fn() -> io::Result<T>) -> io::Result<T> {
+    for _ in 0..OPEN_TRIES {
+        match open() {
+            Err(error) if is_out_of_handles(&error) => waiting_for_disk(|| std::thread::sleep(HANDLE_PAUSE)),
+            opened => return opened,
+        }
+    }
+    open()
+}
+
 /// The cache of open files of one log directory.
 #[derive(Debug)]
 pub(crate) struct Handles {
@@ -106,6 +121,10 @@ pub(crate) struct Handles {
     open_max: usize,
     /// The number of open files.
     open: AtomicUsize,
+    /// The number of removed files that are still in use. They cannot be closed.
+    pinned: AtomicUsize,
+    /// The error of the first sync that failed in an eviction.
+    failed_eviction: OnceLock<String>,
     names: Lock<Names>,
 }
 
@@ -147,7 +166,14 @@ struct Failure {
 impl Handles {
     /// A cache that keeps `open_max` files open, for the directory at `root`.
     pub(crate) fn new(root: Arc<Path>, open_max: usize) -> Arc<Self> {
-        Arc::new(Self { root, open_max: open_max.max(1), open: AtomicUsize::new(0), names: Lock::default() })
+        Arc::new(Self {
+            root,
+            open_max: open_max.max(1),
+            open: AtomicUsize::new(0),
+            pinned: AtomicUsize::new(0),
+            failed_eviction: OnceLock::new(),
+            names: Lock::default(),
+        })
     }
 
     /// The number of open files.
@@ -189,11 +215,9 @@ impl Handles {
 
     /// Renames a file or directory.
     pub(crate) fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        let mut names = self.names.lock();
-        if let Some(replaced) = names.files.remove(to).as_ref().and_then(Weak::upgrade) {
-            self.keep_open(&mut names, &replaced);
-        }
+        let (mut names, _replaced) = self.keep_open(to)?;
         std::fs::rename(self.root.join(from), self.root.join(to))?;
+        self.pin(&mut names, to);
         let within = format!("{from}/");
         let below = names.files.range(within.clone()..).take_while(|(name, _)| name.starts_with(&within));
         let mut moved: Vec<String> = below.map(|(name, _)| name.clone()).collect();
@@ -207,12 +231,18 @@ impl Handles {
         Ok(())
     }
 
-    /// Removes a file's name.
+    /// Removes a file's name. A deleted segment can wait, so one that is still in use is refused, as for a lack of handles,
+    /// while such files take up a quarter of the cache.
     pub(crate) fn remove(&self, name: &str) -> io::Result<()> {
-        let mut names = self.names.lock();
-        if let Some(removed) = names.files.remove(name).as_ref().and_then(Weak::upgrade) {
-            self.keep_open(&mut names, &removed);
+        let can_wait = name.ends_with(".deleted") || name.contains("-delete/");
+        if can_wait
+            && self.pinned.load(Ordering::SeqCst) > self.open_max / 4
+            && self.names.lock().get(name).is_some()
+        {
+            return Err(Errno::MFILE.into());
         }
+        let (mut names, _removed) = self.keep_open(name)?;
+        self.pin(&mut names, name);
         // Removing a large file is slow and does not need the lock.
         drop(names);
         std::fs::remove_file(self.root.join(name))
@@ -263,16 +293,49 @@ impl Handles {
         names.ring.push_back(Arc::downgrade(cached));
     }
 
-    /// Pins the handle of a file that is about to be removed or replaced, so that its readers can continue.
-    /// If the file cannot be opened now, their reads fail.
-    fn keep_open(&self, names: &mut Names, cached: &Arc<CachedFile>) {
-        if cached.held().is_none() {
-            let path = self.root.join(&*cached.name());
-            if let Ok(file) = OpenOptions::new().read(true).write(true).open(path) {
-                self.put(names, cached, Arc::new(file));
+    /// Locks the names, and opens the file called `name` if it is in use, so that its readers can continue after it is removed or
+    /// replaced. No eviction closes it while the caller has the result.
+    fn keep_open(&self, name: &str) -> io::Result<(MutexGuard<'_, Names>, Option<Arc<File>>)> {
+        self.with_room(|| {
+            let mut names = self.names.lock();
+            let Some(cached) = names.get(name) else { return Ok((names, None)) };
+            if let Some(file) = cached.held() {
+                return Ok((names, Some(file)));
             }
+            let file = match OpenOptions::new().read(true).write(true).open(self.root.join(name)) {
+                Ok(file) => Arc::new(file),
+                Err(error) if is_out_of_handles(&error) => return Err(error),
+                // Its readers could not have opened it either.
+                Err(_) => return Ok((names, None)),
+            };
+            self.put(&mut names, &cached, Arc::clone(&file));
+            Ok((names, Some(file)))
+        })
+    }
+
+    /// Keeps the file that was called `name` from being closed, because it cannot be opened again.
+    fn pin(&self, names: &mut Names, name: &str) {
+        if let Some(cached) = names.files.remove(name).as_ref().and_then(Weak::upgrade) {
+            cached.is_nameless.store(true, Ordering::SeqCst);
+            self.pinned.fetch_add(1, Ordering::SeqCst);
         }
-        cached.is_nameless.store(true, Ordering::SeqCst);
+    }
+
+    /// Fails if the sync of an eviction has ever failed.
+    pub(crate) fn check_evictions(&self) -> io::Result<()> {
+        self.failed_eviction.get().map_or(Ok(()), |text| Err(io::Error::other(text.clone())))
+    }
+
+    /// The file may never be used again, and the process may be killed first. So its partition gets the note for the next startup now.
+    fn note_failed_eviction(&self, name: &str, error: &io::Error) {
+        let is_noted = name.rsplit_once('/').is_none_or(|(directory, _)| {
+            create_empty(&self.root.join(directory).join(FAILED_SYNC_FILE)).is_ok()
+        });
+        let advice = if is_noted { "" } else { "; mount the disk again before a restart" };
+        let text = format!("an earlier sync of {name} failed: {error}{advice}");
+        if self.failed_eviction.set(text).is_ok() {
+            tracing::error!(target: LOG_TARGET, file = name, %error, "a file could not be synced{advice}");
+        }
     }
 
     /// Closes files other than `newest` until the cache is within its limit.
@@ -303,7 +366,23 @@ impl Handles {
     }
 }
 
+/// Creates an empty file, if possible without a handle: an eviction may be due to a lack of them.
+fn create_empty(path: &Path) -> io::Result<()> {
+    #[cfg(target_os = "linux")]
+    {
+        use rustix::fs::{CWD, FileType, Mode, mknodat};
+        if mknodat(CWD, path, FileType::RegularFile, Mode::RUSR | Mode::WUSR, 0).is_ok() {
+            return Ok(());
+        }
+    }
+    File::create(path).map(drop)
+}
+
 impl Names {
+    fn get(&self, name: &str) -> Option<Arc<CachedFile>> {
+        self.files.get(name)?.upgrade()
+    }
+
     fn insert(&mut self, name: String, cached: &Arc<CachedFile>) {
         // Prune dead entries each time the map has doubled in size.
         if self.files.len() > 64.max(2 * self.pruned_to) {
@@ -351,6 +430,7 @@ impl CachedFile {
 
     /// The open file, for writing. It is dirty afterwards, so that it is synced before it is closed.
     pub(crate) fn get_to_write(self: &Arc<Self>) -> io::Result<Writing<'_>> {
+        self.handles.check_evictions()?;
         Ok(Writing { file: self.get()?, is_dirty: &self.is_dirty })
     }
 
@@ -359,10 +439,11 @@ impl CachedFile {
     /// Errors: a failed fsync, which every later call returns too. A lack of file handles is not permanent.
     pub(crate) fn sync(self: &Arc<Self>) -> io::Result<()> {
         match self.held() {
-            Some(file) => self.sync_held(&file),
-            None if self.is_synced.load(Ordering::SeqCst) => Ok(()),
-            None => self.sync_held(&*self.handles.reopen(self)?),
+            Some(file) => self.sync_held(&file)?,
+            None if self.is_synced.load(Ordering::SeqCst) => {}
+            None => self.sync_held(&*wait_for_handle(|| self.handles.reopen(self))?)?,
         }
+        self.handles.check_evictions()
     }
 
     fn sync_held(&self, file: &File) -> io::Result<()> {
@@ -416,7 +497,9 @@ impl CachedFile {
     fn close(&self) -> bool {
         if self.is_dirty.load(Ordering::SeqCst) {
             let Some(file) = self.held() else { return false };
-            if self.sync_held(&file).is_err() {
+            if let Err(error) = self.sync_held(&file) {
+                let name = self.name().clone();
+                self.handles.note_failed_eviction(&name, &error);
                 return false;
             }
         }
@@ -454,6 +537,9 @@ impl Drop for Writing<'_> {
 
 impl Drop for CachedFile {
     fn drop(&mut self) {
+        if *self.is_nameless.get_mut() {
+            self.handles.pinned.fetch_sub(1, Ordering::SeqCst);
+        }
         if self.file.get_mut().unwrap_or_else(PoisonError::into_inner).is_some() {
             self.handles.open.fetch_sub(1, Ordering::SeqCst);
         }

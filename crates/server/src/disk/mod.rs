@@ -10,7 +10,7 @@ use std::any::Any;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind, IoSlice};
 use std::os::fd::AsRawFd;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
@@ -19,11 +19,12 @@ use fencepost_storage::{
     DirEntry, Disk, DiskError, DiskErrorKind, DiskFile, DiskLock, DiskResult, DiskSpace,
 };
 use fencepost_types::Millis;
-use rustix::fs::statvfs;
+use rustix::fs::{FallocateFlags, fallocate, statvfs};
+use rustix::io::{Errno, retry_on_intr};
 
 use crate::threads::network_threads::waiting_for_disk;
 use file_modes::create_private_directory;
-use handles::{CachedFile, HandleLimits, Handles, is_out_of_handles};
+use handles::{CachedFile, HandleLimits, Handles, is_out_of_handles, wait_for_handle};
 use page_cache::PageCache;
 
 /// A directory on the file system. Clones share the same directory.
@@ -104,6 +105,12 @@ impl Disk for RealDisk {
         fs::remove_dir(self.at(path)).map_err(|error| disk_error("remove", path, &error))
     }
 
+    fn remove_all(&self, path: &str) -> DiskResult<()> {
+        self.handles
+            .with_room(|| fs::remove_dir_all(self.at(path)))
+            .map_err(|error| disk_error("remove", path, &error))
+    }
+
     fn create_dir(&self, path: &str) -> DiskResult<()> {
         match fs::create_dir(self.at(path)) {
             Err(error) if error.kind() == ErrorKind::AlreadyExists && self.at(path).is_dir() => Ok(()),
@@ -117,9 +124,10 @@ impl Disk for RealDisk {
     }
 
     fn sync_dir(&self, path: &str) -> DiskResult<()> {
-        let opened = self.handles.with_room(|| File::open(self.at(path)));
+        let opened = wait_for_handle(|| self.handles.with_room(|| File::open(self.at(path))));
         opened
             .and_then(|directory| waiting_for_disk(|| directory.sync_all()))
+            .and_then(|()| self.handles.check_evictions())
             .map_err(|error| disk_error("sync", path, &error))
     }
 
@@ -215,7 +223,7 @@ impl RealFile {
                     IoSlice::advance_slices(&mut rest, written);
                     position += written as u64;
                 }
-                Err(rustix::io::Errno::INTR) => {}
+                Err(Errno::INTR) => {}
                 Err(error) => return Err(self.failed("write")(error.into())),
             }
         }
@@ -282,6 +290,10 @@ impl DiskFile for RealFile {
         self.file.get_to_write().and_then(|file| file.set_len(bytes)).map_err(self.failed("truncate"))
     }
 
+    fn allocate(&self, bytes: u64) -> DiskResult<()> {
+        self.file.get().and_then(|file| allocate(&file, bytes)).map_err(self.failed("allocate"))
+    }
+
     fn sync(&self) -> DiskResult<()> {
         self.file.sync().map_err(self.failed("sync"))
     }
@@ -292,6 +304,24 @@ impl DiskFile for RealFile {
         let modified = modified.map_err(self.failed("look at"))?;
         let since_epoch = modified.duration_since(UNIX_EPOCH).unwrap_or_default();
         Ok(Millis(i64::try_from(since_epoch.as_millis()).unwrap_or(i64::MAX)))
+    }
+}
+
+fn allocate(file: &File, bytes: u64) -> io::Result<()> {
+    let metadata = file.metadata()?;
+    // A backup may have restored the file with holes. XFS wants free space even for a range without any.
+    let from = if metadata.blocks() * 512 < metadata.len() { 0 } else { metadata.len() };
+    if from >= bytes {
+        return Ok(());
+    }
+    match retry_on_intr(|| fallocate(file, FallocateFlags::empty(), from, bytes - from)) {
+        Err(Errno::OPNOTSUPP | Errno::NOSYS | Errno::INVAL | Errno::PERM) => {
+            let zeros = vec![0; 64 * 1024];
+            (metadata.len()..bytes).step_by(zeros.len()).try_for_each(|position| {
+                file.write_all_at(&zeros[..(bytes - position).min(zeros.len() as u64) as usize], position)
+            })
+        }
+        allocated => Ok(allocated?),
     }
 }
 
@@ -377,6 +407,42 @@ mod tests {
         assert_eq!(disk.open("y").unwrap_err().kind, DiskErrorKind::NotFound);
         assert_eq!(disk.list("d").unwrap_err().kind, DiskErrorKind::NotFound);
         assert_eq!(disk.remove("y").unwrap_err().kind, DiskErrorKind::NotFound);
+    }
+
+    /// A deleted partition goes with its folders. Behind a link, only the log's own files go.
+    #[test]
+    fn deleted_partitions_with_folders_and_links() {
+        let (directory, disk) = disk();
+        let outside = |name: &str| directory.path().join(name);
+        let [plain, linked] = [0, 1].map(|index| disk.at(&format!("t-{index}.{:032}-delete", 7)));
+        let segment = "00000000000000000000.log";
+        let kept =
+            [outside("other").join(segment), outside("moved/notes"), outside("moved/saved").join(segment)];
+        let gone = [plain.join(segment), plain.join("saved/notes"), outside("moved").join(segment)];
+        for path in kept.iter().chain(&gone) {
+            fs::create_dir_all(path.parent().unwrap()).unwrap();
+            fs::write(path, "x").unwrap();
+        }
+        for (target, link) in
+            [("other", &plain.join("link")), ("none", &plain.join("broken")), ("moved", &linked)]
+        {
+            std::os::unix::fs::symlink(outside(target), link).unwrap();
+        }
+        let meta = MetaProperties::new("a-cluster", BrokerId(1), Uuid::from_u128(1));
+        LogDir::open(Arc::new(disk), meta).unwrap();
+        assert!(kept.iter().all(|path| path.exists()));
+        assert!(gone.iter().chain([&plain, &linked]).all(|path| path.symlink_metadata().is_err()));
+    }
+
+    /// A reserve that a backup has restored with holes takes up space again.
+    #[test]
+    fn allocating_fills_holes() {
+        let (_directory, disk) = disk();
+        let file = disk.create("x").unwrap();
+        file.truncate(1 << 20).unwrap();
+        file.allocate(2 << 20).unwrap();
+        assert_eq!(file.bytes(), Ok(2 << 20));
+        assert!(disk.at("x").metadata().unwrap().blocks() * 512 >= 2 << 20);
     }
 
     /// A log directory's lock is exclusive, even within one process.

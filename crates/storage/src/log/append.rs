@@ -12,6 +12,7 @@ use super::{Log, segment_files};
 use crate::disk::{DiskErrorKind, DiskFile, DiskResult, remove_if_there};
 use crate::error::{AppendError, StorageError};
 use crate::file_name::{FileKind, OFFSET_MAX, offset_file};
+use crate::reserve::WritePriority;
 use crate::scan::{PlacedBatch, batch_facts};
 use crate::segment::Segment;
 
@@ -75,7 +76,7 @@ impl Log {
         let facts = batch_facts(&header, None);
         match self.producers.stage(AppendOrigin::Client, &facts, guard, verification_enabled)? {
             Staged::Append => self
-                .append(now, AppendOrigin::Client, header, batch.payload(), &facts)
+                .append(now, AppendOrigin::Client, header, batch.payload(), &facts, WritePriority::Bulk)
                 .map(AppendOutcome::Appended),
             Staged::Duplicate { base_offset, last_offset, timestamp } => {
                 let log_append_time = self.append_time(timestamp);
@@ -94,11 +95,31 @@ impl Log {
         guard: Option<VerificationGuard>,
         verification_enabled: bool,
     ) -> Result<Appended, AppendError> {
+        self.append_with_priority(
+            now,
+            batch,
+            leader_epoch,
+            guard,
+            verification_enabled,
+            WritePriority::Routine,
+        )
+    }
+
+    /// [`Self::append_as_coordinator`] with another share of a full disk's reserve.
+    pub fn append_with_priority(
+        &mut self,
+        now: Now,
+        batch: &Batch,
+        leader_epoch: LeaderEpoch,
+        guard: Option<VerificationGuard>,
+        verification_enabled: bool,
+        priority: WritePriority,
+    ) -> Result<Appended, AppendError> {
         self.check_online()?;
         let header = self.place(batch.header(), leader_epoch);
         let facts = batch_facts(&header, None);
         self.producers.stage(AppendOrigin::Coordinator, &facts, guard, verification_enabled)?;
-        self.append(now, AppendOrigin::Coordinator, header, &batch.payload(), &facts)
+        self.append(now, AppendOrigin::Coordinator, header, &batch.payload(), &facts, priority)
     }
 
     /// Appends a transaction marker as leader.
@@ -131,7 +152,7 @@ impl Log {
             header.crc = header.compute_crc(&batch.payload());
         }
         let facts = batch_facts(&header, Some(Marker { result, coordinator_epoch }));
-        self.append(now, AppendOrigin::Coordinator, header, &batch.payload(), &facts)
+        self.append(now, AppendOrigin::Coordinator, header, &batch.payload(), &facts, WritePriority::TxnEnd)
     }
 
     fn place(&self, header: &BatchHeader, leader_epoch: LeaderEpoch) -> BatchHeader {
@@ -152,6 +173,7 @@ impl Log {
         header: BatchHeader,
         payload: &[u8],
         facts: &BatchFacts,
+        priority: WritePriority,
     ) -> Result<Appended, AppendError> {
         let bytes = header.total_bytes() as u64;
         if bytes > self.config.segment_bytes_max() {
@@ -160,11 +182,12 @@ impl Log {
         if header.last_offset().0 > OFFSET_MAX {
             return Err(AppendError::OffsetsExhausted);
         }
+        self.check_reserve(priority)?;
         self.make_room(now.wall, &header)?;
         self.epochs_changed |= self.epochs.assign(header.leader_epoch, header.base_offset);
         self.write_epochs()?;
         let slices = [&header.encode(), payload];
-        let position = self.write_at_end(&slices)?;
+        let position = self.write_at_end(&slices, priority)?;
         let completed = self.take_in(&PlacedBatch { position, header, magic: MAGIC as u8 }, now.wall, facts);
         // Only the steps of a transaction follow each other across logs.
         self.journal_append(
@@ -179,6 +202,16 @@ impl Log {
             log_append_time: self.append_time(header.max_timestamp),
             completed,
         })
+    }
+
+    /// Refuses an append that must leave the rest of a full disk to others.
+    pub(super) fn check_reserve(&self, priority: WritePriority) -> DiskResult<()> {
+        self.disk.reserve().map_or(Ok(()), |reserve| reserve.check(priority, &self.directory))
+    }
+
+    /// The bytes of the active segment.
+    pub fn active_segment_bytes(&self) -> u64 {
+        self.segments.last().map_or(0, |active| active.bytes)
     }
 
     /// Makes sure that the active segment can take the batch.
@@ -252,11 +285,28 @@ impl Log {
 
     /// Writes batches at the end of the active segment and returns their position. A failed write is truncated away. If
     /// that fails too, the log goes offline.
-    pub(super) fn write_at_end(&mut self, slices: &[&[u8]]) -> Result<u64, StorageError> {
+    pub(super) fn write_at_end(
+        &mut self,
+        slices: &[&[u8]],
+        priority: WritePriority,
+    ) -> Result<u64, StorageError> {
         self.sync_topic_id()?;
         let active = self.segments.last().expect("room was made");
         let position = active.bytes;
-        if let Err(error) = active.log.write_at(position, slices) {
+        let write = || active.log.write_at(position, slices);
+        let written = match (write(), self.disk.reserve().filter(|reserve| reserve.is_full())) {
+            // The batch may have got space that was released for another write meanwhile.
+            (Ok(()), Some(_)) if priority == WritePriority::Bulk => self.check_reserve(priority),
+            (Err(error), Some(reserve))
+                if error.kind == DiskErrorKind::NoSpace && priority > WritePriority::Bulk =>
+            {
+                reserve
+                    .with_room(priority, write)
+                    .map_err(|last| if last.shortage().is_some() { error } else { last })
+            }
+            (written, _) => written,
+        };
+        if let Err(error) = written {
             // Without a file handle nothing was written, and truncation would fail too.
             let is_untouched = error.kind == DiskErrorKind::NoHandles;
             if !is_untouched && let Err(second) = take_back(&*active.log, position) {

@@ -10,6 +10,7 @@ use super::Log;
 use super::recovery::SEGMENT_OFFSETS_MAX;
 use crate::error::{FollowError, StorageError};
 use crate::fetched::{Entry, FetchedBatches, check_order, entries};
+use crate::reserve::{Reserve, WritePriority};
 use crate::scan::PlacedBatch;
 
 impl Log {
@@ -22,9 +23,20 @@ impl Log {
         let mut rest = fetched.bytes().clone();
         while let Some(first) = batches(rest.clone()).next() {
             self.check_next(&first)?;
+            let priority = self.priority_of(first.header());
+            self.check_reserve(priority).map_err(StorageError::from)?;
             self.prepare_for(now.wall, first.header(), fetched.leader_epochs())?;
-            let run = rest.split_to(self.run_bytes(now.wall, first.header(), &rest));
-            let mut position = self.write_at_end(&[&run])?;
+            // On a full disk, other batches must not follow a marker into the reserve.
+            let is_alone = first.header().is_control() && self.disk.reserve().is_some_and(Reserve::is_full);
+            let run_bytes = if is_alone {
+                first.header().total_bytes()
+            } else {
+                self.run_bytes(now.wall, first.header(), &rest)
+            };
+            let priority =
+                if run_bytes == first.header().total_bytes() { priority } else { self.topic_priority() };
+            let run = rest.split_to(run_bytes);
+            let mut position = self.write_at_end(&[&run], priority)?;
             for batch in batches(run) {
                 let placed = PlacedBatch { position, header: *batch.header(), magic: MAGIC as u8 };
                 self.take_in(&placed, now.wall, &batch.facts());
@@ -63,6 +75,18 @@ impl Log {
             Some((_, own_end)) => own_end.min(end_offset),
         };
         point.min(self.log_end_offset)
+    }
+
+    fn priority_of(&self, header: &BatchHeader) -> WritePriority {
+        if header.is_control() { WritePriority::TxnEnd } else { self.topic_priority() }
+    }
+
+    /// A leader with room refuses nothing, so its follower must keep a share for the transactions that end on this broker.
+    fn topic_priority(&self) -> WritePriority {
+        match &*self.partition.topic {
+            "__transaction_state" | "__consumer_offsets" => WritePriority::Upkeep,
+            _ => WritePriority::Bulk,
+        }
     }
 
     fn last_batch_epoch(&self) -> Option<LeaderEpoch> {

@@ -9,6 +9,7 @@ use super::Log;
 use crate::disk::{DiskErrorKind, DiskResult, remove_if_there, unless_shortage};
 use crate::error::{ReadError, StorageError};
 use crate::file_name::retired_dir;
+use crate::log_dir::remove_partition_dir;
 use crate::segment::Segment;
 
 /// Why retention removed a segment.
@@ -189,6 +190,7 @@ impl Log {
 
     /// Deletes the partition by renaming its directory, so that startup does not load it. Returns the new name;
     /// [`crate::LogDir::remove_retired`] unlinks it. `unique` is 128 random bits. The log is offline afterwards.
+    /// Without space for the name, it is unlinked at once.
     ///
     /// Source: Kafka LogManager.asyncDelete.
     pub fn delete(&mut self, unique: u128) -> Result<Option<String>, StorageError> {
@@ -201,11 +203,17 @@ impl Log {
             return Ok(None);
         }
         let name = retired_dir(&self.partition, unique, suffix);
-        match self.disk.rename(&self.directory, &name) {
-            Err(error) if self.is_unopened && error.kind == DiskErrorKind::NotFound => return Ok(None),
-            renamed => renamed?,
-        }
+        // An open file keeps its space, and requests may refer to this log for a while.
         self.segments.clear();
-        Ok(Some(name))
+        self.sync.abandon();
+        match self.disk.rename(&self.directory, &name) {
+            Ok(()) => Ok(Some(name)),
+            Err(error) if self.is_unopened && error.kind == DiskErrorKind::NotFound => Ok(None),
+            Err(error) if error.kind == DiskErrorKind::NoSpace => {
+                remove_partition_dir(&*self.disk, &self.directory)?;
+                Ok(None)
+            }
+            Err(error) => Err(error.into()),
+        }
     }
 }

@@ -10,6 +10,7 @@ use super::Log;
 use super::retire::Retired;
 use crate::disk::{Disk, DiskErrorKind, DiskResult, join, read_whole, remove_if_there, unless_shortage};
 use crate::file_name::{FileKind, offset_file};
+use crate::reserve::WritePriority;
 
 /// Maximum snapshot size, enough for more than a million producers on one partition.
 const SNAPSHOT_BYTES_MAX: u64 = 64 * 1024 * 1024;
@@ -41,7 +42,7 @@ impl Log {
 
     /// [`Self::write_snapshot`] for a snapshot that only shortens the next replay. A full disk skips it.
     pub(super) fn write_snapshot_if_room(&mut self) -> DiskResult<()> {
-        unless_shortage(self.write_snapshot())
+        unless_shortage(self.check_reserve(WritePriority::Routine).and_then(|()| self.write_snapshot()))
     }
 
     /// Replaces the producer state with the newest usable snapshot at or below `offset`, or with an empty state at the

@@ -185,6 +185,11 @@ impl SyncState {
         self.truncations = previous.truncations + 1;
     }
 
+    /// Drops the pending steps of a deleted log.
+    pub(crate) fn abandon(&mut self) {
+        self.done += std::mem::take(&mut self.owed).len() as u64;
+    }
+
     /// Records a truncation to `end`.
     pub(crate) fn truncate(&mut self, end: Offset) {
         self.truncations += 1;

@@ -163,7 +163,7 @@ impl Log {
         self.epochs_changed |= self.epochs.truncate_from_end(end);
         self.rebuild_producers(now.wall)?;
         // On a full disk, the next append writes the epochs. The snapshot only shortens the next rebuild.
-        unless_shortage(self.write_epochs().and_then(|()| self.write_snapshot()))?;
+        unless_shortage(self.write_epochs().and_then(|()| self.write_snapshot_if_room()))?;
         Ok(self.sync_now()?)
     }
 

@@ -37,6 +37,14 @@ impl LogOffsets {
         }
     }
 
+    /// Raises the start of a log that was added. The log must be durable up to `offset`.
+    pub fn raise_log_start(&mut self, partition: &TopicPartition, offset: Offset) {
+        if self.has(partition) {
+            let start = self.log_starts.entry(partition.clone()).or_insert(offset);
+            *start = offset.max(*start);
+        }
+    }
+
     /// Whether this log was added, and has a directory.
     pub fn has(&self, partition: &TopicPartition) -> bool {
         self.recovery_points.contains_key(partition)

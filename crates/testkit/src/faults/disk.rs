@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use fencepost_client::types::Millis;
 use fencepost_storage::{
-    DirEntry, Disk, DiskError, DiskErrorKind, DiskFile, DiskLock, DiskResult, DiskSpace,
+    DirEntry, Disk, DiskError, DiskErrorKind, DiskFile, DiskLock, DiskResult, DiskSpace, Reserve,
 };
 
 use super::active::{Faults, log_effect};
@@ -73,6 +73,14 @@ impl Disk for FaultyDisk {
 
     fn space(&self) -> DiskResult<Option<DiskSpace>> {
         self.disk.space()
+    }
+
+    fn remove_all(&self, path: &str) -> DiskResult<()> {
+        self.disk.remove_all(path)
+    }
+
+    fn reserve(&self) -> Option<&Reserve> {
+        self.disk.reserve()
     }
 }
 

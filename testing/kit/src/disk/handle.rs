@@ -29,10 +29,13 @@ impl TestFile {
 
 impl DiskFile for TestFile {
     fn write_at(&self, position: u64, slices: &[&[u8]]) -> DiskResult<()> {
-        let Machine { tree, rng, now, .. } = &mut *self.machine("write")?;
+        let machine = &mut *self.machine("write")?;
+        let bytes = slices.concat();
+        machine.fit_write(&self.path, self.file, position + bytes.len() as u64)?;
+        let Machine { tree, rng, now, .. } = machine;
         let allocated = (tree.files[self.file].current().len() as u64).saturating_sub(position);
         let write = |bytes| tree.files[self.file].write(position, bytes, *now);
-        self.disk.faults.plan().write(&self.path, slices.concat(), allocated, rng, write)
+        self.disk.faults.plan().write(&self.path, bytes, allocated, rng, write)
     }
 
     fn read_at(&self, position: u64, buffer: &mut [u8]) -> DiskResult<usize> {

@@ -24,36 +24,44 @@ const UP_TO_HIGH_WATERMARK: i64 = -1;
 ///
 /// Source: KIP-107, wire-apis §7.
 pub(crate) fn delete_records(node: &Node, cx: &mut Cx, exchange: Exchange, request: DeleteRecordsRequest) {
-    let (mut topics, mut pending, mut awaited) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut topics, mut accepted) = (Vec::new(), Vec::new());
     let rights = node.rights(cx, &exchange);
     for topic in request.topics {
         let allowed = rights.require(Right::Topic(Operation::Delete), &topic.name);
         let mut partitions = Vec::new();
         for requested in topic.partitions {
-            let moved = allowed.and_then(|()| {
-                delete_one(node, cx, &topic.name, requested.partition_index, requested.offset)
-            });
-            if let Ok(Moved { replica, log_start, is_checkpointed: false, .. }) = &moved {
-                pending.push((Arc::clone(replica), *log_start));
-            }
+            let checked =
+                allowed.and_then(|()| check(node, &topic.name, requested.partition_index, requested.offset));
             partitions.push(delete_records_response::Partitions {
                 partition_index: requested.partition_index,
-                low_watermark: moved.as_ref().map_or(-1, |moved| moved.low_watermark.0),
-                error_code: moved.as_ref().err().map_or(0, |code| code.code()),
+                low_watermark: checked.as_ref().map_or(-1, |deletion| deletion.low_watermark.0),
+                error_code: checked.as_ref().err().map_or(0, |code| code.code()),
             });
-            let unfinished = moved.ok().filter(|moved| moved.low_watermark < moved.target);
-            awaited.extend(unfinished.map(|moved| ((topics.len(), partitions.len() - 1), moved)));
+            accepted.extend(checked.ok().map(|deletion| ((topics.len(), partitions.len() - 1), deletion)));
         }
         topics.push(delete_records_response::Topics { name: topic.name, partitions });
     }
-    let response = DeleteRecordsResponse { topics, ..Default::default() };
+    let mut response = DeleteRecordsResponse { topics, ..Default::default() };
     let timeout_ms = request.timeout_ms.into();
+    let (mut done, pending): (Vec<_>, Vec<_>) =
+        accepted.into_iter().partition(|(_, deletion)| deletion.is_checkpointed);
     if pending.is_empty() {
-        return await_followers(cx, exchange, response, awaited, timeout_ms);
+        return await_followers(cx, exchange, response, done, timeout_ms);
     }
-    node.log_starts.checkpoint(cx, pending, move |cx, written| match written {
-        Ok(()) => await_followers(cx, exchange, response, awaited, timeout_ms),
-        Err(code) => exchange.respond(refused(response, code)),
+    let wanted =
+        pending.iter().map(|(_, deletion)| (Arc::clone(&deletion.replica), deletion.log_start)).collect();
+    node.log_starts.advance(cx, wanted, move |cx, results| {
+        for (((topic, partition), deletion), result) in pending.into_iter().zip(results) {
+            let row = &mut response.topics[topic].partitions[partition];
+            match result {
+                Ok(low_watermark) => {
+                    row.low_watermark = low_watermark.0;
+                    done.push(((topic, partition), Deletion { low_watermark, ..deletion }));
+                }
+                Err(code) => (row.low_watermark, row.error_code) = (-1, code.code()),
+            }
+        }
+        await_followers(cx, exchange, response, done, timeout_ms);
     });
 }
 
@@ -62,10 +70,12 @@ fn await_followers(
     cx: &mut Cx,
     exchange: Exchange,
     mut response: DeleteRecordsResponse,
-    awaited: Vec<((usize, usize), Moved)>,
+    mut awaited: Vec<((usize, usize), Deletion)>,
     timeout_ms: i64,
 ) {
-    let rows: Vec<_> = awaited.iter().map(|(place, moved)| (*place, Arc::clone(&moved.replica))).collect();
+    awaited.retain(|(_, deletion)| deletion.low_watermark < deletion.target);
+    let rows: Vec<_> =
+        awaited.iter().map(|(place, deletion)| (*place, Arc::clone(&deletion.replica))).collect();
     let codes = Gather::new(cx, rows.len(), move |_, codes: Vec<ErrorCode>| {
         for (((topic, partition), replica), code) in rows.into_iter().zip(codes) {
             let row = &mut response.topics[topic].partitions[partition];
@@ -77,7 +87,7 @@ fn await_followers(
         }
         exchange.respond(response);
     });
-    for (at, (_, Moved { replica, tenure, target, .. })) in awaited.into_iter().enumerate() {
+    for (at, (_, Deletion { replica, tenure, target, .. })) in awaited.into_iter().enumerate() {
         let codes = Arc::clone(&codes);
         let put = move |cx: &mut Cx, reached: Result<(), ErrorCode>| {
             codes.put(cx, at, reached.err().unwrap_or(ErrorCode::None));
@@ -86,28 +96,20 @@ fn await_followers(
     }
 }
 
-/// Replaces every success in `response` with `code`.
-fn refused(mut response: DeleteRecordsResponse, code: ErrorCode) -> DeleteRecordsResponse {
-    let rows = response.topics.iter_mut().flat_map(|topic| &mut topic.partitions);
-    for row in rows.filter(|row| row.error_code == 0) {
-        (row.low_watermark, row.error_code) = (-1, code.code());
-    }
-    response
-}
-
-/// A partition whose log start offset is at or above the requested one.
-struct Moved {
+/// An accepted request for one partition.
+struct Deletion {
     replica: Arc<Replica>,
     tenure: Tenure,
     /// The requested offset.
     target: Offset,
     low_watermark: Offset,
+    /// Where the log is to start.
     log_start: Offset,
     /// Whether that offset would already survive a restart.
     is_checkpointed: bool,
 }
 
-fn delete_one(node: &Node, cx: &mut Cx, topic: &str, index: i32, offset: i64) -> Result<Moved, ErrorCode> {
+fn check(node: &Node, topic: &str, index: i32, offset: i64) -> Result<Deletion, ErrorCode> {
     let replica = node.replica_by_name(topic, PartitionIndex(index))?;
     if is_internal(topic) {
         return Err(ErrorCode::InvalidTopicException);
@@ -122,10 +124,20 @@ fn delete_one(node: &Node, cx: &mut Cx, topic: &str, index: i32, offset: i64) ->
         ..0 => return Err(ErrorCode::OffsetOutOfRange),
         offset => Offset(offset),
     };
-    let log_start = replica.delete_records(cx, target)?;
-    let (tenure, low_watermark, is_checkpointed) = replica
-        .with(|state| (state.tenure(), replica.low_watermark(state), state.is_log_start_checkpointed()))?;
-    Ok(Moved { replica, tenure: tenure?, target, low_watermark, log_start, is_checkpointed })
+    if target > high_watermark {
+        return Err(ErrorCode::OffsetOutOfRange);
+    }
+    replica.with(|state| {
+        let start = state.log.log_start_offset();
+        Ok(Deletion {
+            replica: Arc::clone(&replica),
+            tenure: state.tenure()?,
+            target,
+            low_watermark: replica.low_watermark(state),
+            log_start: start.max(target),
+            is_checkpointed: target <= start && state.is_log_start_checkpointed(),
+        })
+    })?
 }
 
 /// Returns the end offset of each requested leader epoch.

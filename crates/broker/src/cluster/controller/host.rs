@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use fencepost_engine::{Cx, ShardCell, ShardHost, ShardLog, Task};
-use fencepost_metadata::{Controller, VersionedRecord};
+use fencepost_metadata::{Controller, MetadataRecord, VersionedRecord};
 use fencepost_records::Batch;
+use fencepost_storage::WritePriority;
 use fencepost_types::{ErrorCode, Sequence};
 
 use crate::cluster::appliers::Publisher;
@@ -34,6 +35,21 @@ impl ShardLog for ControllerHost {
 }
 
 impl ShardHost for ControllerHost {
+    #[expect(clippy::wildcard_enum_match_arm, reason = "most kinds of record are settings")]
+    fn priority(record: &VersionedRecord) -> WritePriority {
+        match record.record {
+            MetadataRecord::Topic(_) | MetadataRecord::Partition(_) => WritePriority::Routine,
+            MetadataRecord::RemoveTopic(_)
+            | MetadataRecord::RegisterController(_)
+            | MetadataRecord::RegisterBroker(_)
+            | MetadataRecord::BrokerRegistrationChange(_)
+            | MetadataRecord::FenceBroker(_)
+            | MetadataRecord::UnfenceBroker(_)
+            | MetadataRecord::PartitionChange(_) => WritePriority::Essential,
+            _ => WritePriority::Settings,
+        }
+    }
+
     /// Publishes the new image before the reply, so a client finds its change in effect.
     fn replayed(
         cell: &Arc<ShardCell<Self>>,

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use fencepost_coordinator::ordering::Purpose;
 use fencepost_coordinator::{Decision, Shard};
 use fencepost_events::{Asker, Event};
+use fencepost_storage::WritePriority;
 use fencepost_types::{ErrorCode, Offset};
 
 use super::ShardCell;
@@ -22,6 +23,11 @@ pub trait ShardHost: ShardLog + Send + Sync + Sized + 'static {
     /// Whether the partitions that this broker leads get a shard. This must not change while the process runs.
     fn is_enabled(&self) -> bool {
         true
+    }
+
+    /// How much of a full disk's reserve a record may use. A batch has the highest priority of its records.
+    fn priority(_record: &<Self::Shard as Shard>::Record) -> WritePriority {
+        WritePriority::Routine
     }
 
     /// Whether other brokers take turns at leading the logs. A successor may lack what is not acknowledged, so reads then

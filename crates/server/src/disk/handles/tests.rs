@@ -142,3 +142,38 @@ fn an_eviction_among_dirty_files_is_short() {
     let next = || handles.names.lock().victim(None).unwrap().name().parse::<usize>().unwrap();
     assert_eq!([next(), next()], [0, CLEAN_LOOKS_MAX + 1]);
 }
+
+/// Nobody waits for the sync of an eviction, and the file may never be used again. Linux refuses to sync `/dev/null`.
+#[test]
+#[cfg(target_os = "linux")]
+fn a_sync_that_fails_in_an_eviction_is_remembered() {
+    let (directory, disk) = disk(1);
+    disk.create_dir("t-0").unwrap();
+    std::os::unix::fs::symlink("/dev/null", directory.path().join("t-0/index")).unwrap();
+    let failing = disk.open("t-0/index").unwrap();
+    failing.write_at(0, &[b"lost"]).unwrap();
+    let other = disk.create("other").unwrap();
+    drop(failing);
+    assert!(directory.path().join("t-0/fencepost.failed-sync").is_file());
+    for refused in [other.write_at(0, &[b"x"]), other.sync(), disk.sync_dir("")] {
+        let error = refused.unwrap_err();
+        assert!(error.kind == DiskErrorKind::Io && error.text.contains("t-0/index"), "{error}");
+    }
+}
+
+/// Deleted segments that are still being read cannot take every handle, and none becomes unreadable.
+#[test]
+fn few_removed_files_stay_open() {
+    let (_directory, disk) = disk(8);
+    let names: Vec<_> = (0..40).map(|number| format!("{number}.log.deleted")).collect();
+    let files: Vec<_> = names.iter().map(|name| disk.create(name).unwrap()).collect();
+    let postponed: Vec<_> = names.iter().filter_map(|name| disk.remove(name).err()).collect();
+    files.iter().for_each(|file| assert_eq!(file.bytes(), Ok(0)));
+    assert!(disk.handles().open_count() <= 8);
+    drop(files);
+    for error in postponed {
+        assert_eq!(error.kind, DiskErrorKind::NoHandles);
+        disk.remove(&error.path).unwrap();
+    }
+    assert_eq!(disk.list("").unwrap(), []);
+}

@@ -1,0 +1,101 @@
+//! Unlinking the directories of deleted partitions.
+
+use std::collections::BTreeSet;
+
+use super::{Checkpoint, LogDir, LogOffsets};
+use crate::disk::{Disk, DiskError, DiskErrorKind, DiskResult, join, remove_if_there};
+use crate::error::StorageError;
+use crate::file_name::{
+    EPOCH_FILE, FAILED_NAMES_FILE, FAILED_SYNC_FILE, METADATA_FILE, OffsetFile, PartitionDirKind,
+    REBUILD_FILE, retired_dir,
+};
+
+impl LogDir {
+    /// Unlinks a directory that [`crate::Log::delete`] has renamed, with all that is in it. If it is a symbolic link, only the link
+    /// and the log's own files go.
+    pub fn remove_retired(&self, name: &str) -> Result<(), StorageError> {
+        Ok(remove_partition_dir(&*self.disk, name)?)
+    }
+
+    /// The paths of the log's own files in such a directory, for a caller that unlinks a few at a time.
+    pub fn retired_files(&self, name: &str) -> Result<Vec<String>, StorageError> {
+        Ok(own_files(&*self.disk, name)?)
+    }
+
+    /// Why [`Self::take_over`] has left directories of deleted partitions. They deserve a warning.
+    pub fn unremoved_directories(&self) -> Vec<DiskError> {
+        self.unremoved.lock().clone()
+    }
+
+    /// Finishes the deletions of an earlier process.
+    pub(super) fn remove_deleted(&self) -> Result<(), StorageError> {
+        let directories =
+            self.disk.list("")?.into_iter().filter(|entry| entry.is_dir).map(|entry| entry.name);
+        let (deleted, others): (BTreeSet<_>, _) =
+            directories.partition(|name| PartitionDirKind::parse(name) == Some(PartitionDirKind::Delete));
+        if !deleted.is_empty() {
+            self.forget_deleted(&deleted, &others)?;
+        }
+        let failures =
+            deleted.iter().filter_map(|name| remove_partition_dir(&*self.disk, name).err()).collect();
+        *self.unremoved.lock() = failures;
+        Ok(())
+    }
+
+    /// The checkpoints may still name a partition whose directory was renamed. Once that is gone, a later topic of the name would
+    /// look as if it had lost its records.
+    fn forget_deleted(
+        &self,
+        deleted: &BTreeSet<String>,
+        others: &BTreeSet<String>,
+    ) -> Result<(), StorageError> {
+        let stems: BTreeSet<_> = deleted.iter().map(|name| stem(name)).collect();
+        let mut kept = LogOffsets::default();
+        let mut is_stale = false;
+        for partition in self.remembered() {
+            if stems.contains(stem(&retired_dir(partition, 0, "delete")))
+                && !others.contains(&partition.to_string())
+            {
+                self.forget(partition);
+                is_stale = true;
+            }
+            self.keep_remembered(partition, &mut kept);
+        }
+        if !is_stale {
+            return Ok(());
+        }
+        // On a full disk this is tried again once the logs are open.
+        self.write_checkpoints(&Checkpoint::ALL, || Ok(kept))
+            .or_else(|error| error.shortage().map(drop).ok_or(error))
+    }
+}
+
+/// See [`LogDir::remove_retired`].
+pub(crate) fn remove_partition_dir(disk: &dyn Disk, name: &str) -> DiskResult<()> {
+    own_files(disk, name)?.iter().try_for_each(|path| remove_if_there(disk, path))?;
+    match disk.remove_all(name) {
+        Err(error) if error.kind == DiskErrorKind::NotFound => Ok(()),
+        removed => removed,
+    }
+}
+
+/// The newest segment comes first and the topic id last, so an interrupted removal leaves the beginning of a known log.
+fn own_files(disk: &dyn Disk, directory: &str) -> DiskResult<Vec<String>> {
+    let entries = match disk.list(directory) {
+        Err(error) if error.kind == DiskErrorKind::NotFound => return Ok(Vec::new()),
+        listed => listed?,
+    };
+    let files = entries.iter().filter(|entry| !entry.is_dir).map(|entry| entry.name.as_str());
+    let by_offset =
+        files.clone().rev().filter(|name| OffsetFile::parse(name.trim_end_matches(".tmp")).is_some());
+    let others = files.filter(|name| {
+        [FAILED_SYNC_FILE, FAILED_NAMES_FILE, REBUILD_FILE, EPOCH_FILE, METADATA_FILE]
+            .contains(&name.trim_end_matches(".tmp"))
+    });
+    Ok(by_offset.chain(others).map(|name| join(directory, name)).collect())
+}
+
+/// The topic and partition in the name of a renamed directory.
+fn stem(name: &str) -> &str {
+    name.rsplit_once('.').map_or(name, |(stem, _)| stem)
+}
