@@ -60,6 +60,8 @@ class Disk:
             self._make_image()
         self._mount()
         (self._root / 'data').mkdir()
+        # A full XFS creates no file.
+        (self._root / 'ballast').touch()
         # Inside the namespace, the mount hides this link.
         self.data.symlink_to(self._root / 'data')
         if (excess := self.free_bytes() - free_bytes) > 0:
@@ -88,7 +90,7 @@ class Disk:
                         raise
 
     def remove_ballast(self) -> None:
-        (self._root / 'ballast').unlink(missing_ok=True)
+        os.truncate(self._root / 'ballast', 0)
 
     def sync(self, *paths: pathlib.Path) -> None:
         """Writes these files or directories back, or else everything."""
