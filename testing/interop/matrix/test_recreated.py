@@ -72,11 +72,17 @@ def test_dev_loses_its_data(lab, client):
         pytest.skip('needs fencepost dev')
     node, library = lab.broker(start=False), adapter(lab, client)
     node.command = [lab.executable, 'dev', '--port', str(node.port), '--topic', f'{client}-idempotent']
-    node.start()
+
+    def run():
+        node.kill()
+        node.spawn()
+        assert node.child().stdout.readline().startswith(b'fencepost ready')
+
+    run()
     writer = Writer(library, node, client, 'idempotent')
     for _ in range(2):
         writer.check(node)
-        node.restart()
+        run()
     Writer(library, node, client, 'idempotent').write('other')
     writer.check(node, before=[b'other'])
 
