@@ -57,9 +57,9 @@ def group_metadata(node: Node, count: int) -> dict[str, float]:
     return {'after JoinGroup with 100 kB each': heap_mib(node)}
 
 
-# What grows, with its smaller size and the MiB that ten times as much may add. The journal of events keeps refusals, up to its own limit.
+# What grows, with its smaller size and the MiB that ten times as much may add.
 SUBJECTS: dict[str, tuple[Callable[[Node, int], dict[str, float]], int, float]] = {
     'retained-mib': (retained_mib, 30, 1),
-    'long-ids': (long_ids, 400, 16),
-    'group-metadata': (group_metadata, 100, 16),
+    'long-ids': (long_ids, 400, 4),
+    'group-metadata': (group_metadata, 100, 4),
 }

@@ -23,7 +23,7 @@ START_NAMES = {'port_ms': 'Process start to an open port, ms', 'commit_ms': 'Pro
                'idle_mib': 'Resident memory when idle, MiB'}
 OTHER_COMMANDS = {
     '`fencepost bench load`': 'Any of these loads, on your own cluster',
-    '`cargo xtask bench scale`': 'The cost of partitions, connections, groups, transactional ids, log size, segments and topics, at 1, 10 and 100 times the usual size, and the heap at 1 and 10 times',
+    '`cargo xtask bench scale`': 'Time and heap for partitions, connections, groups, transactional ids, log size, segments and topics, at growing sizes',
     '`cargo xtask bench security`': 'The cost of TLS and ACLs',
     '`cargo xtask bench txn`': 'Transactions of librdkafka, read-process-write, and the limit of each client',
     '`cargo xtask bench authorizer`': 'A decision among 100,000 ACLs',
