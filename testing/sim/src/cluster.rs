@@ -36,6 +36,10 @@ const STEPS_BETWEEN_VERIFICATIONS: u64 = 2_000;
 /// A key and its value.
 pub(crate) type Setting = (&'static str, &'static str);
 pub(crate) const COMPACTED: Setting = ("cleanup.policy", "compact");
+/// The disks of a run with this setting have [`DISK_BYTES`], and can be filled.
+pub(crate) const RESERVE: Setting = ("fencepost.reserve.bytes", "1048576");
+/// More than a run writes.
+pub(crate) const DISK_BYTES: u64 = 64 << 20;
 /// Sessions and heartbeats that are about twenty times shorter than in production.
 pub(crate) const GROUP_SETTINGS: [Setting; 13] = [
     ("group.initial.rebalance.delay.ms", "0"),
@@ -119,6 +123,9 @@ impl ClusterWorld {
         };
         cluster.set_jitter(jitter.clone());
         for id in BROKERS {
+            if chosen.contains(&RESERVE) {
+                cluster.disks(id).iter().for_each(|disk| disk.set_capacity(DISK_BYTES));
+            }
             cluster.node(id).step_wall_ms(rng.pick(&[0, 0, -300, 700, -60_000, 60_000]));
             cluster.set_clock_speed(id, rng.pick(&[100, 100, 90, 110]));
         }

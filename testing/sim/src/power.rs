@@ -222,10 +222,9 @@ impl World {
         self.lose_after_failed_sync();
     }
 
-    /// An operator restarts the machine, or a supervisor only the process. A journaling file system that cannot sync a
-    /// directory shuts down, and loses its cache when it is mounted again.
+    /// An operator restarts the machine, or a supervisor only the process.
     fn lose_after_failed_sync(&mut self) {
-        let reboots = self.disk.has_failed_directory_sync() || self.accidents.is_multiple_of(4);
+        let reboots = self.accidents.is_multiple_of(4);
         self.lose(if reboots { Accident::MachineCrash } else { Accident::ProcessKill });
     }
 

@@ -117,8 +117,18 @@ pub(crate) fn cache_miss_every(seed: u64) -> usize {
 impl World {
     /// A world with an empty disk and a broker that has just started on it.
     pub fn new(seed: u64, faults: Faults, settings: BrokerSettings, trace: Trace) -> Rc<RefCell<Self>> {
+        Self::on(TestDisk::new(), seed, faults, settings, trace)
+    }
+
+    /// [`Self::new`] on a given disk.
+    pub(crate) fn on(
+        disk: TestDisk,
+        seed: u64,
+        faults: Faults,
+        settings: BrokerSettings,
+        trace: Trace,
+    ) -> Rc<RefCell<Self>> {
         let (mut rng, faults) = (Rng::new(seed), faults.within(&trace.notebook().cut));
-        let disk = TestDisk::new();
         disk.seed(rng.bits());
         disk.set_now(Millis(0));
         disk.faults.miss_cache(cache_miss_every(seed));

@@ -82,6 +82,8 @@ fn every_actor_reaches_its_paths_on_one_broker() {
         "idempotent: repeats several requests",
         "retention: removes records",
         "inspector: rehearses a crash",
+        "teller: Produce KAFKA_STORAGE_ERROR",
+        "fault: full-disk",
         "fault: power-cut-mid-step",
         "fault: kill-mid-step",
     ];

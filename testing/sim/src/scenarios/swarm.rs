@@ -11,7 +11,7 @@ mod mix;
 use std::rc::Rc;
 
 use fencepost_broker::Durability;
-use fencepost_kit::Rng;
+use fencepost_kit::{Rng, TestDisk};
 
 use super::Summary;
 use super::bank::settings;
@@ -21,7 +21,7 @@ use crate::cast::ending::finish;
 use crate::cast::inspector::inspect;
 use crate::cast::reader::Bench;
 use crate::cast::stage::Stage;
-use crate::cluster::{ClusterWorld, GROUP_SETTINGS, Promise, disturb};
+use crate::cluster::{ClusterWorld, DISK_BYTES, GROUP_SETTINGS, Promise, RESERVE, disturb};
 use crate::faults::{Accident, Faults};
 use crate::trace::Trace;
 use crate::world::World;
@@ -49,7 +49,11 @@ pub fn run(seed: u64, trace: Trace, is_canary: bool) -> Summary {
     if aging.as_ref().is_some_and(|aging| aging.lives_long) {
         (faults.accident_every_steps, faults.accident_after_answer) = (0, 0);
     }
-    let world = World::new(rng.bits(), faults, settings, trace);
+    let disk = TestDisk::new();
+    if mix.settings.contains(&RESERVE) {
+        disk.set_capacity(DISK_BYTES);
+    }
+    let world = World::on(disk, rng.bits(), faults, settings, trace);
     world.borrow_mut().durability = promised;
     let (stage, bench) = (Stage::new(Handle::new(&world)), Bench::default());
 

@@ -1,4 +1,4 @@
-//! What a broker meets only with age, within the seconds of a run: retention, checkpoints, and restarts inside transactions.
+//! What a broker meets only with age, within the seconds of a run: retention, checkpoints, full disks, and restarts inside transactions.
 //!
 //! Its topic stands beside the swarm's, because deleted records could hide a torn transaction. Its choices come from a generator
 //! of their own, so they shift none of the swarm's.
@@ -10,12 +10,13 @@ use fencepost_types::TopicPartition;
 
 use super::mix::{WRITERS, teller_habits};
 use crate::actors::{Actor, Handle};
+use crate::cast::hoarder::hoard;
 use crate::cast::operator::{Duty, Operator};
 use crate::cast::reader::{self, Bench, Follower};
 use crate::cast::stage::{PARTITIONS, Stage};
 use crate::cast::teller::{self, teller};
 use crate::cast::writer::Writer;
-use crate::cluster::Setting;
+use crate::cluster::{RESERVE, Setting};
 use crate::faults::Accident;
 
 /// Separates the generator from the scenario's. With this value, the seeds that were saved without aging get none.
@@ -38,11 +39,12 @@ impl Aging {
         if rng.one_in(2) {
             return None;
         }
-        let settings = vec![
+        let mut settings = vec![
             ("log.retention.check.interval.ms", rng.pick(&["20", "100", "1000", "300000"])),
             ("log.flush.offset.checkpoint.interval.ms", rng.pick(&["30", "100"])),
             ("log.segment.delete.delay.ms", rng.pick(&["0", "100", "60000"])),
         ];
+        settings.extend((seed % 4 == 2).then_some(RESERVE));
         Some(Self { lives_long: rng.one_in(2), rng, settings })
     }
 
@@ -84,6 +86,9 @@ impl Aging {
         }
         if !stage.handle.is_cluster() {
             actors.extend(self.faults(stage));
+        }
+        if self.settings.contains(&RESERVE) {
+            actors.push(stage.cast("full-disks", hoard(stage.handle.clone(), self.rng.fork())));
         }
         actors.into_iter().flatten().collect()
     }
