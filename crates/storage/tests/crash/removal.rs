@@ -78,6 +78,23 @@ fn a_segment_goes_only_after_the_next_snapshot_is_durable() {
     }
 }
 
+/// After retention, the snapshot at the first segment's base is all that is left of the earlier producers.
+#[test]
+fn completing_a_swap_keeps_the_snapshot_at_its_base() {
+    let disk = TestDisk::new();
+    let mut log = with_outdated_snapshot(&disk);
+    log.apply_retention(at(T + 5_000)).unwrap();
+    begin_transaction(&mut log, 3);
+    log.begin_segment(at(T)).unwrap();
+    let first = "t-0/00000000000000000003.log";
+    disk.put(&format!("{first}.swap"), &disk.content(first));
+    disk.kill();
+    let log = open_log(&disk, unclean(3));
+    let open_since =
+        |id| log.producer_states().producer(ProducerId(id)).map(|it| it.current_txn_first_offset);
+    assert_eq!([1, 2].map(open_since), [Some(None), Some(Some(Offset(2)))]);
+}
+
 /// Every snapshot inside a segment goes with it, even if the directory has no room for another name.
 #[test]
 fn a_segment_goes_with_its_snapshots_on_a_full_disk() {

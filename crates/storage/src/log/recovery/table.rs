@@ -191,10 +191,13 @@ pub(crate) enum Fate {
 impl Fate {
     /// By a file's stage. `replaced` is the range of the `.swap` logs below `lowest_cleaned`, the first `.cleaned` file.
     pub(crate) fn of(file: &OffsetFile, lowest_cleaned: Option<Offset>, replaced: &Range<Offset>) -> Self {
+        let is_producer_state = matches!(file.kind, FileKind::Snapshot | FileKind::Window);
         match file.stage {
             FileStage::Deleted | FileStage::Cleaned => Self::Useless,
             FileStage::Swap if lowest_cleaned.is_some_and(|lowest| file.offset >= lowest) => Self::Abandoned,
             FileStage::Swap => Self::Replaces,
+            // It describes what lies before the replaced range, which retention may have removed.
+            FileStage::Live if is_producer_state && file.offset == replaced.start => Self::Stays,
             FileStage::Live if replaced.contains(&file.offset) => Self::Replaced,
             FileStage::Live => Self::Stays,
         }
