@@ -2,6 +2,7 @@
 
 use clap::{Args, ValueEnum};
 use fencepost_cli::{Failure, Plan, Program, Session, Spec, Table};
+use fencepost_config::is_internal;
 use fencepost_inspect::view::Partition;
 use fencepost_server::{DamagedLog, Repair, RepairKeeps, plan_repair_keeping, run_repair};
 
@@ -163,7 +164,7 @@ impl Program for RepairArguments {
         if repair.unchecked.is_empty() {
             return Ok(());
         }
-        Err(Failure::found("some logs could not be checked")
+        Err(Failure::found("some logs could not be checked or repaired")
             .hint("`fencepost help storage` explains the repair"))
     }
 }
@@ -186,6 +187,11 @@ fn settle_journals(session: &Session, repair: &Repair) -> Result<Vec<Journal>, F
         problems.iter().flatten().for_each(|problem| session.warn(problem));
         if replay.may_lack_entries {
             session.warn("if the machine has crashed, the last acknowledged records of a partition may be lost unnoticed, and a transaction may be torn");
+        }
+        for (file, bytes) in &replay.cuts {
+            session.warn(format!(
+                "{file} loses its last {bytes} bytes, which the journal shows as never acknowledged"
+            ));
         }
         for (file, reason) in &replay.skipped {
             session.warn(format!(
@@ -238,8 +244,8 @@ fn is_cut(log: &DamagedLog) -> bool {
 /// A journal's holes are in the logs once it is replayed, so only a dry run lists them as its own.
 fn losses_of(repair: &Repair) -> Vec<Loss> {
     let holes = repair.replays().flat_map(|(_, replay)| &replay.holes);
-    let holes = holes
-        .map(|(name, offsets)| (name, offsets, "the journal has them damaged, and the segment lacks them"));
+    let holes =
+        holes.map(|(name, offsets)| (name, offsets, "neither the segment nor the journal has them intact"));
     let ranges = repair.damaged.iter().flat_map(|log| {
         log.losses().ranges.iter().map(|range| (log.partition(), &range.offsets, range.problem.as_str()))
     });
@@ -297,6 +303,14 @@ impl Report {
         for Journal { directory, .. } in &self.journals {
             let verb = if session.is_dry_run() { "would replay" } else { "replayed" };
             session.note(format!("{verb} the journal of {directory}"));
+        }
+        let is_coordinators =
+            |log: &&Damaged| log.partition.rsplit_once('/').is_some_and(|(topic, _)| is_internal(topic));
+        for log in self.partitions.iter().filter(is_coordinators).filter(|log| log.first_offset.is_some()) {
+            session.warn(format!(
+                "{}: a group or transactional id whose newest record is lost returns to an earlier state",
+                log.partition
+            ));
         }
         for log in self.partitions.iter().filter(|log| log.unlisted_transactions > 0) {
             session.note(format!(

@@ -93,6 +93,7 @@ pub struct LogDir {
     /// that the other removed.
     turn: Lock<()>,
     journal: OnceLock<Arc<Journal>>,
+    journaled: Lock<BTreeMap<TopicPartition, journal::JournaledPoint>>,
     _lock: Box<dyn DiskLock>,
 }
 
@@ -142,6 +143,7 @@ impl LogDir {
             restored: Vec::new(),
             turn: Lock::new(()),
             journal: OnceLock::new(),
+            journaled: Lock::default(),
             _lock: lock,
         };
         log_dir.read_checkpoints()?;
@@ -270,10 +272,18 @@ impl LogDir {
         config: LogConfig,
         now: Now,
     ) -> Result<Log, StorageError> {
-        let recovery = self.recovery_of(&partition);
-        let mut log = Log::open(self.disk.clone(), partition, topic_id, config, recovery, now)?;
+        let recovery = self.recovery_of(&partition, topic_id);
+        let opened = Log::open(self.disk.clone(), partition.clone(), topic_id, config, recovery, now);
+        if let Err(StorageError::Corrupt { .. }) = opened {
+            self.checkpoint_journaled(&|name, id| *name == partition && id == topic_id)?;
+        }
+        let mut log = opened?;
         if !log.recovery_report().gaps.is_empty() {
-            self.record_gaps(&log)?;
+            // Recovery accepts the gaps by this entry. It must be durable before a recovery point beyond them.
+            self.update_checkpoint(Checkpoint::Cleaner, |entries| {
+                entries.remove(&partition);
+                entries.extend(log.cleaner_entry().map(|offset| (partition, offset)));
+            })?;
         }
         log.cleaner_entries = self.cleaner_entries.clone();
         log.update_high_watermark(recovery.high_watermark);
@@ -281,24 +291,29 @@ impl LogDir {
         Ok(log)
     }
 
-    /// Writes the cleaner entry by which recovery accepts the gaps of `log`, before a recovery point beyond them makes them damage.
-    fn record_gaps(&self, log: &Log) -> Result<(), StorageError> {
-        self.write_checkpoints(&[Checkpoint::Cleaner], || {
-            let text = read_text(&*self.disk, Checkpoint::Cleaner.file())?;
+    /// Changes some entries of a checkpoint durably, and leaves the others as they are on the disk.
+    fn update_checkpoint(
+        &self,
+        checkpoint: Checkpoint,
+        change: impl FnOnce(&mut BTreeMap<TopicPartition, Offset>),
+    ) -> Result<(), StorageError> {
+        self.write_checkpoints(&[checkpoint], || {
+            let copy = checkpoint_copy::read(&*self.disk, checkpoint.file())?;
+            let text = read_text(&*self.disk, checkpoint.file())?.map(|text| copy.unwrap_or(text));
             let mut offsets = LogOffsets::default();
-            offsets.cleaner_checkpoints = text.as_deref().and_then(parse_offsets).unwrap_or_default();
-            offsets.cleaner_checkpoints.remove(log.partition());
-            offsets.add(log);
+            *offsets.of_mut(checkpoint) = text.as_deref().and_then(parse_offsets).unwrap_or_default();
+            change(offsets.of_mut(checkpoint));
             Ok(offsets)
         })
     }
 
-    fn recovery_of(&self, partition: &TopicPartition) -> Recovery {
+    fn recovery_of(&self, partition: &TopicPartition, topic_id: Uuid) -> Recovery {
+        let journaled = self.journaled_point(partition, |point| point.topic_id == topic_id);
         let remembered = |checkpoint| self.offset(checkpoint, partition).unwrap_or(Offset(0));
         Recovery {
             // The metadata log is always recovered from its recovery point (storage-formats §10).
             clean: self.was_clean() && &*partition.topic != METADATA_TOPIC,
-            recovery_point: remembered(Checkpoint::RecoveryPoint),
+            recovery_point: journaled.unwrap_or(remembered(Checkpoint::RecoveryPoint)),
             log_start_offset: remembered(Checkpoint::LogStart),
             high_watermark: remembered(Checkpoint::HighWatermark),
             cleaner_checkpoint: self.offset(Checkpoint::Cleaner, partition),
@@ -307,7 +322,15 @@ impl LogDir {
 
     /// A partition's checkpointed offset as read at startup.
     pub fn offset(&self, checkpoint: Checkpoint, partition: &TopicPartition) -> Option<Offset> {
-        self.checkpoints.get(&checkpoint)?.get(partition).copied().filter(|_| !self.is_forgotten(partition))
+        let raised = self.journaled_point(partition, |point| {
+            point.is_checkpointed && checkpoint == Checkpoint::RecoveryPoint
+        });
+        raised.or(self
+            .checkpoints
+            .get(&checkpoint)?
+            .get(partition)
+            .copied()
+            .filter(|_| !self.is_forgotten(partition)))
     }
 
     /// Copies a partition's startup checkpoints into `offsets`. A log that cannot be opened needs them again at the

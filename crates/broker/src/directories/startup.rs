@@ -191,6 +191,9 @@ pub(crate) fn report_replay(directory: &str, replay: &JournalReplay) {
     for (file, bytes) in &replay.cuts {
         tracing::warn!(directory, file, bytes, "truncated the end of a log, which was never acknowledged");
     }
+    for (partition, offsets) in &replay.holes {
+        tracing::error!(directory, %partition, from = %offsets.start, to = %offsets.end, "acknowledged offsets are in neither their segment nor the journal");
+    }
     for (file, reason) in &replay.omitted_cuts {
         tracing::warn!(
             directory,

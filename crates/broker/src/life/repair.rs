@@ -11,7 +11,7 @@ use fencepost_storage::{
     ExpectedLog, JournalReplay, LogConfig, LogDir, Losses, Salvage, StorageError, for_each_intact_batch,
 };
 use fencepost_transaction::{TransactionRecord, TransactionState};
-use fencepost_types::{Now, ProducerEpoch, ProducerId, TopicPartition};
+use fencepost_types::{Now, ProducerEpoch, ProducerId, TopicPartition, TransactionVersion};
 
 use crate::cluster::metadata_log::{CheckedLog, format};
 use crate::cluster::observer::last_image;
@@ -33,6 +33,7 @@ pub struct Repair {
     /// The transactional ids of the producers that a cut touches, as far as this broker has them.
     pub transactional_ids: BTreeMap<ProducerId, Arc<str>>,
     directories: Vec<Directory>,
+    image: Image,
 }
 
 /// What the repair of a log keeps.
@@ -142,7 +143,7 @@ impl Repair {
             }
         }
         repair.find_transactional_ids();
-        Ok(repair)
+        Ok(Self { image, ..repair })
     }
 
     /// The directories in which a crash has left a journal, each with that journal's damage, if it has any.
@@ -159,13 +160,19 @@ impl Repair {
     ///
     /// Errors: as for [`Self::run`].
     pub fn replay_journals(self) -> Result<(), StartError> {
-        for Directory { path, log_dir, journal, .. } in self.directories {
-            let Some(mut journal) = journal else { continue };
+        let is_current =
+            |name: &TopicPartition, id| self.image.topic_by_name(&name.topic).is_some_and(|it| it.id == id);
+        for Directory { path, log_dir, .. } in self.directories.into_iter().filter(|it| it.journal.is_some())
+        {
             let failed = |error: StorageError| StartError::Directory {
                 path: path.clone(),
                 problem: error.to_string(),
             };
+            // This may bring back the name of a directory that the journal has records for.
+            log_dir.rewrite_after_failed_syncs().map_err(failed)?;
+            let Some(mut journal) = log_dir.plan_replay().map_err(failed)? else { continue };
             log_dir.replay(&mut journal).map_err(failed)?;
+            log_dir.checkpoint_journaled(&is_current).map_err(failed)?;
             report_replay(&path, &journal);
         }
         Ok(())
@@ -220,6 +227,7 @@ impl Repair {
             checked: 0,
             transactional_ids: BTreeMap::new(),
             directories,
+            image: Image::default(),
         })
     }
 
@@ -256,11 +264,7 @@ impl Repair {
             let planned = if cuts {
                 home.log_dir.plan_salvage(expected, &mut visit_cut)
             } else {
-                home.log_dir.plan_patching(
-                    expected,
-                    &|id, epoch| self.has_only_committed(id, epoch),
-                    &mut visit_cut,
-                )
+                home.log_dir.plan_patching(expected, &|id, epoch| self.only_committed(id, epoch))
             };
             match planned {
                 Ok(None) => {}
@@ -293,21 +297,25 @@ impl Repair {
         self.transactional_ids = ids;
     }
 
-    /// Whether this broker's coordinators have a commit, and no abort, that may be of a producer's records at `epoch`.
-    fn has_only_committed(&self, producer_id: ProducerId, epoch: ProducerEpoch) -> bool {
-        // The end of a transaction may raise the epoch.
-        let epochs = epoch.0..=epoch.0.saturating_add(1);
-        let (mut has_committed, mut has_aborted) = (false, false);
+    /// The protocol of a commit in this broker's coordinators that may be of a producer's records at `epoch`, unless an abort may
+    /// be too.
+    fn only_committed(&self, producer_id: ProducerId, epoch: ProducerEpoch) -> Option<TransactionVersion> {
+        use TransactionState::{CompleteAbort, CompleteCommit, PrepareAbort, PrepareCommit};
+        let (mut commit, mut has_aborted) = (None, false);
         let is_read = self.read_transaction_logs(&mut |record| {
-            let Some(txn) = record.value.map(|value| value.txn) else { return };
-            if txn.producer_id == producer_id && epochs.contains(&txn.producer_epoch.0) {
-                has_committed |=
-                    matches!(txn.state, TransactionState::PrepareCommit | TransactionState::CompleteCommit);
-                has_aborted |=
-                    matches!(txn.state, TransactionState::PrepareAbort | TransactionState::CompleteAbort);
+            let Some(txn) = record.value.map(|it| it.txn).filter(|it| it.producer_id == producer_id) else {
+                return;
+            };
+            // Under version 2 every end raises the epoch. Before that, only an abort that fences does.
+            let rise = i32::from(txn.producer_epoch.0) - i32::from(epoch.0);
+            let usual_rise = i32::from(txn.client_transaction_version == TransactionVersion::V2);
+            if matches!(txn.state, PrepareCommit | CompleteCommit) && rise == usual_rise {
+                commit = Some(txn.client_transaction_version);
             }
+            has_aborted |=
+                matches!(txn.state, PrepareAbort | CompleteAbort) && (usual_rise..=1).contains(&rise);
         });
-        is_read && has_committed && !has_aborted
+        commit.filter(|_| is_read && !has_aborted)
     }
 
     /// Returns whether all could be read.

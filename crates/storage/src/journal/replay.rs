@@ -4,15 +4,16 @@
 //! ring.rs: the entries ─► survey.rs: the segments beside them ─► verdict.rs: whose are they? ─► the plan ─► run
 //! ```
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
-use fencepost_types::{Offset, TopicPartition};
+use fencepost_types::{Offset, TopicPartition, Uuid};
 
 use super::format::{JOURNAL_FILE, JOURNALED_FILE};
 use super::ring::{Contents, Run};
 use super::survey::{Checkpointed, Compared, LogFiles};
 use super::verdict::Verdict;
-use crate::disk::{Disk, DiskErrorKind, DiskResult, join, open_if_there, remove_if_there};
+use crate::disk::{Disk, DiskErrorKind, DiskResult, join, open_if_there, parent, remove_if_there};
 use crate::error::StorageError;
 use crate::file_name::CLEAN_SHUTDOWN;
 
@@ -38,6 +39,8 @@ pub struct JournalReplay {
     pub omitted_cuts: Vec<(String, &'static str)>,
     /// The segments that differ from the journal and are left as they are, and why.
     pub skipped: Vec<(String, &'static str)>,
+    /// How far each log is durable after the replay, with its topic id.
+    pub(crate) recovery_points: BTreeMap<TopicPartition, (Uuid, Offset)>,
     /// Each with the position at which it is cut.
     segments: Vec<(Compared, Option<u64>)>,
 }
@@ -64,9 +67,6 @@ impl JournalReplay {
                 Some(log) => log,
                 None => LogFiles::read(disk, root, partition.clone(), checkpointed(&partition))?,
             };
-            if journaled.last.is_some() && log.has_lost(topic_id, base) {
-                replay.skipped.push((log.path_of(base), "its file is missing"));
-            }
             compared.extend(log.compare(disk, (topic_id, base), journaled, breaks)?);
             previous = Some(log);
         }
@@ -104,6 +104,9 @@ impl JournalReplay {
             }
             self.restored_bytes += findings.missing_bytes;
             self.holes.extend(segment.holes.iter().map(|hole| (partition.clone(), hole.clone())));
+            if verdict != Verdict::Foreign {
+                self.recovery_points.insert(partition.clone(), (segment.topic_id, segment.recovery_point));
+            }
             self.segments.push((segment, cut_at));
         }
     }
@@ -140,7 +143,11 @@ impl JournalReplay {
             remove_if_there(disk, CLEAN_SHUTDOWN)?;
             disk.sync_dir("")?;
         }
-        for (Compared { file, runs, .. }, cut_at) in std::mem::take(&mut self.segments) {
+        for (Compared { path, runs, .. }, cut_at) in std::mem::take(&mut self.segments) {
+            let file = match open_if_there(disk, &path)? {
+                Some(file) => file,
+                None => disk.create(&path).and_then(|file| disk.sync_dir(parent(&path)).map(|()| file))?,
+            };
             cut_at.map_or(Ok(()), |end| file.truncate(end))?;
             // Rewrite even the bytes that match. After a failed sync and a kill, they may exist only in the page cache.
             runs.iter().try_for_each(|run| file.write_at(run.position, &[&run.bytes]))?;
@@ -153,7 +160,7 @@ impl JournalReplay {
     pub(crate) fn finish(&self, disk: &dyn Disk) -> DiskResult<()> {
         remove_if_there(disk, JOURNALED_FILE)?;
         disk.sync_dir("")?;
-        let is_kept = self.damage.is_some() || !self.skipped.is_empty();
+        let is_kept = self.damage.is_some() || !self.skipped.is_empty() || !self.holes.is_empty();
         match if is_kept { disk.rename(JOURNAL_FILE, KEPT_FILE) } else { disk.remove(JOURNAL_FILE) } {
             Err(error) if error.kind == DiskErrorKind::NotFound => Ok(()),
             removed => removed.and_then(|()| disk.sync_dir("")),

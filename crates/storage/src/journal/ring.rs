@@ -65,7 +65,7 @@ impl Contents {
             }
         };
         let ring = Ring::read(file, capacity)?;
-        let (live, beyond) = ring.live();
+        let (live, beyond) = ring.live()?;
         let mut first = live.start;
         while first < live.end {
             let begins_group = |number: &u64| ring.label(*number).is_some_and(|label| label.index == 0);
@@ -129,6 +129,7 @@ impl Contents {
     }
 
     fn add(&mut self, name: SegmentName<'_>, write: Write, bytes: &[u8], is_suspect: bool) -> Option<()> {
+        (is_suspect || (0..=OFFSET_MAX).contains(&write.end_offset.0)).then_some(())?;
         let journaled = self.segments.entry(key(name)?).or_default();
         let Write { position, end_offset, .. } = write;
         match journaled.runs.last_mut().filter(|run| run.end() == position && !run.is_suspect && !is_suspect)
@@ -215,7 +216,7 @@ impl<'a> Ring<'a> {
     }
 
     /// The sectors from the tail to the end of the last group that may have been acknowledged, and why more may be lost.
-    fn live(&self) -> (Range<u64>, Option<String>) {
+    fn live(&self) -> DiskResult<(Range<u64>, Option<String>)> {
         let labels = self.slots.iter().filter_map(|slot| match slot {
             Slot::Intact(label) => Some(*label),
             Slot::Damaged(_) | Slot::Unwritten => None,
@@ -236,7 +237,23 @@ impl<'a> Ring<'a> {
         }
         let start = tail.max(end.saturating_sub(self.capacity.min(count.saturating_mul(2))));
         let is_short = start > tail || newest.is_some_and(|newest| count < u64::from(newest.allocated));
-        (start..end, is_short.then(|| "the file was cut short".to_owned()))
+        let mut beyond = is_short.then(|| "the file was cut short".to_owned());
+        // The file may have grown beyond these slots without a sync.
+        let allocated = newest.map_or(1, |newest| u64::from(newest.allocated));
+        for number in end..=newest.map_or(1, |newest| newest.number + 1) {
+            if format::slot_of(number, self.capacity) <= allocated && self.is_garbage(number)? {
+                beyond.get_or_insert(self.damage_at(number));
+            }
+        }
+        Ok((start..end, beyond))
+    }
+
+    /// Whether no write, whole or torn, can have left what is in the slot of `number`.
+    fn is_garbage(&self, number: u64) -> DiskResult<bool> {
+        let sector = self.file.read(self.position(number), SECTOR_BYTES)?;
+        let possible = [number, number.saturating_sub(self.capacity), 0].map(u64::to_be_bytes);
+        let is_possible = |it: &[u8; 8]| sector.starts_with(it) || sector.ends_with(it);
+        Ok(self.slot(number) == Slot::Unwritten && !possible.iter().any(is_possible))
     }
 
     /// The end of the group that begins at `first`, if all its sectors are intact.

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 use std::ops::Range;
-use std::sync::Arc;
 
 use fencepost_records::BatchHeader;
 use fencepost_types::{LeaderEpoch, Offset, TopicPartition, Uuid};
@@ -11,6 +10,7 @@ use super::ring::{Journaled, Run, end_of_batches};
 use super::verdict::Findings;
 use crate::disk::{Disk, DiskErrorKind, DiskFile, DiskResult, join, read_text};
 use crate::file_name::{EPOCH_FILE, FileKind, FileStage, METADATA_FILE, OffsetFile, offset_file};
+use crate::memory_disk::MemoryDisk;
 use crate::scan::{PlacedBatch, Scan};
 use crate::text_file::{parse_epochs, parse_partition_metadata};
 
@@ -39,9 +39,11 @@ pub(super) struct LogFiles {
 pub(super) struct Compared {
     pub(super) partition: TopicPartition,
     pub(super) path: String,
-    pub(super) file: Arc<dyn DiskFile>,
+    pub(super) topic_id: Uuid,
+    /// An append is journaled only if all before it is durable or journaled, so the entries are as good as this checkpoint.
+    pub(super) recovery_point: Offset,
     pub(super) runs: Vec<Run>,
-    /// The offsets that neither the segment nor a damaged journal has intact.
+    /// The offsets that neither the segment nor the journal has intact.
     pub(super) holes: Vec<Range<Offset>>,
     pub(super) findings: Findings,
 }
@@ -77,15 +79,6 @@ impl LogFiles {
         })
     }
 
-    pub(super) fn path_of(&self, base: Offset) -> String {
-        join(&self.directory, &offset_file(base, FileKind::Log))
-    }
-
-    /// Whether a segment is gone that retention cannot have removed, because only earlier ones are left.
-    pub(super) fn has_lost(&self, topic_id: Uuid, base: Offset) -> bool {
-        self.topic_id == Some(topic_id) && self.segments.last().is_some_and(|last| *last < base)
-    }
-
     /// `None` if the segment or its topic is gone. `breaks` counts the places at which the journal may have lost entries.
     pub(super) fn compare(
         &self,
@@ -94,14 +87,23 @@ impl LogFiles {
         mut journaled: Journaled,
         breaks: u64,
     ) -> DiskResult<Option<Compared>> {
-        if !self.segments.contains(&base) || self.topic_id.is_some_and(|found| found != topic_id) {
+        // Retention cannot have removed a segment without leaving a later one.
+        let is_lost =
+            self.topic_id.is_some() && journaled.last.is_some() && self.segments.last() < Some(&base);
+        if !(is_lost || self.segments.contains(&base)) || self.topic_id.is_some_and(|found| found != topic_id)
+        {
             return Ok(None);
         }
-        let path = self.path_of(base);
-        let file = disk.open(&path)?;
-        let holes = if breaks > 0 { find_holes(&*file, base, &mut journaled.runs)? } else { Vec::new() };
-        let mut findings = compare_bytes(&*file, &journaled)?;
-        findings.is_short &= holes.is_empty();
+        let path = join(&self.directory, &offset_file(base, FileKind::Log));
+        let file = if is_lost { MemoryDisk::new().create("empty")? } else { disk.open(&path)? };
+        let (mut findings, mut holes) = (compare_bytes(&*file, &journaled)?, Vec::new());
+        if breaks > 0 || findings.is_short {
+            holes = find_holes(&*file, base, &mut journaled.runs)?;
+            findings = compare_bytes(&*file, &journaled)?;
+        }
+        // A recovery point at the very end would vouch for the indexes too, once the segment is rolled.
+        let last_offset = journaled.last.map_or(Offset(0), |last| last.end_offset.plus(-1));
+        let recovery_point = holes.last().map_or(last_offset, |hole| hole.end.max(last_offset));
         findings.may_lack_entries = journaled.breaks < breaks;
         findings.lacks_topic_id = self.topic_id.is_none();
         findings.had_durable_data = self.checkpointed.recovery_point > Some(Offset(0));
@@ -118,7 +120,8 @@ impl LogFiles {
         Ok(Some(Compared {
             partition: self.partition.clone(),
             path,
-            file,
+            topic_id,
+            recovery_point,
             runs: journaled.runs,
             holes,
             findings,
@@ -169,7 +172,7 @@ fn has_later_batch(
     Ok(false)
 }
 
-/// Finds what the segment lacks between the runs of a damaged journal. A suspect run stays only if it begins just where the
+/// Finds what the segment lacks before and between the runs. A suspect run stays only if it begins just where the
 /// segment's intact batches end. It stays even with a wrong checksum, because the repair of the log learns from its header.
 fn find_holes(file: &dyn DiskFile, base: Offset, runs: &mut Vec<Run>) -> DiskResult<Vec<Range<Offset>>> {
     confirm_by_successors(runs);

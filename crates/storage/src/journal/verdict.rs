@@ -70,7 +70,7 @@ impl Verdict {
             Some("it seems to have been compacted since the crash")
         } else if it.lacks_topic_id && (!it.had_durable_data || it.has_other_bytes) {
             Some("its topic id is unreadable")
-        } else if it.is_short {
+        } else if it.is_short && self != Self::Own {
             Some("it ends before the journal's records begin")
         } else {
             None

@@ -30,6 +30,16 @@ impl Log {
         }
     }
 
+    /// Changes that entry so that recovery accepts a gap that ends at `gap_end`, although no cleaner has left it.
+    pub(super) fn accept_gap(&mut self, gap_end: Offset) {
+        if !self.config.cleanup_policy.compact {
+            self.cleaner_checkpoint = self.cleaner_checkpoint.max(Some(gap_end));
+        } else if self.cleaner_checkpoint < Some(gap_end) {
+            self.cleaner_checkpoint = None;
+            self.unrecorded_gap_end = self.unrecorded_gap_end.max(Some(gap_end));
+        }
+    }
+
     /// Makes the active segment durable before the next one exists, if recovery would take its lost end for a cleaner's gap.
     /// The durable end stays, because requests wait for the sync round that moves it.
     pub(super) fn sync_before_roll(&self) -> DiskResult<()> {

@@ -76,6 +76,7 @@ use sync::{SyncState, SyncStep};
 pub(crate) use crate::file_name::{EPOCH_FILE, METADATA_FILE};
 pub(crate) use cleaner_entry::CleanerEntries;
 pub(crate) use journaling::BeforeReplacement;
+pub(crate) use salvage::TrailingFillers;
 pub(crate) use snapshots::read_snapshot;
 
 /// The log of one partition. See the crate documentation.

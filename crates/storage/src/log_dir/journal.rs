@@ -2,11 +2,21 @@
 
 use std::sync::Arc;
 
+use fencepost_types::{Offset, TopicPartition, Uuid};
+
 use super::{Checkpoint, LogDir, METADATA_TOPIC};
 use crate::error::StorageError;
 use crate::journal::{Checkpointed, Journal, JournalReplay};
 use crate::log::Log;
 use crate::rewrite::renew_names;
+
+/// How far the journal of an earlier process shows a log to be durable.
+#[derive(Debug)]
+pub(super) struct JournaledPoint {
+    pub(super) topic_id: Uuid,
+    offset: Offset,
+    pub(super) is_checkpointed: bool,
+}
 
 impl LogDir {
     /// What the journal of an earlier process holds for the segments; `None` without one. Changes nothing.
@@ -20,7 +30,14 @@ impl LogDir {
             recovery_point: self.offset(Checkpoint::RecoveryPoint, partition),
             clean_end: self.offset(Checkpoint::Cleaner, partition),
         };
-        JournalReplay::plan(&*self.disk, "", self.was_clean(), &checkpointed)
+        let plan = JournalReplay::plan(&*self.disk, "", self.was_clean(), &checkpointed)?;
+        for (partition, &(topic_id, offset)) in plan.iter().flat_map(|plan| &plan.recovery_points) {
+            if offset > checkpointed(partition).recovery_point.unwrap_or(Offset(0)) {
+                let point = JournaledPoint { topic_id, offset, is_checkpointed: false };
+                self.journaled.lock().insert(partition.clone(), point);
+            }
+        }
+        Ok(plan)
     }
 
     /// Carries out a plan, even that of a damaged journal, and leaves only Kafka's files in use. After a plan with damage or a
@@ -29,16 +46,41 @@ impl LogDir {
     /// Errors: the disk fails or is full. Nothing is lost then, and a new plan continues the work.
     pub fn replay(&self, plan: &mut JournalReplay) -> Result<(), StorageError> {
         plan.restore(&*self.disk)?;
-        if !plan.holes.is_empty() {
-            // Above the recovery point a hole would pass for a torn tail, and all that follows it would be cut.
-            let mut points = self.checkpoints[&Checkpoint::RecoveryPoint].clone();
-            for (partition, hole) in &plan.holes {
-                let point = points.entry(partition.clone()).or_default();
-                *point = hole.end.max(*point);
-            }
-            self.write_checkpoint(Checkpoint::RecoveryPoint, || points)?;
-        }
+        self.checkpoint_journaled(&|partition, _| {
+            plan.holes.iter().any(|(damaged, _)| damaged == partition)
+        })?;
         Ok(plan.finish(&*self.disk)?)
+    }
+
+    /// Makes recovery points of what the [planned](Self::plan_replay) journal shows to be durable, so that damage there does not
+    /// pass for a torn tail once the journal is gone. `is_wanted` gets each log's topic id, and must refuse that of a deleted topic.
+    ///
+    /// Errors: the disk fails or is full.
+    pub fn checkpoint_journaled(
+        &self,
+        is_wanted: &dyn Fn(&TopicPartition, Uuid) -> bool,
+    ) -> Result<(), StorageError> {
+        let mut raised = Vec::new();
+        for (partition, point) in
+            self.journaled.lock().iter_mut().filter(|(name, it)| is_wanted(name, it.topic_id))
+        {
+            point.is_checkpointed = true;
+            raised.push((partition.clone(), point.offset));
+        }
+        if raised.is_empty() {
+            return Ok(());
+        }
+        self.update_checkpoint(Checkpoint::RecoveryPoint, |points| points.extend(raised))
+    }
+
+    /// The recovery point that the journal shows for `partition`, if it is above the checkpoint and `counts`.
+    pub(super) fn journaled_point(
+        &self,
+        partition: &TopicPartition,
+        counts: impl Fn(&JournaledPoint) -> bool,
+    ) -> Option<Offset> {
+        let offset = self.journaled.lock().get(partition).filter(|point| counts(point))?.offset;
+        (!self.is_forgotten(partition)).then_some(offset)
     }
 
     /// Plans and carries out the replay of an intact journal. [`Self::take_over`] does this too, without a report.

@@ -16,7 +16,7 @@ use fencepost_storage::{
 };
 use fencepost_types::{
     BrokerId, CoordinatorEpoch, LeaderEpoch, Millis, Offset, ProducerEpoch, ProducerId, TransactionResult,
-    Uuid,
+    TransactionVersion, Uuid,
 };
 
 const T: i64 = 1_700_000_000_000;
@@ -32,6 +32,8 @@ struct Stopped {
     disk: TestDisk,
     config: LogConfig,
     written: Vec<Batch>,
+    /// What the coordinator's log shows of any transaction.
+    coordinator_commit: Option<TransactionVersion>,
 }
 
 impl Stopped {
@@ -52,7 +54,8 @@ impl Stopped {
     fn filled(is_compacted: bool, log_start: i64, fill: impl FnOnce(&mut Log)) -> Self {
         let mut config = LogConfig { segment_bytes: 400, ..LogConfig::default() };
         config.cleanup_policy.compact = is_compacted;
-        let mut stopped = Self { disk: TestDisk::new(), config, written: Vec::new() };
+        let mut stopped =
+            Self { disk: TestDisk::new(), config, written: Vec::new(), coordinator_commit: None };
         let (log_dir, mut log) = stopped.open().unwrap();
         fill(&mut log);
         log.update_high_watermark(Offset(END));

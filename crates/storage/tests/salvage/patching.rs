@@ -21,7 +21,7 @@ impl Stopped {
 
     fn try_patch(&self, unique: u128) -> Result<Option<Losses>, StorageError> {
         let mut log_dir = self.look()?;
-        let Some(salvage) = log_dir.plan_patching(self.expected(), &|_, _| false, &mut |_| {})? else {
+        let Some(salvage) = log_dir.plan_patching(self.expected(), &|_, _| self.coordinator_commit)? else {
             return Ok(None);
         };
         log_dir.take_over()?;
@@ -40,6 +40,13 @@ impl Stopped {
         assert_eq!(log.log_end_offset(), losses.next_offset);
         let served = read_all(&log);
         assert_eq!(log.aborted_transactions_in(Offset(0), Offset(END)), aborted(&served));
+        for base in bases(&self.disk, NAME) {
+            let last = batches_of(&self.disk, &segment(base)).pop();
+            assert!(
+                last.is_none_or(|last| last.header().record_count > 0 || served.last() == Some(&last)),
+                "{base}"
+            );
+        }
         let stays = |batch: &&Batch| {
             let offset = batch.base_offset();
             offset < losses.next_offset && !losses.ranges.iter().any(|range| range.offsets.contains(&offset))
@@ -155,8 +162,12 @@ fn a_lost_marker_commits_no_aborted_record() {
             let stopped = Stopped::interleaved(false);
             (first..first + count).for_each(|offset| stopped.zero(offset));
             removed.iter().for_each(|ending| stopped.remove_all(ending));
+            if let Err(error) = stopped.look().unwrap().plan_patching(stopped.expected(), &|_, _| None) {
+                assert!(error.to_string().contains("--keep prefix") && !removed.is_empty(), "{error}");
+                continue;
+            }
             let losses = stopped.patch();
-            assert!(losses.next_offset == Offset(END) || !removed.is_empty(), "{losses:?}");
+            assert_eq!(losses.next_offset, Offset(END));
             effects.extend(losses.transactions.iter().map(|txn| (txn.effect, txn.marker)));
         }
     }
@@ -213,4 +224,36 @@ fn an_interrupted_patching_can_be_repeated() {
             break;
         }
     }
+}
+
+/// Compaction leaves only a later commit of the epoch with the coordinator, and a power cut has taken the index entry.
+#[test]
+fn an_unsynced_index_proves_no_commit() {
+    for is_emptied in [false, true] {
+        let stopped = Stopped { coordinator_commit: Some(TransactionVersion::V1), ..Stopped::new() };
+        (30..34).for_each(|byte| stopped.flip(END - 1, byte, 0x55));
+        ["cleanshutdown", "recovery-point-offset-checkpoint", "20.txnindex"]
+            .into_iter()
+            .for_each(|it| stopped.remove_all(it));
+        if is_emptied {
+            stopped.disk.put("t-0/00000000000000000020.txnindex", b"");
+        }
+        assert_eq!(stopped.patch().transactions[0].effect, Some(TxnEffect::AbortedInDoubt));
+    }
+}
+
+/// Garbage takes no neighbor with it, invents no offsets, and hides no transaction from the report.
+#[test]
+fn garbage_costs_only_its_batches() {
+    let stopped = Stopped::new();
+    for (offset, bytes) in [(6, 0..61), (8, 0..61), (END - 1, 20..78)] {
+        bytes.for_each(|byte| stopped.flip(offset, byte, 0x5a ^ byte as u8));
+    }
+    let losses = stopped.patch();
+    assert_eq!(ranges(&losses), [(6, 7), (8, 9), (END - 1, END)]);
+    let first = losses.transactions[0];
+    assert_eq!(
+        (first.producer_id.0, first.first_offset.0, first.effect),
+        (2, 6, Some(TxnEffect::LosesRecords))
+    );
 }

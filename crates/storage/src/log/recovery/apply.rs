@@ -68,15 +68,12 @@ impl Log {
         self.report.gaps.clone_from(&plan.lost);
         self.report.checkpoint_beyond_end =
             (plan.ending == Ending::WrongRecoveryPoint).then_some(recovery.recovery_point);
-        let is_compacted = self.config.cleanup_policy.compact;
-        self.cleaner_checkpoint = match plan.lost.last() {
-            None => recovery.cleaner_checkpoint,
-            // A checkpoint at the gap would make the cleaner skip the keys below it. Without one, every gap is accepted.
-            Some(_) if is_compacted => None,
-            Some((_, gap_end)) => Some(*gap_end),
-        };
-        self.unrecorded_gap_end =
-            plan.last_gap_end.filter(|_| is_compacted && self.cleaner_checkpoint.is_none());
+        self.cleaner_checkpoint = recovery.cleaner_checkpoint;
+        if let Some(gap_end) =
+            plan.last_gap_end.filter(|_| !plan.lost.is_empty() || self.config.cleanup_policy.compact)
+        {
+            self.accept_gap(gap_end);
+        }
         Ok(())
     }
 

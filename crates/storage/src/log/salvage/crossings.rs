@@ -1,16 +1,18 @@
 //! Follows the transactions of a log across its holes, and collects the [`Evidence`] about each.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use fencepost_partition::{ABORTED_TXN_BYTES, AbortedTxn, BatchContent, BatchFacts, ProducerStates};
-use fencepost_types::{CoordinatorEpoch, Millis, Offset, ProducerEpoch, ProducerId, TransactionResult};
+use fencepost_types::{
+    CoordinatorEpoch, Millis, Offset, ProducerEpoch, ProducerId, Sequence, TransactionResult,
+};
 
 use super::markers::Evidence;
 use super::mend::Remains;
 use super::survey::{Hole, Rules, Survey};
-use crate::disk::{Disk, DiskResult, join, open_if_there, read_whole};
-use crate::file_name::{FileKind, FileStage, offset_file};
+use crate::disk::{Disk, DiskResult, join, read_whole};
+use crate::file_name::{FileKind, FileStage};
 use crate::log::read_snapshot;
 use crate::scan::{Scan, facts_of};
 
@@ -39,6 +41,8 @@ struct Replay {
     crossings: Vec<Crossing>,
     /// The indexes of the crossings that await their producer's next marker.
     waiting: BTreeMap<ProducerId, Vec<usize>>,
+    /// The start of the last hole with unknown content, and the producers that have written since.
+    last_unknown: Option<(Offset, BTreeSet<ProducerId>)>,
 }
 
 /// `remains` has one entry for each hole.
@@ -87,7 +91,7 @@ impl Replay {
                 break;
             }
         }
-        Ok(Self { producers, crossings: Vec::new(), waiting: BTreeMap::new() })
+        Ok(Self { producers, crossings: Vec::new(), waiting: BTreeMap::new(), last_unknown: None })
     }
 
     fn take(&mut self, facts: &BatchFacts) {
@@ -96,6 +100,15 @@ impl Replay {
             BatchContent::Marker(marker) => Some(marker.result),
             BatchContent::OtherControl => return,
         };
+        if let Some((start, seen)) = &mut self.last_unknown
+            && facts.is_transactional
+            && seen.insert(facts.producer_id)
+            && let start = *start
+            && self.lacks_beginning(facts)
+        {
+            let crossing = self.crossing(facts.producer_id, start);
+            crossing.records = crossing.records.max(1);
+        }
         for at in self.waiting.get(&facts.producer_id).into_iter().flatten() {
             self.crossings[*at].take(facts, marker);
         }
@@ -106,24 +119,36 @@ impl Replay {
         self.producers.on_high_watermark(facts.next_offset());
     }
 
+    /// Whether a transactional batch continues a transaction of which nothing was seen.
+    fn lacks_beginning(&self, facts: &BatchFacts) -> bool {
+        let entry = self.producers.producer(facts.producer_id);
+        let last =
+            entry.filter(|it| it.producer_epoch == facts.producer_epoch).and_then(|it| it.batches.last());
+        let is_next =
+            [Some(Sequence(0)), last.map(|it| it.last_sequence.next())].contains(&Some(facts.base_sequence));
+        entry.is_none_or(|it| it.current_txn_first_offset.is_none()) && !is_next
+    }
+
     fn take_hole(&mut self, index: usize, hole: &Hole, remains: &Remains) {
         match remains {
             Remains::Mended(batches) => batches.iter().for_each(|batch| self.take(&facts_of(batch))),
             Remains::Records(headers) => {
                 for header in headers.iter().filter(|header| header.is_transactional()) {
                     let records = i64::from(header.record_count).clamp(1, hole.offset_count());
-                    self.crossing(header.producer_id, hole).records += records as u64;
+                    self.crossing(header.producer_id, hole.offsets.start).records += records as u64;
                 }
             }
             Remains::Unknown => {
+                self.last_unknown = Some((hole.offsets.start, BTreeSet::new()));
                 let open: Vec<_> = self.producers.open_producers().collect();
-                open.into_iter().for_each(|producer_id| self.crossing(producer_id, hole).holes.push(index));
+                open.into_iter()
+                    .for_each(|producer_id| self.crossing(producer_id, hole.offsets.start).holes.push(index));
             }
         }
     }
 
     /// The crossing that this producer is in, or a new one.
-    fn crossing(&mut self, producer_id: ProducerId, hole: &Hole) -> &mut Crossing {
+    fn crossing(&mut self, producer_id: ProducerId, hole_start: Offset) -> &mut Crossing {
         let waiting = self.waiting.entry(producer_id).or_default();
         let current = waiting.last().copied().filter(|at| self.crossings[*at].successor.is_none());
         let at = current.unwrap_or(self.crossings.len());
@@ -135,7 +160,7 @@ impl Replay {
                 producer_epoch: entry.map_or(ProducerEpoch(0), |it| it.producer_epoch),
                 coordinator_epoch: CoordinatorEpoch(entry.map_or(0, |it| it.coordinator_epoch.0.max(0))),
                 timestamp: entry.map_or(Millis::NONE, |it| it.last_timestamp),
-                first_offset: entry.and_then(|it| it.current_txn_first_offset).unwrap_or(hole.offsets.start),
+                first_offset: entry.and_then(|it| it.current_txn_first_offset).unwrap_or(hole_start),
                 holes: Vec::new(),
                 records: 0,
                 evidence: Evidence::default(),
@@ -211,8 +236,7 @@ fn ask_transaction_indexes(
     }
     let is_covered = |hole: &Hole| {
         let last_abort = last_aborts.get(&rules.files.segments[hole.segment].base_offset);
-        let segment_end = rules.files.next_base(hole.segment).unwrap_or(survey.end_offset);
-        let was_synced = segment_end <= rules.table.recovery.recovery_point;
+        let was_synced = hole.has_synced_indexes(rules, survey);
         hole.is_within_file(rules) && last_abort.is_some_and(|last| was_synced || *last >= hole.offsets.end)
     };
     for crossing in crossings {
@@ -251,9 +275,26 @@ impl Hole {
             || (!self.bytes.is_empty() && self.offset_count() == 1)
     }
 
-    /// Whether an abort in it would most likely have left an index entry: its segment's other indexes are there.
-    pub(super) fn has_indexes(&self, disk: &dyn Disk, rules: Rules<'_>) -> DiskResult<bool> {
-        let name = offset_file(rules.files.segments[self.segment].base_offset, FileKind::TimeIndex);
-        Ok(self.is_within_file(rules) && open_if_there(disk, &join(rules.directory, &name))?.is_some())
+    /// The recovery point covers the active segment's indexes only if the log was closed or recovered there, which leaves a snapshot.
+    fn has_synced_indexes(&self, rules: Rules<'_>, survey: &Survey) -> bool {
+        let recovery = rules.table.recovery;
+        let settled_end =
+            || rules.files.snapshots().contains(&survey.end_offset).then_some(survey.end_offset);
+        recovery.clean
+            || rules
+                .files
+                .next_base(self.segment)
+                .or_else(settled_end)
+                .is_some_and(|end| end <= recovery.recovery_point)
+    }
+
+    /// Whether its segment has the files of one without aborts: durable indexes, and none for transactions.
+    pub(super) fn needed_no_txn_index(&self, rules: Rules<'_>, survey: &Survey) -> bool {
+        let base = rules.files.segments[self.segment].base_offset;
+        let has = |kind| rules.files.named.iter().any(|it| (it.file.offset, it.file.kind) == (base, kind));
+        self.is_within_file(rules)
+            && self.has_synced_indexes(rules, survey)
+            && has(FileKind::TimeIndex)
+            && !has(FileKind::TxnIndex)
     }
 }

@@ -40,24 +40,43 @@ impl Source {
         let mut scan = Scan::search(&*self.file, broken.position, self.bytes);
         let declared_end = scan.next()?.map(|batch| batch.end());
         let mut from = broken.position + 1;
+        // A batch with damage on both sides, and its end offset. It counts if the offsets around it leave room for it.
+        let mut lone: Option<(Boundary, Offset)> = None;
         while from < self.bytes {
             let Some((position, offset)) = whole_batch_after(&*self.file, from, self.bytes, broken.offset)?
             else {
                 from += SEARCHED_BYTES_MAX;
                 continue;
             };
+            from = position + 1;
             // A record's value may be a batch too. The rest of that record follows it, and no header or unwritten sector.
             scan.seek(position);
-            let end = scan.next()?.map_or(self.bytes, |batch| batch.end());
-            let is_followed = self.header_at(end)?.is_some() || end == self.bytes || self.is_zeroed(end)?;
-            let is_inside =
-                declared_end.is_some_and(|declared| end < declared) && self.is_start(declared_end, broken)?;
-            if offset < end_bound && (declared_end == Some(position) || (is_followed && !is_inside)) {
-                return Ok(Some(Boundary { position, offset }));
+            let Some(batch) = scan.next()?.filter(|_| offset < end_bound) else { continue };
+            let end = batch.end();
+            if declared_end.is_some_and(|declared| end < declared) && self.is_start(declared_end, broken)? {
+                continue;
             }
-            from = position + 1;
+            let found = Boundary { position, offset };
+            let is_followed = self.header_at(end)?.is_some() || end == self.bytes || self.is_zeroed(end)?;
+            if declared_end == Some(position) || is_followed {
+                return Ok(Some(lone.filter(|(_, next)| *next < offset).map_or(found, |(lone, _)| lone)));
+            }
+            if lone.is_none() && offset > broken.offset && !self.is_value(position, end - position)? {
+                lone = Some((found, batch.header.next_offset()));
+            }
         }
-        Ok(None)
+        Ok(lone.filter(|(_, next)| *next < end_bound).map(|(lone, _)| lone))
+    }
+
+    /// Whether what begins at `position` has its length before it, as in a record.
+    fn is_value(&self, position: u64, bytes: u64) -> DiskResult<bool> {
+        let (mut length, mut rest) = (Vec::new(), 2 * bytes);
+        while rest >= 0x80 {
+            length.push(rest as u8 | 0x80);
+            rest >>= 7;
+        }
+        length.push(rest as u8);
+        Ok(self.file.read(position.saturating_sub(length.len() as u64), length.len())? == length)
     }
 
     /// The header at `position`, unverified.

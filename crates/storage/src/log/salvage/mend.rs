@@ -80,6 +80,15 @@ impl Hole {
         self.offsets.end.0 - self.offsets.start.0
     }
 
+    /// The most markers that it can have held. At the end of a file, bytes may be missing.
+    pub(super) fn markers_max(&self, source: &Source) -> usize {
+        let (size, count) = (self.bytes.end - self.bytes.start, self.offset_count() as u64);
+        if self.bytes.end == source.bytes || size == count * MARKER_BYTES || size < HEADER_BYTES as u64 {
+            return count as usize;
+        }
+        (size / MARKER_BYTES).min(count.saturating_sub(1)) as usize
+    }
+
     /// A leader epoch that fits between its neighbors.
     pub(super) fn epoch(&self) -> LeaderEpoch {
         if self.before.is_some() { epoch_of(self.before) } else { self.next_epoch.unwrap_or(LeaderEpoch(0)) }

@@ -14,6 +14,7 @@ mod mend;
 mod patch;
 mod run;
 mod survey;
+mod trim;
 
 use fencepost_records::Batch;
 use fencepost_types::{LeaderEpoch, Offset, TopicPartition, Uuid};
@@ -31,6 +32,7 @@ pub use losses::{CutTxn, Losses, LostRange};
 pub use markers::TxnEffect;
 use patch::OnlyCommitted;
 use survey::{Rules, Survey};
+pub(crate) use trim::TrailingFillers;
 
 /// What the metadata says about a log.
 #[derive(Clone, Debug)]
@@ -73,7 +75,7 @@ impl Salvage {
     /// Reads the whole log without changing it. Returns `None` if it has no damage. A torn tail is none, because recovery
     /// truncates it. Without `patches` the log is cut at its first damage. A cut passes each intact batch that goes to `visit_cut`.
     ///
-    /// Errors: a read fails, or the log is in a format that cannot be checked.
+    /// Errors: a read fails, the log is in a format that cannot be checked, or no patch is safe.
     pub(crate) fn plan(
         disk: &dyn Disk,
         expected: ExpectedLog,
@@ -115,7 +117,7 @@ impl Salvage {
         }
         check_last_epoch(disk, rules, &mut survey)?;
         let problem = survey.holes.first().map(|hole| hole.problem.clone()).or(survey.problem.take());
-        let Some(mut problem) = problem.or(files.swap_damage.as_ref().map(ToString::to_string)) else {
+        let Some(problem) = problem.or(files.swap_damage.as_ref().map(ToString::to_string)) else {
             return Ok(None);
         };
 
@@ -123,7 +125,8 @@ impl Salvage {
         let patched =
             patches.map(|only_committed| patch::plan(disk, rules, &survey, only_committed)).transpose()?;
         if let Some(Err(reason)) = patched {
-            problem = format!("{problem}; the log is cut there, because {reason}");
+            let problem = format!("{reason}, so only `--keep prefix` can repair it ({problem})");
+            return Err(StorageError::Corrupt { path: directory, problem });
         }
         let (remedy, losses) = match (patched.and_then(Result::ok), prefix) {
             (Some((patches, losses)), _) => (Remedy::Patch(patches), losses),

@@ -3,7 +3,7 @@
 //! The lost offsets become one batch without records, as compaction leaves them. So the log has no gap, and no offset is used twice.
 
 use fencepost_records::{Attributes, BatchHeader, EndTxnMarker, LENGTH_MIN};
-use fencepost_types::{Millis, ProducerEpoch, ProducerId, Sequence, TransactionResult};
+use fencepost_types::{Millis, ProducerEpoch, ProducerId, Sequence, TransactionResult, TransactionVersion};
 
 use super::crossings::{Crossing, crossings};
 use super::losses::{CutTxn, Losses, LostRange};
@@ -13,13 +13,13 @@ use super::survey::{Hole, Rules, Survey};
 use crate::disk::{Disk, DiskResult};
 use crate::log::recovery::SEGMENT_OFFSETS_MAX;
 
-/// Whether the coordinator's log has a commit, and no abort, that may be of this producer's records at this epoch.
-pub(super) type OnlyCommitted<'a> = &'a dyn Fn(ProducerId, ProducerEpoch) -> bool;
+/// See [`crate::LogDir::plan_patching`].
+pub(super) type OnlyCommitted<'a> = &'a dyn Fn(ProducerId, ProducerEpoch) -> Option<TransactionVersion>;
 
 /// The markers that a hole gets.
 type Markers<'a> = Vec<(&'a Crossing, TransactionResult)>;
 
-/// The new bytes of each hole, and what is lost. The inner error says why the log has to be cut instead.
+/// The new bytes of each hole, and what is lost. The inner error says why only a cut is safe.
 pub(super) fn plan(
     disk: &dyn Disk,
     rules: Rules<'_>,
@@ -37,16 +37,22 @@ pub(super) fn plan(
         .collect::<Result<_, _>>()?;
     let mut crossings = crossings(disk, rules, survey, &remains)?;
     for Crossing { evidence, holes: crossed, producer_id, producer_epoch, .. } in &mut crossings {
-        // A segment without aborts has no transaction index. That file may also be lost, and the coordinator's log may be
-        // compacted, so the two count only together.
         if !evidence.was_not_aborted && !evidence.was_aborted && !evidence.went_on {
-            let indexed: Vec<_> =
-                crossed.iter().map(|at| holes[*at].has_indexes(disk, rules)).collect::<Result<_, _>>()?;
-            evidence.was_not_aborted =
-                !indexed.contains(&false) && only_committed(*producer_id, *producer_epoch);
+            evidence.was_not_aborted = match only_committed(*producer_id, *producer_epoch) {
+                None => false,
+                // An epoch has one transaction.
+                Some(TransactionVersion::V2) => true,
+                // Compaction may have removed an abort at the same epoch, so this only confirms that no index was deleted.
+                Some(TransactionVersion::V0 | TransactionVersion::V1) => {
+                    crossed.iter().all(|at| holes[*at].needed_no_txn_index(rules, survey))
+                }
+            };
         }
     }
-    let Some((markers, transactions)) = place_markers(holes, &crossings) else {
+    let room: Vec<_> = holes.iter().map(|hole| hole.markers_max(source(hole))).collect();
+    let may_have_records: Vec<_> =
+        holes.iter().zip(&room).map(|(hole, room)| hole.offset_count() > *room as i64).collect();
+    let Some((markers, transactions)) = place_markers(&room, &may_have_records, &crossings) else {
         return Ok(Err("the lost batches may hold the marker of any of several transactions"));
     };
     let (mut patches, mut ranges) = (Vec::new(), Vec::new());
@@ -62,20 +68,26 @@ pub(super) fn plan(
     Ok(Ok((patches, Losses::of_ranges(ranges, transactions, survey.end_offset))))
 }
 
-/// `None` if the holes have too few offsets for the markers that they may have had.
-fn place_markers<'a>(holes: &[Hole], crossings: &'a [Crossing]) -> Option<(Vec<Markers<'a>>, Vec<CutTxn>)> {
-    let mut markers = vec![Markers::new(); holes.len()];
+/// `room` has the most markers that each hole can have held. `None` if more are in doubt.
+fn place_markers<'a>(
+    room: &[usize],
+    may_have_records: &[bool],
+    crossings: &'a [Crossing],
+) -> Option<(Vec<Markers<'a>>, Vec<CutTxn>)> {
+    let mut markers = vec![Markers::new(); room.len()];
     let mut transactions = Vec::new();
-    let has_room = |markers: &[Markers<'_>], at: usize| (markers[at].len() as i64) < holes[at].offset_count();
+    let has_room = |markers: &[Markers<'_>], at: usize| markers[at].len() < room[at];
     let (ended, others): (Vec<_>, Vec<_>) =
         crossings.iter().partition(|it| it.evidence.was_aborted || it.evidence.has_ended);
     for group in [ended, others] {
         // A hole that the markers of ended transactions fill has had nothing of the others.
-        let is_open: Vec<bool> = (0..holes.len()).map(|at| has_room(&markers, at)).collect();
+        let is_open: Vec<bool> = (0..room.len()).map(|at| has_room(&markers, at)).collect();
         for crossing in group {
             let (result, effect) = match crossing.holes.iter().any(|at| is_open[*at]) {
                 true => crossing.evidence.decide(),
-                false if crossing.records > 0 => (None, TxnEffect::LosesRecords),
+                false if crossing.records > 0 || crossing.holes.iter().any(|at| may_have_records[*at]) => {
+                    (None, TxnEffect::LosesRecords)
+                }
                 false => continue,
             };
             if let Some(result) = result {

@@ -189,10 +189,14 @@ impl Survey {
         let to = match source.resume(Boundary { offset: from.offset, ..reach.end }, end_bound)? {
             Some(next) => next,
             None => {
-                // Damage seldom changes both counts of a header, and a count that is too high would only waste offsets.
-                let header = source.header_at(from.position)?;
-                let count = header
-                    .map_or(1, |it| i64::from(it.record_count).min(i64::from(it.last_offset_delta) + 1));
+                // After a crash the checkpoints may be behind. Damage seldom changes both counts of a header.
+                let header = source.header_at(from.position)?.filter(|_| !rules.table.recovery.clean);
+                let counts =
+                    header.map(|it| (i64::from(it.record_count), i64::from(it.last_offset_delta) + 1));
+                let fits = |count: i64| count as u64 <= source.bytes - from.position;
+                let count = counts
+                    .filter(|(one, other)| one == other || fits(*one.min(other)))
+                    .map_or(1, |(one, other)| one.min(other));
                 let offset =
                     next_base.unwrap_or_else(|| rules.known_end().max(from.offset.plus(count.max(1))));
                 Boundary { position: source.bytes, offset: offset.max(from.offset) }

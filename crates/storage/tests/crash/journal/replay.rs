@@ -157,6 +157,43 @@ fn the_entries_around_a_damaged_one_are_replayed() {
     assert!(losses > 0);
 }
 
+/// Covers: journal/shows-durable
+#[test]
+fn damage_before_an_entry_is_no_torn_tail() {
+    let mut node = Node::warm();
+    for value in [&[9; LARGE_BYTES][..], b"last"] {
+        node.append(0, value).unwrap();
+        node.sync(0).unwrap();
+    }
+    let killed = node.killed();
+    let damages: [fn(&TestDisk); 3] = [
+        |disk| damage(disk, SEGMENT, |segment| segment[4096..8192].fill(0)),
+        |disk| damage(disk, SEGMENT, |segment| segment.truncate(4096)),
+        |disk| disk.remove(SEGMENT).unwrap(),
+    ];
+    for damage in damages {
+        let disk = killed.copy();
+        damage(&disk);
+        for _ in 0..2 {
+            assert!(matches!(Node::start(&disk, 1 << 20, 1 << 20), Err(StorageError::Corrupt { .. })));
+        }
+        assert!(disk.content(SEGMENT).ends_with(b"last\0"));
+    }
+}
+
+/// Covers: journal/damaged-file
+#[test]
+fn garbage_does_not_pass_for_the_end_of_the_journal() {
+    let disk = Node::warm().killed();
+    damage(&disk, JOURNAL, |journal| {
+        journal[LOGS * SECTOR_BYTES..][..SECTOR_BYTES]
+            .iter_mut()
+            .zip(1..)
+            .for_each(|(byte, at)| *byte = at as u8)
+    });
+    assert!(refusal(&disk).contains("is damaged"));
+}
+
 /// Counts the names that listings return.
 #[derive(Debug)]
 struct Listing(TestDisk, AtomicUsize);
