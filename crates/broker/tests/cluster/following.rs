@@ -404,7 +404,7 @@ fn compaction_and_retention_run_on_followers() {
     c.kill(2);
     rejoin(&c, 2);
     overwrite();
-    assert_eq!(bases(), [0, 14, 15]);
+    assert_eq!(bases(), [14, 15]);
     c.set_config(2, "t", "cleanup.policy", "delete");
     delete_records(&c, "t", 0, overwrite());
     c.advance_ms(1_000);

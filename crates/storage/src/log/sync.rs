@@ -277,12 +277,18 @@ impl Log {
         self.sync.retired_at <= self.sync.done
     }
 
-    /// Records that the ticket ran successfully. Returns the new durable end.
-    pub fn mark_synced(&mut self, ticket: &FlushTicket) -> Offset {
+    /// Lets go of the files that the ticket has synced. The durable end stays, because requests wait for the round that moves it.
+    pub(super) fn release_synced(&mut self, ticket: &FlushTicket) {
         let sync = &mut self.sync;
         let finished = ticket.owed_end.saturating_sub(sync.done).min(sync.owed.len() as u64);
         sync.owed.drain(..finished as usize);
         sync.done += finished;
+    }
+
+    /// Records that the ticket ran successfully. Returns the new durable end.
+    pub fn mark_synced(&mut self, ticket: &FlushTicket) -> Offset {
+        self.release_synced(ticket);
+        let sync = &mut self.sync;
         if ticket.truncations == sync.truncations {
             sync.advance(ticket.end_offset);
             if let Some((_, position)) =

@@ -14,7 +14,7 @@ use super::output::{CleanedSegment, SWAP};
 use super::plan::{Plan, Source, can_join, group};
 use super::reader::BatchReader;
 use super::transactions::{CleanedTransactions, KeptTransactions};
-use crate::disk::{DiskFile, DiskResult, join, remove_if_there};
+use crate::disk::{DiskError, DiskErrorKind, DiskFile, DiskResult, join, remove_if_there};
 use crate::error::StorageError;
 use crate::file_name::{FileStage, OffsetFile};
 use crate::log::{Log, read_snapshot};
@@ -198,6 +198,10 @@ impl Cleaning {
             Stage::Claiming => {
                 if !log.claim(sources) {
                     return self.stale();
+                }
+                // Otherwise the log's pending syncs would keep the replaced files open.
+                if let Some(ticket) = self.plan.side_files.take() {
+                    log.release_synced(&ticket);
                 }
                 self.stage = Stage::Staging;
             }
@@ -415,9 +419,9 @@ impl Cleaning {
     /// Syncs one file per call, and finally the journal and the directory.
     fn sync_sources(&mut self) -> Result<(), StorageError> {
         match self.plan.unsynced.pop() {
-            Some(file) => file.sync()?,
+            Some(file) => file.sync().map_err(may_have_lost)?,
             None => {
-                self.plan.side_files.take().map_or(Ok(()), |ticket| ticket.run())?;
+                self.plan.side_files.as_ref().map_or(Ok(()), |ticket| ticket.run()).map_err(may_have_lost)?;
                 self.plan.journal.as_ref().map_or(Ok(()), |journal| journal.run())?;
                 // One that an earlier pass has left would make recovery take this pass's `.swap` files for unfinished.
                 self.remove_cleaned_files()?;
@@ -547,4 +551,9 @@ impl Cleaning {
         output.segment.spill_indexes(&*self.plan.disk)?;
         output.append(written, self.plan.index_interval_bytes)
     }
+}
+
+/// A sync of the log's own files that lacked space may have dropped pages, and the sync that acknowledges them would not report it.
+fn may_have_lost(error: DiskError) -> DiskError {
+    if error.kind == DiskErrorKind::NoSpace { DiskError { kind: DiskErrorKind::Io, ..error } } else { error }
 }
