@@ -215,12 +215,16 @@ def segments(run: Run, count: int) -> None:
 
 
 def single_topics(run: Run, count: int) -> None:
+    """Each has twenty partitions beside it that stay, so that work for every partition of the broker stands out."""
     names = [f't{number}' for number in range(count)]
+    others = [f'other{number}' for number in range(20 * count // PARTITIONS_PER_TOPIC)]
     with run.connect() as client:
-        with run.step('create, and write', count):
-            for name in names:
-                client.create_topic(name, [[1]])
-                client.produce(name, 0, b'x')
+        for name in names:
+            client.create_topic(name, [[1]])
+            client.produce(name, 0, b'x')
+        for name in others:
+            client.create_topic(name, [[1]] * PARTITIONS_PER_TOPIC)
+        write_to_each(client, others)
     # So that the checkpoints name every topic.
     run.restart_cleanly(count)
     with run.connect() as client, run.step('delete one by one', count):
@@ -236,7 +240,7 @@ SUBJECTS: dict[str, tuple[Callable[[Run, int], None], int]] = {
     'transactional-ids': (transactional_ids, 100),
     'log-mib': (log_mib, 10),
     'segments': (segments, 10),
-    'topics': (single_topics, 20),
+    'topics': (single_topics, 5),
 }
 
 
