@@ -2,6 +2,7 @@
 
 use fencepost_storage::{DiskError, DiskErrorKind, DiskResult, DiskSpace};
 
+use super::tree::{Node, ROOT};
 use super::{Machine, TestDisk};
 
 const BLOCK_BYTES: u64 = 4_096;
@@ -36,8 +37,7 @@ impl TestDisk {
 impl Machine {
     pub(super) fn space(&self) -> Option<DiskSpace> {
         let Capacity { bytes, foreign_bytes } = self.capacity?;
-        let files = self.tree.paths().into_iter().map(|path| self.tree.file("measure", &path).unwrap());
-        let used_bytes: u64 = files.map(|file| self.taken_by(file)).sum();
+        let used_bytes = self.taken_below(ROOT);
         Some(DiskSpace { total_bytes: bytes, usable_bytes: bytes.saturating_sub(used_bytes + foreign_bytes) })
     }
 
@@ -56,6 +56,14 @@ impl Machine {
             return Err(DiskError::new(DiskErrorKind::NoSpace, operation, path, "no space left on device"));
         }
         Ok(())
+    }
+
+    fn taken_below(&self, directory: usize) -> u64 {
+        let taken = |node: &Node| match *node {
+            Node::File(file) => self.taken_by(file),
+            Node::Directory(directory) => self.taken_below(directory),
+        };
+        self.tree.directories[directory].current.values().map(taken).sum()
     }
 
     fn taken_by(&self, file: usize) -> u64 {

@@ -10,7 +10,7 @@ use super::crash::{Cached, Change, CrashModel, Kept};
 use super::io_error;
 use crate::rng::Rng;
 
-const ROOT: usize = 0;
+pub(super) const ROOT: usize = 0;
 
 /// Every file and directory ever created. Removed ones stay, because a handle or a crash can still reach them.
 #[derive(Clone)]
