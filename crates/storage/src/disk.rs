@@ -8,6 +8,8 @@
 //!   after [`Disk::sync_dir`] on their directory. Until then a crash may keep any subset of the changes.
 //! - A handle stays usable after its file was renamed or removed.
 
+pub(crate) mod reserve;
+
 use std::any::Any;
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -16,8 +18,8 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use fencepost_types::Millis;
 
-use crate::reserve::Reserve;
 use crate::text_file::TEXT_FILE_BYTES_MAX;
+use reserve::Reserve;
 
 /// The kinds of failure that callers handle differently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

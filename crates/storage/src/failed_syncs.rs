@@ -13,13 +13,13 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use fencepost_types::Millis;
 
+use crate::disk::reserve::Reserve;
 use crate::disk::{
     DirEntry, Disk, DiskError, DiskErrorKind, DiskFile, DiskLock, DiskResult, DiskSpace, join, open_if_there,
     parent,
 };
 use crate::file_name::{FAILED_NAMES_FILE, FAILED_SYNC_FILE};
 use crate::lock::Lock;
-use crate::reserve::Reserve;
 
 /// The advice where no note can be left.
 const REMOUNT: &str = "; mount the disk again before a restart";

@@ -59,14 +59,15 @@ mod log;
 mod log_dir;
 mod memory_disk;
 mod old_message;
-mod reserve;
 mod rewrite;
 mod scan;
 mod segment;
 mod text_file;
+mod unlink;
 
 pub use config::{CleanupPolicy, LogConfig};
 pub use damage::Damage;
+pub use disk::reserve::{Reserve, WritePriority};
 pub use disk::{
     DirEntry, Disk, DiskError, DiskErrorKind, DiskFile, DiskLock, DiskResult, DiskSpace, FilePart,
     write_atomically,
@@ -86,6 +87,5 @@ pub use log::{CutTxn, ExpectedLog, Losses, LostRange, Salvage, TxnEffect, for_ea
 pub use log::{Patch, Scrub, ScrubRead, ScrubStep, Scrubbed};
 pub use log_dir::{Checkpoint, LogDir, LogOffsets, PartitionDir};
 pub use memory_disk::MemoryDisk;
-pub use reserve::{Reserve, WritePriority};
 pub use scan::batch_facts;
 pub use text_file::MetaProperties;

@@ -12,6 +12,7 @@ use fencepost_types::{Now, Offset, TopicPartition, Uuid};
 
 use crate::checkpoint_copy;
 use crate::config::LogConfig;
+use crate::disk::reserve::Reserve;
 use crate::disk::{
     Disk, DiskError, DiskLock, join, read_text, remove_if_there, replace_unsynced, write_atomically,
 };
@@ -21,13 +22,11 @@ use crate::file_name::{CLEAN_SHUTDOWN, FAILED_NAMES_FILE, PartitionDirKind, reti
 use crate::journal::Journal;
 use crate::lock::Lock;
 use crate::log::{CleanerEntries, Log, METADATA_FILE, Recovery};
-use crate::reserve::Reserve;
 use crate::text_file::{
     MetaProperties, format_clean_shutdown, format_offsets, parse_clean_shutdown, parse_offsets,
     parse_partition_metadata,
 };
 
-pub(crate) use deleted::remove_partition_dir;
 pub use offsets::LogOffsets;
 
 const META_PROPERTIES: &str = "meta.properties";

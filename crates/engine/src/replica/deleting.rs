@@ -13,27 +13,12 @@ use fencepost_types::{ErrorCode, TopicPartition, Uuid};
 
 use super::Replica;
 use super::directory::Directory;
-use super::set::Replicas;
+use super::set::{Renamed, Replicas};
 use crate::kernel::Cx;
 use crate::kernel::deadlines::Lane;
 
 /// For how long after a deletion the next ones share a write of the checkpoints.
 const SHARING_MS: i64 = 1_000;
-
-/// The deletions that the checkpoints do not show yet. Its lock is held over their write, which a new replica must wait for.
-#[derive(Default)]
-pub(super) struct Deletions {
-    /// Whether that write is scheduled.
-    is_sharing: bool,
-    renamed: Vec<Renamed>,
-}
-
-struct Renamed {
-    /// The index of the log directory.
-    directory: usize,
-    name: Option<String>,
-    unlink_delay_ms: i64,
-}
 
 impl Replicas {
     /// Deletes replicas, each given by its name, its topic id, and the milliseconds after which its renamed directory is removed.

@@ -1,5 +1,6 @@
 //! A log directory, and a replica's place in one.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering::SeqCst};
 
@@ -8,9 +9,8 @@ use fencepost_types::{Nanos, TopicPartition, Uuid};
 
 use super::space::Space;
 use super::sync_queue::SyncQueue;
-use super::unlinking::DelayedUnlinks;
-use crate::kernel::Cx;
 use crate::kernel::lock::Lock;
+use crate::kernel::{Cx, Task};
 
 /// A directory that was usable at startup.
 pub struct Directory {
@@ -28,6 +28,13 @@ pub struct Directory {
     pub(super) replica_count: AtomicUsize,
     /// Its entries, kept while replicas are being looked for.
     pub(super) listing: Lock<Option<Arc<[DirEntry]>>>,
+}
+
+/// The unlinking tasks of one directory that wait for their delay.
+#[derive(Default)]
+pub(super) struct DelayedUnlinks {
+    pub(super) last_id: u64,
+    pub(super) tasks: BTreeMap<u64, Task>,
 }
 
 /// Hears of what the controller must be told. It is called with no lock held.

@@ -30,6 +30,7 @@ pub(crate) mod parked_fetch;
 pub(crate) mod placement;
 pub(crate) mod producer_budget;
 mod recovering;
+mod reserves;
 mod retention;
 pub(crate) mod role;
 pub(crate) mod scan;

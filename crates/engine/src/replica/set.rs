@@ -11,7 +11,6 @@ use fencepost_types::{
     BrokerId, ErrorCode, PartitionIndex, ProducerId, SharedMap, TopicName, TopicPartition, Uuid,
 };
 
-use super::deleting::Deletions;
 use super::directory::{Directory, DirectoryWatcher};
 use super::leading::IsrHost;
 use super::open_txns::TxnWatcher;
@@ -66,6 +65,22 @@ pub(super) struct Members {
     pub(super) deleted: Traffic,
     /// How many of those were damaged, and have been replaced to be copied again.
     pub(super) recopies: u64,
+}
+
+/// The deletions that the checkpoints do not show yet. Its lock is held over their write, which a new replica must wait for.
+#[derive(Default)]
+pub(super) struct Deletions {
+    /// Whether that write is scheduled.
+    pub(super) is_sharing: bool,
+    pub(super) renamed: Vec<Renamed>,
+}
+
+/// The directory of a deleted replica, if it had one.
+pub(super) struct Renamed {
+    /// The index of the log directory.
+    pub(super) directory: usize,
+    pub(super) name: Option<String>,
+    pub(super) unlink_delay_ms: i64,
 }
 
 impl Replicas {

@@ -1,6 +1,6 @@
 //! Unlinking what retention, compaction and deletion have renamed. That waits for `file.delete.delay.ms`, unless the disk is full.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use fencepost_storage::{Disk, DiskErrorKind};
@@ -13,13 +13,6 @@ use crate::kernel::{Cx, Task};
 const UNLINK_TURN_MS: i64 = 50;
 /// The pause after an attempt that lacked a file handle, for example to keep the file open for its readers.
 const UNLINK_RETRY_MS: i64 = 1_000;
-
-/// The tasks of one directory that wait for their delay.
-#[derive(Default)]
-pub(super) struct DelayedUnlinks {
-    last_id: u64,
-    tasks: BTreeMap<u64, Task>,
-}
 
 impl Directory {
     /// Unlinks `files` after `delay_ms`.

@@ -9,10 +9,10 @@ use fencepost_types::{
 
 use super::sync::SyncStep;
 use super::{Log, segment_files};
+use crate::disk::reserve::WritePriority;
 use crate::disk::{DiskErrorKind, DiskFile, DiskResult, remove_if_there};
 use crate::error::{AppendError, StorageError};
 use crate::file_name::{FileKind, OFFSET_MAX, offset_file};
-use crate::reserve::WritePriority;
 use crate::scan::{PlacedBatch, batch_facts};
 use crate::segment::Segment;
 

@@ -8,9 +8,9 @@ use fencepost_types::{LeaderEpoch, Millis, Now, Offset};
 
 use super::Log;
 use super::recovery::SEGMENT_OFFSETS_MAX;
+use crate::disk::reserve::{Reserve, WritePriority};
 use crate::error::{FollowError, StorageError};
 use crate::fetched::{Entry, FetchedBatches, check_order, entries};
-use crate::reserve::{Reserve, WritePriority};
 use crate::scan::PlacedBatch;
 
 impl Log {

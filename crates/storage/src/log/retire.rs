@@ -9,8 +9,8 @@ use super::Log;
 use crate::disk::{DiskErrorKind, DiskResult, remove_if_there, unless_shortage};
 use crate::error::{ReadError, StorageError};
 use crate::file_name::retired_dir;
-use crate::log_dir::remove_partition_dir;
 use crate::segment::Segment;
+use crate::unlink::remove_partition_dir;
 
 /// Why retention removed a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

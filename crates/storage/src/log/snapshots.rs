@@ -8,9 +8,9 @@ use fencepost_types::{Millis, Offset};
 
 use super::Log;
 use super::retire::Retired;
+use crate::disk::reserve::WritePriority;
 use crate::disk::{Disk, DiskErrorKind, DiskResult, join, read_whole, remove_if_there, unless_shortage};
 use crate::file_name::{FileKind, offset_file};
-use crate::reserve::WritePriority;
 
 /// Maximum snapshot size, enough for more than a million producers on one partition.
 const SNAPSHOT_BYTES_MAX: u64 = 64 * 1024 * 1024;

@@ -3,12 +3,10 @@
 use std::collections::BTreeSet;
 
 use super::{Checkpoint, LogDir, LogOffsets};
-use crate::disk::{Disk, DiskError, DiskErrorKind, DiskResult, join, remove_if_there};
+use crate::disk::DiskError;
 use crate::error::StorageError;
-use crate::file_name::{
-    EPOCH_FILE, FAILED_NAMES_FILE, FAILED_SYNC_FILE, METADATA_FILE, OffsetFile, PartitionDirKind,
-    REBUILD_FILE, retired_dir,
-};
+use crate::file_name::{PartitionDirKind, retired_dir};
+use crate::unlink::{own_files, remove_partition_dir};
 
 impl LogDir {
     /// Unlinks a directory that [`crate::Log::delete`] has renamed, with all that is in it. If it is a symbolic link, only the link
@@ -68,31 +66,6 @@ impl LogDir {
         self.write_checkpoints(&Checkpoint::ALL, || Ok(kept))
             .or_else(|error| error.shortage().map(drop).ok_or(error))
     }
-}
-
-/// See [`LogDir::remove_retired`].
-pub(crate) fn remove_partition_dir(disk: &dyn Disk, name: &str) -> DiskResult<()> {
-    own_files(disk, name)?.iter().try_for_each(|path| remove_if_there(disk, path))?;
-    match disk.remove_all(name) {
-        Err(error) if error.kind == DiskErrorKind::NotFound => Ok(()),
-        removed => removed,
-    }
-}
-
-/// The newest segment comes first and the topic id last, so an interrupted removal leaves the beginning of a known log.
-fn own_files(disk: &dyn Disk, directory: &str) -> DiskResult<Vec<String>> {
-    let entries = match disk.list(directory) {
-        Err(error) if error.kind == DiskErrorKind::NotFound => return Ok(Vec::new()),
-        listed => listed?,
-    };
-    let files = entries.iter().filter(|entry| !entry.is_dir).map(|entry| entry.name.as_str());
-    let by_offset =
-        files.clone().rev().filter(|name| OffsetFile::parse(name.trim_end_matches(".tmp")).is_some());
-    let others = files.filter(|name| {
-        [FAILED_SYNC_FILE, FAILED_NAMES_FILE, REBUILD_FILE, EPOCH_FILE, METADATA_FILE]
-            .contains(&name.trim_end_matches(".tmp"))
-    });
-    Ok(by_offset.chain(others).map(|name| join(directory, name)).collect())
 }
 
 /// The topic and partition in the name of a renamed directory.

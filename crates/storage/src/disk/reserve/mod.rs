@@ -8,7 +8,7 @@
 //! A limit on free space could not keep other programs out, and does not see a quota. The file shrinks in small steps, because
 //! such a program may take whatever a write leaves over.
 
-mod disk;
+mod fallback;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
@@ -88,7 +88,7 @@ impl Reserve {
             return disk;
         };
         let held_bytes = disk.open(RESERVE_FILE).and_then(|file| file.bytes()).unwrap_or(0);
-        Arc::new(disk::ReservingDisk(Arc::new(Self {
+        Arc::new(fallback::ReservingDisk(Arc::new(Self {
             disk,
             disk_bytes: space.total_bytes,
             held_bytes: held_bytes.into(),
