@@ -98,7 +98,6 @@ pub use streams::messages::{
     StreamsHeartbeatReply, StreamsRefusal,
 };
 pub use streams::shard::{FullReply, FullRequest, FullShard, FullSoft};
-pub use streams::validate::SUBTOPOLOGY_ID_BYTES_MAX;
 pub use streams_record::{StreamsMemberMetadata, UserEndpoint};
 pub use task::{SubtopologyId, Task, TaskId, TaskOffsets, TaskRole, Tasks};
 pub use timers::{Timer, TimerKind};
@@ -111,3 +110,6 @@ pub type GroupId = Arc<str>;
 pub type MemberId = Arc<str>;
 /// A static member's `group.instance.id`, which outlives its member ids.
 pub type InstanceId = Arc<str>;
+
+/// The longest subtopology id. Each member's records repeat it.
+pub const SUBTOPOLOGY_ID_BYTES_MAX: usize = 255;

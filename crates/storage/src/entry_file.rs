@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use crate::disk::{Disk, DiskErrorKind, DiskFile, DiskResult, remove_if_there, replace_unsynced};
 use crate::error::StorageError;
-use crate::index_block::{Block, Lookup, Summary};
+use crate::index_block::{Block, Entry, Lookup, Summary};
 
 /// The newest entries of a growing index stay in memory, for the readers at the end of the log.
 const RECENT_ENTRIES: usize = 64;
@@ -17,22 +17,6 @@ const FEW_ENTRIES: usize = 8;
 const LOADED_ENTRIES: usize = 4_096;
 /// No index file is ever longer than this: `segment.index.bytes` cannot be set higher than an i32.
 const INDEX_BYTES_MAX: u64 = i32::MAX as u64;
-
-/// An entry of an index.
-pub(crate) trait Entry: Copy + PartialEq + std::fmt::Debug {
-    /// Bytes of one entry.
-    const BYTES: usize;
-    /// Entries of a full block, which a lookup reads whole. With the recent ones, they stay below a power of two.
-    const BLOCK_ENTRIES: usize;
-    /// Zero entries at the end of a file with more entries than this are unused slots, which Kafka has preallocated
-    /// (storage-formats trap 13).
-    const PREALLOCATED_ABOVE: usize;
-
-    fn encode(&self, out: &mut Vec<u8>);
-
-    /// Reads [`Self::BYTES`] bytes; `None` if their version is unknown.
-    fn decode(bytes: &[u8]) -> Option<Self>;
-}
 
 /// The entries of one index, and how many have been written to its file.
 #[derive(Clone, Debug)]

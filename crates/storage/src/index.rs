@@ -4,8 +4,8 @@ use fencepost_partition::{ABORTED_TXN_BYTES, AbortedTxn};
 use fencepost_types::{Millis, Offset};
 
 use crate::disk::{Disk, DiskResult};
-use crate::entry_file::{Entry, EntryFile};
-use crate::index_block::Lookup;
+use crate::entry_file::EntryFile;
+use crate::index_block::{Entry, Lookup};
 
 /// `.index`: the batch that ends at this offset starts at this byte (storage-formats trap 1).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use crate::cached_reads::without_waiting;
 use crate::disk::{DiskFile, DiskResult};
-use crate::entry_file::Entry;
 
 /// What stays in memory of a run of entries.
 #[derive(Clone, Copy, Debug)]
@@ -98,4 +97,20 @@ impl<E: Entry> Lookup<E> {
         self.before = entries[..at].last().copied().or(self.before);
         self.after = entries.get(at).copied().or(self.after);
     }
+}
+
+/// An entry of an index.
+pub(crate) trait Entry: Copy + PartialEq + std::fmt::Debug {
+    /// Bytes of one entry.
+    const BYTES: usize;
+    /// Entries of a full block, which a lookup reads whole. With the recent ones, they stay below a power of two.
+    const BLOCK_ENTRIES: usize;
+    /// Zero entries at the end of a file with more entries than this are unused slots, which Kafka has preallocated
+    /// (storage-formats trap 13).
+    const PREALLOCATED_ABOVE: usize;
+
+    fn encode(&self, out: &mut Vec<u8>);
+
+    /// Reads [`Self::BYTES`] bytes; `None` if their version is unknown.
+    fn decode(bytes: &[u8]) -> Option<Self>;
 }

@@ -9,10 +9,10 @@ use crate::batch_order::{BatchOrder, Gaps};
 use crate::config::LogConfig;
 use crate::damage::KnownDamage;
 use crate::disk::{Disk, DiskFile, DiskResult, join};
-use crate::entry_file::Entry;
 use crate::error::StorageError;
 use crate::file_name::{FileKind, offset_file};
 use crate::index::{OffsetEntry, OffsetIndex, TimeEntry, TimeIndex, TxnIndex};
+use crate::index_block::Entry;
 use crate::scan::{PlacedBatch, Scan};
 
 /// The largest timestamp of a segment and the last offset of the batch that has it.

@@ -59,7 +59,6 @@ mod hanging;
 mod index;
 mod init_producer_id;
 mod markers;
-mod memory;
 mod partitions;
 mod progress;
 mod record;

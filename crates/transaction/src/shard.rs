@@ -1,5 +1,7 @@
 //! One partition of `__transaction_state`.
 
+mod memory;
+
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
@@ -8,12 +10,12 @@ use fencepost_types::{Deadline, Millis, Nanos, Now, Offset, ProducerEpoch, Produ
 
 use crate::errors::Refusal;
 use crate::index::{Index, Owners};
-use crate::memory::entry_bytes;
 use crate::progress::{MarkerProgress, Progress};
 use crate::record::{TransactionRecord, TransactionValue, value_version};
 use crate::request::{Reply, Request};
 use crate::state::{TransactionState, TransactionalId, TxnMetadata};
 use crate::timeouts::{Timeouts, is_same_open_transaction};
+use memory::entry_bytes;
 
 /// The result of [`Shard::decide`] for this shard.
 pub(crate) type Outcome = Result<Decision<TransactionRecord, Soft, Reply>, Refusal>;

@@ -19,9 +19,10 @@ use fencepost_protocol::messages::{FetchRequest, FetchResponse};
 use fencepost_storage::{Damage, FetchedBatches, StorageError};
 use fencepost_types::{BrokerId, ErrorCode, LeaderEpoch, Offset, PartitionIndex, Uuid};
 
-use crate::api::fetch::DEBUGGING_REPLICA_ID;
 use crate::cluster::view::ClusterView;
 
+/// Kafka's replica id for a reader that compares replicas. It reads as a consumer does.
+pub(crate) const DEBUGGING_REPLICA_ID: i32 = -2;
 /// It names the topic by its id, and still has the plain replica id.
 const FETCH_VERSION: i16 = 13;
 const FETCH_BYTES: u64 = 1 << 20;

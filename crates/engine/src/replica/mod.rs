@@ -34,7 +34,6 @@ mod reserves;
 mod retention;
 pub(crate) mod role;
 pub(crate) mod scan;
-pub(crate) mod scrubbing;
 pub(crate) mod set;
 pub(crate) mod space;
 mod sync;

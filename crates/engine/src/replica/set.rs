@@ -1,5 +1,7 @@
 //! The replicas of a broker, and what they share: the log directories and the producer budget.
 
+pub(crate) mod scrubbing;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, Weak};
@@ -44,7 +46,7 @@ pub struct Replicas {
     pub(super) deletions: Lock<Deletions>,
     pub(super) truncations: Arc<Digest>,
     pub(super) restarts: Arc<Digest>,
-    pub(super) scrubber: OnceLock<super::scrubbing::Scrubber>,
+    scrubber: OnceLock<scrubbing::Scrubber>,
     txn_watcher: OnceLock<Weak<dyn TxnWatcher>>,
     isr_host: OnceLock<Weak<dyn IsrHost>>,
     /// Requests read it without a lock. It is replaced only under the write lock of `members`.

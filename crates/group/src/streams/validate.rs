@@ -6,6 +6,7 @@ use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
 
+use crate::SUBTOPOLOGY_ID_BYTES_MAX;
 use crate::consumer::heartbeat::{JOIN_EPOCH, LEAVE_STATIC_EPOCH};
 use crate::partitioning::{Layout, TASKS_MAX};
 use crate::streams::messages::{OwnedTasks, StreamsGroupHeartbeat, StreamsRefusal};
@@ -14,8 +15,6 @@ use crate::topology::{Subtopology, Topology};
 
 /// The largest record of a topology. It leaves half of the default `max.message.bytes` for the rest of a join.
 pub const TOPOLOGY_BYTES_MAX: usize = 512 * 1024;
-/// The longest subtopology id. Each member's records repeat it.
-pub const SUBTOPOLOGY_ID_BYTES_MAX: usize = 255;
 
 /// The checks of the request alone. The group's `stored` topology is not checked again for every member.
 pub fn validate(request: &StreamsGroupHeartbeat, stored: Option<&Topology>) -> Result<(), StreamsRefusal> {

@@ -17,10 +17,10 @@ use super::Log;
 use super::abort_check::AbortCheck;
 use crate::damage::Damage;
 use crate::disk::{DiskErrorKind, DiskFile, DiskResult, Lease};
-use crate::entry_file::{Entry, EntryFile};
+use crate::entry_file::EntryFile;
 use crate::error::StorageError;
 use crate::index::{OffsetEntry, OffsetIndex, TimeEntry, TxnIndex};
-use crate::index_block::Block;
+use crate::index_block::{Block, Entry};
 use crate::scan::{PlacedBatch, Scan};
 use crate::segment::Segment;
 

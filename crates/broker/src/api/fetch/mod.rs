@@ -32,6 +32,7 @@ use fencepost_types::{BrokerId, ErrorCode, Offset, PartitionIndex, TopicName};
 use super::Node;
 use super::request::exchange::Exchange;
 use super::request::rights::{CLUSTER, Operation, Right, Rights};
+use crate::replication::mending::DEBUGGING_REPLICA_ID;
 
 use budget::UNBUDGETED_WAIT_MS_MAX;
 pub(crate) use budget::WaitBudget;
@@ -47,8 +48,6 @@ use session_table::SessionClaim;
 const CURRENT_LEADER_FROM: i16 = FetchResponse::NODE_ENDPOINTS_FROM;
 /// What a consumer needs.
 const READ: Right = Right::Topic(Operation::Read);
-/// Kafka's replica id for a reader that compares replicas. It reads as a consumer does.
-pub(crate) const DEBUGGING_REPLICA_ID: i32 = -2;
 /// The isolation level of read_committed.
 const READ_COMMITTED: i8 = 1;
 /// A Fetch whose unknown partitions take more memory than this does not wait and loses its session.

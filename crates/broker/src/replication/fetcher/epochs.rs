@@ -6,12 +6,11 @@
 use std::collections::BTreeMap;
 
 use fencepost_engine::{Cx, FetchPosition};
-use fencepost_peers::PeerError;
+use fencepost_peers::{PeerError, error_code};
 use fencepost_protocol::messages::offset_for_leader_epoch_request::{Partitions, Topics};
 use fencepost_protocol::messages::{OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse};
 use fencepost_types::{ErrorCode, LeaderEpoch, Offset, TopicPartition};
 
-use super::response::error_of;
 use super::roster::{Line, Pause, Roster};
 use super::round::Fetcher;
 
@@ -94,7 +93,7 @@ impl Fetcher {
                 continue;
             }
             let answer = answers.get(&(&*search.name.topic, search.name.partition.0)).copied();
-            let code = answer.map_or(ErrorCode::NetworkException, |answer| error_of(answer.error_code));
+            let code = answer.map_or(ErrorCode::NetworkException, |answer| error_code(answer.error_code));
             let Some(answer) = answer.filter(|_| code.is_none()) else {
                 self.back_off(cx, roster, search.pause.key, &format_args!("OffsetForLeaderEpoch: {code}"));
                 continue;

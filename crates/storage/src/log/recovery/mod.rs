@@ -11,6 +11,7 @@ mod apply;
 mod files;
 mod fold;
 mod plan;
+mod report;
 mod survey;
 mod table;
 mod walk;
@@ -30,6 +31,7 @@ use plan::Plan;
 use survey::Survey;
 
 pub(super) use files::{Files, Source};
+pub use report::{Cut, RecoveryReport};
 pub(super) use table::{Ending, Owner, SEGMENT_OFFSETS_MAX, Seam, Table, Tail};
 pub(super) use walk::{Boundary, Reach, Stop};
 

@@ -5,8 +5,8 @@ use fencepost_types::Offset;
 use super::files::Source;
 use crate::batch_order::{BatchOrder, Gaps};
 use crate::disk::{Disk, DiskResult};
-use crate::entry_file::Entry;
 use crate::index::OffsetEntry;
+use crate::index_block::Entry;
 use crate::log::torn::{has_unwritten_start, is_torn_tail};
 use crate::scan::{PlacedBatch, Scan};
 

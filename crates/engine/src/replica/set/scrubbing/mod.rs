@@ -12,10 +12,10 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use fencepost_storage::Scrub;
 use fencepost_types::{Nanos, Offset, TopicPartition};
 
-use super::Replica;
-use super::set::Replicas;
+use super::Replicas;
 use crate::kernel::Cx;
 use crate::kernel::lock::Lock;
+use crate::replica::Replica;
 use findings::Findings;
 
 /// The most log bytes of a step, unless one batch is larger.

@@ -2,10 +2,11 @@
 
 use fencepost_types::Offset;
 
-use super::Log;
-use super::recovery::{Boundary, Source};
-use super::torn::whole_batch_after;
+use super::files::Source;
+use super::walk::Boundary;
 use crate::disk::DiskResult;
+use crate::log::Log;
+use crate::log::torn::whole_batch_after;
 use crate::scan::Scan;
 
 /// What recovery found and did. The caller should log a warning unless [`Self::is_quiet`].
