@@ -152,3 +152,44 @@ fn a_topic_is_deleted_although_no_rename_fits() {
     assert!(!world.disk.files().iter().any(|path| path.starts_with("t-0")));
     assert_eq!(world.stops(), [""; 0]);
 }
+
+/// Each marker on a partition that was never written needs a new directory.
+#[test]
+fn one_transaction_does_not_use_up_the_reserve() {
+    for world in worlds() {
+        world.create_topic("unwritten", 100);
+        let [wide, other] = ["wide", "other"].map(|id| Producer::start(world.client(), id));
+        (0..100).for_each(|partition| wide.add_partition("unwritten", partition));
+        other.produce(12, "t", 0, &["a"]);
+        fill(&world);
+        wide.end(3, false);
+        pass_seconds(&world, 1);
+        assert!(held_bytes(&world.disk) >= RESERVE_BYTES / 4, "{}", held_bytes(&world.disk));
+        other.end(5, true);
+        world.stop_and_start();
+        assert_eq!(committed_values(&world.client(), "t", 0), ["a"]);
+        world.disk.unfill();
+        assert_eq!(world.delete_topic("big"), 0);
+        pass_seconds(&world, 10);
+        assert_eq!(transaction_state(&world.client(), "wide"), "CompleteAbort");
+    }
+}
+
+#[test]
+fn a_deleted_reserve_comes_back() {
+    let [world, _] = worlds();
+    fencepost_storage::Disk::remove(&world.disk, "fencepost.reserve").unwrap();
+    pass_seconds(&world, 1);
+    assert_eq!(held_bytes(&world.disk), RESERVE_BYTES);
+}
+
+#[test]
+fn the_reserve_for_new_partitions_does_not_fill_the_disk() {
+    let world = World::page_cache();
+    world.disk.set_capacity(64 << 20);
+    world.disk.put("ballast", &vec![0; 54 << 20]);
+    world.restart();
+    world.create_topic("t", 400);
+    pass_seconds(&world, 3);
+    assert_eq!(write(&world, "t", 5_000), 0);
+}

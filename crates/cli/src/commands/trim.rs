@@ -56,7 +56,8 @@ impl Trim {
             Position::Earliest | Position::Latest | Position::Stable | Position::Offset(_) => {
                 let starts = before.find(&cluster, partitions).await?;
                 // Markers and compacted records have offsets too.
-                let offsets = starts.iter().map(|(it, start)| start.saturating_sub(firsts[it]).max(0));
+                let offsets =
+                    starts.iter().map(|(it, start)| ends[it].min(*start).saturating_sub(firsts[it]).max(0));
                 let what = format!("up to {}", records(offsets.fold(0, i64::saturating_add)));
                 (starts, what)
             }

@@ -182,7 +182,7 @@ impl Log {
         if header.last_offset().0 > OFFSET_MAX {
             return Err(AppendError::OffsetsExhausted);
         }
-        self.check_reserve(priority)?;
+        self.check_reserve_for(now.wall, &header, priority)?;
         self.make_room(now.wall, &header)?;
         self.epochs_changed |= self.epochs.assign(header.leader_epoch, header.base_offset);
         self.write_epochs()?;
@@ -206,7 +206,24 @@ impl Log {
 
     /// Refuses an append that must leave the rest of a full disk to others.
     pub(super) fn check_reserve(&self, priority: WritePriority) -> DiskResult<()> {
-        self.disk.reserve().map_or(Ok(()), |reserve| reserve.check(priority, &self.directory))
+        self.disk.reserve().map_or(Ok(()), |reserve| reserve.check(priority, false, &self.directory))
+    }
+
+    /// [`Self::check_reserve`] for a batch, which may need a new directory or segment.
+    pub(super) fn check_reserve_for(
+        &self,
+        now: Millis,
+        header: &BatchHeader,
+        priority: WritePriority,
+    ) -> DiskResult<()> {
+        let Some(reserve) = self.disk.reserve().filter(|reserve| reserve.is_full()) else { return Ok(()) };
+        let Some(active) = self.segments.last() else {
+            // A marker here ends no records, so it leaves a share to those that do.
+            let priority = if priority == WritePriority::TxnEnd { WritePriority::Settings } else { priority };
+            return reserve.check(priority, true, &self.directory);
+        };
+        let rolls = active.should_roll(header, &self.config, self.jitter_ms(active.base_offset), now);
+        reserve.check(priority, rolls, &self.directory)
     }
 
     /// The bytes of the active segment.

@@ -24,7 +24,7 @@ impl Log {
         while let Some(first) = batches(rest.clone()).next() {
             self.check_next(&first)?;
             let priority = self.priority_of(first.header());
-            self.check_reserve(priority).map_err(StorageError::from)?;
+            self.check_reserve_for(now.wall, first.header(), priority).map_err(StorageError::from)?;
             self.prepare_for(now.wall, first.header(), fetched.leader_epochs())?;
             // On a full disk, other batches must not follow a marker into the reserve.
             let is_alone = first.header().is_control() && self.disk.reserve().is_some_and(Reserve::is_full);

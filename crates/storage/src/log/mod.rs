@@ -42,6 +42,7 @@ use fencepost_partition::{ProducerStates, WindowError};
 use fencepost_types::{LeaderEpoch, Millis, Now, Offset, TopicPartition, Uuid};
 
 use crate::config::LogConfig;
+use crate::disk::reserve::WritePriority;
 use crate::disk::{Disk, DiskResult, Lease, join};
 use crate::error::StorageError;
 use crate::leader_epochs::LeaderEpochs;
@@ -329,7 +330,11 @@ impl Log {
 
     /// Creates the directory now instead of with the first batch. Errors: the disk fails or is full.
     pub fn ensure_directory(&mut self, now: Now) -> Result<(), StorageError> {
-        if self.has_directory() { Ok(()) } else { Ok(self.create_directory(now.wall)?) }
+        if self.has_directory() {
+            return Ok(());
+        }
+        self.check_reserve(WritePriority::Routine)?;
+        Ok(self.create_directory(now.wall)?)
     }
 
     /// Closes the log at clean shutdown, once it is no longer in use. Finishes the indexes, writes a snapshot at the

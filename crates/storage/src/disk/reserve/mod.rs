@@ -13,7 +13,7 @@ mod fallback;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 
-use crate::disk::{Disk, DiskError, DiskErrorKind, DiskResult, remove_if_there};
+use crate::disk::{Disk, DiskError, DiskErrorKind, DiskResult, open_if_there, remove_if_there};
 use crate::lock::Lock;
 
 /// Its content means nothing. Kafka ignores it.
@@ -99,10 +99,17 @@ impl Reserve {
         })))
     }
 
-    /// A size that suits the disk and its number of `partitions`.
+    /// A size that suits the disk and its number of `partitions`. New partitions take at most half of the free space, so that
+    /// they do not fill a working disk.
     pub fn suitable_bytes(&self, partitions: usize) -> u64 {
         let base_bytes = (self.disk_bytes / 64).clamp(MIB, 32 * MIB);
-        (base_bytes + PARTITION_BYTES * partitions as u64).min(self.disk_bytes / 4)
+        let ideal_bytes = (base_bytes + PARTITION_BYTES * partitions as u64).min(self.disk_bytes / 4);
+        let granted_bytes = base_bytes.max(self.target_bytes.load(SeqCst));
+        if ideal_bytes <= granted_bytes {
+            return ideal_bytes;
+        }
+        let usable_bytes = self.disk.space().ok().flatten().map_or(0, |space| space.usable_bytes);
+        (self.held_bytes().saturating_add(usable_bytes) / 2).clamp(granted_bytes, ideal_bytes)
     }
 
     /// Brings the file to `bytes` or half of the disk, as far as there is room. Does nothing while it is whole. With 0 there is
@@ -113,6 +120,9 @@ impl Reserve {
         let bytes = bytes.min(self.disk_bytes / 2);
         let _turn = self.turn.lock();
         self.target_bytes.store(bytes, SeqCst);
+        // An operator who needs space may have deleted the file.
+        let found_bytes = open_if_there(&*self.disk, RESERVE_FILE)?.map_or(Ok(0), |file| file.bytes())?;
+        self.held_bytes.store(found_bytes, SeqCst);
         let is_first = self.is_starting.swap(false, SeqCst);
         if is_first || self.is_full() || self.held_bytes() != bytes { self.restore() } else { Ok(()) }
     }
@@ -129,8 +139,13 @@ impl Reserve {
 
     /// Whether a write of this priority may be tried.
     pub fn admits(&self, priority: WritePriority) -> bool {
+        // A small write may fit into a block that its file has already.
+        priority >= WritePriority::Settings || self.has_share(priority)
+    }
+
+    fn has_share(&self, priority: WritePriority) -> bool {
         !self.is_full()
-            || priority >= WritePriority::Settings
+            || priority == WritePriority::Essential
             || self.held_bytes() > priority.floor_bytes(self.target_bytes.load(SeqCst))
     }
 
@@ -148,12 +163,14 @@ impl Reserve {
         }
     }
 
-    /// [`Self::admits`] as the result of a write to `path`.
-    pub(crate) fn check(&self, priority: WritePriority, path: &str) -> DiskResult<()> {
-        if !self.admits(priority) {
+    /// [`Self::admits`] as the result of a write to `path`. One that `needs_files` must have a share left, because small files may
+    /// use the whole reserve.
+    pub(crate) fn check(&self, priority: WritePriority, needs_files: bool, path: &str) -> DiskResult<()> {
+        let admits = || if needs_files { self.has_share(priority) } else { self.admits(priority) };
+        if !admits() {
             self.look_for_room();
         }
-        if self.admits(priority) {
+        if admits() {
             return Ok(());
         }
         Err(DiskError::new(DiskErrorKind::NoSpace, "write", path, "no space is left beside the reserve"))
