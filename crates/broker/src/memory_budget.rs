@@ -25,8 +25,12 @@ pub(crate) enum Claim {
     LargeNew,
     /// Another new id or group.
     New,
-    /// A large transaction or group grows.
+    /// A large group gets more offsets.
+    LargeOffsets,
+    /// A large transaction or group grows otherwise.
     Large,
+    /// Another group gets more offsets.
+    Offsets,
     /// A large group needs it for the members and offsets that it has.
     LargeRoutine,
     /// Another transaction or group grows.
@@ -109,10 +113,13 @@ impl MemoryBudget {
 
     fn ceiling(&self, limit: usize, claim: Claim) -> usize {
         let base = limit.max(self.granted.load(Relaxed));
-        let headroom = (base / 4).max(HEADROOM_BYTES_MIN);
+        let headroom = (limit / 4).max(HEADROOM_BYTES_MIN);
         match claim {
             Claim::LargeNew => limit - limit / 8,
             Claim::New => limit,
+            // Offsets stay for days and are loaded again, so a ceiling on top of the load would rise with every restart.
+            Claim::LargeOffsets => limit.saturating_add(headroom / 4),
+            Claim::Offsets => limit.saturating_add(headroom / 2),
             Claim::Large => base.saturating_add(headroom / 4),
             Claim::LargeRoutine => base.saturating_add(headroom / 4 * 3),
             Claim::Small => base.saturating_add(headroom),

@@ -82,7 +82,9 @@ impl<'a> Applicant<'a> {
             (before, after) if after <= before => return Ok(()),
             (0, ..=SMALL_NEW_BYTES_MAX) => Claim::New,
             (0, _) => Claim::LargeNew,
+            (_, ..=SMALL_BYTES_MAX) if growth.adds_offsets => Claim::Offsets,
             (_, ..=SMALL_BYTES_MAX) => Claim::Small,
+            _ if growth.adds_offsets => Claim::LargeOffsets,
             _ if self.is_routine => Claim::LargeRoutine,
             _ => Claim::Large,
         };

@@ -272,3 +272,15 @@ fn more_than_the_budget_is_loaded_and_keeps_working() {
     producer.end(5, true);
     assert_eq!(world.client().call(5, &init("new", 60_000)).error_code, ErrorCode::PolicyViolation.code());
 }
+
+#[test]
+fn offsets_take_neither_all_headroom_nor_more_after_a_restart() {
+    let world = world(GROUPS, MIB);
+    (0..8).for_each(|group| assert_eq!(commit(&world.client(), &group.to_string(), 0..1, 0), 0));
+    let grow =
+        |n: usize| commit(&world.client(), &(1 + n / 100).to_string(), [n as i32 % 100].into_iter(), 4_000);
+    flood(ErrorCode::InvalidCommitOffsetSize, grow);
+    assert_eq!(join_and_sync(&world.client(), &join("0", 2, 10_000), 100), 0);
+    world.restart();
+    assert_eq!(grow(699), ErrorCode::InvalidCommitOffsetSize.code());
+}

@@ -21,6 +21,8 @@ pub struct Growth {
     pub before_bytes: usize,
     /// What it would take afterwards.
     pub after_bytes: usize,
+    /// Whether its committed offsets would take more, at once or when their transaction commits.
+    pub adds_offsets: bool,
 }
 
 /// The estimates for one shard. Every change of the shard goes through it.
@@ -62,7 +64,7 @@ impl Ledger {
         let account = self.accounts.get(id);
         let before_bytes = account.map_or(0, |account| account.bytes(id));
         let mut added = if account.is_none() && !records.is_empty() { group_bytes(id) } else { 0 };
-        let mut freed = 0;
+        let (mut freed, mut adds_offsets) = (0, false);
         let mut newest = BTreeMap::new();
         for record in records {
             if let Some((key, bytes)) = record_bytes(record) {
@@ -71,6 +73,9 @@ impl Ledger {
                 // A request can name a partition many times, but frees its old offset only once. So that earns nothing.
                 let (before, after) = offset_change(shard, record, producer);
                 added += after.saturating_sub(before);
+                let (before, after) =
+                    if producer.is_some() { offset_change(shard, record, None) } else { (before, after) };
+                adds_offsets |= after > before;
             }
         }
         for (key, bytes) in newest {
@@ -81,7 +86,7 @@ impl Ledger {
             added += bytes;
             freed += account.map_or(0, |account| account.soft_bytes);
         }
-        Growth { before_bytes, after_bytes: before_bytes + added - freed }
+        Growth { before_bytes, after_bytes: before_bytes + added - freed, adds_offsets }
     }
 
     pub(crate) fn replay(&mut self, shard: &mut GroupShard, at: LogPosition, record: &GroupRecord) {
