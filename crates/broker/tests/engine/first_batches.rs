@@ -117,3 +117,12 @@ fn producer_ids_can_begin_higher() {
     world.restart();
     assert_eq!(new_id(&world), 6_000);
 }
+
+/// Those batches were appended elsewhere, or before the partition forgot their producer.
+#[test]
+fn old_refusals_cost_one_retry() {
+    let world = World::new();
+    assert_eq!(send(&world, STRANGER, std::array::from_fn(|at| at as i32)), [NO_TOPIC; 10]);
+    world.create_topic("t", 1);
+    assert_eq!(send(&world, STRANGER, [20, 21, 20, 21]), [RETRY, RETRY, 0, 0]);
+}

@@ -67,13 +67,9 @@ struct Seen {
     refused: Recent<(ProducerId, ProducerEpoch, Digest), Refused>,
 }
 
-/// The batches of one producer and partition that got a retriable error.
-#[derive(Clone, Copy)]
-struct Refused {
-    lowest: Sequence,
-    /// The lowest of those that came since `lowest` last did. If it comes again, another broker has taken `lowest`.
-    lowest_since: Option<Sequence>,
-}
+/// The sequences of one producer and partition that got a retriable error, and no earlier one since. The highest comes first.
+/// Five batches can be in flight. Older entries may be of batches that were appended long ago.
+type Refused = [Option<Sequence>; 8];
 
 impl FirstBatches {
     pub(crate) fn new(replicas: Arc<Replicas>) -> Arc<Self> {
@@ -90,13 +86,15 @@ impl FirstBatches {
     pub(super) fn note_refused(&self, sent: Option<Sent>) {
         let Some(sent @ Sent { sequence, .. }) = sent else { return };
         let mut seen = self.seen.lock();
-        let refused = match seen.refused.get(&sent.key()).filter(|it| is_before(it.lowest, sequence)) {
-            None => Refused { lowest: sequence, lowest_since: None },
-            Some(Refused { lowest, lowest_since }) => {
-                let lower = lowest_since.filter(|since| is_before(*since, sequence));
-                Refused { lowest, lowest_since: lower.or(Some(sequence)) }
-            }
-        };
+        let earlier = seen
+            .refused
+            .get(&sent.key())
+            .into_iter()
+            .flatten()
+            .flatten()
+            .filter(|it| is_before(*it, sequence));
+        let mut sequences = [sequence].into_iter().chain(earlier);
+        let refused = std::array::from_fn(|_| sequences.next());
         seen.refused.insert(sent.key(), refused);
     }
 
@@ -117,10 +115,10 @@ impl FirstBatches {
         match seen.refused.get(&sent.key()) {
             _ if is_new && is_impossible => Admission::OutOfOrder,
             _ if outlived == Some((sent.epoch, sent.sequence)) => Admission::Append,
-            Some(it) if it.lowest == sent.sequence || it.lowest_since == Some(sent.sequence) => {
-                Admission::Append
+            Some(refused) if refused.contains(&Some(sent.sequence)) => Admission::Append,
+            Some(refused) if refused.iter().flatten().any(|it| is_before(*it, sent.sequence)) => {
+                Admission::Retry
             }
-            Some(it) if is_before(it.lowest, sent.sequence) => Admission::Retry,
             _ if is_new => Admission::Retry,
             // The producer has expired here (KIP-360).
             _ => Admission::Append,
