@@ -230,12 +230,10 @@ impl ScrubStep {
             if let Some(batch) = batch.filter(|batch| self.may_follow(&place, &batch.header)) {
                 let header = &batch.header;
                 // After a gap, only the next batch confirms the offset. A cleaner keeps no entry for a batch that it has emptied.
-                if header.base_offset != place.offset {
+                // The log start may also have passed a marker since the last step.
+                if header.base_offset != place.offset || self.is_deleted(header) {
                     *aborts = AbortCheck::default();
-                } else if header.is_transactional()
-                    && (header.is_control() || header.record_count > 0)
-                    && !self.is_deleted(header)
-                {
+                } else if header.is_transactional() && (header.is_control() || header.record_count > 0) {
                     aborts.visit(&scan.buffered_facts(&batch)?);
                 }
                 place = place.after(batch);

@@ -182,3 +182,23 @@ fn kafkas_logs_raise_no_alarm() {
     }
     assert!(checked > 2);
 }
+
+/// The check has seen a transaction's records, and its marker is deleted before the next step.
+#[test]
+fn a_log_start_that_moves_raises_no_alarm() {
+    for (steps, start) in (0..9).flat_map(|steps| (0..9).map(move |start| (steps, start))) {
+        let mut writer = Writer::new(TestDisk::new(), compacted());
+        for committed in [true, true, false] {
+            (0..2).for_each(|_| _ = writer.transactional(1, 0, &[("key", None)]));
+            writer.end(1, 0, committed, 0);
+        }
+        let mut check = Scrub::new(Offset(0)..writer.roll());
+        for at in 0.. {
+            if at == steps {
+                writer.log.delete_records(Offset(start)).unwrap();
+            }
+            let Some(step) = check.next_step(&writer.log) else { break };
+            assert_eq!(check.take_in(&mut writer.log, step.read(1)).unwrap().index_faults, []);
+        }
+    }
+}
