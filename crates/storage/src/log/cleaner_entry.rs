@@ -10,7 +10,8 @@ use std::sync::Arc;
 use fencepost_types::{Offset, TopicPartition};
 
 use super::Log;
-use crate::disk::{DiskError, DiskErrorKind, DiskResult};
+use crate::disk::{Disk, DiskError, DiskErrorKind, DiskResult, join, read_text, write_atomically};
+use crate::file_name::GAPS_FILE;
 use crate::lock::Lock;
 
 /// The partitions that the cleaner checkpoint on the disk names. A log directory shares it with its logs.
@@ -60,4 +61,11 @@ impl Log {
             | DiskErrorKind::Io => error,
         })
     }
+}
+
+/// Records in a log's own `directory` that gaps up to `end` are no damage. Operators delete the cleaner checkpoint on purpose.
+pub(super) fn note_gaps(disk: &dyn Disk, directory: &str, end: Offset) -> DiskResult<()> {
+    let path = join(directory, GAPS_FILE);
+    let noted = read_text(disk, &path)?.and_then(|text| text.parse().ok()).map(Offset);
+    if noted >= Some(end) { Ok(()) } else { write_atomically(disk, &path, end.to_string().as_bytes()) }
 }

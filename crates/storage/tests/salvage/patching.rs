@@ -124,6 +124,11 @@ fn what_follows_missing_batches_stays() {
         }
         let losses = stopped.patch();
         assert_eq!((ranges(&losses), losses.next_offset), (vec![lost], Offset(END)));
+        stopped.remove_all("cleaner-offset-checkpoint");
+        assert!(
+            stopped.plan().is_none() && stopped.open().is_ok(),
+            "the gap is known without the checkpoint"
+        );
     }
 }
 

@@ -17,6 +17,7 @@ use super::transactions::{CleanedTransactions, KeptTransactions};
 use crate::disk::{DiskError, DiskErrorKind, DiskFile, DiskResult, join, remove_if_there};
 use crate::error::StorageError;
 use crate::file_name::{FileStage, OffsetFile};
+use crate::log::cleaner_entry::note_gaps;
 use crate::log::{Log, read_snapshot};
 
 /// A cleaning in progress. [`Cleaning::step`] does the I/O without holding the log, and occasionally requests a call to
@@ -262,6 +263,7 @@ impl Cleaning {
         let is_due = self.stage == Stage::Rewriting && !self.plan.lease.is_revoked();
         let Some((file, bytes)) = self.untrimmed.as_ref().filter(|_| is_due) else { return Ok(()) };
         write_checkpoint()?;
+        note_gaps(&*self.plan.disk, &self.plan.directory, self.plan.end)?;
         file.truncate(*bytes)?;
         file.sync()?;
         self.untrimmed = None;

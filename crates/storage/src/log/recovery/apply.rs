@@ -6,7 +6,7 @@
 use fencepost_types::{Millis, Now, Offset};
 
 use super::Recovery;
-use super::files::{Files, Named, Source};
+use super::files::{Files, Named};
 use super::plan::Plan;
 use super::report::Cut;
 use super::survey::Survey;
@@ -30,7 +30,7 @@ impl Log {
     ) -> Result<(), StorageError> {
         let Survey { mut files, first_recovered, .. } = survey;
         let first_recovered = first_recovered.saturating_sub(plan.kept.start);
-        self.note_plan(&files.segments, plan, recovery)?;
+        self.note_plan(&files, plan, recovery)?;
         let bases: Vec<Offset> = files.segments.drain(..).map(|source| source.base_offset).collect();
         self.snapshots = files.snapshots();
 
@@ -61,14 +61,16 @@ impl Log {
     }
 
     /// Fills in the report, and remembers the gaps, so that the next startup does not take them for new damage.
-    fn note_plan(&mut self, sources: &[Source], plan: &Plan, recovery: Recovery) -> DiskResult<()> {
+    fn note_plan(&mut self, files: &Files, plan: &Plan, recovery: Recovery) -> DiskResult<()> {
         if plan.cuts {
-            self.report.cut = Some(Cut::of(&sources[plan.kept.end - 1..], plan.end)?);
+            self.report.cut = Some(Cut::of(&files.segments[plan.kept.end - 1..], plan.end)?);
         }
         self.report.gaps.clone_from(&plan.lost);
         self.report.checkpoint_beyond_end =
             (plan.ending == Ending::WrongRecoveryPoint).then_some(recovery.recovery_point);
-        self.cleaner_checkpoint = recovery.cleaner_checkpoint;
+        let noted =
+            files.gaps_end.filter(|end| *end <= plan.end.offset && !self.config.cleanup_policy.compact);
+        self.cleaner_checkpoint = recovery.cleaner_checkpoint.or(noted);
         if let Some(gap_end) =
             plan.last_gap_end.filter(|_| !plan.lost.is_empty() || self.config.cleanup_policy.compact)
         {

@@ -86,8 +86,9 @@ impl Log {
         };
         let entries =
             rewrite_after_failed_sync(&*log.disk, &log.directory, entries, recovery.recovery_point)?;
-        let table = Table::new(&log.config, recovery);
-        let survey = Survey::of(&*log.disk, Files::survey(&*log.disk, &log.directory, &entries)?, table)?;
+        let files = Files::survey(&*log.disk, &log.directory, &entries)?;
+        let table = Table::new(&log.config, recovery, files.gaps_end);
+        let survey = Survey::of(&*log.disk, files, table)?;
         let plan = Plan::of(&survey, table, &log.directory, topic_id)?;
         log.apply(survey, &plan, recovery, now)?;
         log.cleaner_entries.lock().extend(log.cleaner_checkpoint.map(|_| log.partition.clone()));
@@ -107,6 +108,6 @@ impl Log {
 
     fn table(&self, recovery_point: Offset) -> Table {
         let cleaner_checkpoint = self.cleaner_checkpoint;
-        Table::new(&self.config, Recovery { recovery_point, cleaner_checkpoint, ..Recovery::default() })
+        Table::new(&self.config, Recovery { recovery_point, cleaner_checkpoint, ..Recovery::default() }, None)
     }
 }

@@ -16,10 +16,12 @@ use crate::file_name::{FileKind, FileStage, OFFSET_MAX, OffsetFile};
 /// Maximum number of offsets in a segment, because index entries hold 31-bit relative offsets.
 pub(crate) const SEGMENT_OFFSETS_MAX: i64 = i32::MAX as i64 + 1;
 
-/// What is known about a log apart from its files.
+/// What is known about a log apart from its segments.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Table {
     pub(crate) recovery: Recovery,
+    /// The offset up to which our cleaner or a repair has left gaps. A truncation does not lower it.
+    gaps_end: Option<Offset>,
     is_compacted: bool,
     pub(crate) is_replicated: bool,
 }
@@ -71,8 +73,13 @@ pub(crate) enum Owner {
 }
 
 impl Table {
-    pub(crate) fn new(config: &LogConfig, recovery: Recovery) -> Self {
-        Self { recovery, is_compacted: config.cleanup_policy.compact, is_replicated: config.is_replicated }
+    pub(crate) fn new(config: &LogConfig, recovery: Recovery, gaps_end: Option<Offset>) -> Self {
+        Self {
+            recovery,
+            gaps_end,
+            is_compacted: config.cleanup_policy.compact,
+            is_replicated: config.is_replicated,
+        }
     }
 
     /// Invalid bytes where the batch for `offset` should be. `is_torn` if they look like an unfinished write (decision 30).
@@ -95,8 +102,9 @@ impl Table {
         // A replica must not differ from its leader, and can fetch the rest again.
         let is_worth_keeping = end < durable_end || (has_later_data && !self.is_replicated);
         // Kafka's cleaner leaves gaps before its first checkpoint. A crash leaves none there; see `Log::sync_before_roll`.
-        let is_cleaned =
-            cleaner_checkpoint.map_or(self.is_compacted && is_worth_keeping, |clean_end| base <= clean_end);
+        let is_cleaned = cleaner_checkpoint
+            .map_or(self.is_compacted && is_worth_keeping, |clean_end| base <= clean_end)
+            || (is_worth_keeping && Some(base) <= self.gaps_end);
         if base <= log_start_offset {
             Seam::Deleted
         } else if is_cleaned || (clean && base > durable_end) {
@@ -150,14 +158,14 @@ impl Table {
 
     /// Whether no cleaner has been at work here.
     pub(crate) fn is_contiguous(self) -> bool {
-        !self.is_compacted && self.recovery.cleaner_checkpoint.is_none()
+        !self.is_compacted && self.recovery.cleaner_checkpoint.or(self.gaps_end).is_none()
     }
 
     /// The offset (inclusive) up to which segments may have gaps inside. A compacted log may have them anywhere, because a
     /// crash may precede the cleaner checkpoint, and so may a follower, which copies its leader's.
     pub(crate) fn cleaned_end(self) -> Option<Offset> {
         let is_anywhere = self.is_compacted || self.is_replicated;
-        is_anywhere.then_some(Offset(OFFSET_MAX)).or(self.recovery.cleaner_checkpoint)
+        is_anywhere.then_some(Offset(OFFSET_MAX)).or(self.recovery.cleaner_checkpoint.max(self.gaps_end))
     }
 
     /// The gaps that the segment at `base` may have, and the bound of its offsets. In the last segment, a gap past the

@@ -86,7 +86,7 @@ impl Salvage {
         let directory = expected.partition.to_string();
         let files = intact::files_of(disk, &directory)?;
         let epoch_max = expected.leader_epoch.unwrap_or(LeaderEpoch(i32::MAX));
-        let table = Table::new(&expected.config, recovery);
+        let table = Table::new(&expected.config, recovery, files.gaps_end);
         let mut rules = Rules { directory: &directory, files: &files, table, epoch_max };
         let mut survey = Survey::of(rules)?;
         if survey.has_wrong_start {

@@ -4,6 +4,7 @@
 use fencepost_types::Offset;
 
 use crate::error::StorageError;
+use crate::log::cleaner_entry::note_gaps;
 use crate::log::read::find_batch;
 use crate::log::{Log, segment_files};
 
@@ -31,7 +32,8 @@ impl TrailingFillers {
 
     /// Cuts them off. Call it once that entry is durable.
     pub(crate) fn trim(self, log: &mut Log) -> Result<(), StorageError> {
-        for (at, position, offset) in self.0 {
+        for (at, position, offset) in self.0.into_iter().rev() {
+            note_gaps(&*log.disk, &log.directory, log.segments[at + 1].base_offset)?;
             let segment = &mut log.segments[at];
             segment.cut(&*log.disk, position, offset)?;
             log.sync.owe(segment_files(segment, &*log.disk)?);
