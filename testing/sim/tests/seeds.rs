@@ -59,14 +59,17 @@ fn saved_seeds_can_be_read() {
 #[test]
 fn saved_seeds_name_their_tests() {
     let sim = Path::new(env!("CARGO_MANIFEST_DIR"));
+    // allow(disk): these are files of the repository, not of the simulated world.
     let paths = std::fs::read_dir(sim.join("seeds")).unwrap().map(|entry| entry.unwrap().path());
     for path in paths.filter(|path| path.extension().is_some_and(|it| it == "txt")) {
+        // allow(disk): as above.
         let text = std::fs::read_to_string(&path).unwrap();
         let tests: Vec<_> = text.lines().filter_map(|line| line.strip_prefix("# Test: ")).collect();
         let needs_none = text.contains("# Only the simulator or a check was misled.");
         assert!(needs_none || !tests.is_empty(), "{} names no test", path.display());
         for test in tests {
             let (file, name) = test.split_once(": ").expect(test);
+            // allow(disk): as above.
             let source = std::fs::read_to_string(sim.join("../..").join(file)).expect(file);
             let words = Vec::from_iter(source.split_whitespace()).join(" ");
             let heading =

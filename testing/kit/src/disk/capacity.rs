@@ -48,7 +48,12 @@ impl Machine {
 
     /// Fails if `operation` adds a name, and no block is free.
     pub(super) fn fit_name(&self, operation: &'static str, path: &str) -> DiskResult<()> {
-        if operation == "remove" || path.is_empty() { Ok(()) } else { self.fit(operation, path, BLOCK_BYTES) }
+        let exists = operation == "create" && self.tree.file(operation, path).is_ok();
+        if exists || operation == "remove" || path.is_empty() {
+            Ok(())
+        } else {
+            self.fit(operation, path, BLOCK_BYTES)
+        }
     }
 
     fn fit(&self, operation: &'static str, path: &str, bytes: u64) -> DiskResult<()> {
