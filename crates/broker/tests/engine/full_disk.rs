@@ -184,6 +184,16 @@ fn a_deleted_reserve_comes_back() {
 }
 
 #[test]
+fn the_reserve_outlasts_a_power_cut() {
+    for seed in 0..8 {
+        for world in worlds() {
+            world.disk.crash(seed);
+            assert_eq!(held_bytes(&world.disk), RESERVE_BYTES);
+        }
+    }
+}
+
+#[test]
 fn the_reserve_for_new_partitions_does_not_fill_the_disk() {
     let world = World::page_cache();
     world.disk.set_capacity(64 << 20);

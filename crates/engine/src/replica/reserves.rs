@@ -36,7 +36,8 @@ impl Replicas {
         let Some(reserve) = directory.log_dir.disk().reserve() else { return };
         let bytes = bytes.unwrap_or_else(|| reserve.suitable_bytes(directory.replica_count.load(SeqCst)));
         let was_full = reserve.is_full();
-        if let Some(error) = reserve.keep(bytes).err().filter(|error| error.shortage().is_none()) {
+        let kept = reserve.keep(bytes).and_then(|()| reserve.sync(&**directory.log_dir.disk()));
+        if let Some(error) = kept.err().filter(|error| error.shortage().is_none()) {
             return self.fail_directory(cx, directory, &error.into());
         }
         let is_full = reserve.is_full();

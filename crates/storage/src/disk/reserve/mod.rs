@@ -72,6 +72,8 @@ pub struct Reserve {
     /// The length of the file.
     held_bytes: AtomicU64,
     target_bytes: AtomicU64,
+    /// Whether the file has grown since its last sync.
+    has_grown: AtomicBool,
     is_full: AtomicBool,
     /// Whether [`Self::keep`] has yet to be called. Until then, recovery may use the reserve for segments too.
     is_starting: AtomicBool,
@@ -93,6 +95,7 @@ impl Reserve {
             disk_bytes: space.total_bytes,
             held_bytes: held_bytes.into(),
             target_bytes: held_bytes.into(),
+            has_grown: true.into(),
             is_full: false.into(),
             is_starting: true.into(),
             turn: Lock::default(),
@@ -125,6 +128,19 @@ impl Reserve {
         self.held_bytes.store(found_bytes, SeqCst);
         let is_first = self.is_starting.swap(false, SeqCst);
         if is_first || self.is_full() || self.held_bytes() != bytes { self.restore() } else { Ok(()) }
+    }
+
+    /// Makes what the file has gained outlast a power cut. `disk` is that of the log directory, which must see a failed sync.
+    ///
+    /// Errors: as [`Self::keep`].
+    pub fn sync(&self, disk: &dyn Disk) -> DiskResult<()> {
+        if self.held_bytes() == 0 || !self.has_grown.swap(false, SeqCst) {
+            return Ok(());
+        }
+        open_if_there(disk, RESERVE_FILE)
+            .and_then(|file| file.map_or(Ok(()), |file| file.sync()))
+            .and_then(|()| disk.sync_dir(""))
+            .inspect_err(|_| self.has_grown.store(true, SeqCst))
     }
 
     /// The space that it holds now.
@@ -248,6 +264,7 @@ impl Reserve {
             let next_bytes = bytes.min(self.held_bytes() + step_bytes);
             if file.allocate(next_bytes).is_ok() {
                 self.held_bytes.store(next_bytes, SeqCst);
+                self.has_grown.store(true, SeqCst);
             }
             step_bytes /= 2;
         }
@@ -287,7 +304,8 @@ impl Reserve {
             grown = file.allocate(next_bytes).map(|()| bytes = next_bytes);
             step_bytes *= 2;
         }
-        self.held_bytes.store(bytes.min(target_bytes), SeqCst);
+        let before_bytes = self.held_bytes.swap(bytes.min(target_bytes), SeqCst);
+        self.has_grown.fetch_or(self.held_bytes() > before_bytes, SeqCst);
         file.truncate(self.held_bytes())?;
         grown
     }
