@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
+
 use crate::cached_reads::without_waiting;
 use crate::disk::{DiskFile, DiskResult};
 
@@ -47,11 +49,13 @@ impl<E: Entry> Block<E> {
     }
 
     fn read_from(&self, file: &dyn DiskFile) -> DiskResult<Option<Vec<E>>> {
-        let count = (self.summary.end - self.start) as usize;
-        let bytes = file.read(self.position(), count * E::BYTES)?;
-        let mut entries = Vec::with_capacity(count);
-        entries.extend(bytes.chunks_exact(E::BYTES).map_while(E::decode));
-        Ok((entries.len() == count && crc32c::crc32c(&bytes) == self.summary.crc).then_some(entries))
+        Ok(self.intact_bytes(file)?.and_then(|bytes| bytes.chunks_exact(E::BYTES).map(E::decode).collect()))
+    }
+
+    fn intact_bytes(&self, file: &dyn DiskFile) -> DiskResult<Option<Bytes>> {
+        let wanted = (self.summary.end - self.start) as usize * E::BYTES;
+        let bytes = file.read(self.position(), wanted)?;
+        Ok((bytes.len() == wanted && crc32c::crc32c(&bytes) == self.summary.crc).then_some(bytes))
     }
 }
 
@@ -70,23 +74,34 @@ impl<E: Entry> Lookup<E> {
     /// Finds the nearest entries. It may wait for the device.
     pub(crate) fn narrow(&mut self) -> &Self {
         if let Some(block) = &self.between {
-            self.take_in(block.read());
+            self.take_in(block.intact_bytes(&*block.file));
         }
         self
     }
 
     /// [`Self::narrow`], or false if that might wait.
     pub(crate) fn try_narrow(&mut self) -> bool {
-        if let Some(read) = self.between.as_ref().and_then(Block::try_read) {
+        if let Some(block) = &self.between
+            && let Some(read) = without_waiting(&*block.file, |file| block.intact_bytes(file))
+        {
             self.take_in(read);
         }
         self.between.is_none()
     }
 
-    fn take_in(&mut self, read: DiskResult<Option<Vec<E>>>) {
+    /// A binary search, which decodes only the entries that it compares.
+    fn take_in(&mut self, read: DiskResult<Option<Bytes>>) {
         self.between = None;
-        if let Ok(Some(entries)) = read {
-            self.narrow_to(&entries);
+        let Ok(Some(bytes)) = read else { return };
+        let (mut low, mut high) = (0, bytes.len() / E::BYTES);
+        while low < high {
+            let middle = low.midpoint(high);
+            let Some(entry) = E::decode(&bytes[middle * E::BYTES..][..E::BYTES]) else { return };
+            if (self.is_before)(&entry, self.key) {
+                (self.before, low) = (Some(entry), middle + 1);
+            } else {
+                (self.after, high) = (Some(entry), middle);
+            }
         }
     }
 
