@@ -129,8 +129,11 @@ pub(crate) fn fetch(node: &Node, cx: &mut Cx, exchange: Exchange, request: Fetch
     let is_privileged =
         may_replicate == Some(Ok(())) && follower.is_some_and(|it| it.registered_epoch.is_some());
     let mut reading = Reading::of(node, &request, version, follower);
-    // A broker that mends its log need not have the right to consume.
-    let is_mending = reading.is_debugging && request.session_epoch < 0 && request.max_wait_ms == 0;
+    // A broker that mends its log needs the right to replicate. Kafka's tools send the same replica id, and need that to consume.
+    let is_mending = reading.is_debugging
+        && exchange.client_id().ends_with("-mender")
+        && request.session_epoch < 0
+        && request.max_wait_ms == 0;
     let may_replicate =
         may_replicate.or_else(|| is_mending.then(|| require_replication(&rights)).filter(Result::is_ok));
     let by_id = version >= fetch_request::Topics::TOPIC_ID_FROM;
