@@ -37,7 +37,8 @@ pub(crate) fn delete_records(node: &Node, cx: &mut Cx, exchange: Exchange, reque
                 low_watermark: checked.as_ref().map_or(-1, |deletion| deletion.low_watermark.0),
                 error_code: checked.as_ref().err().map_or(0, |code| code.code()),
             });
-            accepted.extend(checked.ok().map(|deletion| ((topics.len(), partitions.len() - 1), deletion)));
+            let unfinished = checked.ok().filter(|it| !it.is_checkpointed || it.low_watermark < it.target);
+            accepted.extend(unfinished.map(|deletion| ((topics.len(), partitions.len() - 1), deletion)));
         }
         topics.push(delete_records_response::Topics { name: topic.name, partitions });
     }
