@@ -221,7 +221,8 @@ mod tests {
         for mutation in read_lists().unwrap() {
             wrong.extend(mutation.edits(workspace::root()).err().map(|error| error.to_string()));
             for test in &mutation.tests {
-                let head = test.title().map_or(format!("fn {}(", test.name), |title| format!("== {title}\n"));
+                let head =
+                    test.title().map_or(format!("fn {}(", test.function()), |title| format!("== {title}\n"));
                 wrong.extend(
                     (!read(&test.file).contains(&head)).then(|| format!("{}: no {test}", mutation.title)),
                 );

@@ -101,6 +101,11 @@ fn add_line(mutation: &mut Mutation, path: String, line: &str) -> Result<()> {
 }
 
 impl Test {
+    /// Its name without the modules that the file declares around it.
+    pub fn function(&self) -> &str {
+        self.name.rsplit("::").next().unwrap_or(&self.name)
+    }
+
     fn parts(&self) -> Vec<&str> {
         self.file.split('/').collect()
     }

@@ -42,8 +42,8 @@ pub fn mutations(files: &[SourceFile], tests: &[Test]) -> Result<Vec<String>> {
                 }
             }
             let rule = mutation.title.split(':').next().filter(|rule| rule.starts_with(MUTATED_RULES));
-            for list::Test { file, name } in &mutation.tests {
-                if !exists(tests, file, name) {
+            for test @ list::Test { file, name } in &mutation.tests {
+                if !exists(tests, file, test.function()) {
                     found.push(format!("{place}: there is no test {name} in {file}"));
                 }
                 listed.extend(rule.map(|rule| format!("{file}: {name} ({rule})")));
