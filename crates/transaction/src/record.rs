@@ -4,6 +4,7 @@
 //! extra fields: the last epoch, which Kafka 4.4 does not persist (coordinator trap 9), and the replaced producer id,
 //! which Kafka keeps only until the next record. Their tags are far above Kafka's, so other readers skip them. They are
 //! written only if they cannot be derived from the other fields, so most values are identical to Kafka's.
+//! Such a last epoch also goes into the tag that Kafka has for it after 4.4.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -24,7 +25,9 @@ const VALUE_VERSION_MAX: i16 = 1;
 const PREVIOUS_PRODUCER_ID_TAG: u32 = 0;
 const NEXT_PRODUCER_ID_TAG: u32 = 1;
 const CLIENT_TRANSACTION_VERSION_TAG: u32 = 2;
-/// Fencepost-specific. Kafka's own tag for this field (KAFKA-20357) has not been released.
+/// Kafka's `LastProducerEpoch` (KAFKA-20357). No release confirms its number and type, so a field of another size is skipped.
+const KAFKA_LAST_PRODUCER_EPOCH_TAG: u32 = 4;
+/// Fencepost's tag for the same, which takes precedence. Unlike Kafka's, it is also written for −1.
 const LAST_PRODUCER_EPOCH_TAG: u32 = 10_000;
 /// Fencepost-specific. Kafka's previous-producer-id field cannot be reused for this, because Kafka lets the holder of
 /// that id end the current producer's transaction.
@@ -144,7 +147,8 @@ fn encode_tags(w: &mut Writer, txn: &TxnMetadata) {
     let client_version = txn.client_transaction_version.level().to_be_bytes();
     let last_epoch = txn.last_producer_epoch.0.to_be_bytes();
     let replaced_id = txn.replaced_producer_id.0.to_be_bytes();
-    let tags: [(u32, bool, &[u8]); 5] = [
+    let needs_last_epoch = txn.last_producer_epoch != txn.derived_last_producer_epoch();
+    let tags: [(u32, bool, &[u8]); 6] = [
         (PREVIOUS_PRODUCER_ID_TAG, txn.previous_producer_id != ProducerId::NONE, &previous_id),
         (NEXT_PRODUCER_ID_TAG, txn.next_producer_id != ProducerId::NONE, &next_id),
         (
@@ -152,7 +156,12 @@ fn encode_tags(w: &mut Writer, txn: &TxnMetadata) {
             txn.client_transaction_version != TransactionVersion::V0,
             &client_version,
         ),
-        (LAST_PRODUCER_EPOCH_TAG, txn.last_producer_epoch != txn.derived_last_producer_epoch(), &last_epoch),
+        (
+            KAFKA_LAST_PRODUCER_EPOCH_TAG,
+            needs_last_epoch && txn.last_producer_epoch != ProducerEpoch::NONE,
+            &last_epoch,
+        ),
+        (LAST_PRODUCER_EPOCH_TAG, needs_last_epoch, &last_epoch),
         (
             REPLACED_PRODUCER_ID_TAG,
             txn.replaced_producer_id != txn.derived_replaced_producer_id(),
@@ -221,6 +230,9 @@ fn decode_tags(r: &mut Reader, txn: &mut TxnMetadata) -> Decoded<()> {
             NEXT_PRODUCER_ID_TAG => txn.next_producer_id = ProducerId(field.i64()?),
             CLIENT_TRANSACTION_VERSION_TAG => {
                 txn.client_transaction_version = TransactionVersion::from_level(field.i16()?);
+            }
+            KAFKA_LAST_PRODUCER_EPOCH_TAG if field.remaining() == size_of::<i16>() => {
+                last_producer_epoch.get_or_insert(ProducerEpoch(field.i16()?));
             }
             LAST_PRODUCER_EPOCH_TAG => last_producer_epoch = Some(ProducerEpoch(field.i16()?)),
             REPLACED_PRODUCER_ID_TAG => replaced_producer_id = Some(ProducerId(field.i64()?)),

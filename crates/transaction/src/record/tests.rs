@@ -284,6 +284,25 @@ fn unknown_data_is_skipped() {
     assert_eq!(decode(VECTOR_KEY, Some(&v1.replacen("0001", "ffff", 1))), Ok(None));
 }
 
+/// KAFKA-20357: Kafka's tag counts unless ours is there too, and only as an int16.
+#[test]
+fn kafkas_last_epoch_is_read_and_written() {
+    let v1 = VECTOR_V1.replace(char::is_whitespace, "");
+    let untagged = v1.strip_suffix("0102020002").expect("the tagged fields");
+    let read = |tags| decode(VECTOR_KEY, Some(&format!("{untagged}{tags}"))).expect("valid").expect("known");
+    for (tags, last_epoch) in [
+        ("01 04020002", 2),
+        ("02 04020002 904e020001", 1),
+        ("02 04020002 904e02ffff", -1),
+        ("01 0400", -1),
+        ("01 040102", -1),
+        ("01 040400020002", -1),
+    ] {
+        assert_eq!(read(tags).value.map(|it| it.txn.last_producer_epoch.0), Some(last_epoch), "{tags}");
+    }
+    assert_eq!(read("01 04020002").encode().1, Some(bytes(&format!("{untagged} 02 04020002 904e020002"))));
+}
+
 /// A missing key, a truncated value and a state that is never persisted are errors.
 #[test]
 fn malformed_input_is_an_error() {
