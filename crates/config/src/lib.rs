@@ -20,6 +20,7 @@ extern crate alloc;
 pub mod keys;
 
 mod broker;
+mod commits;
 mod documentation;
 mod environment;
 mod internal_topics;
@@ -36,6 +37,7 @@ mod typed;
 mod validate;
 
 pub use broker::BrokerConfig;
+pub use commits::CommitConfig;
 pub use documentation::render_configuration_page;
 pub use environment::{CLUSTER_ID, key_of_variable, variable_of_key};
 pub use internal_topics::{

@@ -1,4 +1,4 @@
-//! EndTxn: the commit point. The response is sent once the decision is durable; markers and completion follow
+//! EndTxn: the commit point. The shard replies once the decision is durable; markers and completion follow
 //! (coordinator trap 4).
 //!
 //! Source: KIP-98, KIP-890, KAFKA-14563, KAFKA-18464, KAFKA-20785; Kafka TransactionCoordinator.endTransaction.
@@ -20,6 +20,21 @@ use TransactionState::{CompleteAbort, CompleteCommit, Empty, Ongoing, PrepareAbo
 impl TransactionShard {
     pub(crate) fn decide_end_txn(&self, now: Now, token: Token, request: &EndTxn) -> Outcome {
         let txn = self.lookup(&request.transactional_id)?;
+        // Differs from Kafka: the decision is final, so a retry gets the answer that it would get after the markers. A
+        // partition that cannot take its marker would otherwise fail a commit whose first response was lost. After a
+        // rejected marker the records may have been aborted by force, so the retry waits until the id is released.
+        if self.confirms_prepared_commits
+            && (txn.state, request.result) == (PrepareCommit, Commit)
+            && !self.is_given_up(&request.transactional_id)
+            && let Ok(retry) = self.end(now, token, request, &txn.completed(now.wall))
+        {
+            assert!(retry.records.is_empty(), "a commit after a commit decides nothing: {request:?}");
+            return Ok(retry);
+        }
+        self.end(now, token, request, txn)
+    }
+
+    fn end(&self, now: Now, token: Token, request: &EndTxn, txn: &TxnMetadata) -> Outcome {
         if request.transaction_version.bumps_epoch() {
             self.end_with_bump(now, token, request, txn)
         } else {

@@ -68,6 +68,8 @@ impl Default for ShardConfig {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct TransactionShard {
     pub(crate) config: ShardConfig,
+    /// See [`Self::set_confirms_prepared_commits`].
+    pub(crate) confirms_prepared_commits: bool,
     /// The state replayed from the log.
     pub(crate) entries: BTreeMap<TransactionalId, Entry>,
     /// Secondary indexes over `entries`.
@@ -111,6 +113,7 @@ impl TransactionShard {
     pub fn new(config: ShardConfig) -> Self {
         Self {
             config,
+            confirms_prepared_commits: false,
             entries: BTreeMap::new(),
             index: Index::default(),
             owners: Owners::default(),
@@ -124,6 +127,11 @@ impl TransactionShard {
     /// Replaces the configuration.
     pub fn set_config(&mut self, config: ShardConfig) {
         self.config = config;
+    }
+
+    /// Whether the retry of a commit is confirmed already in PrepareCommit. By default it is refused there, as in Kafka.
+    pub fn set_confirms_prepared_commits(&mut self, confirms: bool) {
+        self.confirms_prepared_commits = confirms;
     }
 
     /// The current configuration.

@@ -23,7 +23,7 @@ pub enum Kind {
     Duplicate,
     /// An offset has two records.
     ChangedOffset,
-    /// A read passed over a record.
+    /// A read passed over a record, or stopped before one that had to be visible.
     Skipped,
     /// Records were read or stored in the wrong order.
     Reordered,

@@ -26,6 +26,7 @@ mod groups;
 mod progress;
 mod records;
 mod sentences;
+mod visibility;
 
 pub use anomaly::{Anomaly, Kind};
 pub use event::{Delivery, Entry, Event, Isolation, Outcome, Source};
@@ -33,12 +34,19 @@ use facts::Facts;
 
 /// Finds every anomaly, in the order of [`Kind`]. The entries of different clients may be in any order.
 pub fn judge(history: &[Entry]) -> Vec<Anomaly> {
+    judge_with_visibility(history, 0)
+}
+
+/// [`judge`] for brokers that confirm a commit only once it is visible, or after `within_ms`. If an [`Event::Ends`] stops at
+/// a commit that had returned sooner, that is a [`Kind::Skipped`].
+pub fn judge_with_visibility(history: &[Entry], within_ms: u64) -> Vec<Anomaly> {
     let mut found = Vec::new();
     let facts = Facts::of(history, &mut found);
     if found.is_empty() {
         for check in [records::check, fencing::check, groups::check, progress::check] {
             check(&facts, &mut found);
         }
+        visibility::check(&facts, within_ms.saturating_mul(1_000), &mut found);
     }
     found.sort_by_key(|anomaly| anomaly.kind);
     found

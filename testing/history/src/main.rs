@@ -1,29 +1,46 @@
-//! `fencepost-history FILE…`: judges the files as one history. Exits with 1 for an anomaly, and with 2 for a bad file.
+//! `fencepost-history [--visible-within-ms N] FILE…`: judges the files as one history.
+//! Exits with 1 for an anomaly, and with 2 for a bad file.
 
+use std::path::PathBuf;
 use std::process::ExitCode;
 
-use fencepost_history::{Entry, judge, parse};
+use fencepost_history::{Entry, judge_with_visibility, parse};
 
 /// One mistake of a broker can cause thousands of anomalies.
 const SHOWN_MAX: usize = 20;
+const USAGE: &str = "usage: fencepost-history FILE... [--visible-within-ms N]";
 
 fn main() -> ExitCode {
-    let history = match read(std::env::args_os().skip(1).map(Into::into).collect()) {
-        Ok(history) => history,
+    let (history, within_ms) = match arguments().and_then(|(paths, ms)| Ok((read(paths)?, ms))) {
+        Ok(read) => read,
         Err(sentence) => {
             eprintln!("fencepost-history: {sentence}");
             return ExitCode::from(2);
         }
     };
-    let anomalies = judge(&history);
+    let anomalies = judge_with_visibility(&history, within_ms);
     anomalies.iter().take(SHOWN_MAX).for_each(|anomaly| println!("{anomaly}"));
     println!("{} entries, {} anomalies", history.len(), anomalies.len());
     ExitCode::from(u8::from(!anomalies.is_empty()))
 }
 
-fn read(paths: Vec<std::path::PathBuf>) -> Result<Vec<Entry>, String> {
+/// The files, and the time within which a commit must be visible; 0 if that is not promised.
+fn arguments() -> Result<(Vec<PathBuf>, u64), String> {
+    let (mut paths, mut within_ms) = (Vec::new(), 0);
+    let mut arguments = std::env::args_os().skip(1);
+    while let Some(argument) = arguments.next() {
+        if argument == "--visible-within-ms" {
+            within_ms = arguments.next().and_then(|it| it.to_str()?.parse().ok()).ok_or(USAGE)?;
+        } else {
+            paths.push(argument.into());
+        }
+    }
+    Ok((paths, within_ms))
+}
+
+fn read(paths: Vec<PathBuf>) -> Result<Vec<Entry>, String> {
     if paths.is_empty() || paths.iter().any(|path| path.to_string_lossy().starts_with('-')) {
-        return Err("usage: fencepost-history FILE...".to_owned());
+        return Err(USAGE.to_owned());
     }
     let mut history = Vec::new();
     for path in paths {

@@ -55,7 +55,7 @@ impl Coordinator {
             ..ShardConfig::default()
         };
         Self {
-            shard: TransactionShard::new(config),
+            shard: empty_shard(config),
             arrivals: Arrivals::default(),
             epoch: CoordinatorEpoch(0),
             next_producer_id: ProducerId(index as i64 * PRODUCER_ID_BLOCK + 1),
@@ -101,7 +101,7 @@ impl Coordinator {
 
     /// Replaces the shard with one that has replayed the log.
     fn load(&mut self) {
-        self.shard = TransactionShard::new(self.shard.config().clone());
+        self.shard = empty_shard(self.shard.config().clone());
         let log_start_offset = self.log_end_offset.plus(-(self.log.len() as i64));
         for (delta, (key, value)) in (0..).zip(&self.log) {
             let record = TransactionRecord::decode(key.as_ref(), value.as_ref());
@@ -447,4 +447,11 @@ fn request(call: Call, version: TransactionVersion, fresh_producer_id: Option<Pr
 
 fn topic_partition(partition: usize) -> TopicPartition {
     TopicPartition::new(TOPIC.clone(), partition as i32)
+}
+
+/// A shard as the broker runs it by default.
+fn empty_shard(config: ShardConfig) -> TransactionShard {
+    let mut shard = TransactionShard::new(config);
+    shard.set_confirms_prepared_commits(true);
+    shard
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
-use fencepost_config::{BrokerConfig, ConfigView, MemoryLimits, StaticConfig, TopicConfig};
+use fencepost_config::{BrokerConfig, CommitConfig, ConfigView, MemoryLimits, StaticConfig, TopicConfig};
 use fencepost_engine::Cx;
 use fencepost_group::{TopicFacts, Topics};
 use fencepost_metadata::image::{BrokerEpoch, LeaderRecoveryState};
@@ -36,6 +36,7 @@ pub(crate) struct ClusterView {
     image: ArcSwap<Image>,
     topic_facts: ArcSwap<Topics>,
     memory_limits: ArcSwap<MemoryLimits>,
+    commit_config: ArcSwap<CommitConfig>,
     statics: ArcSwap<StaticConfig>,
     config: ArcSwap<BrokerConfig>,
 }
@@ -73,6 +74,11 @@ impl ClusterView {
             image: ArcSwap::default(),
             topic_facts: ArcSwap::default(),
             memory_limits: ArcSwap::from_pointee(MemoryLimits::resolve(ConfigView {
+                statics: &settings.statics,
+                configs: &Default::default(),
+                node_id: settings.node_id,
+            })),
+            commit_config: ArcSwap::from_pointee(CommitConfig::resolve(ConfigView {
                 statics: &settings.statics,
                 configs: &Default::default(),
                 node_id: settings.node_id,
@@ -133,6 +139,10 @@ impl ClusterView {
 
     pub(crate) fn memory_limits(&self) -> MemoryLimits {
         **self.memory_limits.load()
+    }
+
+    pub(crate) fn commit_config(&self) -> arc_swap::Guard<Arc<CommitConfig>> {
+        self.commit_config.load()
     }
 
     /// A topic's current settings.
@@ -234,6 +244,7 @@ impl ClusterView {
         self.config.store(Arc::new(BrokerConfig::resolve(view)));
         self.throttles.configure(view, &self.config());
         self.memory_limits.store(Arc::new(MemoryLimits::resolve(view)));
+        self.commit_config.store(Arc::new(CommitConfig::resolve(view)));
         self.logins.reconfigure(view);
         if let Some(Err(why)) = self.listeners.edge.as_ref().map(|edge| edge.reconfigure(view)) {
             tracing::error!("a listener keeps its previous settings: {why}");

@@ -110,6 +110,11 @@ impl Broker {
     pub fn markers_written(&self) -> u64 {
         self.node.markers.written()
     }
+
+    /// The number of commits since startup that were confirmed before readers could see them, because their wait ran out.
+    pub fn late_commits(&self) -> u64 {
+        self.node.transactions.host.visibility.late_count()
+    }
 }
 
 pub(super) fn standing(replica: &Replica) -> Result<Standing, ErrorCode> {

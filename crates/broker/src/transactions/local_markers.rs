@@ -14,7 +14,8 @@ use fencepost_types::{
 };
 
 use super::marker_origin::{BeforeMarker, MarkerOrigin};
-use super::unfinished_markers::UnfinishedMarkers;
+use super::unfinished_markers::{Appended, UnfinishedMarkers};
+use super::visibility::Visibility;
 use crate::groups::GroupCoordinator;
 use crate::probe::ProbeSlot;
 
@@ -26,6 +27,7 @@ pub(crate) struct LocalMarkers {
     groups: Arc<GroupCoordinator>,
     written: AtomicU64,
     unfinished: Arc<UnfinishedMarkers>,
+    pub(super) visibility: Arc<Visibility>,
     pub(crate) probe: ProbeSlot,
 }
 
@@ -41,6 +43,7 @@ impl LocalMarkers {
             groups,
             written: AtomicU64::new(0),
             unfinished: Arc::default(),
+            visibility: Arc::default(),
             probe: ProbeSlot::default(),
         })
     }
@@ -59,7 +62,10 @@ impl LocalMarkers {
             let end = self.ending(&name, marker, codes, slot);
             match self.append(cx, &name, marker, origin, None) {
                 Err(code) => end(cx, Err(code)),
-                Ok((replica, ..)) if self.precedes_completion(&replica, origin) => end(cx, Ok(())),
+                Ok(appended) if self.precedes_completion(&appended.0, origin) => {
+                    self.hold_response(cx, appended, marker, origin);
+                    end(cx, Ok(()));
+                }
                 Ok((replica, tenure, offset)) => {
                     replica.wait_within(cx, offset.next(), tenure, timeout_ms, end)
                 }
@@ -105,6 +111,22 @@ impl LocalMarkers {
         let is_ordered =
             || replica.has_journal() && self.replicas.get(name).is_some_and(|log| replica.precedes(&log));
         wait_for(Purpose::Append, Outcome::Appended, replica.log_kind(), is_ordered).is_over()
+    }
+
+    /// The response to a commit has another purpose than the completion, so it may have to wait where that does not.
+    fn hold_response(&self, cx: &mut Cx, appended: Appended, marker: MarkerAppend, origin: &MarkerOrigin) {
+        let (replica, tenure, offset) = appended;
+        if let (Some(log), Some(id)) = (&origin.coordinator_log, &origin.transactional_id)
+            && marker.result.is_commit()
+            && !wait_for(Purpose::Respond, Outcome::Appended, replica.log_kind(), || true).is_over()
+        {
+            replica.wait(
+                cx,
+                offset.next(),
+                tenure,
+                self.visibility.overtaken((log.partition, Arc::clone(id))),
+            );
+        }
     }
 
     /// What puts the result of one marker into its slot.

@@ -35,6 +35,8 @@ const RETRY_MS_MIN: i64 = 10;
 pub(super) const RETRY_MS_MAX: i64 = 1_000;
 /// The same if a leader is waiting for a follower. The markers are due as soon as that returns or leaves the ISR.
 const TIMED_OUT_RETRY_MS_MAX: i64 = 50;
+/// In a cluster that limit also holds for this long after the decision, while its producer waits and a dead leader is replaced.
+const EAGER_MS: i64 = 2_000;
 
 /// Markers go out once their decision is durable, or cannot be lost without them. Parked requests resume as soon as the completion is in the log, because
 /// whatever they write comes after it.
@@ -55,6 +57,7 @@ pub(super) fn after_replay(
             }
             TransactionState::CompleteCommit | TransactionState::CompleteAbort => {
                 cell.host.completing.resume(cx, cell, &id);
+                cell.host.visibility.completed(cx, cell, id);
             }
             TransactionState::Empty | TransactionState::Ongoing => {}
         }
@@ -189,6 +192,7 @@ impl MarkerRound {
     fn reported(cx: &mut Cx, cell: &Arc<TransactionCell>, report: &MarkerReport) {
         if let MarkerReport::GivenUp(markers) = report {
             cell.host.completing.resume(cx, cell, &markers.transactional_id);
+            cell.host.visibility.given_up(cx, cell, &markers.transactional_id);
             cell.host.watches.given_up(cx, cell, markers);
         }
     }
@@ -211,7 +215,11 @@ impl MarkerRound {
 
     /// Schedules another round for whatever the transaction still owes by then.
     fn retry(&self, cx: &Cx, markers: Markers) {
-        let (cell, next_retry_ms) = (Arc::clone(&self.cell), (self.retry_ms * 2).min(RETRY_MS_MAX));
+        let decided = self.cell.read(|shard| Some(shard.get(&markers.transactional_id)?.last_update));
+        let is_eager = !self.cell.host.cluster.is_standalone()
+            && decided.is_some_and(|at| (-EAGER_MS..EAGER_MS).contains(&cx.now.wall.since(at)));
+        let retry_ms_max = if is_eager { TIMED_OUT_RETRY_MS_MAX } else { RETRY_MS_MAX };
+        let (cell, next_retry_ms) = (Arc::clone(&self.cell), (self.retry_ms * 2).min(retry_ms_max));
         cx.after(Lane::Prompt, self.retry_ms, move |cx| {
             let owed = cell.read(|shard| shard.markers_owed_by(&markers.transactional_id));
             if let Some(owed) = owed.filter(|owed| owed.decided_at == markers.decided_at) {

@@ -5,6 +5,7 @@
 //!           transaction is completing ─► completing.rs ─► submit again
 //! decided:  its events ─► transitions.rs
 //! replayed: a decision ─► markers.rs ─► remote/markers.rs ─► local_markers.rs, here or on another broker
+//! replied:  a commit ─► visibility.rs ─► the response
 //! ```
 
 pub(crate) mod asks;
@@ -22,6 +23,7 @@ pub(crate) mod remote;
 mod stripes;
 mod transitions;
 mod unfinished_markers;
+mod visibility;
 pub(crate) mod witness;
 
 use std::sync::Arc;
@@ -51,6 +53,7 @@ use log_search::LogSearches;
 use order::RequestOrder;
 use producer_ids::ProducerIds;
 use remote::markers::Leaders;
+use visibility::Visibility;
 use witness::Watches;
 
 /// All transaction shards of this broker.
@@ -64,6 +67,7 @@ pub(crate) struct TransactionHost {
     pub(crate) id_budget: IdBudget,
     pub(crate) memory: MemoryBudget,
     pub(crate) watches: Watches,
+    pub(crate) visibility: Arc<Visibility>,
     pub(crate) probe: ProbeSlot,
     /// Completions whose append has failed and waits for its retry.
     pub(crate) completions_retried: AtomicUsize,
@@ -88,6 +92,7 @@ impl TransactionHost {
             id_budget: IdBudget::default(),
             memory: MemoryBudget::new(MemoryLimits::TRANSACTIONAL_IDS_KEY),
             watches: Watches::default(),
+            visibility: leaders.visibility(),
             probe: ProbeSlot::default(),
             completions_retried: AtomicUsize::new(0),
             searches: LogSearches::default(),
@@ -98,6 +103,11 @@ impl TransactionHost {
             order: RequestOrder::default(),
             marker_failures: Outage::default(),
         }
+    }
+
+    fn configure(&self, shard: &mut TransactionShard) {
+        shard.set_config(self.shard_config());
+        shard.set_confirms_prepared_commits(self.cluster.commit_config().visibility_timeout_ms > 0);
     }
 
     fn shard_config(&self) -> ShardConfig {
@@ -143,7 +153,7 @@ impl Applier for TransactionCoordinator {
             return;
         }
         for cell in self.all() {
-            cell.configure(|shard| shard.set_config(self.host.shard_config()));
+            cell.configure(|shard| self.host.configure(shard));
         }
     }
 
@@ -160,7 +170,9 @@ impl CoordinatorHost for TransactionHost {
     }
 
     fn empty_shard(&self) -> TransactionShard {
-        TransactionShard::new(self.shard_config())
+        let mut shard = TransactionShard::new(ShardConfig::default());
+        self.configure(&mut shard);
+        shard
     }
 
     fn replayable(shard: &TransactionShard) -> Self::Replayable {
@@ -242,12 +254,13 @@ impl ShardHost for TransactionHost {
         markers::after_load(cx, cell);
         // The settings may have changed during the load. Once this task runs, the applier finds the shard itself.
         let cell = Arc::clone(cell);
-        cx.push(move |_| cell.configure(|shard| shard.set_config(cell.host.shard_config())));
+        cx.push(move |_| cell.configure(|shard| cell.host.configure(shard)));
     }
 
     fn resigned(cell: &Arc<TransactionCell>, cx: &mut Cx) {
         cell.host.id_budget.set_count(cell, 0);
         cell.host.completing.resume_all_of(cx, cell);
+        cell.host.visibility.resigned(cx, cell);
     }
 
     /// A new id was checked before it took a producer id. No other step adds memory, so a transaction can always end.

@@ -1,7 +1,7 @@
 //! State that is spread over many locks, so that different shards or producers rarely share one.
 
 use fencepost_engine::Lock;
-use fencepost_types::ProducerId;
+use fencepost_types::{PartitionIndex, ProducerId};
 
 use super::TransactionCell;
 
@@ -25,7 +25,11 @@ impl<T: Default> Default for Stripes<T> {
 
 impl<T> Stripes<T> {
     pub(super) fn of_shard(&self, cell: &TransactionCell) -> &Lock<T> {
-        &self.0[cell.replica.name.partition.0.unsigned_abs() as usize % STRIPES].0
+        self.of_partition(cell.replica.name.partition)
+    }
+
+    pub(super) fn of_partition(&self, partition: PartitionIndex) -> &Lock<T> {
+        &self.0[partition.0.unsigned_abs() as usize % STRIPES].0
     }
 
     pub(super) fn of_producer(&self, producer_id: ProducerId) -> &Lock<T> {

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use fencepost_engine::{Cx, ReplicaState};
-use fencepost_events::{Asker, Event, Kind};
+use fencepost_events::{Asker, Event, Kind, Level};
 use fencepost_transaction::{
     Request, TransactionRecord, TransactionShard, TransactionState, TransactionalId, TxnMetadata,
 };
@@ -131,6 +131,9 @@ impl Transition<'_> {
             (event.producer, event.request) = (decision.producer, decision.request);
         } else if before.client_transaction_version.bumps_epoch() {
             event = event.producer(before.producer_id, before.last_producer_epoch);
+        }
+        if self.cell.host.visibility.is_late(self.cell, self.id) {
+            event = Event { level: Level::Warn, ..event.with("visibility", "late") };
         }
         self.cx.emit(event.partitions(before.partitions.iter()));
         if after.producer_id != before.producer_id {

@@ -20,3 +20,4 @@ mod scrubbing;
 mod streams_groups;
 mod succession;
 mod transactions;
+mod visibility;

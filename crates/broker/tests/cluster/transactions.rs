@@ -107,6 +107,7 @@ fn an_add_is_repeated_while_the_transaction_completes() {
     let cluster = coordinated(&[
         ("add.partitions.to.txn.retry.backoff.ms", "80"),
         ("add.partitions.to.txn.retry.backoff.max.ms", "300"),
+        ("fencepost.commit.visibility.timeout.ms", "0"),
     ]);
     let producer = begun(&cluster, "x");
     cluster.intercept::<WriteTxnMarkersRequest>(|_| Verdict::HoldResponse);

@@ -7,19 +7,21 @@ use fencepost_kit::{Producer, World, values_of};
 use fencepost_protocol::messages::{AddOffsetsToTxnRequest, EndTxnResponse};
 use fencepost_types::ErrorCode;
 
+use crate::visibility::KAFKAS_TIMING;
+
 /// How long a request is parked at most.
 const PARKED_MS_MAX: i64 = 1_000;
 
 fn completing_world() -> (std::rc::Rc<World>, Producer) {
-    let world = World::without_journal(&[]);
+    let world = World::without_journal(&[KAFKAS_TIMING]);
     world.create_topic("t", 2);
     let producer = Producer::start(world.client(), "x");
     producer.produce(12, "t", 0, &["a"]);
     (world, producer)
 }
 
-/// Coordinator trap 4: EndTxn is answered once its decision is durable. The marker comes after that: here it is not
-/// durable yet, and the transaction is completing.
+/// Coordinator trap 4: with Kafka's timing, EndTxn is answered once its decision is durable. The marker comes after that:
+/// here it is not durable yet, and the transaction is completing.
 /// Covers: coordinator trap 4
 #[test]
 fn end_txn_is_answered_at_the_commit_point() {
@@ -115,7 +117,7 @@ fn parking_is_bounded() {
 /// row.
 #[test]
 fn parking_is_bounded_over_several_transactions() {
-    let world = World::without_journal(&[]);
+    let world = World::without_journal(&[KAFKAS_TIMING]);
     world.create_topic("t", 1);
     let producer = Producer::start(world.client(), "x");
     producer.add_partition("t", 0);

@@ -287,8 +287,10 @@ fn a_marker_that_cannot_be_written_is_tried_again() {
     let producer = Producer::start(world.client(), "x");
     producer.produce(12, "t", 0, &["a"]);
     world.disk.faults.fail_writes(Some("t-0"));
-    producer.end(5, true);
+    let ended = producer.send_end(5, true);
+    world.settle();
     world.advance_ms(10_000);
+    producer.ended(&ended.response());
     let tries = world.disk.faults.refused_writes();
     assert!((10..30).contains(&tries), "{tries} tries in ten seconds");
     assert_eq!(transaction_state(&world.client(), "x"), "PrepareCommit");
@@ -307,8 +309,8 @@ fn a_completion_that_cannot_be_written_is_tried_again() {
     world.create_topic("t", 1);
     let producer = Producer::start(world.client(), "x");
     producer.produce(12, "t", 0, &["a"]);
-    let ended = producer.send_end(5, true);
-    world.sync_until(|| ended.is_done());
+    producer.send_end(5, true);
+    world.sync_until(|| world.log_ends("t") == [2]);
     world.disk.faults.fail_writes(Some("__transaction_state"));
     world.settle();
     world.advance_ms(10_000);

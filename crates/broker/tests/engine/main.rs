@@ -49,4 +49,5 @@ mod transaction_traps;
 mod transaction_versions;
 mod transactional_ids;
 mod transactions;
+mod visibility;
 mod wire;

@@ -9,9 +9,11 @@ use fencepost_protocol::messages::{
 };
 use fencepost_types::ErrorCode;
 
+use crate::visibility::KAFKAS_TIMING;
+
 /// A transaction of two partitions under either version, not ended yet.
 fn open_transaction(end_version: i16) -> (std::rc::Rc<World>, Producer) {
-    let world = World::without_journal(&[]);
+    let world = World::without_journal(&[KAFKAS_TIMING]);
     world.create_topic("t", 2);
     let producer = Producer::start(world.client(), "x");
     let produce_version = if end_version >= 5 { 12 } else { 11 };

@@ -7,8 +7,10 @@ use fencepost_kit::{Producer, World};
 use fencepost_protocol::messages::InitProducerIdRequest;
 use fencepost_types::ErrorCode;
 
+use crate::visibility::KAFKAS_TIMING;
+
 fn world_at(level: i16) -> Rc<World> {
-    let world = World::without_journal(&[]);
+    let world = World::without_journal(&[KAFKAS_TIMING]);
     world.create_topic("t", 2);
     world.set_transaction_version(level);
     world

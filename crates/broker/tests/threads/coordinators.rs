@@ -213,3 +213,24 @@ fn a_topic_that_exists_is_visible() {
         race_beside(&stage, &[create_twice], &[|it| it.world.sync_one()]);
     });
 }
+
+/// Another producer's sync may take in the decision and leave out its marker.
+#[test]
+fn a_commit_is_visible_whatever_sync_it_shares() {
+    fn transact(producer: &Producer, partition: i32) {
+        assert!(write_in(producer, partition, "a") == 0 && commit(producer));
+        let standing = producer.client.world().standing("t", partition);
+        assert_eq!(standing.last_stable_offset, standing.log_end_offset);
+    }
+    explore(SCHEDULES, || {
+        let world = world(&[]);
+        let stage = Stage::new(&world, ["a", "b"].map(|id| Producer::start(world.client(), id)));
+        serve(
+            &stage,
+            &[
+                |it| (0..3).for_each(|_| transact(&it.own[0], 0)),
+                |it| (0..3).for_each(|_| transact(&it.own[1], 1)),
+            ],
+        );
+    });
+}

@@ -18,6 +18,8 @@ pub(super) const KEYS: &[Key] = &[
         "Whether a broker in a cluster serves the groups and transactions of the internal partitions that it leads.").used(),
     key("fencepost.cluster.ignore.acls", Boolean, Some("false"), Any, ReadOnly,
         "Whether a broker without an authorizer runs in a cluster that has ACLs. Every client of this broker then has every right.").used(),
+    key("fencepost.commit.visibility.timeout.ms", Long, Some("1000"), Between(0, 60_000), ClusterWide,
+        "Time that the response to a commit waits until readers can see it; then it is confirmed and counted as late. With 0 it does not wait, as in Kafka.").used(),
     key("fencepost.console.access", String, Some("read-only"), OneOf(ConsoleAccess::NAMES), ReadOnly,
         "What the console on the admin listener offers; read-write adds abort and fence for users with those rights.").used(),
     key("fencepost.console.hosts", List, Some(""), Any, ReadOnly,

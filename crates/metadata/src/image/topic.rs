@@ -88,6 +88,17 @@ impl Partition {
         self.directories.get(at).copied()
     }
 
+    /// The eligible leader replicas (KIP-966). After a reassignment to fewer replicas, Kafka's controller leaves brokers in
+    /// that list which have deleted their copies, and which it never elects.
+    pub fn eligible_leaders(&self) -> impl Iterator<Item = BrokerId> {
+        self.eligible_leader_replicas.iter().copied().filter(|id| self.replicas.contains(id))
+    }
+
+    /// Whether `broker` is one of the [`Self::eligible_leaders`].
+    pub fn is_eligible_leader(&self, broker: BrokerId) -> bool {
+        self.eligible_leaders().any(|id| id == broker)
+    }
+
     /// Whether a reassignment is going on.
     pub fn is_reassigning(&self) -> bool {
         !self.adding_replicas.is_empty() || !self.removing_replicas.is_empty()

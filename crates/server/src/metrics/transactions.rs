@@ -33,6 +33,9 @@ pub(super) const TRANSACTIONS: &[Metric] = metrics! {
     Counter fencepost_transaction_markers_total {}
         "Markers appended."
         => |it, out| out.one(it.broker.markers_written());
+    Counter fencepost_txn_late_commits_total {}
+        "Commits that were confirmed before readers could see them, after fencepost.commit.visibility.timeout.ms."
+        => |it, out| out.one(it.broker.late_commits());
     Gauge fencepost_txn_markers_pending {}
         "Markers that decided transactions still lack. Under load there are always a few."
         => |it, out| out.one(it.census.transactions.markers_pending);

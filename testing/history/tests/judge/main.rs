@@ -5,7 +5,7 @@ mod script;
 use std::process::Command;
 
 use fencepost_history::Kind::*;
-use fencepost_history::{parse, to_json_lines};
+use fencepost_history::{judge_with_visibility, parse, to_json_lines};
 use script::Script;
 use serde_json::json;
 
@@ -31,6 +31,30 @@ fn a_lost_write() {
     transfer().commit("a1").finish(BOTH).ends("q", 0, 0).has(&[LostWrite, WentBack]);
     transfer().commit("a1").finish(HALF).has(&[LostWrite]);
     transfer().commit("a1").finish(NEITHER).has(&[LostWrite]);
+}
+
+#[test]
+fn a_commit_that_is_not_visible() {
+    let found = |script: Script| {
+        let history = script.finish(BOTH).with("leader_epoch", json!(1));
+        history.has(&[]);
+        judge_with_visibility(&history.0, 50).iter().map(|it| it.kind).collect::<Vec<_>>()
+    };
+    let committed = || transfer().commit("a1");
+    assert_eq!(found(committed().ends("p", 0, 1)), [Skipped]);
+    assert_eq!(found(committed().ends("p", 2, 2)), []);
+    assert_eq!(found(committed().ends("p", 0, 1).with("asked_us", json!(0))), [], "asked before");
+    assert_eq!(
+        found(transfer().ask_commit("a1").wait_ms(50).end("a1", "confirmed").ends("p", 0, 1)),
+        [],
+        "late"
+    );
+    assert_eq!(found(committed().ends("q", 0, 1)), [], "its leader may be deposed");
+    assert_eq!(found(committed().ends("q", 0, 1).ends("q", 2, 2)), [Skipped], "it was not");
+
+    let behind = new().begin("b1").write_in("b1", "p", "open", 0).begin("a1").write_in("a1", "p", "x", 1);
+    let behind = behind.commit("a1").ends("p", 0, 3).finish(&[("p", &[(1, "x")])]);
+    assert_eq!(judge_with_visibility(&behind.0, 50), []);
 }
 
 #[test]

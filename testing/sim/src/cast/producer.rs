@@ -67,12 +67,23 @@ pub(super) struct Producer {
     /// The name of its latest transaction.
     txn: String,
     txns: u64,
+    /// The partition of its latest batch.
+    written: Option<TopicPartition>,
 }
 
 impl Producer {
     pub(super) fn new(stage: &Rc<Stage>, name: &str, transactional_id: &str, dialect: Dialect) -> Self {
         let (stage, name, identity) = (Rc::clone(stage), name.to_owned(), Identity::new(transactional_id));
-        Self { stage, name, dialect, identity, sequences: BTreeMap::new(), txn: String::new(), txns: 0 }
+        Self {
+            stage,
+            name,
+            dialect,
+            identity,
+            sequences: BTreeMap::new(),
+            txn: String::new(),
+            txns: 0,
+            written: None,
+        }
     }
 
     /// Sends InitProducerId until it has an answer: as a new instance, unless it has a producer id. With `has_copies`, the
@@ -132,6 +143,7 @@ impl Producer {
         let next = self.sequences.entry(partition.clone()).or_default();
         let batch = self.identity.batch(Sequence(*next), self.stage.handle.wall(), &records);
         *next += records.len() as i32;
+        self.written = Some(partition.clone());
         (partition.clone(), batch)
     }
 
@@ -178,6 +190,12 @@ impl Producer {
         let answer = answer?;
         if answer.code.is_none() && self.dialect.bumps_epoch() {
             self.adopt(answer.response.producer_id, answer.response.producer_epoch);
+        }
+        // The history then shows whether the commit was visible. Most transactions follow each other without this pause.
+        if let Some(partition) =
+            self.written.take().filter(|_| outcome == Outcome::Confirmed && self.txns % 3 == 1)
+        {
+            self.stage.ends(&self.name, client, &partition).await;
         }
         Some(answer.code)
     }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use fencepost_client::requests::code;
-use fencepost_history::{Event, Kind, Outcome, judge};
+use fencepost_history::{Event, Kind, Outcome, judge_with_visibility};
 use fencepost_kit::{Rng, requests};
 use fencepost_protocol::messages::create_topics_request::Configs;
 use fencepost_types::{ErrorCode, Millis, TopicPartition};
@@ -15,6 +15,8 @@ use crate::client::SimClient;
 use crate::client::login::Mechanism;
 use crate::cluster::compacts;
 
+/// Half of `fencepost.commit.visibility.timeout.ms`, because a broker's clock may be fast.
+const VISIBLE_WITHIN_MS: u64 = 500;
 /// The partitions of every topic.
 pub(crate) const PARTITIONS: [i32; 2] = [0, 1];
 /// Once the faults have ended, every transaction is decided and every reader and group is at the end within this time.
@@ -219,7 +221,7 @@ impl Stage {
 
     /// Panics with the first anomaly of the history that `counts`.
     pub(super) fn judge(&self, counts: impl Fn(Kind) -> bool) {
-        let anomalies = judge(&self.handle.notebook().history.borrow());
+        let anomalies = judge_with_visibility(&self.handle.notebook().history.borrow(), VISIBLE_WITHIN_MS);
         if let Some(first) = anomalies.iter().find(|anomaly| counts(anomaly.kind)) {
             panic!("{first}");
         }

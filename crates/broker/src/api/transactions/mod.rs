@@ -147,7 +147,14 @@ pub(crate) fn end_txn(node: &Node, cx: &mut Cx, exchange: Exchange, request: End
     if is_old && is_doubtful(&node.transactions, exchange.connection.id, producer, &Step::End) {
         return respond_end(exchange, Err(attempt.doubtful(cx)));
     }
-    attempt.call(cx, &cell, ask, move |_, ended| respond_end(exchange, ended));
+    let commit = request.committed.then(|| (Arc::clone(&cell), Arc::clone(&ask.transactional_id)));
+    attempt.call(cx, &cell, ask, move |cx, ended| match commit.filter(|_| ended.is_ok()) {
+        Some((cell, id)) => cell
+            .host
+            .visibility
+            .wait(cx, &cell, id, move |_, waited| respond_end(exchange, waited.and(ended))),
+        None => respond_end(exchange, ended),
+    });
 }
 
 fn respond_end(exchange: Exchange, producer: Result<(ProducerId, ProducerEpoch), ErrorCode>) {

@@ -18,6 +18,7 @@ use super::outbox::{Entry, Outbox};
 use crate::cluster::view::ClusterView;
 use crate::transactions::local_markers::{LocalMarkers, marker_in, partitions_in};
 use crate::transactions::marker_origin::MarkerOrigin;
+use crate::transactions::visibility::Visibility;
 
 /// The leaders of all partitions, in this process or not.
 #[derive(Clone)]
@@ -77,6 +78,11 @@ impl Leaders {
             }
             None => self.outbox.send(cx, leader, sent),
         }
+    }
+
+    /// Where the leaders in this process note the markers that readers cannot see yet.
+    pub(crate) fn visibility(&self) -> Arc<Visibility> {
+        Arc::clone(&self.local.visibility)
     }
 
     /// See [`MarkerPeers::has_lost_markers`].

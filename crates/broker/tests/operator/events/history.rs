@@ -85,8 +85,9 @@ fn a_restart_is_reported() {
     );
     assert_last(&world, "coordinator.loading", "topic=__transaction_state partition=0");
     assert_last(&world, "coordinator.loaded", "records=2 open_transactions=1 completions_resumed=0");
-    let commit = producer.send_end(5, true);
-    world.sync_until(|| commit.is_done());
+    let ends = world.log_ends("t");
+    producer.send_end(5, true);
+    world.sync_until(|| world.log_ends("t") > ends);
     assert_last(&world, "txn.prepared", "records=");
     world.restart();
     world.settle();
@@ -126,4 +127,21 @@ fn a_response_is_bounded() {
     }
     let all = log(&world.client(), EventFilter::default());
     assert!(all.is_truncated && all.events.len() <= 70, "{}", all.events.len());
+}
+
+#[test]
+fn a_late_commit_is_marked() {
+    let world = World::without_journal(&[]);
+    world.create_topic("t", 1);
+    let producer = Producer::start(world.client(), "x");
+    for (delay_ms, fields) in [(1_000, "marker_ms=1000 visibility=late"), (999, "marker_ms=999 visibility=")]
+    {
+        producer.produce(12, "t", 0, &["a"]);
+        let (ends, commit) = (world.log_ends("t"), producer.send_end(5, true));
+        world.sync_until(|| world.log_ends("t") > ends);
+        world.advance_ms(delay_ms);
+        world.settle();
+        producer.ended(&commit.response());
+        assert_last(&world, "txn.completed", fields);
+    }
 }

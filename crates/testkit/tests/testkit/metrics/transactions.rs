@@ -44,6 +44,7 @@ fn a_slow_commit(moved: &mut Moved) {
         "fencepost_txn_open{state=Ongoing} 0
          fencepost_txn_open{state=PrepareCommit} 1
          fencepost_txn_markers_pending 2
+         fencepost_txn_late_commits_total 1
          fencepost_txn_oldest_decided_seconds up",
     );
     watch.broker.clear_faults().unwrap();
@@ -67,7 +68,8 @@ fn a_slow_commit(moved: &mut Moved) {
     assert!((0..20).any(|round| {
         let mut producer = begin(&watch.broker, &format!("b{round}"));
         watch.broker.inject(Fault::FailWrite { nth: 2, topic: Some("__transaction_state".into()) }).unwrap();
-        producer.end(Commit).unwrap();
+        // A commit would wait for the retry.
+        producer.end(Abort).unwrap();
         crate::settle(&watch.broker);
         watch.expect("kafka_server_transaction_coordinator_metrics_transaction_state_error_count up");
         watch.get("/metrics").contains(&format!("{RETRIED} 1"))

@@ -1,0 +1,20 @@
+//! The settings of commits.
+
+use crate::keys::Scope;
+use crate::resolve::ConfigView;
+use crate::typed::typed_config;
+
+typed_config! {
+    /// What the response to a commit waits for.
+    #[non_exhaustive]
+    CommitConfig in Scope::Broker => {
+        visibility_timeout_ms: i64 = "fencepost.commit.visibility.timeout.ms",
+    }
+}
+
+impl CommitConfig {
+    /// The effective settings.
+    pub fn resolve(view: ConfigView<'_>) -> Self {
+        Self::read(|key| view.broker_value(key))
+    }
+}
