@@ -175,6 +175,12 @@ impl Isr {
         if !follower.is_in_sync && follower.position.broker_epoch != position.broker_epoch {
             *follower = Follower::unknown(id);
         }
+        // Differs from Kafka, which waits the whole lag time for one that was about to join, and then cannot append.
+        let is_stuck = position.log_end_offset <= follower.position.log_end_offset
+            && follower.last_fetch.is_some_and(|(_, leader_end)| position.log_end_offset < leader_end);
+        if is_stuck && !follower.is_in_sync {
+            follower.caught_up_at = None;
+        }
         let fetch = (facts.now, facts.log_end_offset);
         let mut fetches = [Some(fetch), follower.last_fetch.replace(fetch)].into_iter().flatten();
         let reached = fetches.find(|(_, leader_end)| position.log_end_offset >= *leader_end);

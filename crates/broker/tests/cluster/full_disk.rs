@@ -1,4 +1,6 @@
-//! Deleting data in a cluster whose disks are full.
+//! A cluster whose disks are full: handing over, and deleting data.
+
+use std::rc::Rc;
 
 use fencepost_kit::Cluster;
 use fencepost_protocol::messages::{DeleteRecordsRequest, delete_records_request};
@@ -70,4 +72,70 @@ fn a_topic_inherits_nothing_from_a_deletion_that_was_not_checkpointed() {
     cluster.start(1);
     assert_eq!(cluster.produce("t", 0, -1, &["new"]), 0);
     assert_eq!(cluster.values("t", 0), ["new"]);
+}
+
+/// Three brokers with reserves. Broker 1 leads `t`.
+fn with_small_disks() -> Rc<Cluster> {
+    let cluster = Cluster::stopped(3, &[("fencepost.reserve.bytes", "524288")]);
+    cluster.ids().into_iter().for_each(|id| cluster.disk(id, 0).set_capacity(8 << 20));
+    cluster.start_all(&[1, 2, 3]);
+    cluster.create_topic("t", &[&[1, 2, 3]], &[("min.insync.replicas", "2")]);
+    write_promptly(&cluster);
+    cluster
+}
+
+fn write(cluster: &Cluster) -> i16 {
+    cluster.produce("t", 0, -1, &[&"x".repeat(9_000)])
+}
+
+/// Retries as a producer does, for less than a simulated second.
+#[track_caller]
+fn write_promptly(cluster: &Cluster) {
+    let end_ms = cluster.elapsed_ms() + 1_000;
+    while write(cluster) != 0 && cluster.elapsed_ms() < end_ms {
+        cluster.advance_ms(100);
+    }
+    assert!(cluster.elapsed_ms() < end_ms, "{:?}", cluster.partition("t", 0));
+}
+
+/// The previous leader has only just got room again, and the ISR needs it.
+#[test]
+fn each_leader_in_turn_fills_up_and_hands_over() {
+    let cluster = with_small_disks();
+    for _ in 0..6 {
+        let disk = cluster.disk(cluster.leader("t", 0), 0);
+        disk.fill();
+        write_promptly(&cluster);
+        disk.unfill();
+    }
+    assert_eq!(cluster.values("t", 0).len(), 7);
+    cluster.check();
+}
+
+/// Nothing was written meanwhile, so it is back in the ISR.
+#[test]
+fn a_leader_that_is_elected_while_still_full_hands_over_again() {
+    let cluster = with_small_disks();
+    cluster.disk(1, 0).fill();
+    assert_ne!(write(&cluster), 0);
+    cluster.run_until(|| cluster.leader("t", 0) == 2 && cluster.isr("t", 0).len() == 3);
+    assert_eq!(cluster.elect_preferred("t", 0), 0);
+    write_promptly(&cluster);
+}
+
+/// The leadership comes to rest, with an ISR in which transactions can end.
+#[test]
+fn a_cluster_of_full_disks_serves_reads_and_resumes() {
+    let cluster = with_small_disks();
+    cluster.ids().into_iter().for_each(|id| cluster.disk(id, 0).fill());
+    let epoch = cluster.partition("t", 0).leader_epoch;
+    for round in 0..200 {
+        assert_ne!(write(&cluster), 0);
+        cluster.advance_ms(100);
+        assert_eq!(cluster.values("t", 0).len(), 1);
+        assert!(round < 10 || cluster.isr("t", 0).len() >= 2, "in round {round}");
+    }
+    assert!(cluster.partition("t", 0).leader_epoch.0 <= epoch.0 + 3);
+    cluster.ids().into_iter().for_each(|id| cluster.disk(id, 0).unfill());
+    write_promptly(&cluster);
 }

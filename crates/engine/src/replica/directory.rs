@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering::SeqCst};
 
 use fencepost_storage::{DirEntry, FutureLog, LogDir, StorageError};
-use fencepost_types::{Nanos, TopicPartition, Uuid};
+use fencepost_types::{TopicPartition, Uuid};
 
 use super::space::Space;
 use super::sync_queue::SyncQueue;
@@ -72,7 +72,6 @@ pub(super) struct Healing {
     pub(super) is_suspected: AtomicBool,
     /// Whether its last append lacked disk space.
     pub(super) is_full: AtomicBool,
-    pub(super) next_handover: Lock<Nanos>,
 }
 
 /// One attempt to move a replica.

@@ -150,6 +150,7 @@ impl Replica {
                 self.traffic.add(Flow::ReplicationBytesIn, batches.bytes().len());
                 if !batches.bytes().is_empty() {
                     self.take_full();
+                    self.note_room(&mut state);
                 }
                 batches.fault().map(Setback::Batch)
             }

@@ -1,4 +1,4 @@
-//! How a replica gets over a damaged log or a full disk without an operator (decision 70).
+//! How a replica gets over a damaged log without an operator (decision 70).
 //!
 //! ```text
 //! damaged ─► reported as lost ─► out of the ISR ─► set aside ─► incomplete ─► in the ISR again ─► complete
@@ -22,8 +22,6 @@ use crate::kernel::deadlines::Lane;
 const RECOPY_RETRY_MS: i64 = 30_000;
 /// How often one process copies a replica again. Each time keeps a damaged copy, and more point to a bad disk.
 const RECOPIES_MAX: u32 = 3;
-/// The least time between two handovers of one leader. If all disks are full, no leader does better.
-const HANDOVER_INTERVAL_MS: i64 = 60_000;
 
 impl Replicas {
     /// Renames the directory of a damaged replica to `-stray`, and replaces the replica with an
@@ -105,16 +103,6 @@ impl Replica {
         }
     }
 
-    /// Whether it should make way for other replicas, because its last append lacked disk space.
-    pub fn is_full(&self) -> bool {
-        self.home.healing.is_full.load(SeqCst)
-    }
-
-    /// Clears [`Self::is_full`] until the next append fails, and returns what it was.
-    pub fn take_full(&self) -> bool {
-        self.is_full() && self.home.healing.is_full.swap(false, SeqCst)
-    }
-
     /// Takes the result of a leader's response.
     pub(super) fn note_caught_up(&self, cx: &mut Cx, has_caught_up: bool) {
         if self.is_incomplete()
@@ -122,22 +110,6 @@ impl Replica {
             && has_caught_up
         {
             self.tell_directory_watcher(cx);
-        }
-    }
-
-    /// An append has lacked disk space.
-    pub(super) fn note_full(&self, cx: &mut Cx) {
-        if !self.home.healing.is_full.swap(true, SeqCst) {
-            self.tell_directory_watcher(cx);
-        }
-    }
-
-    /// [`Self::note_full`] for a leader.
-    pub(super) fn note_full_as_leader(&self, cx: &mut Cx) {
-        let mut next_handover = self.home.healing.next_handover.lock();
-        if cx.now.mono >= *next_handover {
-            *next_handover = cx.now.mono.plus_ms(HANDOVER_INTERVAL_MS);
-            self.note_full(cx);
         }
     }
 

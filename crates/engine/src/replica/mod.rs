@@ -18,6 +18,7 @@ mod deleting;
 pub(crate) mod directory;
 pub(crate) mod fetch_wait;
 pub(crate) mod following;
+mod handover;
 mod healing;
 pub(crate) mod idle;
 pub(crate) mod leading;
@@ -52,7 +53,7 @@ use fencepost_partition::VerificationGuard;
 use fencepost_records::{Batch, BatchHeader, ValidatedBatch};
 use fencepost_storage::{AppendError, AppendOutcome, Log, LogConfig, Shortage, WritePriority};
 use fencepost_types::{
-    ErrorCode, LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, TopicPartition, Uuid,
+    ErrorCode, LeaderEpoch, Nanos, Offset, ProducerEpoch, ProducerId, Sequence, TopicPartition, Uuid,
 };
 
 use crate::kernel::Cx;
@@ -103,6 +104,8 @@ pub struct ReplicaState {
     copies: copies::SeenCopies,
     /// Whether the last append lacked disk space or a file handle. Logged once, not for every retry.
     is_short: bool,
+    /// Until then it does not hand over for a full disk.
+    next_handover: Option<Nanos>,
     /// A log start offset that survives any restart.
     checkpointed_log_start: Offset,
 }
@@ -162,6 +165,7 @@ impl Replica {
             open_txns: OpenTxns::default(),
             copies: copies::SeenCopies::default(),
             is_short: false,
+            next_handover: None,
         };
         Arc::new(Self {
             name,
@@ -304,7 +308,8 @@ impl Replica {
                 return Err(error.code());
             }
         };
-        if std::mem::take(&mut state.is_short) {
+        if state.is_short && self.note_room(&mut state) {
+            state.is_short = false;
             tracing::info!(partition = %self.name, "appends succeed again");
             self.take_full();
         }

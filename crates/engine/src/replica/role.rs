@@ -76,6 +76,8 @@ impl Replica {
             let Role::Follower { last } = state.role else { return self.review(cx, state) };
             state.role = Role::Leader(Tenure(last.0 + 1));
             state.leading.contacts.since = cx.now.mono;
+            // A predecessor with a full disk would have left the ISR.
+            state.next_handover.take_if(|_| partition.isr.len() == partition.replicas.len());
             // There may be records above the high watermark, synced or not.
             let durable_end = state.log.durable_end();
             self.advance_own_end(cx, state, durable_end);
@@ -94,6 +96,9 @@ impl Replica {
         }
         if std::mem::replace(&mut state.leader_epoch, leader_epoch) != leader_epoch {
             state.fetches.wake_all(cx);
+        }
+        if state.tenure().is_ok() {
+            state.next_handover = self.next_handover(cx.now.mono);
         }
         state.end_tenure(cx);
     }

@@ -280,3 +280,16 @@ proptest! {
         }
     }
 }
+
+/// Its disk has filled up, or it starts over, just short of the high watermark.
+#[test]
+fn a_joining_follower_that_makes_no_progress_is_not_awaited() {
+    for next in [10, 0] {
+        let mut isr = leading(&[1, 2], [10, 6]);
+        isr.fetched(facts(1, 20), BrokerId(2), at(20));
+        isr.fetched(facts(1, 20), BrokerId(3), at(10));
+        assert_eq!(watermark(&isr, facts(1, 20)), Some(10));
+        isr.fetched(facts(2, 20), BrokerId(3), at(next));
+        assert_eq!(watermark(&isr, facts(2, 20)), Some(20));
+    }
+}

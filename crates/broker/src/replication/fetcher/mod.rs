@@ -9,6 +9,7 @@
 //! Source: cluster §10.3, cluster §11.1, Kafka ReplicaFetcherManager.
 
 mod epochs;
+mod full;
 mod range;
 mod response;
 mod roster;

@@ -16,9 +16,6 @@ use super::{Assignment, Shared};
 const BRIEF_WAIT_MS: i32 = 25;
 /// The pause after the second setback in a row. It doubles up to `replica.fetch.backoff.ms`.
 const BACKOFF_FIRST_MS: i64 = 5;
-/// How long a leader that has handed over for its full disk waits before it fetches. At the log end it would be back in the
-/// ISR at once, just in time to hold up the producers' retries.
-const FULL_PAUSE_MS: i64 = 5_000;
 /// The most record bytes that a Fetch asks for. A connection refuses a frame above 100 MiB, and would refuse each retry.
 const RESPONSE_BYTES_MAX: i32 = 64 << 20;
 
@@ -72,7 +69,7 @@ impl Fetcher {
                 Some(own) if state.roster.add(*key, &own.replica, own.leader_epoch, own.is_in_sync) => {
                     has_grown = true;
                     if own.replica.take_full() && !own.is_in_sync {
-                        self.resume_after(cx, state.roster.pause(*key), FULL_PAUSE_MS);
+                        self.stand_back(cx, state.roster.pause(*key));
                     }
                 }
                 Some(_) => {}
