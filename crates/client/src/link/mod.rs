@@ -1,6 +1,7 @@
 //! One connection to a broker, on which any number of callers pipeline their requests.
 
 use std::io;
+use std::sync::atomic::{AtomicI32, Ordering::SeqCst};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -78,6 +79,7 @@ pub struct Link {
     queue: mpsc::Sender<Queued>,
     /// Why the connection ended.
     failure: Arc<OnceLock<ClientError>>,
+    frame_bytes_max: Arc<AtomicI32>,
     task: AbortHandle,
     opened: Instant,
     /// How long after `opened` it takes new requests.
@@ -96,6 +98,11 @@ impl Link {
             Err(ClientError::Io { address, cause }) => Err(ClientError::Connect { address, cause }),
             other => other,
         }
+    }
+
+    /// Replaces [`FRAME_BYTES_MAX`] for later responses. Memory is taken only as their bytes arrive.
+    pub fn set_frame_bytes_max(&self, bytes: i32) {
+        self.frame_bytes_max.store(bytes, SeqCst);
     }
 
     async fn set_up(connector: &dyn Connector, address: &str, config: &Config) -> Result<Self, ClientError> {
@@ -123,6 +130,7 @@ impl Link {
             address: address.to_owned(),
             client_id: config.client_id.clone(),
             request_timeout: config.request_timeout,
+            frame_bytes_max: Arc::new(FRAME_BYTES_MAX.into()),
             failure: Arc::clone(&failure),
         };
         let mut link = Self {
@@ -130,6 +138,7 @@ impl Link {
             apis: Apis::default(),
             queue,
             failure,
+            frame_bytes_max: Arc::clone(&pipeline.frame_bytes_max),
             task: tokio::spawn(pipeline.run(stream, queued)).abort_handle(),
             opened: Instant::now(),
             lifetime: Duration::MAX,

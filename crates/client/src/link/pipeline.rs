@@ -2,6 +2,7 @@
 //! block the other with a full socket.
 
 use std::io;
+use std::sync::atomic::{AtomicI32, Ordering::SeqCst};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -47,6 +48,7 @@ pub(super) struct Pipeline {
     pub(super) address: String,
     pub(super) client_id: String,
     pub(super) request_timeout: Duration,
+    pub(super) frame_bytes_max: Arc<AtomicI32>,
     /// Set before any waiting request is dropped.
     pub(super) failure: Arc<OnceLock<ClientError>>,
 }
@@ -139,7 +141,7 @@ impl Pipeline {
         let broken = |cause: io::Error| ClientError::io(&self.address, cause);
         let began = Instant::now();
         let length = match input.read_i32().await.map_err(broken)? {
-            length @ 1..=FRAME_BYTES_MAX => length as usize,
+            length @ 1.. if length <= self.frame_bytes_max.load(SeqCst) => length as usize,
             length => return Err(ClientError::FrameSize(length)),
         };
         if began.elapsed() > REUSED_WAIT_MAX {

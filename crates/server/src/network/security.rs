@@ -9,7 +9,7 @@ use fencepost_broker::{Lock, SecurityProtocol};
 use fencepost_client::{ClientError, Config, Connector, Link};
 use fencepost_config::ConfigView;
 use fencepost_config::keys::listener_key;
-use fencepost_peers::Route;
+use fencepost_peers::{Channel, Route};
 use fencepost_security::sasl::Mechanism;
 use fencepost_types::BrokerId;
 
@@ -70,7 +70,12 @@ impl Security {
         let connector = login.connector();
         let client_id = channel.client_id(self.node_id);
         let config = Config { client_id, request_timeout: Duration::MAX, ..login.config.clone() };
-        Link::open(&*connector, &peer.to_string(), &config).await
+        let link = Link::open(&*connector, &peer.to_string(), &config).await?;
+        if matches!(channel, Channel::Fetcher(_) | Channel::SideFetcher(_)) {
+            // A follower must take any batch that its leader has accepted.
+            link.set_frame_bytes_max(i32::MAX);
+        }
+        Ok(link)
     }
 }
 

@@ -1,6 +1,7 @@
 //! The broker's outgoing connections, against real listeners.
 
-use std::net::TcpListener;
+use std::io::{Read, Write};
+use std::net::{TcpListener, TcpStream};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 
@@ -85,6 +86,34 @@ fn a_silent_peer_delays_only_its_own_route() {
     let dropped = send(&network, &dead, metadata(), NEVER_MS);
     network.close();
     assert_eq!(dropped.recv_timeout(PATIENCE), Err(RecvTimeoutError::Disconnected));
+}
+
+/// One batch can make a response larger than any that a client takes.
+#[test]
+fn a_fetcher_takes_a_response_of_any_size() {
+    const BYTES: u32 = fencepost_client::FRAME_BYTES_MAX as u32 + 1;
+    let read_frame = |stream: &mut TcpStream| {
+        let mut frame = vec![0; 4];
+        stream.read_exact(&mut frame).unwrap();
+        let length = u32::from_be_bytes(frame[..].try_into().unwrap());
+        stream.take(length.into()).read_to_end(&mut frame).unwrap();
+        frame
+    };
+    let server = TestServer::from_lines(&["listeners=PLAINTEXT://127.0.0.1:0"]).unwrap();
+    let mut real = TcpStream::connect(server.address_of("PLAINTEXT")).unwrap();
+    let (leader, network) = (TcpListener::bind("127.0.0.1:0").unwrap(), network("").unwrap());
+    for (channel, is_taken) in [(Channel::Markers, false), (Channel::Fetcher(0), true)] {
+        let ended =
+            send(&network, &route(leader.local_addr().unwrap().port(), channel), metadata(), NEVER_MS);
+        let (mut follower, _) = leader.accept().unwrap();
+        // The real server answers ApiVersions.
+        real.write_all(&read_frame(&mut follower)).unwrap();
+        follower.write_all(&read_frame(&mut real)).unwrap();
+        let correlation_id = &read_frame(&mut follower)[8..12];
+        follower.write_all(&[&BYTES.to_be_bytes(), correlation_id].concat()).unwrap();
+        let _refused = follower.write_all(&vec![0; BYTES as usize - 4]);
+        assert_eq!(ended.recv_timeout(PATIENCE).unwrap().is_ok(), is_taken);
+    }
 }
 
 /// A slow handshake is continued by the next call, and not begun again.

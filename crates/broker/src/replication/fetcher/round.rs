@@ -16,7 +16,7 @@ use super::{Assignment, Shared};
 const BRIEF_WAIT_MS: i32 = 25;
 /// The pause after the second setback in a row. It doubles up to `replica.fetch.backoff.ms`.
 const BACKOFF_FIRST_MS: i64 = 5;
-/// The most record bytes that a Fetch asks for. A connection refuses a frame above 100 MiB, and would refuse each retry.
+/// The most record bytes that a Fetch asks for. A larger batch still arrives, alone.
 const RESPONSE_BYTES_MAX: i32 = 64 << 20;
 
 /// Fetches one stripe of partitions from one leader.
