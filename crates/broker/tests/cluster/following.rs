@@ -410,3 +410,128 @@ fn compaction_and_retention_run_on_followers() {
     c.advance_ms(1_000);
     assert_eq!(bases(), [23], "one check removes all segments");
 }
+
+/// All that it holds is deleted, and ends where the leader's log does. Elected with that, it would keep a transaction open for ever.
+#[test]
+fn a_follower_starts_over_before_it_joins_the_isr() {
+    let c = Cluster::with(2, &[("transaction.partition.verification.enable", "false")]);
+    c.create_topic("t", &[&[2, 1]], &[]);
+    assert_eq!(c.produce("t", 0, -1, &["a"]), 0);
+    c.cut(2, 1);
+    let records = batch((7, 0), 0, true, c.wall(), &["lost"]);
+    c.client(2).call(11, &requests::produce(Some("id"), 1, vec![("t", 0, records)]));
+    c.stop(2);
+    c.heal();
+    c.advance_ms(100);
+    assert_eq!(c.produce("t", 0, -1, &["b"]), 0);
+    delete_records(&c, "t", 0, 2);
+    c.cut(2, 1);
+    c.start(2);
+    c.heal();
+    c.delay(1, 2, 200);
+    c.run_until(|| c.isr("t", 0).len() == 2);
+    assert_eq!(c.node(2).standing("t", 0), c.node(1).standing("t", 0));
+}
+
+/// Only broker 2 cleans, and has removed a value with its tombstone. The new replica has the value from broker 1.
+#[test]
+fn a_new_replica_starts_over_under_a_leader_that_has_cleaned_further() {
+    for restarts in [false, true] {
+        let c = Cluster::stopped(3, &[("log.cleaner.backoff.ms", "1000"), ("replica.fetch.max.bytes", "1")]);
+        [1, 3].into_iter().for_each(|id| c.set(id, "log.cleaner.enable", "false"));
+        c.start_all(&[1, 2, 3]);
+        let compacted =
+            [("cleanup.policy", "compact"), ("delete.retention.ms", "0"), ("min.cleanable.dirty.ratio", "0")];
+        c.create_topic("t", &[&[1, 2]], &[&compacted[..], &[SMALL_SEGMENTS]].concat());
+        c.advance_ms(100);
+        append(&c, None, single_batch(c.wall(), Some(b"key"), b"value"));
+        let mut tombstone = BatchBuilder::new(Offset(0), LeaderEpoch::NONE);
+        tombstone.append(c.wall(), Some(b"key"), None, &[]);
+        append(&c, None, tombstone.build().unwrap().into_bytes());
+        for _ in 0..5 {
+            append(&c, None, single_batch(c.wall(), Some(b"other"), b"value"));
+            c.advance_ms(20_000);
+        }
+        let of_key = |id| {
+            let batches = c.batches(id, "t", 0);
+            batches.iter().filter(|it| it.base_offset().0 < 2 && it.header().record_count > 0).count()
+        };
+        assert_eq!([1, 2].map(of_key), [2, 0]);
+        c.delay(1, 3, 100);
+        assert_eq!(c.reassign("t", 0, &[1, 2, 3]), 0);
+        c.run_until(|| of_key(3) == 1);
+        c.cut(1, 3);
+        if restarts {
+            c.stop(3);
+            c.start(3);
+        }
+        c.stop(1);
+        c.run_until(|| c.isr("t", 0) == [2, 3]);
+        assert_eq!(of_key(3), 0);
+        assert!(!c.disk(3, 0).files().iter().any(|path| path.contains("first-copy")));
+    }
+}
+
+/// Broker 1 has 12 MB of one producer in one segment, and then a batch that broker 2 lacks.
+fn diverging_after_a_long_segment() -> Rc<Cluster> {
+    let c = pair(&[("fencepost.scrub.bytes.per.second", "0")], &[]);
+    let value = "x".repeat(200_000);
+    for sequence in 0..60 {
+        append(&c, None, batch((7, 0), sequence, false, c.wall(), &[&value]));
+    }
+    c.cut(1, 2);
+    let records = batch((7, 0), 60, false, c.wall(), &["lost"]);
+    c.client(1).call(11, &requests::produce(None, 1, vec![("t", 0, records)]));
+    c
+}
+
+fn assert_producers_equal(c: &Cluster) {
+    let [one, other] = [1, 2].map(|id| {
+        let replica = c.node(id).broker().replica(&TopicPartition::new("t", 0)).unwrap();
+        replica.with(|state| state.log.producer_states().restorable()).unwrap()
+    });
+    assert_eq!(one, other);
+    c.check();
+}
+
+/// `acks=all` waits for it meanwhile.
+#[test]
+fn an_in_sync_follower_truncates_without_reading_its_segment() {
+    let c = diverging_after_a_long_segment();
+    c.move_leader("t", 0, 2);
+    let before = c.disk(1, 0).faults.read_bytes();
+    c.heal();
+    assert_eq!((c.produce("t", 0, -1, &["b"]), c.isr("t", 0)), (0, vec![1, 2]));
+    let read = c.disk(1, 0).faults.read_bytes() - before;
+    assert!(read < 3 << 20, "{read} bytes");
+    assert_producers_equal(&c);
+}
+
+/// After a restart it must read the segment. That holds up neither the replica nor the truncations of others.
+#[test]
+fn a_long_replay_for_a_truncation_runs_on_a_disk_thread() {
+    let c = diverging_after_a_long_segment();
+    c.stop(1);
+    c.start(1);
+    c.hold_works(1, true);
+    let before = c.disk(1, 0).faults.read_bytes();
+    c.heal();
+    c.advance_ms(2_000);
+    assert!(c.disk(1, 0).faults.read_bytes() - before < 1 << 20);
+    c.hold_works(1, false);
+    c.run_until(|| c.isr("t", 0) == [1, 2]);
+    assert!(c.disk(1, 0).faults.read_bytes() - before < 20 << 20, "it is read once");
+    assert_producers_equal(&c);
+}
+
+/// A truncation syncs its segment, and must not find much to write.
+#[test]
+fn a_replicated_log_is_written_back_as_it_grows() {
+    let c = pair(&[], &[]);
+    let value = "x".repeat(1_000_000);
+    (0..20).for_each(|_| assert_eq!(c.produce("t", 0, -1, &[&value]), 0));
+    for id in [1, 2] {
+        let replica = c.node(id).broker().replica(&TopicPartition::new("t", 0)).unwrap();
+        assert!((16..20).contains(&replica.with(|state| state.log.durable_end().0).unwrap()));
+    }
+}

@@ -7,7 +7,9 @@
 
 use std::sync::Arc;
 
-use fencepost_storage::{BatchFault, Checkpoint, FetchedBatches, FollowError, Shortage, StorageError};
+use fencepost_storage::{
+    BatchFault, Checkpoint, FetchedBatches, FollowError, Rewound, Shortage, StorageError,
+};
 use fencepost_types::{LeaderEpoch, Offset};
 
 use super::config::HighWatermarkRule;
@@ -145,7 +147,12 @@ impl Replica {
             return Err(Setback::Truncate(TruncationTarget::LeaderStart(log_start_offset)));
         }
         let (start_before, end_before) = (state.log.log_start_offset(), state.log.log_end_offset());
-        let setback = match state.log.append_as_follower(cx.now, batches) {
+        let appended = match state.log.continue_copy(cx.now, batches, position.leader_epoch, high_watermark) {
+            Ok(true) => state.log.append_as_follower(cx.now, batches),
+            Ok(false) => return Err(Setback::Truncate(TruncationTarget::LeaderStart(log_start_offset))),
+            Err(error) => Err(error.into()),
+        };
+        let setback = match appended {
             Ok(()) => {
                 self.traffic.add(Flow::ReplicationBytesIn, batches.bytes().len());
                 if !batches.bytes().is_empty() {
@@ -191,12 +198,21 @@ impl Replica {
     fn after_growth(self: &Arc<Self>, cx: &Cx, state: &mut ReplicaState) {
         self.set.producer_budget.recount(state);
         self.set.producer_budget.trim(cx, state);
+        self.prepare_for_truncations(cx, state);
         if !self.sync_if_due(cx, state)
             && let HighWatermarkRule::PageCache { flush_ms, .. } = state.config.high_watermark_rule
             && flush_ms < i64::MAX
         {
             state.sync.is_flush_due = true;
             self.queue_after(cx, state, flush_ms);
+        }
+    }
+
+    /// See [`fencepost_storage::Log::prepare_for_truncations`]. A leader needs that too, as it may follow next.
+    pub(super) fn prepare_for_truncations(self: &Arc<Self>, cx: &Cx, state: &mut ReplicaState) {
+        if state.log.prepare_for_truncations() {
+            state.sync.is_flush_due = true;
+            self.queue(cx, state);
         }
     }
 
@@ -220,11 +236,30 @@ impl Truncation {
     /// Those in one log directory share a write of its checkpoints.
     pub fn schedule(cx: &Cx, truncations: Vec<Self>) {
         if !truncations.is_empty() {
-            cx.after(Lane::Chores, 0, move |cx| Self::run_all(cx, truncations));
+            cx.after(Lane::Chores, 0, move |cx| {
+                let short = truncations.into_iter().filter_map(|it| it.rewind_if_long(cx)).collect();
+                Self::run_all(cx, short, None);
+            });
         }
     }
 
-    fn run_all(cx: &mut Cx, truncations: Vec<Self>) {
+    /// One that has much to replay does that on a disk thread, and runs afterwards. Any other is returned.
+    fn rewind_if_long(self, cx: &Cx) -> Option<Self> {
+        let mut state = self.replica.state.lock();
+        let kept_end = self.kept_end(&state);
+        let begun = state.is_at(self.position).then(|| state.log.begin_rewind(kept_end, cx.now));
+        drop(state);
+        // The truncation meets an error again, and handles it.
+        let Some(Ok(Some(rewind))) = begun else { return Some(self) };
+        cx.disk_work_after(0, move |cx| {
+            let rewound = rewind.run();
+            cx.after(Lane::Chores, 0, move |cx| Self::run_all(cx, vec![self], rewound));
+        });
+        None
+    }
+
+    /// `rewound` belongs to the first.
+    fn run_all(cx: &mut Cx, truncations: Vec<Self>, mut rewound: Option<Rewound>) {
         let limited: Vec<_> = truncations.iter().map(Self::limit_checkpoints).collect();
         let turn_ends = cx.kernel.edge.stopwatch().plus_ms(TRUNCATION_TURN_MS);
         let (mut written, mut later, mut is_turn_over) = (Vec::new(), Vec::new(), false);
@@ -237,7 +272,7 @@ impl Truncation {
                     replica.write_checkpoints(&Checkpoint::ALL)?;
                     written.push(directory);
                 }
-                truncation.run(cx)
+                truncation.run(cx, rewound.take())
             });
             replica.visit(|state| state.log.unlimit_checkpoints());
             replica.end_chore(cx, done);
@@ -266,7 +301,7 @@ impl Truncation {
         }
     }
 
-    fn run(&self, cx: &mut Cx) -> Result<(), StorageError> {
+    fn run(&self, cx: &mut Cx, rewound: Option<Rewound>) -> Result<(), StorageError> {
         let Self { replica, position, target, .. } = self;
         let mut state = replica.state.lock();
         if !state.is_at(*position) {
@@ -289,7 +324,7 @@ impl Truncation {
                 } else if to < from {
                     replica.set.truncations.add(cx, partition, format_args!("from {from} to {to}"));
                 }
-                state.log.truncate_to(to, cx.now)?
+                state.log.truncate_rewound(to, rewound, cx.now)?
             }
         };
         let starts_inside = matches!(target, TruncationTarget::BatchStart(_));

@@ -60,7 +60,11 @@ impl Replica {
     ) {
         let facts = self.facts(cx, state);
         state.leading.isr.fetched(facts, id, position);
-        if state.leading.isr.expand(facts, id, state.log.high_watermark()) {
+        // A follower that has only deleted records may start over when it hears of that, and must not be elected before.
+        let start = state.log.log_start_offset();
+        let may_start_over =
+            position.log_end_offset == start && (Offset(0)..start).contains(&position.log_start_offset);
+        if !may_start_over && state.leading.isr.expand(facts, id, state.log.high_watermark()) {
             self.propose(cx);
         }
         self.review(cx, state);

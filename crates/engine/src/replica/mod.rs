@@ -320,6 +320,7 @@ impl Replica {
             self.traffic.add(Flow::MessagesIn, (state.log.log_end_offset().0 - end_before.0) as usize);
             self.set.producer_budget.recount(&mut state);
             let state = &mut *state;
+            self.prepare_for_truncations(cx, state);
             state.fetches.wake_followers(cx, &mut state.log);
             self.acknowledge_or_queue(cx, state, writer == Writer::UnhurriedBroker);
         }

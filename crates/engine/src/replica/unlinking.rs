@@ -25,8 +25,8 @@ impl Directory {
         );
     }
 
-    /// Unlinks the directory of a deleted partition after `delay_ms`.
-    pub(super) fn unlink_directory(&self, cx: &Cx, directory: String, delay_ms: i64) {
+    /// Unlinks the directory of a deleted or stray partition after `delay_ms`.
+    pub fn unlink_directory(&self, cx: &Cx, directory: String, delay_ms: i64) {
         let log_dir = Arc::clone(&self.log_dir);
         let unlink = move |cx: &mut Cx| {
             let disk = Arc::clone(log_dir.disk());

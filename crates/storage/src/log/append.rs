@@ -343,6 +343,7 @@ impl Log {
     ) -> Option<CompletedTxn> {
         let active = self.segments.last_mut().expect("a batch lies in a segment");
         active.index_batch(batch, self.config.index_interval_bytes);
+        self.rewinding.appended_bytes += batch.header.total_bytes() as u64;
         let completed = self.producers.replay(Some(now), facts);
         if let Some(aborted) = completed.and_then(|completed| self.producers.aborted_txn(&completed)) {
             active.txn_index.push(aborted);

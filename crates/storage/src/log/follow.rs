@@ -50,6 +50,7 @@ impl Log {
     /// Raises the high watermark and the log start offset to the leader's, as far as this log reaches. The last stable offset
     /// follows from the producer state. The next [`Log::apply_retention`] removes the segments below the start.
     pub fn follow_offsets(&mut self, high_watermark: Offset, log_start_offset: Offset) {
+        self.end_first_copy(high_watermark);
         self.update_high_watermark(high_watermark);
         if log_start_offset > self.log_start_offset {
             self.start_at(log_start_offset.min(self.high_watermark));

@@ -11,6 +11,7 @@ mod cleaner_entry;
 mod count;
 mod epoch_check;
 mod extent;
+mod first_copy;
 mod follow;
 mod future;
 mod gap_epochs;
@@ -24,6 +25,7 @@ mod recovery;
 mod repair;
 mod replay;
 mod retire;
+mod rewind;
 mod salvage;
 mod scrub;
 mod search;
@@ -59,6 +61,7 @@ pub use patch::Patch;
 pub use position::LogPosition;
 pub use recovery::{Cut, Recovery, RecoveryReport};
 pub use retire::{RetentionReason, Retired};
+pub use rewind::{Rewind, Rewound};
 pub use salvage::{CutTxn, ExpectedLog, Losses, LostRange, Salvage, TxnEffect, for_each_intact_batch};
 pub use scrub::{Scrub, ScrubRead, ScrubStep, Scrubbed};
 pub use search::{LogSearch, SearchStep};
@@ -104,6 +107,8 @@ pub struct Log {
     replayed_from: Offset,
     /// A file of producer windows that could not be used when state was last loaded from its snapshot.
     unusable_windows: Option<(String, WindowError)>,
+    rewinding: rewind::Rewinding,
+    first_copy: first_copy::FirstCopy,
     sync: SyncState,
     journaling: Option<Journaling>,
     /// The first dirty offset; `None` if the log was never cleaned.
@@ -152,6 +157,8 @@ impl Log {
             snapshots: BTreeSet::new(),
             replayed_from: offset,
             unusable_windows: None,
+            rewinding: Default::default(),
+            first_copy: Default::default(),
             sync: SyncState::new(offset),
             journaling: None,
             cleaner_checkpoint: None,

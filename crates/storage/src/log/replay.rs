@@ -47,7 +47,7 @@ impl Log {
 
     /// Rebuilds producer state after a truncation.
     pub(super) fn rebuild_producers(&mut self, now: Millis) -> Result<(), StorageError> {
-        let from = self.load_snapshot_below(self.log_end_offset, now)?;
+        let from = self.load_nearest_state(self.log_end_offset, now)?;
         for at in self.floor_index(from).unwrap_or(0)..self.segments.len() {
             self.replay_segment(at, from, Verified::All)?;
         }

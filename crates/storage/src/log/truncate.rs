@@ -18,12 +18,12 @@ use crate::error::StorageError;
 use crate::file_name::OFFSET_MAX;
 
 /// Where a truncated log ends.
-struct NewEnd {
+pub(super) struct NewEnd {
     /// The index of its last segment.
-    segment: usize,
+    pub(super) segment: usize,
     /// The bytes that this segment keeps.
-    position: u64,
-    offset: Offset,
+    pub(super) position: u64,
+    pub(super) offset: Offset,
 }
 
 impl Log {
@@ -98,7 +98,7 @@ impl Log {
     }
 
     /// The end of the last batch below `end`; `None` if that is below the log start.
-    fn find_new_end(&self, end: Offset) -> Result<Option<NewEnd>, StorageError> {
+    pub(super) fn find_new_end(&self, end: Offset) -> Result<Option<NewEnd>, StorageError> {
         let Some(at) = self.floor_index(end) else { return Ok(None) };
         let segment = &self.segments[at];
         let from = match segment.offset_index.floor(end.0 - 1 - segment.base_offset.0) {
@@ -128,6 +128,7 @@ impl Log {
         self.end_replacement()?;
         self.unlimit_checkpoints();
         self.known_positions = KnownPositions::default();
+        self.rewinding.forget_from(first_snapshot);
         let mut retired = Retired::default();
         for segment in self.segments.split_off(first).iter().rev() {
             self.retire_files(segment, &mut retired)?;
