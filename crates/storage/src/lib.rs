@@ -85,7 +85,7 @@ pub use log::{
 pub use log::{Cleanable, CleanerConfig, Cleaning, CleaningReport, CleaningStep, CleaningTurn};
 pub use log::{CutTxn, ExpectedLog, Losses, LostRange, Salvage, TxnEffect, for_each_intact_batch};
 pub use log::{Patch, Rewind, Rewound, Scrub, ScrubRead, ScrubStep, Scrubbed};
-pub use log_dir::{Checkpoint, LogDir, LogOffsets, PartitionDir};
+pub use log_dir::{Checkpoint, LogDir, LogOffsets, PartitionDir, Stray};
 pub use memory_disk::MemoryDisk;
 pub use scan::batch_facts;
 pub use text_file::MetaProperties;

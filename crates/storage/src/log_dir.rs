@@ -4,6 +4,7 @@ mod deleted;
 mod journal;
 mod offsets;
 mod salvage;
+mod strays;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
@@ -28,6 +29,7 @@ use crate::text_file::{
 };
 
 pub use offsets::LogOffsets;
+pub use strays::Stray;
 
 const META_PROPERTIES: &str = "meta.properties";
 const LOCK: &str = ".lock";

@@ -1,10 +1,11 @@
 //! Where the metadata comes from: this node's own log, or a quorum of other processes.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use fencepost_engine::Cx;
 use fencepost_metadata::Image;
-use fencepost_types::{BrokerId, LeaderEpoch, Millis, Offset};
+use fencepost_types::{BrokerId, LeaderEpoch, Millis, Offset, Uuid};
 
 use super::snapshots::MetadataSnapshots;
 
@@ -15,6 +16,11 @@ pub(crate) trait MetadataSource: Send + Sync {
 
     /// The newest image, which may not be published yet.
     fn image(&self) -> Arc<Image>;
+
+    /// Topics that this log is known to have had up to its first image. Only the first call returns any.
+    fn take_earlier_topics(&self) -> BTreeSet<Uuid> {
+        BTreeSet::new()
+    }
 
     /// What this node knows of the quorum.
     fn reading(&self) -> QuorumReading;

@@ -4,6 +4,7 @@
 
 mod assignments;
 pub(crate) mod startup;
+pub(crate) mod strays;
 
 use std::sync::{Arc, Weak};
 

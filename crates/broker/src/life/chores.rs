@@ -1,4 +1,4 @@
-//! The recurring work of a broker: producer expiry, retention, checkpoints, token expiry, scrubbing and compaction.
+//! The recurring work of a broker: producer expiry, retention, checkpoints, token expiry, scrubbing, strays and compaction.
 
 use std::sync::Arc;
 
@@ -10,6 +10,7 @@ use fencepost_storage::Checkpoint;
 use crate::broker::Broker;
 use crate::cluster::controller::ControllerClient;
 use crate::cluster::controller::asks::RemoveExpiredTokens;
+use crate::directories::strays::Strays;
 
 /// Schedules every chore.
 pub(super) fn start(broker: &Broker, cx: &mut Cx) {
@@ -54,6 +55,12 @@ pub(super) fn start(broker: &Broker, cx: &mut Cx) {
     let rate = scrub.bytes_per_second.unsigned_abs();
     broker.node.replicas.start_scrubbing(cx, rate, scrub.interval_ms, move |cx, it| mender.heal(cx, it));
 
+    if !cluster.is_standalone() {
+        let (replicas, source) = (Arc::clone(&broker.node.replicas), Arc::clone(&broker.source));
+        let retention_ms = number(broker, "fencepost.stray.retention.ms").unwrap_or(-1);
+        Strays::start(cx, Arc::clone(cluster), replicas, source, retention_ms);
+    }
+
     if config.log_cleaner_enable {
         broker.cleaner.start(cx);
     }
@@ -61,10 +68,14 @@ pub(super) fn start(broker: &Broker, cx: &mut Cx) {
 
 /// `None` leaves the size to each directory.
 fn reserve_bytes(broker: &Broker) -> Option<u64> {
+    number(broker, "fencepost.reserve.bytes")?.try_into().ok()
+}
+
+fn number(broker: &Broker, key: &str) -> Option<i64> {
     let cluster = &broker.node.cluster;
-    let key = Scope::Broker.find("fencepost.reserve.bytes")?;
+    let key = Scope::Broker.find(key)?;
     let value = cluster.config_view(&cluster.statics(), &cluster.image()).broker_value(key);
-    if let Some(Value::Number(bytes)) = value { u64::try_from(bytes).ok() } else { None }
+    if let Some(Value::Number(number)) = value { Some(number) } else { None }
 }
 
 /// Asks until none is left. After a failure, the next interval tries again.

@@ -17,6 +17,7 @@ mod lifecycle;
 mod observer;
 mod outages;
 mod scrubbing;
+mod strays;
 mod streams_groups;
 mod succession;
 mod transactions;

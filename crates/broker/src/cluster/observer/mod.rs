@@ -9,12 +9,14 @@
 //! Each request is sent by the continuation of the previous one, so there is never more than one.
 
 mod copy;
+mod earlier;
 mod found;
 mod search;
 mod wire;
 
 pub(crate) use found::last_image;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use fencepost_engine::{Cx, Lane, Lock, Outage};
@@ -31,6 +33,7 @@ use super::source::{MetadataSource, QuorumReading, Trouble};
 use super::view::ClusterView;
 use crate::start_error::StartError;
 use copy::{CopyWrite, LocalCopy};
+use earlier::EarlierTopics;
 use search::Search;
 use wire::Decoded;
 
@@ -56,6 +59,7 @@ pub(crate) struct RemoteQuorum {
 }
 
 struct State {
+    earlier: EarlierTopics,
     observer: Observer,
     search: Search,
     /// The newest image that has been handed to the publisher.
@@ -108,6 +112,7 @@ impl RemoteQuorum {
             outage: Outage::default(),
             wrong_cluster: Outage::default(),
             state: Lock::new(State {
+                earlier: EarlierTopics::new(cluster.node_id, found.log.clone()),
                 observer: Observer::new(cluster.node_id, found.log),
                 search: Search::new(&cluster.statics()),
                 image: Arc::default(),
@@ -214,6 +219,9 @@ impl RemoteQuorum {
         let epoch_before = state.observer.epoch();
         let step = state.step(cx, &peer, decoded)?;
         let (is_redirect, is_new_epoch) = (step == Step::Redirected, state.observer.epoch() > epoch_before);
+        if matches!(step, Step::Truncated(_)) {
+            state.earlier.diverged();
+        }
         let (mut write, problem) = match step {
             Step::Redirected if state.search.leader.is_none() => (None, Some("knows no leader".to_owned())),
             Step::Redirected | Step::Downloading => (None, None),
@@ -301,6 +309,9 @@ impl State {
                  current copy of its __cluster_metadata-0"
             ));
         }
+        if self.image.offset() < Offset(0) {
+            self.earlier.compare(image);
+        }
         self.image = Arc::new(image.clone());
         Ok(Some(Arc::clone(&self.image)))
     }
@@ -313,6 +324,10 @@ impl MetadataSource for RemoteQuorum {
 
     fn image(&self) -> Arc<Image> {
         Arc::clone(&self.state.lock().image)
+    }
+
+    fn take_earlier_topics(&self) -> BTreeSet<Uuid> {
+        std::mem::take(&mut self.state.lock().earlier.confirmed)
     }
 
     fn reading(&self) -> QuorumReading {
