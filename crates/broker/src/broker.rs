@@ -23,6 +23,7 @@ use crate::api::request::exchange::{Connection, Respond};
 use crate::cluster::appliers::Publisher;
 use crate::cluster::controller::embedded::EmbeddedController;
 use crate::cluster::membership::Membership;
+use crate::cluster::peer_watch::PeerWatch;
 use crate::cluster::session::Lease;
 use crate::cluster::source::MetadataSource;
 use crate::probe::{RequestProbe, TxnProbe};
@@ -40,6 +41,7 @@ pub struct Broker {
     pub(crate) cleaner: Arc<Cleaner>,
     pub(crate) membership: Arc<Membership>,
     pub(crate) durability: Durability,
+    pub(crate) peer_watch: Option<Arc<PeerWatch>>,
 }
 
 /// Where the active controller runs.

@@ -68,6 +68,8 @@ impl Channel {
     pub const LAG: Self = Self::Fetcher(u16::MAX - 1);
     /// Its reads of other replicas, to restore damaged batches.
     pub const MENDING: Self = Self::Fetcher(u16::MAX - 2);
+    /// An idle connection, for [`Network::watch`].
+    pub const WATCH: Self = Self::Fetcher(u16::MAX - 3);
 
     /// Whether its peers are controllers. That decides the security protocol.
     pub fn is_to_controller(self) -> bool {
@@ -85,6 +87,7 @@ impl Channel {
             | Self::Forwarding => node.to_string(),
             Self::REVIEWS | Self::LOG_SEARCH => format!("broker-{node}-txn-reviewer"),
             Self::MENDING => format!("broker-{node}-mender"),
+            Self::WATCH => format!("broker-{node}-watcher"),
             Self::LAG => format!("broker-{node}-lag-reporter"),
             Self::Fetcher(stripe) | Self::SideFetcher(stripe) => format!("broker-{node}-fetcher-{stripe}"),
             Self::Markers => format!("broker-{node}-txn-marker-sender"),
@@ -116,6 +119,10 @@ pub trait Network: Send + Sync {
     /// Closes the connection. Its calls end with [`PeerError::Disconnected`], unless they are ending already. A later call
     /// opens a new one.
     fn disconnect(&self, route: &Route);
+
+    /// Keeps a connection open until [`Self::disconnect`]. If one that has worked is closed and the peer then refuses the next,
+    /// calls `on_refusal` and ends. A timeout, a failed lookup or a failed login is no refusal. The default never calls it.
+    fn watch(&self, _route: &Route, _on_refusal: Box<dyn FnOnce(Now) + Send>) {}
 }
 
 impl dyn Network {

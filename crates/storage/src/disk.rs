@@ -113,10 +113,29 @@ pub trait Disk: Send + Sync + fmt::Debug {
         Ok(None)
     }
 
+    /// What tells the file at `path` from a copy of it; `None` if it is missing, or the disk cannot tell.
+    fn identity(&self, _path: &str) -> Option<FileIdentity> {
+        None
+    }
+
     /// What [`Reserve::attach`] has added. A disk that wraps another passes it on.
     fn reserve(&self) -> Option<&Reserve> {
         None
     }
+}
+
+/// Where a file is. The values are single lines of text, and only their equality has a meaning.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct FileIdentity {
+    /// Survives a reboot, and differs in a copy of the file.
+    pub inode: String,
+    /// Survives a reboot, and differs once the file has been overwritten.
+    pub changed: String,
+    /// Differs on another machine, and after a reboot.
+    pub boot: Option<String>,
+    /// Within one boot, differs whenever unsynced writes may have been dropped.
+    pub mount: Option<String>,
 }
 
 /// The capacity and free space of a disk.

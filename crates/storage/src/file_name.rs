@@ -4,6 +4,10 @@ use fencepost_types::limits::TOPIC_NAME_CHARS_MAX;
 use fencepost_types::{Offset, TopicPartition};
 
 pub(crate) const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
+/// In a log directory: the registration under which the broker serves from it.
+pub(crate) const INCARNATION_FILE: &str = "fencepost.incarnation";
+/// In a log directory: where each log ends.
+pub(crate) const LOG_ENDS_FILE: &str = "fencepost.log-ends";
 pub(crate) const EPOCH_FILE: &str = "leader-epoch-checkpoint";
 pub(crate) const METADATA_FILE: &str = "partition.metadata";
 /// An empty file in a partition's directory, in which a sync has failed. Kafka ignores it.

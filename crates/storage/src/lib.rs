@@ -57,6 +57,7 @@ mod leader_epochs;
 pub mod lock;
 mod log;
 mod log_dir;
+mod log_ends;
 mod memory_disk;
 mod old_message;
 mod rewrite;
@@ -69,8 +70,8 @@ pub use config::{CleanupPolicy, LogConfig};
 pub use damage::Damage;
 pub use disk::reserve::{Reserve, WritePriority};
 pub use disk::{
-    DirEntry, Disk, DiskError, DiskErrorKind, DiskFile, DiskLock, DiskResult, DiskSpace, FilePart,
-    write_atomically,
+    DirEntry, Disk, DiskError, DiskErrorKind, DiskFile, DiskLock, DiskResult, DiskSpace, FileIdentity,
+    FilePart, write_atomically,
 };
 pub use error::{AppendError, FollowError, ReadError, Shortage, StorageError};
 pub use fetched::{BatchFault, FetchedBatches};
@@ -85,7 +86,7 @@ pub use log::{
 pub use log::{Cleanable, CleanerConfig, Cleaning, CleaningReport, CleaningStep, CleaningTurn};
 pub use log::{CutTxn, ExpectedLog, Losses, LostRange, Salvage, TxnEffect, for_each_intact_batch};
 pub use log::{Patch, Rewind, Rewound, Scrub, ScrubRead, ScrubStep, Scrubbed};
-pub use log_dir::{Checkpoint, LogDir, LogOffsets, PartitionDir, Stray};
+pub use log_dir::{Checkpoint, IncarnationFiles, LogDir, LogOffsets, PartitionDir, Stray};
 pub use memory_disk::MemoryDisk;
 pub use scan::batch_facts;
 pub use text_file::MetaProperties;

@@ -1,6 +1,7 @@
 //! A log directory: its owner, its partitions and their checkpoints.
 
 mod deleted;
+mod incarnation;
 mod journal;
 mod offsets;
 mod salvage;
@@ -23,11 +24,13 @@ use crate::file_name::{CLEAN_SHUTDOWN, FAILED_NAMES_FILE, PartitionDirKind, reti
 use crate::journal::Journal;
 use crate::lock::Lock;
 use crate::log::{CleanerEntries, Log, METADATA_FILE, Recovery};
+use crate::log_ends::LogEnds;
 use crate::text_file::{
     MetaProperties, format_clean_shutdown, format_offsets, parse_clean_shutdown, parse_offsets,
     parse_partition_metadata,
 };
 
+pub use incarnation::IncarnationFiles;
 pub use offsets::LogOffsets;
 pub use strays::Stray;
 
@@ -95,6 +98,7 @@ pub struct LogDir {
     turn: Lock<()>,
     journal: OnceLock<Arc<Journal>>,
     journaled: Lock<BTreeMap<TopicPartition, journal::JournaledPoint>>,
+    log_ends: OnceLock<Arc<LogEnds>>,
     _lock: Box<dyn DiskLock>,
 }
 
@@ -145,6 +149,7 @@ impl LogDir {
             turn: Lock::new(()),
             journal: OnceLock::new(),
             journaled: Lock::default(),
+            log_ends: OnceLock::new(),
             _lock: lock,
         };
         log_dir.read_checkpoints()?;
@@ -161,6 +166,7 @@ impl LogDir {
             checkpoint_copy::restore(&*self.disk, file, text)?;
         }
         remove_if_there(&*self.disk, CLEAN_SHUTDOWN)?;
+        self.remove_incarnation()?;
         // Also without the file: an earlier start may have been killed just after removing it.
         self.disk.sync_dir("")?;
         self.remove_deleted()
@@ -289,6 +295,7 @@ impl LogDir {
         log.cleaner_entries = self.cleaner_entries.clone();
         log.update_high_watermark(recovery.high_watermark);
         self.share_journal(&mut log);
+        self.note_end_of(&mut log);
         Ok(log)
     }
 

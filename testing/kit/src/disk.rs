@@ -20,7 +20,7 @@ use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use fencepost_storage::{
-    DirEntry, Disk, DiskError, DiskErrorKind, DiskFile, DiskLock, DiskResult, DiskSpace,
+    DirEntry, Disk, DiskError, DiskErrorKind, DiskFile, DiskLock, DiskResult, DiskSpace, FileIdentity,
 };
 use fencepost_types::Millis;
 
@@ -51,6 +51,10 @@ struct Machine {
     /// Incremented by every crash and kill, which invalidates older handles.
     generation: u64,
     locked: BTreeSet<String>,
+    /// How often the machine has booted, the disk was mounted, and its files were replaced with copies.
+    boots: u64,
+    mounts: u64,
+    restores: u64,
     now: Millis,
     has_failed_directory_sync: bool,
 }
@@ -63,6 +67,9 @@ impl TestDisk {
             capacity: None,
             rng: Rng::new(0),
             generation: 0,
+            boots: 0,
+            mounts: 0,
+            restores: 0,
             locked: BTreeSet::new(),
             now: Millis::NONE,
             has_failed_directory_sync: false,
@@ -82,6 +89,7 @@ impl TestDisk {
         let tree = source.machine().tree.clone();
         self.kill();
         self.machine().tree = tree;
+        self.machine().restores += 1;
     }
 
     /// Seeds the generator that decides random errors and the outcome of [`Self::crash_with`].
@@ -110,7 +118,14 @@ impl TestDisk {
 
     /// [`Self::crash`] under another model, decided by the disk's own generator.
     pub fn crash_with(&self, model: CrashModel) {
+        self.machine().boots += 1;
+        self.remount_with(model);
+    }
+
+    /// [`Self::crash_with`] for the disk alone: it is mounted again, and the machine does not reboot.
+    pub fn remount_with(&self, model: CrashModel) {
         self.kill();
+        self.machine().mounts += 1;
         let Machine { tree, rng, has_failed_directory_sync, .. } = &mut *self.machine();
         tree.crash(model, rng);
         *has_failed_directory_sync = false;
@@ -211,6 +226,15 @@ impl Disk for TestDisk {
         let directory = tree.directory("sync", path)?;
         plan.sync(path, &mut tree.directories[directory], rng)
             .inspect_err(|_| *has_failed_directory_sync = true)
+    }
+
+    fn identity(&self, path: &str) -> Option<FileIdentity> {
+        let (machine, mut identity) = (self.machine(), FileIdentity::default());
+        identity.inode = machine.tree.file("look at", path).ok()?.to_string();
+        identity.changed = machine.restores.to_string();
+        identity.boot = Some(machine.boots.to_string());
+        identity.mount = Some(machine.mounts.to_string());
+        Some(identity)
     }
 
     fn space(&self) -> DiskResult<Option<DiskSpace>> {

@@ -8,10 +8,12 @@
 pub(crate) mod appliers;
 pub(crate) mod controller;
 pub(crate) mod guard;
+pub(crate) mod incarnation;
 pub(crate) mod membership;
 mod metadata_files;
 pub(crate) mod metadata_log;
 pub(crate) mod observer;
+pub(crate) mod peer_watch;
 pub(crate) mod placement;
 pub(crate) mod replicas;
 pub(crate) mod session;

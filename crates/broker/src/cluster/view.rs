@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
+use fencepost_config::keys::{Scope, Value};
 use fencepost_config::{BrokerConfig, CommitConfig, ConfigView, MemoryLimits, StaticConfig, TopicConfig};
 use fencepost_engine::Cx;
 use fencepost_group::{TopicFacts, Topics};
@@ -177,6 +178,14 @@ impl ClusterView {
     /// Whether this broker serves the groups and transactions of the internal partitions that it leads.
     pub(crate) fn coordinates(&self) -> bool {
         self.is_standalone() || self.config().cluster_coordinators
+    }
+
+    /// Whether this broker is in a cluster, and its boolean setting `key` is true.
+    pub(crate) fn is_enabled_in_cluster(&self, key: &str) -> bool {
+        let (statics, image) = (self.statics(), self.image());
+        let value =
+            Scope::Broker.find(key).and_then(|key| self.config_view(&statics, &image).broker_value(key));
+        !self.is_standalone && value == Some(Value::Boolean(true))
     }
 
     /// For how long a follower's Fetch stands in for a [lapsed lease](super::session::Lease::Lapsed).

@@ -4,22 +4,25 @@
 //! read the metadata log ─► register ─► see the registration ─► recover the logs ─► ask to be unfenced ─► see that ─► Running
 //! ```
 //!
-//! The clean-shutdown files stay until recovery begins, so a start that ends earlier does not make the next one unclean.
+//! The clean-shutdown files and `fencepost.incarnation` stay until recovery begins, so a start that ends before it registers does
+//! not make the next one unclean.
 
 use std::sync::Arc;
 
 use fencepost_engine::{Cx, Lane, Recovering, Replica};
 use fencepost_metadata::Image;
+use fencepost_metadata::image::LOST;
 use fencepost_metadata::lifecycle::BrokerState;
 use fencepost_storage::Checkpoint;
-use fencepost_types::{Offset, TopicPartition};
+use fencepost_types::TopicPartition;
 
 use super::chores;
 use crate::api::Node;
 use crate::broker::Broker;
 use crate::cluster::appliers::Applier;
 use crate::cluster::guard::check_acls;
-use crate::cluster::membership::Member;
+use crate::cluster::membership::intact::{Expected, Found};
+use crate::cluster::membership::{Claim, Member};
 use crate::cluster::source::Trouble;
 use crate::directories::startup;
 use crate::start_error::StartError;
@@ -69,29 +72,47 @@ impl Broker {
         let Node { cluster, replicas, .. } = &*self.node;
         startup::take_over(cx, replicas)?;
         startup::set_aside_strays(cx, cluster, replicas, &image, false)?;
-        let promised = self.promised_ends(&image);
+        let Some(claim) = self.membership.begin_recovery(cx)? else {
+            self.publisher.recover(cx, appliers, image)?;
+            return Ok(None);
+        };
+        let promised = self.promised(&image, &claim);
         self.publisher.recover(cx, appliers, image)?;
-        let is_lost = |(name, end): &(TopicPartition, Offset)| {
+        let is_lost = |(name, expected): &(TopicPartition, Expected)| {
             let is_emptied = replicas.emptied.lock().contains(name);
-            is_emptied || replicas.get(name).is_none_or(|replica| !is_complete(&replica, *end))
+            let found = replicas.get(name).and_then(|replica| found_in(&replica));
+            is_emptied || found.is_none_or(|found| !claim.intact.has_all_of(*expected, found))
         };
         Ok(promised.into_iter().find(is_lost).map(|(name, _)| name))
     }
 
-    /// The partitions for which the controller believes that this broker has every committed record (KIP-966), each with the
-    /// end of its log in the checkpoints.
-    fn promised_ends(&self, image: &Image) -> Vec<(TopicPartition, Offset)> {
-        let mut promised = Vec::new();
+    /// The replicas on which others may rely: the eligible leader replicas (KIP-966). In a resumed registration it is all of them,
+    /// because a leader can take one into the ISR for a Fetch of the previous process (KIP-903).
+    fn promised(&self, image: &Image, claim: &Claim) -> Vec<(TopicPartition, Expected)> {
+        let (id, mut promised) = (self.node.cluster.node_id, Vec::new());
         for topic in image.topics().iter() {
             for (index, partition) in topic.partitions.iter() {
-                if partition.eligible_leader_replicas.contains(&self.node.cluster.node_id) {
-                    let name = TopicPartition { topic: topic.name.clone(), partition: *index };
-                    let directories = self.node.replicas.data_directories();
-                    let end = directories
-                        .filter_map(|it| it.log_dir.offset(Checkpoint::RecoveryPoint, &name))
-                        .max();
-                    promised.push((name, end.unwrap_or(Offset(0))));
+                let is_eligible = partition.eligible_leader_replicas.contains(&id);
+                // After a reassignment, Kafka's controller can still list a former replica as eligible.
+                if !partition.replicas.contains(&id) || !(is_eligible || claim.is_resumed) {
+                    continue;
                 }
+                let name = TopicPartition { topic: topic.name.clone(), partition: *index };
+                let checkpointed = |checkpoint| {
+                    let directories = self.node.replicas.data_directories();
+                    directories
+                        .filter_map(|it| it.log_dir.offset(checkpoint, &name))
+                        .max()
+                        .unwrap_or_default()
+                };
+                let expected = Expected {
+                    is_eligible,
+                    is_reported_lost: partition.directory(id) == Some(LOST),
+                    recovery_point: checkpointed(Checkpoint::RecoveryPoint),
+                    high_watermark: checkpointed(Checkpoint::HighWatermark),
+                    noted_end: claim.noted_ends.get(&(topic.id, *index)).copied().unwrap_or_default(),
+                };
+                promised.push((name, expected));
             }
         }
         promised
@@ -101,7 +122,7 @@ impl Broker {
         if let Some(partition) = lost
             && self.membership.lost_records(cx)
         {
-            tracing::warn!(%partition, "records were lost after a clean shutdown; registering again, as after a crash");
+            tracing::warn!(%partition, "this broker is not intact, and registers again as unclean: a log lacks records");
         }
         self.publisher.open(cx, appliers);
         self.publisher.publish(cx, self.membership.open());
@@ -113,13 +134,15 @@ impl Broker {
     }
 }
 
-/// Whether recovery has found every record below `end`. A leader's cleaner leaves gaps in its followers.
-fn is_complete(replica: &Replica, end: Offset) -> bool {
+/// `None` if the replica is offline. A leader's cleaner leaves gaps in its followers.
+fn found_in(replica: &Replica) -> Option<Found> {
     let found = replica.with(|state| {
         let (log, report) = (&state.log, state.log.recovery_report());
-        log.log_end_offset() >= end
-            && report.cut.is_none()
-            && (report.gaps.is_empty() || log.config().cleanup_policy.compact)
+        Found {
+            end: log.log_end_offset(),
+            has_torn_tail: report.cut.is_some(),
+            has_gaps: !report.gaps.is_empty() && !log.config().cleanup_policy.compact,
+        }
     });
-    found.unwrap_or(false)
+    found.ok()
 }

@@ -66,7 +66,7 @@ impl Broker {
         let endpoints = self.node.cluster.listeners.controller_endpoints();
         self.drive(RegisterController { incarnation_id, endpoints }, clock)?;
         let outcome = self.wait_for(clock, |cx, then| {
-            requests.register(cx, incarnation_id, requests.previous_epoch(), then)
+            requests.register(cx, incarnation_id, 0, requests.previous_epoch(), then)
         })?;
         let Outcome::Registered(epoch) = outcome else { return Err(self.refused(outcome)) };
         self.kernel.enter(clock(), |cx| self.membership.adopt(cx, epoch));

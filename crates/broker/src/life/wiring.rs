@@ -21,6 +21,7 @@ use crate::cluster::controller::ControllerClient;
 use crate::cluster::controller::forwarder::Forwarder;
 use crate::cluster::guard::Guard;
 use crate::cluster::membership::Membership;
+use crate::cluster::peer_watch::PeerWatch;
 use crate::cluster::replicas::ReplicaApplier;
 use crate::cluster::session::Lease;
 use crate::cluster::source::MetadataSource;
@@ -68,15 +69,10 @@ impl Broker {
         Arc::new(Self {
             kernel: Arc::clone(cx.kernel),
             cleaner: cleaner.clone(),
-            membership: Membership::new(
-                cx,
-                cluster.clone(),
-                replicas.clone(),
-                link.clone(),
-                settings.refuses_unserved_features,
-            ),
+            membership: Membership::new(cx, cluster.clone(), replicas.clone(), link.clone(), settings),
             publisher: publisher.clone(),
             durability: settings.durability,
+            peer_watch: PeerWatch::new(cluster.clone(), parts.network.clone(), link.clone()),
             node: node(parts, &controller, link, cleaner),
             controller,
             source,
@@ -109,6 +105,7 @@ impl Broker {
             appliers.push(self.node.outboxes.markers.clone());
             appliers.push(self.node.outboxes.verifications.clone());
         }
+        appliers.extend(self.peer_watch.clone().map(|watch| watch as Arc<dyn Applier>));
         appliers
     }
 }

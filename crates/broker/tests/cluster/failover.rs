@@ -52,6 +52,7 @@ fn an_interrupted_deletion_does_not_block_the_next_topic() {
         &[
             ("broker.session.timeout.ms", "500"),
             ("broker.heartbeat.interval.ms", "200"),
+            ("fencepost.cluster.fence.peers", "false"),
             ("replica.high.watermark.checkpoint.interval.ms", "100"),
         ],
         &[],

@@ -249,7 +249,7 @@ fn a_refused_list_offsets_is_reported() {
 /// A broker that is shutting down stops fetching what it has left.
 #[test]
 fn a_controlled_shutdown_ends_the_fetches() {
-    let c = following(1, &[]);
+    let c = following(1, &[("fencepost.cluster.fast.restart", "false")]);
     c.create_topic("led", &[&[2, 1]], &[]);
     c.pause(1);
     c.begin_stop(2);

@@ -40,7 +40,7 @@ fn exits_with(cluster: &Cluster, words: &str) -> i64 {
     took_ms
 }
 
-/// Only a clean stop is reported as one, and the file that says so is durably gone before the first append.
+/// After a reboot or a failed sync, only a clean stop counts, and the file that says so is durably gone before the first append.
 ///
 /// Covers: cluster/F1
 #[test]
@@ -259,7 +259,7 @@ fn a_broker_that_cannot_join_says_why() {
     assert_eq!(refusal_ms("cannot be reached"), 3_000);
     cluster.heal();
     cluster.start(1);
-    cluster.kill(1);
+    cluster.power_cut(1, 0);
     assert_eq!(refusal_ms("node.id=1 is running at broker-1:9092"), 3_000);
 
     let old = Cluster::at_levels(1, &[], &["metadata.version=20", "kraft.version=0"]);

@@ -16,6 +16,7 @@ mod leader;
 mod lifecycle;
 mod observer;
 mod outages;
+mod restarts;
 mod scrubbing;
 mod strays;
 mod streams_groups;

@@ -174,6 +174,11 @@ impl Link {
         self.failure.get().is_none() && !self.queue.is_closed() && self.opened.elapsed() < self.lifetime
     }
 
+    /// Resolves when the connection has ended.
+    pub async fn closed(&self) {
+        self.queue.closed().await;
+    }
+
     /// Source: KIP-511, wire-apis §2.
     async fn ask_versions(&self) -> Result<Apis, ClientError> {
         let request = ApiVersionsRequest {

@@ -10,6 +10,8 @@
 //! - Y1: at most one request is in flight. What becomes urgent meanwhile is sent right after its response.
 //! - Y2: the broker asks to be unfenced only after log recovery, and never in a registration that wrongly claimed a clean stop.
 //! - Y3: no image is applied that precedes this process's registration, or in which another process has its id.
+//! - Y4: a process that resumes its predecessor's registration recovers only after the log has shown its amendment, and then a
+//!   fence. So it never leads in a leader epoch of that predecessor.
 //!
 //! Source: cluster §8, §9, KIP-631, KIP-966, Kafka BrokerLifecycleManager.
 
@@ -129,14 +131,32 @@ struct InFlight {
     failed_directories: usize,
 }
 
+/// How far this process is in taking over the registration of its predecessor.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Resumption {
+    /// It has an incarnation id of its own.
+    None,
+    /// It may use this one if the predecessor's session is in its way.
+    Allowed(Uuid),
+    /// It uses that id, and the next request is a registration.
+    Due,
+    /// The controller has amended the registration.
+    Accepted,
+    /// The log has shown the amendment.
+    Seen,
+}
+
 /// The state machine.
 #[derive(Clone, Debug)]
 pub struct Lifecycle {
     timing: Timing,
     state: BrokerState,
     wish: Wish,
+    /// While set, a broker that would serve asks to be fenced.
+    is_stalled: bool,
     incarnation_id: Uuid,
     previous_epoch: BrokerEpoch,
+    resumption: Resumption,
     epoch: BrokerEpoch,
     /// The newest image, and whether any has shown the current registration.
     seen: Option<Sighting>,
@@ -167,8 +187,10 @@ impl Lifecycle {
             timing,
             state: BrokerState::Starting,
             wish: Wish::Fence,
+            is_stalled: false,
             incarnation_id,
             previous_epoch,
+            resumption: Resumption::None,
             epoch: BrokerEpoch::NONE,
             seen: None,
             has_seen_own: false,
@@ -196,6 +218,16 @@ impl Lifecycle {
         self.epoch
     }
 
+    /// The incarnation id under which it registers.
+    pub fn incarnation_id(&self) -> Uuid {
+        self.incarnation_id
+    }
+
+    /// Whether that is the id of the previous process.
+    pub fn is_resumed(&self) -> bool {
+        matches!(self.resumption, Resumption::Due | Resumption::Accepted | Resumption::Seen)
+    }
+
     /// The error in the controller's last response.
     pub fn refusal(&self) -> Option<ErrorCode> {
         self.refusal
@@ -205,7 +237,7 @@ impl Lifecycle {
     pub fn writes_until(&self) -> Nanos {
         match self.timing.session_ms {
             None => Nanos(u64::MAX),
-            Some(_) if self.wish == Wish::Fence => Nanos(0),
+            Some(_) if self.wish == Wish::Fence || self.is_stalled => Nanos(0),
             Some(session_ms) => self.heard.plus_ms(2 * session_ms),
         }
     }
@@ -218,6 +250,22 @@ impl Lifecycle {
     /// Continues from a registration that a standalone node has made and unfenced during startup.
     pub fn adopt(&mut self, epoch: BrokerEpoch) {
         (self.epoch, self.state, self.wish, self.limit) = (epoch, BrokerState::Running, Wish::Serve, None);
+    }
+
+    /// Replaces the previous epoch, before the first image is [loaded](Self::loaded). If that registration's session still lasts,
+    /// the broker resumes it as `resumable`. Either tells the controller that no record was lost.
+    pub fn claim(&mut self, previous_epoch: BrokerEpoch, resumable: Option<Uuid>) {
+        assert!(self.seen.is_none(), "a claim after the registration");
+        assert!(resumable.is_none() || previous_epoch != BrokerEpoch::NONE, "only an intact broker resumes");
+        self.previous_epoch = previous_epoch;
+        self.resumption = resumable.map_or(Resumption::None, Resumption::Allowed);
+    }
+
+    /// The image that is [loaded](Self::loaded) next has this process's amendment of the resumed registration.
+    pub fn amended(&mut self) {
+        if self.is_resumed() {
+            self.resumption = Resumption::Seen;
+        }
     }
 
     /// A part of the metadata has arrived. The time that the first image takes does not count against the registration.
@@ -235,6 +283,10 @@ impl Lifecycle {
         if self.seen.is_none_or(|seen| seen.offset < image.offset) {
             self.seen = Some(image);
             self.check_registration();
+            // A late heartbeat of the predecessor can undo the fence.
+            if self.resumption == Resumption::Seen && self.wish == Wish::Fence && !image.is_fenced {
+                self.hurry();
+            }
         }
         self.rejection.is_none()
     }
@@ -247,9 +299,9 @@ impl Lifecycle {
         if self.wish != Wish::Serve || !is_own {
             return;
         }
-        if image.is_fenced {
+        if image.is_fenced && !self.is_stalled {
             self.hurry();
-        } else if self.state == BrokerState::Recovery {
+        } else if !image.is_fenced && self.state == BrokerState::Recovery {
             self.state = BrokerState::Running;
         }
     }
@@ -262,6 +314,7 @@ impl Lifecycle {
         }
         (self.previous_epoch, self.epoch) = (BrokerEpoch::NONE, BrokerEpoch::NONE);
         (self.incarnation_id, self.has_seen_own, self.next_request) = (incarnation_id, false, AT_ONCE);
+        self.resumption = Resumption::None;
         self.limit = Some(now.plus_ms(self.timing.registration_ms));
         true
     }
@@ -271,6 +324,9 @@ impl Lifecycle {
         if self.state == BrokerState::Recovery {
             self.wish = Wish::Serve;
             self.hurry();
+            if self.is_resumed() && !self.is_applied_fenced {
+                self.state = BrokerState::Running;
+            }
         }
     }
 
@@ -278,6 +334,13 @@ impl Lifecycle {
     pub fn hurry(&mut self) {
         if self.epoch != BrokerEpoch::NONE {
             self.next_request = AT_ONCE;
+        }
+    }
+
+    /// While `is_stalled`, as with a disk that hangs, the broker takes no writes and asks to be fenced. It keeps its registration.
+    pub fn set_stalled(&mut self, is_stalled: bool) {
+        if core::mem::replace(&mut self.is_stalled, is_stalled) != is_stalled {
+            self.hurry();
         }
     }
 
@@ -336,6 +399,7 @@ impl Lifecycle {
             Outcome::Unanswered => {}
         }
         self.next_request = self.next_request.or(next);
+        self.advance_resumption(outcome);
         self.check_registration();
     }
 
@@ -360,16 +424,17 @@ impl Lifecycle {
         }
         if self.in_flight.is_none() && is_due(self.next_request) {
             let Self { epoch, wish, failed_directories, incarnation_id, previous_epoch, .. } = *self;
+            let wish = if wish == Wish::Serve && self.is_stalled { Wish::Fence } else { wish };
             (self.in_flight, self.next_request) =
                 (Some(InFlight { sent: now, epoch, wish, failed_directories }), None);
-            let is_registered = epoch != BrokerEpoch::NONE;
+            let is_registered = epoch != BrokerEpoch::NONE && self.resumption != Resumption::Due;
             return Some(if is_registered {
                 Action::Heartbeat(wish)
             } else {
                 Action::Register { incarnation_id, previous_epoch }
             });
         }
-        if self.state == BrokerState::Starting && self.has_seen_own {
+        if self.state == BrokerState::Starting && self.has_seen_own && !self.awaits_fence() {
             self.state = BrokerState::Recovery;
             return Some(Action::Recover);
         }
@@ -389,6 +454,26 @@ impl Lifecycle {
             Some(session_ms) => self.limit.min(Some(self.heard.plus_ms(session_ms))),
             None => self.limit,
         }
+    }
+
+    fn advance_resumption(&mut self, outcome: Outcome) {
+        self.resumption = match (self.resumption, outcome) {
+            (Resumption::Allowed(id), Outcome::Refused(ErrorCode::DuplicateBrokerRegistration)) => {
+                (self.incarnation_id, self.next_request) = (id, AT_ONCE);
+                Resumption::Due
+            }
+            (Resumption::Allowed(_), Outcome::Registered(_)) => Resumption::None,
+            (Resumption::Due, Outcome::Registered(_)) => Resumption::Accepted,
+            // A late registration of the predecessor can replace the amendment before any image shows it.
+            (Resumption::Accepted, Outcome::Heard { .. }) => Resumption::Due,
+            (unchanged, _) => unchanged,
+        };
+    }
+
+    /// Y4.
+    fn awaits_fence(&self) -> bool {
+        let is_fenced = self.resumption == Resumption::Seen && self.seen.is_some_and(|seen| seen.is_fenced);
+        self.is_resumed() && !is_fenced
     }
 
     fn heard(&mut self, request: InFlight, is_fenced: bool) {

@@ -4,6 +4,8 @@ pub(crate) mod directories;
 pub mod dump;
 pub(crate) mod file_modes;
 pub(crate) mod handles;
+#[cfg(target_os = "linux")]
+mod identity;
 mod page_cache;
 
 use std::any::Any;
@@ -142,6 +144,11 @@ impl Disk for RealDisk {
             }
             Err(error) => Err(failed(error)),
         }
+    }
+
+    #[cfg(target_os = "linux")]
+    fn identity(&self, path: &str) -> Option<fencepost_storage::FileIdentity> {
+        identity::of(&self.at(path))
     }
 
     fn space(&self) -> DiskResult<Option<DiskSpace>> {

@@ -8,17 +8,28 @@ use std::time::Duration;
 use fencepost_client::{ClientError, Encoded, ErrorKind, Link};
 use fencepost_peers::{Answer, Done, Outgoing, PeerError, Route};
 use tokio::sync::{mpsc, watch};
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::PeerNetwork;
 use crate::clock::Clock;
 
 /// A connection without calls is closed after this time, and its thread ends. Kafka closes its side after ten minutes.
 const IDLE_MAX: Duration = Duration::from_secs(120);
+/// For how long after the end of a watched connection a refusal counts. A dying process still accepts a few connections.
+const DYING_MAX: Duration = Duration::from_secs(2);
+/// The pause before a watch connects again. It doubles while connections fail or do not last.
+const WATCH_PAUSE_MIN: Duration = Duration::from_millis(5);
+const WATCH_PAUSE_MAX: Duration = Duration::from_secs(1);
+
+pub(super) enum Purpose {
+    /// A request, and its deadline.
+    Exchange(Outgoing, Instant),
+    /// Ends with [`PeerError::Unreachable`] when the peer's process is gone.
+    Watch,
+}
 
 pub(super) struct Call {
-    pub(super) request: Outgoing,
-    pub(super) deadline: Instant,
+    pub(super) purpose: Purpose,
     /// How often the route had been disconnected when the call was made.
     pub(super) disconnects: u64,
     pub(super) done: Done,
@@ -77,14 +88,14 @@ impl Caller {
 
     async fn run(mut self, mut waiting: mpsc::Receiver<Call>) {
         let mut cut = self.disconnects.clone();
-        while let Some(Call { request, deadline, disconnects, done }) = self.next(&mut waiting).await {
+        while let Some(Call { purpose, disconnects, done }) = self.next(&mut waiting).await {
             let answer = tokio::select! {
                 biased;
                 open = cut.wait_for(|count| *count > disconnects) => match open {
                     Ok(_) => Err(PeerError::Disconnected),
                     Err(_) => return,
                 },
-                answer = timeout_at(deadline, self.exchange(&request)) => answer.unwrap_or(Err(PeerError::TimedOut)),
+                answer = self.serve(purpose) => answer,
             };
             if answer.is_err() {
                 self.link = None;
@@ -109,6 +120,41 @@ impl Caller {
                 },
             }
         }
+    }
+
+    async fn serve(&mut self, purpose: Purpose) -> Result<Answer, PeerError> {
+        match purpose {
+            Purpose::Exchange(request, deadline) => {
+                timeout_at(deadline, self.exchange(&request)).await.unwrap_or(Err(PeerError::TimedOut))
+            }
+            Purpose::Watch => Err(self.watch().await),
+        }
+    }
+
+    async fn watch(&mut self) -> PeerError {
+        let (mut closed_at, mut pause) = (None::<Instant>, WATCH_PAUSE_MIN);
+        while let Some(security) = self.network.upgrade().map(|it| Arc::clone(&it.security.lock())) {
+            match security.connect(self.route.clone()).await {
+                Ok(link) => {
+                    let opened_at = Instant::now();
+                    link.closed().await;
+                    if closed_at.is_none() || opened_at.elapsed() >= WATCH_PAUSE_MAX {
+                        pause = WATCH_PAUSE_MIN;
+                    }
+                    closed_at = Some(Instant::now());
+                }
+                Err(ClientError::Connect { cause, .. })
+                    if cause.kind() == io::ErrorKind::ConnectionRefused
+                        && closed_at.is_some_and(|at| at.elapsed() < DYING_MAX) =>
+                {
+                    return PeerError::Unreachable(cause.to_string());
+                }
+                Err(_) => {}
+            }
+            sleep(pause).await;
+            pause = WATCH_PAUSE_MAX.min(2 * pause);
+        }
+        PeerError::Disconnected
     }
 
     async fn exchange(&mut self, request: &Outgoing) -> Result<Answer, PeerError> {

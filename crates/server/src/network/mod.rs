@@ -16,11 +16,12 @@ use std::time::Duration;
 use fencepost_broker::Lock;
 use fencepost_config::ConfigView;
 use fencepost_peers::{Answer, Done, Network, Outgoing, PeerError, Route};
+use fencepost_types::Now;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
 use crate::clock::Clock;
-use caller::{Call, Caller};
+use caller::{Call, Caller, Purpose};
 use security::Security;
 pub(crate) use security::shared_properties;
 
@@ -95,10 +96,8 @@ impl PeerNetwork {
             routes.remove(route);
         }
     }
-}
 
-impl Network for PeerNetwork {
-    fn send(&self, route: &Route, request: Outgoing, timeout_ms: i64, done: Done) -> Result<(), PeerError> {
+    fn enqueue(&self, route: &Route, purpose: Purpose, done: Done) -> Result<(), PeerError> {
         let mut routes = self.routes.lock();
         let routes = routes.as_mut().ok_or(PeerError::Disconnected)?;
         if !routes.contains_key(route) {
@@ -110,9 +109,26 @@ impl Network for PeerNetwork {
             routes.insert(route.clone(), self.open(route).map_err(unreachable)?);
         }
         let open = &routes[route];
-        let deadline = Instant::now() + Duration::from_millis(timeout_ms.clamp(0, i32::MAX.into()) as u64);
-        let call = Call { request, deadline, disconnects: *open.disconnects.borrow(), done };
+        let call = Call { purpose, disconnects: *open.disconnects.borrow(), done };
         open.calls.try_send(call).map_err(|_| PeerError::Overloaded)
+    }
+}
+
+impl Network for PeerNetwork {
+    fn send(&self, route: &Route, request: Outgoing, timeout_ms: i64, done: Done) -> Result<(), PeerError> {
+        let deadline = Instant::now() + Duration::from_millis(timeout_ms.clamp(0, i32::MAX.into()) as u64);
+        self.enqueue(route, Purpose::Exchange(request, deadline), done)
+    }
+
+    fn watch(&self, route: &Route, on_refusal: Box<dyn FnOnce(Now) + Send>) {
+        let done: Done = Box::new(move |now, ending| {
+            if let Err(PeerError::Unreachable(_)) = ending {
+                on_refusal(now);
+            }
+        });
+        if let Err(error) = self.enqueue(route, Purpose::Watch, done) {
+            tracing::warn!(broker = %route.peer.id, "another broker cannot be watched: {error}");
+        }
     }
 
     fn disconnect(&self, route: &Route) {

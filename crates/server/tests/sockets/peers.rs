@@ -10,7 +10,7 @@ use fencepost_keystore::{ServerCheck, ServerVerifier};
 use fencepost_kit::PATIENCE;
 use fencepost_kit::certificates::Extension;
 use fencepost_peers::{Answer, Channel, Network, Outgoing, Peer, PeerError, Route};
-use fencepost_protocol::messages::{BrokerHeartbeatRequest, MetadataRequest};
+use fencepost_protocol::messages::{ApiVersionsResponse, BrokerHeartbeatRequest, MetadataRequest};
 use fencepost_server::{Clock, PeerNetwork};
 use fencepost_types::BrokerId;
 use rustls::client::danger::ServerCertVerifier;
@@ -114,6 +114,28 @@ fn a_fetcher_takes_a_response_of_any_size() {
         let _refused = follower.write_all(&vec![0; BYTES as usize - 4]);
         assert_eq!(ended.recv_timeout(PATIENCE).unwrap().is_ok(), is_taken);
     }
+}
+
+/// A watch replaces a closed connection, and outlasts those that a dying process still accepts.
+#[test]
+fn a_watch_ends_only_with_a_refusal() {
+    let (peer, network) = (TcpListener::bind("127.0.0.1:0").unwrap(), network("").unwrap());
+    let (refuse, refused) = channel();
+    let route = route(peer.local_addr().unwrap().port(), Channel::WATCH);
+    network.watch(&route, Box::new(move |_| refuse.send(()).unwrap()));
+    let body = Answer::of(&ApiVersionsResponse::default(), 3).body;
+    let response = [&(body.len() as u32 + 4).to_be_bytes()[..], &[0; 4], &body].concat();
+    for responds in [false, true, true, false, false] {
+        let (mut connection, mut length) = (peer.accept().unwrap().0, [0; 4]);
+        connection.read_exact(&mut length).unwrap();
+        connection.read_exact(&mut vec![0; u32::from_be_bytes(length) as usize]).unwrap();
+        if responds {
+            connection.write_all(&response).unwrap();
+        }
+        assert!(refused.try_recv().is_err());
+    }
+    drop(peer);
+    assert_eq!(refused.recv_timeout(PATIENCE), Ok(()));
 }
 
 /// A slow handshake is continued by the next call, and not begun again.

@@ -195,6 +195,7 @@ impl Log {
             &slices,
             header.is_transactional() || origin == AppendOrigin::Coordinator,
         );
+        self.note_end();
         self.try_to_write_indexes();
         Ok(Appended {
             base_offset: header.base_offset,

@@ -42,6 +42,7 @@ impl Log {
                 self.take_in(&placed, now.wall, &batch.facts());
                 position = placed.end();
             }
+            self.note_end();
             self.try_to_write_indexes();
         }
         Ok(())

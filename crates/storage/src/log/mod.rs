@@ -48,6 +48,7 @@ use crate::disk::reserve::WritePriority;
 use crate::disk::{Disk, DiskResult, Lease, join};
 use crate::error::StorageError;
 use crate::leader_epochs::LeaderEpochs;
+use crate::log_ends::EndSlot;
 use crate::segment::Segment;
 use crate::text_file::{format_epochs, format_partition_metadata};
 
@@ -111,6 +112,7 @@ pub struct Log {
     first_copy: first_copy::FirstCopy,
     sync: SyncState,
     journaling: Option<Journaling>,
+    pub(crate) end_slot: Option<EndSlot>,
     /// The first dirty offset; `None` if the log was never cleaned.
     cleaner_checkpoint: Option<Offset>,
     /// Whether the cleaner checkpoint on the disk names this log.
@@ -161,6 +163,7 @@ impl Log {
             first_copy: Default::default(),
             sync: SyncState::new(offset),
             journaling: None,
+            end_slot: None,
             cleaner_checkpoint: None,
             cleaner_entries: CleanerEntries::default(),
             unrecorded_gap_end: None,
@@ -190,6 +193,13 @@ impl Log {
     /// is updated at the next append or clean shutdown.
     pub fn assign_leader_epoch(&mut self, leader_epoch: LeaderEpoch) {
         self.epochs_changed |= self.epochs.assign(leader_epoch, self.log_end_offset);
+    }
+
+    /// Must follow each change of the log end, before that is acknowledged.
+    pub(crate) fn note_end(&self) {
+        if let Some(slot) = &self.end_slot {
+            slot.note(self.log_end_offset);
+        }
     }
 
     /// Advances the high watermark, clamped between log start and log end. Only truncation lowers it.

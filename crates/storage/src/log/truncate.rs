@@ -84,6 +84,7 @@ impl Log {
         self.or_fail("a truncation", |log| {
             let retired = log.retire_segments_from(0, Offset(0))?;
             (log.log_start_offset, log.high_watermark, log.log_end_offset) = (offset, offset, offset);
+            log.note_end();
             log.cleaner_checkpoint = None;
             log.producers.clear(offset);
             log.replayed_from = offset;
@@ -159,6 +160,7 @@ impl Log {
         self.sync.truncate(end);
         self.sync.owe(files);
         self.log_end_offset = end;
+        self.note_end();
         self.high_watermark = self.high_watermark.min(end);
         self.cleaner_checkpoint = self.cleaner_checkpoint.map(|clean_end| clean_end.min(end));
         self.epochs_changed |= self.epochs.truncate_from_end(end);

@@ -12,6 +12,7 @@ mod admin;
 mod nodes;
 mod quorum;
 mod script;
+mod watches;
 mod wires;
 
 use std::cell::{Cell, RefCell};
@@ -72,6 +73,11 @@ enum Step {
     Node(i32, Chore),
     /// The call at this position moves on.
     Call(usize),
+    /// A broker learns that another refuses connections.
+    Refusal {
+        from: i32,
+        to: i32,
+    },
     Quorum,
 }
 
@@ -195,6 +201,7 @@ impl Cluster {
         };
         self.nodes.iter().for_each(|node| self.offer_chores(node, &mut offer));
         self.offer_calls(&mut offer);
+        self.offer_watches(&mut offer);
         if let Some(span_ms) = self.quorum.borrow().next_tick_in_ms() {
             offer(self.elapsed_ms() + span_ms, Step::Quorum);
         }
@@ -205,6 +212,7 @@ impl Cluster {
         match due[self.draw(|_| last as u64) as usize] {
             Step::Node(id, chore) => self.do_chore(self.at(id), chore),
             Step::Call(position) => self.move_call(position),
+            Step::Refusal { from, to } => self.report_refusal(from, to),
             Step::Quorum => self.quorum.borrow_mut().tick(),
         }
         self.reap();

@@ -9,6 +9,7 @@ use fencepost_types::ErrorCode;
 
 use crate::api::request::exchange::{Connection, Exchange};
 use crate::api::{Node, forward};
+use crate::cluster::incarnation::RESTARTS_FEATURE;
 
 /// Below this version features whose lowest level is 0 are left out: old clients choke on them (KAFKA-17011).
 const LEVEL_0_FROM: i16 = 4;
@@ -34,7 +35,12 @@ pub(crate) fn response(
     // The levels that can be finalized. A remote controller goes by the registration; the embedded one allows fewer.
     let forwarder = node.controller.forwarder();
     let mut supported = match forwarder.and(image.broker(node.cluster.node_id)) {
-        Some(registered) => registered.features.iter().map(|(name, range)| (name.as_str(), *range)).collect(),
+        Some(registered) => registered
+            .features
+            .iter()
+            .filter(|(name, _)| *name != RESTARTS_FEATURE)
+            .map(|(name, range)| (name.as_str(), *range))
+            .collect(),
         None => features::served(),
     };
     supported.retain(|(name, range)| shown(name, range.min));

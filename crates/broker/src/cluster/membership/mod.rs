@@ -2,23 +2,33 @@
 //!
 //! Its lock is never held over disk I/O, and it takes no lock that is, so heartbeats go on during a long recovery.
 
+pub(crate) mod intact;
+pub(crate) mod records;
 mod requests;
+mod restart;
 pub(crate) mod sentences;
 
 use std::sync::{Arc, OnceLock, Weak};
 
-use fencepost_config::BrokerConfig;
+use fencepost_config::{BrokerConfig, Durability};
 use fencepost_engine::{ConnectionId, Cx, DeadlineKey, Lane, Lock, Replicas, Span};
 use fencepost_metadata::Image;
 use fencepost_metadata::image::BrokerEpoch;
-use fencepost_metadata::lifecycle::{Action, BrokerState, Lifecycle, Outcome, Rejection, Sighting, Timing};
+use fencepost_metadata::lifecycle::{
+    Action, BrokerState, FENCE_WAIT_MS, Lifecycle, Outcome, Rejection, Sighting, Timing, Wish,
+};
 use fencepost_peers::ControllerLink;
-use fencepost_types::{ErrorCode, Nanos, Offset, Uuid};
+use fencepost_types::{ErrorCode, Nanos, Offset};
 
+use super::incarnation;
 use super::session::SessionKeeper;
 use super::source::Trouble;
 use super::view::ClusterView;
+use crate::settings::BrokerSettings;
+use intact::{Evidence, Intact, Process};
+use records::NotedEnds;
 pub(crate) use requests::{OnOutcome, Requests};
+pub(crate) use restart::Claim;
 
 /// Takes the turns of recovery among the workers. No client is connected yet.
 const RECOVERY: ConnectionId = ConnectionId(0);
@@ -36,6 +46,10 @@ pub(crate) trait Member: Send + Sync {
 pub(crate) struct Membership {
     pub(crate) requests: Requests,
     refuses_unserved_features: bool,
+    /// `fencepost.cluster.fast.restart`.
+    restarts_fast: bool,
+    /// Whether the durability is `fsync`.
+    syncs: bool,
     /// Set when the broker begins to join a cluster, so never on a standalone node.
     member: OnceLock<Weak<dyn Member>>,
     state: Lock<State>,
@@ -47,6 +61,16 @@ struct State {
     /// The newest committed image, and whether images are applied yet.
     newest: Arc<Image>,
     is_open: bool,
+    /// Until then, the newest in which this broker is fenced. Recovery uses it, so that no unchecked log leads.
+    last_fenced: Arc<Image>,
+    /// What the previous process has left, until the first image decides whether this one is intact.
+    evidence: Option<Evidence>,
+    noted_ends: NotedEnds,
+    intact: Option<Intact>,
+    /// Whether the logs are recovered, and the record of this process waits for a broker epoch.
+    is_record_due: bool,
+    /// When the controller first confirmed the fence of a shutdown.
+    left_at: Option<Nanos>,
     /// The last offset that has passed through all appliers.
     applied_offset: Offset,
     /// Whether the operator was last told that the session is lost.
@@ -61,24 +85,33 @@ impl Membership {
         cluster: Arc<ClusterView>,
         replicas: Arc<Replicas>,
         link: Arc<dyn ControllerLink>,
-        refuses_unserved_features: bool,
+        settings: &BrokerSettings,
     ) -> Arc<Self> {
         let timing = timing(&cluster.config(), cluster.is_standalone());
+        let restarts_fast = cluster.is_enabled_in_cluster("fencepost.cluster.fast.restart");
         let requests = Requests { cluster, replicas, link };
         let lifecycle =
-            Lifecycle::new(cx.now.mono, timing, Uuid::from_random(cx.random()), requests.previous_epoch());
+            Lifecycle::new(cx.now.mono, timing, incarnation::new_id(cx.random()), BrokerEpoch::NONE);
         let state = State {
             lifecycle,
             timer: None,
             newest: Arc::default(),
             is_open: false,
+            last_fenced: Arc::default(),
+            evidence: None,
+            noted_ends: NotedEnds::new(),
+            intact: None,
+            is_record_due: false,
+            left_at: None,
             applied_offset: Offset(-1),
             has_warned: false,
             rejection: None,
         };
         Arc::new(Self {
             requests,
-            refuses_unserved_features,
+            refuses_unserved_features: settings.refuses_unserved_features,
+            restarts_fast,
+            syncs: settings.durability == Durability::Fsync,
             member: OnceLock::new(),
             state: Lock::new(state),
         })
@@ -88,7 +121,8 @@ impl Membership {
     pub(crate) fn join(self: &Arc<Self>, cx: &mut Cx, member: Weak<dyn Member>) {
         self.member.get_or_init(|| member);
         self.requests.cluster.session.set_keeper(Arc::<Self>::downgrade(self));
-        self.update(cx, |_| {});
+        let (evidence, noted_ends) = records::read(&self.requests.replicas, self.restarts_fast);
+        self.update(cx, |state| (state.evidence, state.noted_ends) = (Some(evidence), noted_ends));
     }
 
     /// Continues from the registration of a standalone node.
@@ -119,18 +153,19 @@ impl Membership {
     pub(crate) fn open(&self) -> Arc<Image> {
         let mut state = self.state.lock();
         state.is_open = true;
-        Arc::clone(&state.newest)
+        let last_fenced = std::mem::take(&mut state.last_fenced);
+        if self.may_apply(&state, &state.newest) { Arc::clone(&state.newest) } else { last_fenced }
     }
 
     /// See [`Lifecycle::lost_records`].
     pub(crate) fn lost_records(self: &Arc<Self>, cx: &mut Cx) -> bool {
-        let (now, incarnation_id) = (cx.now.mono, Uuid::from_random(cx.random()));
+        let (now, incarnation_id) = (cx.now.mono, incarnation::new_id(cx.random()));
         self.update(cx, |state| state.lifecycle.lost_records(now, incarnation_id))
     }
 
-    /// Asks to be unfenced.
+    /// Asks to be unfenced, once the record of this process is stored.
     pub(crate) fn recovered(self: &Arc<Self>, cx: &mut Cx) {
-        self.update(cx, |state| state.lifecycle.recovered());
+        self.update(cx, |state| state.is_record_due = true);
     }
 
     /// Leaves the cluster by [`Lifecycle::shut_down`] or [`Lifecycle::fail`].
@@ -150,8 +185,12 @@ impl Membership {
 
     fn proceed(self: &Arc<Self>, cx: &mut Cx, state: &mut State, before: BrokerState) {
         while let Some(action) = state.lifecycle.next_action(cx.now.mono) {
-            let (this, epoch, offset) = (Arc::clone(self), state.lifecycle.epoch(), state.applied_offset);
-            cx.push(move |cx| this.act(cx, &action, epoch, offset));
+            let (this, process, offset) = (Arc::clone(self), state.process(), state.applied_offset);
+            cx.push(move |cx| this.act(cx, &action, process, offset));
+        }
+        if state.lifecycle.epoch() != BrokerEpoch::NONE && std::mem::take(&mut state.is_record_due) {
+            let (this, process) = (Arc::clone(self), state.process());
+            cx.push(move |cx| cx.work(RECOVERY, Span::Long, move |cx| this.store_record(cx, process)));
         }
         self.requests.cluster.session.show(&state.lifecycle);
         let deadline = state.lifecycle.next_deadline();
@@ -166,19 +205,24 @@ impl Membership {
         }
     }
 
-    fn act(self: &Arc<Self>, cx: &mut Cx, action: &Action, epoch: BrokerEpoch, applied_offset: Offset) {
+    fn act(self: &Arc<Self>, cx: &mut Cx, action: &Action, process: Process, applied_offset: Offset) {
         let this = Arc::clone(self);
         match *action {
             Action::Register { incarnation_id, previous_epoch } => {
                 let then: OnOutcome = Box::new(move |cx, outcome| this.answered(cx, outcome));
-                self.requests.register(cx, incarnation_id, previous_epoch, then);
+                self.requests.register(cx, incarnation_id, process.restarts, previous_epoch, then);
+            }
+            // WantShutDown would flag the registration for good, and no process could resume it. A fence moves the same leaderships.
+            Action::Heartbeat(Wish::ShutDown) if self.restarts_fast => {
+                let then: OnOutcome = Box::new(move |cx, outcome| this.answered_leaving(cx, outcome));
+                self.requests.heartbeat(cx, process.epoch, applied_offset, Wish::Fence, then);
             }
             Action::Heartbeat(wish) => {
                 let then: OnOutcome = Box::new(move |cx, outcome| this.answered(cx, outcome));
-                self.requests.heartbeat(cx, epoch, applied_offset, wish, then);
+                self.requests.heartbeat(cx, process.epoch, applied_offset, wish, then);
             }
             Action::Recover => cx.work(RECOVERY, Span::Long, move |cx| {
-                let image = Arc::clone(&this.state.lock().newest);
+                let image = Arc::clone(&this.state.lock().last_fenced);
                 if let Some(member) = this.member().filter(|_| this.state() == BrokerState::Recovery) {
                     member.recover(cx, image);
                 }
@@ -190,12 +234,27 @@ impl Membership {
         }
     }
 
+    /// A fenced broker stops once it has applied the moves, so that it has sent its waiting clients to the new leaders.
+    fn answered_leaving(self: &Arc<Self>, cx: &mut Cx, mut outcome: Outcome) {
+        if let Outcome::Heard { is_fenced: true, should_shut_down } = &mut outcome {
+            let (image, mut state) = (self.requests.cluster.image(), self.state.lock());
+            let is_applied = self.sighting(&image).is_fenced && state.applied_offset >= image.offset();
+            let limit = state.left_at.get_or_insert(cx.now.mono).plus_ms(FENCE_WAIT_MS);
+            *should_shut_down = is_applied || cx.now.mono >= limit;
+        }
+        self.answered(cx, outcome);
+    }
+
     fn answered(self: &Arc<Self>, cx: &mut Cx, outcome: Outcome) {
         let now = cx.now.mono;
         self.update(cx, |state| {
+            let previous_refusal = state.lifecycle.refusal();
+            state.lifecycle.answered(now, outcome);
+            let resumed = state.lifecycle.is_resumed();
             match outcome {
-                Outcome::Registered(epoch) => tracing::info!(broker_epoch = epoch.0, "registered with the controller"),
-                Outcome::Refused(code) if state.lifecycle.refusal() == Some(code) => {}
+                Outcome::Registered(epoch) => tracing::info!(broker_epoch = epoch.0, resumed, "registered with the controller"),
+                Outcome::Refused(code) if previous_refusal == Some(code) => {}
+                Outcome::Refused(ErrorCode::DuplicateBrokerRegistration) if resumed => {}
                 Outcome::Refused(ErrorCode::DuplicateBrokerRegistration) => tracing::info!(
                     "waiting for the last session of this node.id to end, which takes up to broker.session.timeout.ms after a restart"
                 ),
@@ -203,7 +262,6 @@ impl Membership {
                 Outcome::Heard { should_shut_down: true, .. } => tracing::info!("the controller has granted the shutdown"),
                 Outcome::Heard { .. } | Outcome::Unanswered => {}
             }
-            state.lifecycle.answered(now, outcome);
             let is_lost = now >= state.lifecycle.writes_until();
             if state.lifecycle.state() == BrokerState::Running
                 && std::mem::replace(&mut state.has_warned, is_lost) != is_lost
@@ -219,6 +277,12 @@ impl Membership {
 
     fn member(&self) -> Option<Arc<dyn Member>> {
         self.member.get()?.upgrade()
+    }
+
+    /// A late heartbeat can unfence a registration that this process has given up because it lacks records.
+    fn may_apply(&self, state: &State, image: &Image) -> bool {
+        let Sighting { epoch, is_fenced, .. } = self.sighting(image);
+        is_fenced || epoch == Some(state.lifecycle.epoch())
     }
 
     fn sighting(&self, image: &Image) -> Sighting {
@@ -247,11 +311,12 @@ impl SessionKeeper for Membership {
             if image.offset() > state.newest.offset() {
                 let before = sentences::unserved_features(&state.newest);
                 state.newest = Arc::clone(image);
+                self.follow_registration(state, image);
                 if let Some(features) = unserved.filter(|now| !is_refused && before.as_ref() != Some(now)) {
                     tracing::warn!("the cluster has finalized {features}; groups of these types fail on partitions that this broker leads");
                 }
             }
-            !is_refused && state.lifecycle.loaded(self.sighting(image)) && state.is_open
+            !is_refused && state.lifecycle.loaded(self.sighting(image)) && state.is_open && self.may_apply(state, image)
         });
         if is_refused {
             cx.push(move |cx| self.exit(cx, Rejection::UnservedFeatures));

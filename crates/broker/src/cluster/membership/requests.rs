@@ -13,6 +13,7 @@ use fencepost_protocol::messages::broker_registration_request::{Features, Listen
 use fencepost_protocol::messages::{BrokerHeartbeatRequest, BrokerRegistrationRequest};
 use fencepost_types::{ErrorCode, Offset, Uuid};
 
+use crate::cluster::incarnation::RESTARTS_FEATURE;
 use crate::cluster::view::ClusterView;
 
 /// The least time that a request gets, however short the heartbeat interval. It may have to connect and log in first.
@@ -40,6 +41,7 @@ impl Requests {
         &self,
         cx: &mut Cx,
         incarnation_id: Uuid,
+        restarts: i16,
         previous_epoch: BrokerEpoch,
         then: OnOutcome,
     ) {
@@ -50,8 +52,11 @@ impl Requests {
             port: own.port,
             security_protocol: own.security_protocol,
         });
-        let claimed =
+        let mut claimed =
             if cluster.is_standalone() { features::claimed() } else { features::claimed_in_cluster() };
+        if restarts > 0 {
+            claimed.insert(RESTARTS_FEATURE.to_owned(), features::LevelRange { min: 0, max: restarts });
+        }
         let features = claimed.into_iter().map(|(name, range)| Features {
             name,
             min_supported_version: range.min,

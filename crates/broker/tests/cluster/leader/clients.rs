@@ -114,7 +114,7 @@ fn deleting_waits_for_the_low_watermark() {
         (row.error_code, row.low_watermark)
     };
     assert_eq!((delete(delete_below(1)), c.node(3).standing("t", 0).log_start_offset), ((OK, 1), Offset(1)));
-    c.kill(3);
+    c.vanish(3);
     assert_eq!(delete(delete_below(2)), (RequestTimedOut.code(), 1));
     assert_eq!(delete(DeleteRecordsRequest { timeout_ms: 30_000, ..delete_below(-1) }), (OK, 3));
 }

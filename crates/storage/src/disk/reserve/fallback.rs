@@ -8,7 +8,7 @@ use bytes::Bytes;
 use fencepost_types::Millis;
 
 use super::{Reserve, WritePriority};
-use crate::disk::{DirEntry, Disk, DiskFile, DiskLock, DiskResult, DiskSpace};
+use crate::disk::{DirEntry, Disk, DiskFile, DiskLock, DiskResult, DiskSpace, FileIdentity};
 
 /// How the names of large files end that the broker can do without: the journal, the copy of a segment, snapshots of the
 /// metadata, and the probe for room.
@@ -86,6 +86,10 @@ impl Disk for ReservingDisk {
 
     fn space(&self) -> DiskResult<Option<DiskSpace>> {
         self.0.disk.space()
+    }
+
+    fn identity(&self, path: &str) -> Option<FileIdentity> {
+        self.0.disk.identity(path)
     }
 
     fn reserve(&self) -> Option<&Reserve> {

@@ -208,9 +208,9 @@ impl Cluster {
         self.unplug(node);
     }
 
-    /// [`Self::kill`], and `seed` decides which unsynced writes are lost.
+    /// [`Self::vanish`], and `seed` decides which unsynced writes are lost.
     pub fn power_cut(&self, id: i32, seed: u64) {
-        self.kill(id);
+        self.vanish(id);
         self.disks(id).iter().for_each(|disk| disk.crash(seed));
     }
 

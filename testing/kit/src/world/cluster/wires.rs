@@ -10,29 +10,43 @@ use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use fencepost_broker::{Connection, ConnectionId, Edge, Outcome, Span, Work};
-use fencepost_peers::{Answer, Done, Network, Outgoing, PeerError, Route};
+use fencepost_peers::{Answer, Channel, Done, Network, Outgoing, PeerError, Route};
 use fencepost_protocol::{ApiKey, RequestHeader, ResponseHeader};
-use fencepost_types::BrokerId;
 use fencepost_types::wire::{Reader, Writer};
+use fencepost_types::{BrokerId, Now};
 
 use super::nodes::{Node, listener};
 use super::quorum::Served;
 use super::script::Verdict;
+use super::watches::Watch;
 use super::{CLIENTS, CONTROLLERS, Cluster, Step};
 use crate::world::with_sasl;
 
 /// A broker's [`Network`]. The cluster empties it between two steps.
 #[derive(Default)]
-pub(super) struct Outbox(Mutex<Vec<(Route, Option<(Outgoing, i64, Done)>)>>);
+pub(super) struct Outbox {
+    orders: Mutex<Vec<(Route, Option<(Outgoing, i64, Done)>)>>,
+    /// By the id of the watched broker.
+    pub(super) watches: Mutex<BTreeMap<i32, Watch>>,
+}
 
 impl Network for Outbox {
     fn send(&self, route: &Route, request: Outgoing, timeout_ms: i64, done: Done) -> Result<(), PeerError> {
-        self.0.lock().unwrap().push((route.clone(), Some((request, timeout_ms, done))));
+        self.orders.lock().unwrap().push((route.clone(), Some((request, timeout_ms, done))));
         Ok(())
     }
 
     fn disconnect(&self, route: &Route) {
-        self.0.lock().unwrap().push((route.clone(), None));
+        if route.channel == Channel::WATCH {
+            self.watches.lock().unwrap().remove(&route.peer.id.0);
+        }
+        self.orders.lock().unwrap().push((route.clone(), None));
+    }
+
+    fn watch(&self, route: &Route, on_refusal: Box<dyn FnOnce(Now) + Send>) {
+        let BrokerId(to) = route.peer.id;
+        let previous = self.watches.lock().unwrap().insert(to, Watch::new(to, on_refusal));
+        assert!(previous.is_none(), "broker {to} is watched twice");
     }
 }
 
@@ -168,7 +182,7 @@ impl Cluster {
     /// Puts the brokers' new requests and responses on their way.
     pub(super) fn collect(&self) {
         for node in &self.nodes {
-            let orders = std::mem::take(&mut *node.outbox.0.lock().unwrap());
+            let orders = std::mem::take(&mut *node.outbox.orders.lock().unwrap());
             orders.into_iter().for_each(|(route, call)| self.take_order(node, route, call));
         }
         let Wires { calls, connections, .. } = &mut *self.wires.borrow_mut();
@@ -250,7 +264,7 @@ impl Cluster {
         };
     }
 
-    fn arrival_ms(&self, from: i32, to: i32) -> i64 {
+    pub(super) fn arrival_ms(&self, from: i32, to: i32) -> i64 {
         self.elapsed_ms() + self.script.borrow().link(from, to).delay_ms + self.draw(|it| it.latency_ms_max)
     }
 
@@ -346,8 +360,10 @@ impl Cluster {
 
     /// Closes the connections of a process that has ended.
     pub(super) fn unplug(&self, node: &Node) {
-        let unsent = std::mem::take(&mut *node.outbox.0.lock().unwrap());
+        let unsent = std::mem::take(&mut *node.outbox.orders.lock().unwrap());
         drop(unsent);
+        node.outbox.watches.lock().unwrap().clear();
+        self.nodes.iter().for_each(|other| self.reject(other.id, node.id));
         let wires = &mut *self.wires.borrow_mut();
         wires.connections.retain(|line, _| ![line.from, line.to].contains(&node.id));
         wires.calls.retain_mut(|call| {

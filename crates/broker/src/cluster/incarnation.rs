@@ -1,0 +1,27 @@
+//! What Fencepost adds to a registration, in fields that Kafka's controllers store without acting on them.
+
+use fencepost_metadata::image::Broker;
+use fencepost_types::Uuid;
+
+/// How our incarnation ids begin. The last byte makes the UUID one of version 8, and Java's are of version 4.
+const ID_PREFIX: [u8; 7] = *b"fencep\x80";
+
+/// A feature that is never finalized. Its highest level counts the processes that have resumed the registration. Nothing else in
+/// the metadata tells them apart.
+pub(crate) const RESTARTS_FEATURE: &str = "fencepost.restarts";
+
+/// The id of a new process.
+pub(crate) fn new_id(random: u128) -> Uuid {
+    let mut id = Uuid::from_random(random);
+    id.0[..ID_PREFIX.len()].copy_from_slice(&ID_PREFIX);
+    id
+}
+
+pub(crate) fn is_fencepost(broker: &Broker) -> bool {
+    broker.incarnation_id.0.starts_with(&ID_PREFIX)
+}
+
+/// See [`RESTARTS_FEATURE`].
+pub(crate) fn restarts(broker: &Broker) -> i16 {
+    broker.features.get(RESTARTS_FEATURE).map_or(0, |range| range.max)
+}

@@ -1,0 +1,72 @@
+//! The idle connections by which brokers notice that another one's process has ended.
+
+use fencepost_types::Now;
+
+use super::{Cluster, Step};
+
+pub(super) struct Watch {
+    to: i32,
+    stage: Stage,
+    on_refusal: Box<dyn FnOnce(Now) + Send>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    Connecting,
+    Open,
+    Refused { at_ms: i64 },
+}
+
+impl Watch {
+    pub(super) fn new(to: i32, on_refusal: Box<dyn FnOnce(Now) + Send>) -> Self {
+        Self { to, stage: Stage::Connecting, on_refusal }
+    }
+}
+
+impl Cluster {
+    /// Closes the connection by which `from` watches `to`, and refuses the next one, as a firewall may.
+    pub fn reject(&self, from: i32, to: i32) {
+        let is_cut = self.script.borrow().link(to, from).is_cut;
+        for watch in self.at(from).outbox.watches.lock().unwrap().values_mut() {
+            if watch.to == to && watch.stage == Stage::Open {
+                watch.stage = if is_cut {
+                    Stage::Connecting
+                } else {
+                    Stage::Refused { at_ms: self.arrival_ms(to, from) }
+                };
+            }
+        }
+    }
+
+    /// [`Self::kill`], which the other brokers do not notice. Only the end of its session fences the broker.
+    pub fn vanish(&self, id: i32) {
+        for node in &self.nodes {
+            let mut watches = node.outbox.watches.lock().unwrap();
+            let open = watches.values_mut().filter(|watch| watch.to == id && watch.stage == Stage::Open);
+            open.for_each(|watch| watch.stage = Stage::Connecting);
+        }
+        self.kill(id);
+    }
+
+    pub(super) fn offer_watches(&self, offer: &mut impl FnMut(i64, Step)) {
+        for node in self.nodes.iter().filter(|node| !node.is_paused.get()) {
+            for Watch { to, stage, .. } in node.outbox.watches.lock().unwrap().values_mut() {
+                let link = self.script.borrow().link(*to, node.id);
+                match *stage {
+                    _ if link.is_cut || link.is_held => {}
+                    Stage::Connecting if self.find(*to).is_some() && self.is_ready(*to) => {
+                        *stage = Stage::Open
+                    }
+                    Stage::Refused { at_ms } => offer(at_ms, Step::Refusal { from: node.id, to: *to }),
+                    Stage::Connecting | Stage::Open => {}
+                }
+            }
+        }
+    }
+
+    pub(super) fn report_refusal(&self, from: i32, to: i32) {
+        let node = self.at(from);
+        let watch = node.outbox.watches.lock().unwrap().remove(&to).expect("it was offered");
+        (watch.on_refusal)(node.world.now());
+    }
+}
