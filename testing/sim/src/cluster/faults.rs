@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use fencepost_kit::{CLIENTS, CONTROLLERS, Cluster, CrashModel, ErrorRates, QUORUM, Rng, Verdict};
+use fencepost_kit::{CLIENTS, CONTROLLERS, Cluster, CrashModel, ErrorRates, QUORUM, Rng, TestDisk, Verdict};
 use fencepost_metadata::image::Partition;
 use fencepost_protocol::Request;
 use fencepost_protocol::messages::alter_replica_log_dirs_request::{Dirs, Topics};
@@ -21,6 +21,8 @@ use crate::faults::Accident;
 const HEALTHY_SYNC_MS_MAX: u64 = 10;
 /// Maximum number of disk changes before an armed accident happens.
 const CALLS_BEFORE_ACCIDENT_MAX: u64 = 40;
+/// Enough for an intact broker to start and be elected.
+const RETURN_MS: u64 = 500;
 
 #[derive(Clone, Copy, Debug)]
 enum Fault {
@@ -38,6 +40,12 @@ enum Fault {
     Accident(Accident),
     /// All machines lose their power at once.
     Blackout,
+    /// A peer takes a live broker for dead.
+    FalseFence,
+    /// A broker is killed and started at once. The last requests of its dead process arrive at the next repair.
+    QuickRestart,
+    /// A machine crashes while it is an eligible leader replica, and is the first to return.
+    CrashOfEligible,
     MoveLeader,
     Reassign,
     MoveDirectory,
@@ -61,6 +69,9 @@ impl Fault {
             Self::ClockStep => "clock-step",
             Self::Accident(accident) => accident.name(),
             Self::Blackout => "blackout",
+            Self::FalseFence => "false-fence",
+            Self::QuickRestart => "quick-restart",
+            Self::CrashOfEligible => "crash-of-eligible",
             Self::MoveLeader => "leader-move",
             Self::Reassign => "reassignment",
             Self::MoveDirectory => "directory-move",
@@ -71,7 +82,7 @@ impl Fault {
     }
 }
 
-const FAULTS: [Fault; 24] = [
+const FAULTS: [Fault; 27] = [
     Fault::Cut,
     Fault::Isolate,
     Fault::SlowLink,
@@ -96,6 +107,9 @@ const FAULTS: [Fault; 24] = [
     Fault::StallQuorum,
     Fault::ElectController,
     Fault::SnapshotMetadata,
+    Fault::FalseFence,
+    Fault::QuickRestart,
+    Fault::CrashOfEligible,
 ];
 
 struct Disturber<'a> {
@@ -147,7 +161,7 @@ pub(crate) async fn disturb(world: Rc<ClusterWorld>) {
         if steps_left > 0 && is_kept(fault) {
             steps_left -= 1;
             notebook.mark(&format!("fault: {}", fault.name()));
-            it.inject(fault);
+            it.inject(fault).await;
         }
     }
     it.heal();
@@ -162,7 +176,7 @@ pub(crate) async fn disturb(world: Rc<ClusterWorld>) {
 }
 
 impl Disturber<'_> {
-    fn inject(&mut self, fault: Fault) {
+    async fn inject(&mut self, fault: Fault) {
         self.is_harmed = true;
         let (cluster, rng) = (self.cluster, &mut self.rng);
         let id = rng.pick(&BROKERS);
@@ -198,6 +212,9 @@ impl Disturber<'_> {
                 BROKERS.into_iter().for_each(|id| self.begin(id, Accident::MachineCrash))
             }
             Fault::Blackout => {}
+            Fault::FalseFence => cluster.reject(id % 3 + 1, id),
+            Fault::QuickRestart => self.restart_quickly(id).await,
+            Fault::CrashOfEligible => self.crash_eligible(id).await,
             Fault::MoveLeader | Fault::Reassign if cluster.is_quorum_stalled() => {}
             Fault::MoveLeader => self.move_leader(&name),
             Fault::Reassign => self.reassign(&name),
@@ -205,6 +222,72 @@ impl Disturber<'_> {
             Fault::StallQuorum => cluster.leave_uncommitted(),
             Fault::ElectController => cluster.elect_controller(rng.pick(&CONTROLLERS)),
             Fault::SnapshotMetadata => cluster.snapshot_metadata(),
+        }
+    }
+
+    async fn restart_quickly(&mut self, id: i32) {
+        let span_ms = self.rng.pick(&[1, 50, 300]);
+        let end_ms = self.cluster.elapsed_ms() + span_ms as i64;
+        self.hold_until::<AlterPartitionRequest>(id, end_ms);
+        self.hold_until::<AssignReplicasToDirsRequest>(id, end_ms);
+        self.hold_until::<BrokerHeartbeatRequest>(id, end_ms);
+        self.hold_until::<BrokerRegistrationRequest>(id, end_ms);
+        self.hold_until::<FetchRequest>(id, end_ms);
+        self.hold_until::<WriteTxnMarkersRequest>(id, end_ms);
+        self.world.sleep(span_ms).await;
+        let accident = self.rng.pick(&[Accident::ProcessKill, Accident::MachineCrash]);
+        self.begin(id, accident);
+        self.restart(1);
+    }
+
+    /// Holds what the broker sends before `end_ms`.
+    fn hold_until<R: Request>(&self, id: i32, end_ms: i64) {
+        self.cluster.intercept::<R>(move |seen| {
+            if seen.from == id && seen.at_ms < end_ms { Verdict::Hold } else { Verdict::Pass }
+        });
+    }
+
+    /// The other brokers freeze, and all three are fenced, the crashed one in the middle. It leads if it claims to be intact.
+    async fn crash_eligible(&mut self, id: i32) {
+        self.begin(id, Accident::MachineCrash);
+        if self.cluster.is_running(id) || self.cluster.is_quorum_stalled() {
+            return;
+        }
+        for broker_id in [id % 3 + 1, id, (id + 1) % 3 + 1] {
+            if broker_id != id {
+                self.cluster.pause(broker_id);
+            }
+            let broker_epoch = self.cluster.broker_epoch(broker_id);
+            let fence =
+                BrokerHeartbeatRequest { broker_id, broker_epoch, want_fence: true, ..Default::default() };
+            self.cluster.ask_controller(1, &fence);
+        }
+        self.restart(1);
+        self.world.sleep(RETURN_MS).await;
+    }
+
+    /// Drops unsynced writes, with or without a reboot.
+    fn lose_page_cache(&mut self, id: i32) {
+        let lose = if self.rng.one_in(2) { TestDisk::crash_with } else { TestDisk::remount_with };
+        for disk in self.cluster.disks(id) {
+            disk.faults.set_rates(ErrorRates::default());
+            disk.seed(self.rng.bits());
+            lose(&disk, CrashModel::UNIFORM);
+        }
+    }
+
+    /// Empties the newest segment of each partition. The page cache stays, so only recovery can notice.
+    fn cut_tails(&self, id: i32) {
+        self.world.note(&format!("fault: broker {id} has its tails cut"));
+        for disk in self.cluster.disks(id) {
+            let files = disk.files();
+            for directory in self.partitions.iter().map(|name| format!("{name}/")) {
+                if let Some(path) =
+                    files.iter().rfind(|it| it.starts_with(&directory) && it.ends_with(".log"))
+                {
+                    disk.put(path, &[]);
+                }
+            }
         }
     }
 
@@ -263,12 +346,13 @@ impl Disturber<'_> {
             (Accident::MachineCrashMidStep, [_, second]) => {
                 second.faults.set_rates(ErrorRates { sync_error_permille: 300, ..ErrorRates::default() });
             }
+            (Accident::MachineCrash, _) if self.rng.one_in(2) => self.cluster.vanish(id),
             _ => self.cluster.kill(id),
         }
     }
 
-    /// The controller cannot tell a kill from a power cut. If it distrusts every complete replica, it elects the last leader,
-    /// which may be the one that has lost writes. So with one power cut, no other broker may shut down uncleanly.
+    /// A broker that is killed during its startup is not intact. If the controller distrusts every complete replica, it elects
+    /// the last leader, which may be the one that has lost writes. So with one power cut, no other broker may be killed.
     fn is_covered(&self, id: i32, accident: Accident) -> bool {
         let mut others = self.suspects.iter().filter(|(other, _)| **other != id);
         let has_two_copies =
@@ -309,13 +393,14 @@ impl Disturber<'_> {
             if !self.rng.one_in(one_in) {
                 continue;
             }
-            // After a clean shutdown, a power cut must do no harm.
-            if accident.takes_the_machine() || !self.suspects.contains_key(&id) {
-                for disk in self.cluster.disks(id) {
-                    disk.faults.set_rates(ErrorRates::default());
-                    disk.seed(self.rng.bits());
-                    disk.crash_with(CrashModel::UNIFORM);
-                }
+            if accident == Accident::MachineCrash
+                && self.world.promise == Promise::OnePowerCut
+                && self.rng.one_in(3)
+            {
+                self.cut_tails(id);
+            } else if accident.takes_the_machine() || !self.suspects.contains_key(&id) {
+                // After a clean shutdown, a power cut must do no harm.
+                self.lose_page_cache(id);
             }
             // Where a broker may lose acknowledged writes, it may lose all of them.
             if accident.takes_the_machine()
