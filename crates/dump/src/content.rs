@@ -66,7 +66,9 @@ fn coordinator(
     let key = Json::Object(vec![("type", Json::text(record_type.to_string())), ("data", key)]);
     let Some(value) = value else { return Ok((key, None)) };
     let (version, value) = version_and_rest(value).map_err(malformed("value"))?;
-    let decoded = value_layout.decode(value, version);
+    let newer = (owner == Owner::Transactions).then(layout::transaction_with_last_epoch);
+    let decoded = newer.and_then(|layout| layout.decode(value.clone(), version).ok());
+    let decoded = decoded.map_or_else(|| value_layout.decode(value, version), Ok);
     let (mut data, _) = decoded.map_err(|why| malformed("value")(why.to_string()))?;
     match value_layout.name {
         "GroupMetadataValue" => unfold_members(&mut data),
@@ -190,5 +192,22 @@ pub(crate) fn control(record: &Record) -> ControlRow {
     match layout.decode(record.value.clone().unwrap_or_default(), version.min(layout.versions.high)) {
         Ok((json, _)) => ControlRow::KRaft(name, json),
         Err(error) => malformed(&format!("a {name}: {error}")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A tag 4 of another size is skipped, like an unknown one.
+    #[test]
+    fn the_last_producer_epoch_is_shown() {
+        for (content, shown) in [(&[0, 7][..], Some(&Json::Int(7))), (&[7], None), (&[0, 0, 0, 7], None)] {
+            let value = [&[0, 1][..], &[0; 32], &[1, 4, content.len() as u8], content].concat();
+            let decoded =
+                coordinator(Owner::Transactions, Bytes::from_static(b"\0\0\0\x01x"), Some(value.into()));
+            let Ok((_, Some(value))) = decoded else { panic!("{content:?} is not decoded") };
+            assert_eq!(value.get("data").unwrap().get("lastProducerEpoch"), shown);
+        }
     }
 }

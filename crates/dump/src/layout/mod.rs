@@ -3,10 +3,12 @@
 
 use std::sync::OnceLock;
 
-use fencepost_layout::{Field, Layout, parse};
+use fencepost_layout::{Field, Kind, Layout, Versions, parse};
 
 #[cfg(test)]
 mod tests;
+
+const SCHEMA: &str = include_str!("../../../protocol/schema/schema.txt");
 
 /// Where a record is stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,12 +29,33 @@ pub(super) enum Owner {
 fn all() -> &'static [Layout] {
     static ALL: OnceLock<Vec<Layout>> = OnceLock::new();
     ALL.get_or_init(|| {
-        let mut layouts = parse(include_str!("../../../protocol/schema/schema.txt"));
+        let mut layouts = parse(SCHEMA);
         layouts.retain(|layout| !matches!(layout.family, "request" | "response"));
         for layout in &mut layouts {
             spell_as_kafka(&mut layout.fields);
         }
         layouts
+    })
+}
+
+/// TransactionLogValue with `LastProducerEpoch` (KAFKA-20357). The schema lacks it, because no release confirms its type.
+pub(super) fn transaction_with_last_epoch() -> &'static Layout {
+    static LAYOUT: OnceLock<Layout> = OnceLock::new();
+    LAYOUT.get_or_init(|| {
+        let found = parse(SCHEMA).into_iter().find(|layout| layout.name == "TransactionLogValue");
+        let mut layout = found.expect("the schema has the transaction log");
+        layout.fields.push(Field {
+            name: "last_producer_epoch",
+            kind: Kind::Int16,
+            is_array: false,
+            versions: Versions { low: layout.flexible_from, ..layout.versions },
+            nullable: None,
+            tag: Some(4),
+            default: Some("-1"),
+            fields: Vec::new(),
+        });
+        spell_as_kafka(&mut layout.fields);
+        layout
     })
 }
 
