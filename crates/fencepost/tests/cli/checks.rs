@@ -96,9 +96,13 @@ fn doctor_finds_trouble_in_a_cluster() {
     broker.advance(Duration::from_secs(120)).unwrap();
     broker.ok("config set --cluster transaction.partition.verification.enable=false");
     let found = broker.run("doctor -o csv").fails(1, "txn hanging").stdout;
-    for line in
-        ["hanging,failed,transactions hang in orders/0", "clock,warning", "settings,warning", "advertised,ok"]
-    {
+    for line in [
+        "hanging,failed,transactions hang in orders/0",
+        "clock,warning",
+        "settings,warning",
+        "advertised,ok",
+        "transactions,ok",
+    ] {
         assert!(found.contains(line), "{line}: {found}");
     }
     broker.advertise(None, "127.0.0.1:1").unwrap();

@@ -12,7 +12,7 @@ use fencepost_inspect::view::{ConfigResource, Scope};
 use fencepost_inspect::{Inspector, text};
 use futures_util::future::join_all;
 
-use super::{Finding, settings};
+use super::{Finding, settings, transaction_log};
 use crate::commands::change::{self, listed};
 use crate::commands::health::{self, PROBE_TIME_MAX};
 use crate::prelude::*;
@@ -51,6 +51,7 @@ pub(super) async fn check(
     };
     findings.push(or_skipped("clock", clock(cluster).await));
     findings.push(or_skipped("partitions", partitions(&inspector).await));
+    findings.push(or_skipped(transaction_log::CHECK, transaction_log::check(&inspector, size).await));
     if is_whole {
         findings.push(or_skipped("readiness", readiness(cluster).await));
         findings.push(or_skipped("hanging", hanging(&inspector).await));

@@ -5,6 +5,7 @@
 mod cluster;
 mod machine;
 mod settings;
+mod transaction_log;
 
 use std::path::PathBuf;
 
@@ -20,7 +21,7 @@ const FREE_BYTES_MIN: u64 = 1 << 30;
 
 fencepost_inspect::view! {
     struct Finding {
-        /// `connection`, `advertised`, `readiness`, `partitions`, `clock`, `disk`, `settings`, `hanging`, `fsync` or `files`.
+        /// `connection`, `advertised`, `readiness`, `partitions`, `transactions`, `clock`, `disk`, `settings`, `hanging`, `fsync` or `files`.
         check: &'static str,
         /// `ok`, `warning`, `failed`, or `skipped` if it could not be checked.
         status: &'static str,
