@@ -56,7 +56,6 @@ impl TransactionShard {
     /// The markers owed by one transaction; `None` when it is not completing, or no marker is left to send.
     pub fn markers_owed_by(&self, transactional_id: &str) -> Option<MarkersOwed> {
         let (id, entry) = self.entries.get_key_value(transactional_id)?;
-        let result = entry.txn.state.completing()?;
         let progress = self.progress_of(id, entry);
         let partitions: Vec<_> = entry
             .txn
@@ -69,6 +68,21 @@ impl TransactionShard {
             })
             .cloned()
             .collect();
+        Self::markers_for(id, entry, partitions)
+    }
+
+    /// The markers of one transaction that were given up; `None` if there are none.
+    pub fn markers_rejected_of(&self, transactional_id: &str) -> Option<MarkersOwed> {
+        let (id, entry) = self.entries.get_key_value(transactional_id)?;
+        Self::markers_for(id, entry, self.progress_of(id, entry)?.given_up.iter().cloned().collect())
+    }
+
+    fn markers_for(
+        id: &TransactionalId,
+        entry: &Entry,
+        partitions: Vec<TopicPartition>,
+    ) -> Option<MarkersOwed> {
+        let result = entry.txn.state.completing()?;
         (!partitions.is_empty()).then(|| MarkersOwed {
             transactional_id: id.clone(),
             decided_at: entry.offset,
@@ -80,7 +94,7 @@ impl TransactionShard {
         })
     }
 
-    /// Whether a marker was given up, in which case the transaction cannot complete before the next load.
+    /// Whether a marker was given up, in which case the transaction cannot complete until its leader relents.
     pub fn is_given_up(&self, transactional_id: &str) -> bool {
         self.entries
             .get_key_value(transactional_id)

@@ -8,6 +8,7 @@
 //! ```
 
 mod look_back;
+mod release;
 mod report;
 mod review;
 mod schedule;
@@ -64,6 +65,8 @@ struct Case {
     /// Whether a step of the remedy is under way. A review follows it.
     is_busy: bool,
     is_healed: bool,
+    /// After a rejected marker, when its id may complete without healing.
+    release_at: Option<Nanos>,
 }
 
 /// The result of a search, with what it was made for.

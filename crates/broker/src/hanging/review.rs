@@ -6,7 +6,7 @@ use fencepost_config::keys::HangingMode;
 use fencepost_engine::{Cx, Lane, OpenTxn, Replica, Tenure, TxnWatcher};
 use fencepost_storage::MarkerAppend;
 use fencepost_transaction::{
-    CoordinatorView, Finding, History, HistorySearch, Listing, OpenRecords, Remedy, judge,
+    CoordinatorView, Finding, HangingReason, History, HistorySearch, Listing, OpenRecords, Remedy, judge,
 };
 use fencepost_types::{CoordinatorEpoch, ErrorCode, Offset, ProducerId, TransactionResult};
 
@@ -120,7 +120,10 @@ impl Review {
             let awaited = self.view.as_ref().filter(|_| finding.remedy == Remedy::AwaitEnd);
             let ongoing = awaited.and_then(CoordinatorView::ongoing);
             case.written_during = records.as_ref().and_then(|records| records.written_during).or(ongoing);
-            if self.has_step(finding.remedy) && !std::mem::replace(&mut case.is_busy, true) {
+            if finding.reason == HangingReason::MarkerRefused {
+                self.detector.release_later(cx, &self.suspect, &mut case);
+            }
+            if self.has_step(cx, &case) && !std::mem::replace(&mut case.is_busy, true) {
                 step = Some(case.report.clone());
             }
             cases.insert(self.suspect.clone(), case);
@@ -165,14 +168,17 @@ impl Review {
         is_exposed && searched.view != self.view && self.detector.witness.may_lose_markers()
     }
 
-    /// Whether the broker does something about `remedy`. A search changes nothing, and tells the operator whether an abort is safe.
-    fn has_step(&self, remedy: Remedy) -> bool {
+    /// Whether the broker does something about `case`. A search changes nothing, and tells the operator whether an abort is safe.
+    fn has_step(&self, cx: &Cx, case: &Case) -> bool {
         let heals = self.detector.mode() == HangingMode::Heal;
-        match remedy {
+        match case.report.remedy {
             Remedy::ReadLog => true,
             Remedy::Abort | Remedy::FenceAndAbort | Remedy::Commit => heals,
-            // Kafka's protocol has no request that makes another broker complete a transaction.
-            Remedy::Complete => heals && self.view.as_ref().is_some_and(|view| view.offset != Offset::NONE),
+            // A coordinator on another broker learns of it when it repeats its marker.
+            Remedy::Complete => {
+                self.detector.may_release(cx, case)
+                    && self.view.as_ref().is_some_and(|view| view.offset != Offset::NONE)
+            }
             Remedy::AwaitEnd | Remedy::MayBeCommitted | Remedy::LogCompacted | Remedy::MixedEpochs => false,
         }
     }
@@ -197,7 +203,9 @@ impl Review {
         let since = known.as_ref().map_or(cx.now.wall, |known| known.report.since);
         let mut report = HangingTransaction::new(&self.suspect, open, self.view.as_ref(), since, finding);
         let before = known.as_ref().map(|known| (known.report.reason, known.report.remedy));
-        if let Some((reason, _)) = before.filter(|(_, remedy)| self.has_step(*remedy)) {
+        if let Some((reason, _)) =
+            before.filter(|_| known.as_ref().is_some_and(|known| self.has_step(cx, known)))
+        {
             // Our own fence does not change why the transaction hangs.
             report.reason = reason;
         }
@@ -215,6 +223,7 @@ impl Review {
                 announced: None,
                 is_busy: false,
                 is_healed: false,
+                release_at: None,
             },
         };
         self.detector.announce(cx, &self.suspect, &mut case);

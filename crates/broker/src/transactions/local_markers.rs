@@ -8,13 +8,15 @@ use fencepost_coordinator::ordering::{Outcome, Purpose, wait_for};
 use fencepost_engine::{Cx, Gather, OpenTxn, Replica, Replicas, Tenure};
 use fencepost_protocol::messages::{WriteTxnMarkersRequest, write_txn_markers_request as wire};
 use fencepost_storage::MarkerAppend;
+use fencepost_transaction::{MarkerAction, marker_action};
 use fencepost_types::{
     CoordinatorEpoch, ErrorCode, Offset, ProducerEpoch, ProducerId, TopicName, TopicPartition,
     TransactionResult,
 };
 
 use super::marker_origin::{BeforeMarker, MarkerOrigin};
-use super::unfinished_markers::{Appended, UnfinishedMarkers};
+pub(crate) use super::unfinished_markers::Appended;
+use super::unfinished_markers::UnfinishedMarkers;
 use super::visibility::Visibility;
 use crate::groups::GroupCoordinator;
 use crate::probe::ProbeSlot;
@@ -74,18 +76,23 @@ impl LocalMarkers {
     }
 
     /// [`Self::write`] for a request of another broker's coordinator, which has more markers waiting. A partition with
-    /// a silent follower fails at once, so that it does not hold them back.
+    /// a silent follower fails at once, so that it does not hold them back. For a rejected marker, `waive` may name a
+    /// record that stands in for it.
     pub(crate) fn write_batch(
         &self,
         cx: &mut Cx,
         request: &WriteTxnMarkersRequest,
         origin: &MarkerOrigin,
         codes: &Arc<Gather<ErrorCode>>,
+        waive: impl Fn(&Cx, &TopicPartition, MarkerAppend) -> Option<Appended>,
     ) {
         for (slot, (name, marker)) in marker_appends(request).enumerate() {
             let end = self.ending(&name, marker, codes, slot);
             let first_copy = self.unfinished.find(&name, marker);
-            match first_copy.map_or_else(|| self.append(cx, &name, marker, origin, None), Ok) {
+            let appended = first_copy.map_or_else(|| self.append(cx, &name, marker, origin, None), Ok);
+            let is_rejected =
+                appended.as_ref().is_err_and(|code| marker_action(*code) == MarkerAction::GiveUp);
+            match is_rejected.then(|| waive(cx, &name, marker)).flatten().map_or(appended, Ok) {
                 Err(code) => end(cx, Err(code)),
                 Ok(appended) => {
                     let (replica, tenure, offset) = appended.clone();

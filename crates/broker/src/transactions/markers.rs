@@ -37,6 +37,8 @@ pub(super) const RETRY_MS_MAX: i64 = 1_000;
 const TIMED_OUT_RETRY_MS_MAX: i64 = 50;
 /// In a cluster that limit also holds for this long after the decision, while its producer waits and a dead leader is replaced.
 const EAGER_MS: i64 = 2_000;
+/// The pause before a rejected marker is offered again in a cluster.
+const REJECTED_RETRY_MS: i64 = 2_000;
 
 /// Markers go out once their decision is durable, or cannot be lost without them. Parked requests resume as soon as the completion is in the log, because
 /// whatever they write comes after it.
@@ -162,6 +164,9 @@ impl MarkerRound {
                 let suppressed = allowed.suppressed;
                 tracing::warn!(%partition, transactional_id = %id, %code, suppressed, "a marker was not written");
             }
+            if action == MarkerAction::Retry && self.was_rejected(&partition) {
+                action = MarkerAction::GiveUp;
+            }
             by_action.entry(action as u8).or_insert_with(|| (action, Vec::new())).1.push(partition);
         }
         for (action, partitions) in by_action.into_values() {
@@ -176,6 +181,11 @@ impl MarkerRound {
         }
     }
 
+    fn was_rejected(&self, partition: &TopicPartition) -> bool {
+        let rejected = self.cell.read(|shard| shard.markers_rejected_of(&self.transactional_id));
+        rejected.is_some_and(|rejected| rejected.partitions.contains(partition))
+    }
+
     /// Step 3: reports to the shard. With the last marker, the shard writes the completion.
     fn report(cx: &mut Cx, cell: &Arc<TransactionCell>, report: MarkerReport) {
         // No client waits for the completion. A crash before it is durable only repeats the markers.
@@ -187,13 +197,26 @@ impl MarkerRound {
         });
     }
 
-    /// A transaction with a marker that was given up completes only by healing or after the next load, so parked requests need
+    /// A transaction with a marker that was given up completes only once the leader releases it, so parked requests need
     /// not wait for it.
     fn reported(cx: &mut Cx, cell: &Arc<TransactionCell>, report: &MarkerReport) {
         if let MarkerReport::GivenUp(markers) = report {
             cell.host.completing.resume(cx, cell, &markers.transactional_id);
             cell.host.visibility.given_up(cx, cell, &markers.transactional_id);
             cell.host.watches.given_up(cx, cell, markers);
+            if !cell.host.cluster.is_standalone() {
+                let (cell, markers) = (Arc::clone(cell), markers.clone());
+                cx.after(Lane::Prompt, REJECTED_RETRY_MS, move |cx| Self::offer_again(cx, &cell, &markers));
+            }
+        }
+    }
+
+    /// Differs from Kafka, which waits for the next load. A leader on another broker can release the id only in a response.
+    fn offer_again(cx: &mut Cx, cell: &Arc<TransactionCell>, markers: &Markers) {
+        let rejected = cell.read(|shard| shard.markers_rejected_of(&markers.transactional_id));
+        if let Some(mut owed) = rejected.filter(|owed| owed.decided_at == markers.decided_at) {
+            owed.partitions.retain(|name| markers.partitions.contains(name));
+            Self::send(cx, cell, owed, RETRY_MS_MAX);
         }
     }
 

@@ -17,7 +17,7 @@ const KEPT_MS: i64 = 60_000;
 const MARKERS_MAX: usize = 100_000;
 
 /// A marker's place: its replica, the tenure in which it was appended, and its offset.
-pub(super) type Appended = (Arc<Replica>, Tenure, Offset);
+pub(crate) type Appended = (Arc<Replica>, Tenure, Offset);
 
 /// At most one marker for each partition and producer.
 #[derive(Default)]

@@ -163,8 +163,8 @@ fn only_so_many_are_parked() {
     assert!(parked.iter().all(|call| call.response().error_code == 0));
 }
 
-/// Coordinator trap 18: a marker that fails permanently leaves the transaction completing until the next
-/// load. Parked and later requests fail immediately. A restart resends the marker, which fails again, and the
+/// Coordinator trap 18: a marker that fails permanently leaves the transaction completing until its leader
+/// releases it. Parked and later requests fail immediately. A restart resends the marker, which fails again, and the
 /// decision stands.
 /// Covers: coordinator trap 18
 #[test]
@@ -188,6 +188,8 @@ fn no_request_waits_for_an_abandoned_marker() {
     world.restart();
     world.settle();
     assert_eq!(transaction_state(&world.client(), "x"), "PrepareCommit");
+    world.advance_ms(30_000);
+    assert_eq!(transaction_state(&world.client(), "x"), "CompleteCommit");
 }
 
 /// Parked requests are lost in a restart, but the decided transaction is completed.

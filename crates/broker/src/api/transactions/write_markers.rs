@@ -66,7 +66,9 @@ pub(crate) fn write_txn_markers(
         exchange.respond(response(named, codes));
     });
     if claims_coordinator || !(is_standalone || is_single) {
-        node.markers.write_batch(cx, &request, &origin, &codes);
+        node.markers.write_batch(cx, &request, &origin, &codes, |cx, name, marker| {
+            node.hanging.waive(cx, name, marker)
+        });
     } else {
         node.markers.write(cx, marker_appends(&request), &origin, &codes, 0);
     }

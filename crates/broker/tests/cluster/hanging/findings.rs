@@ -112,10 +112,40 @@ fn a_refused_marker_is_found() {
     producer.end(5, true);
     cluster.advance_ms(REPORT_MS);
     assert_eq!(findings(&cluster, 3), ["marker_refused commit"]);
+    // While the records are open, the next transaction could abort them.
+    cluster.advance_ms(35_000);
+    assert_eq!(transaction_state(&producer.client, "x"), "PrepareCommit");
     cluster.set_config(4, "", MODE, "heal");
     cluster.advance_ms(2 * REPORT_MS);
     assert_eq!(committed_values(&cluster.client(3), "t", 0), ["a"]);
-    assert_eq!(findings(&cluster, 3), ["marker_refused complete"]);
+    assert_eq!(transaction_state(&producer.client, "x"), "CompleteCommit");
+    let healed = cluster.node(3).broker().hanging_counts().healed;
+    assert_eq!((findings(&cluster, 3).len(), healed), (0, 1));
+}
+
+/// With nothing open in the partition the id gets free by default, also across a failed request and a move of the leader.
+#[test]
+fn an_id_is_released_after_its_report() {
+    for (coordinator, leader, is_commit) in [(1, 3, true), (3, 3, true), (3, 2, false), (2, 2, false)] {
+        let cluster = coordinated(&[]);
+        cluster.move_leader(TRANSACTION_STATE_TOPIC, 0, coordinator);
+        let producer = begun(&cluster, "x");
+        let forced = marker((producer.id.get().0, 100), false, 0, &[("t", 0)]);
+        cluster.client(3).call(1, &write_markers(vec![forced]));
+        producer.end(5, is_commit);
+        cluster.intercept::<WriteTxnMarkersRequest>(|_| Verdict::Respond(Default::default()));
+        cluster.move_leader("t", 0, leader);
+        cluster.advance_ms(2 * REPORT_MS);
+        cluster.heal();
+        cluster.advance_ms(20_000);
+        assert_eq!(findings(&cluster, leader), ["marker_refused complete"]);
+        cluster.advance_ms(16_000);
+        let state = if is_commit { "CompleteCommit" } else { "CompleteAbort" };
+        assert_eq!(transaction_state(&producer.client, "x"), state);
+        let counts = cluster.node(leader).broker().hanging_counts();
+        assert_eq!((findings(&cluster, leader).len(), counts.detected, counts.healed), (0, 1, 1));
+        assert_eq!(cluster.node(leader).log_ends("t"), [2], "nothing is written");
+    }
 }
 
 /// A case outlasts its coordinator, and is reported once.
