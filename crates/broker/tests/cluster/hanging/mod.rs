@@ -2,6 +2,7 @@
 
 mod false_alarms;
 mod findings;
+mod former_replicas;
 
 use std::rc::Rc;
 

@@ -25,7 +25,7 @@ pub(super) struct Seat {
 
 impl Seat {
     fn new(name: TopicPartition, led: &Partition) -> Self {
-        let candidates = led.isr.iter().chain(&led.eligible_leader_replicas).copied().collect();
+        let candidates = led.isr.iter().copied().chain(led.eligible_leaders()).collect();
         Self { name, leader: led.leader, epoch: led.leader_epoch, candidates }
     }
 }
