@@ -217,7 +217,7 @@ def shows_reassignment(source, target):
 
 
 def test_eligible_leaders(shared):
-    """The last follower to leave the ISR is elected after a clean stop, and not after kill -9."""
+    """The last follower to leave the ISR is elected after a clean stop, and not after a crash that may have lost records."""
     cluster, java, ours, other = shared()
     for topic, leave in (('stopped', ours.stop), ('killed', ours.kill)):
         cluster.create(topic, [[java, other, ours]], 'min.insync.replicas=2')
@@ -227,6 +227,8 @@ def test_eligible_leaders(shared):
         equal(java.write(topic, b'on two'), 'NONE')
         leave()
         cluster.shows('topics', f'--describe --topic {topic}', rf'\sElr: {ours.id}\s')
+        if topic == 'killed' and not ours.is_java:
+            (ours.data / 'fencepost.incarnation').unlink()
         java.kill()
         other.start()
         cluster.await_state(topic, leader=None)

@@ -5,7 +5,6 @@ use fencepost_metadata::lifecycle::{BrokerState, Lifecycle};
 use fencepost_types::Now;
 
 use crate::broker::Broker;
-use crate::cluster::membership::records;
 use crate::start_error::StartError;
 
 impl Broker {
@@ -54,13 +53,8 @@ impl Broker {
         }
         self.source.close();
         self.publisher.close();
-        let unusable =
-            replicas.damaged().len() + replicas.incomplete_count() + replicas.offline_directory_count();
-        if unusable > 0 && !self.node.cluster.is_standalone() {
-            // Recovery may not read the part that is damaged.
-            records::forget(replicas);
-        }
         self.kernel.enter(clock(), |cx| replicas.close(cx))?;
+        self.kernel.enter(clock(), |cx| self.membership.record_shutdown(cx))?;
         Ok(replicas.mark_clean(self.node.cluster.broker_epoch().0)?)
     }
 }

@@ -56,6 +56,7 @@ fn the_previous_epoch_is_sent_only_after_a_clean_stop() {
     assert!(cluster.elapsed_ms() - stopped_ms <= 9_200, "it registers as soon as its last session has ended");
 
     cluster.power_cut(1, 2);
+    assert!(!is_marked_clean(&cluster));
     cluster.start(1);
     assert_eq!(claimed_epoch(&cluster), -1);
 
@@ -125,8 +126,10 @@ fn a_stop_during_startup_changes_nothing() {
     cluster.start(1);
     let epoch = cluster.broker_epoch(1);
     cluster.stop(1);
+    cluster.power_cut(1, 0);
     cluster.launch(1).unwrap();
     cluster.advance_ms(1_000);
+    assert_eq!(cluster.node(1).broker().state(), BrokerState::Starting);
     cluster.stop(1);
     cluster.start(1);
     assert_eq!((claimed_epoch(&cluster), cluster.values("t", 0).len()), (epoch, 1));

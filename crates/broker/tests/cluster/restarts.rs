@@ -3,7 +3,8 @@
 use std::rc::Rc;
 
 use fencepost_broker::BrokerState;
-use fencepost_kit::{Cluster, CrashModel, QUORUM, Verdict};
+use fencepost_config::TRANSACTION_STATE_TOPIC;
+use fencepost_kit::{Cluster, CrashModel, Producer, QUORUM, Verdict};
 use fencepost_protocol::messages::{BrokerHeartbeatRequest, BrokerRegistrationRequest, FetchRequest};
 use fencepost_storage::Disk;
 use fencepost_types::{BrokerId, TopicPartition, Uuid};
@@ -68,6 +69,46 @@ fn peers_fence_a_killed_broker() {
     let cluster = three(&[("fencepost.cluster.fence.peers", "false")]);
     cluster.kill(1);
     assert!(cluster.run_until(|| cluster.is_fenced(1)) >= 7_000);
+}
+
+/// Whichever broker dies, and however late another hears of it, no back-off adds much to the pause between two transactions.
+#[test]
+fn transactions_go_on_soon_after_the_fence() {
+    for (victim, slow) in [(1, 2), (1, 3), (2, 1), (2, 3), (3, 1), (3, 2)] {
+        let cluster = three(&[("transaction.state.log.num.partitions", "1")]);
+        cluster.create_topic(TRANSACTION_STATE_TOPIC, &[&[2, 3, 1]], &[("min.insync.replicas", "2")]);
+        // Each broker then has a parked Fetch at each other.
+        cluster.create_topic("idle", &[&[1, 2, 3], &[2, 3, 1], &[3, 1, 2]], &[]);
+        let producer = Producer::start(cluster.client(2), "p");
+        let at_leader = |topic| {
+            Some(cluster.leader(topic, 0)).filter(|id| cluster.is_running(*id)).map(|id| cluster.client(id))
+        };
+        let retry = |succeeds: &dyn Fn() -> Option<()>| {
+            assert!((0..100).any(|_| succeeds().ok_or_else(|| cluster.advance_ms(10)).is_ok()));
+        };
+        let write = || {
+            let request = producer.produce_request("t", 0, &["b"]);
+            retry(&|| {
+                (at_leader("t")?.call(12, &request).responses[0].partition_responses[0].error_code == 0)
+                    .then_some(())
+            });
+        };
+        let commit = || {
+            let response = at_leader(TRANSACTION_STATE_TOPIC)?.call(5, &producer.end_request(true));
+            (response.error_code == 0).then(|| producer.ended(&response))
+        };
+        write();
+        cluster.ids().into_iter().for_each(|id| cluster.delay(id, QUORUM, 170));
+        cluster.delay(QUORUM, slow, 170);
+        let killed_ms = cluster.elapsed_ms();
+        cluster.kill(victim);
+        retry(&commit);
+        write();
+        retry(&commit);
+        let pause_ms = cluster.elapsed_ms() - killed_ms;
+        // The news takes 340 ms to reach the slow broker.
+        assert!(pause_ms < 600, "{pause_ms} ms without broker {victim}, with {slow} slow");
+    }
 }
 
 /// The request outlasts a short absence of the controllers.

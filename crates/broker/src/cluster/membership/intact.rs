@@ -28,6 +28,8 @@ pub(super) struct Record {
     pub(super) process: Process,
     /// Whether it acknowledges only what it has synced. That cannot change while it runs, nor by topic.
     pub(super) syncs: bool,
+    /// Set when it has closed its logs.
+    pub(super) has_stopped: bool,
     pub(super) directory: FileIdentity,
 }
 
@@ -79,6 +81,8 @@ pub(super) enum Doubt {
         "a log directory is offline or has no valid fencepost.incarnation, as after a disk error, a repair or an interrupted start"
     )]
     NoRecord,
+    #[error("it shut down, but a log directory has no valid .kafka_cleanshutdown")]
+    NoCleanFile,
     #[error("another process has registered since its log directories were last used")]
     Outdated,
     #[error("a log directory has failed, or was added or removed")]
@@ -140,6 +144,8 @@ pub(super) fn judge(evidence: &Evidence, registered: Registered) -> Result<Intac
     let is_same_boot = all(|then, now| then.boot.is_some() && then.boot == now.boot);
     let proof = if is_clean {
         Proof::CleanShutdown
+    } else if readable().any(|(record, _)| record.has_stopped) {
+        return Err(Doubt::NoCleanFile);
     } else if !is_original {
         return Err(Doubt::Copied);
     } else if is_same_boot && all(|then, now| then.mount.is_some() && then.mount == now.mount) {

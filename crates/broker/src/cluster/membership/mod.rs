@@ -3,7 +3,7 @@
 //! Its lock is never held over disk I/O, and it takes no lock that is, so heartbeats go on during a long recovery.
 
 pub(crate) mod intact;
-pub(crate) mod records;
+mod records;
 mod requests;
 mod restart;
 pub(crate) mod sentences;

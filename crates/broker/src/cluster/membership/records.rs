@@ -46,9 +46,12 @@ pub(super) fn write(
     replicas: &Replicas,
     process: Process,
     syncs: bool,
+    has_stopped: bool,
 ) -> Result<(), StorageError> {
     in_each_log_dir(cx, replicas, |log_dir| match log_dir.identity() {
-        Some(directory) => Ok(log_dir.write_incarnation(&format(&Record { process, syncs, directory }))?),
+        Some(directory) => {
+            Ok(log_dir.write_incarnation(&format(&Record { process, syncs, has_stopped, directory }))?)
+        }
         None => Ok(log_dir.forget_incarnation()?),
     })
 }
@@ -70,7 +73,7 @@ fn in_each_log_dir(
 }
 
 /// Removes the records as far as the disks allow. One missing record is enough.
-pub(crate) fn forget(replicas: &Replicas) {
+fn forget(replicas: &Replicas) {
     for directory in replicas.data_directories().filter(|directory| directory.is_online()) {
         if let Err(error) = directory.log_dir.forget_incarnation() {
             tracing::warn!(directory = directory.path, %error, "fencepost.incarnation cannot be removed");
@@ -78,18 +81,18 @@ pub(crate) fn forget(replicas: &Replicas) {
     }
 }
 
-fn format(Record { process, syncs, directory }: &Record) -> String {
+fn format(Record { process, syncs, has_stopped, directory }: &Record) -> String {
     let (Process { epoch, restarts, .. }, id) = (process, process.incarnation_id.to_text());
     let FileIdentity { inode, changed, boot, mount, .. } = directory;
     let [boot, mount] = [boot, mount].map(|value| value.as_deref().unwrap_or_default());
     format!(
         "# Delete this file after restoring or editing anything in this directory.\n\
          version=0\nbroker.epoch={epoch}\nincarnation.id={id}\nrestarts={restarts}\nfsync={syncs}\n\
-         inode={inode}\nchanged={changed}\nboot={boot}\nmount={mount}\n"
+         stopped={has_stopped}\ninode={inode}\nchanged={changed}\nboot={boot}\nmount={mount}\n"
     )
 }
 
-/// The file needs no checksum: each value but a spelled-out boolean must equal one from elsewhere.
+/// The file needs no checksum: each value but the spelled-out booleans must equal one from elsewhere.
 fn parse(text: &str) -> Option<Record> {
     let value = |key: &str| text.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix('='));
     let known = |key| value(key).filter(|value| !value.is_empty()).map(str::to_owned);
@@ -102,5 +105,10 @@ fn parse(text: &str) -> Option<Record> {
     let mut directory = FileIdentity::default();
     (directory.inode, directory.changed) = (known("inode")?, known("changed")?);
     (directory.boot, directory.mount) = (known("boot"), known("mount"));
-    Some(Record { process, syncs: value("fsync")?.parse().ok()?, directory })
+    Some(Record {
+        process,
+        syncs: value("fsync")?.parse().ok()?,
+        has_stopped: value("stopped")?.parse().ok()?,
+        directory,
+    })
 }

@@ -67,11 +67,23 @@ impl Membership {
         let replicas = &self.requests.replicas;
         if self.restarts_fast
             && self.state() == BrokerState::Recovery
-            && let Err(error) = records::write(cx, replicas, process, self.syncs)
+            && let Err(error) = records::write(cx, replicas, process, self.syncs, false)
         {
             return replicas.fail(cx, &error);
         }
         self.update(cx, |state| state.lifecycle.recovered());
+    }
+
+    /// From now on only the clean-shutdown files make this broker intact. They are not written over a damaged log, and an operator
+    /// may delete one, as with Kafka.
+    ///
+    /// Errors: a disk fails that the broker cannot do without.
+    pub(crate) fn record_shutdown(&self, cx: &mut Cx) -> Result<(), StorageError> {
+        let process = self.state.lock().process();
+        if !self.restarts_fast || process.epoch == BrokerEpoch::NONE {
+            return Ok(());
+        }
+        records::write(cx, &self.requests.replicas, process, self.syncs, true)
     }
 
     fn registered(&self, own: &Broker) -> Registered {

@@ -97,7 +97,7 @@ fn a_follower_in_a_failed_directory_stays_out() {
     assert_eq!(["first", "t"].map(|topic| cluster.produce(topic, 0, -1, &["two"])), [0, 0]);
 }
 
-/// After a reboot, a restart is clean only if every directory says so.
+/// A restart is clean only if every directory says so.
 /// Covers: cluster/F1
 #[test]
 fn every_directory_must_have_stopped_cleanly() {
@@ -105,7 +105,6 @@ fn every_directory_must_have_stopped_cleanly() {
     for lost in [None, Some(".kafka_cleanshutdown"), Some("meta.properties")] {
         let epoch = cluster.broker_epoch(1);
         cluster.stop(1);
-        cluster.power_cut(1, 0);
         lost.inspect(|file| cluster.disk(1, 1).remove(file).unwrap());
         cluster.clear_seen();
         cluster.start(1);

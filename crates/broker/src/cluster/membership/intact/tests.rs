@@ -1,4 +1,4 @@
-use super::Doubt::{Copied, Disabled, NoRecord, OtherDirectories, Outdated, PageCacheLost};
+use super::Doubt::{Copied, Disabled, NoCleanFile, NoRecord, OtherDirectories, Outdated, PageCacheLost};
 use super::Proof::{CleanShutdown, SamePageCache, Synced};
 use super::*;
 
@@ -18,7 +18,8 @@ impl Case {
     fn killed() -> Self {
         let mut directory = FileIdentity::default();
         (directory.boot, directory.mount) = (Some("a".into()), Some("a".into()));
-        let record = Record { process: PROCESS, syncs: false, directory: directory.clone() };
+        let record =
+            Record { process: PROCESS, syncs: false, has_stopped: false, directory: directory.clone() };
         let directories = vec![Some((record, directory)); 2];
         Self {
             evidence: Evidence { is_enabled: true, clean_epoch: None, expects_records: true, directories },
@@ -71,6 +72,7 @@ fn only_a_proof_makes_a_broker_intact() {
         (&[fsync, |it| it.registered.has_same_directories = false], Err(OtherDirectories)),
         (&[|it| it.registered.has_same_listeners = false], Ok((SamePageCache, WAITS))),
         (&[|it| it.registered.is_in_controlled_shutdown = true], Ok((SamePageCache, WAITS))),
+        (&[fsync, |it| it.second().0.has_stopped = true], Err(NoCleanFile)),
         (&[never_recorded], Err(NoRecord)),
         (&[clean], Ok((CleanShutdown, RESUMES))),
         (&[clean, reboot], Ok((CleanShutdown, WAITS))),
