@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use fencepost_sim::cut::Cut;
 use fencepost_sim::runner::{self, Run};
 use fencepost_sim::scenarios::Scenario;
 use fencepost_sim::trace::Trace;
@@ -46,6 +47,18 @@ fn healing_loses_no_commit() {
 fn replicas_keep_what_was_acknowledged() {
     let summaries = [0, 3, 6, 7].map(|seed| Scenario::Replication.run(seed, Trace::new(false)));
     assert!(summaries.iter().any(|run| run.committed > 0 && run.unknown > 0 && run.accidents > 0));
+}
+
+/// With `page-cache`, an eligible leader replica loses records again and again, and is always the first to return.
+/// Covers: cluster/F1
+#[test]
+fn no_replica_leads_without_its_tail() {
+    let parts = ["crash-of-eligible", "idempotent-0", "idempotent-1"].map(str::to_owned);
+    for seed in [6, 65, 66] {
+        let trace = Trace::new(false).of(Cut::new(Some(parts.clone().into()), None, 0));
+        let summary = Scenario::Replication.run(seed, trace);
+        assert!(summary.committed > 0 && summary.accidents > 0, "seed {seed}");
+    }
 }
 
 /// Every saved seed can be read.
