@@ -96,6 +96,9 @@ impl Watch {
                 if promise == Promise::Convergence {
                     continue;
                 }
+                // A follower of a compacted log may start over, but only while it lacks committed records anyway.
+                let has_started_over = start == end && leads_in.is_none() && !history.is_compared;
+                let before = before.filter(|it| !(has_started_over && it.end < history.committed_end));
                 // An empty log may restart at the base of the batch that holds its start.
                 let checked =
                     before.filter(|it| it.start < it.end).map_or(start, |before| before.high_watermark);
