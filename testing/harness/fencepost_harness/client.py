@@ -1,6 +1,7 @@
 """A raw client on one connection. Each method sends one request and never retries. An error code raises `Refused`."""
 import dataclasses
 import socket
+import ssl
 import struct
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from concurrent.futures import Future
@@ -115,9 +116,11 @@ def _structs(parent: Any, values: Mapping[str, Any]) -> dict[str, Any]:
 class Client:
     """As a context manager it closes the connection on exit."""
 
-    def __init__(self, port: int, timeout_s: float = WAIT_S) -> None:
-        self.socket = socket.create_connection(('127.0.0.1', port), timeout_s)
+    def __init__(self, port: int, timeout_s: float = WAIT_S, host: str = '127.0.0.1', tls: ssl.SSLContext | None = None) -> None:
+        self.socket = socket.create_connection((host, port), timeout_s)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        if tls:
+            self.socket = tls.wrap_socket(self.socket, server_hostname=host)
         self.requests_sent = 0
 
     def __enter__(self) -> 'Client':

@@ -143,7 +143,7 @@ class Cluster:
     If `executable` is kafka.sh, Java brokers take the place of Fencepost's.
     """
 
-    member_class = Member
+    member_class: type[Member] = Member
 
     def __init__(self, kafka: Release, executable: pathlib.Path, folder: pathlib.Path, settings: Iterable[str]) -> None:
         self.kafka = kafka
@@ -266,6 +266,17 @@ class Cluster:
                 return False
         until(f'broker {preferred.id} to lead {topic}-{partition}', leads)
         self.await_state(topic, partition, leader=preferred)
+
+    def elect_preferred(self) -> None:
+        """Runs elections until every partition has its preferred leader."""
+        def all_lead() -> bool:
+            with self.entry().connect() as client:
+                moved = {topic: indexes for topic, states in client.partitions().items()
+                         if (indexes := [index for index, state in enumerate(states) if state.leader != state.replicas[0]])}
+                for topic, indexes in moved.items():
+                    client.elect_preferred(topic, *indexes)
+            return equal(moved, {})
+        until('the preferred leaders', all_lead)
 
     def set_feature(self, name: str, level: int) -> None:
         """Raises or lowers a feature, and waits until every serving broker shows it."""

@@ -1,4 +1,4 @@
-"""A file system of a test's own, which can fill up and lose its power.
+"""A file system of a test's own, which can fill up, hang and lose its power.
 
 A power cut loses the page cache. It tears no sector, and does not lose a drive's own cache.
 """
@@ -12,12 +12,13 @@ import random
 import signal
 import struct
 import subprocess
-import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from typing import NoReturn, Protocol
 
 import pytest
 
 from .lab import Lab
+from .namespace import Namespace
 from .process import AnyNode, Node
 from .programs import debian
 from .waiting import WAIT_S, until
@@ -35,24 +36,36 @@ NO_LOG_FLUSH = 2
 WRITE_AND_WAIT = 7
 
 
+class Owner(Protocol):
+    """What a disk needs of a `Lab`. A benchmark has none."""
+
+    folder: pathlib.Path
+
+    def defer(self, action: Callable[[], object]) -> None: ...
+
+    def has_failed(self) -> bool: ...
+
+
 class Disk:
     """An ext4, XFS or tmpfs with `free_bytes` of room. It is mounted in a namespace that ends with the test.
 
     `data` is a directory on it, with the same path inside and outside of that namespace. A test that cannot mount fails.
     """
 
-    def __init__(self, lab: Lab, kind: str, free_bytes: int = 96 * MIB, name: str = 'disk') -> None:
+    def __init__(self, lab: Owner, kind: str, free_bytes: int = 96 * MIB, name: str = 'disk') -> None:
         self.kind = kind
         self.image = lab.folder / f'{name}.img'
         self._mount_point = lab.folder / name
         self._mount_point.mkdir()
         self.data = self._mount_point / 'data'
         lab.defer(lambda: None if lab.has_failed() else self.image.unlink(missing_ok=True))
-        holder = lab.talker(name, ['unshare', '--mount', 'sh', '-c', 'echo ready && read _'])
-        if holder.next_line(time.monotonic() + WAIT_S) != 'ready':
-            self._cannot_mount((lab.folder / f'{name}.log').read_text())
-        self._inside = ['nsenter', f'--target={holder.process.pid}', '--mount']
-        self._root = pathlib.Path(f'/proc/{holder.process.pid}/root{self._mount_point}')
+        try:
+            namespace = Namespace('mount')
+        except OSError as error:
+            self._cannot_mount(str(error))
+        lab.defer(namespace.close)
+        self.launcher = namespace.launcher
+        self._root = pathlib.Path(f'/proc/{namespace.pid}/root{self._mount_point}')
         if kind == 'tmpfs':
             self._source = ['-o', f'size={free_bytes}', 'tmpfs']
         else:
@@ -71,7 +84,7 @@ class Disk:
 
     def host(self, node: AnyNode) -> AnyNode:
         """Makes a node start where the file system is mounted."""
-        node.launcher = self._inside
+        node.launcher = self.launcher
         return node
 
     def free_bytes(self) -> int:
@@ -81,6 +94,9 @@ class Disk:
     def add_ballast(self) -> None:
         """Takes all free space, as another program might."""
         with (self._root / 'ballast').open('ab', buffering=0) as file:
+            # Most of it at once, without writing. The loop takes the rest, or all if this fails.
+            with contextlib.suppress(OSError):
+                os.posix_fallocate(file.fileno(), file.tell(), self.free_bytes() - MIB)
             for size in (MIB, PAGE_BYTES):
                 try:
                     for _ in range(IMAGE_BYTES // size):
@@ -114,15 +130,31 @@ class Disk:
 
     def cut_power(self) -> None:
         """Drops all that is not written yet, and mounts again. Kill the broker first."""
+        with self._opened_root() as descriptor:
+            fcntl.ioctl(descriptor, SHUTDOWN, struct.pack('I', NO_LOG_FLUSH))
+        subprocess.run([*self.launcher, 'umount', self._mount_point], check=True)
+        self._mount()
+
+    @contextlib.contextmanager
+    def frozen(self) -> Iterator[None]:
+        """Every write hangs for the length of the block."""
+        with self._opened_root() as descriptor:
+            # Not even SIGKILL ends a process that hangs there. So the thaw is left to a shell, which does it also if this process is killed.
+            script = 'fsfreeze --freeze "$0" || exit; trap "" PIPE; echo frozen; read _; fsfreeze --unfreeze "$0"'
+            with subprocess.Popen(['sh', '-c', script, f'/proc/self/fd/{descriptor}'], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True,
+                                  pass_fds=[descriptor], start_new_session=True) as shell:
+                assert shell.stdout and shell.stdout.readline() == 'frozen\n', f'cannot freeze {self.image}'
+                yield
+
+    @contextlib.contextmanager
+    def _opened_root(self) -> Iterator[int]:
         with _opened(self._root) as descriptor:
-            # The ioctl stops whichever file system gets it, so the check is made on the very same descriptor.
+            # An ioctl stops whichever file system gets it, so the check is made on the very same descriptor.
             device = os.fstat(descriptor).st_dev
             backing = pathlib.Path(f'/sys/dev/block/{os.major(device)}:{os.minor(device)}/loop/backing_file')
             if not backing.exists() or backing.read_text().rstrip('\n') != str(self.image):
                 raise RuntimeError(f'{self._mount_point} is not on the loop device of {self.image}')
-            fcntl.ioctl(descriptor, SHUTDOWN, struct.pack('I', NO_LOG_FLUSH))
-        subprocess.run([*self._inside, 'umount', self._mount_point], check=True)
-        self._mount()
+            yield descriptor
 
     def _make_image(self) -> None:
         package, *command = MAKERS[self.kind]
@@ -132,11 +164,11 @@ class Disk:
         subprocess.run([*command, self.image], check=True)
 
     def _mount(self) -> None:
-        done = subprocess.run([*self._inside, 'mount', '-t', self.kind, *self._source, self._mount_point], stderr=subprocess.PIPE, text=True)
+        done = subprocess.run([*self.launcher, 'mount', '-t', self.kind, *self._source, self._mount_point], stderr=subprocess.PIPE, text=True)
         if done.returncode:
             self._cannot_mount(done.stderr)
 
-    def _cannot_mount(self, reason: str) -> None:
+    def _cannot_mount(self, reason: str) -> NoReturn:
         pytest.fail(f'cannot mount {self.kind}, so this test has shown nothing. It needs root and a free loop device. {reason.strip()}', pytrace=False)
 
 

@@ -57,6 +57,7 @@ class Node:
     """
 
     def __init__(self, executable: Path, data: Path, *settings: str, port: int | None = None, log: Path | None = None) -> None:
+        self.host = '127.0.0.1'
         self.port = port or free_port()
         self.process: subprocess.Popen[bytes] | None = None
         self.options: dict[str, Any] = {}
@@ -115,7 +116,7 @@ class Node:
         def accepts() -> bool:
             with socket.socket() as one:
                 one.settimeout(1)
-                return one.connect_ex(('127.0.0.1', self.port)) == 0
+                return one.connect_ex((self.host, self.port)) == 0
         return self.wait_until(accepts, limit_s, poll_s)
 
     def wait_for_ready_line(self, limit_s: float = START_S) -> float:

@@ -11,6 +11,7 @@ from .cluster import OFFSETS, STATE, Cluster
 from .waiting import WAIT_S, background, equal, until
 
 T = TypeVar('T')
+AnySession = TypeVar('AnySession', bound='Session')
 
 RETRIABLE = frozenset({'COORDINATOR_LOAD_IN_PROGRESS', 'COORDINATOR_NOT_AVAILABLE', 'NOT_COORDINATOR', 'CONCURRENT_TRANSACTIONS', 'NETWORK_EXCEPTION',
                        'LEADER_NOT_AVAILABLE', 'NOT_LEADER_OR_FOLLOWER', 'UNKNOWN_TOPIC_OR_PARTITION', 'REQUEST_TIMED_OUT', 'KAFKA_STORAGE_ERROR',
@@ -49,9 +50,11 @@ class Session:
     def __init__(self, cluster: Cluster) -> None:
         self.cluster = cluster
         self.is_closed = False
+        self.retry_s: float = WAIT_S
+        self.backoff_s = BACKOFF_S
         self._routes: dict[object, Client] = {}
 
-    def __enter__(self) -> 'Session':
+    def __enter__(self: AnySession) -> AnySession:
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -80,7 +83,7 @@ class Session:
         return self.at_coordinator(group, GROUP, lambda client: client.fetch_offset(group, topic, stable=True))
 
     def _retry(self, route: object, find: Callable[[Client], int], action: Callable[[Client], T]) -> T:
-        deadline = time.monotonic() + WAIT_S
+        deadline = time.monotonic() + self.retry_s
         while True:
             try:
                 if route not in self._routes:
@@ -89,14 +92,14 @@ class Session:
             except (Refused, OSError) as error:
                 if self.is_closed or isinstance(error, Refused) and error.name not in RETRIABLE:
                     raise
-                assert time.monotonic() < deadline, f'retried {route} for {WAIT_S} s: {error}'
+                assert time.monotonic() < deadline, f'retried {route} for {self.retry_s} s: {error}'
                 is_routed = isinstance(error, Refused) and error.name == 'CONCURRENT_TRANSACTIONS'
             if not is_routed and (stale := self._routes.pop(route, None)):
                 stale.socket.close()
-            time.sleep(BACKOFF_S)
+            time.sleep(self.backoff_s)
 
     def _connect(self, find: Callable[[Client], int]) -> Client:
-        with random.choice(self.cluster.serving()).connect() as client:
+        with random.choice(self.cluster.serving() or self.cluster.brokers).connect() as client:
             node_id = find(client)
         if node_id < 0:
             raise Refused('LEADER_NOT_AVAILABLE')
@@ -112,12 +115,13 @@ class Producer(Session):
         self.who = self.at_coordinator(self.id, TRANSACTION, lambda client: client.init_producer(self.id, version, TRANSACTION_TIMEOUT_MS))
         self.sequences: dict[tuple[str, int], int] = {}
 
-    def write(self, topic: str, value: bytes, partition: int = 0) -> None:
+    def write(self, topic: str, value: bytes, partition: int = 0) -> int:
         if self.who.version == 1:
             self.at_coordinator(self.id, TRANSACTION, lambda client: client.add_partition(self.who, topic, partition))
         sequence = self.sequences.get((topic, partition), 0)
-        self.at_leader(topic, partition, lambda client: client.produce(topic, partition, value, self.who, sequence))
+        offset = self.at_leader(topic, partition, lambda client: client.produce(topic, partition, value, self.who, sequence))
         self.sequences[topic, partition] = sequence + 1
+        return offset
 
     def commit_offset(self, group: str, topic: str, offset: int) -> None:
         if self.who.version == 1:

@@ -1,6 +1,6 @@
-"""librdkafka clients that write what they see as a history. Each runs until it is killed: `clients.py ROLE NAME BOOTSTRAP FOLDER`.
+"""librdkafka clients that write what they see as a history. Each runs until it is killed: `clients.py ROLE NAME BOOTSTRAP FOLDER [ARGUMENT]`.
 
-The format is that of testing/history.
+The format is that of testing/history. If the folder has a file librdkafka.json, its settings apply to every client.
 """
 import functools
 import itertools
@@ -16,8 +16,8 @@ from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, Topi
 
 INPUT, OUTPUT = 'input', 'output'
 PARTITIONS = (0, 1)
+# A copier's group is also its transactional id.
 GROUP = 'copiers'
-TRANSACTIONAL_ID = 'copier'
 TIMEOUT_MS = 60_000
 CALL_S = 10
 # Without the first, librdkafka may wait forever after its only broker was down.
@@ -34,6 +34,7 @@ class History:
 
     def __init__(self, folder: pathlib.Path, client: str) -> None:
         self.client = client
+        self.folder = folder
         self.file = (folder / f'{client}.jsonl').open('ab', buffering=0)
 
     def add(self, op: str, **fields: object) -> None:
@@ -50,15 +51,21 @@ class History:
         self.add('sent', partition=partition, value=value, outcome='unknown' if error else 'confirmed', offset=offset)
 
 
+def settings(history: History) -> dict[str, Any]:
+    file = history.folder / 'librdkafka.json'
+    return {**SETTINGS, **(json.loads(file.read_text()) if file.exists() else {})}
+
+
 class Reader:
     """A read_committed consumer of chosen partitions."""
 
-    def __init__(self, history: History, bootstrap: str) -> None:
+    def __init__(self, history: History, bootstrap: str, group: str = GROUP) -> None:
         self.history = history
+        self.group = group
         self.positions: dict[tuple[str, int], int] = {}
         self.asked_us = 0
-        self.consumer = Consumer(SETTINGS | {
-            'bootstrap.servers': bootstrap, 'group.id': GROUP, 'enable.auto.commit': False, 'isolation.level': 'read_committed',
+        self.consumer = Consumer(settings(history) | {
+            'bootstrap.servers': bootstrap, 'group.id': group, 'enable.auto.commit': False, 'isolation.level': 'read_committed',
             'enable.partition.eof': True, 'auto.offset.reset': 'error', 'fetch.wait.max.ms': 50, 'fetch.error.backoff.ms': 50})
 
     def start_at(self, positions: dict[tuple[str, int], int]) -> None:
@@ -73,7 +80,7 @@ class Reader:
             if found.error:
                 raise KafkaException(found.error)
             offset = found.offset if found.offset >= 0 else None
-            self.history.add('position', group=GROUP, partition=f'{INPUT}-{found.partition}', asked_us=asked_us, offset=offset)
+            self.history.add('position', group=self.group, partition=f'{INPUT}-{found.partition}', asked_us=asked_us, offset=offset)
             offsets[INPUT, found.partition] = offset or 0
         return offsets
 
@@ -95,12 +102,12 @@ def starts(topics: Iterable[str]) -> dict[tuple[str, int], int]:
     return dict.fromkeys(itertools.product(topics, PARTITIONS), 0)
 
 
-def feed(history: History, bootstrap: str) -> None:
-    producer = Producer(SETTINGS | {'bootstrap.servers': bootstrap, 'enable.idempotence': True, 'linger.ms': 0})
+def feed(history: History, bootstrap: str, pause_s: str) -> None:
+    producer = Producer(settings(history) | {'bootstrap.servers': bootstrap, 'enable.idempotence': True, 'linger.ms': 0})
     for number in itertools.count():
         history.send(producer, INPUT, random.choice(PARTITIONS), f'{history.client}:{number}')
         producer.poll(0)
-        time.sleep(0.03)
+        time.sleep(float(pause_s))
 
 
 def follow(history: History, bootstrap: str) -> None:
@@ -112,12 +119,12 @@ def follow(history: History, bootstrap: str) -> None:
         reader.poll()
 
 
-def copy(history: History, bootstrap: str, also: Callable[[History, Producer, str], None] = lambda *_: None) -> None:
+def copy(history: History, bootstrap: str, group: str, also: Callable[[History, Producer, str], None] = lambda *_: None) -> None:
     """Copies the input in transactions, of which it aborts some. `also` adds to each. It prints each commit, and ends at its first error."""
-    producer = Producer(SETTINGS | {
-        'bootstrap.servers': bootstrap, 'transactional.id': TRANSACTIONAL_ID, 'transaction.timeout.ms': TIMEOUT_MS, 'linger.ms': 0})
-    reader = Reader(history, bootstrap)
-    history.add('init', transactional_id=TRANSACTIONAL_ID, timeout_ms=TIMEOUT_MS)
+    producer = Producer(settings(history) | {
+        'bootstrap.servers': bootstrap, 'transactional.id': group, 'transaction.timeout.ms': TIMEOUT_MS, 'linger.ms': 0})
+    reader = Reader(history, bootstrap, group)
+    history.add('init', transactional_id=group, timeout_ms=TIMEOUT_MS)
     producer.init_transactions(CALL_S)
     history.add('initialized')
     reader.start_at(reader.committed())
@@ -128,13 +135,13 @@ def copy(history: History, bootstrap: str, also: Callable[[History, Producer, st
         history.add('begin', txn=txn)
         producer.begin_transaction()
         for message in messages:
-            source = {'group': GROUP, 'partition': f'{INPUT}-{message.partition()}', 'offset': message.offset()}
+            source = {'group': group, 'partition': f'{INPUT}-{message.partition()}', 'offset': message.offset()}
             history.send(producer, OUTPUT, message.partition(), f'{txn}:{message.offset()}', txn=txn, source=source)
         also(history, producer, txn)
         producer.flush(CALL_S)
         offsets = [TopicPartition(topic, index, offset) for (topic, index), offset in reader.positions.items()]
         for one in offsets:
-            history.add('offsets', txn=txn, group=GROUP, partition=f'{INPUT}-{one.partition}', offset=one.offset)
+            history.add('offsets', txn=txn, group=group, partition=f'{INPUT}-{one.partition}', offset=one.offset)
         producer.send_offsets_to_transaction(offsets, reader.consumer.consumer_group_metadata(), CALL_S)
         # Most kills then come during a transaction.
         time.sleep(0.02)
@@ -150,13 +157,13 @@ def copy(history: History, bootstrap: str, also: Callable[[History, Producer, st
             print('committed', flush=True)
 
 
-ROLES: dict[str, Callable[[History, str], None]] = {'feed': feed, 'follow': follow, 'copy': copy}
+ROLES: dict[str, Callable[..., None]] = {'feed': feed, 'follow': follow, 'copy': copy}
 
 
-def main(role: str, name: str, bootstrap: str, folder: str) -> None:
+def main(role: str, name: str, bootstrap: str, folder: str, *arguments: str) -> None:
     history = History(pathlib.Path(folder), name)
     try:
-        ROLES[role](history, bootstrap)
+        ROLES[role](history, bootstrap, *arguments)
     except (KafkaException, SystemError) as exception:
         # A fatal error that is raised just before a delivery callback arrives as the cause of a SystemError.
         error = (exception.__cause__ or exception).args[0]

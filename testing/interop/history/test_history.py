@@ -16,7 +16,7 @@ from fencepost_harness.session import create_internal_topics
 from fencepost_harness.waiting import until
 
 from . import clients
-from .clients import INPUT, OUTPUT, PARTITIONS
+from .clients import GROUP, INPUT, OUTPUT, PARTITIONS
 
 # The time for a commit after a fault, and for everything to end after the last one.
 RECOVERY_S = 120
@@ -24,6 +24,9 @@ RECOVERY_S = 120
 
 class Run:
     topics = (INPUT, OUTPUT)
+    # Each has a worker that copies the whole input.
+    groups = (GROUP,)
+    feeding_pause_s = 0.03
 
     def __init__(self, lab, nodes, leader):
         """`leader` finds the node that leads a topic's partition."""
@@ -32,33 +35,35 @@ class Run:
         self.random = random.Random(lab.seed)
         self.numbers = itertools.count()
         self.history = clients.History(lab.folder, 'observer')
-        self.feeder, self.follower, self.worker = map(self.start, ['feed', 'follow', 'copy'])
+        self.feeder, self.follower = self.start('feed', self.feeding_pause_s), self.start('follow')
+        self.workers = {group: self.start('copy', group) for group in self.groups}
 
-    def start(self, role):
+    def start(self, role, *arguments):
         name = f'{role}-{next(self.numbers)}'
-        return self.lab.talker(name, [*self.command(role), name, self.bootstrap, self.lab.folder])
+        return self.lab.talker(name, [*self.command(role, *arguments), name, self.bootstrap, self.lab.folder, *arguments])
 
-    def command(self, role):
+    def command(self, role, *_):
         return [sys.executable, '-B', clients.__file__, role]
 
     def await_commits(self):
-        """Waits for two commits and a moment more. Replaces a worker that has given up."""
-        deadline, wanted = time.monotonic() + RECOVERY_S, 2
-        while wanted:
-            if self.worker.next_line(deadline) is None:
-                self.worker = self.start('copy')
-            else:
-                wanted -= 1
+        """Waits for two commits of each worker and a moment more. Replaces a worker that has given up."""
+        for group in self.groups:
+            deadline, wanted = time.monotonic() + RECOVERY_S, 2
+            while wanted:
+                if self.workers[group].next_line(deadline) is None:
+                    self.workers[group] = self.start('copy', group)
+                else:
+                    wanted -= 1
         time.sleep(self.random.uniform(0, 0.08))
 
     def disturb(self):
         self.await_commits()
         self.random.choice(self.nodes).restart()
         self.await_commits()
-        self.worker.kill()
-        self.worker = self.start('copy')
+        self.workers[GROUP].kill()
+        self.workers[GROUP] = self.start('copy', GROUP)
         self.await_commits()
-        zombie, self.worker = self.worker, self.start('copy')
+        zombie, self.workers[GROUP] = self.workers[GROUP], self.start('copy', GROUP)
         zombie.process.send_signal(signal.SIGSTOP)
         self.await_commits()
         zombie.process.send_signal(signal.SIGCONT)
@@ -67,18 +72,20 @@ class Run:
     def finish(self):
         self.feeder.kill()
         self.history.add('peace', within_ms=RECOVERY_S * 1000)
-        reader = self.reader()
-        until('the last output', lambda: self.is_copied(reader), RECOVERY_S)
-        self.worker.kill()
+        readers = [self.reader(group) for group in self.groups]
+        until('the last output', lambda: all(map(self.is_copied, readers)), RECOVERY_S)
+        for worker in self.workers.values():
+            worker.kill()
         until('the last marker', self.is_decided, RECOVERY_S)
-        ends = self.read_everything(reader)
-        reader.committed()
+        ends = self.read_everything(readers[0])
+        for reader in readers:
+            reader.committed()
         outputs = {(f'{OUTPUT}-{index}', ends[OUTPUT, index]) for index in PARTITIONS}
         until('the follower', lambda: outputs <= {(it['partition'], it.get('next')) for it in self.entries('follow-*')}, RECOVERY_S)
         self.follower.kill()
 
-    def reader(self):
-        reader = clients.Reader(self.history, self.bootstrap)
+    def reader(self, group=GROUP):
+        reader = clients.Reader(self.history, self.bootstrap, group)
         self.lab.defer(reader.consumer.close)
         return reader
 
@@ -93,9 +100,13 @@ class Run:
             reader.poll()
         return ends
 
+    def replace_ended_workers(self):
+        for group, worker in self.workers.items():
+            if worker.process.poll() is not None:
+                self.workers[group] = self.start('copy', group)
+
     def is_copied(self, reader):
-        if self.worker.process.poll() is not None:
-            self.worker = self.start('copy')
+        self.replace_ended_workers()
         return all(offset == self.end(*place) for place, offset in reader.committed().items())
 
     def is_decided(self):
@@ -119,10 +130,10 @@ class Run:
         return [json.loads(line) for text in texts for line in text.split('\n')[:-1]]
 
 
-def judge(lab, *files):
+def judge(lab, *arguments):
     """`cargo xtask interop` names the checker. Otherwise it is beside the broker."""
     checker = os.environ.get('FENCEPOST_HISTORY') or pathlib.Path(lab.executable).with_name('fencepost-history')
-    return subprocess.run([checker, *files], stdout=subprocess.PIPE, text=True, check=False)
+    return subprocess.run([checker, *arguments], stdout=subprocess.PIPE, text=True, check=False)
 
 
 def play(lab, run, rounds):

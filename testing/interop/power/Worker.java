@@ -1,8 +1,11 @@
 import java.io.FileOutputStream;
 import java.io.IOException;
 import java.io.UncheckedIOException;
+import java.nio.file.Files;
+import java.nio.file.Path;
 import java.time.Duration;
 import java.util.Map;
+import java.util.Properties;
 import java.util.Random;
 import java.util.Set;
 import org.apache.kafka.clients.consumer.ConsumerRecords;
@@ -10,36 +13,60 @@ import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.TopicPartition;
+import org.apache.kafka.common.protocol.Errors;
 import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
 
-/** worker.py with the Java client, which speaks transaction version 2: `Worker NAME BOOTSTRAP FOLDER`. It ends at its first error. */
+/**
+ * worker.py with the Java client, which speaks transaction version 2: `Worker NAME BOOTSTRAP FOLDER GROUP`. It ends at its first error.
+ * If the folder has a file java.properties, its settings apply.
+ */
 public class Worker {
     private static final Set<TopicPartition> INPUTS = Set.of(new TopicPartition("input", 0), new TopicPartition("input", 1));
     private static final int KEYS = 20;
+    private static final Set<Errors> FATAL = Set.of(Errors.PRODUCER_FENCED, Errors.INVALID_PRODUCER_EPOCH, Errors.INVALID_PRODUCER_ID_MAPPING,
+        Errors.INVALID_TXN_STATE);
 
     private final Random random = new Random();
     private final String name;
+    private final String group;
     private final FileOutputStream history;
     private final KafkaProducer<String, String> producer;
     private final KafkaConsumer<String, String> consumer;
 
     public static void main(String[] arguments) throws IOException {
-        new Worker(arguments[0], arguments[1], arguments[2]).run();
+        Worker worker = new Worker(arguments[0], arguments[1], arguments[2], arguments[3]);
+        try {
+            worker.run();
+        } catch (RuntimeException error) {
+            for (Throwable cause = error; cause != null; cause = cause.getCause()) {
+                if (FATAL.contains(Errors.forException(cause))) {
+                    worker.note("fatal", ",'request':'copy','code':'%s'", Errors.forException(cause));
+                }
+            }
+            throw error;
+        }
     }
 
-    private Worker(String name, String bootstrap, String folder) throws IOException {
+    private Worker(String name, String bootstrap, String folder, String group) throws IOException {
         this.name = name;
+        this.group = group;
         history = new FileOutputStream(folder + "/" + name + ".jsonl");
-        producer = new KafkaProducer<>(Map.of("bootstrap.servers", bootstrap, "transactional.id", "copier"), new StringSerializer(), new StringSerializer());
-        consumer = new KafkaConsumer<>(
-            Map.of("bootstrap.servers", bootstrap, "group.id", "copiers", "enable.auto.commit", false, "isolation.level", "read_committed",
-                "auto.offset.reset", "none"),
-            new StringDeserializer(), new StringDeserializer());
+        Properties settings = new Properties();
+        Path file = Path.of(folder, "java.properties");
+        if (Files.exists(file)) {
+            try (var reader = Files.newBufferedReader(file)) {
+                settings.load(reader);
+            }
+        }
+        settings.putAll(Map.of("bootstrap.servers", bootstrap, "transactional.id", group, "group.id", group, "enable.auto.commit", false,
+            "isolation.level", "read_committed", "auto.offset.reset", "none"));
+        producer = new KafkaProducer<>(settings, new StringSerializer(), new StringSerializer());
+        consumer = new KafkaConsumer<>(settings, new StringDeserializer(), new StringDeserializer());
     }
 
     private void run() {
-        note("init", ",'transactional_id':'copier','timeout_ms':60000");
+        note("init", ",'transactional_id':'%s','timeout_ms':60000", group);
         producer.initTransactions();
         note("initialized", "");
         consumer.assign(INPUTS);
@@ -62,7 +89,7 @@ public class Worker {
         note("begin", ",'txn':'%s'", txn);
         producer.beginTransaction();
         for (var record : records) {
-            String source = ",'source':{'group':'copiers','partition':'input-%d','offset':%d}".formatted(record.partition(), record.offset());
+            String source = ",'source':{'group':'%s','partition':'input-%d','offset':%d}".formatted(group, record.partition(), record.offset());
             send(txn, new ProducerRecord<>("output", record.partition(), null, txn + ":" + record.offset()), source);
         }
         String key = String.valueOf(random.nextInt(KEYS));
@@ -70,7 +97,7 @@ public class Worker {
         send(txn, new ProducerRecord<>("expiring", random.nextInt(2), null, txn), "");
         producer.flush();
         records.nextOffsets().forEach((partition, next) ->
-            note("offsets", ",'txn':'%s','group':'copiers','partition':'%s','offset':%d", txn, partition, next.offset()));
+            note("offsets", ",'txn':'%s','group':'%s','partition':'%s','offset':%d", txn, group, partition, next.offset()));
         producer.sendOffsetsToTransaction(records.nextOffsets(), consumer.groupMetadata());
         if (commits) {
             note("commit", ",'txn':'%s'", txn);
@@ -99,7 +126,7 @@ public class Worker {
         var committed = consumer.committed(INPUTS);
         for (var partition : INPUTS) {
             Long offset = committed.get(partition) == null ? null : committed.get(partition).offset();
-            note("position", ",'group':'copiers','partition':'%s','asked_us':%d,'offset':%s", partition, askedUs, offset);
+            note("position", ",'group':'%s','partition':'%s','asked_us':%d,'offset':%s", group, partition, askedUs, offset);
             consumer.seek(partition, offset == null ? 0 : offset);
         }
     }

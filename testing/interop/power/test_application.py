@@ -36,20 +36,22 @@ REMEDIES = ('retention', 'DeleteRecords', 'DeleteTopics')
 class Application(Run):
     topics = tuple(TOPICS)
 
-    def __init__(self, lab, client, nodes, leader):
-        self.client = client
+    def __init__(self, lab, libraries, nodes, leader):
+        """`libraries` has the client of each group's worker."""
+        self.libraries, self.groups = libraries, tuple(libraries)
         super().__init__(lab, nodes, leader)
         self.await_new_commits()
 
-    def command(self, role):
-        if role == 'copy' and self.client == 'java':
+    def command(self, role, *arguments):
+        if role == 'copy' and self.libraries[arguments[0]] == 'java':
             release = self.lab.release()
             return release.java('Worker', classes=release.compile(pathlib.Path(__file__).parent))
         return [sys.executable, '-B', worker.__file__, role]
 
     def await_new_commits(self):
-        while self.worker.has_more() and self.worker.next_line(0):
-            pass
+        for copier in self.workers.values():
+            while copier.has_more() and copier.next_line(0):
+                pass
         self.await_commits()
 
     def observe(self):
@@ -95,13 +97,13 @@ class Application(Run):
         # The markers of the last commit may be on their way.
         return records < commits - 1
 
-    def check(self):
+    def check(self, *checker_options):
         until('retention', lambda: all(self.log_start(EXPIRING, index) for index in PARTITIONS))
         until('compaction', self.is_compacted)
         self.end_retention()
         self.await_new_commits()
         self.finish()
-        verdict = judge(self.lab, *self.lab.folder.glob('*.jsonl'))
+        verdict = judge(self.lab, *checker_options, *self.lab.folder.glob('*.jsonl'))
         assert verdict.returncode == 0, verdict.stdout
         entries = self.entries()
         ends = collections.Counter(entry['outcome'] for entry in entries if entry['op'] == 'end')
@@ -115,7 +117,7 @@ def alone(lab, kind, client, *settings):
     node.start()
     for topic, configs in TOPICS.items():
         create(node, topic, len(PARTITIONS), *configs)
-    return disk, node, Application(lab, client, [node], lambda *_: node)
+    return disk, node, Application(lab, {GROUP: client}, [node], lambda *_: node)
 
 
 def create(node, topic, partitions, *configs):
@@ -184,7 +186,7 @@ def test_power_cuts(lab, kind, client):
             cut_power(disk, node, chance)
         if chance.random() < 0.3:
             # A worker that survives repeats its commit, which would mend a torn transaction. Its successor aborts instead.
-            run.worker.kill()
+            run.workers[GROUP].kill()
         node.start()
         run.observe()
         assert run.log_start(INPUT, 0) >= purged
@@ -201,12 +203,12 @@ def test_the_checker_sees_what_page_cache_loses(lab, kind):
     disk.sync()
     for _ in range(3):
         run.await_new_commits()
-    for process in (node, run.feeder, run.follower, run.worker):
+    for process in (node, run.feeder, run.follower, run.workers[GROUP]):
         process.kill()
     disk.cut_power()
     node.start()
     with node.connect() as client:
-        until('the end of the last transaction', lambda: client.init_producer(clients.TRANSACTIONAL_ID, 1, clients.TIMEOUT_MS))
+        until('the end of the last transaction', lambda: client.init_producer(GROUP, 1, clients.TIMEOUT_MS))
     # A log that has lost its end may have a gap there, and a reader only gets past that with the next record.
     producer = confluent_kafka.Producer(clients.SETTINGS | {'bootstrap.servers': node.bootstrap, 'enable.idempotence': True})
     for topic, index in clients.starts(run.topics):
@@ -276,7 +278,7 @@ def test_a_full_disk_in_a_cluster(lab, role, kind):
     create_internal_topics(cluster)
     for topic, configs in TOPICS.items():
         cluster.create(topic, [replicas] * len(PARTITIONS), *configs)
-    run = Application(lab, 'librdkafka', [b, c, small], lambda topic, index: cluster.node(b.partitions(topic)[index].leader))
+    run = Application(lab, {GROUP: 'librdkafka'}, [b, c, small], lambda topic, index: cluster.node(b.partitions(topic)[index].leader))
     restarts_before = run.random.choice(REMEDIES)
     for remedy in REMEDIES:
         topic = f'{BULK}-{remedy}'
