@@ -3,7 +3,7 @@ import collections
 import platform
 
 import pytest
-from fencepost_bench import counts, limits, page, results, terminal
+from fencepost_bench import counts, failover_page, limits, page, results, terminal, ticker
 from fencepost_bench.rows import BY_NAME, ROWS
 
 LIMITS = {'round_trip_us': 10, 'sync_us': 240, 'socket_mb_s': 4000, 'file_mb_s': 2000}
@@ -93,3 +93,18 @@ def test_a_failure_names_the_count(monkeypatch):
         for wrong in (count * 1.5, 0):
             [fault] = counts.faults(operation, usual | {name: wrong}, budgets)
             assert name in fault and operation.name in fault
+
+
+def test_a_pause_counts_from_the_last_commit_before_the_fault():
+    commits = list(enumerate([0, 20, 21, 30, 31]))
+    assert ticker.longest_pause_s(commits, 22) == 9
+
+
+def test_the_failover_page_shows_ranges_losses_and_a_busy_machine():
+    parts = {'fencepost': {'kill-java': [0.3, 2.5, 0.4], 'default-commit': [3], 'lost': [0]}, 'kafka': {'kill-java': [9.8], 'default-commit': [2]},
+             'cost': {'txn-1-default-operations_per_second': [900], 'txn-1-off-operations_per_second': [1000]}}
+    found = {'machine': 'a machine', 'kafka_version': '4.4.0', 'rounds': 3, 'kafka_warm_up_s': 60, 'parts': parts, 'foreign_shares': {'kafka': 0.01}}
+    text = failover_page.text(found)
+    for cells in ('| 0.40 (0.30–2.5) | 9.8 |', '| 3.0 | **2.0** |', 'lack | 0 | – |', '| 900 | 1,000 | 0.90 |'):
+        assert cells in text
+    assert 'no verdict' not in text and 'no verdict' in failover_page.text(found | {'foreign_shares': {'kafka': 0.3}})

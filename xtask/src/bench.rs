@@ -3,6 +3,7 @@
 mod authorizer;
 mod compaction;
 pub mod counts;
+mod failover;
 mod layout;
 pub mod machine;
 mod metadata;
@@ -31,7 +32,7 @@ pub struct Bench {
     /// A benchmark that prints its own report. Without a name, the table of docs/performance.md is measured.
     #[arg(value_enum)]
     name: Option<Name>,
-    /// How often each figure is measured; the reports have the medians [default: 3 for the table, otherwise 5].
+    /// How often each figure is measured; the reports have the medians [default: 3 for the table and `failover`, otherwise 5].
     #[arg(long)]
     runs: Option<usize>,
     /// Number of transactions to run before measuring memory.
@@ -41,7 +42,7 @@ pub struct Bench {
     /// `metadata` run.
     #[arg(long, default_value_t = 1_000_000)]
     count: u32,
-    /// For the table, `txn`, `security`, `scale`, `counts` and `layout`: use this Fencepost executable instead of building one.
+    /// For the table, `txn`, `failover`, `security`, `scale`, `counts` and `layout`: use this Fencepost executable instead of building one.
     #[arg(long)]
     executable: Option<PathBuf>,
     /// For `counts`: write new budgets.
@@ -58,6 +59,8 @@ pub enum Name {
     Start,
     /// Back-to-back transactions of three clients.
     Txn,
+    /// Pauses when a broker fails, and the cost of visible commits, for docs/performance.md. Needs root.
+    Failover,
     /// Decisions among 100,000 ACLs, beside a naive model.
     Authorizer,
     /// Log sizes after a million offset commits and transactions.
@@ -83,6 +86,7 @@ pub fn run(options: &Bench) -> Result<Summary> {
         None => table::run(&options.table, options.runs, executable),
         Some(Name::Start) => start::run(runs, options.transactions),
         Some(Name::Txn) => txn::run(runs, executable),
+        Some(Name::Failover) => failover::run(options.runs, executable),
         Some(Name::Authorizer) => authorizer::run(),
         Some(Name::Security) => security::run(runs, executable),
         Some(Name::Scale) => scale::run(executable),

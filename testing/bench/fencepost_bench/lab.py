@@ -74,7 +74,7 @@ class Lab:
                 self.running[side] = (setup, brokers, stack.pop_all())
         brokers = self.running[side][1]
         if is_kafka and setup is Setup.PAGE_CACHE:
-            _set_flush_interval(brokers.nodes[0], 1 if row.setup is Setup.FSYNC else NEVER)
+            set_flush_interval(brokers.nodes[0], 1 if row.setup is Setup.FSYNC else NEVER)
         return brokers
 
     def start_up(self, side: str) -> Sample:
@@ -147,7 +147,7 @@ class Lab:
             brokers.delete_topics()
 
 
-def _set_flush_interval(node: Node, messages: int) -> None:
+def set_flush_interval(node: Node, messages: int) -> None:
     """Changes the setting of a running Kafka, and waits until the transaction log has it."""
     resource = {'resource_type': TOPIC_RESOURCE, 'resource_name': STATE, 'configuration_keys': ['flush.messages']}
     with node.connect() as client:

@@ -66,7 +66,7 @@ def with_figures(readme: str, found: Results) -> str:
         ours = number(results.median(found, part, FENCEPOST, figure))
         return f'{ours}{unit} (Kafka: {number(results.median(found, part, KAFKA, figure))})'
     rate = 'operations_per_second'
-    figures = _paragraph(
+    figures = paragraph(
         f'On {found["cores"]} cores, beside a warm and tuned Apache Kafka {found["kafka_version"]}: '
         f'without syncing to disk (`page-cache`), one producer commits {both("txn-1", rate, " transactions a second")}, '
         f'and 64 producers {both("txn-64", rate)}. '
@@ -82,33 +82,33 @@ def with_figures(readme: str, found: Results) -> str:
 def text(found: Results) -> str:
     blocks = [
         '# Performance',
-        _paragraph(f'Fencepost and Apache Kafka {found["kafka_version"]} took turns on one machine, which also ran the clients: {found["machine"]}. '
+        paragraph(f'Fencepost and Apache Kafka {found["kafka_version"]} took turns on one machine, which also ran the clients: {found["machine"]}. '
                    'Absolute figures differ between machines, so compare the ratios.'),
         *_warnings(found),
         f"![Each row's rate and processor cost, relative to Kafka]({pathlib.Path(PLOT).name})",
         '## Throughput',
-        _paragraph('A rate is in transactions or requests a second, unless it says MB/s. ± is half the range of the rounds. '
+        paragraph('A rate is in transactions or requests a second, unless it says MB/s. ± is half the range of the rounds. '
                    f'The last column is Fencepost\'s share of the machine\'s [limit](#the-machines-limits). {_losses(found)}'),
-        _table(['Row', 'Load', 'Fencepost', 'Kafka', 'Ratio', 'Of the limit'], [_throughput(found, row) for row in ROWS], text_columns=2),
+        table(['Row', 'Load', 'Fencepost', 'Kafka', 'Ratio', 'Of the limit'], [_throughput(found, row) for row in ROWS], text_columns=2),
         '## Latency, processor time and memory',
-        _paragraph("Each cell is Fencepost / Kafka. Latency is that of one operation at full load, so it includes the wait behind the others. Processor time "
+        paragraph("Each cell is Fencepost / Kafka. Latency is that of one operation at full load, so it includes the wait behind the others. Processor time "
                    'and memory are those of the brokers alone. An operation of `java-bulk` is one record.'),
-        _table(['Row', 'Median, ms', '99th percentile, ms', 'Processor time for an operation, µs', 'Peak memory, MiB'], [_cost(found, row) for row in ROWS]),
+        table(['Row', 'Median, ms', '99th percentile, ms', 'Processor time for an operation, µs', 'Peak memory, MiB'], [_cost(found, row) for row in ROWS]),
         '## Start',
-        _paragraph("Each broker starts on a new directory with its default settings, which for Fencepost include `fsync`. "
+        paragraph("Each broker starts on a new directory with its default settings, which for Fencepost include `fsync`. "
                    "Formatting Kafka's directory is not counted."),
-        _table(['', 'Fencepost', 'Kafka'],
+        table(['', 'Fencepost', 'Kafka'],
                [[about, *(number(results.median(found, START, side, name)) for side in SIDES)] for name, about in START_NAMES.items()]),
         "## The machine's limits",
-        _table(['On one core, without a broker', 'Best round'], [[about, number(_best_limits(found).get(name))] for name, about in LIMIT_NAMES.items()]),
-        _paragraph("A row's limit is the rate of a client and a broker that do nothing else: a round trip for each request and each follower, a copy through "
+        table(['On one core, without a broker', 'Best round'], [[about, number(_best_limits(found).get(name))] for name, about in LIMIT_NAMES.items()]),
+        paragraph("A row's limit is the rate of a client and a broker that do nothing else: a round trip for each request and each follower, a copy through "
                    'the socket, a copy into the page cache for a write, and in the `fsync` rows a sync for each request, shared by all that are in flight. '
                    'A transaction is two requests. It is an estimate: a broker that answers several requests in one packet can pass it.'),
         '## Method',
         _method(found),
         '## Other measurements',
         'These commands print their own figures. Each script starts with its usage.',
-        _table(['Command', 'Measures'], [[command, about] for command, about in OTHER_COMMANDS.items()], text_columns=2),
+        table(['Command', 'Measures'], [[command, about] for command, about in OTHER_COMMANDS.items()], text_columns=2),
     ]
     return '\n\n'.join(blocks) + '\n\n'
 
@@ -121,7 +121,7 @@ def _best_limits(found: Results) -> dict[str, float]:
 def _warnings(found: Results) -> list[str]:
     warnings = {'Other work disturbed these measurements, so they allow no verdict': results.disturbed(found),
                 'These measurements are incomplete': results.incomplete(found)}
-    return [_paragraph(f'**{warning}:** {_listed(names)}.') for warning, names in warnings.items() if names]
+    return [paragraph(f'**{warning}:** {_listed(names)}.') for warning, names in warnings.items() if names]
 
 
 def _losses(found: Results) -> str:
@@ -169,18 +169,18 @@ def _method(found: Results) -> str:
         'Kafka then warms up for twice as long. Three JVMs on few cores may need more, so read those ratios as upper bounds.',
         "After each round, the partitions' end offsets must match what was acknowledged.",
     ]
-    return '\n'.join(_paragraph(point, '- ') for point in points)
+    return '\n'.join(paragraph(point, '- ') for point in points)
 
 
 def _listed(names: list[str]) -> str:
     return ', '.join(f'`{name}`' for name in names)
 
 
-def _paragraph(words: str, bullet: str = '') -> str:
+def paragraph(words: str, bullet: str = '') -> str:
     return textwrap.fill(words, LINE_CHARS, initial_indent=bullet, subsequent_indent=' ' * len(bullet), break_long_words=False, break_on_hyphens=False)
 
 
-def _table(head: list[str], rows: list[list[str]], text_columns: int = 1) -> str:
+def table(head: list[str], rows: list[list[str]], text_columns: int = 1) -> str:
     rule = '|' + '---|' * text_columns + '---:|' * (len(head) - text_columns)
     lines = [f'| {" | ".join(cells)} |' for cells in (head, *rows)]
     return '\n'.join([lines[0], rule, *lines[1:]])

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -59,15 +60,26 @@ pub fn run(options: &Table, rounds: Option<usize>, executable: Option<&Path>) ->
         if let Some(against) = &options.against {
             command.arg("--earlier").arg(earlier(against)?);
         }
-        let executable = executable.map_or_else(|| Program::Fencepost.prepare(), existing)?;
-        Program::Kafka.prepare()?;
-        let scratch = workspace::scratch("bench-table")?;
-        command.arg("--executable").arg(executable);
-        command.arg("--machine").arg(machine::describe(&scratch));
-        command.arg("--scratch").arg(scratch);
+        add_sides(&mut command, executable, "bench-table")?;
     }
+    finish(&mut command)
+}
+
+/// Prepares both brokers and an empty folder, and tells the command of them.
+pub fn add_sides(command: &mut Command, executable: Option<&Path>, folder: &str) -> Result<()> {
+    let executable = executable.map_or_else(|| Program::Fencepost.prepare(), existing)?;
+    Program::Kafka.prepare()?;
+    let scratch = workspace::scratch(folder)?;
+    command.arg("--executable").arg(executable);
+    command.arg("--machine").arg(machine::describe(&scratch));
+    command.arg("--scratch").arg(scratch);
+    Ok(())
+}
+
+/// Runs a measurement that prints its own report.
+pub fn finish(command: &mut Command) -> Result<Summary> {
     let began = Instant::now();
-    let status = process::run_in_group(&mut command, RUN_MAX)?.context("the run did not end")?;
+    let status = process::run_in_group(command, RUN_MAX)?.context("the run did not end")?;
     let failed = usize::from(!status.success());
     let outcome = if status.success() { "done" } else { "failed, see above" };
     Ok(Summary {

@@ -62,6 +62,7 @@ const LISTED: &[Part] = &[
     interop("cluster-full", 90).scaled("--rounds", 50),
     interop("exactly-once-measured", 45).alone(),
     interop("exactly-once-full", 120).scaled("--seconds", 600).alone(),
+    interop("machines", 75).scaled("--seconds", 1_800),
     interop("scrape", 10).alone(),
     interop("console", 20).alone(),
     interop("hostile", 15).alone(),
@@ -100,6 +101,7 @@ const LISTED: &[Part] = &[
     task("bench-start", "bench start", 45, "Start time and memory, against Kafka").alone().within("bench"),
     // The table has the same loads against a tuned Kafka, except those of librdkafka, whose own timers set their rate.
     task("bench-txn", "bench txn", 90, "Transactions per second, against Kafka").alone().within("bench"),
+    task("bench-failover", "bench failover", 45, "Pauses when a broker fails, against Kafka").alone(),
     task("bench-security", "bench security", 45, "The cost of TLS and ACLs, against Kafka").alone(),
     task("bench-compaction", "bench compaction", 45, "Disk use after a million commits").alone(),
     task("bench-metadata", "bench metadata", 45, "The cost of a million metadata changes").alone(),
