@@ -12,6 +12,7 @@ import random
 import signal
 import struct
 import subprocess
+import uuid
 from collections.abc import Callable, Iterator
 from typing import NoReturn, Protocol
 
@@ -34,6 +35,7 @@ SHUTDOWN = 0x8004587D
 NO_LOG_FLUSH = 2
 # The three flags of sync_file_range: wait, write, and wait again.
 WRITE_AND_WAIT = 7
+BOOT_ID = '/proc/sys/kernel/random/boot_id'
 
 
 class Owner(Protocol):
@@ -54,6 +56,7 @@ class Disk:
 
     def __init__(self, lab: Owner, kind: str, free_bytes: int = 96 * MIB, name: str = 'disk') -> None:
         self.kind = kind
+        self._boot_id: uuid.UUID | None = None
         self.image = lab.folder / f'{name}.img'
         self._mount_point = lab.folder / name
         self._mount_point.mkdir()
@@ -128,12 +131,20 @@ class Disk:
                         status = libc.sync_file_range(descriptor, ctypes.c_int64(start), ctypes.c_int64(PAGE_BYTES), WRITE_AND_WAIT)
                         assert status == 0, f'{path}: {os.strerror(ctypes.get_errno())}'
 
-    def cut_power(self) -> None:
-        """Drops all that is not written yet, and mounts again. Kill the broker first."""
+    def cut_power(self, reboots: bool = False) -> None:
+        """Drops all that is not written yet, and mounts again. Kill the broker first. If it `reboots`, its next start sees another boot id."""
         with self._opened_root() as descriptor:
             fcntl.ioctl(descriptor, SHUTDOWN, struct.pack('I', NO_LOG_FLUSH))
+        if self._boot_id:
+            subprocess.run([*self.launcher, 'umount', BOOT_ID], check=True)
         subprocess.run([*self.launcher, 'umount', self._mount_point], check=True)
         self._mount()
+        if reboots:
+            self._boot_id = uuid.uuid4()
+        if self._boot_id:
+            # A file of the image covers the kernel's, only in this disk's namespace.
+            (self._root / 'boot_id').write_text(f'{self._boot_id}\n')
+            subprocess.run([*self.launcher, 'mount', '--bind', self._mount_point / 'boot_id', BOOT_ID], check=True)
 
     @contextlib.contextmanager
     def frozen(self) -> Iterator[None]:

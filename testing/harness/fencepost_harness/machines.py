@@ -44,13 +44,14 @@ class Machine(Member):
     def connect(self, timeout_s: float = REQUEST_S) -> Client:
         return Client(self.port, timeout_s, self.host, self._tls)
 
-    def cut_power(self, chance: random.Random | None) -> None:
-        """The machine is silent until the next start. With `chance`, the kernel has written some of the page cache back."""
+    def cut_power(self, chance: random.Random, writes_back: bool = True) -> None:
+        """The machine is silent until the next start. With `writes_back`, the kernel has written some of the page cache back."""
         self.link.unplug()
         self.kill()
-        if chance:
+        if writes_back:
             self.disk.write_back_some(chance)
-        self.disk.cut_power()
+        # A disk can also fail and be mounted again under a kernel that stays up.
+        self.disk.cut_power(reboots=chance.random() < 2 / 3)
         self._is_off = True
 
 

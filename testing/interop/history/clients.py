@@ -2,6 +2,7 @@
 
 The format is that of testing/history. If the folder has a file librdkafka.json, its settings apply to every client.
 """
+import faulthandler
 import functools
 import itertools
 import json
@@ -142,7 +143,10 @@ def copy(history: History, bootstrap: str, group: str, also: Callable[[History, 
         offsets = [TopicPartition(topic, index, offset) for (topic, index), offset in reader.positions.items()]
         for one in offsets:
             history.add('offsets', txn=txn, group=group, partition=f'{INPUT}-{one.partition}', offset=one.offset)
+        # librdkafka can stall in this call and ignore the timeout, on Java brokers too.
+        faulthandler.dump_traceback_later(2 * CALL_S, exit=True)
         producer.send_offsets_to_transaction(offsets, reader.consumer.consumer_group_metadata(), CALL_S)
+        faulthandler.cancel_dump_traceback_later()
         # Most kills then come during a transaction.
         time.sleep(0.02)
         if number % 4 == 1:

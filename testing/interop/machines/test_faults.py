@@ -10,6 +10,7 @@ import signal
 import time
 
 import pytest
+from exactly_once.programs.copying_loop import AGAINST_STALLS
 from fencepost_harness.cluster import OFFSETS, STATE, ids
 from fencepost_harness.machines import REQUEST_S, Machines
 from fencepost_harness.network import CLIENTS
@@ -51,7 +52,8 @@ class Trial(Application):
         (lab.folder / 'java.properties').write_text('\n'.join(['security.protocol=SSL', *cluster.trust, f'request.timeout.ms={timeout_ms}']))
         (lab.folder / 'librdkafka.json').write_text(json.dumps({
             'security.protocol': 'SSL', 'ssl.ca.location': str(cluster.ca), 'socket.timeout.ms': timeout_ms,
-            'socket.connection.setup.timeout.ms': timeout_ms, 'topic.metadata.refresh.interval.ms': timeout_ms, 'reconnect.backoff.max.ms': 1000}))
+            'socket.connection.setup.timeout.ms': timeout_ms, 'topic.metadata.refresh.interval.ms': timeout_ms, 'reconnect.backoff.max.ms': 1000,
+            **AGAINST_STALLS}))
         self.prober = Prober(cluster, lab.folder)
         lab.defer(self.prober.close)
         super().__init__(lab, {GROUP: 'librdkafka', 'java-copiers': 'java'}, cluster.brokers, self.find_leader)
@@ -224,13 +226,13 @@ def cut_power_of_eligible_leader(trial, victim, keeper, stale):
     trial.await_new_commits()
     committed = trial.ends()
     if trial.random.random() < 0.5:
-        victim.cut_power(None)
+        victim.cut_power(trial.random, writes_back=False)
         trial.cluster.await_fenced(victim)
         keeper.kill()
     else:
         keeper.kill()
         trial.cluster.await_fenced(keeper)
-        victim.cut_power(None)
+        victim.cut_power(trial.random, writes_back=False)
     lost = [place for place in KEPT if victim.log_end(*place) < committed[place]]
     trial.cluster.start(victim, stale)
     trial.cluster.await_fenced(keeper)
