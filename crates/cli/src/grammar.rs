@@ -40,9 +40,12 @@ const NOUNS: &[Noun] = &[
         "Show the brokers' disks, and move replicas between them",
     ),
     noun("config", &["configs"], "Show and change the configuration of brokers, topics and groups"),
-    Noun { default: Some("describe"), ..noun("cluster", &[], "Show brokers, features and API versions") },
+    Noun {
+        default: Some("describe"),
+        ..noun("cluster", &[], "Show brokers and features, and grow a node into a cluster")
+    },
     Noun { default: Some("list"), ..noun("context", &["ctx"], "Store how to connect to a cluster") },
-    noun("fault", &["faults"], "Control `fencepost dev`: faults, clock and advertised address"),
+    noun("fault", &["faults"], "Control `fencepost dev`: faults, kills and the clock"),
     noun("wait", &[], "Wait for a cluster or a partition"),
 ];
 

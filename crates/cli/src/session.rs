@@ -73,6 +73,12 @@ impl Session {
         self.cluster.get_or_init(|| self.settings()?.cluster()).clone()
     }
 
+    /// Selects the cluster for a command that has no options to do so. It has no effect after [`Self::cluster`].
+    #[doc(hidden)]
+    pub fn select(&self, cluster: Cluster) {
+        self.cluster.get_or_init(|| Ok(cluster));
+    }
+
     /// The views of the selected cluster. The commands that they suggest select the same cluster.
     pub async fn inspector(&self) -> Result<Inspector, Failure> {
         let connection = &self.options.connection;

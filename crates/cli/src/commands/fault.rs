@@ -1,12 +1,18 @@
 //! `fencepost fault`: the fault API of `fencepost dev`. Source: operator §7.
 
+use std::time::Duration;
+
 use clap::Args;
-use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 
 use super::admin_listener::AdminListener;
 use crate::prelude::*;
 
 const TABLES: &[Table] = &[Table::new("", "faults ahead_ms +broker_time_ms")];
+const NODE_TABLES: &[Table] = &[Table::new("", "NODE=node_id role state address pid +admin +log")];
+/// Longer than `fencepost dev` waits for a node to stop and to start.
+const NODE_TIME_MAX: Duration = Duration::from_secs(180);
 
 fencepost_inspect::view! {
     /// What every call of the fault API returns.
@@ -20,6 +26,25 @@ fencepost_inspect::view! {
         pub faults: Vec<String>,
         /// The transaction that this call has left hanging.
         pub hanging: Option<Hung>,
+    }
+
+    /// A process of `fencepost dev --nodes`.
+    #[derive(Deserialize)]
+    pub struct DevNode {
+        /// Its `node.id`.
+        pub node_id: i32,
+        /// `broker` or `controller`.
+        pub role: String,
+        /// `starting`, `running`, `stopping`, `stopped`, `killed`, or `failed` if it ended unasked.
+        pub state: String,
+        /// Where it listens.
+        pub address: String,
+        /// Its process id, while it has one.
+        pub pid: Option<u32>,
+        /// The URL of a broker's own probes and metrics.
+        pub admin: Option<String>,
+        /// The path of its log.
+        pub log: String,
     }
 
     /// The result of `fault hang`.
@@ -57,6 +82,17 @@ impl DevBroker {
         call: &str,
         parameters: &[(&str, &str)],
     ) -> Result<(), Failure> {
+        self.call_for::<DevState>(session, method, call, parameters, session.timeout()).await
+    }
+
+    async fn call_for<View: DeserializeOwned + Serialize>(
+        &self,
+        session: &Session,
+        method: &str,
+        call: &str,
+        parameters: &[(&str, &str)],
+        limit: Duration,
+    ) -> Result<(), Failure> {
         let mut path = format!("/v1/dev/{}", encoded(call));
         for (at, (key, value)) in parameters.iter().enumerate() {
             path += &format!("{}{}={}", if at == 0 { '?' } else { '&' }, encoded(key), encoded(value));
@@ -69,14 +105,17 @@ impl DevBroker {
         let hint = "start `fencepost dev`, and give the URL of its ready line as --admin";
         let listener = AdminListener::new(session, &self.admin, false)?;
         let (status, mut body) =
-            listener.call(method, &path, session.timeout()).await.map_err(|failure| failure.hint(hint))?;
+            listener.call(method, &path, limit).await.map_err(|failure| failure.hint(hint))?;
         match (
-            body.get_mut("data").and_then(|data| DevState::deserialize(data.take()).ok()),
+            body.get_mut("data").and_then(|data| View::deserialize(data.take()).ok()),
             status,
             body["error"].as_str(),
         ) {
             (Some(state), ..) => session.print(&state),
             (None, 400, Some(error)) => Err(Failure::usage(error)),
+            (None, 500, Some(error)) => {
+                Err(Failure::local(error).hint("`fencepost fault nodes -o wide` names the logs"))
+            }
             (None, 503, error) => {
                 Err(Failure::unreachable(error.unwrap_or("the broker is starting")).hint("try again"))
             }
@@ -229,5 +268,90 @@ impl Command for Advertise {
         let mut parameters = vec![("address", self.address.as_str())];
         parameters.extend(self.listener.as_deref().map(|name| ("listener", name)));
         self.broker.call(session, "POST", "advertise", &parameters).await
+    }
+}
+
+#[derive(Args)]
+pub(super) struct Nodes {
+    #[command(flatten)]
+    broker: DevBroker,
+}
+
+impl Command for Nodes {
+    const SPEC: Spec = node_spec("fault nodes", "Show the processes of `dev --nodes`")
+        .examples(&[("Find each node's log", "fault nodes -o wide")]);
+
+    async fn run(&self, session: &Session) -> Result<(), Failure> {
+        self.broker.call_for::<Vec<DevNode>>(session, "GET", "nodes", &[], session.timeout()).await
+    }
+}
+
+const fn node_spec(path: &'static str, about: &'static str) -> Spec {
+    spec(path, about).prints::<Vec<DevNode>>(NODE_TABLES)
+}
+
+#[derive(Args)]
+#[group(skip)]
+struct ChosenNodes {
+    /// The ids of the nodes. Brokers count from 1, and the controller is 1001.
+    #[arg(required = true, value_name = "ID", value_delimiter = ',')]
+    ids: Vec<u32>,
+    #[command(flatten)]
+    broker: DevBroker,
+}
+
+impl ChosenNodes {
+    async fn order(&self, session: &Session, verb: &str) -> Result<(), Failure> {
+        let ids = self.ids.iter().map(u32::to_string).collect::<Vec<_>>().join(",");
+        self.broker.call_for::<Vec<DevNode>>(session, "POST", verb, &[("node", &ids)], NODE_TIME_MAX).await
+    }
+}
+
+#[derive(Args)]
+pub(super) struct Kill {
+    #[command(flatten)]
+    nodes: ChosenNodes,
+}
+
+impl Command for Kill {
+    const SPEC: Spec = node_spec("fault kill", "Kill nodes of `dev --nodes` with SIGKILL")
+        .changes()
+        .examples(&[("Crash broker 2", "fault kill 2"), ("Crash all brokers at once", "fault kill 1 2 3")]);
+
+    async fn run(&self, session: &Session) -> Result<(), Failure> {
+        self.nodes.order(session, "kill").await
+    }
+}
+
+#[derive(Args)]
+pub(super) struct Stop {
+    #[command(flatten)]
+    nodes: ChosenNodes,
+}
+
+impl Command for Stop {
+    const SPEC: Spec = node_spec("fault stop", "Shut nodes of `dev --nodes` down with SIGTERM")
+        .changes()
+        .examples(&[("Let broker 2 hand over and exit", "fault stop 2")]);
+
+    async fn run(&self, session: &Session) -> Result<(), Failure> {
+        self.nodes.order(session, "stop").await
+    }
+}
+
+#[derive(Args)]
+pub(super) struct Restart {
+    #[command(flatten)]
+    nodes: ChosenNodes,
+}
+
+impl Command for Restart {
+    const SPEC: Spec =
+        node_spec("fault restart", "Start nodes again and wait for them; one that runs is killed first")
+            .changes()
+            .examples(&[("Bring broker 2 back", "fault restart 2")]);
+
+    async fn run(&self, session: &Session) -> Result<(), Failure> {
+        self.nodes.order(session, "restart").await
     }
 }

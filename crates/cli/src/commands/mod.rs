@@ -16,6 +16,7 @@ mod help;
 mod leader;
 mod log_dir;
 mod positions;
+mod quorum;
 mod quota;
 mod raw;
 mod reassign;
@@ -31,6 +32,7 @@ mod user;
 mod version;
 mod wait;
 
+pub use reassign::Replicate;
 pub(crate) use reassign::file as plan_file;
 
 use crate::entry::{Entry, entry, program};
@@ -78,6 +80,8 @@ pub(crate) const ALL: &[Entry] = &[
     entry::<config::Show>(),
     entry::<cluster::Describe>(),
     entry::<cluster::Replicas>(),
+    entry::<Replicate>(),
+    entry::<quorum::Quorum>(),
     entry::<cluster::Features>(),
     entry::<cluster::SetFeature>(),
     entry::<cluster::ApiVersions>(),
@@ -109,6 +113,10 @@ pub(crate) const ALL: &[Entry] = &[
     entry::<fault::Hang>(),
     entry::<fault::Advance>(),
     entry::<fault::Advertise>(),
+    entry::<fault::Nodes>(),
+    entry::<fault::Kill>(),
+    entry::<fault::Stop>(),
+    entry::<fault::Restart>(),
     entry::<context::List>(),
     entry::<context::Set>(),
     entry::<context::Use>(),

@@ -41,7 +41,7 @@ pub(in crate::commands) struct Pace {
     rollback: Option<PathBuf>,
 }
 
-fn rate(text: &str) -> Result<u64, String> {
+pub(super) fn rate(text: &str) -> Result<u64, String> {
     match parse::size(text.trim_end_matches("/s"))? {
         0 => Err("with a rate of 0 the moves would never end".to_owned()),
         rate => Ok(rate),
@@ -112,17 +112,7 @@ impl<'a> Job<'a> {
         if let Some(path) = &pace.rollback {
             self.save_rollback(path)?;
         }
-        let begin = async {
-            setting.send(session, "cannot set the throttle").await?;
-            changes.send(session).await
-        };
-        let refusals = match begin.await {
-            Ok(refusals) => refusals,
-            Err(failure) => {
-                self.release(&throttle).await.unwrap_or_else(|other| session.warn(other));
-                return Err(failure);
-            }
-        };
+        let refusals = self.begin(&throttle, setting, changes).await?;
         if pace.no_wait && refusals.len() < self.targets.len() {
             session.hint(format!(
                 "`{}` shows the progress, and removes any throttle at the end",
@@ -134,6 +124,43 @@ impl<'a> Job<'a> {
         moves::wait(session, &begun).await?;
         let released = self.release(&throttle).await;
         self.verify(&begun, &refusals).await.and(released)
+    }
+
+    /// Adds the moves to the plan of a command that does more.
+    pub(super) async fn add_to(&self, plan: &mut Plan) -> Result<(), Failure> {
+        self.changes().add_to(plan, self.session).await
+    }
+
+    /// Makes the moves of [`Self::add_to`] and waits for their end. The caller checks and prints the result.
+    pub(super) async fn run_approved(&self, rate: Option<u64>) -> Result<(), Failure> {
+        let changes = self.changes();
+        let pace = Pace { throttle: rate, no_wait: false, rollback: None };
+        let (throttle, setting) = self.throttle(&pace, &changes).await?;
+        let refusals = self.begin(&throttle, setting, changes).await?;
+        moves::wait(self.session, &self.partitions).await?;
+        // Moves that an interrupted run has begun may have ended since, and left their throttle.
+        let all: Vec<_> = self.placement.replicas.keys().cloned().collect();
+        release(self.session, &throttle, &all).await?;
+        refusals
+            .iter()
+            .try_for_each(|(it, (code, message))| change::check(&name(it), *code, message.as_deref()))
+    }
+
+    async fn begin(
+        &self,
+        throttle: &Throttle,
+        setting: Requests,
+        changes: Changes,
+    ) -> Result<Refusals, Failure> {
+        let begin = async {
+            setting.send(self.session, "cannot set the throttle").await?;
+            changes.send(self.session).await
+        };
+        let begun = begin.await;
+        if begun.is_err() {
+            self.release(throttle).await.unwrap_or_else(|other| self.session.warn(other));
+        }
+        begun
     }
 
     fn changes(&self) -> Changes {

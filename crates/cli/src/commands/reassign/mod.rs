@@ -12,6 +12,7 @@ mod moves;
 mod placement;
 mod planner;
 mod planning;
+mod replicate;
 mod requests;
 mod stored;
 mod throttle;
@@ -30,6 +31,7 @@ use moves::{Move, Moves};
 pub(super) use placement::Placement;
 use placement::ids;
 pub(super) use planning::{Drain, Propose};
+pub use replicate::Replicate;
 use requests::Changes;
 use throttle::Throttle;
 

@@ -97,6 +97,24 @@ fn solve(session: &Session, goal: &Goal, current: &Assignment) -> Result<Targets
     Ok(changed.into_iter().map(|(partition, replicas)| (partition, replicas.into())).collect())
 }
 
+/// Brings the partitions that have fewer than `factor` replicas to that number, and includes the moves under way.
+pub(super) async fn added_replicas(
+    session: &Session,
+    placement: &Placement,
+    factor: usize,
+) -> Result<Targets, Failure> {
+    let goal = Destinations { to: Vec::new(), ignore_racks: false }.goal(session, placement, &[]).await?;
+    let goal = Goal { replication_factor: Some(factor), rebalances: false, ..goal };
+    let mut lacking = placement.replicas.clone();
+    lacking.retain(|_, replicas| replicas.len() < factor);
+    let mut targets =
+        solve(session, &goal, &lacking).map_err(|failure| failure.hint("start more brokers"))?;
+    for (partition, it) in &placement.ongoing {
+        targets.entry(partition.clone()).or_insert_with(|| it.to.clone().into());
+    }
+    Ok(targets)
+}
+
 #[derive(Args)]
 pub(in crate::commands) struct Propose {
     /// Whole topics, or some of their partitions [default: all].

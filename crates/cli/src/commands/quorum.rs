@@ -1,0 +1,64 @@
+//! `fencepost cluster quorum`. Source: KIP-595, KIP-853.
+
+use clap::Args;
+use fencepost_client::Target;
+use fencepost_client::protocol::messages::{
+    DescribeQuorumRequest, DescribeQuorumResponse, describe_quorum_request,
+};
+use fencepost_client::types::Uuid;
+
+use crate::prelude::*;
+
+fencepost_inspect::view! {
+    struct Replica {
+        /// Its `node.id`.
+        node_id: i32,
+        /// `leader` or `voter`; `observer` for a broker, or a controller that does not vote yet.
+        role: &'static str,
+        /// How many committed records it lacks, if the leader has heard from it.
+        lag: Option<i64>,
+        /// The id of its directory. A controller has a new one after it has lost its disk.
+        directory_id: Option<String>,
+    }
+}
+
+#[derive(Args)]
+pub(super) struct Quorum {}
+
+impl Command for Quorum {
+    const SPEC: Spec = Spec::new("cluster quorum", "Show which controllers vote, and how far they lag")
+        .examples(&[("Check the controllers before you restart one", "cluster quorum")])
+        .prints::<Vec<Replica>>(&[Table::new("", "NODE=node_id role lag directory_id")])
+        .watchable();
+
+    async fn run(&self, session: &Session) -> Result<(), Failure> {
+        let topic = describe_quorum_request::Topics {
+            topic_name: "__cluster_metadata".to_owned(),
+            partitions: vec![Default::default()],
+        };
+        let request = DescribeQuorumRequest { topics: vec![topic] };
+        let response = session.cluster().await?.call_checked(&Target::Any, &request, error_code).await?;
+        let mut rows = Vec::new();
+        for log in response.topics.iter().flat_map(|topic| &topic.partitions) {
+            let mut add = |role, node_id, directory_id: Uuid, end_offset: i64| {
+                let lag = (end_offset >= 0).then(|| log.high_watermark.saturating_sub(end_offset).max(0));
+                let directory_id = (!directory_id.is_zero()).then(|| directory_id.to_text());
+                rows.push(Replica { node_id, role, lag, directory_id });
+            };
+            for it in &log.current_voters {
+                let role = if it.replica_id == log.leader_id { "leader" } else { "voter" };
+                add(role, it.replica_id, it.replica_directory_id, it.log_end_offset);
+            }
+            for it in &log.observers {
+                add("observer", it.replica_id, it.replica_directory_id, it.log_end_offset);
+            }
+        }
+        rows.sort_by_key(|row| (row.role == "observer", row.node_id));
+        session.print(&rows)
+    }
+}
+
+fn error_code(response: &DescribeQuorumResponse) -> i16 {
+    let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
+    partitions.next().map_or(response.error_code, |it| it.error_code)
+}
