@@ -76,6 +76,8 @@ pub use fencepost_transaction::{HangingReason, Remedy};
 pub use hanging::{HangingCounts, HangingTransaction};
 pub use life::reload::Reloaded;
 pub use life::repair::{DamagedLog, Repair, RepairKeeps};
+#[doc(hidden)]
+pub use life::stopped_node::metadata_of_stopped_node;
 pub use memory_budget::CoordinatorMemory;
 pub use observe::census::{Census, DirectoryCensus, PartitionCensus, TopicCensus, TransactionCensus};
 pub use observe::cluster_lag::{ClusterLag, LagGroups, PeerCalls};

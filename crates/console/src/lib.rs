@@ -62,7 +62,11 @@ pub struct Standalone {
 impl Standalone {
     /// Serves plain HTTP. Never returns.
     pub async fn serve(self, socket: tokio::net::TcpListener) {
-        let gate = Gate::Cluster(self.inspector, self.visitors);
-        fencepost_server::serve_http(socket, front::router(self.hosts, self.may_change, gate)).await;
+        fencepost_server::serve_http(socket, self.routes()).await;
+    }
+
+    /// The console as the fallback of a router that has other routes too.
+    pub fn routes(self) -> axum::Router {
+        front::router(self.hosts, self.may_change, Gate::Cluster(self.inspector, self.visitors))
     }
 }

@@ -13,15 +13,20 @@
 //! - M3: a closed, full or unread stdout or stderr never ends the process or delays a client.
 #![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm))]
 
+mod address;
 mod config_doc;
 mod console;
+mod controller;
 mod dev;
 mod dump_log;
 mod entrypoint;
 mod format;
+mod grow;
 mod lifecycle;
 mod memory;
 mod panics;
+mod properties;
+mod random;
 mod repair;
 mod serve;
 
@@ -31,6 +36,8 @@ use fencepost_cli::{Entry, entry, program};
 const COMMANDS: &[Entry] = &[
     program::<serve::ServeArguments>(),
     program::<dev::Dev>(),
+    program::<controller::Controller>(),
+    entry::<grow::Grow>(),
     program::<entrypoint::Entrypoint>(),
     entry::<console::Console>(),
     program::<format::FormatArguments>(),

@@ -1,7 +1,7 @@
 //! `fencepost serve`: reads the settings from the file, the environment and the command line, then runs the
 //! broker until a signal stops it.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
 use clap::Args;
@@ -15,6 +15,7 @@ use fencepost_server::{
 };
 
 use crate::lifecycle;
+use crate::properties::Properties;
 
 /// The default data directory.
 const DEFAULT_DATA: &str = "fencepost-data";
@@ -88,6 +89,18 @@ pub struct SettingsArguments {
     properties: Vec<String>,
 }
 
+impl SettingsArguments {
+    /// Whether `-X` sets this key.
+    pub fn sets(&self, key: &str) -> bool {
+        self.properties.iter().filter_map(|it| it.split_once('=')).any(|(given, _)| given.trim() == key)
+    }
+
+    /// The merged keys, unchecked.
+    pub fn properties(&self) -> Result<Properties, Failure> {
+        read_properties(self.config.as_deref(), &self.properties)
+    }
+}
+
 /// Runs the broker until SIGTERM or SIGINT.
 pub fn run(arguments: &ServeArguments) -> anyhow::Result<()> {
     // Dropped last, which flushes the queued log lines.
@@ -130,16 +143,30 @@ pub fn read_settings(
     storage: Option<Storage>,
     listen: Option<String>,
 ) -> anyhow::Result<ServerSettings> {
-    let file = match &arguments.config {
+    let (file, given) = sources(arguments.config.as_deref(), &arguments.properties)?;
+    let storage = storage.or(arguments.data.clone().map(Storage::Directory));
+    let default = Storage::Directory(DEFAULT_DATA.into());
+    Ok(settings_from(&file, environment(), given, storage, default, listen)?)
+}
+
+/// Merges the same sources for another node than a broker in this process.
+pub fn read_properties(config: Option<&Path>, properties: &[String]) -> Result<Properties, Failure> {
+    let (file, given) = sources(config, properties).map_err(Failure::local)?;
+    Properties::read(&file, &environment().collect(), given).map_err(Failure::usage)
+}
+
+/// The text of the file, and the pairs of `-X`.
+fn sources(config: Option<&Path>, properties: &[String]) -> anyhow::Result<(String, Vec<(String, String)>)> {
+    let file = match config {
         Some(path) => text::read_file(path, FILE_BYTES_MAX)
             .with_context(|| format!("cannot read {}", path.display()))?,
         None => String::new(),
     };
-    if let Some(path) = &arguments.config {
+    if let Some(path) = config {
         check_mode_of_properties(path, &file);
     }
     let mut given = Vec::new();
-    for property in &arguments.properties {
+    for property in properties {
         let Some((key, value)) = property.split_once('=') else {
             // What follows the key may be a secret.
             let key = property.split([' ', ':']).next().unwrap_or_default();
@@ -147,7 +174,5 @@ pub fn read_settings(
         };
         given.push((key.trim().to_owned(), value.trim().to_owned()));
     }
-    let storage = storage.or(arguments.data.clone().map(Storage::Directory));
-    let default = Storage::Directory(DEFAULT_DATA.into());
-    Ok(settings_from(&file, environment(), given, storage, default, listen)?)
+    Ok((file, given))
 }

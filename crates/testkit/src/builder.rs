@@ -32,7 +32,7 @@ type Settings = BTreeMap<String, String>;
 #[derive(Clone)]
 #[must_use]
 pub struct Builder {
-    seed: Seed,
+    pub(crate) seed: Seed,
     storage: Storage,
     listen: Option<String>,
     release: Option<String>,
@@ -163,7 +163,7 @@ impl Builder {
         )
     }
 
-    fn settings(&self) -> Result<Settings, Error> {
+    pub(crate) fn settings(&self) -> Result<Settings, Error> {
         let mut settings = self.seed.settings.clone();
         // A paused coordinator's syncs are held back, and a journal would make them everybody's.
         settings.insert("fencepost.journal.bytes".to_owned(), "0".to_owned());

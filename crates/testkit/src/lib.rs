@@ -38,6 +38,8 @@ pub mod fuzzing;
 mod local_client;
 mod log;
 mod releases;
+#[doc(hidden)]
+pub mod remote;
 mod seed;
 mod supervisor;
 mod time;

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use fencepost_client::protocol::Request;
 use fencepost_client::protocol::messages::{
     AlterUserScramCredentialsRequest, CreateAclsRequest, CreateTopicsRequest, ProduceRequest,
     UpdateFeaturesRequest, alter_user_scram_credentials_request, create_acls_request, create_topics_request,
     update_features_request,
 };
 use fencepost_client::requests::{Identity, produce_code};
-use fencepost_client::types::{ErrorCode, LeaderEpoch, Offset, TopicPartition};
+use fencepost_client::types::{ErrorCode, LeaderEpoch, Millis, Offset, TopicPartition};
 use fencepost_records::BatchBuilder;
 use fencepost_security::acl::{Acl, CLUSTER, Operation, ResourceType};
 use fencepost_security::sasl::ScramHash;
@@ -21,6 +22,38 @@ use crate::local_client::{LocalClient, TIMEOUT_MS};
 const SCRAM_ITERATIONS: i32 = 4_096;
 /// The upgrade type of UpdateFeatures that allows both directions.
 const SAFE_DOWNGRADE: i8 = 2;
+
+/// How a seed reaches the broker in this process, or a cluster.
+pub(crate) trait SeedClient {
+    /// Of new topics; -1 for the default.
+    const REPLICATION_FACTOR: i16;
+
+    fn now(&self) -> Millis;
+
+    fn call<R: Request<Response: Send> + Sync>(
+        &self,
+        version: i16,
+        request: &R,
+    ) -> Result<R::Response, Error>;
+
+    fn produce(&self, partition: &TopicPartition, request: &ProduceRequest) -> Result<ErrorCode, Error>;
+}
+
+impl SeedClient for LocalClient<'_> {
+    const REPLICATION_FACTOR: i16 = 1;
+
+    fn now(&self) -> Millis {
+        LocalClient::now(self)
+    }
+
+    fn call<R: Request>(&self, version: i16, request: &R) -> Result<R::Response, Error> {
+        LocalClient::call(self, version, request)
+    }
+
+    fn produce(&self, _: &TopicPartition, request: &ProduceRequest) -> Result<ErrorCode, Error> {
+        Ok(produce_code(&self.call(9, request)?))
+    }
+}
 
 /// The content of a seed file. It has no `Debug`, because it holds passwords.
 #[derive(Clone, Default, Deserialize)]
@@ -72,7 +105,7 @@ impl Seed {
     }
 
     /// Creates what is missing. A topic that exists is left as it is.
-    pub(crate) fn apply(&self, client: &LocalClient<'_>) -> Result<(), Error> {
+    pub(crate) fn apply(&self, client: &impl SeedClient) -> Result<(), Error> {
         if let Some(level) = self.transaction_version {
             set_transaction_version(client, level)?;
         }
@@ -97,12 +130,12 @@ impl Topic {
     }
 
     /// Creates the topic and writes its records.
-    pub(crate) fn create(&self, client: &LocalClient<'_>) -> Result<(), Error> {
+    pub(crate) fn create<C: SeedClient>(&self, client: &C) -> Result<(), Error> {
         let config = |(name, value)| create_topics_request::Configs { name, value: Some(value) };
         let topics = vec![create_topics_request::Topics {
             name: self.name.clone(),
             num_partitions: self.partitions.unwrap_or(-1),
-            replication_factor: 1,
+            replication_factor: C::REPLICATION_FACTOR,
             assignments: Vec::new(),
             configs: self.config.clone().into_iter().map(config).collect(),
         }];
@@ -117,7 +150,7 @@ impl Topic {
 
     fn write(
         &self,
-        client: &LocalClient<'_>,
+        client: &impl SeedClient,
         Record { partition, key, value }: &Record,
     ) -> Result<(), Error> {
         let mut batch = BatchBuilder::new(Offset(0), LeaderEpoch::NONE);
@@ -131,12 +164,12 @@ impl Topic {
         let batches = [(TopicPartition::new(self.name.as_str(), *partition), batch)];
         let request =
             ProduceRequest { transactional_id: None, ..Identity::new("").produce(&batches, TIMEOUT_MS) };
-        let code = produce_code(&client.call(9, &request)?).code();
+        let code = client.produce(&batches[0].0, &request)?.code();
         Error::check(&format!("write to {}/{partition}", self.name), code, None)
     }
 }
 
-fn set_transaction_version(client: &LocalClient<'_>, level: u8) -> Result<(), Error> {
+fn set_transaction_version(client: &impl SeedClient, level: u8) -> Result<(), Error> {
     let feature_updates = vec![update_features_request::FeatureUpdates {
         feature: "transaction.version".to_owned(),
         max_version_level: level.into(),
@@ -148,7 +181,7 @@ fn set_transaction_version(client: &LocalClient<'_>, level: u8) -> Result<(), Er
 }
 
 fn set_credential(
-    client: &LocalClient<'_>,
+    client: &impl SeedClient,
     hash: ScramHash,
     name: &str,
     password: &str,
@@ -167,7 +200,7 @@ fn set_credential(
     response.results.into_iter().try_for_each(|row| Error::check(&action, row.error_code, row.error_message))
 }
 
-fn create_acls(client: &LocalClient<'_>, rule: &str) -> Result<(), Error> {
+fn create_acls(client: &impl SeedClient, rule: &str) -> Result<(), Error> {
     let creations = parse_acls(rule).ok_or_else(|| {
         Error::Invalid(format!(
             "the ACL {rule:?} is not USER:OPERATIONS:TYPE:NAME, such as alice:read,write:topic:orders"

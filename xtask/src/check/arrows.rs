@@ -62,7 +62,10 @@ const ALLOWED: &[(&str, &[&str])] = &[
         "fencepost-testkit",
         &["config", "security", "records", "storage", "engine", "broker", "server", "client", "inspect"],
     ),
-    ("fencepost", &["config", "input", "server", "client", "inspect", "console", "cli", "testkit"]),
+    (
+        "fencepost",
+        &["config", "input", "storage", "broker", "server", "client", "inspect", "console", "cli", "testkit"],
+    ),
     ("fencepost-codegen", &["layout"]),
     ("xtask", &["codegen"]),
 ];

@@ -8,5 +8,6 @@ pub(crate) mod repair;
 mod standalone;
 mod start;
 mod stop;
+pub(crate) mod stopped_node;
 mod unmet;
 mod wiring;

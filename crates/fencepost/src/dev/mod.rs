@@ -1,9 +1,10 @@
 //! `fencepost dev`: the testkit's broker as a process, for development and for tests in any language (operator §7).
 
+mod cluster;
 mod routes;
 
 use std::fs::File;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -13,10 +14,15 @@ use fencepost_input::text;
 use fencepost_input::{BrokerInput, environment};
 use fencepost_inspect::shape::Envelope;
 use fencepost_server::{LogFormat, ServerError, Traces, start_logging};
-use fencepost_testkit::{Builder, Error, TestBroker};
+use fencepost_testkit::{Builder, Error, TestBroker, remote};
+use tokio::runtime::{Handle, Runtime};
 use tokio::task::spawn_blocking;
 
+use crate::address::joined;
+use crate::controller::java::KafkaSource;
 use crate::lifecycle::{self, SignalAction, Signals};
+use crate::properties::Properties;
+use cluster::{Launcher, Layout, LocalCluster, reachable};
 
 const DEFAULT_PORT: u16 = 9092;
 const DEFAULT_ADMIN_PORT: u16 = 9644;
@@ -26,12 +32,15 @@ const FIRST_PRODUCER_IDS: u128 = 10_000_000;
 const HELP: &str = "`fencepost dev --help` has examples";
 /// How long a clean shutdown may take. An exit without one is as safe as a crash.
 const STOP_MAX: Duration = Duration::from_millis(850);
+/// A local cluster's controller has little to do, and starts sooner with these.
+const JVM_OPTIONS: (&str, &str) =
+    ("KAFKA_JVM_PERFORMANCE_OPTS", "-XX:+ExitOnOutOfMemoryError -XX:TieredStopAtLevel=1 -XX:-UsePerfData");
 
 fencepost_inspect::view! {
     struct Ready {
         /// The value for `bootstrap.servers`.
         bootstrap: String,
-        /// Its port.
+        /// Its port, or that of the first broker.
         port: u16,
         /// The URL of the console, the probes and the fault API.
         admin: Option<String>,
@@ -43,6 +52,9 @@ fencepost_inspect::view! {
 /// Command-line arguments.
 #[derive(Args)]
 pub struct Dev {
+    /// The number of brokers. Several are a cluster on consecutive ports, and need Java 17.
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=9))]
+    nodes: u16,
     /// The Kafka port; 0 picks a free one [default: 9092].
     #[arg(long, short = 'p')]
     port: Option<u16>,
@@ -85,6 +97,8 @@ pub struct Dev {
     /// The format of log lines: text, logfmt or json.
     #[arg(long, env = "FENCEPOST_LOG_FORMAT", default_value = "text", value_name = "FORMAT")]
     log_format: LogFormat,
+    #[command(flatten)]
+    source: KafkaSource,
 }
 
 impl Program for Dev {
@@ -92,6 +106,7 @@ impl Program for Dev {
         Spec::new("dev", "Run a broker for development and tests, in memory and with fault points")
             .examples(&[
                 ("Run a throwaway broker with a topic", "dev --topic orders:6"),
+                ("Run a cluster whose brokers `fencepost fault` can kill", "dev --nodes 3"),
                 ("Start one from a test", "dev --port 0 --exit-with-stdin -o json"),
                 (
                     "Try an application's rights",
@@ -104,7 +119,10 @@ impl Program for Dev {
     fn run(self, session: &Session) -> Result<(), Failure> {
         let _logging = start_logging(self.log_format);
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        let result = runtime.block_on(self.serve(session));
+        let result = match self.nodes {
+            1 => runtime.block_on(self.serve(session)),
+            _ => self.run_cluster(session, &runtime),
+        };
         runtime.shutdown_background();
         result
     }
@@ -112,11 +130,16 @@ impl Program for Dev {
 
 impl Dev {
     async fn serve(&self, session: &Session) -> Result<(), Failure> {
+        if let Some(data) = self.data.as_ref().filter(|data| cluster::is_of_cluster(data)) {
+            return Err(
+                Failure::usage(format!("{} has the data of a cluster", data.display())).hint("add --nodes")
+            );
+        }
         let options = self.options().map_err(|failure| failure.hint(HELP))?;
         let traces = Traces::with_settings(&|key| options.get(key));
         let options = options.tracer(traces.as_ref().map(Traces::tracer));
-        let (builder, signals) = (self.listeners(options), Signals::listen()?);
-        let mut end = std::pin::pin!(self.end(signals));
+        let (builder, mut signals) = (self.listeners(options), Signals::listen()?);
+        let mut end = std::pin::pin!(self.end(&mut signals));
         let starting = builder
             .clone()
             .capture(None)
@@ -141,6 +164,91 @@ impl Dev {
             Err(_) => tracing::warn!("exiting without a clean shutdown; the next start will run recovery"),
         }
         Ok(())
+    }
+
+    fn run_cluster(&self, session: &Session, runtime: &Runtime) -> Result<(), Failure> {
+        let (builder, common) = self.cluster_options().map_err(|failure| failure.hint(HELP))?;
+        // Here the user sees the progress of a download, and what Java lacks.
+        self.source.find(session)?;
+        let first = SocketAddr::new(self.host, self.port.unwrap_or(DEFAULT_PORT));
+        let layout = Layout::new(common, remote::has_users(&builder), first, self.nodes)?;
+        let mut variables = self.source.variables();
+        variables.push(("FENCEPOST_LOG_FORMAT", format!("{:?}", self.log_format).to_lowercase().into()));
+        if std::env::var_os(JVM_OPTIONS.0).is_none() {
+            variables.push((JVM_OPTIONS.0, JVM_OPTIONS.1.into()));
+        }
+        let launcher = Launcher { executable: std::env::current_exe()?, variables };
+        runtime.block_on(async {
+            let mut signals = Signals::listen()?;
+            let cluster = LocalCluster::prepare(layout, self.data.as_deref(), launcher)?;
+            tokio::select! {
+                failed = self.serve_cluster(session, builder, &cluster) => return failed,
+                () = self.end(&mut signals) => {}
+            }
+            if self.data.is_some() {
+                tracing::info!("stopping; a second signal kills the nodes");
+                tokio::select! {
+                    () = cluster.stop() => {}
+                    _ = signals.next() => {}
+                }
+            }
+            Ok(())
+        })
+    }
+
+    /// The options, and the settings that all nodes share.
+    fn cluster_options(&self) -> Result<(Builder, Properties), Failure> {
+        if self.as_version.is_some() {
+            return Err(Failure::usage(
+                "--as-version does not work with --nodes: brokers need each other's newer APIs",
+            ));
+        }
+        let builder = self.options()?;
+        if let Some(key) = Layout::OWN_KEYS.iter().find(|key| builder.get(key).is_some()) {
+            return Err(Failure::usage(format!(
+                "{key} cannot be set with --nodes, which chooses it for each node"
+            )));
+        }
+        let mut common: Properties = remote::settings(&builder).map_err(failure)?.into_iter().collect();
+        // Every broker is then a coordinator.
+        for key in ["offsets.topic.num.partitions", "transaction.state.log.num.partitions"] {
+            common.set(key, builder.get(key).map_or(self.nodes.to_string(), str::to_owned));
+        }
+        if self.data.is_some() {
+            common.set_default("fencepost.durability", "fsync");
+        }
+        Ok((builder, common))
+    }
+
+    /// Returns only an error.
+    async fn serve_cluster(
+        &self,
+        session: &Session,
+        builder: Builder,
+        cluster: &LocalCluster,
+    ) -> Result<(), Failure> {
+        let admin_port = self.admin_port.unwrap_or(if self.port.is_some() { 0 } else { DEFAULT_ADMIN_PORT });
+        let socket = cluster::admin_socket((self.host, admin_port).into()).await?;
+        tracing::info!("starting a controller and {} brokers", self.nodes);
+        tracing::info!("data and logs: {}", cluster.path().display());
+        cluster.start().await?;
+        let (has_users, client) = (remote::has_users(&builder), cluster.layout.super_user()?);
+        let seeded = spawn_blocking(move || remote::seed(&builder, client, Handle::current()));
+        seeded.await.map_err(Failure::local)?.map_err(failure)?;
+        cluster.settle().await?;
+        if self.data.is_none() {
+            tracing::warn!("nothing survives; --data DIR keeps the data");
+        }
+        let (brokers, admin) = (cluster.layout.bootstrap(), socket.local_addr()?);
+        warn_if_exposed(admin);
+        let ready = Ready {
+            bootstrap: joined(&brokers),
+            port: brokers[0].port(),
+            admin: Some(format!("http://{}", reachable(admin))),
+            in_memory: self.data.is_none(),
+        };
+        ready.say(session)?;
+        cluster.serve(socket, has_users).await
     }
 
     fn options(&self) -> Result<Builder, Failure> {
@@ -199,9 +307,7 @@ impl Dev {
                 tracing::warn!("keeping the data in {}, fast and unsafe: no fsync", data.display())
             }
         }
-        if let Some(address) = broker.admin_address().filter(|address| !address.ip().is_loopback()) {
-            tracing::warn!(%address, "any client that reaches the admin listener can inject faults, without a login");
-        }
+        broker.admin_address().into_iter().for_each(warn_if_exposed);
         let scheme = builder
             .get(ADMIN_LISTENER)
             .and_then(|url| url.split_once("://"))
@@ -212,20 +318,11 @@ impl Dev {
             admin: broker.admin_address().map(|address| format!("{scheme}://{}", reachable(address))),
             in_memory: self.data.is_none(),
         };
-        lifecycle::say(match session.format() {
-            Format::Table | Format::Wide => {
-                format!("fencepost ready {} {}", ready.bootstrap, ready.admin.unwrap_or_default())
-            }
-            Format::Json => serde_json::to_string(&Envelope::new("dev", &ready)).map_err(Failure::local)?,
-            Format::Ndjson | Format::Yaml | Format::Csv => {
-                return session.print(&ready).and_then(|()| session.flush());
-            }
-        });
-        Ok(())
+        ready.say(session)
     }
 
     /// Resolves when the broker is to stop. SIGHUP means here that the terminal is gone.
-    async fn end(&self, mut signals: Signals) {
+    async fn end(&self, signals: &mut Signals) {
         let signalled =
             async { while !matches!(signals.next().await, SignalAction::End(_) | SignalAction::Reload) {} };
         let closed =
@@ -237,14 +334,30 @@ impl Dev {
     }
 }
 
+impl Ready {
+    fn say(self, session: &Session) -> Result<(), Failure> {
+        lifecycle::say(match session.format() {
+            Format::Table | Format::Wide => {
+                format!("fencepost ready {} {}", self.bootstrap, self.admin.unwrap_or_default())
+            }
+            Format::Json => serde_json::to_string(&Envelope::new("dev", &self)).map_err(Failure::local)?,
+            Format::Ndjson | Format::Yaml | Format::Csv => {
+                return session.print(&self).and_then(|()| session.flush());
+            }
+        });
+        Ok(())
+    }
+}
+
+fn warn_if_exposed(address: SocketAddr) {
+    if !address.ip().is_loopback() {
+        tracing::warn!(%address, "any client that reaches the admin listener can inject faults, without a login");
+    }
+}
+
 fn topic(text: &str) -> Result<(String, i32), std::num::ParseIntError> {
     let (name, partitions) = text.split_once(':').unwrap_or((text, "-1"));
     Ok((name.to_owned(), partitions.parse()?))
-}
-
-/// An address at which this machine reaches a socket.
-fn reachable(bound: SocketAddr) -> SocketAddr {
-    if bound.ip().is_unspecified() { (Ipv4Addr::LOCALHOST, bound.port()).into() } else { bound }
 }
 
 fn failure(error: Error) -> Failure {

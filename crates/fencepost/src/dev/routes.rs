@@ -6,13 +6,13 @@ use std::time::UNIX_EPOCH;
 
 use axum::extract::{Query, Request};
 use axum::http::StatusCode;
-use axum::response::{IntoResponse, Response};
+use axum::http::request::Parts;
 use axum::routing::any;
 use axum::{Json, Router};
 use fencepost_cli::{DevState, Hung, parse};
 use fencepost_inspect::shape::Envelope;
 use fencepost_testkit::{Control, Error, Fault, HangingTransaction, Partition};
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::sync::Mutex;
 
 /// The longest query string, which bounds what a fault keeps.
@@ -20,26 +20,35 @@ const QUERY_BYTES_MAX: usize = 1_024;
 const CALLS: &str = "the calls are GET or DELETE faults, POST or DELETE faults/NAME, POST hang?partition=TOPIC/N, \
                      POST advance?by=DURATION and POST advertise?address=HOST:PORT[&listener=NAME]";
 
+/// A response with an error message.
+pub(super) type Refusal = (StatusCode, Json<Value>);
+
 pub(super) fn router(control: Control) -> Router {
     let control = Arc::new(Mutex::new(control));
     Router::new().route("/v1/dev/{*call}", any(move |request| handle(control, request)))
 }
 
-async fn handle(control: Arc<Mutex<Control>>, request: Request) -> Response {
+/// The head and the parameters of a call.
+pub(super) async fn read(request: Request) -> Result<(Parts, BTreeMap<String, String>), Refusal> {
     let (head, body) = request.into_parts();
     // A browser adds Origin to every POST and DELETE, also after DNS rebinding, and a page cannot prevent that.
     if head.headers.contains_key("origin") {
-        return refuse(StatusCode::FORBIDDEN, "the fault API cannot be called from a web page");
+        return Err(refuse(StatusCode::FORBIDDEN, "the fault API cannot be called from a web page"));
     }
     let is_short = head.uri.query().unwrap_or_default().len() <= QUERY_BYTES_MAX;
     let (true, Ok(Query(query)), Ok(_)) =
         (is_short, Query::try_from_uri(&head.uri), axum::body::to_bytes(body, 0).await)
     else {
-        return refuse(
+        return Err(refuse(
             StatusCode::BAD_REQUEST,
             "parameters go in a query string of up to 1 KiB, and the body is empty",
-        );
+        ));
     };
+    Ok((head, query))
+}
+
+async fn handle(control: Arc<Mutex<Control>>, request: Request) -> Result<Json<Value>, Refusal> {
+    let (head, query) = read(request).await?;
     // One call at a time has a thread, even if its client has left.
     let control = control.lock_owned().await;
     let called = tokio::task::spawn_blocking(move || {
@@ -47,11 +56,11 @@ async fn handle(control: Arc<Mutex<Control>>, request: Request) -> Response {
         Ok(Json(json!(Envelope::new(command, &state(&control, hung)))))
     });
     match called.await.unwrap_or(Err(Error::NotRunning)) {
-        Ok(state) => state.into_response(),
+        Ok(state) => Ok(state),
         Err(error @ (Error::Invalid(_) | Error::Refused { .. })) => {
-            refuse(StatusCode::BAD_REQUEST, &error.to_string())
+            Err(refuse(StatusCode::BAD_REQUEST, &error.to_string()))
         }
-        Err(error) => refuse(StatusCode::SERVICE_UNAVAILABLE, &error.to_string()),
+        Err(error) => Err(refuse(StatusCode::SERVICE_UNAVAILABLE, &error.to_string())),
     }
 }
 
@@ -79,6 +88,11 @@ fn call(
             let Partition { topic, index } = partition.parse()?;
             return Ok(("fault hang", Some(control.hang_partition(&topic, index)?)));
         }
+        (_, ["nodes" | "kill" | "stop" | "restart"], _) => {
+            return Err(Error::Invalid(
+                "this is a single broker; `fencepost dev --nodes 3` has nodes to kill".into(),
+            ));
+        }
         _ => return Err(Error::Invalid(CALLS.to_owned())),
     };
     done.map(|()| (command, None))
@@ -100,6 +114,6 @@ fn state(control: &Control, hung: Option<HangingTransaction>) -> DevState {
     }
 }
 
-fn refuse(status: StatusCode, message: &str) -> Response {
-    (status, Json(json!({ "error": message }))).into_response()
+pub(super) fn refuse(status: StatusCode, message: &str) -> Refusal {
+    (status, Json(json!({ "error": message })))
 }
