@@ -26,7 +26,7 @@ metadata:
   name: fencepost
 spec:
   serviceName: fencepost
-  # A second replica would be an unrelated broker. A cluster needs controllers: see `fencepost help cluster`.
+  # A second replica would be an unrelated broker. kubernetes.cluster.yaml has a cluster.
   replicas: 1
   selector:
     matchLabels:
