@@ -1,4 +1,4 @@
-"""Directories that pass between Fencepost and Apache Kafka, and the steps from one node to a cluster in docs/cluster.md."""
+"""Directories that pass between Fencepost and Apache Kafka, and the way from one node to a cluster with Kafka's tools."""
 import shutil
 import subprocess
 
