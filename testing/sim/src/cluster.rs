@@ -1,6 +1,7 @@
 //! The world around three brokers: the kit's [`Cluster`] with random timing, faults, and checks after every step.
 
 mod faults;
+mod hung_disks;
 mod stalls;
 mod watch;
 
@@ -20,6 +21,7 @@ use fencepost_types::{LeaderEpoch, TopicPartition, Uuid};
 use crate::describe::body_of;
 use crate::trace::{Summary, Trace};
 pub(crate) use faults::disturb;
+pub(crate) use hung_disks::hang_disks;
 pub(crate) use stalls::{delay_loads, pause_brokers};
 use watch::Watch;
 

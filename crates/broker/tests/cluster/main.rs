@@ -11,6 +11,7 @@ mod forwarding;
 mod full_disk;
 mod hanging;
 mod healing;
+mod hung_disk;
 mod lag;
 mod leader;
 mod lifecycle;

@@ -7,6 +7,7 @@ pub(crate) mod handles;
 #[cfg(target_os = "linux")]
 mod identity;
 mod page_cache;
+pub(crate) mod watch;
 
 use std::any::Any;
 use std::fs::{self, File, OpenOptions};

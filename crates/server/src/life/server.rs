@@ -22,6 +22,7 @@ use crate::connection::load::{HELD_BYTES_MAX, Held};
 use crate::disk::directories::open_disks;
 use crate::disk::file_modes::check_mode;
 use crate::disk::handles::HandleLimits;
+use crate::disk::watch::{DiskWatch, Watcher};
 use crate::error::ServerError;
 use crate::harness::Harness;
 use crate::listeners::{Acceptor, InProcess, ListenerSet, bind_all};
@@ -63,6 +64,7 @@ pub struct Server {
     telling: JoinHandle<()>,
     /// The tasks that refresh the keys of OAUTHBEARER. They end with the server.
     _jwks: JoinSet<()>,
+    _disk_watcher: Option<Watcher>,
 }
 
 impl Server {
@@ -96,7 +98,8 @@ impl Server {
         let meters = is_metered.then(|| Meters::new(options.tracer));
         let edge = Arc::new(RealEdge::new(health.clone(), hooks.clone(), meters.clone())?);
         let statics = settings.broker.statics.clone();
-        let broker = load(settings, disk, Arc::clone(&listeners), Arc::clone(&edge), clock.clone()).await?;
+        let (broker, disk_watch) =
+            load(settings, disk, Arc::clone(&listeners), Arc::clone(&edge), clock.clone()).await?;
         health.begin(Step::LoginKeys);
         // A clean stop spares the next start a recovery.
         let jwks =
@@ -104,6 +107,8 @@ impl Server {
         let is_joining = broker.state() != BrokerState::Running;
         health.begin(if is_joining { Step::Registration } else { Step::Listeners });
         let threads = Threads::start(&broker, &edge, &clock)?;
+        let disk_watcher =
+            disk_watch.map(|it| it.start(Arc::downgrade(&broker), clock.clone())).transpose()?;
         hooks.iter().for_each(|hooks| hooks.loaded(&broker));
         let sockets = Member { broker: &broker, edge: &edge, clock: &clock }.listen(bound).await?;
         let (stopping, stop) = watch::channel(false);
@@ -137,6 +142,7 @@ impl Server {
             shutdown_timeout: Duration::from_millis(config.shutdown_timeout_ms as u64),
             telling: tell_dropped(),
             _jwks: jwks,
+            _disk_watcher: disk_watcher,
         };
         server.serve_http(server.admin_address().and(options.admin_routes).map(|routes| routes(&server)));
         health.run(&server.broker, &server.clock, Duration::from_millis(config.liveness_stall_ms as u64));
@@ -269,10 +275,11 @@ async fn load(
     listeners: Arc<ListenerSet>,
     edge: Arc<RealEdge>,
     clock: Clock,
-) -> Result<Arc<Broker>, ServerError> {
+) -> Result<(Arc<Broker>, Option<DiskWatch>), ServerError> {
     let loading = tokio::task::spawn_blocking(move || {
         edge.health.begin(Step::Metadata);
-        let disk = disk.map_or_else(|| open_disks(&settings, false), |disk| Ok(disk.into()))?;
+        let mut disk = disk.map_or_else(|| open_disks(&settings, false), |disk| Ok(disk.into()))?;
+        let watch = DiskWatch::attach(&mut disk, &settings.broker.log_dir_path, &settings.broker.statics);
         let markers = |leaders| match &edge.hooks {
             None => leaders,
             Some(hooks) => hooks.markers(leaders),
@@ -290,7 +297,7 @@ async fn load(
         // The markers of decided transactions wait for these syncs.
         edge.health.begin(Step::Transactions);
         while broker.sync_next(|| clock.now()) {}
-        Ok(broker)
+        Ok((broker, watch))
     });
     loading.await.map_err(std::io::Error::from)?
 }

@@ -168,6 +168,11 @@ impl Membership {
         self.update(cx, |state| state.is_record_due = true);
     }
 
+    /// See [`Lifecycle::set_stalled`].
+    pub(crate) fn disks_watched(self: &Arc<Self>, cx: &mut Cx, is_hung: bool) {
+        self.update(cx, |state| state.lifecycle.set_stalled(is_hung));
+    }
+
     /// Leaves the cluster by [`Lifecycle::shut_down`] or [`Lifecycle::fail`].
     pub(crate) fn leave(self: &Arc<Self>, cx: &mut Cx, how: fn(&mut Lifecycle, Nanos)) {
         let now = cx.now.mono;
