@@ -86,7 +86,8 @@ impl Broker {
 
     /// Takes the paths of the directories whose disks hang. While one of them is online, a broker in a cluster asks to be fenced.
     /// This also sends a heartbeat that is due, and waits for no disk, so the edge calls it regularly from a thread of its own.
-    pub fn report_hung_directories(&self, now: Now, paths: &[&str]) {
+    /// Returns whether one is online.
+    pub fn report_hung_directories(&self, now: Now, paths: &[&str]) -> bool {
         let is_hung = self
             .node
             .replicas
@@ -94,6 +95,7 @@ impl Broker {
             .iter()
             .any(|it| it.is_online() && paths.contains(&it.path.as_str()));
         self.kernel.enter(now, |cx| self.membership.disks_watched(cx, is_hung));
+        is_hung
     }
 
     /// Reports that a connection is closed, so that its Fetch stops waiting.

@@ -12,6 +12,7 @@
 //! At shutdown no further requests are read, and those already accepted are answered ([`farewell`]).
 
 pub(crate) mod answers;
+pub(crate) mod cutoff;
 pub(crate) mod farewell;
 mod frame_buffers;
 mod incoming;
@@ -65,6 +66,7 @@ pub(crate) struct Service {
     /// The memory held by all connections.
     pub(crate) held: Arc<Held>,
     pub(crate) stop: Stop,
+    pub(crate) cutoff: Arc<cutoff::Cutoff>,
 }
 
 impl Service {
@@ -106,6 +108,7 @@ pub(crate) async fn serve(
     (mut reading, writing): (Reading, Writing),
     last_request: &AtomicU64,
 ) {
+    service.cutoff.add_connection(&writing.socket);
     let load = Arc::new(Load::new(&service.held, connection.peer));
     let patience = Patience::new(service.idle, service.stop.clone(), Arc::clone(&load));
     let outbox = Discarded(Outbox::new(load, Shortcut::to(&writing)));

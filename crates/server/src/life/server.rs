@@ -107,8 +107,10 @@ impl Server {
         let is_joining = broker.state() != BrokerState::Running;
         health.begin(if is_joining { Step::Registration } else { Step::Listeners });
         let threads = Threads::start(&broker, &edge, &clock)?;
-        let disk_watcher =
-            disk_watch.map(|it| it.start(Arc::downgrade(&broker), clock.clone())).transpose()?;
+        let cutoff = Arc::default();
+        let disk_watcher = disk_watch
+            .map(|it| it.start(Arc::downgrade(&broker), Arc::clone(&cutoff), clock.clone()))
+            .transpose()?;
         hooks.iter().for_each(|hooks| hooks.loaded(&broker));
         let sockets = Member { broker: &broker, edge: &edge, clock: &clock }.listen(bound).await?;
         let (stopping, stop) = watch::channel(false);
@@ -122,6 +124,7 @@ impl Server {
             idle: Duration::from_millis(broker.connection_idle_ms_max() as u64),
             held: Arc::clone(&held),
             stop: Stop::new(stop),
+            cutoff,
         };
         let acceptor = Acceptor::new(service, Arc::clone(&listeners), sockets, limits.connections_max);
         let accepting = acceptor.spawn();

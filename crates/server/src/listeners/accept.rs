@@ -51,7 +51,7 @@ pub(crate) struct Acceptor {
 }
 
 struct Socket {
-    socket: TcpListener,
+    socket: Arc<TcpListener>,
     listener: Arc<OpenListener>,
     rate: Rate,
     paused_until: Instant,
@@ -74,14 +74,14 @@ impl Acceptor {
         handles: usize,
     ) -> Self {
         let socket = |(socket, listener)| Socket {
-            socket,
+            socket: service.cutoff.add_listener(socket),
             listener,
             rate: Rate::default(),
             paused_until: Instant::now(),
         };
         Self {
-            service,
             sockets: sockets.into_iter().zip(listeners.all.iter().cloned()).map(socket).collect(),
+            service,
             listeners,
             capacity: handles.min(CONNECTIONS_MAX),
             tasks: JoinSet::new(),

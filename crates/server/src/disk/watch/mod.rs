@@ -20,6 +20,7 @@ use fencepost_storage::Disk;
 use fencepost_types::BrokerId;
 
 use crate::clock::Clock;
+use crate::connection::cutoff::Cutoff;
 use calls::OldestCall;
 use verdict::{Sight, Verdict};
 
@@ -61,8 +62,13 @@ impl DiskWatch {
         Some(Self(watched))
     }
 
-    /// Reports each look to `broker`.
-    pub(crate) fn start(mut self, broker: Weak<Broker>, clock: Clock) -> std::io::Result<Watcher> {
+    /// Reports each look to `broker`, and turns its clients away while it hands over.
+    pub(crate) fn start(
+        mut self,
+        broker: Weak<Broker>,
+        cutoff: Arc<Cutoff>,
+        clock: Clock,
+    ) -> std::io::Result<Watcher> {
         let (running, ended) = mpsc::channel();
         thread::Builder::new().name("disk-watch".to_owned()).spawn(move || {
             while ended.recv_timeout(Duration::from_millis(LOOK_INTERVAL_MS))
@@ -70,7 +76,7 @@ impl DiskWatch {
                 && let Some(broker) = broker.upgrade()
             {
                 let _steady = clock.steady();
-                broker.report_hung_directories(clock.now(), &self.look());
+                cutoff.set(broker.report_hung_directories(clock.now(), &self.look()));
             }
         })?;
         Ok(Watcher { _running: running })

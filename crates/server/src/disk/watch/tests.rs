@@ -49,10 +49,10 @@ fn a_call_that_does_not_return_is_a_hang_until_it_does() {
     calls.count(|| {
         probe_calls.count(|| assert_eq!((looks_until(&["/data"]), looks_until(&[])), (Some(4), None)))
     });
-    assert_eq!(looks_until(&[]), Some(3));
+    assert_eq!(looks_until(&[]), Some(4));
     // The probes succeed this time, and it is a relapse.
     calls.count(|| assert_eq!((looks_until(&["/data"]), looks_until(&[])), (Some(24), None)));
-    assert_eq!(looks_until(&[]), Some(7));
+    assert_eq!(looks_until(&[]), Some(8));
 }
 
 #[test]

@@ -27,12 +27,20 @@ pub(super) struct Verdict {
     /// While it hangs: the prompt probes so far.
     prompt_probes: Option<u64>,
     probes_needed: u64,
+    /// Whether the running probe has seen the disk hang, and so does not count.
+    is_probe_late: bool,
     sound_for: u64,
 }
 
 impl Verdict {
     pub(super) fn new(timeout: u64) -> Self {
-        Self { timeout, prompt_probes: None, probes_needed: PROBES_MIN, sound_for: u64::MAX }
+        Self {
+            timeout,
+            prompt_probes: None,
+            probes_needed: PROBES_MIN,
+            is_probe_late: false,
+            sound_for: u64::MAX,
+        }
     }
 
     /// Returns whether the disk should be probed.
@@ -43,12 +51,15 @@ impl Verdict {
                 let is_relapse = self.sound_for < RELAPSE_TIMEOUTS * self.timeout;
                 self.probes_needed =
                     if is_relapse { PROBES_MAX.min(2 * self.probes_needed) } else { PROBES_MIN };
-                (self.prompt_probes, self.sound_for) = (Some(0), 0);
+                (self.prompt_probes, self.is_probe_late, self.sound_for) = (Some(0), true, 0);
             }
             None => self.sound_for = self.sound_for.saturating_add(1),
-            Some(_) if is_beyond(self.timeout.div_ceil(2)) => self.prompt_probes = Some(0),
+            Some(_) if is_beyond(self.timeout.div_ceil(2)) => {
+                (self.prompt_probes, self.is_probe_late) = (Some(0), true)
+            }
             Some(probes) => {
-                let probes = probes + u64::from(sight.has_probe_ended);
+                let is_prompt = sight.has_probe_ended && !std::mem::take(&mut self.is_probe_late);
+                let probes = probes + u64::from(is_prompt);
                 self.prompt_probes = (probes < self.probes_needed).then_some(probes);
             }
         }
