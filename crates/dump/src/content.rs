@@ -208,6 +208,7 @@ mod tests {
                 coordinator(Owner::Transactions, Bytes::from_static(b"\0\0\0\x01x"), Some(value.into()));
             let Ok((_, Some(value))) = decoded else { panic!("{content:?} is not decoded") };
             assert_eq!(value.get("data").unwrap().get("lastProducerEpoch"), shown);
+            assert!(!Content::Decoded(value).text_in_kafka().contains("lastProducerEpoch"));
         }
     }
 }

@@ -368,6 +368,21 @@ pub enum Content {
 }
 
 impl Content {
+    /// [`Self::text`] without the field that Kafka 4.4 does not know.
+    pub(crate) fn text_in_kafka(&self) -> Cow<'_, str> {
+        const NEWER: &str = "lastProducerEpoch";
+        if let Self::Decoded(json) = self
+            && json.get("data").is_some_and(|data| data.get(NEWER).is_some())
+        {
+            let mut json = json.clone();
+            if let Some(Json::Object(fields)) = json.get_mut("data") {
+                fields.retain(|(name, _)| *name != NEWER);
+            }
+            return json.to_string().into();
+        }
+        self.text()
+    }
+
     /// The content as text. Invalid UTF-8 is replaced.
     pub fn text(&self) -> Cow<'_, str> {
         match self {

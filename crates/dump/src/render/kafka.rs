@@ -127,7 +127,7 @@ impl<'a> KafkaText<'a> {
             prefix = " ";
         }
         if let Some(value) = &record.value {
-            write!(self.out, "{prefix}payload: {}", value.text())?;
+            write!(self.out, "{prefix}payload: {}", value.text_in_kafka())?;
         }
         self.out.write_char('\n')
     }
