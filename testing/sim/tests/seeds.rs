@@ -61,6 +61,14 @@ fn no_replica_leads_without_its_tail() {
     }
 }
 
+/// Tellers look at a partition right after some of their commits, and the history checker finds nothing missing.
+#[test]
+fn commits_on_three_brokers_are_visible() {
+    let committed: u64 =
+        (0..SEEDS).map(|seed| Scenario::ClusterBank.run(seed, Trace::new(false)).committed).sum();
+    assert!(committed > 0);
+}
+
 /// Every saved seed can be read.
 #[test]
 fn saved_seeds_can_be_read() {

@@ -195,6 +195,8 @@ impl Producer {
         if let Some(partition) =
             self.written.take().filter(|_| outcome == Outcome::Confirmed && self.txns % 3 == 1)
         {
+            // In a history, equal times are concurrent.
+            self.stage.handle.sleep(1).await;
             self.stage.ends(&self.name, client, &partition).await;
         }
         Some(answer.code)
