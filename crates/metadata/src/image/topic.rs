@@ -94,11 +94,6 @@ impl Partition {
         self.eligible_leader_replicas.iter().copied().filter(|id| self.replicas.contains(id))
     }
 
-    /// Whether `broker` is one of the [`Self::eligible_leaders`].
-    pub fn is_eligible_leader(&self, broker: BrokerId) -> bool {
-        self.eligible_leaders().any(|id| id == broker)
-    }
-
     /// Whether a reassignment is going on.
     pub fn is_reassigning(&self) -> bool {
         !self.adding_replicas.is_empty() || !self.removing_replicas.is_empty()
