@@ -53,7 +53,8 @@ class Trial(Application):
         (lab.folder / 'librdkafka.json').write_text(json.dumps({
             'security.protocol': 'SSL', 'ssl.ca.location': str(cluster.ca), 'socket.timeout.ms': timeout_ms,
             'socket.connection.setup.timeout.ms': timeout_ms, 'topic.metadata.refresh.interval.ms': timeout_ms, 'reconnect.backoff.max.ms': 1000,
-            **AGAINST_STALLS}))
+            # While every broker is fenced the metadata lists none, and librdkafka forgets them all.
+            'metadata.recovery.strategy': 'rebootstrap', **AGAINST_STALLS}))
         self.prober = Prober(cluster, lab.folder)
         lab.defer(self.prober.close)
         super().__init__(lab, {GROUP: 'librdkafka', 'java-copiers': 'java'}, cluster.brokers, self.find_leader)
