@@ -143,6 +143,8 @@ impl Shape<'_> {
     ) -> Result<Properties, Failure> {
         let is_new = *address != self.brokers[0];
         own.retain(|key| !is_new || !NOT_INHERITED.contains(&key));
+        // The operator goes from host to host, and there is no quorum before the last controller runs.
+        own.set_default("initial.broker.registration.timeout.ms", 600_000);
         own.set("process.roles", "broker");
         own.set("node.id", id);
         let suffix = if is_new { format!("-broker-{id}") } else { String::new() };
