@@ -19,6 +19,8 @@ INTERNAL_PORT = 9093
 METRICS_PORT = 9094
 # A machine that is cut off gives no error, so a raw client must give up by itself.
 REQUEST_S = 10
+# Each request that times out costs a controller another TLS handshake. With shorter limits it does little else on a busy machine.
+PATIENT = ('broker.session.timeout.ms=9000', 'broker.heartbeat.interval.ms=2000', 'controller.quorum.request.timeout.ms=5000')
 
 
 class Machine(Member):
@@ -67,7 +69,7 @@ class Machines(Cluster):
         tls = ['listener.security.protocol.map=CONTROLLER:SSL,SSL:SSL,INTERNAL:SSL', *self.trust,
                'ssl.keystore.type=PEM', f'ssl.keystore.location={lab.folder}/node.pem',
                'listener.name.controller.ssl.client.auth=required', 'listener.name.internal.ssl.client.auth=required']
-        super().__init__(lab.release(), lab.executable, lab.folder / 'cluster', [*BRISK, *REPLICATED, *tls, *settings])
+        super().__init__(lab.release(), lab.executable, lab.folder / 'cluster', [*BRISK, *PATIENT, *REPLICATED, *tls, *settings])
         lab.clusters.append(self)
         debian('iproute2', pathlib.Path('/sbin/ip'))
         self.disks = {name: Disk(lab, kind, FREE_BYTES, f'disk-{name}') for name, kind in FILE_SYSTEMS.items()}

@@ -29,7 +29,7 @@ SECONDS = 1800
 CHORES = ('log.retention.check.interval.ms=1000', 'log.segment.delete.delay.ms=1000', 'log.cleaner.backoff.ms=5000', 'log.roll.ms=30000')
 SEGMENT_MS = {INPUT: 60_000, OUTPUT: 60_000, PROBED: 60_000, EXPIRING: 5000, COMPACTED: 10_000}
 # Longer than a broker's session, so that some faults outlast it.
-HOLD_MAX_S = 10
+HOLD_MAX_S = 12
 KEPT = list(itertools.product((INPUT, OUTPUT, PROBED), PARTITIONS))
 
 
