@@ -201,7 +201,7 @@ fn delete_stale_offsets(cx: &mut Cx, cell: Arc<GroupCell>, ask: TopicsDeleted) {
         }
         Err(error) => {
             let partition = &cell.replica.name;
-            tracing::warn!(%partition, code = %error.code(), "offsets of a deleted topic stay in the log");
+            tracing::warn!(%partition, code = %error.code(), "the search for stale offsets has failed");
         }
     });
 }
