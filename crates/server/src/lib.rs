@@ -34,6 +34,7 @@ mod admin_http;
 mod clock;
 mod configuration;
 mod connection;
+mod cutoff;
 mod disk;
 mod error;
 mod harness;

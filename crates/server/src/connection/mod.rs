@@ -12,7 +12,6 @@
 //! At shutdown no further requests are read, and those already accepted are answered ([`farewell`]).
 
 pub(crate) mod answers;
-pub(crate) mod cutoff;
 pub(crate) mod farewell;
 mod frame_buffers;
 mod incoming;
@@ -37,6 +36,7 @@ use fencepost_types::Now;
 use tokio::time::{Instant, Sleep, sleep, timeout};
 
 use crate::clock::Clock;
+use crate::cutoff::Cutoff;
 use crate::harness::Hooks;
 use crate::monitoring::meters::{Meters, Timing};
 use crate::threads::network_threads::handling;
@@ -66,7 +66,7 @@ pub(crate) struct Service {
     /// The memory held by all connections.
     pub(crate) held: Arc<Held>,
     pub(crate) stop: Stop,
-    pub(crate) cutoff: Arc<cutoff::Cutoff>,
+    pub(crate) cutoff: Arc<Cutoff>,
 }
 
 impl Service {

@@ -20,7 +20,7 @@ use fencepost_storage::Disk;
 use fencepost_types::BrokerId;
 
 use crate::clock::Clock;
-use crate::connection::cutoff::Cutoff;
+use crate::cutoff::Cutoff;
 use calls::OldestCall;
 use verdict::{Sight, Verdict};
 
