@@ -132,6 +132,8 @@ pub struct FileIdentity {
     pub inode: String,
     /// Survives a reboot, and differs once the file has been overwritten.
     pub changed: String,
+    /// Whether its last change was not a write, as when a restore sets its time back.
+    pub is_touched: bool,
     /// Differs on another machine, and after a reboot.
     pub boot: Option<String>,
     /// Within one boot, differs whenever unsynced writes may have been dropped.

@@ -46,7 +46,7 @@ impl LogDir {
     }
 
     /// What tells this directory from a copy. A copy has other inodes, unless it was written over the files in place, and
-    /// that changes `meta.properties`. `None` without [`Self::start_log_ends`], by this process or the previous one.
+    /// that changes `meta.properties` or sets times back. `None` without [`Self::start_log_ends`], by this process or the previous one.
     pub fn identity(&self) -> Option<FileIdentity> {
         let changed = self.disk.identity(META_PROPERTIES)?.changed;
         Some(FileIdentity { changed, ..self.disk.identity(LOG_ENDS_FILE)? })

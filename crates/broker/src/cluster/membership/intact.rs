@@ -53,6 +53,7 @@ pub(super) struct Registered {
     pub(super) has_same_directories: bool,
     pub(super) has_same_listeners: bool,
     pub(super) is_in_controlled_shutdown: bool,
+    pub(super) has_lost_replica: bool,
 }
 
 /// The claim of an intact broker.
@@ -123,7 +124,12 @@ pub(super) fn judge(evidence: &Evidence, registered: Registered) -> Result<Intac
     // Kafka and older releases neither write records nor remove them.
     if let Some(epoch) = clean_epoch.filter(|epoch| newest.map_or(!expects_records, |it| it.epoch < *epoch)) {
         let intact = Intact { previous_epoch: epoch, proof: Proof::CleanShutdown, successor: None };
-        return if epoch < registered.process.epoch { Err(Doubt::Outdated) } else { Ok(intact) };
+        // The file does not say which of the processes that shared its epoch has written it.
+        return if (epoch, 0) < (registered.process.epoch, registered.process.restarts) {
+            Err(Doubt::Outdated)
+        } else {
+            Ok(intact)
+        };
     }
     if !is_enabled && clean_epoch.is_none() {
         return Err(Doubt::Disabled);
@@ -140,7 +146,8 @@ pub(super) fn judge(evidence: &Evidence, registered: Registered) -> Result<Intac
     };
     // A copy with this process's clean-shutdown file was made after its last write.
     let is_clean = clean_epoch == Some(process.epoch);
-    let is_original = all(|then, now| then.inode == now.inode && then.changed == now.changed);
+    let is_original =
+        all(|then, now| then.inode == now.inode && then.changed == now.changed && !now.is_touched);
     let is_same_boot = all(|then, now| then.boot.is_some() && then.boot == now.boot);
     let proof = if is_clean {
         Proof::CleanShutdown
@@ -159,7 +166,10 @@ pub(super) fn judge(evidence: &Evidence, registered: Registered) -> Result<Intac
     let is_alone = is_original && is_same_boot;
     // A resumed registration would keep the flag, and a late request could bring the old listeners back.
     let is_usable = !registered.is_in_controlled_shutdown && registered.has_same_listeners;
-    let restarts = process.restarts.checked_add(1).filter(|_| is_enabled && is_alone && is_usable);
+    // A resumed registration vouches for every replica. One that is being copied again would cost the others their eligibility.
+    let is_whole = is_clean || !registered.has_lost_replica;
+    let restarts =
+        process.restarts.checked_add(1).filter(|_| is_enabled && is_alone && is_usable && is_whole);
     let successor = restarts.map(|restarts| Process { restarts, ..process });
     Ok(Intact { previous_epoch: process.epoch, proof, successor })
 }

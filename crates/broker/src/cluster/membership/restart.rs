@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use fencepost_engine::Cx;
 use fencepost_metadata::Image;
-use fencepost_metadata::image::{Broker, BrokerEpoch};
+use fencepost_metadata::image::{Broker, BrokerEpoch, LOST};
 use fencepost_metadata::lifecycle::BrokerState;
 use fencepost_storage::StorageError;
 
@@ -38,7 +38,7 @@ impl Membership {
     pub(super) fn follow_registration(&self, state: &mut State, image: &Arc<Image>) {
         let (evidence, own) = (state.evidence.take(), image.broker(self.requests.cluster.node_id));
         let Some(own) = own else { return };
-        match evidence.map(|evidence| judge(&evidence, self.registered(own))) {
+        match evidence.map(|evidence| judge(&evidence, self.registered(image, own))) {
             Some(Ok(intact)) => {
                 tracing::info!(
                     "this broker is intact, unless recovery finds otherwise: {}",
@@ -86,13 +86,17 @@ impl Membership {
         records::write(cx, &self.requests.replicas, process, self.syncs, true)
     }
 
-    fn registered(&self, own: &Broker) -> Registered {
+    fn registered(&self, image: &Image, own: &Broker) -> Registered {
         let restarts = incarnation::restarts(own);
         Registered {
             process: Process { epoch: own.epoch, incarnation_id: own.incarnation_id, restarts },
             has_same_directories: is_same_set(&own.directories, &self.requests.replicas.online_directories()),
             has_same_listeners: is_same_set(&own.endpoints, &self.requests.cluster.listeners.endpoints()),
             is_in_controlled_shutdown: own.in_controlled_shutdown,
+            has_lost_replica: image
+                .topics()
+                .iter()
+                .any(|topic| topic.partitions.iter().any(|(_, it)| it.directory(own.id) == Some(LOST))),
         }
     }
 }

@@ -28,6 +28,7 @@ impl Case {
                 has_same_directories: true,
                 has_same_listeners: true,
                 is_in_controlled_shutdown: false,
+                has_lost_replica: false,
             },
         }
     }
@@ -51,7 +52,8 @@ fn only_a_proof_makes_a_broker_intact() {
     let delete_record: Change = |it| it.evidence.directories[1] = None;
     let never_recorded: Change =
         |it| (it.evidence.expects_records, it.evidence.directories) = (false, vec![None]);
-    let kafka_ran: Change = |it| it.registered.process.epoch = BrokerEpoch(9);
+    let kafka_ran: Change =
+        |it| it.registered.process = Process { epoch: BrokerEpoch(9), restarts: 0, ..PROCESS };
     let older_snapshot: Change = |it| it.second().0.process.restarts = 1;
     let disable: Change = |it| it.evidence.is_enabled = false;
     let table: &[(&[Change], Result<(Proof, bool), Doubt>)] = &[
@@ -65,6 +67,8 @@ fn only_a_proof_makes_a_broker_intact() {
         (&[fsync, reboot], Ok((Synced, WAITS))),
         (&[fsync, copy], Err(Copied)),
         (&[fsync, overwrite], Err(Copied)),
+        (&[|it| it.second().1.is_touched = true], Err(Copied)),
+        (&[|it| it.registered.has_lost_replica = true], Ok((SamePageCache, WAITS))),
         (&[fsync, delete_record], Err(NoRecord)),
         (&[fsync, kafka_ran], Err(Outdated)),
         (&[fsync, older_snapshot], Err(Outdated)),
@@ -78,7 +82,8 @@ fn only_a_proof_makes_a_broker_intact() {
         (&[clean, reboot], Ok((CleanShutdown, WAITS))),
         (&[clean, copy], Ok((CleanShutdown, WAITS))),
         (&[clean, disable], Ok((CleanShutdown, WAITS))),
-        (&[clean, never_recorded], Ok((CleanShutdown, WAITS))),
+        (&[clean, never_recorded], Err(Outdated)),
+        (&[clean, never_recorded, |it| it.registered.process.restarts = 0], Ok((CleanShutdown, WAITS))),
         (&[clean, never_recorded, kafka_ran], Err(Outdated)),
         (&[clean, older_snapshot], Err(Outdated)),
         (&[clean, delete_record], Err(NoRecord)),
