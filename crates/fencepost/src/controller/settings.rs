@@ -151,6 +151,13 @@ fn quorum(properties: &Properties, id: Option<BrokerId>) -> Result<(Vec<Address>
             own = all.last().cloned();
         }
     }
+    for entry in properties.list(BOOTSTRAP_SERVERS) {
+        if !all.contains(&reachable(entry)?) {
+            return Err(format!(
+                "{VOTERS} lacks the controller {entry}; remove that key, or each founds its own quorum"
+            ));
+        }
+    }
     Ok((all, Some(own.ok_or_else(|| format!("node.id must be one of the ids in {VOTERS}"))?)))
 }
 
@@ -197,6 +204,7 @@ pub(super) mod tests {
             ("listeners=SSL://a:1".to_owned(), LISTENER_NAMES),
             (format!("{BOOTSTRAP_SERVERS}=a:9093"), "is not among"),
             (format!("{VOTERS}=1@a:1 node.id=2"), "node.id"),
+            (format!("{VOTERS}=1@a:1 node.id=1 {BOOTSTRAP_SERVERS}=a:1,b:1"), "lacks the controller b:1"),
             ("ssl.keystore.location=a.pem".to_owned(), map),
             ("security.protocol=SSL".to_owned(), map),
             ("sasl.mechanism.controller.protocol=PLAIN".to_owned(), map),
