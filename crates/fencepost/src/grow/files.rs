@@ -5,7 +5,9 @@ use std::path::Path;
 
 use fencepost_cli::Failure;
 use fencepost_config::keys::listener_key;
-use fencepost_config::{CLUSTER_ID, ListenerAddress, SecurityProtocol, StaticConfig, key_of_variable};
+use fencepost_config::{
+    CLUSTER_ID, ConfigValues, ListenerAddress, SecurityProtocol, StaticConfig, key_of_variable,
+};
 use fencepost_server::ServerSettings;
 use fencepost_storage::MetaProperties;
 
@@ -169,6 +171,15 @@ impl Shape<'_> {
         let on_port = listeners.iter().find(|it| it.port == self.brokers[0].port);
         let named = listeners.iter().find(|it| it.name == node.inter_broker_listener());
         let internal = on_port.or(named).unwrap_or(&listeners[0]);
+        if let Some(named) =
+            named.filter(|it| *it != internal && it.security_protocol != SecurityProtocol::Plaintext)
+        {
+            let why = format!(
+                "the settings ask for {} between brokers, but --brokers has the port of {}",
+                named.name, internal.name
+            );
+            return Err(Failure::usage(why).hint(format!("give --brokers the port {}", named.port)));
+        }
         let of = |it: &ListenerAddress| Address { host: it.host.clone(), port: it.port };
         let is_exposed = of(internal).is_loopback() && !address.is_loopback();
         if is_exposed
@@ -289,6 +300,17 @@ pub fn warnings(members: &[Member]) -> BTreeSet<String> {
     warnings
 }
 
+/// The keys about who may log in that were set on the node at run time, and that a new broker's `file` does not match. Such
+/// values stay with the node's id.
+pub fn unmatched_logins<'a>(dynamic: &'a ConfigValues, file: &Properties) -> Vec<&'a str> {
+    let is_of_logins =
+        |key: &str| ["ssl.", "sasl."].iter().any(|it| key.contains(it)) && !key.contains("ssl.key");
+    let unmatched = dynamic
+        .iter()
+        .filter(|(key, value)| is_of_logins(key) && file.get(key).unwrap_or_default() != value.trim());
+    unmatched.map(|(key, _)| key.as_str()).collect()
+}
+
 fn is_secured(node: &StaticConfig) -> bool {
     let mut listeners = node.broker_listeners().into_iter().flatten();
     listeners.any(|it| it.security_protocol != SecurityProtocol::Plaintext)
@@ -343,6 +365,17 @@ mod tests {
         assert_eq!(values("fencepost.durability"), ["", "fsync", "fsync", "fsync"]);
     }
 
+    /// Each host has a key store of its own.
+    #[test]
+    fn a_new_broker_needs_the_logins_that_were_set_at_run_time() {
+        let auth = "listener.name.a.ssl.client.auth";
+        let dynamic =
+            [(auth, "required"), ("listener.name.a.ssl.keystore.location", "a"), ("max.connections", "9")];
+        let dynamic: ConfigValues = dynamic.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
+        assert_eq!(unmatched_logins(&dynamic, &Properties::from_iter([(auth, "none")])), [auth]);
+        assert!(unmatched_logins(&dynamic, &Properties::from_iter([(auth, "required")])).is_empty());
+    }
+
     /// All of these are found while the node still runs.
     #[test]
     fn a_cluster_that_could_not_work_is_refused() {
@@ -356,6 +389,7 @@ mod tests {
             (&secured.replace(":SSL", ":PLAINTEXT"), "a:1,b:1,c:1", "would be open"),
             (secured, "a:1,b:1,c:1", BROKER_MECHANISM),
             (secured, "a:2,b:2,c:2", "would leave loopback"),
+            (&format!("{secured}\n{INTER_BROKER}=A"), "a:2,b:2,c:2", "ask for A between brokers"),
         ] {
             let message = members(file, brokers).err().expect(expected).to_string();
             assert!(message.contains(expected), "{message}");

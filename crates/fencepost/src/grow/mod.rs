@@ -15,6 +15,7 @@ use fencepost_cli::Replicate;
 use fencepost_cli::prelude::*;
 use fencepost_client::protocol::messages::{DescribeQuorumRequest, describe_quorum_request};
 use fencepost_client::{Cluster, ErrorKind, Target};
+use fencepost_config::{ConfigResource, ResourceType};
 use fencepost_input::text::{self, FILE_BYTES_MAX};
 use fencepost_server::{ServerSettings, Storage, open_disk};
 use fencepost_storage::{DiskErrorKind, MetaProperties, StorageError};
@@ -146,6 +147,7 @@ impl Grow {
             };
             return Ok(Some(Progress::after(1, advice, Vec::new())));
         };
+        self.check_logins(&image, meta, members)?;
         if handover::save(&self.out, &image)? {
             session.warn(
                 "the node has run since its metadata was last saved; if controllers or new brokers were started from \
@@ -158,6 +160,24 @@ impl Grow {
             meta.node_id
         );
         Ok(Some(Progress::after(2, advice, members.iter().map(|it| self.start(it, true)).collect())))
+    }
+
+    /// A new broker gets all data, so it must not let in more clients than the node does.
+    fn check_logins(&self, image: &Image, meta: &MetaProperties, members: &[Member]) -> Result<(), Failure> {
+        let node = ConfigResource::new(ResourceType::BROKER, meta.node_id.0.to_string());
+        let Some(dynamic) = image.configs().get(&node) else { return Ok(()) };
+        for member in members.iter().filter(|it| it.is_broker && it.id != meta.node_id.0) {
+            let keys = files::unmatched_logins(dynamic, &self.as_edited(member)?).join(", ");
+            if !keys.is_empty() {
+                let why = format!(
+                    "{} lacks what was set on the node at run time: {keys}",
+                    self.file_of(member).display()
+                );
+                return Err(Failure::usage(why)
+                    .hint("give each new broker's file the same values, and repeat this command"));
+            }
+        }
+        Ok(())
     }
 
     /// The steps after the node has joined. `None` after a dry run.

@@ -305,8 +305,8 @@ impl State {
         }
         if let Some(lost) = self.standalone.take().and_then(|standalone| lost_since(&standalone, image)) {
             return Err(format!(
-                "this directory was a standalone node's, and the controllers do not know {lost}; start them from a \
-                 current copy of its __cluster_metadata-0"
+                "this directory was a standalone node's, and the controllers do not know {lost}; start them from its \
+                 current metadata, as `fencepost cluster grow` does"
             ));
         }
         if self.image.offset() < Offset(0) {
