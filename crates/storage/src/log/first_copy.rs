@@ -9,12 +9,12 @@
 use fencepost_types::{LeaderEpoch, Now, Offset};
 
 use super::Log;
-use crate::disk::{read_text, remove_if_there};
+use crate::disk::{DiskResult, read_text, remove_if_there};
 use crate::error::StorageError;
 use crate::fetched::{FetchedBatches, entries};
 
 /// Kafka ignores it.
-const FIRST_COPY_FILE: &str = "fencepost.first-copy";
+pub(super) const FIRST_COPY_FILE: &str = "fencepost.first-copy";
 
 /// What the file says.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -53,6 +53,14 @@ impl Log {
                 read_text(&*self.disk, &self.path(FIRST_COPY_FILE))?.map_or(FirstCopy::Absent, began);
         }
         Ok([current, FirstCopy::Absent].contains(&self.first_copy) || is_dense(fetched, self.log_end_offset))
+    }
+
+    /// The content of the file, for a copy of this log in another directory.
+    pub(super) fn first_copy_text(&self) -> DiskResult<Option<String>> {
+        match self.first_copy {
+            FirstCopy::Absent => Ok(None),
+            FirstCopy::Unread | FirstCopy::BeganIn(_) => read_text(&*self.disk, &self.path(FIRST_COPY_FILE)),
+        }
     }
 
     /// Ends a first copy that has reached the leader's `high_watermark`. After a failure, the next response tries again.

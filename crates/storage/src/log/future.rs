@@ -9,6 +9,7 @@ use bytes::Bytes;
 use fencepost_types::{LeaderEpoch, Now, Offset, TopicPartition};
 
 use super::Log;
+use super::first_copy::FIRST_COPY_FILE;
 use crate::disk::Disk;
 use crate::error::{FollowError, StorageError};
 use crate::fetched::FetchedBatches;
@@ -133,6 +134,10 @@ impl FutureLog {
         source.commit_journal().map_err(|error| self.unreadable(&error))?;
         self.copy_state(source);
         self.log.write_epochs()?;
+        if let Some(text) = source.first_copy_text().map_err(|error| self.unreadable(&error))? {
+            self.log.replace_file(FIRST_COPY_FILE, text.as_bytes())?;
+        }
+        self.log.first_copy = source.first_copy;
         self.sync()
     }
 

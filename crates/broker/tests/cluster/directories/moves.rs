@@ -30,6 +30,18 @@ fn begin_slow_move(world: &Rc<World>) {
     assert_eq!(places(&world.client(), "t"), ["/a", "/b lags 3"]);
 }
 
+/// Without the file, a new replica would not start over under a leader that has cleaned further.
+#[test]
+fn a_first_copy_stays_one_in_its_new_directory() {
+    let (world, disks) = node(&[]);
+    append(&world, "t", plain_batch(world.now().wall, &["a"]));
+    disks[1].put("t-0/fencepost.first-copy", b"3");
+    assert_eq!(alter(&world.client(), "t", "/b"), ErrorCode::None);
+    world.advance_ms(1_000);
+    world.settle();
+    assert_eq!(disks[2].content("t-0/fencepost.first-copy"), b"3");
+}
+
 /// Each disk dies at each of its calls during a move under load, and the power fails then or after more writes. No acknowledged
 /// record is lost, no deleted one returns, and a producer whose batches were all deleted is still known.
 #[test]
