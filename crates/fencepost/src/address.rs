@@ -13,7 +13,7 @@ pub struct Address {
 }
 
 impl Address {
-    /// Whether it stands for all interfaces, so that nobody can connect to it.
+    /// Whether the host means all interfaces. A server can bind such an address, but must not advertise it.
     pub fn is_wildcard(&self) -> bool {
         self.host.is_empty() || self.host.parse().is_ok_and(|ip: IpAddr| ip.is_unspecified())
     }

@@ -14,7 +14,7 @@ use crate::random;
 
 /// Holds the cluster's id. It is written while the folder is locked.
 const CLUSTER_ID: &str = "dev-cluster.id";
-/// Marks a folder that may be removed once nobody has its lock.
+/// Marks a folder that may be removed when no process holds its lock.
 const THROWAWAY: &str = "throwaway";
 const TEMPORARY_PREFIX: &str = "fencepost-dev-";
 

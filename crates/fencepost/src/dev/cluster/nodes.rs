@@ -109,7 +109,7 @@ impl Nodes {
         self.kill(&stopping());
     }
 
-    /// Notices exits while nobody asks. Never returns.
+    /// Polls the child processes, so that an exit is noticed between requests too. Never returns.
     pub async fn watch(&self) {
         loop {
             self.all.lock().iter_mut().for_each(Node::poll);
