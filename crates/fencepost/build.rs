@@ -1,4 +1,4 @@
-//! Has the linker put the functions of the request path side by side (decision 86).
+//! Has the linker put the functions of the request path side by side (docs/design/engine.md).
 
 use std::io::{self, Write};
 use std::path::Path;

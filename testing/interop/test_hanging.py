@@ -1,4 +1,4 @@
-"""Makes the twelve kinds of hanging transaction of docs/internals/hanging.md with raw requests, and times their detection.
+"""Makes the twelve kinds of hanging transaction of docs/design/hanging.md with raw requests, and times their detection.
 
 Fencepost runs in heal mode. It gets `--rounds` hanging transactions, at least one of each kind, among ten times as many healthy ones on
 the same partitions. The time runs from sending the last request of a kind until its event is in the broker's log.

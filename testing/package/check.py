@@ -28,7 +28,7 @@ sys.path.insert(0, str(REPOSITORY / 'testing/bench'))
 
 from first_commit import commit  # noqa: E402
 
-# Compressed, as it is pulled. The executable alone is larger, because it is built for speed (decision 59).
+# Compressed, as it is pulled. The executable alone is larger, because it is built for speed (docs/design/engine.md).
 IMAGE_BYTES_MAX = 20_000_000
 # systemd rates a unit from 0 (locked down) to 100.
 EXPOSURE_MAX = 20

@@ -45,7 +45,7 @@ pub fn run() -> Result<Summary> {
 }
 
 /// Writes `dist/fencepost` below the build directory, unless it is current. `fencepost.debug` beside it is the same
-/// executable with its line tables (decision 59).
+/// executable with its line tables (docs/design/engine.md).
 fn strip(built: &Path) -> Result<PathBuf> {
     let _stripping = workspace::lock("strip")?;
     let directory = workspace::target_dir().join("dist");

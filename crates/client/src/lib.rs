@@ -1,4 +1,4 @@
-//! An async client of any Kafka-compatible cluster, for the operator's tools and the tests (decision 53). Unlike the
+//! An async client of any Kafka-compatible cluster, for the operator's tools and the tests (docs/design/operator.md). Unlike the
 //! usual client libraries, it sends any request at any version and lets the caller choose the transaction version.
 //!
 //! ```text

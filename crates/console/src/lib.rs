@@ -1,4 +1,4 @@
-//! The web console: the views of `fencepost-inspect` as HTML, SVG and JSON. Source: operator §8, decision 56.
+//! The web console: the views of `fencepost-inspect` as HTML, SVG and JSON. Source: operator §8.
 //!
 //! ```text
 //! the listener's thread            │ the console's thread

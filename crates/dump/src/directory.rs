@@ -88,7 +88,7 @@ impl Run<'_, '_> {
 
     /// Reports problems of the directory as a whole: missing files and leftover files.
     fn whole(&mut self, path: &str, files: &[&str]) -> Walked {
-        // The temporary file of an offset checkpoint is its checksummed copy, and stays (decision 40).
+        // The temporary file of an offset checkpoint is its checksummed copy, and stays (docs/design/storage.md).
         let is_removed = |live: &str| FileKind::of_name(live) != Some(FileKind::OffsetCheckpoint);
         let leftovers: Vec<&&str> =
             files.iter().filter(|name| leftover_of(name).is_some_and(is_removed)).collect();

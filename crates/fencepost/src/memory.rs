@@ -10,7 +10,7 @@ const MAPPED_BYTES_MIN: i32 = 256 << 10;
 /// By default glibc raises the mmap threshold to the size of the largest buffer freed so far, up to 32 MiB.
 /// Such buffers then come from per-thread arenas, which keep the memory. Other C libraries do not do this.
 ///
-/// Source: mallopt(3); decision 37.
+/// Source: mallopt(3); docs/design/engine.md.
 pub fn give_large_buffers_back() {
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
     #[allow(unsafe_code, reason = "the allocator's settings have no safe interface")]

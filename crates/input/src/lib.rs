@@ -1,4 +1,4 @@
-//! Reads text and settings in the forms in which users have them, for the broker and the command line (decision 74).
+//! Reads text and settings in the forms in which users have them, for the broker and the command line (docs/design/operator.md).
 //!
 //! ```text
 //! bytes ─► text ─► properties ─┬─► providers ─► JAAS file ─► BrokerInput ─► StaticConfig

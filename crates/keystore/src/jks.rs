@@ -1,4 +1,4 @@
-//! Java's JKS format (decision 75).
+//! Java's JKS format (docs/design/security.md).
 //!
 //! ```text
 //! FEEDFEED, version, count, entries…, SHA-1 of (password, a fixed phrase, all before)

@@ -47,7 +47,7 @@ impl Offer {
                         has TLSv1.2 with ECDHE and TLSv1.3, each with AES-GCM or ChaCha20"
                 .to_owned());
         }
-        #[expect(deprecated, reason = "ring has no post-quantum key exchange (decision 46)")]
+        #[expect(deprecated, reason = "ring has no post-quantum key exchange")]
         let provider = Arc::new(CryptoProvider { cipher_suites, ..ring::default_provider() });
         Ok(Self { versions, provider, unsupported })
     }

@@ -88,7 +88,7 @@ impl AbortedTxn {
 /// Reads the whole `.txnindex` file of the segment with `base_offset`.
 ///
 /// Differs from Kafka: a torn last entry is an error. Kafka loses that abort, so the aborted data reads as committed
-/// (storage-formats §10).
+/// (docs/design/storage.md).
 pub fn decode_aborted_index(bytes: &[u8], base_offset: Offset) -> Result<Vec<AbortedTxn>, AbortedIndexError> {
     let (whole, rest) = bytes.as_chunks::<ABORTED_TXN_BYTES>();
     if !rest.is_empty() {

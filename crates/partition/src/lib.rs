@@ -31,7 +31,7 @@
 //! - P9: no batch, snapshot or index entry makes this crate panic, and none allocates more than its own size.
 //!
 //! Source: Kafka ProducerStateManager, ProducerAppendInfo, ProducerStateEntry, TransactionIndex,
-//! VerificationStateEntry; KIP-98, KIP-360, KIP-664, KIP-890, KIP-1228. The rules are in `docs/spec/producer-state.md`.
+//! VerificationStateEntry; KIP-98, KIP-360, KIP-664, KIP-890, KIP-1228. The rules are in `docs/design/producer-state.md`.
 
 #![no_std]
 #![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm))]

@@ -1,5 +1,5 @@
 //! A checksummed copy of each offset checkpoint file. Kafka's format has no checksum, and a wrong digit in a log start offset
-//! would hide records (decision 40).
+//! would hide records (docs/design/storage.md).
 //!
 //! The copy is stored under the name of the checkpoint's temporary file. Fencepost and Kafka both replace a checkpoint by
 //! overwriting that file and renaming it, so a copy cannot outlive the checkpoint it describes. If an intact copy differs from

@@ -164,7 +164,7 @@ pub(crate) fn retired_dir(partition: &TopicPartition, unique: u128, suffix: &str
 mod tests {
     use super::*;
 
-    /// Names of files as in storage-formats §6, with the suffixes of storage-formats §10.
+    /// Names of files as in storage-formats §6.
     #[test]
     fn file_names() {
         let parsed = OffsetFile::parse("00000000000000000042.snapshot.deleted").unwrap();

@@ -319,7 +319,7 @@ impl LogDir {
         let journaled = self.journaled_point(partition, |point| point.topic_id == topic_id);
         let remembered = |checkpoint| self.offset(checkpoint, partition).unwrap_or(Offset(0));
         Recovery {
-            // The metadata log is always recovered from its recovery point (storage-formats §10).
+            // The metadata log is always recovered from its recovery point (docs/design/storage.md).
             clean: self.was_clean() && &*partition.topic != METADATA_TOPIC,
             recovery_point: journaled.unwrap_or(remembered(Checkpoint::RecoveryPoint)),
             log_start_offset: remembered(Checkpoint::LogStart),

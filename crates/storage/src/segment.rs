@@ -260,7 +260,7 @@ impl Segment {
     }
 
     /// Indexes a batch that is in the file, during both appends and rebuilds. An entry is added once more than
-    /// `interval_bytes` have been written since the last one, so the first batch never has one (storage-formats §9).
+    /// `interval_bytes` have been written since the last one, so the first batch never has one (docs/design/storage.md).
     pub(crate) fn index_batch(&mut self, batch: &PlacedBatch, interval_bytes: u64) {
         self.note_timestamp(&batch.header);
         self.first_timestamp.get_or_insert(batch.header.max_timestamp);

@@ -95,7 +95,7 @@ fn wanted_view(live: &Value) -> Value {
 }
 
 /// Every directory opens to the state that Kafka reported: after a clean shutdown, after a crash with full recovery,
-/// and without its snapshots (storage-formats §7.5, §10; producer-state §12).
+/// and without its snapshots (storage-formats §7.5; producer-state §12).
 /// Covers: golden/idempotent/codecs-0, golden/idempotent/appendtime-0, golden/idempotent/bytime-0
 /// Covers: golden/idempotent/plain-0, golden/idempotent/expired-0, golden/transactions/txns-0
 /// Covers: golden/transactions/txns-1, golden/transactions/compacted-0
@@ -159,7 +159,7 @@ fn a_clean_open_changes_nothing() {
     }
 }
 
-/// Recovery rebuilds the same indexes that Kafka wrote while appending (L1, storage-formats §9).
+/// Recovery rebuilds the same indexes that Kafka wrote while appending (L1, docs/design/storage.md).
 #[test]
 fn recovery_makes_kafkas_indexes() {
     let expected = expected();
@@ -220,7 +220,7 @@ fn validated(batch: &Batch) -> ValidatedBatch {
 }
 
 /// Appending what Kafka appended, with its settings and restarts, gives Kafka's directory, file for file and byte for
-/// byte: rolls by size and by time, all indexes, markers, snapshots, epochs (storage-formats §7, §9). The only extra
+/// byte: rolls by size and by time, all indexes, markers, snapshots, epochs (storage-formats §7). The only extra
 /// files are the `.window` files next to snapshots.
 /// Covers: golden/idempotent/codecs-0, golden/idempotent/appendtime-0, golden/idempotent/bytime-0
 /// Covers: golden/idempotent/plain-0, golden/idempotent/expired-0, golden/transactions/txns-0
@@ -536,7 +536,7 @@ fn last_batch(content: &[u8]) -> usize {
     content.len() - batches.last().unwrap().bytes().len()
 }
 
-/// A torn tail above the recovery point is truncated at the first incomplete batch (storage-formats §10, table).
+/// A torn tail above the recovery point is truncated at the first incomplete batch (docs/design/storage.md).
 /// Covers: unclean/as-killed, unclean/torn-batch, unclean/torn-header, unclean/zero-tail
 /// Covers: unclean/garbage-tail, unclean/preallocated
 #[test]
@@ -561,7 +561,7 @@ fn a_torn_tail_is_cut() {
     Damaged::new("preallocated-0").recovers_to(60, "a preallocated file");
 }
 
-/// Changed bytes above the recovery point are damage, whereas Kafka truncates them as a torn tail (decision 30).
+/// Changed bytes above the recovery point are damage, whereas Kafka truncates them as a torn tail (docs/design/storage.md).
 /// Covers: unclean/bad-crc, unclean/bad-crc-mid, unclean/bad-length
 #[test]
 fn altered_data_is_not_truncated() {
@@ -582,7 +582,7 @@ fn altered_data_is_not_truncated() {
     refused("00000000000000000037.log", &|log| log[65] ^= 1);
 }
 
-/// Truncating a segment also removes later segments and their snapshots (storage-formats §10).
+/// Truncating a segment also removes later segments and their snapshots (docs/design/storage.md).
 #[test]
 fn segments_after_a_cut_are_gone() {
     let damaged = Damaged::new("as-killed-0").with("00000000000000000037.log", |log| log[..70].fill(0));
@@ -596,7 +596,7 @@ fn segments_after_a_cut_are_gone() {
 }
 
 /// Recovery does not look for a flipped bit below the recovery point, and other data is unaffected
-/// (storage-formats §10).
+/// (docs/design/storage.md).
 /// Covers: unclean/bad-crc-old, damage/old-batch
 #[test]
 fn damage_below_the_recovery_point_is_left() {
@@ -619,7 +619,7 @@ fn a_flipped_format_number_is_repaired() {
     assert_eq!(content[last_batch(&content) + 16] as i8, MAGIC);
 }
 
-/// A duplicate of the last batch is kept, as in Kafka, and does not move the log end (storage-formats §10, table).
+/// A duplicate of the last batch is kept, as in Kafka, and does not move the log end (docs/design/storage.md).
 /// Covers: unclean/duplicate-tail
 #[test]
 fn a_repeated_batch_is_kept() {
@@ -631,7 +631,7 @@ fn a_repeated_batch_is_kept() {
 }
 
 /// Missing or wrong indexes are rebuilt, both above and below the recovery point. Where Kafka trusts them, it skips
-/// records or returns aborted ones (storage-formats trap 34, §10; L5).
+/// records or returns aborted ones (storage-formats trap 34; L5).
 /// Covers: storage-formats trap 34, unclean/no-indexes, unclean/no-old-index, unclean/odd-index
 /// Covers: unclean/garbage-index, unclean/shifted-index, unclean/no-txnindex, unclean/odd-txnindex
 /// Covers: unclean/low-txnindex, unclean/garbage-txnindex
@@ -658,7 +658,7 @@ fn wrong_indexes_are_made_anew() {
     }
 }
 
-/// If snapshots are missing or corrupt, state comes from older ones or from the log (storage-formats §7.5, §10).
+/// If snapshots are missing or corrupt, state comes from older ones or from the log (storage-formats §7.5).
 /// Covers: unclean/no-snapshots, unclean/bad-snapshot, unclean/short-snapshots
 #[test]
 fn snapshots_are_not_needed() {
@@ -675,7 +675,7 @@ fn snapshots_are_not_needed() {
 }
 
 /// Missing snapshots and a zeroed tail are recovered even after a clean shutdown. Kafka loses all producer state or
-/// fails to start (storage-formats trap 31, §10; producer-state §12).
+/// fails to start (storage-formats trap 31; producer-state §12).
 /// Covers: storage-formats trap 31, unclean/clean-marker-zero-tail, unclean/false-clean-marker
 #[test]
 fn a_false_clean_mark_does_no_harm() {
@@ -686,7 +686,7 @@ fn a_false_clean_mark_does_no_harm() {
     Damaged::new("preallocated-0").recovers_by(clean(), 60, "preallocated");
 }
 
-/// The epoch file is rebuilt from the whole log (storage-formats §10; Kafka rebuilds only the recovered part).
+/// The epoch file is rebuilt from the whole log (docs/design/storage.md; Kafka rebuilds only the recovered part).
 /// Covers: unclean/no-epochs
 #[test]
 fn lost_epochs_come_from_the_log() {
@@ -697,7 +697,7 @@ fn lost_epochs_come_from_the_log() {
 }
 
 /// Leftovers of deletion and cleaning are removed, and an interrupted replacement is completed
-/// (storage-formats trap 32, §10 rules 1 to 3).
+/// (storage-formats trap 32).
 /// Covers: storage-formats trap 32, unclean/leftovers, unclean/swap
 #[test]
 fn leftovers_are_settled() {

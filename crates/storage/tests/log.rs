@@ -151,7 +151,7 @@ fn another_topics_directory_is_refused() {
 }
 
 /// A segment is rolled before the batch that would make it too large, and a snapshot is written at the new base offset
-/// (storage-formats §9, §7.5).
+/// (storage-formats §7.5).
 #[test]
 fn segments_roll_by_size() {
     let mut kept = Kept::new(small_segments());
@@ -168,7 +168,7 @@ fn segments_roll_by_size() {
 }
 
 /// A time-based roll compares the batch's largest timestamp with the first batch's. Without timestamps it uses the
-/// segment's age (storage-formats §9).
+/// segment's age (docs/design/storage.md).
 #[test]
 fn segments_roll_by_time() {
     let config = LogConfig { segment_ms: 1_000, ..LogConfig::default() };
@@ -205,7 +205,7 @@ fn segments_roll_by_time() {
     assert_eq!(kept.bases(), [0, 1], "jitter takes something off");
 }
 
-/// A full index rolls the segment. `.timeindex` counts as full one entry early (storage-formats §7.3, §9).
+/// A full index rolls the segment. `.timeindex` counts as full one entry early (storage-formats §7.3).
 #[test]
 fn segments_roll_by_full_indexes() {
     let config = LogConfig { index_interval_bytes: 0, segment_index_bytes: 24, ..LogConfig::default() };
@@ -321,7 +321,7 @@ fn the_last_stable_offset_waits_for_the_marker() {
 }
 
 /// Time and size retention remove the oldest segments first, and stop at the first retained segment or the high
-/// watermark (storage-formats §11).
+/// watermark (docs/design/storage.md).
 #[test]
 fn retention_by_time_and_size() {
     let config = LogConfig { retention_ms: 1_000, ..small_segments() };
@@ -377,7 +377,7 @@ fn retention_of_everything_keeps_producers() {
     }
 }
 
-/// `compact` alone deletes only segments below the log start (storage-formats §11).
+/// `compact` alone deletes only segments below the log start (docs/design/storage.md).
 #[test]
 fn a_compacted_log_is_not_aged() {
     let config = LogConfig {
@@ -449,7 +449,7 @@ fn truncation_inside_a_batch() {
     );
 }
 
-/// Full truncation removes all producers, epochs and snapshots (storage-formats §11).
+/// Full truncation removes all producers, epochs and snapshots (docs/design/storage.md).
 #[test]
 fn truncation_of_everything() {
     let mut kept = Kept::new(small_segments());

@@ -149,7 +149,7 @@ fn logs_are_remembered() {
     assert!(found.iter().all(|found| found.topic_id == Some(ID)));
 }
 
-/// The metadata log is recovered from its recovery point even after a clean shutdown (storage-formats §10).
+/// The metadata log is recovered from its recovery point even after a clean shutdown (docs/design/storage.md).
 #[test]
 fn the_metadata_log_is_always_recovered() {
     let disk = MemoryDisk::new();

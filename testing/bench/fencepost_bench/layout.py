@@ -64,7 +64,7 @@ def main() -> None:
     if not any('fencepost_broker' in one for one in patterns):
         raise SystemExit('the executable needs its symbols, and the flags of .cargo/config.toml')
     if any('fencepost_testkit' in one for one in patterns):
-        raise SystemExit('code of the request path was compiled in the testkit, which is not optimized; see decision 59')
+        raise SystemExit('code of the request path was compiled in the testkit, which is not optimized; see docs/design/engine.md')
     LIST.write_text(HEADING + ''.join(f'{one}\n' for one in patterns))
     print(f'{len(patterns)} functions are in {LIST.relative_to(ROOT)}')
 

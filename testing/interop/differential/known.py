@@ -110,18 +110,18 @@ def negative_marker(case):
 
 
 KNOWN = (
-    Known('a commit that comes after the abort', 'docs/internals/transactions.md, KAFKA-20785', late_commit, parts=False),
-    Known('an end with epoch -1 where the epoch is 0', 'docs/internals/transactions.md, coordinator trap 28', end_without_epoch, parts=False),
-    Known('a retry of the end of an older successor', 'docs/internals/transactions.md', fenced_retry, parts=False),
+    Known('a commit that comes after the abort', 'docs/design/coordinator.md, KAFKA-20785', late_commit, parts=False),
+    Known('an end with epoch -1 where the epoch is 0', 'coordinator trap 28', end_without_epoch, parts=False),
+    Known('a retry of the end of an older successor', 'docs/design/coordinator.md', fenced_retry, parts=False),
     Known('a batch with a negative epoch', BETTER + 'idem-negative-epoch.json', negative_epoch, parts=True),
     Known('a transactional batch without a producer id', BETTER + 'idem-txn-without-producer-id.json', no_producer_id, parts=True),
     Known('the sequence that is waited for', BETTER + 'idem-txn-refused-sequence-then-right-one.json, idem-txn-late-retry-then-next.json',
           lowest_sequence, parts=True),
     Known('a batch again that was written before a restart', 'testing/conformance/scenarios/idempotence.py, idem-restart-older-duplicates',
           older_duplicate, parts=False),
-    Known('the legal retry at the last epoch', 'docs/internals/transactions.md, coordinator trap 10', exhausted, parts=True),
-    Known('the holder of a replaced producer id', 'docs/decisions/0011-a-replaced-producer-id-is-fenced.md', replaced, parts=False),
-    Known('the last epoch after a restart', 'docs/internals/transactions.md, coordinator trap 9', last_epoch, parts=True),
+    Known('the legal retry at the last epoch', 'coordinator trap 10', exhausted, parts=True),
+    Known('the holder of a replaced producer id', 'docs/design/coordinator.md', replaced, parts=False),
+    Known('the last epoch after a restart', 'coordinator trap 9', last_epoch, parts=True),
     Known('a marker with a negative producer id or epoch', BETTER + 'marker-negative-pid.json, marker-negative-epoch.json', negative_marker,
           parts=False),
 )

@@ -1,9 +1,9 @@
-"""The lists of passing tests, and their section in docs/internals/compatibility.md."""
+"""The lists of passing tests, and their section in docs/design/testing.md."""
 import fnmatch
 import pathlib
 
 HERE = pathlib.Path(__file__).resolve().parent
-PAGE = HERE.parents[2] / 'docs' / 'internals' / 'compatibility.md'
+PAGE = HERE.parents[2] / 'docs' / 'design' / 'testing.md'
 BEGIN, END = '<!-- suites: begin -->', '<!-- suites: end -->'
 CLUSTER = 'franz-go-cluster'
 

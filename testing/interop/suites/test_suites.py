@@ -3,7 +3,7 @@
 Fetches and builds the pinned sources, and runs each suite on a fresh broker, with the same settings for Fencepost and Kafka. A suite fails
 if a test listed in SUITE.PROGRAM.txt does not pass. Many tests are timing-sensitive, so a failure is retried alone up to twice.
 
-`--record` rewrites the list, or updates it when combined with `--only`. It then regenerates the section of docs/internals/compatibility.md
+`--record` rewrites the list, or updates it when combined with `--only`. It then regenerates the section of docs/design/testing.md
 from the lists.
 """
 import pytest

@@ -159,7 +159,7 @@ impl ClusterWorld {
     }
 
     /// The topic setting for unclean elections. Without them, a partition whose last in-sync replica has lost its disk waits for
-    /// an operator (decision 65).
+    /// an operator (docs/design/cluster.md).
     pub(crate) fn election_rule(&self) -> (&'static str, &'static str) {
         (
             "unclean.leader.election.enable",

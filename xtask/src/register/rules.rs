@@ -1,4 +1,4 @@
-//! The rules that must have a test: every trap of the specification, and every table row with a rule id.
+//! The rules that must have a test: every trap of the design pages, and every table row with a rule id.
 
 use regex::Regex;
 
@@ -30,7 +30,7 @@ pub fn all(files: &[SourceFile]) -> Vec<Rule<'_>> {
     let (mut traps, mut rows) = (Vec::new(), Vec::new());
     for SourceFile { path, text, .. } in files.iter().filter(|file| file.path.starts_with("docs/")) {
         let Some(text) = text else { continue };
-        if let Some(name) = path.strip_prefix("docs/spec/").and_then(|name| name.strip_suffix(".md")) {
+        if let Some(name) = path.strip_prefix("docs/design/").and_then(|name| name.strip_suffix(".md")) {
             // Each item (`35. **Title.** Text`) below the heading "Traps".
             let list = text.split_once(". Traps\n").map_or("", |(_, list)| list);
             for (_, [number, title]) in trap.captures_iter(list).map(|hit| hit.extract()) {

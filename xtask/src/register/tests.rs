@@ -3,7 +3,7 @@
 use super::lists::{CRASH_CASES, DECISION_ROWS, DELEGATED_ROWS};
 use super::*;
 
-const SPEC: &str = "docs/spec/coordinator.md";
+const SPEC: &str = "docs/design/coordinator.md";
 const TABLE: &str = "docs/storage.md";
 const RUST: &str = "crates/a/src/lib.rs";
 const SCRIPT: &str = "crates/a/testdata/a.script";

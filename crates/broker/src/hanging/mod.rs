@@ -1,4 +1,4 @@
-//! Finds and heals the hanging transactions of the partitions that this broker leads (decision 51). The rule is
+//! Finds and heals the hanging transactions of the partitions that this broker leads (docs/design/hanging.md). The rule is
 //! [`fencepost_transaction::judge`]; this module gathers its inputs and carries out its remedy.
 //!
 //! ```text

@@ -1,4 +1,4 @@
-//! `fencepost repair`: finds and removes the damage in the logs of a stopped broker (decision 72).
+//! `fencepost repair`: finds and removes the damage in the logs of a stopped broker (docs/design/storage.md).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! fetch the damaged offsets ─► they fit ─► overwrite the damage
-//!   from each replica in turn    └► none fits ─► an in-sync replica delivers its whole log intact ─► copy again (decision 70)
+//!   from each replica in turn    └► none fits ─► an in-sync replica delivers its whole log intact ─► copy again (docs/design/cluster.md)
 //! ```
 //!
 //! A patch changes neither the leader nor the ISR, and removes nothing. So it also heals the last in-sync replica, and two replicas

@@ -1,4 +1,4 @@
-//! The response to a commit waits until readers can see that commit, but only for a limited time (decision 97).
+//! The response to a commit waits until readers can see that commit, but only for a limited time (docs/design/coordinator.md).
 //!
 //! A commit is visible once each of its markers is below its partition's high watermark. The completion of the transaction
 //! shows that, except for the markers that a journal has let it overtake. Those are counted here.

@@ -314,7 +314,7 @@ fn topics_have_ids() {
     assert_eq!(answer.topics[0].error_code, 0);
 }
 
-/// Decision 26: the running broker refuses to unregister itself and keeps serving. Kafka returns NONE, after
+/// The running broker refuses to unregister itself and keeps serving. Kafka returns NONE, after
 /// which the controller no longer knows the broker.
 #[test]
 fn a_running_broker_is_not_unregistered() {

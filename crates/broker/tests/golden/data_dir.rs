@@ -54,7 +54,7 @@ fn check_all(node: &Node, expected: &Value) {
 
 /// A directory that Kafka shut down cleanly is served with the same offsets, producers, records, groups and
 /// transactions. This also holds after a kill, after a clean shutdown and without the clean-shutdown file
-/// (storage-formats §8, §10, §15).
+/// (storage-formats §8, §15).
 /// Covers: golden/data-dir
 #[test]
 fn kafkas_directory_is_served() {

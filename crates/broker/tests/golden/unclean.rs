@@ -88,7 +88,7 @@ fn topics_of(disk: &MemoryDisk) -> Vec<String> {
 }
 
 /// Every recoverable fault, including the one that keeps Kafka from starting. The state is the same after a
-/// second startup, and the epochs match Kafka's (storage-formats traps 13, 32, 34; §10).
+/// second startup, and the epochs match Kafka's (storage-formats traps 13, 32, 34).
 /// Covers: storage-formats trap 13, storage-formats trap 32, storage-formats trap 34, unclean/as-killed
 /// Covers: unclean/torn-batch, unclean/torn-header, unclean/bad-crc-old, unclean/bad-magic, unclean/zero-tail
 /// Covers: unclean/garbage-tail, unclean/duplicate-tail, unclean/no-indexes, unclean/no-old-index
@@ -138,7 +138,7 @@ fn an_unowned_directory_is_offline() {
 }
 
 /// A bad checksum in any segment above the recovery point, or a bad length, takes the partition offline
-/// without truncating its log, also after another restart (decision 30).
+/// without truncating its log, also after another restart (docs/design/storage.md).
 /// Covers: unclean/bad-crc, unclean/bad-crc-mid, unclean/bad-length
 #[test]
 fn an_altered_log_is_offline() {
@@ -201,7 +201,7 @@ fn an_unreadable_checkpoint() {
 }
 
 /// A clean-shutdown file with a log that ends in zeros keeps Kafka from starting. Here the log is recovered
-/// anyway (storage-formats §10).
+/// anyway (docs/design/storage.md).
 /// Covers: unclean/clean-marker-zero-tail
 #[test]
 fn a_clean_mark_over_a_tail_of_zeros() {

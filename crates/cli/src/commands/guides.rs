@@ -10,7 +10,7 @@ macro_rules! page {
 static CLI: &str = page!("cli");
 static CONSOLE: &str = page!("console");
 static GUARANTEES: &str = page!("guarantees");
-static HANGING: &str = page!("internals/hanging");
+static HANGING: &str = page!("design/hanging");
 static INSTALL: &str = page!("install");
 static MONITORING: &str = page!("monitoring");
 static OPERATIONS: &str = page!("operations");
@@ -32,9 +32,10 @@ static PAGES: &[(&str, &str)] = &[
     ("clusters", page!("cluster")),
     ("testing-with-fencepost", page!("testing-with-fencepost")),
     ("clients", page!("clients")),
+    ("performance", page!("performance")),
     ("limits", page!("limits")),
     ("rights", page!("rights")),
-    ("glossary", page!("internals/glossary")),
+    ("glossary", page!("design/glossary")),
 ];
 
 /// A page, and the second-level heading of one of its sections.

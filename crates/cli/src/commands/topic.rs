@@ -150,7 +150,7 @@ impl Command for Delete {
         ]);
 
     async fn run(&self, session: &Session) -> Result<(), Failure> {
-        // Kafka's controllers would allow it (decision 33).
+        // Kafka's controllers would allow it (docs/design/coordinator.md).
         if let Some(name) =
             self.topics.iter().find(|name| [OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC].contains(&name.as_str()))
         {

@@ -1,6 +1,6 @@
 //! The client's settings: flags, then the environment, the project's file, the user's file and the defaults.
 //!
-//! Source: operator §6, decision 55.
+//! Source: operator §6.
 
 pub(crate) mod files;
 mod indirect;

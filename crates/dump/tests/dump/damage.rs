@@ -91,7 +91,7 @@ fn damaged_indexes() {
 }
 
 /// Every aborted transaction must be in the index with an early enough first offset, or its data reads as
-/// committed (storage-formats §10).
+/// committed (docs/design/storage.md).
 #[test]
 fn damaged_transaction_indexes() {
     let index = "00000000000000000020.txnindex";

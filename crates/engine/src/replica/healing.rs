@@ -1,4 +1,4 @@
-//! How a replica gets over a damaged log without an operator (decision 70).
+//! How a replica gets over a damaged log without an operator (docs/design/cluster.md).
 //!
 //! ```text
 //! damaged ─► reported as lost ─► out of the ISR ─► set aside ─► incomplete ─► in the ISR again ─► complete

@@ -1,5 +1,5 @@
 //! Moving log start offsets. DeleteRecords gets its response only when the new offsets are in their checkpoint file and
-//! that file is synced, so a restart cannot bring deleted records back (decision 5).
+//! that file is synced, so a restart cannot bring deleted records back (docs/design/storage.md).
 //!
 //! The write is a chore, so no Produce waits for it. All requests that arrive during one write share the next.
 

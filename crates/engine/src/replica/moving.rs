@@ -7,7 +7,7 @@
 //! Until the rename, a restart finds only the original and begins the copy anew. After it, a restart may find both, and the
 //! metadata decides. The replica keeps its role and its waiting requests throughout.
 //!
-//! Source: KIP-113, KIP-858, decision 65.
+//! Source: KIP-113, KIP-858, docs/design/cluster.md.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;

@@ -1,7 +1,7 @@
 //! Opening replicas. A replica whose log is damaged goes offline, and all others are served.
 //!
 //! Differs from Kafka, which after a crash truncates a log at the first broken batch, whatever follows it, and takes the
-//! whole log directory offline for a log that it cannot open (decision 14).
+//! whole log directory offline for a log that it cannot open (docs/design/storage.md).
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;

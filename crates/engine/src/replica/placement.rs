@@ -1,5 +1,5 @@
 //! Which directory holds a replica. A replica that cannot be found stays offline unless it is safe to start it empty: an
-//! empty log that gets elected makes the other replicas truncate theirs (decision 65).
+//! empty log that gets elected makes the other replicas truncate theirs (docs/design/cluster.md).
 //!
 //! Source: cluster §14.
 

@@ -52,7 +52,7 @@ impl Repository {
         let base = Url::parse(url).context("the mirror is not a URL with http:// or https://")?;
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-        #[expect(deprecated, reason = "ring has no post-quantum key exchange (decision 46)")]
+        #[expect(deprecated, reason = "ring has no post-quantum key exchange")]
         let config = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
         let config =
             config.with_safe_default_protocol_versions()?.with_root_certificates(roots).with_no_client_auth();

@@ -1,4 +1,4 @@
-//! Where the client's settings come from. Source: decision 55.
+//! Where the client's settings come from. Source: docs/design/operator.md.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;

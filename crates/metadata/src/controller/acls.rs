@@ -60,7 +60,7 @@ impl Refusal for AclRefusal {
 }
 
 impl Controller {
-    /// Differs from Kafka: a network is accepted as a host at every `metadata.version` (decision 49).
+    /// Differs from Kafka: a network is accepted as a host at every `metadata.version` (docs/design/security.md).
     pub(super) fn create_acls(&self, creations: &[(Uuid, Acl)]) -> Planned<Vec<CreatedAcl>> {
         let acls = self.image().acls();
         let (mut records, mut results) = (Vec::new(), Vec::new());

@@ -75,7 +75,7 @@ impl Refusal for DeleteTopicRefusal {
 }
 
 impl Controller {
-    /// Differs from Kafka: the coordinators' topics cannot be deleted (decision 33).
+    /// Differs from Kafka: the coordinators' topics cannot be deleted (docs/design/coordinator.md).
     pub(super) fn delete_topics(&self, topics: &[TopicRef]) -> Planned<Vec<DeletedTopic>> {
         let found: Vec<Result<Arc<Topic>, DeleteTopicRefusal>> =
             topics.iter().map(|topic| self.find_topic(topic)).collect();

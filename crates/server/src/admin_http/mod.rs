@@ -1,4 +1,4 @@
-//! The two HTTP listeners, `fencepost.admin.listener` and `fencepost.metrics.listener` (decision 57).
+//! The two HTTP listeners, `fencepost.admin.listener` and `fencepost.metrics.listener` (docs/design/operator.md).
 //!
 //! They open before recovery and close after shutdown. They share a thread of their own, so a probe gets an answer while the
 //! network threads are stuck, and no HTTP client delays a Kafka client.

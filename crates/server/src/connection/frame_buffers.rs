@@ -1,4 +1,4 @@
-//! Buffers for large frames, kept from one request to the next. A fresh one costs a page fault for every 4 KiB (decision 37).
+//! Buffers for large frames, kept from one request to the next. A fresh one costs a page fault for every 4 KiB (docs/design/engine.md).
 
 use std::sync::{Arc, MutexGuard, Weak};
 use std::time::Duration;

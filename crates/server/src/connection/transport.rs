@@ -1,7 +1,7 @@
 //! The two halves of a client's socket, with or without TLS.
 //!
 //! TLS is driven here and not through a stream adapter. The writer must know that the socket has room before it reads records from
-//! their files (decision 39), and rustls by itself reads only 4 KiB per system call.
+//! their files (docs/design/engine.md), and rustls by itself reads only 4 KiB per system call.
 
 use std::fs::File;
 use std::io::{self, BufRead, ErrorKind, IoSlice, Write};

@@ -11,7 +11,7 @@ use tokio::net::{TcpListener, TcpSocket};
 use crate::error::ServerError;
 
 /// The system grows a send buffer to megabytes for the bytes in flight. A client that stops reading must not fill those, and the
-/// progress of a slow one must still show (decision 39).
+/// progress of a slow one must still show (docs/design/engine.md).
 const NOT_SENT_BYTES_MAX: u32 = 128 * 1024;
 
 /// A socket that does not listen yet. Its port is then known before the first record is written, and no client can connect before

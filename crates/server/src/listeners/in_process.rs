@@ -1,4 +1,4 @@
-//! Connections without a socket, for the console (decision 56).
+//! Connections without a socket, for the console (docs/design/operator.md).
 //!
 //! To the broker, such a connection comes from the HTTP client's address through one of the Kafka listeners. So that
 //! listener's logins apply, and ACLs, quotas and the audit trail. This file applies what a socket would have met first.

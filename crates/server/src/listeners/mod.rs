@@ -1,4 +1,4 @@
-//! The listeners, from their sockets to a client that has logged in (decision 46).
+//! The listeners, from their sockets to a client that has logged in (docs/design/security.md).
 //!
 //! ```text
 //! bind.rs ─► accept.rs: limits.rs ─► login.rs: TLS, then SASL ─► connection/

@@ -1,4 +1,4 @@
-//! `/metrics`, and its reference in `docs/metrics.md`, both from the tables in this folder (decision 57).
+//! `/metrics`, and its reference in `docs/metrics.md`, both from the tables in this folder (docs/design/operator.md).
 //!
 //! Metrics that Kafka also has are named as by the usual JMX exporter rules, so that existing dashboards work.
 //!

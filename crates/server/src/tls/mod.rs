@@ -1,4 +1,4 @@
-//! TLS for listeners (decision 46).
+//! TLS for listeners (docs/design/security.md).
 //!
 //! ```text
 //! settings.rs ─► reload.rs: the files ─► context.rs: key and certificates (crate keystore) ─► handshake.rs

@@ -231,7 +231,7 @@ fn protocols_and_cipher_suites_restrict_outgoing_connections() {
 #[test]
 fn host_names_are_matched_as_by_java() {
     let pki = Pki::new();
-    #[expect(deprecated, reason = "ring has no post-quantum key exchange (decision 46)")]
+    #[expect(deprecated, reason = "ring has no post-quantum key exchange")]
     let provider = rustls::crypto::ring::default_provider();
     let verifier =
         ServerVerifier::new(vec![pki.certificate("ca")], &provider, ServerCheck::ChainAndName).unwrap();

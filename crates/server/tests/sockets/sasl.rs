@@ -158,7 +158,7 @@ fn an_unknown_key_causes_one_fetch() {
 fn a_provider_is_verified() {
     let pki = Pki::new();
     let key = read_keystore(&std::fs::read(pki.fill("@/server.pem")).unwrap(), "", "").unwrap();
-    #[expect(deprecated, reason = "ring has no post-quantum key exchange (decision 46)")]
+    #[expect(deprecated, reason = "ring has no post-quantum key exchange")]
     let tls = ServerConfig::builder()
         .with_no_client_auth()
         .with_cert_resolver(Arc::new(SingleCertAndKey::from(key)));
@@ -184,7 +184,7 @@ fn a_provider_is_reached_as_by_java() {
     let pki = Pki::new();
     pki.issue("localhost", None, &[crate::pki::AUTHORITY]);
     let key = read_keystore(&std::fs::read(pki.fill("@/localhost.pem")).unwrap(), "", "").unwrap();
-    #[expect(deprecated, reason = "ring has no post-quantum key exchange (decision 46)")]
+    #[expect(deprecated, reason = "ring has no post-quantum key exchange")]
     let tls = ServerConfig::builder_with_protocol_versions(&[&rustls::version::TLS12])
         .with_no_client_auth()
         .with_cert_resolver(Arc::new(SingleCertAndKey::from(key)));

@@ -12,7 +12,7 @@
 //! The kernel may write a segment's pages before the journal has them, so the journal's order alone does not bind the segments.
 //! A *guarded* segment is one with a durable entry that tells recovery to cut whatever follows its last entry. No crash keeps
 //! an append to such a segment without the entries that were recorded before it. So a marker may be appended before its
-//! decision is durable, and both share one sync (decision 85).
+//! decision is durable, and both share one sync (docs/design/storage.md).
 
 mod format;
 mod inspect;

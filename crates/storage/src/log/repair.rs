@@ -23,7 +23,7 @@ impl Log {
     /// Rebuilds faulty `.index` and `.timeindex` files of trusted segments. The fault may be in the batch instead of
     /// the index, so this also verifies checksums and batch order.
     ///
-    /// Differs from Kafka, which trusts them below the recovery point, and then skips records (storage-formats §10).
+    /// Differs from Kafka, which trusts them below the recovery point, and then skips records (docs/design/storage.md).
     pub(super) fn repair_positions(
         &mut self,
         faults: &[IndexFaults],

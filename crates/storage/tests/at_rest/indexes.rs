@@ -108,7 +108,7 @@ fn a_damaged_transaction_index_is_an_error_until_a_start_rebuilds_it() {
     check(&writer);
 }
 
-/// Decision 81. A truncation between the steps makes the search begin again.
+/// See docs/design/engine.md. A truncation between the steps makes the search begin again.
 #[test]
 fn a_cold_index_is_read_only_by_a_thread_that_may_wait() {
     let mut writer = history(100);

@@ -1,4 +1,4 @@
-//! One test for each rule of storage-formats §12 and of the cleaner's module documentation.
+//! One test for each rule of docs/design/storage.md and of the cleaner's module documentation.
 
 use std::collections::BTreeMap;
 

@@ -97,7 +97,7 @@ pub fn check_kept(before: &[Batch], after: &[Batch]) {
 }
 
 /// The indexes of every cleaned segment match a rebuild from its log, and any other extends to the next. (The
-/// indexes of others depend on when the log was opened, storage-formats §9.)
+/// indexes of others depend on when the log was opened, docs/design/storage.md.)
 pub fn check_files(disk: &dyn Disk, log: &Log) {
     let directory = log.partition().to_string();
     let bases = bases(disk, &directory);
@@ -125,7 +125,7 @@ pub fn check_files(disk: &dyn Disk, log: &Log) {
     assert_eq!(strange, None);
 }
 
-/// `.index` and `.timeindex` of a closed segment by the rules of storage-formats §9.
+/// `.index` and `.timeindex` of a closed segment by the rules of docs/design/storage.md.
 fn index_files(batches: &[Batch], base: i64, interval_bytes: u64) -> (Vec<u8>, Vec<u8>) {
     let (mut offsets, mut times) = (Vec::new(), Vec::new());
     let (mut position, mut since) = (0_usize, 0_u64);

@@ -1,4 +1,4 @@
-//! Whether a transaction that is open in a partition hangs, and what may be done about it (decision 51).
+//! Whether a transaction that is open in a partition hangs, and what may be done about it (docs/design/hanging.md).
 //!
 //! ```text
 //! OpenRecords (leader) ─────────┐

@@ -1,4 +1,4 @@
-//! The decision tables of `docs/spec/coordinator.md`, cell by cell. `testdata/spec_rows.txt` lists their rows; each row
+//! The decision tables of `docs/design/coordinator.md`, cell by cell. `testdata/spec_rows.txt` lists their rows; each row
 //! has cases here, and each case names its row.
 
 extern crate alloc;

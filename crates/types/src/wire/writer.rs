@@ -10,7 +10,7 @@ use crate::wire::{Piece, Pieces};
 /// Byte fields of at least this size are kept as chunks of their own; smaller ones are copied.
 pub(crate) const CHUNK_BYTES_MIN: usize = 512;
 /// Room for most records of a coordinator, and most responses to a write, so that their buffer never grows. A power of
-/// two, so that a large buffer has the size that `docs/limits.md` counts on.
+/// two, so that a large buffer has the size that the tests of amplification count on.
 const FIRST_BYTES: usize = 128;
 
 /// Collects an encoded message as a list of pieces.

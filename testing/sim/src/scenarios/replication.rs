@@ -81,7 +81,7 @@ async fn recreate_topic(world: Rc<ClusterWorld>, handle: Handle) {
     // Each new topic counts its leader epochs from 0, so no client is kept.
     let client = || SimClient::new(&handle, SCRATCH, false);
     let write = || requests::produce(None, -1, vec![(SCRATCH, 0, plain_batch(cluster.wall(), &["x"]))]);
-    // A topic that begins with one replica in sync does not survive the loss of that disk (decision 65).
+    // A topic that begins with one replica in sync does not survive the loss of that disk (docs/design/cluster.md).
     let active_min = if world.promise == Promise::OnePowerCut { 2 } else { 1 };
     let active = || cluster.image().brokers().values().filter(|broker| broker.is_eligible()).count();
     while !world.is_at_peace.get() {

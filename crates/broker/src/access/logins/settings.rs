@@ -1,5 +1,5 @@
 //! Reads one listener's SASL settings. Whatever would need Java code, or would let in more than the operator has asked for, is
-//! an error (decision 48).
+//! an error (docs/design/security.md).
 
 use std::collections::BTreeMap;
 

@@ -17,7 +17,7 @@ use crate::cluster::controller::asks::UnregisterBroker;
 
 /// Removes a broker's registration.
 ///
-/// Differs from Kafka: a live broker, such as this one, cannot be unregistered (decision 26).
+/// Differs from Kafka: a live broker, such as this one, cannot be unregistered (docs/design/cluster.md).
 ///
 /// Source: KIP-746; Kafka ClusterControlManager.unregisterBroker.
 pub(crate) fn unregister_broker(

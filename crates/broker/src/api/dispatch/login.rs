@@ -1,7 +1,7 @@
 //! The gate in front of the table of APIs on a SASL listener. It translates between frames and the [`Login`].
 //!
 //! A login's frames are answered here, on the thread that read them. They make no `Exchange`, so they reach no handler, quota
-//! or worker thread, and do not wait for the connection's earlier requests (decision 47).
+//! or worker thread, and do not wait for the connection's earlier requests (docs/design/security.md).
 
 use std::fmt::Display;
 

@@ -14,7 +14,7 @@ use crate::cluster::view::ClusterView;
 
 /// How long a new high watermark or log start offset waits for records to carry it to a follower.
 ///
-/// Differs from Kafka, where it waits for the whole of `replica.fetch.wait.max.ms` (decision 64).
+/// Differs from Kafka, where it waits for the whole of `replica.fetch.wait.max.ms` (docs/design/cluster.md).
 const NEW_OFFSETS_WAIT_MS: i64 = 20;
 
 /// A Fetch in progress.

@@ -1,7 +1,7 @@
 //! A fetch session (KIP-227): the broker caches a client's partitions, so requests and responses carry only changes.
 //!
 //! A request visits only the active partitions. One in which a response has found nothing is idle until its replica reports a
-//! change or the client names it (decision 82).
+//! change or the client names it (docs/design/wire-apis.md).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! What DescribeProducers and DescribeTransactions add for a client that asks for details (decision 52).
+//! What DescribeProducers and DescribeTransactions add for a client that asks for details (docs/design/operator.md).
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! The events in a ListTransactions response, for a client that asks for them (decision 52).
+//! The events in a ListTransactions response, for a client that asks for them (docs/design/operator.md).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -10,7 +10,7 @@
 //! `controller/embedded.rs`). A broken batch is therefore damage if a valid one follows it, if all its bytes are
 //! present, if it is below an offset known to be durable, or if the last shutdown was clean.
 //!
-//! Differs from Kafka, which truncates the log at the first broken batch, wherever that is (decision 16).
+//! Differs from Kafka, which truncates the log at the first broken batch, wherever that is (docs/design/storage.md).
 
 use std::sync::Arc;
 

@@ -160,7 +160,7 @@ fn open_log(
     let name = TopicPartition::new(METADATA_TOPIC, 0);
     let checkpointed = |checkpoint| log_dir.offset(checkpoint, &name).unwrap_or(Offset(0));
     let recovery = Recovery {
-        // The metadata log is always recovered from its recovery point (storage-formats §10).
+        // The metadata log is always recovered from its recovery point (docs/design/storage.md).
         clean: false,
         recovery_point: checkpointed(Checkpoint::RecoveryPoint).min(checked.end_offset),
         // A crash may bring back some deleted segments. Start after the gap that follows them.

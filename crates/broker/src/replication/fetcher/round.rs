@@ -1,7 +1,7 @@
 //! One fetcher, and the requests that it sends.
 //!
 //! The leader parks a Fetch until it has records, and a connection carries one request at a time. So a partition that
-//! becomes ready meanwhile is fetched on a second connection, until the session can take it (decision 63).
+//! becomes ready meanwhile is fetched on a second connection, until the session can take it (docs/design/cluster.md).
 
 use std::sync::{Arc, Weak};
 

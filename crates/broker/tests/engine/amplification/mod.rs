@@ -21,7 +21,7 @@ use fencepost_types::limits::DECODED_ELEMENTS_MAX;
 use crate::allocations;
 
 /// The page that shows the table.
-const PAGE: &str = include_str!("../../../../../docs/limits.md");
+const PAGE: &str = include_str!("README.md");
 /// A response of this size is always allowed: it is a few times the broker's whole state.
 const ANSWER_BYTES_FREE: usize = 2_000_000;
 /// Memory that any request may hold.
@@ -168,7 +168,7 @@ fn rounded(bytes: usize, request_bytes: usize) -> usize {
     bytes.div_ceil(request_bytes).next_power_of_two()
 }
 
-/// Every advertised API stays within the bounds and matches its row in docs/limits.md.
+/// Every advertised API stays within the bounds and matches its row in README.md.
 #[test]
 fn a_small_request_costs_little() {
     let mut table = Vec::new();
@@ -203,5 +203,5 @@ fn a_small_request_costs_little() {
         assert!(walked.contains(&api_key), "{} has no hostile request", api_key.name());
     }
     let missing: Vec<_> = table.iter().filter(|row| !PAGE.lines().any(|line| line == row.as_str())).collect();
-    assert!(missing.is_empty(), "docs/limits.md lacks:\n{}", table.join("\n"));
+    assert!(missing.is_empty(), "README.md lacks:\n{}", table.join("\n"));
 }

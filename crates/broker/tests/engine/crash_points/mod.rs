@@ -59,13 +59,13 @@ fn every_point(settings: &[(&str, &str)], scenario: impl Fn(&mut Run) -> Outcome
     let test = thread.name().and_then(|name| name.rsplit("::").next()).expect("a test's thread has its name");
     assert!(
         documented(test).contains(&points),
-        "{test}: {points} crash points, not as docs/internals/transactions.md has it"
+        "{test}: {points} crash points, not as crash_points/README.md has it"
     );
 }
 
-/// How many crash points the table of docs/internals/transactions.md gives a test: a number for each of its runs.
+/// How many crash points the table of README.md gives a test: a number for each of its runs.
 fn documented(test: &str) -> Vec<usize> {
-    let page = include_str!("../../../../../docs/internals/transactions.md");
+    let page = include_str!("README.md");
     let row = page.lines().find(|line| line.ends_with(&format!("| `{test}` |")));
     let cells: Vec<&str> = row.unwrap_or_default().split(" | ").collect();
     cells

@@ -80,7 +80,7 @@ fn the_page_has_every_reason_and_remedy() {
     let remedies = fencepost_broker::Remedy::ALL.iter().map(|it| (it.name(), it.explanation()));
     for (name, sentence) in reasons.chain(remedies) {
         assert!(
-            include_str!("../../../../../docs/internals/hanging.md")
+            include_str!("../../../../../docs/design/hanging.md")
                 .contains(&format!("| `{name}` | {sentence} |")),
             "{name}"
         );

@@ -1,4 +1,4 @@
-//! The twelve kinds of docs/internals/hanging.md, and the settings.
+//! The twelve kinds of docs/design/hanging.md, and the settings.
 
 use fencepost_kit::requests::{committed_offset, marker, transaction_state, write_markers};
 use fencepost_types::{ErrorCode, Offset};

@@ -54,7 +54,7 @@ fn decisions_equal_kafkas() {
             ["ask", kind, name, user, address, on_name, on_any] => {
                 let who = Requester { principal: &Principal::user(user), address: address.parse().unwrap() };
                 let kind = ResourceType::from_code(code(kind)).unwrap();
-                // Differs from Kafka, which overlooks the wildcard for these names, even in a DENY (decision 49).
+                // Differs from Kafka, which overlooks the wildcard for these names, even in a DENY (docs/design/security.md).
                 let seen = if name.starts_with('*') && name != "*" { &without_wildcards } else { &acls };
                 let ours = [
                     mask(&|it| authorizer.allows(seen, who, it, kind, name)),

@@ -1,4 +1,4 @@
-//! OpenTelemetry traces of transactions (decision 57).
+//! OpenTelemetry traces of transactions (docs/design/operator.md).
 //!
 //! ```text
 //! tracer.rs: requests, markers, events ─► bounded queue ─► assembly.rs: one trace a transaction ─► the SDK's batches ─► export.rs

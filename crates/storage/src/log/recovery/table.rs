@@ -82,7 +82,7 @@ impl Table {
         }
     }
 
-    /// Invalid bytes where the batch for `offset` should be. `is_torn` if they look like an unfinished write (decision 30).
+    /// Invalid bytes where the batch for `offset` should be. `is_torn` if they look like an unfinished write (docs/design/storage.md).
     pub(crate) fn tail(self, offset: Offset, is_torn: bool, is_last_segment: bool) -> Tail {
         let may_be_unsynced =
             offset >= self.recovery.durable_end() && (is_last_segment || !self.recovery.clean);
@@ -182,7 +182,7 @@ impl Table {
     }
 }
 
-/// What becomes of a file that is named after an offset (storage-formats §10, rules 1 to 3).
+/// What becomes of a file that is named after an offset (docs/design/storage.md).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fate {
     Stays,

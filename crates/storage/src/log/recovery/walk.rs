@@ -35,7 +35,7 @@ pub(crate) enum Stop {
     WrongChecksum,
     /// This batch is intact, but its offset or leader epoch does not follow.
     ///
-    /// Differs from Kafka, which accepts a batch at any offset (storage-formats §10, table).
+    /// Differs from Kafka, which accepts a batch at any offset (docs/design/storage.md).
     Misplaced(PlacedBatch),
 }
 

@@ -1,4 +1,4 @@
-//! Brings a damaged log back into service (decision 72). Only run.rs changes a file.
+//! Brings a damaged log back into service (docs/design/storage.md). Only run.rs changes a file.
 //!
 //! ```text
 //! survey.rs: where are the holes? ─┬─► patch.rs: what fills each? ─────────────────┬─► run.rs

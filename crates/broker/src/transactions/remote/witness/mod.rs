@@ -1,4 +1,4 @@
-//! What a leader in a cluster learns about its open transactions, from coordinators of either implementation (decision 71).
+//! What a leader in a cluster learns about its open transactions, from coordinators of either implementation (docs/design/hanging.md).
 //!
 //! ```text
 //! view ───► inquiry.rs ─┬─► seat.rs: is the coordinator current? ──┐
