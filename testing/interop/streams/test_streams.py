@@ -16,7 +16,6 @@ from .stage import Stage
 
 PLAIN_S = 10
 PROTOCOL = 'group.protocol=streams'
-OWN_PROTOCOL = f'the library has a protocol of its own instead: {PROTOCOL} (KIP-1071)'
 
 
 def plain(stage, _rounds):
@@ -81,12 +80,11 @@ SCENARIOS = {'plain': plain, 'application killed': application_killed, 'broker k
              PROTOCOL: plain}
 
 
-def matrix_lines(passed, own_protocol):
-    """The application uses every capability of the matrix in every scenario, except KIP-848 groups."""
+def matrix_lines(passed):
+    """The application uses every capability of the matrix. Its own group protocol (KIP-1071) stands for KIP-848."""
     failed = [f'streams {scenario}' for scenario, has_passed in passed.items() if not has_passed]
     outcome = ('fail', ', '.join(failed)) if failed else ('pass', 'exactly_once_v2, exact counts in every scenario')
-    return [page.Line('Kafka Streams', NEWEST, capability, *(('none', own_protocol) if capability == 'consumer' else outcome))
-            for capability in page.CAPABILITIES]
+    return [page.Line('Kafka Streams', NEWEST, capability, *outcome) for capability in page.CAPABILITIES]
 
 
 @pytest.fixture(scope='module')
@@ -95,7 +93,7 @@ def passed(pytestconfig):
     outcomes = {}
     yield outcomes
     if len(outcomes) == len(SCENARIOS):
-        page.keep(pytestconfig.option.against, 'streams', matrix_lines(outcomes, OWN_PROTOCOL))
+        page.keep(pytestconfig.option.against, 'streams', matrix_lines(outcomes))
 
 
 @pytest.mark.check('streams {scenario}')
@@ -118,8 +116,8 @@ def test_the_counts_are_exact(lab, scenario, passed):
 @pytest.mark.check('streams in the matrix')
 def test_a_failed_scenario_fails_every_capability_that_is_used():
     for outcomes, result, detail in (({'plain': True}, 'pass', 'exact counts'), ({'plain': True, 'standby': False}, 'fail', 'streams standby')):
-        lines = matrix_lines(outcomes, OWN_PROTOCOL)
-        assert {line.capability: line.result for line in lines} == dict.fromkeys(page.CAPABILITIES, result) | {'consumer': 'none'}
+        lines = matrix_lines(outcomes)
+        assert {line.capability: line.result for line in lines} == dict.fromkeys(page.CAPABILITIES, result)
         assert detail in lines[0].detail
 
 

@@ -43,7 +43,7 @@ public final class Main {
 
     public static void main(String[] arguments) throws Exception {
         Main adapter = new Main(new Client(arguments[1]), arguments[0].equals("console"));
-        String name = adapter.console ? "web console's calls (Java Admin)" : "Java";
+        String name = adapter.console ? "Java Admin, as AKHQ and kafka-ui call it" : "Java";
         Gson json = new Gson();
         System.out.println(json.toJson(Map.of("name", name, "version", version(), "codecs", CODECS)));
         new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8)).lines()
