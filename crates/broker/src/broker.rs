@@ -100,6 +100,7 @@ impl Broker {
 
     /// Reports that a connection is closed, so that its Fetch stops waiting.
     pub fn disconnect(&self, now: Now, connection: &Connection) {
+        self.node.presence.close(now, connection.id, &connection.uses);
         self.kernel.enter(now, |cx| connection.close(cx));
     }
 
@@ -286,6 +287,8 @@ impl Drop for Broker {
             self.node.outboxes.markers.clear();
             self.node.outboxes.verifications.clear();
             self.node.hanging.clear();
+            self.node.departures.clear();
+            self.node.trailing_markers.clear();
             self.node.coordinators.iter().rev().for_each(|coordinator| coordinator.resign_all(cx));
             self.node.replicas.clear(cx);
         });

@@ -8,6 +8,7 @@
 //! broker.rs          owns all parts; the edge's entry points
 //! api/               the table of APIs, and their handlers by family
 //! hanging/           detection and healing of hanging transactions
+//! remedies/          aborts for producers that are gone; offsets past markers
 //! transactions/      the transaction coordinator's host, markers, producer ids
 //! groups/            the group coordinator's host
 //! coordinators.rs    what startup, shutdown and the checks ask of every coordinator
@@ -17,6 +18,7 @@
 //! cluster/           the metadata image and its appliers, the controller, the metadata log
 //! access/            the listeners, and what logins are checked against
 //! memory_budget.rs   the limit on a coordinator's memory
+//! presence.rs        the connections of transactional producers
 //! probe.rs           how the edge times requests and markers
 //! ```
 //!
@@ -28,7 +30,7 @@
 //!   offset.
 //! - B4: the Produce requests of a connection are appended in the order in which they arrived.
 //! - B5: locks are taken in the order publisher, shard or fetcher, replica; hanging cases, replica; table of fetch sessions or a parked Fetch, session; quota ledger,
-//!   account; and login, token credentials. Under any other lock of this crate, at most a deadline is added or cancelled.
+//!   account; table of presence, a connection's uses; and login, token credentials. Under any other lock of this crate, at most a deadline is added or cancelled.
 //! - B6: whatever is kept for clients (parked requests, sessions, watches) has a limit and is freed with the response.
 //! - B7: a request that is heavy by its declared sizes runs through [`Edge::work`], never on the thread that read it.
 #![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm))]
@@ -44,8 +46,10 @@ mod hanging;
 mod life;
 mod memory_budget;
 mod observe;
+mod presence;
 mod probe;
 mod quotas;
+mod remedies;
 mod replication;
 mod settings;
 mod start_error;

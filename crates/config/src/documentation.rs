@@ -43,11 +43,13 @@ const HEAD: &str = "<!-- Generated from the table of keys in crates/config/src/k
 Keys have Kafka's names, units and defaults. They are read from the file given with `--config`, then from environment
 variables (`KAFKA_LOG_RETENTION_MS` is `log.retention.ms`: a dot becomes `_`, an underscore `__`, a dash `___`), then from
 `-X key=value`. Later sources override earlier ones. An out-of-range value prevents startup. Ignored keys are logged at startup.
+`config.providers` names the file, directory and environment providers that resolve placeholders in these sources. It cannot be set at run time.
 
 The `ssl.` and `sasl.` keys and some limits on connections can be set for one listener, as `listener.name.<name>.<key>` with the name in lower case.
 
 With `process.roles=broker`, Fencepost joins a quorum of Apache Kafka controllers. Otherwise it is a standalone node, and refuses to start with
-quorum voters or bootstrap servers other than itself. It never starts with `process.roles=controller` or `zookeeper.connect`.
+quorum voters or bootstrap servers other than itself. It never starts with `process.roles=controller`.
+`zookeeper.connect` prevents startup unless it is blank, or `process.roles` is set and `zookeeper.metadata.migration.enable` is not.
 
 At run time the order of precedence is: the topic or group override, the per-broker dynamic value (IncrementalAlterConfigs), the
 cluster-wide dynamic value, the startup value, the default. The Change column shows which keys can be set at run time.
@@ -63,7 +65,8 @@ fn title(scope: Scope) -> &'static str {
 }
 
 fn refusal(key: &Key) -> Option<String> {
-    let only = key.only?;
+    // Providers are resolved before the table is consulted, so they do not prevent startup.
+    let only = key.only.filter(|_| key.name != "config.providers")?;
     let accepted: Vec<String> = only
         .accepted
         .iter()

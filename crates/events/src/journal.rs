@@ -112,6 +112,7 @@ fn taken_by(change: &Event) -> Option<&'static str> {
         "new_instance" => Some("instance_replaced"),
         "timeout" => Some("timed_out"),
         "admin" => Some("admin_fence"),
+        "producer_gone" => Some("producer_gone"),
         "healed" => Some("healed"),
         _ => None,
     }

@@ -25,6 +25,9 @@ impl Event {
                 "a new instance[ at {by_peer}] took over the transactional id"
             }
             "timeout" | "timed_out" => "the transaction timed out, and the coordinator aborted it",
+            "producer_gone" => {
+                "the producer had closed all its connections, and the coordinator aborted its transaction"
+            }
             "admin" | "admin_fence" => "an administrator[ at {by_peer}] fenced the producer",
             "admin_abort" => "an administrator[ at {by_peer}] wrote a marker with a higher epoch",
             "healed" => "the broker fenced the producer to abort records that it wrote outside a transaction",

@@ -70,6 +70,8 @@ impl Channel {
     pub const MENDING: Self = Self::Fetcher(u16::MAX - 2);
     /// An idle connection, for [`Network::watch`].
     pub const WATCH: Self = Self::Fetcher(u16::MAX - 3);
+    /// Questions that only Fencepost can answer.
+    pub const INQUIRIES: Self = Self::SideFetcher(u16::MAX - 1);
 
     /// Whether its peers are controllers. That decides the security protocol.
     pub fn is_to_controller(self) -> bool {
@@ -86,6 +88,7 @@ impl Channel {
             | Self::Internal
             | Self::Forwarding => node.to_string(),
             Self::REVIEWS | Self::LOG_SEARCH => format!("broker-{node}-txn-reviewer"),
+            Self::INQUIRIES => format!("broker-{node}-inquirer"),
             Self::MENDING => format!("broker-{node}-mender"),
             Self::WATCH => format!("broker-{node}-watcher"),
             Self::LAG => format!("broker-{node}-lag-reporter"),

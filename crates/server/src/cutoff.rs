@@ -19,6 +19,8 @@ pub(crate) struct Cutoff(Lock<Sockets>);
 #[derive(Default)]
 struct Sockets {
     is_cut_off: bool,
+    /// How often it has closed connections.
+    count: u64,
     listeners: Vec<Weak<TcpListener>>,
     connections: Vec<Weak<OwnedWriteHalf>>,
 }
@@ -32,8 +34,9 @@ impl Cutoff {
 
     /// Closes it at once while the server is cut off.
     pub(crate) fn add_connection(&self, connection: &Arc<OwnedWriteHalf>) {
-        let Sockets { is_cut_off, connections, .. } = &mut *self.0.lock();
+        let Sockets { is_cut_off, count, connections, .. } = &mut *self.0.lock();
         if *is_cut_off {
+            *count += 1;
             return close(connection);
         }
         if connections.len() == connections.capacity() {
@@ -43,11 +46,17 @@ impl Cutoff {
         connections.push(Arc::downgrade(connection));
     }
 
+    /// A number that changes whenever this closes connections.
+    pub(crate) fn count(&self) -> u64 {
+        self.0.lock().count
+    }
+
     /// Call this regularly, for the connections that no thread accepts.
     pub(crate) fn set(&self, is_cut_off: bool) {
         let mut sockets = self.0.lock();
         sockets.is_cut_off = is_cut_off;
         if is_cut_off {
+            sockets.count += 1;
             sockets.connections.drain(..).filter_map(|open| open.upgrade()).for_each(|open| close(&open));
             for listener in sockets.listeners.iter().filter_map(Weak::upgrade) {
                 (0..BACKLOG_MAX).map_while(|_| SockRef::from(&*listener).accept().ok()).for_each(drop);

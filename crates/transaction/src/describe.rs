@@ -8,7 +8,7 @@ use fencepost_types::Now;
 use crate::errors::Refusal;
 use crate::request::{ListFilter, Reply, TransactionDescription, TransactionListing};
 use crate::shard::{Entry, Outcome, TransactionShard};
-use crate::state::TransactionalId;
+use crate::state::{TWO_PHASE_COMMIT_TIMEOUT_MS, TransactionalId};
 
 impl TransactionShard {
     pub(crate) fn decide_describe(&self, token: Token, transactional_id: &TransactionalId) -> Outcome {
@@ -21,7 +21,11 @@ impl TransactionShard {
         let description = TransactionDescription {
             transactional_id: transactional_id.clone(),
             state: txn.state,
-            timeout_ms: txn.timeout_ms,
+            timeout_ms: if self.index.is_exempt(transactional_id) {
+                TWO_PHASE_COMMIT_TIMEOUT_MS
+            } else {
+                txn.timeout_ms
+            },
             start: txn.start,
             producer_id: txn.producer_id,
             producer_epoch: txn.producer_epoch,

@@ -1,14 +1,18 @@
 //! Secondary indexes over a shard's entries.
 
 use alloc::collections::BTreeSet;
+use alloc::string::String;
+use alloc::vec::Vec;
 
 use fencepost_types::{Millis, ProducerId};
 
 use crate::state::{TransactionState, TransactionalId, TxnMetadata};
 
-/// Indexes the expirable, the open and the completing transactional ids. Derived entirely from the entries.
+/// Indexes the expirable, the open and the completing transactional ids. Derived from the entries and `exempt`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Index {
+    /// The prefixes of the ids that never expire.
+    pub(crate) exempt: Vec<String>,
     /// The number of ids, in the order of [`TransactionState::ALL`].
     pub(crate) by_state: [usize; TransactionState::ALL.len()],
     /// Transactions that are not complete, by their start.
@@ -22,8 +26,19 @@ pub(crate) struct Index {
 }
 
 impl Index {
+    pub(crate) fn exempting(prefixes: &[String]) -> Self {
+        Self { exempt: prefixes.to_vec(), ..Self::default() }
+    }
+
+    pub(crate) fn is_exempt(&self, id: &str) -> bool {
+        self.exempt.iter().any(|prefix| id.starts_with(prefix))
+    }
+
     pub(crate) fn insert(&mut self, id: &TransactionalId, txn: &TxnMetadata) {
         self.by_state[txn.state as usize] += 1;
+        if txn.state.is_expirable() && self.is_exempt(id) {
+            return;
+        }
         if txn.state.is_expirable() {
             self.unused.insert((txn.last_update, id.clone()));
         } else if txn.start != Millis::NONE {

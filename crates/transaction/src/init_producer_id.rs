@@ -81,6 +81,10 @@ impl TransactionShard {
         if request.enable_two_phase_commit {
             return Ok(TWO_PHASE_COMMIT_TIMEOUT_MS);
         }
+        // Flink asks for an hour, which is above the default limit. The highest value would outlast the exemption.
+        if request.timeout_ms > timeout_ms_max && self.index.is_exempt(&request.transactional_id) {
+            return Ok(request.timeout_ms.min(TWO_PHASE_COMMIT_TIMEOUT_MS - 1));
+        }
         if !(1..=timeout_ms_max).contains(&request.timeout_ms) {
             return Err(Refusal::InvalidTimeout { timeout_ms: request.timeout_ms, timeout_ms_max });
         }

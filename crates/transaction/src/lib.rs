@@ -37,7 +37,8 @@
 //! - X6: the fence and the abort of an open transaction are one decision: no request can come between them
 //!   (coordinator trap 14). A failed append therefore fences no producer, and the next attempt bumps the epoch once.
 //! - X7: [`Request::Tick`] aborts an open transaction as soon as its age exceeds its timeout. Age is measured on the
-//!   monotonic clock. The persisted wall-clock start time is consulted only once, during loading.
+//!   monotonic clock. The persisted wall-clock start time is consulted only once, during loading. The exceptions are
+//!   [`TransactionShard::set_never_expiring`] and [`TransactionShard::abandon`].
 //! - X8: a decision writes at most one record, except for the tombstones of expired ids.
 //! - X9: [`judge`] advises an abort only for records that no commit held and that their writer can no longer commit, and
 //!   a commit only for records of a committed transaction.
@@ -62,6 +63,7 @@ mod markers;
 mod partitions;
 mod progress;
 mod record;
+mod remedies;
 mod request;
 mod shard;
 mod state;

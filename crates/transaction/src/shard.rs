@@ -214,8 +214,10 @@ impl TransactionShard {
     /// Sets the monotonic deadline of an open transaction from the time it has left at `now`.
     fn start_timeout(&mut self, now: Now, id: &TransactionalId) {
         let left_ms = self.get(id).and_then(|txn| txn.time_left_ms(now.wall));
-        if let Some(left_ms) = left_ms {
-            self.timeouts.set(id, now.mono.plus_ms(left_ms));
+        match left_ms.map(|left_ms| now.mono.plus_ms(left_ms)) {
+            Some(due) if self.index.is_exempt(id) => self.timeouts.suspend(id, due),
+            Some(due) => self.timeouts.set(id, due),
+            None => {}
         }
     }
 }
@@ -370,7 +372,7 @@ impl Shard for TransactionShard {
 
 impl TransactionShard {
     fn check_entries(&self) {
-        let (mut index, mut owners) = (Index::default(), Owners::default());
+        let (mut index, mut owners) = (Index::exempting(&self.index.exempt), Owners::default());
         let mut producer_ids = BTreeSet::new();
         for (id, Entry { txn, .. }) in &self.entries {
             index.insert(id, txn);

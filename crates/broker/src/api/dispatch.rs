@@ -248,7 +248,8 @@ apis! {
         => transactions::admin::describe_producers;
     DescribeTransactions: All, Heavy, asks [TransactionalId(Describe), Topic(Describe)]
         => transactions::admin::describe_transactions;
-    ListTransactions: All, Heavy, asks [TransactionalId(Describe), Topic(Describe), Topic(Read), Group(Describe)]
+    ListTransactions: All, Heavy,
+        asks [TransactionalId(Describe), Topic(Describe), Topic(Read), Group(Describe), Cluster(ClusterAction)]
         => transactions::admin::list_transactions;
 
     // Groups

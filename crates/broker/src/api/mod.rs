@@ -27,7 +27,10 @@ use crate::directories::Directories;
 use crate::groups::GroupCoordinator;
 use crate::groups::creations::Creations;
 use crate::hanging::Detector;
+use crate::presence::Presence;
 use crate::quotas::Quotas;
+use crate::remedies::departures::Departures;
+use crate::remedies::trailing_markers::TrailingMarkers;
 use crate::replication::alter_partition::AlterPartitions;
 use crate::replication::fetcher::Fetchers;
 use crate::replication::mending::Mender;
@@ -65,6 +68,9 @@ pub(crate) struct Node {
     pub(crate) txn_peers: Arc<Coordinators>,
     /// What waits to be sent to other coordinators and leaders.
     pub(crate) outboxes: Outboxes,
+    pub(crate) presence: Arc<Presence>,
+    pub(crate) departures: Arc<Departures>,
+    pub(crate) trailing_markers: Arc<TrailingMarkers>,
     pub(crate) quotas: Arc<Quotas>,
     pub(crate) audit: Arc<Audit>,
     pub(crate) markers: Arc<LocalMarkers>,

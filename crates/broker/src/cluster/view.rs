@@ -5,7 +5,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
 use fencepost_config::keys::{Scope, Value};
-use fencepost_config::{BrokerConfig, CommitConfig, ConfigView, MemoryLimits, StaticConfig, TopicConfig};
+use fencepost_config::{
+    BrokerConfig, CommitConfig, ConfigView, MemoryLimits, RemedyConfig, StaticConfig, TopicConfig,
+};
 use fencepost_engine::Cx;
 use fencepost_group::{TopicFacts, Topics};
 use fencepost_metadata::image::{BrokerEpoch, LeaderRecoveryState};
@@ -38,6 +40,7 @@ pub(crate) struct ClusterView {
     topic_facts: ArcSwap<Topics>,
     memory_limits: ArcSwap<MemoryLimits>,
     commit_config: ArcSwap<CommitConfig>,
+    remedies: ArcSwap<RemedyConfig>,
     statics: ArcSwap<StaticConfig>,
     config: ArcSwap<BrokerConfig>,
 }
@@ -80,6 +83,11 @@ impl ClusterView {
                 node_id: settings.node_id,
             })),
             commit_config: ArcSwap::from_pointee(CommitConfig::resolve(ConfigView {
+                statics: &settings.statics,
+                configs: &Default::default(),
+                node_id: settings.node_id,
+            })),
+            remedies: ArcSwap::from_pointee(RemedyConfig::resolve(ConfigView {
                 statics: &settings.statics,
                 configs: &Default::default(),
                 node_id: settings.node_id,
@@ -144,6 +152,10 @@ impl ClusterView {
 
     pub(crate) fn commit_config(&self) -> arc_swap::Guard<Arc<CommitConfig>> {
         self.commit_config.load()
+    }
+
+    pub(crate) fn remedies(&self) -> arc_swap::Guard<Arc<RemedyConfig>> {
+        self.remedies.load()
     }
 
     /// A topic's current settings.
@@ -254,6 +266,7 @@ impl ClusterView {
         self.throttles.configure(view, &self.config());
         self.memory_limits.store(Arc::new(MemoryLimits::resolve(view)));
         self.commit_config.store(Arc::new(CommitConfig::resolve(view)));
+        self.remedies.store(Arc::new(RemedyConfig::resolve(view)));
         self.logins.reconfigure(view);
         if let Some(Err(why)) = self.listeners.edge.as_ref().map(|edge| edge.reconfigure(view)) {
             tracing::error!("a listener keeps its previous settings: {why}");

@@ -29,7 +29,10 @@ use crate::cluster::view::ClusterView;
 use crate::directories::Directories;
 use crate::groups::GroupHost;
 use crate::hanging::Detector;
+use crate::presence::Presence;
 use crate::quotas::Quotas;
+use crate::remedies::departures::Departures;
+use crate::remedies::trailing_markers::TrailingMarkers;
 use crate::replication::alter_partition::AlterPartitions;
 use crate::replication::fetcher::Fetchers;
 use crate::replication::mending::Mender;
@@ -39,6 +42,7 @@ use crate::transactions::local_markers::LocalMarkers;
 use crate::transactions::remote::Outboxes;
 use crate::transactions::remote::markers::{Leaders, MarkerPeers};
 use crate::transactions::remote::verification::Coordinators;
+use crate::transactions::remote::witness::batches::Link;
 
 /// What exists before the metadata log is opened.
 pub(super) struct Parts<'a> {
@@ -73,7 +77,7 @@ impl Broker {
             publisher: publisher.clone(),
             durability: settings.durability,
             peer_watch: PeerWatch::new(cluster.clone(), parts.network.clone(), link.clone()),
-            node: node(parts, &controller, link, cleaner),
+            node: node(cx, parts, &controller, link, cleaner),
             controller,
             source,
         })
@@ -88,6 +92,7 @@ impl Broker {
             durability: self.durability,
         };
         let mut appliers: Vec<Arc<dyn Applier>> = vec![
+            self.node.departures.clone(),
             self.node.first_batches.clone(),
             Arc::new(replicas),
             self.node.directories.clone(),
@@ -111,6 +116,7 @@ impl Broker {
 }
 
 fn node(
+    cx: &Cx,
     parts: Parts,
     site: &ControllerSite,
     link: Arc<dyn ControllerLink>,
@@ -136,6 +142,8 @@ fn node(
         transactions.clone(),
         network.clone(),
     );
+    let peers = Link { cluster: cluster.clone(), network: network.clone() };
+    let presence: Arc<Presence> = Arc::default();
     let audit: Arc<Audit> = Arc::default();
     let log_starts = LogStarts::new(replicas.clone());
     let mender = Mender::new(cluster.clone(), network.clone());
@@ -146,6 +154,9 @@ fn node(
         hanging,
         outboxes: Outboxes { markers: marker_outbox, verifications: coordinators.outbox.clone() },
         txn_peers: coordinators,
+        departures: Departures::new(cx, &peers, transactions.clone(), presence.clone()),
+        trailing_markers: TrailingMarkers::new(&peers, replicas.clone()),
+        presence,
         quotas: Quotas::new(&cluster.config()),
         authorization: authorizer
             .map(|it| Authorization::new(it, dispatch::rights_of, cluster.clone(), audit.clone())),

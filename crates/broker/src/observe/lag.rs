@@ -12,6 +12,7 @@ use fencepost_types::{ErrorCode, Offset, TopicPartition};
 use super::readings::{Standing, standing};
 use crate::api::Node;
 use crate::broker::Broker;
+use crate::remedies::trailing_markers::past_markers;
 
 /// Batches counted before the replica's lock is released.
 const BATCHES_AT_ONCE: usize = 256;
@@ -155,6 +156,12 @@ impl Query<'_> {
             self.is_complete = false;
         }
         self.limits.rows -= rows.len();
+        if self.node.cluster.remedies().skip_markers.matches(group) {
+            for (name, committed, _) in &mut rows {
+                let past = self.node.replicas.get(name).and_then(|it| past_markers(&it, (*committed)?));
+                *committed = past.map(|(offset, _)| offset).or(*committed);
+            }
+        }
         let partitions: Vec<_> = rows.into_iter().map(|row| self.partition(row)).collect();
         (!partitions.is_empty()).then(|| GroupLag { group: group.to_owned(), partitions })
     }

@@ -15,6 +15,9 @@ pub(crate) type Then<T> = Box<dyn FnOnce(&mut Cx, T) + Send>;
 /// Describes one transactional id.
 pub(crate) struct Describe(pub(crate) TransactionalId);
 
+/// Performs an action that is due.
+pub(super) struct Tick;
+
 /// The outcome of some markers.
 #[derive(Clone)]
 pub(super) enum MarkerReport {
@@ -50,6 +53,7 @@ asks! {
         |ask| Request::EndTxn(ask),
         Reply::Ended { producer_id, producer_epoch } => (producer_id, producer_epoch),
     }
+    Tick => () { |_tick| Request::Tick { fresh_producer_id: None }, Reply::Ticked(_) => () }
     FenceIdle => () { |ask| Request::FenceIdle(ask), Reply::ProducerId { .. } => () }
     MarkerReport => () {
         |report| match report {

@@ -26,13 +26,15 @@ mod unfinished_markers;
 mod visibility;
 pub(crate) mod witness;
 
-use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
+use std::sync::{Arc, OnceLock, Weak};
 
 use fencepost_config::{BrokerConfig, InternalTopic, MemoryLimits, transaction_state_topic};
-use fencepost_coordinator::Decision;
 use fencepost_coordinator::ordering::Purpose;
-use fencepost_engine::{Cx, Outage, Replicas, ShardCell, ShardHost, ShardLog, Shards, Submission, Task};
+use fencepost_coordinator::{Decision, Shard};
+use fencepost_engine::{
+    Cx, Kernel, Lane, Outage, Replicas, ShardCell, ShardHost, ShardLog, Shards, Submission, Task,
+};
 use fencepost_events::{Asker, Event};
 use fencepost_peers::ControllerLink;
 use fencepost_storage::{StorageError, WritePriority};
@@ -40,7 +42,7 @@ use fencepost_transaction::{
     Refusal, Reply, Request, ShardConfig, Soft, TransactionRecord, TransactionShard, TransactionState,
     TransactionalId, TxnMetadata, append_code,
 };
-use fencepost_types::{ErrorCode, Offset, ProducerEpoch, ProducerId, Sequence, TopicPartition};
+use fencepost_types::{ErrorCode, Nanos, Offset, ProducerEpoch, ProducerId, Sequence, TopicPartition};
 
 use crate::cluster::appliers::{Applier, Change, ChangedConfigs};
 use crate::cluster::view::ClusterView;
@@ -55,6 +57,9 @@ use producer_ids::ProducerIds;
 use remote::markers::Leaders;
 use visibility::Visibility;
 use witness::Watches;
+
+/// The pause before [`tick`] tries again.
+const TICK_RETRY_MS: i64 = 500;
 
 /// All transaction shards of this broker.
 pub(crate) type TransactionCoordinator = Shards<TransactionHost>;
@@ -78,6 +83,8 @@ pub(crate) struct TransactionHost {
     completing: Completing,
     order: RequestOrder,
     marker_failures: Outage,
+    /// For changes of settings, which come without a [`Cx`]. Set when the first shard is activated.
+    kernel: OnceLock<Weak<Kernel>>,
 }
 
 impl TransactionHost {
@@ -102,12 +109,28 @@ impl TransactionHost {
             completing: Completing::default(),
             order: RequestOrder::default(),
             marker_failures: Outage::default(),
+            kernel: OnceLock::new(),
         }
     }
 
     fn configure(&self, shard: &mut TransactionShard) {
         shard.set_config(self.shard_config());
         shard.set_confirms_prepared_commits(self.cluster.commit_config().visibility_timeout_ms > 0);
+        shard.set_never_expiring(self.cluster.remedies().never_expire.as_slice());
+    }
+
+    /// Configures a shard that serves. If that moves its deadline, a tick sets its alarm again.
+    fn reconfigure(&self, cell: &Arc<TransactionCell>) {
+        let mut has_moved = false;
+        cell.configure(|shard| {
+            let before = shard.next_deadline();
+            self.configure(shard);
+            has_moved = shard.next_deadline() != before;
+        });
+        if has_moved && let Some(kernel) = self.kernel.get().and_then(Weak::upgrade) {
+            let cell = Arc::clone(cell);
+            kernel.at(Lane::Prompt, Nanos(0), move |cx| tick(cx, &cell));
+        }
     }
 
     fn shard_config(&self) -> ShardConfig {
@@ -120,6 +143,16 @@ impl TransactionHost {
             initial_producer_epoch: ProducerEpoch(config.test_initial_producer_epoch),
         }
     }
+}
+
+/// Has a shard act on a deadline that no request has set. A tick that fails sets no alarm, so it is repeated.
+pub(crate) fn tick(cx: &mut Cx, cell: &Arc<TransactionCell>) {
+    let again = Arc::clone(cell);
+    cell.call(cx, asks::Tick, move |cx, ticked| {
+        if ticked.is_err() && again.coordinator_epoch().is_ok() {
+            cx.after(Lane::Prompt, TICK_RETRY_MS, move |cx| tick(cx, &again));
+        }
+    });
 }
 
 /// Whether the log of `cell` [precedes](fencepost_engine::Replica::precedes) each of `partitions`.
@@ -153,7 +186,7 @@ impl Applier for TransactionCoordinator {
             return;
         }
         for cell in self.all() {
-            cell.configure(|shard| self.host.configure(shard));
+            self.host.reconfigure(&cell);
         }
     }
 
@@ -249,12 +282,13 @@ impl ShardHost for TransactionHost {
     }
 
     fn activated(cell: &Arc<TransactionCell>, cx: &mut Cx) {
+        cell.host.kernel.get_or_init(|| Arc::downgrade(cx.kernel));
         cell.host.memory.grant(cell.read(TransactionShard::kept_bytes));
         cell.read(|shard| cell.host.id_budget.set_count(cell, shard.transactions().len()));
         markers::after_load(cx, cell);
         // The settings may have changed during the load. Once this task runs, the applier finds the shard itself.
         let cell = Arc::clone(cell);
-        cx.push(move |_| cell.configure(|shard| cell.host.configure(shard)));
+        cx.push(move |_| cell.host.reconfigure(&cell));
     }
 
     fn resigned(cell: &Arc<TransactionCell>, cx: &mut Cx) {

@@ -26,7 +26,7 @@ pub(super) fn report(
     if let (Request::EndTxn(end), []) = (request, records)
         && let Some(before) = shard.get(&end.transactional_id)
     {
-        let event = Transition { cx, cell, request, asker, id: &end.transactional_id, before }
+        let event = Transition { cx, cell, shard, request, asker, id: &end.transactional_id, before }
             .event(Kind::EndTxnRetryAccepted)
             .producer(end.producer_id, end.producer_epoch)
             .with("state", before.state.name())
@@ -36,7 +36,7 @@ pub(super) fn report(
     for TransactionRecord { transactional_id: id, value } in records {
         let (known, after) = (shard.get(id), value.as_ref().map(|value| &value.txn));
         let Some(before) = known.or(after) else { continue };
-        let transition = Transition { cx, cell, request, asker, id, before };
+        let transition = Transition { cx, cell, shard, request, asker, id, before };
         if asker.is_some_and(|asker| asker.is_admin_fence) {
             let event = transition.event(Kind::AdminFence).with("state", known.map(|txn| txn.state.name()));
             cx.emit(event.with("started_at", before.start).partitions(before.partitions.iter()));
@@ -52,6 +52,7 @@ pub(super) fn report(
 struct Transition<'a> {
     cx: &'a Cx<'a>,
     cell: &'a TransactionCell,
+    shard: &'a TransactionShard,
     request: &'a Request,
     asker: Option<&'a Asker>,
     id: &'a TransactionalId,
@@ -90,7 +91,7 @@ impl Transition<'_> {
         let (records, last_write_at) = self.written().unzip();
         let new_epoch = Some(after.producer_epoch).filter(|epoch| *epoch != self.before.producer_epoch);
         let duration_ms = self.ms_since(after.start);
-        if matches!(self.request, Request::Tick { .. }) {
+        if matches!(self.request, Request::Tick { .. }) && !self.shard.is_abandoned(self.id) {
             let event = self
                 .event(Kind::TxnTimeoutAbort)
                 .with("started_at", after.start)
@@ -167,6 +168,8 @@ impl Transition<'_> {
             }
         } else if let Request::FenceIdle(_) = self.request {
             return "healed";
+        } else if matches!(self.request, Request::Tick { .. }) && self.shard.is_abandoned(self.id) {
+            return "producer_gone";
         }
         if matches!(self.request, Request::Tick { .. }) { "timeout" } else { "client" }
     }

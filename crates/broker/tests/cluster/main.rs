@@ -17,6 +17,7 @@ mod leader;
 mod lifecycle;
 mod observer;
 mod outages;
+mod remedies;
 mod restarts;
 mod scrubbing;
 mod strays;

@@ -21,7 +21,7 @@ pub(super) const KEYS: &[Key] = &[
     key("fetch.purgatory.purge.interval.requests", Int, Some("1000"), Any, ReadOnly,
         "Finished Fetch requests collected before they are purged."),
     key("inter.broker.listener.name", String, None, Any, ReadOnly,
-        "The listener that the broker-wide limits on connections do not hold back, if there are several.").used(),
+        "The listener for replication, markers and other requests between brokers. If there are several listeners, the broker-wide limits on connections spare it.").used(),
     key("listener.security.protocol.map", String, Some("SASL_SSL:SASL_SSL,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT"), Any, PerBroker,
         "Which security protocol each listener name speaks.").used(),
     key("listeners", List, Some("PLAINTEXT://127.0.0.1:9092"), Any, PerBroker,

@@ -17,7 +17,7 @@ pub(super) const KEYS: &[Key] = &[
     key("broker.rack", String, None, Any, ReadOnly,
         "The rack this broker stands in, told to clients and used to spread replicas.").used(),
     key("broker.session.timeout.ms", Int, Some("9000"), Any, ReadOnly,
-        "How long a broker may stay silent before the controller fences it; give the controllers' value. After twice that, it refuses Produce.").used(),
+        "How long a broker may stay silent before the controller fences it; give the controllers' value. After twice that without a controller, a partition takes writes only while all its in-sync followers fetch.").used(),
     key("controlled.shutdown.enable", Boolean, Some("true"), Any, ReadOnly,
         "Whether leadership is handed over before a stop.").used(),
     key("controller.listener.names", List, Some("CONTROLLER"), Any, ReadOnly,

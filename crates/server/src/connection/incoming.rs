@@ -16,6 +16,9 @@ const GATHER_BYTES: usize = 4 * 1024;
 /// Close reason: a request arrives too slowly, or waits too long for the client to read earlier responses.
 pub(crate) const TOO_SLOW: &str = "its request takes too long";
 
+/// Close reason: the connection was reset, or its TLS failed.
+pub(crate) const BROKEN: &str = "reading failed";
+
 /// The bytes that have arrived and are not yet part of a returned frame.
 pub(crate) struct Incoming {
     pub(crate) buffer: BytesMut,
@@ -64,7 +67,7 @@ impl Incoming {
                 }
                 reading.read_buf(&mut self.buffer).await
             };
-            if read.or(Err("reading failed"))? == 0 {
+            if read.or(Err(BROKEN))? == 0 {
                 return Ok(None);
             }
         }

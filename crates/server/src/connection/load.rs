@@ -9,7 +9,7 @@
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -156,6 +156,8 @@ pub(crate) struct Load {
     fetches: AtomicUsize,
     /// Notified when `unsent_bytes`, `in_flight` or `fetches` decreases.
     lighter: Notify,
+    /// Whether a write has found the connection closed.
+    is_broken: AtomicBool,
 }
 
 impl Load {
@@ -169,7 +171,17 @@ impl Load {
             in_flight: AtomicUsize::new(0),
             fetches: AtomicUsize::new(0),
             lighter: Notify::new(),
+            is_broken: AtomicBool::new(false),
         }
+    }
+
+    pub(crate) fn is_broken(&self) -> bool {
+        self.is_broken.load(Ordering::Relaxed)
+    }
+
+    /// Whether the broker has yet to answer a Fetch.
+    pub(crate) fn is_fetching(&self) -> bool {
+        self.fetches.load(Ordering::Acquire) > 0
     }
 
     /// Whether `frame` may be passed to the broker.
@@ -206,6 +218,7 @@ impl Load {
     /// Logs why the connection ends in the middle of a request or response. Ordinary disconnects are logged
     /// at debug level.
     pub(crate) fn tell(&self, lost: &Lost) {
+        self.is_broken.fetch_or(matches!(lost, Lost::Client(_)), Ordering::Relaxed);
         match lost {
             Lost::Client(_) | Lost::Idle | Lost::Stopped => {
                 tracing::debug!(target: LOG_TARGET, peer = %self.peer, %lost, "a response was not delivered")

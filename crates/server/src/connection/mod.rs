@@ -14,6 +14,7 @@
 pub(crate) mod answers;
 pub(crate) mod farewell;
 mod frame_buffers;
+mod hang_up;
 mod incoming;
 pub(crate) mod load;
 mod outbox;
@@ -42,10 +43,11 @@ use crate::monitoring::meters::{Meters, Timing};
 use crate::threads::network_threads::handling;
 use answers::{Patience, write_answers};
 use farewell::{LINGER, STOPPED, Stop, say_farewell};
-use incoming::{Incoming, READ_AHEAD_BYTES, TOO_SLOW};
+use hang_up::{HUNG_UP, hung_up};
+use incoming::{BROKEN, Incoming, READ_AHEAD_BYTES, TOO_SLOW};
 use load::{Arriving, Held, Load, Lost, Progress, is_fetch};
 use outbox::Outbox;
-use rest::{rest, was_muted_within};
+use rest::{ORPHAN_GRACE, rest, was_muted_within};
 use shortcut::Shortcut;
 use transport::{Reading, Writing};
 
@@ -108,6 +110,7 @@ pub(crate) async fn serve(
     (mut reading, writing): (Reading, Writing),
     last_request: &AtomicU64,
 ) {
+    let cutoffs = service.cutoff.count();
     service.cutoff.add_connection(&writing.socket);
     let load = Arc::new(Load::new(&service.held, connection.peer));
     let patience = Patience::new(service.idle, service.stop.clone(), Arc::clone(&load));
@@ -140,6 +143,11 @@ pub(crate) async fn serve(
         take_turns.await
     };
     outbox.close();
+    let has_ended = matches!(end, End::Lingering(HUNG_UP | BROKEN) | End::Abrupt(HUNG_UP));
+    // A socket that the cutoff has shut down looks the same.
+    if (has_ended || outbox.load.is_broken()) && service.cutoff.count() == cutoffs {
+        connection.note_closed_by_client();
+    }
     let why = match end {
         End::Stopped => {
             say_farewell(&mut reading.socket, writer).await;
@@ -181,7 +189,7 @@ async fn read_requests(
             next_frame(service, connection, reading, &mut incoming, &mut arriving, idle_timer.as_mut());
         let frame = match frame.await {
             Ok(Some(frame)) => frame,
-            Ok(None) => return End::Lingering("the client closed it"),
+            Ok(None) => return End::Lingering(HUNG_UP),
             Err(TOO_SLOW) => {
                 load.tell(&Lost::TooMuch);
                 return End::Abrupt(TOO_SLOW);
@@ -193,9 +201,11 @@ async fn read_requests(
         // An earlier request may have ended with a throttle meanwhile.
         let is_rested = poll_fn(|cx| Poll::Ready(connection.poll_rest(cx.waker()).is_ready()));
         if !load.is_light(&frame) || !is_rested.await {
-            let rested = rest(connection, &service.clock, reading, &mut incoming.buffer, true);
-            let room = load.is_light_enough(&frame);
-            if let Err(why) = wait_for_room(room, rested, service.idle, load, &arriving).await {
+            let ready = async {
+                wait_for_room(load, &frame, reading, service.idle).await?;
+                rest(connection, &service.clock, reading, &mut incoming.buffer, true).await
+            };
+            if let Err(why) = unless_evicted(ready, load, &arriving).await {
                 return End::Abrupt(why);
             }
         }
@@ -248,20 +258,32 @@ async fn next_frame(
     }
 }
 
-/// Waits for `room` to pass a request to the broker, and then for `rested`. The connection is not read meanwhile, so the wait for
-/// room ends after `idle`. For a large request under memory pressure, both end sooner.
+/// Waits until `frame` may be passed to the broker, for at most `idle`. The connection is not read meanwhile.
 async fn wait_for_room(
-    room: impl Future<Output = ()>,
-    rested: impl Future<Output = Result<(), &'static str>>,
+    load: &Load,
+    frame: &Bytes,
+    reading: &Reading,
     idle: Duration,
+) -> Result<(), &'static str> {
+    let abandoned = async {
+        hung_up(&reading.socket).await;
+        // A Fetch waits for as long as its client likes. Behind anything else there may be records of `acks=0`.
+        sleep(if load.is_fetching() { LINGER } else { ORPHAN_GRACE }).await;
+    };
+    tokio::select! {
+        biased;
+        room = timeout(idle, load.is_light_enough(frame)) => room.or(Err(TOO_SLOW)),
+        () = abandoned => Err(HUNG_UP),
+    }
+}
+
+/// Waits for `ready`. For a large request under memory pressure, that ends sooner.
+async fn unless_evicted(
+    ready: impl Future<Output = Result<(), &'static str>>,
     load: &Load,
     arriving: &Arriving,
 ) -> Result<(), &'static str> {
     let waiting = Progress::begin();
-    let ready = async {
-        timeout(idle, room).await.or(Err(TOO_SLOW))?;
-        rested.await
-    };
     tokio::select! {
         biased;
         ready = ready => ready,

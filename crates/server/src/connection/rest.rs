@@ -9,13 +9,16 @@ use std::time::Duration;
 use bytes::{BufMut, BytesMut};
 use fencepost_broker::Connection;
 use tokio::io::{AsyncRead, AsyncReadExt};
+use tokio::time::timeout;
 
+use super::hang_up::{HUNG_UP, hung_up};
+use super::transport::Reading;
 use crate::clock::Clock;
 
 /// The most bytes that are read ahead from a muted connection.
 const MUTED_BYTES_MAX: usize = 64 * 1024;
 /// How long the requests of a client that has left may wait. A producer with `acks=0` leaves right after its last one.
-const ORPHAN_GRACE: Duration = Duration::from_secs(30);
+pub(super) const ORPHAN_GRACE: Duration = Duration::from_secs(30);
 /// How long more requests than can be read ahead may wait. Their client has long given up on them, and may have left.
 const BACKLOG_GRACE: Duration = Duration::from_secs(600);
 
@@ -25,7 +28,7 @@ const BACKLOG_GRACE: Duration = Duration::from_secs(600);
 pub(crate) async fn rest(
     connection: &Connection,
     clock: &Clock,
-    reading: &mut (impl AsyncRead + Unpin),
+    reading: &mut Reading,
     buffer: &mut BytesMut,
     has_frame: bool,
 ) -> Result<(), &'static str> {
@@ -33,16 +36,20 @@ pub(crate) async fn rest(
         // `poll_rest` has this task's waker.
         poll_fn(|_| if connection.mute_end() > clock.now().mono { Poll::Ready(()) } else { Poll::Pending })
             .await;
-        if !reaches_end(reading, buffer).await {
-            tokio::time::sleep(BACKLOG_GRACE).await;
-        } else if has_frame || !buffer.is_empty() {
+        if !reaches_end(reading, buffer).await
+            && timeout(BACKLOG_GRACE, hung_up(&reading.socket)).await.is_err()
+        {
+            return "the client gave up while it was muted";
+        }
+        if has_frame || !buffer.is_empty() {
             tokio::time::sleep(ORPHAN_GRACE).await;
         }
+        HUNG_UP
     };
     tokio::select! {
         biased;
         () = poll_fn(|cx| connection.poll_rest(cx.waker())) => Ok(()),
-        () = abandoned => Err("the client gave up while it was muted"),
+        why = abandoned => Err(why),
     }
 }
 

@@ -21,7 +21,7 @@ pub(super) const TRANSACTIONS: &[Metric] = metrics! {
         "The setting transaction.max.timeout.ms, for alerts."
         => |it, out| out.one(seconds(it.census.transaction_timeout_ms_max.into()));
     Counter fencepost_txn_ended_total {result, cause}
-        "Commits and aborts. The cause is client, timeout, fenced (by a new instance), admin (a fence, or an \
+        "Commits and aborts. The cause is client, timeout, producer_gone, fenced (by a new instance), admin (a fence, or an \
          abort in one partition), or unknown (decided before a restart)."
         => ended;
     Histogram fencepost_txn_duration_seconds {}

@@ -87,6 +87,21 @@ fn a_half_closed_client_does_not_linger() {
     server.check_alive();
 }
 
+/// The same while the connection is not read: behind a second Fetch, or behind too many requests, with bytes left in the socket.
+#[test]
+fn a_close_is_noticed_behind_queued_requests() {
+    let server = TestServer::ephemeral();
+    assert_eq!(server.client().create_topic("t", 1), 0);
+    let mut clients = [(2, 0), (1, 1_000)].map(|(fetches, others)| {
+        let mut client = server.client();
+        (0..fetches).for_each(|_| _ = client.send(12, &long_poll("t", 0, 600_000)));
+        (0..others).for_each(|_| _ = client.send(0, &ApiVersionsRequest::default()));
+        client.half_close();
+        client
+    });
+    assert!(clients.iter_mut().all(|client| client.is_closed()));
+}
+
 /// A request queued behind a parked Fetch counts toward the shared memory limit. Above the limit its
 /// connection is closed, while clients with small requests are still served.
 #[test]

@@ -37,6 +37,17 @@ impl<D> Client<D> {
         self.connection.id
     }
 
+    /// Closes the connection from the client's side, as the death of its process does.
+    pub fn hang_up(&self) {
+        self.connection.note_closed_by_client();
+        self.evict();
+    }
+
+    /// Closes the connection from the broker's side.
+    pub fn evict(&self) {
+        self.world.broker().disconnect(self.world.now(), &self.connection);
+    }
+
     /// The world that it is connected to.
     pub fn world(&self) -> &Rc<World<D>> {
         &self.world

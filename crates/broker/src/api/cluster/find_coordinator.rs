@@ -46,6 +46,12 @@ pub(crate) fn find_coordinator(
         return exchange.respond(FindCoordinatorResponse { coordinators, ..Default::default() });
     }
     let found = find(node, cx, &exchange, &rights, key_type, request.key);
+    // librdkafka asks in this form after it has closed an idle connection. Admin tools use the batched one.
+    if key_type == KEY_TYPE_TRANSACTION
+        && found.error_code != ErrorCode::TransactionalIdAuthorizationFailed.code()
+    {
+        exchange.note_use(cx, &node.presence, &found.key, None);
+    }
     let error_message = if found.error_code == 0 { Some(NO_ERROR.to_owned()) } else { found.error_message };
     exchange.respond(FindCoordinatorResponse {
         error_code: found.error_code,

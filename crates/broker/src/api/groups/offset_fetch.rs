@@ -29,7 +29,7 @@ pub(crate) fn offset_fetch(node: &Node, cx: &mut Cx, exchange: Exchange, request
     let mut duplicates = Duplicates::new();
     groups.retain(|group| duplicates.allow(group.group_id.clone()));
     groups.iter_mut().for_each(limit_duplicate_partitions);
-    let count = groups.len();
+    let (count, connection) = (groups.len(), exchange.connection.id);
     let rights = Arc::new(node.rights(cx, &exchange));
     let gather = Gather::new(cx, count, move |_, groups: Vec<Groups>| {
         exchange.respond(response(version, groups));
@@ -42,9 +42,19 @@ pub(crate) fn offset_fetch(node: &Node, cx: &mut Cx, exchange: Exchange, request
         }
         let (gather, size) = (Arc::clone(&gather), Arc::clone(&size));
         let (job, ask) = GroupFetch::resolve(&node.cluster, &rights, version, wanted, require_stable);
+        let skips = node.cluster.remedies().skip_markers.matches(&ask.group);
+        let markers = skips.then(|| Arc::clone(&node.trailing_markers));
         node.groups.query(cx, &Arc::clone(&ask.group), freshness, ask, move |cx, reply| {
             match reply.map_err(|error| error.code()).and_then(|reply| size.admit(reply)) {
-                Ok(topics) => gather.put(cx, at, size.count(job.fetched(topics))),
+                Ok(topics) => {
+                    let group = size.count(job.fetched(topics));
+                    match markers {
+                        Some(markers) => {
+                            markers.skip(cx, connection, group, move |cx, group| gather.put(cx, at, group))
+                        }
+                        None => gather.put(cx, at, group),
+                    }
+                }
                 Err(code) => gather.put(cx, at, failed(version, job.wanted, code)),
             }
         });

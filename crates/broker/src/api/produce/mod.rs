@@ -30,6 +30,7 @@ use super::request::exchange::Exchange;
 use super::request::rights::{Operation::Write, Right, Rights};
 use super::request::weight::{COMPRESSION_WEIGHT, PLAIN_BYTES_LIGHT_MAX, span_of_records};
 use crate::cluster::session::Lease;
+use crate::presence::Producer;
 use crate::transactions::peers::{AddOrVerify, Verdict};
 use crate::transactions::remote::verification::Coordinators;
 use first_batches::{Admission, FirstBatches, Sent};
@@ -51,8 +52,11 @@ const WAIT_MS_MIN: i64 = 30_000;
 pub(crate) fn produce(node: &Node, cx: &mut Cx, exchange: Exchange, request: ProduceRequest) {
     let rights = node.rights(cx, &exchange);
     let checked = check_request(&rights, &request);
+    if let Ok(Some((id, producer))) = checked {
+        exchange.note_use(cx, &node.presence, id, Some(producer));
+    }
     let mut job = ProduceJob {
-        asker: exchange.asker(checked.ok().flatten().map(Arc::from)),
+        asker: exchange.asker(checked.ok().flatten().map(|(id, _)| id.into())),
         exchange,
         acks: request.acks,
         has_lease: true,
@@ -442,8 +446,11 @@ impl Part {
 }
 
 /// The checks that fail the whole request. After them, transactional batches have one producer and a transactional id.
-/// Returns that id if there are any.
-fn check_request<'a>(rights: &Rights, request: &'a ProduceRequest) -> Result<Option<&'a str>, ErrorCode> {
+/// Returns both if there are any.
+fn check_request<'a>(
+    rights: &Rights,
+    request: &'a ProduceRequest,
+) -> Result<Option<(&'a str, Producer)>, ErrorCode> {
     let batches = request.topic_data.iter().flat_map(|topic| &topic.partition_data);
     let mut producers = batches
         .clone()
@@ -459,7 +466,7 @@ fn check_request<'a>(rights: &Rights, request: &'a ProduceRequest) -> Result<Opt
     if are_several {
         return Err(ErrorCode::InvalidProducerIdMapping);
     }
-    Ok(first.and(request.transactional_id.as_deref()))
+    Ok(request.transactional_id.as_deref().zip(first))
 }
 
 /// The producer of the first batch, if that is transactional and names one.

@@ -22,6 +22,7 @@ use fencepost_types::wire::Writer;
 
 use super::frame::Frame;
 use crate::access::listeners::Listener;
+use crate::presence::ConnectionUses;
 use crate::probe::RequestProbe;
 use crate::quotas::{LastAccounts, ThreadTime};
 
@@ -216,6 +217,7 @@ pub struct Connection {
     client: Lock<Option<Arc<Client>>>,
     /// The fetch session that it last used, which spares its requests the table of all sessions.
     pub(in crate::api) fetch_session: Lock<Option<Weak<dyn Any + Send + Sync>>>,
+    pub(crate) uses: Arc<ConnectionUses>,
     order: Lock<Order>,
     /// Whether `order.works` is above 0 or the connection is muted, readable without the lock.
     is_at_work: AtomicBool,
@@ -264,6 +266,7 @@ impl Connection {
             accounts,
             client,
             fetch_session,
+            uses: Arc::default(),
             order,
             is_at_work,
         })
@@ -283,6 +286,12 @@ impl Connection {
     /// Whether a SASL login has ever succeeded, or none is needed.
     pub fn is_logged_in(&self) -> bool {
         self.login.as_ref().is_none_or(|login| login.lock().identity().is_some())
+    }
+
+    /// Says that the client has ended the connection, before [`crate::Broker::disconnect`]. Otherwise the broker counts as having
+    /// closed it, which says nothing about the client.
+    pub fn note_closed_by_client(&self) {
+        self.uses.note_closed_by_client();
     }
 
     /// Notes a waiting Fetch for [`Self::close`]. Returns false if the connection is already closed.

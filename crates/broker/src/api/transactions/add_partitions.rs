@@ -49,7 +49,10 @@ pub(crate) fn add_partitions_to_txn(
     let transactions = if version >= AddPartitionsToTxnRequest::TRANSACTIONS_FROM {
         request.transactions
     } else {
-        vec![single(request)]
+        let entry = single(request);
+        let producer = (ProducerId(entry.producer_id), ProducerEpoch(entry.producer_epoch));
+        exchange.note_use(cx, &node.presence, &entry.transactional_id, Some(producer));
+        vec![entry]
     };
     let ids: Vec<String> = transactions.iter().map(|entry| entry.transactional_id.clone()).collect();
     // The batched versions are sent by brokers, the older ones by clients.

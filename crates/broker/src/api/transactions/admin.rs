@@ -225,6 +225,9 @@ pub(crate) fn list_transactions(
     exchange: Exchange,
     request: ListTransactionsRequest,
 ) {
+    if let Some(response) = super::inquiries::response(node, cx, &exchange, &request) {
+        return exchange.respond(response);
+    }
     if let Some(filter) = &request.event_filter {
         let event_log = Some(event_log(&cx.kernel.events, &node.rights(cx, &exchange), filter));
         return exchange.respond(ListTransactionsResponse { event_log, ..Default::default() });

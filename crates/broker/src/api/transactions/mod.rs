@@ -4,6 +4,7 @@ pub(crate) mod add_partitions;
 pub(crate) mod admin;
 mod details;
 mod event_log;
+mod inquiries;
 pub(crate) mod offset_commit;
 pub(crate) mod write_markers;
 
@@ -75,8 +76,10 @@ pub(crate) fn init_producer_id(node: &Node, cx: &mut Cx, exchange: Exchange, req
     if bumped.is_some_and(|it| is_doubtful(&node.transactions, exchange.connection.id, it, &Step::Add)) {
         return respond_init(exchange, Err(attempt.doubtful(cx)));
     }
-    attempt.call(cx, &cell, ask, move |_, reply| match reply {
+    let (presence, transactional_id) = (Arc::clone(&node.presence), Arc::clone(&ask.transactional_id));
+    attempt.call(cx, &cell, ask, move |cx, reply| match reply {
         Ok(Initialized::Ready(id, epoch)) => {
+            exchange.note_use(cx, &presence, &transactional_id, Some((id, epoch)));
             first_batches.note_initialized(id, exchange.client_id());
             respond_init(exchange, Ok((id, epoch)));
         }
@@ -121,6 +124,8 @@ fn respond_init(exchange: Exchange, producer: Result<(ProducerId, ProducerEpoch)
 ///
 /// Source: KIP-98, KIP-890: versions from 5 on are transaction version 2, whatever the finalized level is.
 pub(crate) fn end_txn(node: &Node, cx: &mut Cx, exchange: Exchange, request: EndTxnRequest) {
+    let named = (ProducerId(request.producer_id), ProducerEpoch(request.producer_epoch));
+    exchange.note_use(cx, &node.presence, &request.transactional_id, Some(named));
     let cell = match cell_for_id(&node.transactions, &request.transactional_id) {
         Ok(cell) => cell,
         Err(code) => return respond_end(exchange, Err(code)),
@@ -147,13 +152,20 @@ pub(crate) fn end_txn(node: &Node, cx: &mut Cx, exchange: Exchange, request: End
     if is_old && is_doubtful(&node.transactions, exchange.connection.id, producer, &Step::End) {
         return respond_end(exchange, Err(attempt.doubtful(cx)));
     }
-    let commit = request.committed.then(|| (Arc::clone(&cell), Arc::clone(&ask.transactional_id)));
-    attempt.call(cx, &cell, ask, move |cx, ended| match commit.filter(|_| ended.is_ok()) {
-        Some((cell, id)) => cell
-            .host
-            .visibility
-            .wait(cx, &cell, id, move |_, waited| respond_end(exchange, waited.and(ended))),
-        None => respond_end(exchange, ended),
+    let commit = request.committed.then(|| Arc::clone(&cell));
+    let id = Arc::clone(&ask.transactional_id);
+    attempt.call(cx, &cell, ask, move |cx, ended| {
+        // The next transaction sends its coordinator nothing before its end.
+        if !is_old && let Ok(next) = ended {
+            exchange.connection.uses.renew(cx.now.mono, &id, Some(next));
+        }
+        match commit.filter(|_| ended.is_ok()) {
+            Some(cell) => cell
+                .host
+                .visibility
+                .wait(cx, &cell, id, move |_, waited| respond_end(exchange, waited.and(ended))),
+            None => respond_end(exchange, ended),
+        }
     });
 }
 
@@ -178,6 +190,8 @@ pub(crate) fn add_offsets_to_txn(
     exchange: Exchange,
     request: AddOffsetsToTxnRequest,
 ) {
+    let named = (ProducerId(request.producer_id), ProducerEpoch(request.producer_epoch));
+    exchange.note_use(cx, &node.presence, &request.transactional_id, Some(named));
     let respond = |exchange: Exchange, code: ErrorCode| {
         let code = code_for_version(CoordinatorApi::AddOffsetsToTxn, exchange.version(), code);
         exchange.respond(AddOffsetsToTxnResponse { error_code: code.code(), ..Default::default() });

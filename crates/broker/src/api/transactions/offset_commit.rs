@@ -31,6 +31,8 @@ pub(crate) fn txn_offset_commit(
     exchange: Exchange,
     request: TxnOffsetCommitRequest,
 ) {
+    let producer = (ProducerId(request.producer_id), ProducerEpoch(request.producer_epoch));
+    exchange.note_use(cx, &node.presence, &request.transactional_id, Some(producer));
     let version = exchange.version();
     let named = request.topics.into_iter().map(|topic| Named {
         topic_id: topic.topic_id,

@@ -12,7 +12,7 @@ use super::histogram::Histogram;
 /// The values of the label `result`.
 pub(crate) const RESULTS: [&str; 2] = ["commit", "abort"];
 /// The values of the label `cause`. The last one stands for all others.
-pub(crate) const CAUSES: [&str; 5] = ["client", "timeout", "fenced", "admin", "unknown"];
+pub(crate) const CAUSES: [&str; 6] = ["client", "timeout", "fenced", "admin", "producer_gone", "unknown"];
 /// The most series of one table. A scrape removes those of deleted topics, but there may never be one.
 const SERIES_MAX: usize = 20_000;
 

@@ -173,6 +173,20 @@ impl Cluster {
         });
     }
 
+    /// Closes the connections of client `number` from its side.
+    pub fn hang_up(&self, number: usize) {
+        let connections = &mut self.wires.borrow_mut().connections;
+        for (line, connection) in
+            connections.extract_if(.., |line, _| (line.from, line.number) == (CLIENTS, number))
+        {
+            if self.is_running(line.to) {
+                let world = &self.at(line.to).world;
+                connection.note_closed_by_client();
+                world.broker().disconnect(world.now(), &connection);
+            }
+        }
+    }
+
     /// From now on, a broker takes each response to a call of its own as a piece of heavy work. A test can then run it on
     /// another thread, as the server does.
     pub fn respond_as_work(&self) {

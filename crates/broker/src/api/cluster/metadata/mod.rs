@@ -54,6 +54,7 @@ enum Named {
 ///
 /// Source: wire-apis §7, KIP-516.
 pub(crate) fn metadata(node: &Arc<Node>, cx: &mut Cx, exchange: Exchange, request: MetadataRequest) {
+    exchange.note_lookup(cx, &node.presence);
     let wanted = wanted(exchange.version(), request.topics);
     let rights = node.rights(cx, &exchange);
     let may_create = request.allow_auto_topic_creation && node.cluster.config().auto_create_topics_enable;

@@ -14,17 +14,15 @@ use crate::cluster::view::ClusterView;
 use crate::transactions::asks::Then;
 
 /// The most questions in one request.
-const KEYS_MAX: usize = 1_000;
-/// The pause after a request that was not full.
-const PAUSE_MS: i64 = 100;
+pub(crate) const KEYS_MAX: usize = 1_000;
 /// How long another broker gets to respond.
 pub(super) const TIMEOUT_MS: i64 = 5_000;
 
 /// The way to the other brokers.
 #[derive(Clone)]
-pub(super) struct Link {
-    pub(super) cluster: Arc<ClusterView>,
-    pub(super) network: Arc<dyn Network>,
+pub(crate) struct Link {
+    pub(crate) cluster: Arc<ClusterView>,
+    pub(crate) network: Arc<dyn Network>,
 }
 
 impl Link {
@@ -56,11 +54,14 @@ impl Link {
 }
 
 /// An API that replies to many keys at once.
-pub(super) trait Question: Send + Sync + 'static {
+pub(crate) trait Question: Send + Sync + 'static {
     type Key: Clone + Ord + Send + 'static;
     type Reply: Clone + Send + 'static;
     type Request: Request + Send + Sync + 'static;
     const VERSIONS: RangeInclusive<i16>;
+    const CHANNEL: Channel = Channel::REVIEWS;
+    /// The pause after a request that was not full.
+    const PAUSE_MS: i64 = 100;
 
     fn request(&self, keys: &[Self::Key]) -> Self::Request;
 
@@ -71,8 +72,8 @@ pub(super) trait Question: Send + Sync + 'static {
     ) -> Vec<Result<Self::Reply, ErrorCode>>;
 }
 
-/// The questions of one kind. Each open transaction has a bounded number of them.
-pub(super) struct Batches<Q: Question> {
+/// The questions of one kind. The callers bound their number.
+pub(crate) struct Batches<Q: Question> {
     question: Q,
     link: Link,
     /// One entry for each broker that has a request in flight, or its pause.
@@ -82,11 +83,11 @@ pub(super) struct Batches<Q: Question> {
 type Waiting<Q> = BTreeMap<<Q as Question>::Key, Vec<Then<Result<<Q as Question>::Reply, ErrorCode>>>>;
 
 impl<Q: Question> Batches<Q> {
-    pub(super) fn new(question: Q, link: &Link) -> Arc<Self> {
+    pub(crate) fn new(question: Q, link: &Link) -> Arc<Self> {
         Arc::new(Self { question, link: link.clone(), waiting: Lock::new(BTreeMap::new()) })
     }
 
-    pub(super) fn ask(
+    pub(crate) fn ask(
         self: &Arc<Self>,
         cx: &mut Cx,
         broker: BrokerId,
@@ -102,7 +103,7 @@ impl<Q: Question> Batches<Q> {
     }
 
     /// Drops the waiting questions without ending them, as the end of the process would.
-    pub(super) fn clear(&self) {
+    pub(crate) fn clear(&self) {
         let waiting = std::mem::take(&mut *self.waiting.lock());
         drop(waiting);
     }
@@ -117,7 +118,7 @@ impl<Q: Question> Batches<Q> {
         drop(waiting);
         let keys: Vec<_> = asked.keys().cloned().collect();
         let (request, batches) = (self.question.request(&keys), Arc::clone(&self));
-        self.link.call(cx, broker, Channel::REVIEWS, request, Q::VERSIONS, move |cx, response| {
+        self.link.call(cx, broker, Q::CHANNEL, request, Q::VERSIONS, move |cx, response| {
             batches.end(cx, broker, asked, response.map(|response| Q::replies(&keys, response)));
         });
     }
@@ -129,7 +130,7 @@ impl<Q: Question> Batches<Q> {
         asked: Waiting<Q>,
         replies: Result<Vec<Result<Q::Reply, ErrorCode>>, ErrorCode>,
     ) {
-        let pause_ms = if asked.len() < KEYS_MAX { PAUSE_MS } else { 0 };
+        let pause_ms = if asked.len() < KEYS_MAX { Q::PAUSE_MS } else { 0 };
         match replies {
             Ok(replies) => {
                 for (askers, reply) in asked.into_values().zip(replies) {
@@ -150,6 +151,6 @@ impl<Q: Question> Batches<Q> {
     }
 }
 
-pub(super) fn success(code: ErrorCode) -> Result<(), ErrorCode> {
+pub(crate) fn success(code: ErrorCode) -> Result<(), ErrorCode> {
     if code.is_none() { Ok(()) } else { Err(code) }
 }

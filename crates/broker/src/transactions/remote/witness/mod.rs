@@ -8,7 +8,7 @@
 //! ```
 
 mod absence;
-mod batches;
+pub(crate) mod batches;
 mod inquiry;
 mod log;
 mod polling;

@@ -1,0 +1,53 @@
+//! Replies to the questions of [`crate::remedies::inquiry`].
+
+use std::collections::BTreeSet;
+
+use fencepost_engine::Cx;
+use fencepost_protocol::messages::list_transactions_response::{EventLog, Events};
+use fencepost_protocol::messages::{ListTransactionsRequest, ListTransactionsResponse};
+use fencepost_types::ErrorCode;
+
+use crate::api::Node;
+use crate::api::request::exchange::Exchange;
+use crate::api::request::rights::{CLUSTER, Operation, Right};
+use crate::remedies::departures;
+use crate::remedies::inquiry::{CONNECTIONS, MARKERS};
+use crate::transactions::remote::witness::batches::KEYS_MAX;
+
+/// The response, if `request` is an inquiry.
+pub(super) fn response(
+    node: &Node,
+    cx: &Cx,
+    exchange: &Exchange,
+    request: &ListTransactionsRequest,
+) -> Option<ListTransactionsResponse> {
+    let (subject, questions) = request.event_filter.as_ref()?.names.split_first()?;
+    if subject != CONNECTIONS && subject != MARKERS {
+        return None;
+    }
+    let (rights, of_brokers) = (node.rights(cx, exchange), Right::Cluster(Operation::ClusterAction));
+    let mut ids = BTreeSet::new();
+    let replies = questions.iter().map(|question| {
+        if questions.len() > KEYS_MAX {
+            return Err(ErrorCode::InvalidRequest);
+        }
+        if subject == MARKERS {
+            return rights.require(of_brokers, CLUSTER).map(|()| node.trailing_markers.reply(question));
+        }
+        let (id, producer) = departures::parse_question(question).ok_or(ErrorCode::InvalidRequest)?;
+        if !rights.allows(of_brokers, CLUSTER) {
+            rights.require(Right::TransactionalId(Operation::Describe), id)?;
+            // Each question reads all connections of its id.
+            ids.insert(fencepost_events::clip(id)).then_some(()).ok_or(ErrorCode::InvalidRequest)?;
+        }
+        Ok(departures::reply(cx.now, &node.presence.sightings(id, producer)))
+    });
+    let events = replies.map(|reply| reply.map(|message| Events { message, ..Default::default() }));
+    Some(match events.collect::<Result<_, ErrorCode>>() {
+        Ok(events) => ListTransactionsResponse {
+            event_log: Some(EventLog { events, ..Default::default() }),
+            ..Default::default()
+        },
+        Err(code) => ListTransactionsResponse { error_code: code.code(), ..Default::default() },
+    })
+}

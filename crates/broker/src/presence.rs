@@ -1,0 +1,238 @@
+//! Which connections a transactional producer has to this broker, who closed them, and when.
+//!
+//! A connection belongs to a producer once a request on it has named the producer's id and epoch. Such a request takes only its
+//! own connection's lock. The shared table is locked, before that one, for a connection's first use of an id and for its end.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use fencepost_engine::{ConnectionId, Lock};
+use fencepost_events::{Client, clip};
+use fencepost_types::{Nanos, Now, ProducerEpoch, ProducerId};
+
+/// The most ids that are remembered of one connection. The one that it has not named for longest makes room.
+const IDS_OF_A_CONNECTION_MAX: usize = 32;
+/// The most ids that are remembered of all closed connections. The oldest make room.
+const CLOSED_MAX: usize = 16_384;
+/// The most sightings of one producer that are reported.
+const SIGHTINGS_MAX: usize = 16;
+/// A client may have closed a connection as idle if the producer has not used it for this long.
+const IDLE_MS_MIN: i64 = 500;
+
+pub(crate) type Producer = (ProducerId, ProducerEpoch);
+
+/// The side that ended a connection. The operating system closes those of a dead process in its name.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum ClosedBy {
+    Client,
+    #[default]
+    Broker,
+}
+
+/// What is known of a producer's connections.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Seen {
+    Never,
+    Connected,
+    /// All are closed, and this is about the last.
+    Closed {
+        at: Now,
+        by: ClosedBy,
+    },
+}
+
+/// One connection that has named a transactional id.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Sighting {
+    /// A hash of the client's id, host and principal.
+    pub(crate) client: u64,
+    /// Whether it has named the id without a producer id, which anyone may do.
+    pub(crate) is_lookup: bool,
+    pub(crate) used_at: Nanos,
+    pub(crate) closed: Option<(Now, ClosedBy)>,
+}
+
+impl Seen {
+    /// Sums up the sightings of one producer, on any number of brokers.
+    ///
+    /// A client that has closed its idle connections opens another to look up its brokers. That one counts as the producer's.
+    pub(crate) fn from_sightings(all: &[Sighting]) -> Self {
+        let latest = |it: &&Sighting| (it.closed.is_none(), it.closed.map(|(at, by)| (at.mono, by)));
+        let Some(last) = all.iter().filter(|it| !it.is_lookup).max_by_key(latest) else { return Self::Never };
+        let idle_from = last.used_at.plus_ms(IDLE_MS_MIN);
+        let was_idle = last.closed.is_some_and(|(at, by)| by == ClosedBy::Client && at.mono >= idle_from);
+        let lookups = all.iter().filter(|it| was_idle && it.client == last.client && it.used_at >= idle_from);
+        let closed = lookups.chain([last]).max_by_key(latest).and_then(|it| it.closed);
+        closed.map_or(Self::Connected, |(at, by)| Self::Closed { at, by })
+    }
+}
+
+/// What one connection has said about transactional ids. It outlives the connection.
+#[derive(Default)]
+pub(crate) struct ConnectionUses(Lock<Uses>);
+
+#[derive(Default)]
+struct Uses {
+    ids: Vec<Use>,
+    closed_at: Option<Now>,
+    closed_by: ClosedBy,
+}
+
+struct Use {
+    /// Clipped. The producer id tells long ones apart.
+    id: Arc<str>,
+    client: u64,
+    /// The newest producer that it has named, and when it last named one.
+    producer: Option<(Producer, Nanos)>,
+    looked_up_at: Option<Nanos>,
+}
+
+impl Use {
+    fn renew(&mut self, now: Nanos, producer: Option<Producer>) {
+        match (producer, self.producer) {
+            (None, _) => self.looked_up_at = Some(now),
+            (Some(new), Some((old, _))) if new.0 == old.0 => self.producer = Some((new.max(old), now)),
+            (Some(new), _) => self.producer = Some((new, now)),
+        }
+    }
+}
+
+impl ConnectionUses {
+    pub(crate) fn note_closed_by_client(&self) {
+        self.0.lock().closed_by = ClosedBy::Client;
+    }
+
+    /// Notes a request that names `id`. Returns false if it needs [`Presence::add`] instead.
+    pub(crate) fn renew(&self, now: Nanos, id: &str, producer: Option<Producer>) -> bool {
+        let id = clip(id);
+        self.0.lock().ids.iter_mut().rfind(|it| *it.id == *id).map(|it| it.renew(now, producer)).is_some()
+    }
+}
+
+/// The connections of all transactional ids.
+#[derive(Default)]
+pub(crate) struct Presence(Lock<Table>);
+
+#[derive(Default)]
+struct Table {
+    by_id: BTreeMap<(Arc<str>, ConnectionId), Arc<ConnectionUses>>,
+    /// The keys of closed connections, oldest first.
+    closed: VecDeque<(Arc<str>, ConnectionId)>,
+}
+
+impl Presence {
+    /// Notes a connection's first request that names `id`.
+    #[cold]
+    pub(crate) fn add(
+        &self,
+        now: Nanos,
+        (connection, shared): (ConnectionId, &Arc<ConnectionUses>),
+        client: &Client,
+        id: &str,
+        producer: Option<Producer>,
+    ) {
+        let mut table = self.0.lock();
+        // Another thread may have added it meanwhile.
+        if shared.renew(now, id, producer) {
+            return;
+        }
+        let mut uses = shared.0.lock();
+        if uses.closed_at.is_some() {
+            return;
+        }
+        if uses.ids.len() == IDS_OF_A_CONNECTION_MAX {
+            uses.ids.sort_by_key(|it| it.producer.map(|(_, at)| at));
+            table.by_id.remove(&(uses.ids.remove(0).id, connection));
+        }
+        let mut new = Use { id: clip(id).into(), client: hash(client), producer: None, looked_up_at: None };
+        new.renew(now, producer);
+        table.by_id.insert((Arc::clone(&new.id), connection), Arc::clone(shared));
+        uses.ids.reserve_exact(1);
+        uses.ids.push(new);
+    }
+
+    /// Notes the end of a connection. Only the first call counts.
+    pub(crate) fn close(&self, now: Now, connection: ConnectionId, shared: &ConnectionUses) {
+        let mut uses = shared.0.lock();
+        if uses.closed_at.is_some() {
+            return;
+        }
+        uses.closed_at = Some(now);
+        let keys: Vec<_> = uses.ids.iter().map(|it| (Arc::clone(&it.id), connection)).collect();
+        drop(uses);
+        for key in keys {
+            let mut table = self.0.lock();
+            if table.closed.len() == CLOSED_MAX
+                && let Some(oldest) = table.closed.pop_front()
+            {
+                table.by_id.remove(&oldest);
+            }
+            table.closed.push_back(key);
+        }
+    }
+
+    /// What this broker knows of the instance that has `producer`. Those that it has fenced do not count.
+    pub(crate) fn of(&self, id: &str, producer: Producer) -> Seen {
+        Seen::from_sightings(&self.sightings(id, producer))
+    }
+
+    /// The evidence for [`Self::of`]. If there is too much, the open connections and the last closed ones are kept.
+    pub(crate) fn sightings(&self, id: &str, (producer_id, epoch): Producer) -> Vec<Sighting> {
+        let id: Arc<str> = clip(id).into();
+        let range = (Arc::clone(&id), ConnectionId(0))..=(Arc::clone(&id), ConnectionId(u64::MAX));
+        let connections: Vec<_> = self.0.lock().by_id.range(range).map(|(_, it)| Arc::clone(it)).collect();
+        let (mut own, mut lookups) = (Vec::new(), Vec::new());
+        for shared in connections {
+            let uses = shared.0.lock();
+            let Some(it) = uses.ids.iter().find(|it| it.id == id) else { continue };
+            let closed = uses.closed_at.map(|at| (at, uses.closed_by));
+            let sighting = |is_lookup, used_at| Sighting { client: it.client, is_lookup, used_at, closed };
+            let current = it.producer.filter(|(named, _)| named.0 == producer_id && named.1 >= epoch);
+            own.extend(current.map(|(_, at)| sighting(false, at)));
+            lookups.extend(it.looked_up_at.map(|at| sighting(true, at)));
+        }
+        let newest = |mut all: Vec<Sighting>| {
+            all.sort_by_key(|it| (it.closed.is_none(), it.closed.map(|(at, _)| at.mono), it.used_at));
+            all.into_iter().rev().take(SIGHTINGS_MAX / 2)
+        };
+        newest(own).chain(newest(lookups)).collect()
+    }
+}
+
+/// FNV-1a, because brokers of different builds compare it.
+fn hash(client: &Client) -> u64 {
+    let text = format!("{} {} {}", client.peer.ip().to_canonical(), client.principal, client.id);
+    text.bytes()
+        .fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Neither many ids on one connection nor many connections grow the table, and what is forgotten proves nothing.
+    #[test]
+    fn the_table_is_bounded() {
+        let (presence, producer) = (Presence::default(), (ProducerId(1), ProducerEpoch(0)));
+        let client = Client::new("", ([127, 0, 0, 1], 0).into(), "");
+        for number in 0..=CLOSED_MAX / IDS_OF_A_CONNECTION_MAX {
+            let (connection, uses) = (ConnectionId(number as u64), Arc::default());
+            for id in 0..=IDS_OF_A_CONNECTION_MAX {
+                presence.add(
+                    Nanos(0),
+                    (connection, &uses),
+                    &client,
+                    &format!("{number}-{id}"),
+                    Some(producer),
+                );
+            }
+            presence.close(Now::default(), connection, &uses);
+        }
+        assert_eq!(presence.0.lock().by_id.len(), CLOSED_MAX);
+        let closed = Seen::Closed { at: Now::default(), by: ClosedBy::Broker };
+        assert_eq!(
+            ["0-1", "1-0", "1-1"].map(|id| presence.of(id, producer)),
+            [Seen::Never, Seen::Never, closed]
+        );
+    }
+}

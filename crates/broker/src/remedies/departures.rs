@@ -1,0 +1,240 @@
+//! Aborts the transactions whose producers are gone. While any prefix is set, the coordinator makes rounds:
+//!
+//! ```text
+//! open, and not connected here ─► ask every other broker ─► all closed, the last by the client ─► abandon ─► tick
+//! ```
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
+
+use fencepost_engine::{Cx, Gather, Kernel, Lane};
+use fencepost_events::clip;
+use fencepost_storage::StorageError;
+use fencepost_transaction::TransactionalId;
+use fencepost_types::{BrokerId, Nanos, Now, Offset, ProducerEpoch, ProducerId};
+
+use super::inquiry::{CONNECTIONS, Inquiry};
+use crate::cluster::appliers::{Applier, Change, ChangedConfigs};
+use crate::cluster::view::ClusterView;
+use crate::presence::{ClosedBy, Presence, Producer, Seen, Sighting};
+use crate::transactions::remote::witness::batches::{Batches, Link};
+use crate::transactions::{TransactionCell, TransactionCoordinator, tick};
+
+/// The pause between two rounds is this part of the grace time.
+const ROUNDS_PER_GRACE: i64 = 5;
+/// The longest pause, which is also how long a shorter grace time may take to apply.
+const PAUSE_MS_MAX: i64 = 1_000;
+const NANOS_PER_MS: u64 = 1_000_000;
+
+pub(crate) struct Departures {
+    this: Weak<Self>,
+    kernel: Weak<Kernel>,
+    cluster: Arc<ClusterView>,
+    transactions: Arc<TransactionCoordinator>,
+    presence: Arc<Presence>,
+    peers: Arc<Batches<Inquiry>>,
+    is_making_rounds: AtomicBool,
+    /// When a broker last came or went. It may have taken a producer's last connection with it, so an earlier close proves nothing.
+    brokers_changed_at: AtomicU64,
+}
+
+/// An open transaction that may have lost its producer.
+struct Suspect {
+    cell: Arc<TransactionCell>,
+    id: TransactionalId,
+    producer: Producer,
+    seen_at: Offset,
+}
+
+impl Departures {
+    pub(crate) fn new(
+        cx: &Cx,
+        link: &Link,
+        transactions: Arc<TransactionCoordinator>,
+        presence: Arc<Presence>,
+    ) -> Arc<Self> {
+        Arc::new_cyclic(|this| Self {
+            this: Weak::clone(this),
+            kernel: Arc::downgrade(cx.kernel),
+            cluster: Arc::clone(&link.cluster),
+            transactions,
+            presence,
+            peers: Batches::new(Inquiry(CONNECTIONS), link),
+            is_making_rounds: AtomicBool::new(false),
+            brokers_changed_at: AtomicU64::new(0),
+        })
+    }
+
+    /// Drops the waiting questions, as the end of the process would.
+    pub(crate) fn clear(&self) {
+        self.peers.clear();
+    }
+
+    /// Plans a round, unless the remedy is off or one is under way.
+    fn plan_round(&self, at: Nanos) {
+        if !self.cluster.remedies().abort_on_disconnect.as_slice().is_empty()
+            && !self.is_making_rounds.swap(true, Ordering::SeqCst)
+            && let Some(kernel) = self.kernel.upgrade()
+        {
+            let this = Weak::clone(&self.this);
+            kernel.at(Lane::Prompt, at, move |cx| this.upgrade().into_iter().for_each(|it| it.round(cx)));
+        }
+    }
+
+    fn round(self: Arc<Self>, cx: &mut Cx) {
+        let (suspects, this) = (self.suspects(cx.now), Arc::clone(&self));
+        let round = Gather::new(cx, suspects.len(), move |cx, _: Vec<()>| {
+            let pause_ms = this.cluster.remedies().disconnect_grace_ms / ROUNDS_PER_GRACE;
+            this.is_making_rounds.store(false, Ordering::SeqCst);
+            this.plan_round(cx.now.mono.plus_ms(pause_ms.min(PAUSE_MS_MAX)));
+        });
+        for (slot, suspect) in suspects.into_iter().enumerate() {
+            let round = Arc::clone(&round);
+            self.ask_peers(cx, suspect, move |cx| round.put(cx, slot, ()));
+        }
+    }
+
+    /// Step 1: the chosen transactions whose producers have given this broker no sign of life for the grace time.
+    fn suspects(&self, now: Now) -> Vec<Suspect> {
+        let (config, mut suspects) = (self.cluster.remedies(), Vec::new());
+        let grace_ms = config.disconnect_grace_ms;
+        for cell in self.transactions.all() {
+            cell.read(|shard| {
+                for (id, txn, seen_at) in shard.timed_transactions() {
+                    let is_recent = (0..grace_ms).contains(&now.wall.since(txn.last_update));
+                    if !is_recent && config.abort_on_disconnect.matches(id) && !shard.is_abandoned(id) {
+                        let producer = (txn.producer_id, txn.producer_epoch);
+                        suspects.push(Suspect {
+                            cell: Arc::clone(&cell),
+                            id: Arc::clone(id),
+                            producer,
+                            seen_at,
+                        });
+                    }
+                }
+            });
+        }
+        suspects.retain(|it| match self.presence.of(&it.id, it.producer) {
+            Seen::Never => true,
+            Seen::Connected => false,
+            Seen::Closed { at, .. } => at.mono.plus_ms(grace_ms) <= now.mono,
+        });
+        suspects
+    }
+
+    /// Step 2: collects the sightings of the other brokers. A former leader or coordinator may have the only connection.
+    fn ask_peers(
+        self: &Arc<Self>,
+        cx: &mut Cx,
+        suspect: Suspect,
+        done: impl FnOnce(&mut Cx) + Send + 'static,
+    ) {
+        let image = self.cluster.image();
+        let brokers = image.brokers().keys().copied();
+        let peers: Vec<_> = brokers.filter(|id| *id != self.cluster.node_id && image.is_alive(*id)).collect();
+        let question = format!("{} {} {}", suspect.producer.0, suspect.producer.1, clip(&suspect.id));
+        let (suspect, asked_at) = (Arc::new(suspect), cx.now.mono);
+        let (this, judged) = (Arc::clone(self), Arc::clone(&suspect));
+        let replies = Gather::new(cx, peers.len(), move |cx, replies: Vec<Option<Vec<Sighting>>>| {
+            if let Some(sightings) = replies.into_iter().collect::<Option<Vec<_>>>() {
+                this.judge(cx, &judged, asked_at, sightings.concat());
+            }
+            done(cx);
+        });
+        for (slot, peer) in peers.into_iter().enumerate() {
+            let (this, suspect, replies) = (Arc::clone(self), Arc::clone(&suspect), Arc::clone(&replies));
+            self.peers.ask(cx, peer, question.clone(), move |cx, reply| {
+                let sightings = match reply {
+                    Ok(Some(text)) => text.lines().map(|line| parse_sighting(cx.now, line)).collect(),
+                    // A broker that cannot tell matters only if the producer writes to it.
+                    Ok(None) if !this.leads_part_of(peer, &suspect) => Some(Vec::new()),
+                    Ok(None) | Err(_) => None,
+                };
+                replies.put(cx, slot, sightings);
+            });
+        }
+    }
+
+    fn leads_part_of(&self, broker: BrokerId, suspect: &Suspect) -> bool {
+        suspect.cell.read(|shard| {
+            let mut partitions = shard.get(&suspect.id).into_iter().flat_map(|txn| &txn.partitions);
+            partitions.any(|name| self.cluster.leader_of(name) == Some(broker))
+        })
+    }
+
+    /// Step 3: aborts if the grace time was over before any broker replied.
+    fn judge(&self, cx: &mut Cx, suspect: &Suspect, asked_at: Nanos, mut sightings: Vec<Sighting>) {
+        sightings.extend(self.presence.sightings(&suspect.id, suspect.producer));
+        let config = self.cluster.remedies();
+        if let Seen::Closed { at, by: ClosedBy::Client } = Seen::from_sightings(&sightings)
+            && at.mono.plus_ms(config.disconnect_grace_ms) <= asked_at
+            && at.mono.0 >= self.brokers_changed_at.load(Ordering::SeqCst)
+            && config.abort_on_disconnect.matches(&suspect.id)
+        {
+            suspect.cell.configure(|shard| shard.abandon(&suspect.id, suspect.seen_at));
+            tick(cx, &suspect.cell);
+        }
+    }
+}
+
+impl Applier for Departures {
+    fn apply(&self, cx: &mut Cx, change: &Change) -> Result<(), StorageError> {
+        if !change.delta.brokers.is_empty() {
+            self.brokers_changed_at.fetch_max(cx.now.mono.0, Ordering::SeqCst);
+        }
+        Ok(())
+    }
+
+    fn configure(&self, _: ChangedConfigs) {
+        self.plan_round(Nanos(0));
+    }
+
+    fn activate(self: Arc<Self>, cx: &mut Cx) {
+        self.plan_round(cx.now.mono);
+    }
+}
+
+/// Reads the question `PRODUCER_ID EPOCH TRANSACTIONAL_ID`.
+pub(crate) fn parse_question(question: &str) -> Option<(&str, Producer)> {
+    let mut words = question.splitn(3, ' ');
+    let producer = (ProducerId(words.next()?.parse().ok()?), ProducerEpoch(words.next()?.parse().ok()?));
+    Some((words.next()?, producer))
+}
+
+/// One line for each sighting. Times are ages in milliseconds, because the brokers' clocks differ.
+pub(crate) fn reply(now: Now, sightings: &[Sighting]) -> String {
+    let age_ms = |at: Nanos| now.mono.0.saturating_sub(at.0) / NANOS_PER_MS;
+    let line = |it: &Sighting| {
+        let kind = if it.is_lookup { "lookup" } else { "producer" };
+        let (state, closed_ms) = match it.closed {
+            None => ("open", 0),
+            Some((at, ClosedBy::Client)) => ("client", age_ms(at.mono)),
+            Some((at, ClosedBy::Broker)) => ("broker", age_ms(at.mono)),
+        };
+        format!("{kind} {state} {closed_ms} {} {}\n", age_ms(it.used_at), it.client)
+    };
+    sightings.iter().map(line).collect()
+}
+
+fn parse_sighting(now: Now, line: &str) -> Option<Sighting> {
+    let [kind, state, closed_ms, used_ms, client, ..] = Vec::from_iter(line.split(' '))[..] else {
+        return None;
+    };
+    let ago = |word: &str| {
+        let ms: u64 = word.parse().ok()?;
+        let mono = Nanos(now.mono.0.saturating_sub(ms.saturating_mul(NANOS_PER_MS)));
+        Some(Now { wall: now.wall.plus(-i64::try_from(ms).ok()?), mono })
+    };
+    let closed = match state {
+        "open" => None,
+        "client" => Some((ago(closed_ms)?, ClosedBy::Client)),
+        "broker" => Some((ago(closed_ms)?, ClosedBy::Broker)),
+        _ => return None,
+    };
+    Some(Sighting {
+        client: client.parse().ok()?,
+        is_lookup: kind == "lookup",
+        used_at: ago(used_ms)?.mono,
+        closed,
+    })
+}
