@@ -7,7 +7,7 @@ use fencepost_client::protocol::messages::{
 };
 use fencepost_client::requests::code;
 use fencepost_client::{ClientError, Target};
-use fencepost_types::ErrorCode;
+use fencepost_types::{ErrorCode, TransactionResult};
 
 use crate::error::{InspectError, Omissions, Result};
 use crate::inspector::Inspector;
@@ -21,6 +21,15 @@ const FENCE_TIMEOUT_MS_MAX: i32 = 30_000;
 impl Inspector {
     /// Works out the marker for an abort, and whether it is safe. Changes nothing. Source: operator §1.4.
     pub async fn plan_abort(&self, partition: &Partition, target: AbortTarget) -> Result<AbortPlan> {
+        self.plan_marker(partition, target, TransactionResult::Abort).await
+    }
+
+    pub(crate) async fn plan_marker(
+        &self,
+        partition: &Partition,
+        target: AbortTarget,
+        result: TransactionResult,
+    ) -> Result<AbortPlan> {
         let leader = self.leader(partition).await?;
         let mut omissions = Omissions::default();
         let found = self.find_open(partition, target, &mut omissions).await;
@@ -34,13 +43,14 @@ impl Inspector {
             }
         };
         let needs_force = match &found {
-            Ok(Some(transaction)) => objection(transaction, &omissions),
+            Ok(Some(transaction)) => objection(transaction, &omissions, result),
             Ok(None) => Some(format!("producer {producer_id} has no open transaction in {partition}")),
             Err(error) => Some(format!("cannot tell whether the transaction is alive: {error}")),
         };
         let transaction = found.ok().flatten();
         let from =
             transaction.as_ref().map(|it| format!(" from offset {}", it.start_offset)).unwrap_or_default();
+        let (verb, fate) = if result.is_commit() { ("Commit", "see") } else { ("Abort", "never see") };
         let mut plan = AbortPlan {
             topic: partition.topic.clone(),
             partition: partition.partition,
@@ -50,12 +60,12 @@ impl Inspector {
             coordinator_epoch: coordinator_epoch.max(0),
             transaction,
             effect: format!(
-                "Abort the records of producer {producer_id} in {partition}{from}. read_committed consumers will never see them."
+                "{verb} the records of producer {producer_id} in {partition}{from}. read_committed consumers will {fate} them."
             ),
             needs_force,
             warnings: Vec::new(),
         };
-        plan.warnings = warnings(&plan);
+        plan.warnings = warnings(&plan, result);
         Ok(plan)
     }
 
@@ -64,6 +74,15 @@ impl Inspector {
     /// A marker ends whichever transaction its producer has open, and a confirmation may have taken minutes. So this
     /// checks again, and fails even when forced if the planned transaction has ended.
     pub async fn abort(&self, plan: &AbortPlan, force: bool) -> Result<()> {
+        self.write_marker(plan, force, TransactionResult::Abort).await
+    }
+
+    pub(crate) async fn write_marker(
+        &self,
+        plan: &AbortPlan,
+        force: bool,
+        result: TransactionResult,
+    ) -> Result<()> {
         let partition = Partition::new(&plan.topic, plan.partition);
         let mut needs_force = plan.needs_force.clone();
         if let Some(planned) = &plan.transaction {
@@ -72,13 +91,13 @@ impl Inspector {
                 .find_open(&partition, AbortTarget::StartOffset(planned.start_offset), &mut omissions)
                 .await?;
             let now = now.ok_or_else(|| not_open(&partition, planned.start_offset))?;
-            needs_force = needs_force.or(objection(&now, &omissions));
+            needs_force = needs_force.or(objection(&now, &omissions, result));
         }
         if let Some(why) = needs_force.filter(|_| !force) {
             return Err(InspectError::NeedsForce(why));
         }
         let leader = Target::Leader(partition.key());
-        let response = self.cluster.call_checked(&leader, &plan.request(), wrong_leader).await?;
+        let response = self.cluster.call_checked(&leader, &plan.request_for(result), wrong_leader).await?;
         match marker_result(&response) {
             Some((producer_id, answered, code))
                 if producer_id == plan.producer_id && answered == partition =>
@@ -139,10 +158,14 @@ impl Inspector {
 impl AbortPlan {
     /// The request for the leader. It has no transaction version, so the marker needs no higher epoch.
     pub fn request(&self) -> WriteTxnMarkersRequest {
+        self.request_for(TransactionResult::Abort)
+    }
+
+    pub(crate) fn request_for(&self, result: TransactionResult) -> WriteTxnMarkersRequest {
         let marker = Markers {
             producer_id: self.producer_id,
             producer_epoch: self.producer_epoch,
-            transaction_result: false,
+            transaction_result: result.is_commit(),
             topics: vec![Topics { name: self.topic.clone(), partition_indexes: vec![self.partition] }],
             coordinator_epoch: self.coordinator_epoch,
             transaction_version: 0,
@@ -166,29 +189,38 @@ impl FencePlan {
 }
 
 /// I5.
-fn objection(it: &OpenTransaction, omissions: &Omissions) -> Option<String> {
+fn objection(it: &OpenTransaction, omissions: &Omissions, result: TransactionResult) -> Option<String> {
     if it.is_listed {
         let state = it.coordinator_state.as_deref().unwrap_or_default();
+        let harm = match result {
+            TransactionResult::Abort => "the abort, so a commit would succeed without these records",
+            TransactionResult::Commit => "the marker, so an abort would leave these records committed",
+        };
         return Some(format!(
-            "the coordinator still lists this partition ({state}). It would not learn of the abort, so a commit would \
-             succeed without these records"
+            "the coordinator still lists this partition ({state}). It would not learn of {harm}"
         ));
     }
     if it.verdict != Verdict::Hanging {
         let why = omissions.0.first().map_or(&it.opinion, |omission| &omission.why);
         return Some(format!("cannot tell whether the transaction is alive: {why}"));
     }
+    if result.is_commit() {
+        let finding =
+            it.hanging_remedy.as_ref().map_or("no finding".to_owned(), |it| format!("the finding `{it}`"));
+        return (!it.is_committed())
+            .then(|| format!("there is no proof of a commit: the broker has {finding}"));
+    }
     let remedy = it.hanging_remedy.as_ref().filter(|_| it.may_be_committed())?;
     Some(format!("an abort may lose a commit: the broker's finding is `{remedy}`"))
 }
 
-fn warnings(plan: &AbortPlan) -> Vec<String> {
+fn warnings(plan: &AbortPlan, result: TransactionResult) -> Vec<String> {
     let Some(it) = &plan.transaction else { return Vec::new() };
-    let is_unproven = it.verdict == Verdict::Hanging && it.hanging_remedy.is_none();
+    let is_unproven = !result.is_commit() && it.verdict == Verdict::Hanging && it.hanging_remedy.is_none();
     let has_committed = matches!(it.coordinator_state.as_deref(), Some("PrepareCommit" | "CompleteCommit"));
     let warnings = [
         (
-            it.needs_fencing(),
+            !result.is_commit() && it.needs_fencing(),
             "the producer is not fenced. If it still runs, it could commit without these records",
         ),
         (

@@ -14,12 +14,13 @@
 //! - I2: a missing response or right proves nothing. It yields the verdict `unknown` or an omission.
 //! - I3: the last stable offset is read before the high watermark, and is never shown above it.
 //! - I4: the number of round trips does not grow with the number of partitions, ids or groups.
-//! - I5: only `abort` and `fence` change anything. Unless forced, `abort` ends only a hanging transaction.
+//! - I5: only `abort`, `commit`, `commit_marker` and `fence` change anything. Unless forced, `abort` ends only a hanging transaction.
 //! - I6: a view reads a bounded amount of record data; see [`limits`].
 #![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm))]
 
 mod abort;
 mod cluster;
+mod commit;
 mod contents;
 mod error;
 mod events;
@@ -44,5 +45,6 @@ mod verdict;
 pub mod view;
 mod visibility;
 
+pub use commit::{CommitMarkerPlan, CommitPlan};
 pub use error::InspectError;
 pub use inspector::Inspector;

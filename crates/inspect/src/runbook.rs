@@ -37,8 +37,12 @@ impl Inspector {
             Verdict::Hanging if it.is_committed() => step(
                 "lost-commit-marker",
                 "Lost commit marker",
-                "The records were committed, but the partition lacks the marker. Do not abort them. Let the broker write it.",
-                vec![records, Some(self.command(&["config", "set", "--cluster", HEAL]))],
+                "The records were committed, but the partition lacks the marker. Do not abort them. Write it, or let the broker.",
+                vec![
+                    records,
+                    on_partition("commit", &["--start-offset", &offset]),
+                    Some(self.command(&["config", "set", "--cluster", HEAL])),
+                ],
             ),
             Verdict::Hanging if it.may_be_committed() || it.is_listed => step(
                 "possible-commit",

@@ -25,6 +25,7 @@ static PAGES: &[(&str, &str)] = &[
     ("cli", CLI),
     ("console", CONSOLE),
     ("runbook", RUNBOOK),
+    ("remedies", page!("remedies")),
     ("operations", OPERATIONS),
     ("monitoring", MONITORING),
     ("security", SECURITY),

@@ -50,6 +50,7 @@ pub(crate) const ALL: &[Entry] = &[
     entry::<txn::Records>(),
     entry::<txn::Timeline>(),
     entry::<txn::Abort>(),
+    entry::<txn::Commit>(),
     entry::<txn::Fence>(),
     entry::<topic::List>(),
     entry::<topic::Describe>(),

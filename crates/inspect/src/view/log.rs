@@ -112,7 +112,7 @@ crate::view! {
         pub transactional_id: Option<String>,
         /// `committed`, `aborted`, `undecided` or `unknown`.
         pub outcome: Outcome,
-        /// Why it was aborted: `client`, `timeout`, `new_instance`, `admin` or `healed`. Fencepost only, while it
+        /// Why it was aborted: `client`, `timeout`, `producer_gone`, `new_instance`, `admin` or `healed`. Fencepost only, while it
         /// remembers the event.
         pub cause: Option<String>,
         /// Its first offset that is known. An ended transaction may have begun before the window.

@@ -2,7 +2,7 @@
 
 use clap::Args;
 use fencepost_client::Target;
-use fencepost_inspect::view::{AbortPlan, AbortTarget, Fenced, Verdict};
+use fencepost_inspect::view::{AbortPlan, AbortTarget, Fenced, Partition, Verdict};
 use fencepost_inspect::{InspectError, Inspector};
 
 use super::arguments::{Id, Place};
@@ -12,18 +12,8 @@ use crate::prelude::*;
 pub struct Abort {
     #[command(flatten)]
     place: Place,
-    /// The offset at which the transaction starts.
-    #[arg(long, value_name = "OFFSET")]
-    start_offset: Option<i64>,
-    /// Instead of the offset: the marker's producer id.
-    #[arg(long, value_name = "N")]
-    producer_id: Option<i64>,
-    /// With --producer-id: the marker's producer epoch.
-    #[arg(long, value_name = "N")]
-    producer_epoch: Option<i16>,
-    /// With --producer-id: the marker's coordinator epoch.
-    #[arg(long, value_name = "N", allow_negative_numbers = true)]
-    coordinator_epoch: Option<i32>,
+    #[command(flatten)]
+    marker: Marker,
     /// Abort even if the transaction is alive, may be committed, or cannot be checked. This can lose part of a commit.
     #[arg(long)]
     force: bool,
@@ -44,17 +34,12 @@ impl Command for Abort {
         .changes();
 
     async fn run(&self, session: &Session) -> Result<(), Failure> {
-        let (partition, target) = (self.place.partition()?, self.target()?);
+        let (partition, target) = (self.place.partition()?, self.marker.target()?);
         let inspector = session.inspector().await?;
-        let abort = inspector.plan_abort(&partition, target).await.map_err(|error| {
-            let is_not_open = matches!(error, InspectError::NotFound { kind: "open transaction", .. });
-            let command = inspector.command_on(&["txn", "describe-producers"], &partition.to_string(), &[]);
-            if is_not_open {
-                Failure::found(error).hint(format!("`{command}` shows the start offsets"))
-            } else {
-                error.into()
-            }
-        })?;
+        let abort = inspector
+            .plan_abort(&partition, target)
+            .await
+            .map_err(|error| not_planned(&inspector, &partition, error))?;
         let refusal =
             abort.needs_force.as_ref().filter(|_| !self.force).map(|why| refusal(&inspector, &abort, why));
         abort
@@ -74,8 +59,30 @@ impl Command for Abort {
     }
 }
 
-impl Abort {
-    fn target(&self) -> Result<AbortTarget, Failure> {
+// Which transaction of a partition gets a marker.
+#[derive(Args)]
+pub(super) struct Marker {
+    /// The offset at which the transaction starts.
+    #[arg(long, value_name = "OFFSET")]
+    start_offset: Option<i64>,
+    /// Instead of the offset: the marker's producer id.
+    #[arg(long, value_name = "N")]
+    producer_id: Option<i64>,
+    /// With --producer-id: the marker's producer epoch.
+    #[arg(long, value_name = "N")]
+    producer_epoch: Option<i16>,
+    /// With --producer-id: the marker's coordinator epoch.
+    #[arg(long, value_name = "N", allow_negative_numbers = true)]
+    coordinator_epoch: Option<i32>,
+}
+
+impl Marker {
+    pub(super) fn is_given(&self) -> bool {
+        (self.start_offset, self.producer_id, self.producer_epoch, self.coordinator_epoch)
+            != (None, None, None, None)
+    }
+
+    pub(super) fn target(&self) -> Result<AbortTarget, Failure> {
         match (self.start_offset, self.producer_id, self.producer_epoch, self.coordinator_epoch) {
             (Some(offset), None, None, None) => Ok(AbortTarget::StartOffset(offset)),
             (None, Some(producer_id @ 0..), Some(producer_epoch @ 0..), Some(coordinator_epoch)) => {
@@ -85,6 +92,16 @@ impl Abort {
                 "give either --start-offset, or all of --producer-id, --producer-epoch and --coordinator-epoch",
             )),
         }
+    }
+}
+
+pub(super) fn not_planned(inspector: &Inspector, partition: &Partition, error: InspectError) -> Failure {
+    let is_not_open = matches!(error, InspectError::NotFound { kind: "open transaction", .. });
+    let command = inspector.command_on(&["txn", "describe-producers"], &partition.to_string(), &[]);
+    if is_not_open {
+        Failure::found(error).hint(format!("`{command}` shows the start offsets"))
+    } else {
+        error.into()
     }
 }
 

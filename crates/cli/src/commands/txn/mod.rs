@@ -2,11 +2,13 @@
 //! `kafka-transactions.sh`, and the wrong one that runbooks on the web have. Source: operator §1.1, operator §1.2.
 
 mod arguments;
+mod commit;
 mod end;
 mod ids;
 mod log;
 mod partitions;
 
+pub use commit::Commit;
 pub use end::{Abort, Fence};
 pub use ids::{Describe, FencingLog, History, List};
 pub use log::{Records, Timeline};

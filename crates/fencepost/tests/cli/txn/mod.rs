@@ -1,6 +1,7 @@
 //! The `txn` commands, and the views of `fencepost-inspect` behind them.
 
 mod commands;
+mod commit;
 mod outages;
 mod stage;
 mod staged;
