@@ -4,7 +4,7 @@ use regex::Regex;
 
 use crate::workspace::SourceFile;
 
-/// The heading of the last column in a table of rules.
+/// The heading of the last column in a table of rules. A cell may list several ids.
 const ID_COLUMN: &str = "Rule id";
 
 /// Something that a test can cover.
@@ -47,7 +47,7 @@ fn row_ids(text: &str) -> Vec<&str> {
     let mut ids = Vec::new();
     let mut cells = text.lines().map(last_cell);
     while cells.any(|cell| cell == Some(ID_COLUMN)) {
-        ids.extend(cells.by_ref().skip(1).map_while(|cell| cell));
+        ids.extend(cells.by_ref().skip(1).map_while(|cell| cell).flat_map(|cell| cell.split("`, `")));
     }
     ids
 }

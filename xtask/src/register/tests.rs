@@ -57,6 +57,7 @@ fn the_page_lists_the_tests_of_each_rule() {
 fn rules_and_tests_must_match() {
     assert_found(SPEC, "Text.", "\n2. **New.**", "no test covers `coordinator trap 2`");
     assert_found(TABLE, "| y |", "| z | `a/new` |\n| y |", "no test covers `a/new`");
+    assert_found(TABLE, "`a/all`", "`a/all`, `a/second`", "no test covers `a/second`");
     assert_found(TABLE, "| y |", "| z | `a/all` |\n| y |", "defined twice");
     assert_found(RUST, "a/all", "a/typo", "`a/typo`, which is not a rule");
     assert_found(SCRIPT, "# Covers: a/all", "", "`second` covers no rule");
