@@ -34,6 +34,7 @@ type Settings = BTreeMap<String, String>;
 pub struct Builder {
     pub(crate) seed: Seed,
     storage: Storage,
+    has_journal: bool,
     listen: Option<String>,
     release: Option<String>,
     log_level: Option<Level>,
@@ -52,6 +53,7 @@ impl TestBroker {
         Builder {
             seed: Seed::default(),
             storage: Storage::Ephemeral,
+            has_journal: false,
             listen: None,
             release: None,
             log_level: Some(Level::INFO),
@@ -62,7 +64,7 @@ impl TestBroker {
 }
 
 impl Builder {
-    /// Sets a key of `server.properties`. `log.dirs` (see [`Self::data`]) and `fencepost.journal.bytes` have no effect.
+    /// Sets a key of `server.properties`. `log.dirs` (see [`Self::data`]) has no effect.
     pub fn set(mut self, key: impl Into<String>, value: impl Into<String>) -> Self {
         self.seed.settings.insert(key.into(), value.into());
         self
@@ -76,6 +78,12 @@ impl Builder {
     /// Keeps the data in a directory, with fsync, instead of in memory.
     pub fn data(self, directory: impl Into<PathBuf>) -> Self {
         Self { storage: Storage::Directory(directory.into()), ..self }
+    }
+
+    /// With [`Self::data`], commits through one journal as `fencepost serve` does, instead of syncing each log by itself.
+    /// A paused coordinator then holds up all writes.
+    pub fn journal(self) -> Self {
+        Self { has_journal: true, ..self }
     }
 
     /// Moves the first listener to HOST:PORT.
@@ -165,12 +173,13 @@ impl Builder {
 
     pub(crate) fn settings(&self) -> Result<Settings, Error> {
         let mut settings = self.seed.settings.clone();
-        // A paused coordinator's syncs are held back, and a journal would make them everybody's.
-        settings.insert("fencepost.journal.bytes".to_owned(), "0".to_owned());
         let mut default = |key: &str, value: &str| {
             settings.entry(key.to_owned()).or_insert_with(|| value.to_owned());
         };
         DEFAULTS.into_iter().for_each(|(key, value)| default(key, value));
+        if !self.has_journal {
+            default("fencepost.journal.bytes", "0");
+        }
         if let Some(release) = &self.release {
             default("fencepost.api.versions.max", &api_versions_max(release)?);
         }

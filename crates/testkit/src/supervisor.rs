@@ -8,6 +8,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender};
 use std::time::{Duration, Instant};
 
 use fencepost_broker::{Broker, Listener, MarkerPeers, Respond, SyncRound};
+use fencepost_config::BrokerConfig;
 use fencepost_engine::Lock;
 use fencepost_server::{
     Format, Harness, Hooks, Server, ServerError, ServerSettings, StartOptions, Tracer, format_disk, open_disk,
@@ -24,6 +25,7 @@ use crate::faults::disk::FaultyDisk;
 use crate::faults::markers::FaultyMarkers;
 use crate::local_client::LocalClient;
 use crate::seed::Seed;
+use crate::time;
 
 /// Threads that serve connections. Two let requests overlap, as in production.
 const NETWORK_THREADS: usize = 2;
@@ -158,6 +160,12 @@ impl Supervisor {
     /// Ends the run that has `faults`. Returns the time until the restart, if one of them has caused the failure.
     fn fail(&mut self, faults: &Arc<Faults>, message: String) -> Option<Duration> {
         self.run.as_ref().filter(|run| Arc::ptr_eq(&run.ending.1, faults))?;
+        if faults.crash.get().is_some()
+            && let Some(running) = &*self.control.0.running.lock()
+        {
+            // With a journal, the decision would have shared the sync of its markers.
+            time::settle(&running.broker, &self.control.0.clock.hold(), faults);
+        }
         self.end();
         if faults.crash.get().is_none() {
             self.give_up(message);
@@ -178,8 +186,9 @@ impl Supervisor {
     }
 
     fn start(&mut self) -> Result<Addresses, Error> {
+        let has_journal = BrokerConfig::from_static(&self.plan.settings.broker.statics).journal_bytes > 0;
         let (control, faults) =
-            (self.control.clone(), Arc::new(Faults::new(Arc::clone(&self.has_lost_commit))));
+            (self.control.clone(), Arc::new(Faults::new(Arc::clone(&self.has_lost_commit), has_journal)));
         let (log, clock) = (control.0.log.clone(), control.0.clock.clone());
         let mut runtime = tokio::runtime::Builder::new_multi_thread();
         runtime.worker_threads(NETWORK_THREADS).enable_all().on_thread_start(move || log.capture_thread());

@@ -252,7 +252,7 @@ impl Dev {
     }
 
     fn options(&self) -> Result<Builder, Failure> {
-        let mut builder = TestBroker::builder();
+        let mut builder = TestBroker::builder().journal();
         if self.data.is_none() {
             // A producer that outlives the previous run must not share its id, and so its sequences, with a new one.
             let now_ms = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis();
@@ -355,7 +355,7 @@ fn warn_if_exposed(address: SocketAddr) {
     }
 }
 
-fn topic(text: &str) -> Result<(String, i32), std::num::ParseIntError> {
+pub(crate) fn topic(text: &str) -> Result<(String, i32), std::num::ParseIntError> {
     let (name, partitions) = text.split_once(':').unwrap_or((text, "-1"));
     Ok((name.to_owned(), partitions.parse()?))
 }

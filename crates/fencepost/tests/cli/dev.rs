@@ -123,6 +123,8 @@ fn it_can_keep_its_data() {
     producer.end(TransactionResult::Commit).unwrap();
     assert_eq!(producer.identity().producer_epoch.0, 9);
     drop(producer);
+    let mut names = std::fs::read_dir(directory.path()).unwrap().map(|it| it.unwrap().file_name());
+    assert!(names.any(|name| name.to_string_lossy().contains("journal")), "it commits as `serve` does");
     assert!(dev.interrupt().contains("with fsync"));
     let dev = Process::dev(&format!("{options} -X fencepost.durability=page-cache"));
     assert_eq!(dev.visible(), 1);

@@ -19,6 +19,8 @@ const FAULTS_MAX: usize = 64;
 pub(crate) struct Faults {
     /// Whether a commit marker has been lost, in this run or an earlier one.
     pub(super) has_lost_commit: Arc<AtomicBool>,
+    /// Whether the logs share their syncs.
+    has_journal: bool,
     pub(super) state: Lock<State>,
     /// Set when a fault crashes the broker, to the time until its restart. No response or marker leaves it after that.
     pub(crate) crash: OnceLock<Duration>,
@@ -31,7 +33,7 @@ pub(super) struct State {
     /// The markers held back, each with the name of its fault. At most one for each partition of a completing transaction.
     pub(super) markers: BTreeMap<u64, (&'static str, Task)>,
     pub(super) markers_held: u64,
-    /// At most one for each partition of a paused coordinator.
+    /// At most one for each partition, and two for a journal.
     syncs: Vec<SyncRound>,
     /// The producer whose markers are lost, whatever the faults are.
     pub(super) hanging_producer_id: Option<i64>,
@@ -52,8 +54,8 @@ impl State {
 }
 
 impl Faults {
-    pub(crate) fn new(has_lost_commit: Arc<AtomicBool>) -> Self {
-        Self { has_lost_commit, state: Lock::default(), crash: OnceLock::new() }
+    pub(crate) fn new(has_lost_commit: Arc<AtomicBool>, has_journal: bool) -> Self {
+        Self { has_lost_commit, has_journal, state: Lock::default(), crash: OnceLock::new() }
     }
 
     pub(crate) fn inject(&self, mut fault: Fault) -> Result<(), Error> {
@@ -98,10 +100,10 @@ impl Faults {
         self.state.lock().hanging_producer_id = producer_id;
     }
 
-    /// Returns the round, unless it belongs to a paused coordinator.
+    /// Returns the round, unless it could make the records of a paused coordinator durable.
     pub(crate) fn admit_sync(&self, round: SyncRound) -> Option<SyncRound> {
         let (mut state, topic) = (self.state.lock(), &*round.partition().topic);
-        if state.hit(&|fault| matches!(fault, Fault::PauseCoordinator(of) if of.topic() == topic)).is_none() {
+        if state.hit(&|fault| matches!(fault, Fault::PauseCoordinator(of) if self.has_journal || of.topic() == topic)).is_none() {
             return Some(round);
         }
         state.syncs.push(round);

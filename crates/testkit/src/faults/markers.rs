@@ -65,7 +65,7 @@ enum Fate {
 }
 
 impl FaultyMarkers {
-    /// Markers are sent once their decision is durable, and before its response.
+    /// Markers are sent once their decision is durable or in the journal, and before its response.
     fn crashes(&self, cx: &Cx) -> bool {
         let fault = self.faults.state.lock().hit(&|fault| matches!(fault, Fault::CrashAfterPrepare { .. }));
         if let Some(fault @ Fault::CrashAfterPrepare { down }) = &fault

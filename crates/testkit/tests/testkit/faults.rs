@@ -155,6 +155,27 @@ fn the_broker_crashes_after_prepare() {
     }
 }
 
+/// The faults that depend on syncs keep their promises when the logs share a journal.
+#[test]
+fn a_decision_in_the_journal_is_paused_and_survives_the_crash() {
+    let data = tempfile::tempdir().unwrap();
+    let broker = TestBroker::builder().data(data.path()).journal().topic("t", 2).start().unwrap();
+    let (end, mut client) = (begin(&broker, "a").identity().end_txn(Commit), socket(&broker));
+    broker.inject(Fault::PauseCoordinator(Coordinator::Transaction)).unwrap();
+    client.send(5, &end);
+    broker.advance(Duration::from_secs(5)).unwrap();
+    assert_eq!((visible(&broker, 0), client.has_answer()), (vec![], false));
+    broker.clear_faults().unwrap();
+    assert!(client.read_frame().is_some());
+
+    broker.inject(Fault::CrashAfterPrepare { down: HOUR }).unwrap();
+    let mut bystander = socket(&broker);
+    client.send(5, &begin(&broker, "b").identity().end_txn(Commit));
+    assert!(client.is_closed() && bystander.is_closed());
+    broker.restart().unwrap();
+    assert_eq!([visible(&broker, 0), visible(&broker, 1)], [["a", "b"], ["a", "b"]]);
+}
+
 /// Only the n-th write of the chosen topic fails, and it leaves nothing behind.
 #[test]
 fn the_nth_write_fails() {
