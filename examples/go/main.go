@@ -4,7 +4,10 @@ package main
 import (
 	"bytes"
 	"context"
+	"errors"
+	"fmt"
 	"log"
+	"net"
 	"os"
 	"os/signal"
 	"strings"
@@ -27,10 +30,14 @@ func transform(value []byte) []byte {
 }
 
 func main() {
-	if len(os.Args) != 3 {
-		log.Fatal("usage: shout BROKERS INSTANCE")
+	arguments := os.Args[1:]
+	if len(arguments) == 0 {
+		arguments = []string{os.Getenv("FENCEPOST_BROKERS"), os.Getenv("FENCEPOST_INSTANCE")}
 	}
-	if err := run(os.Args[1], os.Args[2]); err != nil {
+	if len(arguments) != 2 || arguments[0] == "" || arguments[1] == "" {
+		log.Fatal("usage: shout [BROKERS INSTANCE]")
+	}
+	if err := run(arguments[0], arguments[1]); err != nil {
 		log.Fatal(err)
 	}
 }
@@ -41,6 +48,7 @@ func run(brokers, instance string) error {
 
 	session, err := kgo.NewGroupTransactSession(
 		kgo.SeedBrokers(strings.Split(brokers, ",")...),
+		kgo.Dialer(dial),
 		kgo.TransactionalID("shout-"+instance),
 		kgo.ConsumerGroup("shout"),
 		kgo.ConsumeTopics("words"),
@@ -73,6 +81,16 @@ func run(brokers, instance string) error {
 			return err
 		}
 	}
+}
+
+// dial makes a refused connection retriable. Otherwise franz-go can give up on a transaction while a broker restarts.
+func dial(ctx context.Context, network, host string) (net.Conn, error) {
+	dialer := net.Dialer{Timeout: 10 * time.Second}
+	connection, err := dialer.DialContext(ctx, network, host)
+	if errors.Is(err, syscall.ECONNREFUSED) {
+		return nil, &net.OpError{Op: "dial", Net: network, Err: fmt.Errorf("%v: %w", err, net.ErrClosed)}
+	}
+	return connection, err
 }
 
 // process runs one transaction. The client has retried what can be retried, so a returned error is fatal.

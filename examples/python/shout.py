@@ -1,4 +1,5 @@
-"""Copies the topic `words` to `shouts` in upper case, exactly once. Usage: shout.py BROKERS INSTANCE"""
+"""Copies the topic `words` to `shouts` in upper case, exactly once. Usage: shout.py [BROKERS INSTANCE]"""
+import os
 import signal
 import sys
 import threading
@@ -22,7 +23,12 @@ def main(brokers: str, instance: str) -> None:
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, lambda *_: stopping.set())
 
-    producer = Producer({'bootstrap.servers': brokers, 'transactional.id': f'shout-{instance}'})
+    producer = Producer({
+        'bootstrap.servers': brokers,
+        'transactional.id': f'shout-{instance}',
+        # After a broker's restart, librdkafka can wait for the group's coordinator until some connection closes.
+        'connections.max.idle.ms': 5_000,
+    })
     # Fences an earlier process with this name, and ends its transaction.
     retry(lambda: producer.init_transactions(CALL_S))
     consumer = Consumer({
@@ -103,6 +109,7 @@ def retry(call: Callable[[], object]) -> None:
 
 
 if __name__ == '__main__':
-    if len(sys.argv) != 3:
+    arguments = sys.argv[1:] or [os.getenv('FENCEPOST_BROKERS', ''), os.getenv('FENCEPOST_INSTANCE', '')]
+    if len(arguments) != 2 or not all(arguments):
         sys.exit(__doc__)
-    main(sys.argv[1], sys.argv[2])
+    main(*arguments)

@@ -28,9 +28,10 @@ public final class Shout {
         return value == null ? null : value.toUpperCase(Locale.ROOT);
     }
 
-    public static void main(String[] arguments) throws InterruptedException {
-        if (arguments.length != 2) {
-            System.err.println("usage: Shout BROKERS INSTANCE");
+    public static void main(String[] given) throws InterruptedException {
+        String[] arguments = given.length > 0 ? given : new String[] {System.getenv("FENCEPOST_BROKERS"), System.getenv("FENCEPOST_INSTANCE")};
+        if (arguments.length != 2 || arguments[0] == null || arguments[1] == null) {
+            System.err.println("usage: Shout [BROKERS INSTANCE]");
             System.exit(1);
         }
         Map<String, Object> producing = Map.of(
@@ -71,6 +72,8 @@ public final class Shout {
                 // If a send fails, the commit throws.
                 producer.send(new ProducerRecord<>("shouts", record.key(), transform(record.value())));
             }
+            // Without this, the client can send the commit ahead of a record.
+            producer.flush();
             // The group's metadata lets the broker refuse offsets of partitions that this consumer has lost.
             retry(() -> producer.sendOffsetsToTransaction(batch.nextOffsets(), consumer.groupMetadata()));
             retry(producer::commitTransaction);
