@@ -10,6 +10,9 @@ use fencepost_inspect::InspectError;
 
 use crate::names::Name;
 
+/// The code of [`Failure::undecided`]. Callers match on [`Exit`], so that cannot get a variant.
+const UNDECIDED: u8 = 5;
+
 /// The exit codes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Exit {
@@ -27,18 +30,25 @@ pub enum Exit {
 
 impl Exit {
     /// Each code with its documented meaning.
-    pub(crate) const MEANINGS: [(Self, &str); 5] = [
-        (Self::Ok, "Success, or the reader of the output closed the pipe."),
-        (Self::Problem, "A check found a problem, a wait timed out, or something failed on this machine."),
-        (Self::Usage, "The command line or the client settings are wrong, or a confirmation is missing."),
+    pub(crate) const MEANINGS: [(u8, &str); 6] = [
+        (Self::Ok as u8, "Success, or the reader of the output closed the pipe."),
         (
-            Self::Unreachable,
+            Self::Problem as u8,
+            "A check found a problem, a wait timed out, or something failed on this machine.",
+        ),
+        (
+            Self::Usage as u8,
+            "The command line or the client settings are wrong, or a confirmation is missing.",
+        ),
+        (
+            Self::Unreachable as u8,
             "A broker could not be reached or did not respond. For `serve`: no controller did.",
         ),
         (
-            Self::Refused,
+            Self::Refused as u8,
             "A broker refused the login or at least one item, or does not know the name. For `serve`: the cluster refuses this broker.",
         ),
+        (UNDECIDED, "`verify` cannot judge the application."),
     ];
 }
 
@@ -46,6 +56,7 @@ impl Exit {
 #[derive(Clone, Debug)]
 pub struct Failure {
     pub(crate) exit: Exit,
+    is_undecided: bool,
     message: String,
     pub(crate) hint: Option<String>,
     /// A name that the cluster does not know. The frame suggests a similar one.
@@ -55,12 +66,17 @@ pub struct Failure {
 impl Failure {
     /// A failure without a hint.
     pub fn new(exit: Exit, message: &dyn Display) -> Self {
-        Self { exit, message: message.to_string(), hint: None, unknown: None }
+        Self { exit, is_undecided: false, message: message.to_string(), hint: None, unknown: None }
     }
 
     /// A check worked and found a problem.
     pub fn found(message: impl Display) -> Self {
         Self::new(Exit::Problem, &message)
+    }
+
+    /// A check came to no verdict. The process exits with 5, and [`Self::exit`] is [`Exit::Problem`].
+    pub fn undecided(message: impl Display) -> Self {
+        Self { is_undecided: true, ..Self::found(message) }
     }
 
     /// Something failed on this machine. The causes of an `anyhow` error are included.
@@ -109,6 +125,10 @@ impl Failure {
             Some(name) => self.hint(format!("did you mean `{name}`?")),
             None => self,
         }
+    }
+
+    pub(crate) fn code(&self) -> u8 {
+        if self.is_undecided { UNDECIDED } else { self.exit as u8 }
     }
 
     /// The exit code.

@@ -54,7 +54,7 @@ pub mod prelude {
 
 pub use commands::fault::{DevState, Hung};
 #[doc(hidden)]
-pub use commands::{Replicate, fault::DevNode};
+pub use commands::{Replicate, SavedRecord, fault::DevNode};
 pub use fencepost_inspect::shape::OUTPUT_VERSION;
 pub use prelude::*;
 pub use run::run;

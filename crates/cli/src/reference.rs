@@ -12,7 +12,7 @@ use crate::{grammar, settings};
 
 /// The output of `--help-json`.
 pub(crate) fn json(commands: &[&Declaration]) -> Value {
-    let exit_codes = Exit::MEANINGS.map(|(exit, meaning)| json!({ "code": exit as u8, "meaning": meaning }));
+    let exit_codes = Exit::MEANINGS.map(|(exit, meaning)| json!({ "code": exit, "meaning": meaning }));
     let commands: Value = commands.iter().copied().map(command_json).collect();
     let data = json!({ "commands": commands, "dry_run_fields": fields_json(DryRun::SHAPE), "exit_codes": exit_codes });
     json!({ "version": OUTPUT_VERSION, "command": "help", "data": data })
@@ -108,7 +108,7 @@ pub(crate) fn page(catalog: &[Declaration]) -> String {
         page += &format!("| [{}](#{}) | {} |\n", spec.path, spec.path.replace(' ', "-"), spec.about);
     }
     page += "\n## Exit codes\n\n| Code | Meaning |\n|---|---|\n";
-    page.extend(Exit::MEANINGS.map(|(exit, meaning)| format!("| {} | {meaning} |\n", exit as u8)));
+    page.extend(Exit::MEANINGS.map(|(exit, meaning)| format!("| {exit} | {meaning} |\n")));
     page += &format!("\n## Shared options\n{}", option_table(grammar::shared()));
     page +=
         &format!("\nWith `--dry-run`, every command prints these fields:\n{}", field_table(DryRun::SHAPE));

@@ -28,7 +28,7 @@ pub fn run(own: &[Entry], metrics_page: fn() -> String) -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {
             session.report(&failure);
-            ExitCode::from(failure.exit as u8)
+            ExitCode::from(failure.code())
         }
     }
 }

@@ -29,6 +29,7 @@ mod properties;
 mod random;
 mod repair;
 mod serve;
+mod verify;
 
 use fencepost_cli::{Entry, entry, program};
 
@@ -36,6 +37,8 @@ use fencepost_cli::{Entry, entry, program};
 const COMMANDS: &[Entry] = &[
     program::<serve::ServeArguments>(),
     program::<dev::Dev>(),
+    program::<verify::Verify>(),
+    program::<verify::Keeper>(),
     program::<controller::Controller>(),
     entry::<grow::Grow>(),
     program::<entrypoint::Entrypoint>(),

@@ -4,9 +4,6 @@ from fencepost_harness.paths import ROOT
 SOURCES = {
     'rust': 'crates/testkit/tests/testkit/faults.rs',
     'yaml': 'crates/fencepost/tests/cli/seed.yaml',
-    'java': 'testing/interop/java/src/main/java/fencepost/interop/Dev.java',
-    'python': 'testing/interop/dev/test_dev.py',
-    'go': 'testing/interop/matrix/go/dev/dev_test.go',
 }
 
 

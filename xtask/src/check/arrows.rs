@@ -64,8 +64,12 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ),
     (
         "fencepost",
-        &["config", "input", "storage", "broker", "server", "client", "inspect", "console", "cli", "testkit"],
+        &[
+            "config", "input", "storage", "broker", "server", "client", "inspect", "console", "cli",
+            "testkit", "verify",
+        ],
     ),
+    ("fencepost-verify", &["client", "inspect", "testkit"]),
     ("fencepost-codegen", &["layout"]),
     ("xtask", &["codegen"]),
 ];

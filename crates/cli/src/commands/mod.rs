@@ -34,6 +34,7 @@ mod wait;
 
 pub use reassign::Replicate;
 pub(crate) use reassign::file as plan_file;
+pub use traffic::saved::SavedRecord;
 
 use crate::entry::{Entry, entry, program};
 

@@ -23,3 +23,4 @@ mod time_search;
 mod traffic;
 mod trim;
 mod txn;
+mod verify;

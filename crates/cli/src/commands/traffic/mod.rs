@@ -18,6 +18,7 @@ mod ndjson;
 mod pattern;
 pub(super) mod produce;
 mod reader;
+pub(super) mod saved;
 mod stdin;
 mod subscription;
 

@@ -1,0 +1,232 @@
+//! `fencepost verify`: its arguments, signals and output.
+
+mod records;
+
+use std::ffi::OsString;
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use clap::Args;
+use fencepost_cli::prelude::*;
+use fencepost_inspect::text::shell_quote;
+use fencepost_testkit::TestBroker;
+use fencepost_verify::{Compare, Error, Fault, Plan, Progress, Report, Status};
+
+use crate::lifecycle::Signals;
+use records::Source;
+
+const HELP: &str = "`fencepost verify --help` has examples and options";
+const KEEPER: &str = "verify-keeper";
+
+/// Command-line arguments.
+#[derive(Args)]
+pub struct Verify {
+    /// The topic that the application reads. Each of several gets all records.
+    #[arg(long = "in", value_name = "TOPIC", required = true, value_delimiter = ',')]
+    inputs: Vec<String>,
+    /// The topics that it writes its results to.
+    #[arg(long = "out", value_name = "TOPIC", required = true, value_delimiter = ',')]
+    outputs: Vec<String>,
+    #[command(flatten)]
+    source: Source,
+    /// What must be equal: whole records, the count of each key, JSON fields, or the last value of each key.
+    #[arg(long, value_name = "records|key|field:NAME,…|last", default_value = "records")]
+    compare: Compare,
+    /// Try only these faults, such as kill-after:EndTxn.
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
+    fault: Vec<Fault>,
+    /// Go on after a stall or three failures.
+    #[arg(long)]
+    keep_going: bool,
+    /// How long the application may commit nothing. One that is slow without faults gets more.
+    #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = stall_timeout)]
+    stall_timeout: Duration,
+    /// The most runs at once [default: 4, or 1 if the application starts slowly].
+    #[arg(long, short = 'j', value_name = "N", value_parser = clap::value_parser!(u16).range(1..=64))]
+    jobs: Option<u16>,
+    /// Create another topic that the application needs.
+    #[arg(long, value_name = "NAME[:PARTITIONS]", value_delimiter = ',', value_parser = crate::dev::topic)]
+    topic: Vec<(String, i32)>,
+    /// Set a broker property.
+    #[arg(short = 'X', value_name = "kafka.property=value")]
+    settings: Vec<String>,
+    /// Also write the result as JUnit XML.
+    #[arg(long, value_name = "FILE")]
+    junit: Option<PathBuf>,
+    /// Keep what the application prints, in one file for each fault.
+    #[arg(long, value_name = "DIR")]
+    logs: Option<PathBuf>,
+    /// The application. It gets FENCEPOST_BROKERS, FENCEPOST_INSTANCE and FENCEPOST_STATE_DIR.
+    #[arg(last = true, required = true, value_name = "COMMAND")]
+    command: Vec<OsString>,
+}
+
+impl Program for Verify {
+    const SPEC: Spec = Spec::new(
+        "verify",
+        "Test that an application is exactly-once, by running it under faults",
+    )
+    .examples(&[
+        ("Test an application", "verify --in words --out shouts -- python shout.py"),
+        (
+            "Test an aggregation with your own input",
+            "verify --in orders --out totals --records orders.ndjson --compare last -- java -jar totals.jar",
+        ),
+        (
+            "Repeat one fault, and keep the log",
+            "verify --in words --out shouts --fault zombie --logs logs -- ./shout",
+        ),
+    ])
+    .prints::<Report>(&[Table::new("runs", "fault status finding missing duplicated unexpected duration_ms")])
+    .offline();
+
+    fn run(self, session: &Session) -> Result<(), Failure> {
+        let plan = self.plan(session).map_err(|failure| failure.hint(HELP))?;
+        let junit =
+            self.junit.as_ref().map(|path| File::create(path).map_err(unwritable(path))).transpose()?;
+        let report = carry_out(session, &plan).map_err(failure)?;
+        if let Some((mut file, path)) = junit.zip(self.junit.as_ref()) {
+            file.write_all(report.junit().as_bytes()).map_err(unwritable(path))?;
+        }
+        let printed = match session.format() {
+            Format::Table => session.write(report.text().as_bytes()),
+            Format::Wide | Format::Json | Format::Ndjson | Format::Yaml | Format::Csv => {
+                session.print(&report)
+            }
+        };
+        if report.verdict == Status::Failed {
+            Err(Failure::found("the application failed under faults")
+                .hint("add --logs DIR to the repeating command to see what it prints"))
+        } else if report.verdict == Status::Passed {
+            printed
+        } else {
+            let (reason, hint) = report.doubt();
+            Err(Failure::undecided(format!("cannot judge: {reason}")).hint(hint))
+        }
+    }
+}
+
+impl Verify {
+    fn plan(&self, session: &Session) -> Result<Plan, Failure> {
+        let further = self.topic.iter().map(|(name, _)| name);
+        let mut names: Vec<_> = self
+            .inputs
+            .iter()
+            .chain(further.filter(|it| !self.outputs.contains(it)))
+            .chain(&self.outputs)
+            .collect();
+        names.sort();
+        if let Some(pair) = names.windows(2).find(|pair| pair[0] == pair[1]) {
+            return Err(Failure::usage(format!("the topic `{}` is named twice", pair[0])));
+        }
+        let mut broker = TestBroker::builder();
+        for (name, partitions) in &self.topic {
+            broker = broker.topic(name, *partitions);
+        }
+        for (key, value) in parse::pairs(&self.settings)? {
+            if key.ends_with("listeners") {
+                return Err(Failure::usage(format!(
+                    "{key} cannot be set: each process gets an address of its own"
+                )));
+            }
+            broker = broker.set(key, value);
+        }
+        if let Some(logs) = &self.logs {
+            fs::create_dir_all(logs).map_err(unwritable(logs))?;
+        }
+        Ok(Plan {
+            keeper: std::env::current_exe()?,
+            arguments: [KEEPER.into(), "--".into()].into_iter().chain(self.command.clone()).collect(),
+            broker,
+            input: self.source.read(session, self.inputs.clone())?,
+            outputs: self.outputs.clone(),
+            compare: self.compare.clone(),
+            faults: self.fault.clone(),
+            stall: self.stall_timeout,
+            jobs: self.jobs.map(usize::from),
+            keeps_going: self.keep_going,
+            logs: self.logs.clone(),
+            repeat: repeat(std::env::args_os()),
+        })
+    }
+}
+
+fn carry_out(session: &Session, plan: &Plan) -> Result<Report, Error> {
+    let is_interrupted = Arc::new(AtomicBool::new(false));
+    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
+    let mut signals = runtime.block_on(async { Signals::listen() })?;
+    let flag = Arc::clone(&is_interrupted);
+    runtime.spawn(async move {
+        signals.next().await;
+        flag.store(true, Ordering::SeqCst);
+    });
+    let spinner = session.progress("Verifying", None);
+    fencepost_verify::verify(plan, &is_interrupted, &|progress| {
+        spinner.suspend(|| match progress {
+            Progress::Begun(what) => session.note(what),
+            Progress::Judged(case, number, count) => {
+                session.note(format!("[{number}/{count}] {}", case.headline()))
+            }
+        });
+    })
+}
+
+/// The command line before and from its `--`, without the options that a repetition replaces or must not overwrite.
+fn repeat(arguments: impl Iterator<Item = OsString>) -> (String, String) {
+    let mut words = arguments.map(|word| word.to_string_lossy().into_owned()).peekable();
+    let mut before = Vec::new();
+    while let Some(word) = words.next_if(|word| word != "--") {
+        if !matches!(word.split('=').next(), Some("--fault" | "--junit")) {
+            before.push(shell_quote(&word));
+        } else if !word.contains('=') {
+            words.next();
+        }
+    }
+    (before.join(" "), words.map(|word| shell_quote(&word)).collect::<Vec<_>>().join(" "))
+}
+
+fn stall_timeout(text: &str) -> Result<Duration, String> {
+    let allowed = Duration::from_secs(1)..=Duration::from_secs(24 * 60 * 60);
+    Some(parse::duration(text)?)
+        .filter(|it| allowed.contains(it))
+        .ok_or_else(|| "it must be from 1s to 24h".into())
+}
+
+fn unwritable(path: &Path) -> impl Fn(io::Error) -> Failure {
+    move |error| Failure::usage(format!("cannot write {}: {error}", path.display())).hint(HELP)
+}
+
+/// Exit code 1 would blame the application.
+fn failure(error: Error) -> Failure {
+    use fencepost_testkit::Error::{Invalid, Refused};
+    let is_usage = matches!(error, Error::Broker(Invalid(_) | Refused { .. }));
+    let message = format!("{:#}", anyhow::Error::from(error));
+    if is_usage { Failure::usage(message) } else { Failure::undecided(format!("cannot judge: {message}")) }
+        .hint(HELP)
+}
+
+/// The arguments of the process between `verify` and the application.
+#[derive(Args)]
+pub struct Keeper {
+    #[arg(last = true, required = true)]
+    command: Vec<OsString>,
+}
+
+impl Program for Keeper {
+    const SPEC: Spec = Spec::new(KEEPER, "Run a command until stdin closes, and end its descendants")
+        .offline()
+        .own_output()
+        .hidden();
+
+    fn run(self, _: &Session) -> Result<(), Failure> {
+        let (program, arguments) = self.command.split_first().expect("it is required");
+        match fencepost_verify::keep(program, arguments) {
+            Ok(code) => std::process::exit(code),
+            Err(error) => Err(Failure::local(format!("cannot run {}: {error}", program.display()))),
+        }
+    }
+}

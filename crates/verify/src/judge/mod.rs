@@ -1,0 +1,8 @@
+//! From what the runs have left to a verdict and its story. Nothing here does I/O or reads a clock.
+
+pub(crate) mod compare;
+pub(crate) mod evidence;
+pub(crate) mod report;
+pub(crate) mod story;
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,33 @@
+//! The work of `fencepost verify`: runs an unmodified application under faults, and compares its committed output with that of
+//! a run without them. The command is the interface; the items of this crate serve only the binary.
+//!
+//! ```text
+//! suite ─► run::script ─► Stage ─► keeper ─► application ─► Proxy ─► TestBroker
+//!   │                       └────── feeds the input, reads offsets and output ──┘
+//!   └────► judge: compare, story, report (no I/O)
+//! ```
+//!
+//! Invariants
+//! - VF1: only the committed output, or its absence, fails a run. Requests merely suggest the mistake.
+//! - VF2: a run passes only if its fault was hit.
+//! - VF3: an input record has the same partition, offset and timestamp in every run.
+//! - VF4: runs share no broker, instance name or temporary directory, and a failure counts only if no other run was under way.
+//! - VF5: no descendant of the command outlives this process, however that ends.
+#![doc(hidden)]
+
+mod error;
+mod fault;
+mod input;
+mod judge;
+mod plan;
+mod run;
+mod suite;
+
+pub use error::Error;
+pub use fault::Fault;
+pub use input::{Input, Record};
+pub use judge::compare::Compare;
+pub use judge::report::{Case, Report, Status};
+pub use plan::Plan;
+pub use run::keeper::keep;
+pub use suite::{Progress, verify};

@@ -1,0 +1,39 @@
+//! What to test, and how.
+
+use std::ffi::OsString;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use fencepost_testkit::Builder;
+
+use crate::fault::Fault;
+use crate::input::Input;
+use crate::judge::compare::Compare;
+
+/// The options of a test.
+pub struct Plan {
+    /// A program that calls [`keep`](crate::keep).
+    pub keeper: PathBuf,
+    /// Its arguments, which end with the application's command.
+    pub arguments: Vec<OsString>,
+    /// The user's settings and further topics.
+    pub broker: Builder,
+    /// What the application is fed.
+    pub input: Input,
+    /// The topics that are compared.
+    pub outputs: Vec<String>,
+    /// How they are compared.
+    pub compare: Compare,
+    /// The faults to try. If there are none, all that apply.
+    pub faults: Vec<Fault>,
+    /// How long a quick application may make no progress.
+    pub stall: Duration,
+    /// The most runs at once. `None` chooses by the application's startup time.
+    pub jobs: Option<usize>,
+    /// Whether to try all faults, however many fail.
+    pub keeps_going: bool,
+    /// Where to keep what the application prints.
+    pub logs: Option<PathBuf>,
+    /// The command line that repeats a run, before and after its `--fault`.
+    pub repeat: (String, String),
+}

@@ -1,0 +1,62 @@
+//! The process between us and the application. It adopts the orphans among its descendants, so that none escapes by forking or
+//! by leaving its process group, and it kills them all when its stdin closes. That also happens if we are killed.
+
+use std::ffi::{OsStr, OsString};
+use std::os::unix::process::CommandExt;
+use std::process::{Command, Stdio};
+use std::time::Duration;
+use std::{fs, io, thread};
+
+use rustix::io::Errno;
+use rustix::process::{Pid, Signal, WaitOptions, getpid, kill_process, setsid, wait};
+
+/// Runs a program until it exits or stdin closes, and ends its descendants. Returns its exit code as a shell would.
+pub fn keep(program: &OsStr, arguments: &[OsString]) -> io::Result<i32> {
+    // A Ctrl-C at the terminal must not end the keeper before the application.
+    setsid()?;
+    #[cfg(target_os = "linux")]
+    rustix::process::set_child_subreaper(Some(getpid()))?;
+    // The group keeps a wrapper's `kill 0` from us. The pipe stays open for programs that run until their stdin ends.
+    let child = Command::new(program).args(arguments).process_group(0).stdin(Stdio::piped()).spawn()?;
+    let main = Pid::from_child(&child);
+    thread::spawn(move || {
+        drop(io::copy(&mut io::stdin(), &mut io::sink()));
+        signal_descendants(getpid(), Signal::KILL);
+    });
+    let status = loop {
+        match wait(WaitOptions::empty()) {
+            Ok(Some((pid, status))) if pid == main => break status,
+            Ok(_) | Err(Errno::INTR) => {}
+            Err(error) => return Err(error.into()),
+        }
+    };
+    while let Ok(reaped) = wait(WaitOptions::NOHANG) {
+        if reaped.is_none() {
+            signal_descendants(getpid(), Signal::KILL);
+            thread::sleep(Duration::from_millis(5));
+        }
+    }
+    Ok(status.exit_status().unwrap_or(128 + status.terminating_signal().unwrap_or(0)))
+}
+
+/// Signals parents before their children, so that a wrapper cannot react to its child's fate.
+pub(super) fn signal_descendants(ancestor: Pid, signal: Signal) {
+    let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
+    let pids = entries.filter_map(|entry| Pid::from_raw(entry.file_name().to_str()?.parse().ok()?));
+    let mut others: Vec<_> = pids.filter_map(|pid| Some((pid, parent(pid)?))).collect();
+    let mut parents = vec![ancestor];
+    while let Some(next) = parents.pop() {
+        for (child, _) in others.extract_if(.., |(_, parent)| *parent == next) {
+            // It may have exited meanwhile.
+            let _ = kill_process(child, signal);
+            parents.push(child);
+        }
+    }
+}
+
+fn parent(pid: Pid) -> Option<Pid> {
+    let stat = fs::read(format!("/proc/{}/stat", pid.as_raw_nonzero())).ok()?;
+    // The name, in parentheses, can hold anything. The state and the parent follow it.
+    let after_name = stat.rsplit(|byte| *byte == b')').next()?;
+    Pid::from_raw(str::from_utf8(after_name).ok()?.split_whitespace().nth(1)?.parse().ok()?)
+}

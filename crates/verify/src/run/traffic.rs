@@ -1,0 +1,262 @@
+//! What the proxies of one run have seen, and the trap that waits for a request.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Condvar, Mutex, MutexGuard};
+use std::time::{Duration, Instant};
+
+use fencepost_client::protocol::messages::FetchRequest;
+use fencepost_client::protocol::{ApiKey, RequestBody, ResponseBody};
+use fencepost_client::types::{TopicPartition, Uuid};
+
+use crate::fault::STARTING;
+use crate::judge::evidence::{Habits, Offsets};
+
+const UNPOISONED: &str = "no thread panics with the lock";
+
+/// [`Traffic`] for several threads.
+pub(super) struct Shared {
+    traffic: Mutex<Traffic>,
+    changed: Condvar,
+}
+
+impl Shared {
+    pub(super) fn new(inputs: BTreeMap<Uuid, String>, outputs: BTreeMap<Uuid, String>) -> Self {
+        Self {
+            traffic: Mutex::new(Traffic { inputs, outputs, ..Traffic::default() }),
+            changed: Condvar::new(),
+        }
+    }
+
+    pub(super) fn lock(&self) -> MutexGuard<'_, Traffic> {
+        self.traffic.lock().expect(UNPOISONED)
+    }
+
+    /// Makes a change that connections may be waiting for.
+    pub(super) fn change(&self, change: impl FnOnce(&mut Traffic)) {
+        change(&mut self.lock());
+        self.changed.notify_all();
+    }
+
+    /// Waits until a message of this process may pass. `None` if it never will.
+    pub(super) fn admit(&self, process: usize, at: Option<Moment>) -> Option<MutexGuard<'_, Traffic>> {
+        let must_wait = |traffic: &mut Traffic| match traffic.peers[process].gate {
+            Gate::Open => traffic.is_broker_down || (at.is_some() && at == traffic.held),
+            Gate::Frozen => true,
+            Gate::Dead => false,
+        };
+        let traffic = self.changed.wait_while(self.lock(), must_wait).expect(UNPOISONED);
+        (traffic.peers[process].gate == Gate::Open).then_some(traffic)
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Traffic {
+    inputs: BTreeMap<Uuid, String>,
+    outputs: BTreeMap<Uuid, String>,
+    pub(super) habits: Habits,
+    /// One for each process, in the order of their starts.
+    pub(super) peers: Vec<Peer>,
+    /// The groups for which offsets were sent.
+    pub(super) groups: BTreeSet<String>,
+    /// The process that has last initialized each transactional id.
+    pub(super) owners: BTreeMap<String, usize>,
+    /// The latest fetch offset in each input partition.
+    pub(super) positions: Offsets,
+    /// The requests so far that may have changed the output or the offsets.
+    pub(super) writes: u64,
+    pub(super) trap: Option<Trap>,
+    /// Whether input was delivered since the trap was set.
+    pub(super) has_delivered: bool,
+    /// The process that has sprung the trap.
+    pub(super) caught: Option<usize>,
+    pub(super) held: Option<Moment>,
+    pub(super) is_broker_down: bool,
+}
+
+/// A process of the application, as its proxy sees it.
+#[derive(Default)]
+pub(super) struct Peer {
+    pub(super) gate: Gate,
+    pub(super) members: BTreeSet<Member>,
+    /// When it first asked for records or offsets, which an open transaction can hold back.
+    pub(super) reading_since: Option<Instant>,
+    pub(super) has_fetched_input: bool,
+    pub(super) has_asked_to_join: bool,
+    pub(super) has_joined: bool,
+    /// The answers to its EndTxn and OffsetCommit requests.
+    pub(super) ends: u64,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Gate {
+    #[default]
+    Open,
+    Frozen,
+    Dead,
+}
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Member {
+    /// The request with which it has joined.
+    pub(super) api: ApiKey,
+    pub(super) group_id: String,
+    pub(super) member_id: String,
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Trap(pub(super) Moment, pub(super) Action);
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Moment {
+    Before(ApiKey),
+    /// The request has succeeded, and its response is on the way.
+    After(ApiKey),
+    /// Before whichever request begins a transaction or writes output.
+    FirstWrite,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Action {
+    /// Nothing more passes to or from the process.
+    Freeze,
+    /// Only messages of this kind wait, so that a retry on a new connection does too.
+    Hold,
+    Disconnect,
+    /// The proxy responds with an abortable error.
+    Refuse,
+}
+
+impl Traffic {
+    /// Springs the trap if it waits for this moment.
+    pub(super) fn spring(&mut self, process: usize, now: Moment, request: &RequestBody) -> Option<Action> {
+        use ApiKey::{AddOffsetsToTxn, AddPartitionsToTxn, Produce, TxnOffsetCommit};
+        let Trap(moment, action) = self.trap?;
+        let is_write =
+            matches!(now, Moment::Before(AddPartitionsToTxn | AddOffsetsToTxn | Produce | TxnOffsetCommit));
+        let is_due = moment == now || (moment == Moment::FirstWrite && is_write);
+        let has_work = self.has_delivered || STARTING.contains(&request.api_key());
+        let is_suitable = match request {
+            RequestBody::EndTxn(end) => end.committed,
+            RequestBody::Produce(produce) => action != Action::Refuse || produce.transactional_id.is_some(),
+            _ => true,
+        };
+        if !(is_due && has_work && is_suitable && self.peers[process].gate == Gate::Open) {
+            return None;
+        }
+        self.trap = None;
+        self.caught = Some(process);
+        self.held = (action == Action::Hold).then_some(now);
+        if action == Action::Freeze {
+            self.peers[process].gate = Gate::Frozen;
+        }
+        Some(action)
+    }
+
+    pub(super) fn note_request(&mut self, process: usize, request: &RequestBody) {
+        // A second consumer that restores state may commit as it likes.
+        if let RequestBody::OffsetCommit(commit) = request
+            && commit.topics.iter().all(|it| find(&self.inputs, it.topic_id, &it.name).is_none())
+        {
+            return;
+        }
+        let (habits, peer) = (&mut self.habits, &mut self.peers[process]);
+        let span = |ms: i32| Duration::from_millis(ms.try_into().unwrap_or(0));
+        habits.apis.insert(request.api_key());
+        if matches!(request.api_key(), ApiKey::Fetch | ApiKey::OffsetFetch | ApiKey::ListOffsets) {
+            peer.reading_since.get_or_insert_with(Instant::now);
+        }
+        match request {
+            RequestBody::ApiVersions(it) => {
+                habits.is_librdkafka |=
+                    ["rdkafka", "confluent-kafka"].iter().any(|name| it.client_software_name.contains(name));
+            }
+            RequestBody::InitProducerId(it) => {
+                if let Some(id) = &it.transactional_id {
+                    self.owners.insert(id.clone(), process);
+                    habits.transaction_timeout =
+                        habits.transaction_timeout.max(span(it.transaction_timeout_ms));
+                }
+            }
+            RequestBody::JoinGroup(it) => {
+                peer.has_asked_to_join = true;
+                habits.session_timeout = habits.session_timeout.max(span(it.session_timeout_ms));
+            }
+            RequestBody::ConsumerGroupHeartbeat(_) | RequestBody::StreamsGroupHeartbeat(_) => {
+                peer.has_asked_to_join = true
+            }
+            RequestBody::Produce(it) if it.transactional_id.is_none() => {
+                habits.writes_plainly |= it
+                    .topic_data
+                    .iter()
+                    .any(|topic| find(&self.outputs, topic.topic_id, &topic.name).is_some());
+            }
+            RequestBody::OffsetCommit(it) => {
+                self.groups.insert(it.group_id.clone());
+            }
+            RequestBody::TxnOffsetCommit(it) => {
+                self.groups.insert(it.group_id.clone());
+                habits.omits_group_metadata |= it.member_id.is_empty();
+            }
+            RequestBody::EndTxn(it) => habits.has_aborted |= !it.committed,
+            RequestBody::Fetch(it) => self.note_fetch(process, it),
+            _ => {}
+        }
+    }
+
+    fn note_fetch(&mut self, process: usize, request: &FetchRequest) {
+        for topic in &request.topics {
+            let Some(name) = find(&self.inputs, topic.topic_id, &topic.topic) else {
+                self.habits.reads_other_topics = true;
+                continue;
+            };
+            self.habits.reads_uncommitted |= request.isolation_level == 0;
+            self.peers[process].has_fetched_input = true;
+            self.positions.extend(
+                topic.partitions.iter().map(|it| (TopicPartition::new(name, it.partition), it.fetch_offset)),
+            );
+        }
+    }
+
+    pub(super) fn note_response(&mut self, process: usize, request: &RequestBody, response: &ResponseBody) {
+        let peer = &mut self.peers[process];
+        let member = |group_id: &str, member_id: &str| Member {
+            api: request.api_key(),
+            group_id: group_id.into(),
+            member_id: member_id.into(),
+        };
+        match (request, response) {
+            (RequestBody::JoinGroup(asked), ResponseBody::JoinGroup(it)) => {
+                peer.members.insert(member(&asked.group_id, &it.member_id));
+                peer.has_joined |= it.error_code == 0;
+            }
+            (RequestBody::ConsumerGroupHeartbeat(asked), ResponseBody::ConsumerGroupHeartbeat(it)) => {
+                peer.members
+                    .insert(member(&asked.group_id, it.member_id.as_ref().unwrap_or(&asked.member_id)));
+                peer.has_joined |= it.error_code == 0;
+            }
+            (RequestBody::StreamsGroupHeartbeat(asked), ResponseBody::StreamsGroupHeartbeat(it)) => {
+                peer.members.insert(member(&asked.group_id, &asked.member_id));
+                peer.has_joined |= it.error_code == 0;
+            }
+            (_, ResponseBody::Fetch(it)) => {
+                let inputs =
+                    it.responses.iter().filter(|it| find(&self.inputs, it.topic_id, &it.topic).is_some());
+                self.has_delivered |= inputs
+                    .flat_map(|it| &it.partitions)
+                    .flat_map(|it| &it.records)
+                    .any(|records| !records.is_empty());
+            }
+            (_, ResponseBody::EndTxn(_) | ResponseBody::OffsetCommit(_)) => {
+                peer.ends += 1;
+                self.writes += 1;
+            }
+            (_, ResponseBody::Produce(_)) => self.writes += 1,
+            _ => {}
+        }
+    }
+}
+
+/// A message has either the id or the name of a topic, depending on its version.
+fn find<'a>(topics: &'a BTreeMap<Uuid, String>, id: Uuid, name: &str) -> Option<&'a str> {
+    topics.get(&id).or_else(|| topics.values().find(|known| *known == name)).map(String::as_str)
+}
