@@ -66,6 +66,11 @@ fn a_stranger_changes_and_learns_nothing() {
             let expected = match (request, version) {
                 // The token is the client's own, which needs no right.
                 (RequestBody::CreateDelegationToken(_), ..3) => continue,
+                (RequestBody::ListTransactions(inquiry), _)
+                    if inquiry.event_filter.iter().flat_map(|it| &it.names).any(|it| it.starts_with('?')) =>
+                {
+                    (true, true)
+                }
                 (RequestBody::FindCoordinator(share), 1..6) if share.key_type == 2 => (false, false),
                 (
                     RequestBody::ListGroups(_)

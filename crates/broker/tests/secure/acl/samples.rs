@@ -128,6 +128,8 @@ impl Scene {
             ListTransactions => list![
                 ListTransactionsRequest::default(),
                 some!(ListTransactionsRequest { event_filter: Some(Default::default()) }),
+                inquiry("?connections", format!("0 0 {NAME}")),
+                inquiry("?markers", format!("{NAME} 0 AAAAAAAAAAAAAAAAAAAAAQ 0 0")),
             ],
             JoinGroup => list![some!(JoinGroupRequest { group_id: name(), session_timeout_ms: 10_000, protocols: one() })],
             SyncGroup => list![some!(SyncGroupRequest { group_id: name() })],
@@ -251,4 +253,12 @@ pub fn join() -> ConsumerGroupHeartbeatRequest {
         topic_partitions: Some(Vec::new()),
         ..Default::default()
     }
+}
+
+fn inquiry(subject: &str, question: String) -> ListTransactionsRequest {
+    let filter = list_transactions_request::EventFilter {
+        names: vec![subject.to_owned(), question],
+        ..Default::default()
+    };
+    ListTransactionsRequest { event_filter: Some(filter), ..Default::default() }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use fencepost_client::TransactionalProducer;
 use fencepost_client::types::TransactionResult::{Abort, Commit};
 use fencepost_client::types::TransactionVersion;
-use fencepost_testkit::Fault;
+use fencepost_testkit::{Fault, TestBroker};
 use serde_json::{Value, json};
 
 use super::stage::{PATIENCE, begin, connect, end, inspector, start, write};
@@ -96,4 +96,16 @@ fn a_closed_socket_aborts_its_transaction() {
     broker.wait_for_event("txn.completed", PATIENCE).unwrap();
     assert_eq!(broker.json("txn timeline orders/1")["spans"][0]["cause"], "producer_gone");
     end(&broker, &mut live, Commit);
+}
+
+#[test]
+fn a_socket_that_the_broker_closes_does_not() {
+    let builder = TestBroker::builder().topic("orders", 2).set("connections.max.idle.ms", "2000");
+    let broker =
+        Broker(builder.set("fencepost.transaction.abort.on.disconnect.prefixes", "*").start().unwrap());
+    let idle = begin(&broker, "idle", 0);
+    await_disconnect(&broker, "idle");
+    drop(idle);
+    broker.advance(Duration::from_secs(5)).unwrap();
+    assert_eq!(broker.json("txn describe idle")["state"], "Ongoing");
 }
