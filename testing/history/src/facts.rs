@@ -1,8 +1,8 @@
 //! A history sorted by record, transaction and group, with what follows from it about each transaction.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use crate::{Anomaly, Delivery, Entry, Event, Isolation, Kind, Outcome, Source};
+use crate::{Anomaly, Delivery, Entry, Event, Isolation, Kind, Outcome, Remedies, Source};
 
 #[derive(Default)]
 pub(crate) struct Facts<'a> {
@@ -12,6 +12,7 @@ pub(crate) struct Facts<'a> {
     pub(crate) txns: BTreeMap<&'a str, Txn<'a>>,
     /// By group and partition.
     pub(crate) groups: BTreeMap<(&'a str, &'a str), Group<'a>>,
+    pub(crate) remedies: Remedies,
     pub(crate) inits: Vec<Init<'a>>,
     /// The entry, and the deadline that it sets.
     pub(crate) peace: Option<(&'a Entry, u64)>,
@@ -74,6 +75,8 @@ pub(crate) struct Group<'a> {
     pub(crate) commits: Vec<(&'a Entry, &'a str, i64)>,
     /// Each offset that was fetched, with the time of the request.
     pub(crate) positions: Vec<(&'a Entry, u64, Option<i64>)>,
+    /// The offsets of the partition's known records and of its end, if the group's offset may pass markers.
+    records: Option<BTreeSet<i64>>,
 }
 
 pub(crate) struct Init<'a> {
@@ -85,10 +88,10 @@ pub(crate) struct Init<'a> {
 
 impl<'a> Facts<'a> {
     /// Adds to `found` where the history is malformed.
-    pub(crate) fn of(history: &'a [Entry], found: &mut Vec<Anomaly>) -> Self {
+    pub(crate) fn of(history: &'a [Entry], remedies: &Remedies, found: &mut Vec<Anomaly>) -> Self {
         let mut entries: Vec<&Entry> = history.iter().collect();
         entries.sort_by_key(|entry| entry.at_us);
-        let mut facts = Self::default();
+        let mut facts = Self { remedies: remedies.clone(), ..Self::default() };
         for entry in &entries {
             if let Err(why) = facts.add(entry) {
                 found.push(Anomaly::new(Kind::Malformed, why.to_owned(), [*entry]));
@@ -227,7 +230,11 @@ impl<'a> Facts<'a> {
 
     /// An offset proves a commit if only one transaction can have committed it.
     fn add_sights_of_offsets(&mut self) {
-        for group in self.groups.values() {
+        for ((name, partition), group) in &mut self.groups {
+            let writes = self.partitions.get(partition).into_iter().flat_map(|it| &it.writes);
+            let end = self.partitions.get(partition).and_then(|it| it.end).map(|(_, end)| end);
+            let records = || writes.flat_map(|write| write.offsets.keys().copied()).chain(end).collect();
+            group.records = self.remedies.skips_markers(name).then(records);
             for (entry, _, offset) in &group.positions {
                 if let [(_, txn)] = group.explanations(&self.txns, entry, *offset)[..] {
                     self.txns.get_mut(txn).expect("it has begun").prove(entry);
@@ -283,6 +290,12 @@ impl<'a> Txn<'a> {
 }
 
 impl<'a> Group<'a> {
+    /// Whether the committed offset `sent` may be reported as `shown`.
+    fn may_show(&self, sent: i64, shown: i64) -> bool {
+        let passes_none = |records: &BTreeSet<i64>| records.range(sent..shown).next().is_none();
+        sent == shown || (sent < shown && self.records.as_ref().is_some_and(passes_none))
+    }
+
     /// The sends and transactions that can have committed the offset that `position` has fetched.
     pub(crate) fn explanations(
         &self,
@@ -290,7 +303,8 @@ impl<'a> Group<'a> {
         position: &Entry,
         offset: Option<i64>,
     ) -> Vec<(&'a Entry, &'a str)> {
-        let equal = self.commits.iter().filter(|(_, _, sent)| Some(*sent) == offset);
+        let equal =
+            self.commits.iter().filter(|(_, _, sent)| offset.is_some_and(|it| self.may_show(*sent, it)));
         let possible = equal.filter(|(_, txn, _)| txns[txn].may_be_committed(position.at_us));
         possible.map(|(entry, txn, _)| (*entry, *txn)).collect()
     }

@@ -24,7 +24,14 @@ pub(crate) fn check(facts: &Facts, found: &mut Vec<Anomaly>) {
         // One client's entries of the same moment are in the order of the history.
         let place = |it: &Entry| (it.at_us, std::ptr::from_ref(it));
         let own = own.rfind(|(_, it)| it.done.is_some_and(|done| place(done) < place(entry)));
-        let has_cause = |(at, init)| has_rival(facts, init, entry) || may_have_timed_out(facts, at, entry);
+        let has_cause = |(at, init): (usize, &Init)| {
+            let is_late = || {
+                may_have_timed_out(facts, at, entry)
+                    || facts.remedies.was_gone(&entry.client, init.asked.at_us..entry.at_us)
+            };
+            has_rival(facts, init, entry)
+                || (!facts.remedies.never_expires(init.transactional_id) && is_late())
+        };
         if !(FENCING_CODES.contains(&code.as_str()) && own.is_some_and(has_cause)) {
             let sentence = format!("{} did nothing to deserve {code} for {request}", entry.client);
             found.push(Anomaly::new(

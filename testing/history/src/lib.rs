@@ -25,12 +25,14 @@ mod fencing;
 mod groups;
 mod progress;
 mod records;
+mod remedies;
 mod sentences;
 mod visibility;
 
 pub use anomaly::{Anomaly, Kind};
 pub use event::{Delivery, Entry, Event, Isolation, Outcome, Source};
 use facts::Facts;
+pub use remedies::Remedies;
 
 /// Finds every anomaly, in the order of [`Kind`]. The entries of different clients may be in any order.
 pub fn judge(history: &[Entry]) -> Vec<Anomaly> {
@@ -40,8 +42,13 @@ pub fn judge(history: &[Entry]) -> Vec<Anomaly> {
 /// [`judge`] for brokers that confirm a commit only once it is visible, or after `within_ms`. If an [`Event::Ends`] stops at
 /// a commit that had returned sooner, that is a [`Kind::Skipped`].
 pub fn judge_with_visibility(history: &[Entry], within_ms: u64) -> Vec<Anomaly> {
+    judge_with_remedies(history, within_ms, &Remedies::default())
+}
+
+/// [`judge_with_visibility`] for brokers that apply `remedies`.
+pub fn judge_with_remedies(history: &[Entry], within_ms: u64, remedies: &Remedies) -> Vec<Anomaly> {
     let mut found = Vec::new();
-    let facts = Facts::of(history, &mut found);
+    let facts = Facts::of(history, remedies, &mut found);
     if found.is_empty() {
         for check in [records::check, fencing::check, groups::check, progress::check] {
             check(&facts, &mut found);

@@ -5,6 +5,7 @@
 pub(crate) mod ending;
 pub(crate) mod hoarder;
 pub(crate) mod inspector;
+pub(crate) mod leaver;
 pub(crate) mod operator;
 pub(crate) mod pipeline;
 pub(crate) mod producer;

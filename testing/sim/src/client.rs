@@ -183,6 +183,17 @@ impl SimClient {
         self.sessions.clear();
     }
 
+    /// [`Self::disconnect`], and the brokers notice. They never do for a connection that the network has broken.
+    pub(crate) fn hang_up(&mut self) {
+        if let (Handle::Cluster(world), Some(routes)) = (&self.handle, &self.routes) {
+            world.cluster.hang_up(routes.client);
+        } else if let Some(connection) = &self.connection {
+            self.handle.with_world(|world| world.hang_up(connection));
+        }
+        self.handle.note(&format!("{} hangs up", self.name));
+        self.disconnect();
+    }
+
     /// Waits as a quota demands, up to a limit.
     pub(crate) async fn obey(&self, throttle_ms: i32) {
         if throttle_ms > 0 {

@@ -117,6 +117,14 @@ impl World {
         }
     }
 
+    /// Tells the broker that the client has closed a connection.
+    pub(crate) fn hang_up(&self, connection: &SimConnection) {
+        if let Some(node) = self.node.as_ref().filter(|_| connection.generation == self.generation) {
+            connection.connection.note_closed_by_client();
+            node.broker.disconnect(self.clock(), &connection.connection);
+        }
+    }
+
     /// Sends a frame. The response, if any, is stored in `arrival`.
     pub(crate) fn send(
         &mut self,

@@ -153,3 +153,16 @@ fn a_planted_bug_is_found_and_shrunk() {
         assert!(story.contains(words), "{story}");
     }
 }
+
+#[test]
+fn the_remedies_are_reached() {
+    let marks = [
+        "app: Idles and commits",
+        "app: Returns and commits",
+        "app: loses its transaction",
+        "sink: Returns and commits",
+        "sink: gets an offset past a marker",
+    ];
+    reaches(Scenario::Remedies, 20, &marks);
+    reaches(Scenario::ClusterRemedies, 20, &marks);
+}

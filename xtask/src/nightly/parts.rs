@@ -82,6 +82,13 @@ const LISTED: &[Part] = &[
     )
     .scaled("--seeds", 2_000),
     task(
+        "sim-cluster-remedies",
+        "sim --once --scenario cluster-remedies",
+        150,
+        "The remedies on three brokers",
+    )
+    .scaled("--seeds", 500),
+    task(
         "sim-cluster-swarm",
         "sim --once --scenario cluster-swarm",
         300,

@@ -5,7 +5,7 @@ mod script;
 use std::process::Command;
 
 use fencepost_history::Kind::*;
-use fencepost_history::{judge_with_visibility, parse, to_json_lines};
+use fencepost_history::{Kind, Remedies, judge_with_remedies, judge_with_visibility, parse, to_json_lines};
 use script::Script;
 use serde_json::json;
 
@@ -315,4 +315,38 @@ fn the_command_judges_several_files_as_one_history() {
     assert!(said.contains("a is told that a1 is committed"), "{said}");
     assert_eq!(run("garbage", &["{".to_owned()]).0, 2);
     assert_eq!(run("nothing", &[]).0, 2);
+}
+
+fn found_with(script: &Script, remedies: &Remedies) -> Vec<Kind> {
+    judge_with_remedies(&script.0, 0, remedies).iter().map(|it| it.kind).collect()
+}
+
+#[test]
+fn remedies_change_who_may_be_fenced() {
+    let fenced_after = |ms| transfer().wait_ms(ms).fatal("a", "PRODUCER_FENCED").finish(NEITHER);
+    let mut remedies = Remedies::default();
+    remedies.disconnect_grace_ms = Some(30);
+    for (client, absent_us, found) in
+        [("a", 29_000, &[FatalError][..]), ("b", 50_000, &[FatalError]), ("a", 50_000, &[])]
+    {
+        remedies.absences = vec![(client.to_owned(), 0..absent_us)];
+        assert_eq!(found_with(&fenced_after(50), &remedies), found);
+    }
+    remedies.never_expire = vec!["i".to_owned()];
+    assert_eq!(found_with(&fenced_after(500), &remedies), [FatalError]);
+}
+
+#[test]
+fn a_remedy_lets_an_offset_pass_markers_only() {
+    let shown = |offset| {
+        let input = new().write("in", "x", 0).write("in", "y", 3);
+        let committed = input.init("a").begin("a1").offsets("a1", 1).commit("a1");
+        committed.position(Some(offset)).finish(&[("in", &[(0, "x"), (3, "y")])])
+    };
+    let mut remedies = Remedies::default();
+    remedies.skip_markers = vec!["g".to_owned()];
+    shown(3).has(&[WrongGroupOffset]);
+    for (offset, found) in [(0, &[WrongGroupOffset][..]), (1, &[]), (3, &[]), (4, &[WrongGroupOffset])] {
+        assert_eq!(found_with(&shown(offset), &remedies), found, "{offset}");
+    }
 }

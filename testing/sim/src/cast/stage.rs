@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use fencepost_client::requests::code;
-use fencepost_history::{Event, Kind, Outcome, judge_with_visibility};
+use fencepost_history::{Event, Kind, Outcome, Remedies, judge_with_remedies};
 use fencepost_kit::{Rng, requests};
 use fencepost_protocol::messages::create_topics_request::Configs;
 use fencepost_types::{ErrorCode, Millis, TopicPartition};
@@ -39,6 +39,7 @@ pub(crate) struct Stage {
     pub(super) producer_ids: RefCell<BTreeSet<i64>>,
     /// The transactional ids in use.
     pub(super) transactional_ids: RefCell<BTreeSet<String>>,
+    pub(crate) remedies: RefCell<Remedies>,
     at_work: RefCell<BTreeSet<String>>,
     deadline_ms: Cell<Option<u64>>,
 }
@@ -67,6 +68,7 @@ impl Stage {
             offsets,
             producer_ids,
             transactional_ids,
+            remedies: RefCell::default(),
             at_work,
             deadline_ms,
         })
@@ -221,7 +223,11 @@ impl Stage {
 
     /// Panics with the first anomaly of the history that `counts`.
     pub(super) fn judge(&self, counts: impl Fn(Kind) -> bool) {
-        let anomalies = judge_with_visibility(&self.handle.notebook().history.borrow(), VISIBLE_WITHIN_MS);
+        let anomalies = judge_with_remedies(
+            &self.handle.notebook().history.borrow(),
+            VISIBLE_WITHIN_MS,
+            &self.remedies.borrow(),
+        );
         if let Some(first) = anomalies.iter().find(|anomaly| counts(anomaly.kind)) {
             panic!("{first}");
         }

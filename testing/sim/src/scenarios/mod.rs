@@ -3,6 +3,7 @@
 pub mod bank;
 mod extras;
 pub mod hanging;
+mod remedies;
 pub mod replication;
 pub mod swarm;
 
@@ -26,12 +27,24 @@ pub enum Scenario {
     ClusterSwarm,
     /// The swarm on a broker that acknowledges what it has not synced. It shows that the checks can fail, and how.
     Canary,
+    /// Producers that close their connections or outstay their timeout, under the remedies.
+    Remedies,
+    /// The same on three brokers.
+    ClusterRemedies,
 }
 
 impl Scenario {
     /// All scenarios that must pass.
-    pub const ALL: [Self; 6] =
-        [Self::Bank, Self::Hanging, Self::Replication, Self::ClusterBank, Self::Swarm, Self::ClusterSwarm];
+    pub const ALL: [Self; 8] = [
+        Self::Bank,
+        Self::Hanging,
+        Self::Replication,
+        Self::ClusterBank,
+        Self::Swarm,
+        Self::ClusterSwarm,
+        Self::Remedies,
+        Self::ClusterRemedies,
+    ];
 
     /// Its name on the command line.
     pub fn name(self) -> &'static str {
@@ -43,6 +56,8 @@ impl Scenario {
             Self::Swarm => "swarm",
             Self::ClusterSwarm => "cluster-swarm",
             Self::Canary => "canary",
+            Self::Remedies => "remedies",
+            Self::ClusterRemedies => "cluster-remedies",
         }
     }
 
@@ -50,7 +65,8 @@ impl Scenario {
     pub fn seed_step(self) -> usize {
         match self {
             Self::Bank | Self::Hanging | Self::Swarm | Self::Canary => 1,
-            Self::Replication | Self::ClusterBank | Self::ClusterSwarm => 100,
+            Self::Replication | Self::ClusterBank | Self::ClusterSwarm | Self::ClusterRemedies => 100,
+            Self::Remedies => 10,
         }
     }
 
@@ -69,6 +85,8 @@ impl Scenario {
             Self::Swarm => swarm::run(seed, trace, false),
             Self::ClusterSwarm => swarm::run_in_cluster(seed, trace),
             Self::Canary => swarm::run(seed, trace, true),
+            Self::Remedies => remedies::run(seed, trace),
+            Self::ClusterRemedies => remedies::run_in_cluster(seed, trace),
         }
     }
 }
