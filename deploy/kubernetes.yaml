@@ -69,7 +69,7 @@ spec:
             - name: KAFKA_ADVERTISED_LISTENERS
               value: PLAINTEXT://$(POD_NAME).fencepost.$(POD_NAMESPACE).svc:9092
             - name: KAFKA_FENCEPOST_ADMIN_LISTENER
-              value: 0.0.0.0:9644
+              value: ":9644"
             # Below the volume's root, which belongs to root and may hold lost+found.
             - name: KAFKA_LOG_DIRS
               value: /var/lib/kafka/data/log

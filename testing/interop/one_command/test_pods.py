@@ -63,7 +63,7 @@ def test_the_pods_serve_within_their_disruption_budgets(machine):
         (volume / 'lost+found').mkdir(parents=True, exist_ok=True)
 
         def localized(value):
-            value = re.sub(r'(?:(?<=://)|^0\.0\.0\.0)(?=:\d)', host(name, index), value)
+            value = re.sub(r'(?:(?<=://)|^)(?=:\d)', host(name, index), value)
             return re.sub(r'[\w.-]+:\d+', lambda address: local[address[0]], value).replace(image['VOLUME'], str(volume))
         words = ' '.join(json.loads(image['ENTRYPOINT'])[1:] + container(name)['args'])
         return machine.start(words, FENCEPOST_KAFKA=str(machine.mirror.jars), **{key: localized(it) for key, it in variables(name, index).items()})

@@ -211,3 +211,14 @@ fn a_dry_run_changes_nothing() {
     }
     assert_eq!(state(), before);
 }
+
+/// A kubelet probes the pod's address, which may be of either family.
+#[test]
+fn an_admin_listener_without_a_host_takes_both_families() {
+    let broker = TestBroker::builder().set("fencepost.admin.listener", ":0").start().unwrap();
+    let has_ipv6 = std::net::TcpListener::bind("[::1]:0").is_ok();
+    for host in ["127.0.0.1"].into_iter().chain(has_ipv6.then_some("[::1]")) {
+        crate::support::run(&format!("health --admin {host}:{}", broker.admin_address().unwrap().port()))
+            .ok();
+    }
+}

@@ -14,7 +14,8 @@ mod lag;
 mod routes;
 mod unsent;
 
-use std::net::SocketAddr;
+use std::io;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -26,6 +27,7 @@ use tokio::sync::watch;
 
 use crate::clock::Clock;
 use crate::error::ServerError;
+use crate::listeners::bind_to;
 use crate::monitoring::health::Health;
 use crate::tls::{TlsListener, TlsSettings};
 use connections::HttpLimits;
@@ -36,6 +38,8 @@ pub use unsent::UnsentBodies;
 
 /// How long closing waits for a scrape, which keeps the directory locked but may be stuck on a failed disk.
 const LAST_SCRAPE_MAX: Duration = Duration::from_secs(5);
+/// As in `TcpListener::bind`.
+const BACKLOG: u32 = 128;
 
 /// The running HTTP listeners. Dropping this closes them, and waits for a scrape that is in progress.
 pub(crate) struct AdminHttp {
@@ -83,12 +87,10 @@ impl AdminHttp {
                     "{key} must be HOST:PORT or https://HOST:PORT."
                 )));
             }
-            let listen = if listen.starts_with(':') { format!("0.0.0.0{listen}") } else { listen.to_owned() };
-            let socket = TcpListener::bind(&listen)
+            let (socket, address) = bind(listen)
                 .await
-                .map_err(|source| ServerError::Listen { address: listen, source })?;
+                .map_err(|source| ServerError::Listen { address: listen.to_owned(), source })?;
             let tls = (scheme == "https").then(|| TlsListener::new(&key, clock.clone()));
-            let address = socket.local_addr()?;
             let endpoint = Endpoint { name, address, serves, tls };
             endpoint.configure(statics).map_err(ServerError::Configuration)?;
             tracing::info!(%key, url = %format_args!("{scheme}://{address}"), "listening for HTTP");
@@ -185,4 +187,17 @@ impl Endpoint {
             .and_then(|settings| tls.configure(settings))
             .map_err(|why| format!("fencepost.{}.listener: {why}.", self.name))
     }
+}
+
+/// As for Kafka's listeners, an empty host takes IPv4 and IPv6, and is shown as 0.0.0.0.
+async fn bind(listen: &str) -> io::Result<(TcpListener, SocketAddr)> {
+    let Some(port) = listen.strip_prefix(':').and_then(|port| port.parse::<u16>().ok()) else {
+        let socket = TcpListener::bind(listen).await?;
+        return socket.local_addr().map(|address| (socket, address));
+    };
+    let socket = match bind_to((Ipv6Addr::UNSPECIFIED, port).into(), false) {
+        Ok(socket) => socket.listen(BACKLOG)?,
+        Err(_) => TcpListener::bind((Ipv4Addr::UNSPECIFIED, port)).await?,
+    };
+    socket.local_addr().map(|address| (socket, (Ipv4Addr::UNSPECIFIED, address.port()).into()))
 }

@@ -58,7 +58,7 @@ async fn bind(listener: &ListenerAddress, shares_port: bool) -> io::Result<TcpSo
     Err(refused)
 }
 
-fn bind_to(address: SocketAddr, shares_port: bool) -> io::Result<TcpSocket> {
+pub(crate) fn bind_to(address: SocketAddr, shares_port: bool) -> io::Result<TcpSocket> {
     let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
     if address.is_ipv6() {
         SockRef::from(&socket).set_only_v6(shares_port)?;

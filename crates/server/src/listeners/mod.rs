@@ -14,6 +14,6 @@ mod login;
 mod set;
 
 pub(crate) use accept::Acceptor;
-pub(crate) use bind::{Bound, bind_all, listen_all};
+pub(crate) use bind::{Bound, bind_all, bind_to, listen_all};
 pub use in_process::{Admission, InProcess, NotAdmitted};
 pub(crate) use set::{Dropped, ListenerSet, OpenListener};
