@@ -6,11 +6,14 @@
 //!
 //! Source: RFC 5280 §6.
 
+use std::io;
+use std::sync::Arc;
+
 use fencepost_security::certificate::der::{self, SEQUENCE};
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key};
 use rustls::pki_types::{CertificateDer, SignatureVerificationAlgorithm, UnixTime};
-use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore};
+use rustls::{CertificateError, DigitallySignedStruct, Error, OtherError, RootCertStore};
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::{ExtendedKeyUsage, ParsedExtension};
 use x509_parser::x509::X509Version;
@@ -19,6 +22,18 @@ use crate::stores::parse;
 
 /// The most certificates that a peer may send, as in Java.
 const CHAIN_MAX: usize = 10;
+/// Object identifiers, with Java's names.
+const UNSUPPORTED_SIGNATURES: [(&str, &str); 9] = [
+    ("1.2.840.113549.1.1.4", "MD5withRSA"),
+    ("1.2.840.113549.1.1.5", "SHA1withRSA"),
+    ("1.2.840.113549.1.1.14", "SHA224withRSA"),
+    ("1.2.840.10045.4.1", "SHA1withECDSA"),
+    ("1.2.840.10045.4.3.1", "SHA224withECDSA"),
+    ("1.2.840.10045.4.3.4", "SHA512withECDSA"),
+    ("1.2.840.10040.4.3", "SHA1withDSA"),
+    ("2.16.840.1.101.3.4.3.2", "SHA256withDSA"),
+    ("1.3.101.113", "Ed448"),
+];
 
 /// A trust store.
 #[derive(Debug)]
@@ -124,12 +139,14 @@ impl Trust {
         if !may_sign || !self.fits_role(&certificate) {
             return Err(CertificateError::InvalidPurpose.into());
         }
+        let explained =
+            |error| [leaf].into_iter().chain(intermediates).find_map(unsupported_signature).unwrap_or(error);
         if self.trusted.iter().any(|trusted| trusted[..] == leaf[..]) {
             check_validity(&certificate, now)?;
         } else if certificate.version() == X509Version::V1 || certificate.is_ca() {
-            self.verify_in_order(leaf, intermediates, now)?;
+            self.verify_in_order(leaf, intermediates, now).map_err(|error| explained(error.into()))?;
         } else {
-            webpki()?;
+            webpki().map_err(explained)?;
         }
         Ok(())
     }
@@ -162,6 +179,18 @@ impl Trust {
             &self.algorithms,
         )
     }
+}
+
+/// An error in words, if the certificate's issuer has used an algorithm that only Java can check.
+fn unsupported_signature(bytes: &CertificateDer<'_>) -> Option<Error> {
+    // Nobody checks the signature of a root.
+    let certificate = parse(bytes).filter(|it| it.issuer() != it.subject())?;
+    let id = certificate.signature_algorithm.algorithm.to_id_string();
+    let (_, name) = UNSUPPORTED_SIGNATURES.iter().find(|(known, _)| *known == id)?;
+    let why = format!(
+        "a certificate is signed with {name}, which is not supported; have it signed with SHA256withRSA or SHA256withECDSA"
+    );
+    Some(Error::Other(OtherError(Arc::new(io::Error::other(why)))))
 }
 
 pub(crate) fn parsed(bytes: &[u8]) -> Result<X509Certificate<'_>, CertificateError> {
