@@ -26,9 +26,9 @@ pub const WINDOW_BYTES_MAX: usize = 16 << 20;
 pub const WINDOW_FETCHES_MAX: usize = 64;
 /// The size of one Fetch response, unless its first batch is larger.
 pub const FETCH_BYTES_MAX: i32 = 1 << 20;
-/// The largest lag that is checked for consisting of markers.
+/// The markers that fit into the smallest Fetch with which a lag is examined.
 pub const MARKER_LAG_MAX: i64 = 4;
-/// The partitions for which one view checks that, for each size of lag.
+/// The partitions in one round of such Fetch requests.
 pub const MARKER_PROBES_MAX: usize = 2_000;
 /// The groups that are searched for those waiting behind a transaction.
 pub const WAITING_GROUPS_MAX: usize = 10_000;

@@ -3,19 +3,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use fencepost_client::ClientError;
-use fencepost_client::consumer::Isolation;
 use fencepost_client::requests::code;
-use fencepost_records::Batches;
 use fencepost_types::{ErrorCode, Offset, TopicPartition};
 
+use super::unread::{self, Counts, Unread};
 use crate::error::Omissions;
 use crate::inspector::Inspector;
-use crate::limits::{MARKER_LAG_MAX, MARKER_PROBES_MAX};
-use crate::partitions::{Ends, leaders_in};
+use crate::limits::WINDOW_BYTES_MAX;
+use crate::partitions::{Bound, Ends, keys, leaders_in, successes};
 use crate::view::{Group, GroupOffset, Scope};
 
-/// The size of a batch with one marker.
-const MARKER_BATCH_BYTES: i32 = 78;
+/// What a view of several groups reads to explain their lags. `top` repeats it every few seconds.
+const LISTING_BYTES_MAX: usize = 2 << 20;
+/// The rows that a view adds for partitions in which an idle group has no offset. After that, each group gets one.
+const ADDED_ROWS_MAX: usize = 10_000;
 
 impl Inspector {
     pub(super) async fn add_lag(
@@ -29,61 +30,78 @@ impl Inspector {
         // Offsets and assignments can outlive their topic.
         metadata.topics.retain(|it| code(it.error_code) != ErrorCode::UnknownTopicOrPartition);
         let mut leaders = leaders_in(&metadata, &Scope::default(), omissions);
-        leaders.retain(|partition, _| partitions.contains(partition));
+        if groups.iter().all(|it| !it.members.is_empty()) {
+            leaders.retain(|partition, _| partitions.contains(partition));
+        }
+        let starts =
+            successes(self.after(omissions).offsets(&keys(&leaders), Bound::LogStart).await, omissions);
+        leaders.retain(|partition, _| starts.contains_key(partition));
         let ends = self.ends(&leaders, omissions).await;
-        let mut small_lags = BTreeMap::<i64, BTreeSet<TopicPartition>>::new();
-        for row in groups.iter_mut().flat_map(|it| &mut it.offsets) {
-            let Some(ends) = ends.get(&key(row)) else { continue };
-            let lag = |end: i64| row.committed_offset.map(|offset| (end - offset).max(0));
-            (row.last_stable_offset, row.high_watermark) =
-                (Some(ends.last_stable_offset), Some(ends.high_watermark));
-            row.lag_to_high_watermark = lag(ends.high_watermark);
-            row.lag_to_last_stable_offset = lag(ends.last_stable_offset);
-            if let Some(lag @ 1..=MARKER_LAG_MAX) = row.lag_to_last_stable_offset {
-                small_lags.entry(lag).or_default().insert(key(row));
-            }
+        add_unread_partitions(groups, &starts, &ends);
+        let mut counts = Counts::new();
+        for row in groups.iter().flat_map(|it| &it.offsets) {
+            let Some((ends, committed)) = ends.get(&key(row)).zip(row.committed_offset) else { continue };
+            let first = committed.max(starts[&key(row)].0);
+            counts.insert((key(row), first), Unread::new(first, ends.last_stable_offset));
         }
-        for (lag, partitions) in &mut small_lags {
-            *partitions = self.ending_in_markers(partitions, *lag, &ends).await;
-        }
+        let bytes = if groups.len() == 1 { WINDOW_BYTES_MAX } else { LISTING_BYTES_MAX };
+        unread::count(&self.after(omissions).cluster, &mut counts, bytes).await;
         for group in groups {
             for row in &mut group.offsets {
-                let Some((to_stable, to_high)) = row.lag_to_last_stable_offset.zip(row.lag_to_high_watermark)
-                else {
-                    continue;
-                };
-                group.lag_to_last_stable_offset = group.lag_to_last_stable_offset.saturating_add(to_stable);
-                group.lag_to_high_watermark = group.lag_to_high_watermark.saturating_add(to_high);
-                let has_read_all = row.committed_offset == row.last_stable_offset
-                    || small_lags.get(&to_stable).is_some_and(|it| it.contains(&key(row)));
-                row.note = note(to_stable, to_high - to_stable).filter(|_| has_read_all);
+                let Some(ends) = ends.get(&key(row)) else { continue };
+                fill(row, starts[&key(row)].0.max(0), ends, &counts);
             }
+            let total = |lag: fn(&GroupOffset) -> Option<i64>| {
+                group.offsets.iter().filter_map(lag).fold(0, i64::saturating_add)
+            };
+            group.lag_to_last_stable_offset = total(|it| it.lag_to_last_stable_offset);
+            group.lag_to_high_watermark = total(|it| it.lag_to_high_watermark);
         }
         Ok(())
     }
+}
 
-    /// The partitions whose last `count` stable offsets are known to be markers.
-    async fn ending_in_markers(
-        &self,
-        partitions: &BTreeSet<TopicPartition>,
-        count: i64,
-        ends: &BTreeMap<TopicPartition, Ends>,
-    ) -> BTreeSet<TopicPartition> {
-        let position = |it: &TopicPartition| (it.clone(), Offset(ends[it].last_stable_offset - count));
-        let positions = partitions.iter().take(MARKER_PROBES_MAX).map(position).collect();
-        let bytes = MARKER_BATCH_BYTES * count as i32;
-        let mut found = BTreeSet::new();
-        for (partition, answer) in
-            self.cluster.fetch_at_most(&positions, Isolation::ReadUncommitted, 0, bytes).await
-        {
-            let batches =
-                Batches::new(answer.ok().and_then(|it| it.records).unwrap_or_default().into_bytes());
-            if batches.map_while(Result::ok).take_while(|it| it.header().is_control()).count() as i64 >= count
-            {
-                found.insert(partition);
-            }
+impl Group {
+    /// Why its total lag is not the number of records that it has left to read. It completes "the total is".
+    pub fn lag_note(&self) -> Option<String> {
+        let is_uncounted = |it: &&GroupOffset| {
+            it.lag_to_high_watermark.is_none() && (it.note.is_some() || it.high_watermark.is_none())
+        };
+        let uncounted = self.offsets.iter().filter(is_uncounted).count() as i64;
+        if uncounted > 0 {
+            return Some(format!(
+                "partial: it leaves out {} without a committed offset or a known end",
+                counted(uncounted, "partition")
+            ));
         }
-        found
+        let noted = self.offsets.iter().filter(|it| it.note.is_some()).count() as i64;
+        (noted > 0).then(|| format!("not what is left to read in {}", counted(noted, "partition")))
+    }
+}
+
+/// A group without members has no assignment that would show the other partitions of its topics.
+fn add_unread_partitions(
+    groups: &mut [Group],
+    starts: &BTreeMap<TopicPartition, Offset>,
+    ends: &BTreeMap<TopicPartition, Ends>,
+) {
+    let mut rows_left = ADDED_ROWS_MAX;
+    for group in groups.iter_mut().filter(|it| it.members.is_empty()) {
+        let known: BTreeSet<_> = group.offsets.iter().map(key).collect();
+        let topics: BTreeSet<&str> = known.iter().map(|it| &*it.topic).collect();
+        let all = topics
+            .into_iter()
+            .flat_map(|it| ends.range(TopicPartition::new(it, 0)..=TopicPartition::new(it, i32::MAX)));
+        let unread = all.filter(|(it, ends)| !known.contains(*it) && starts[*it].0 < ends.high_watermark);
+        for (it, _) in unread.take(rows_left.max(1)) {
+            group.offsets.push(GroupOffset {
+                topic: it.topic.to_string(),
+                partition: it.partition.0,
+                ..GroupOffset::default()
+            });
+            rows_left = rows_left.saturating_sub(1);
+        }
+        group.offsets.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
     }
 }
 
@@ -91,12 +109,50 @@ fn key(row: &GroupOffset) -> TopicPartition {
     TopicPartition::new(row.topic.as_str(), row.partition)
 }
 
-/// For a group that has read every stable record.
-fn note(markers: i64, undecided: i64) -> Option<String> {
-    match (markers, undecided) {
-        (0, 0) => None,
-        (1, 0) => Some("1 left: marker only".into()),
-        (_, 0) => Some(format!("{markers} left: markers only")),
-        _ => Some(format!("{undecided} behind an open transaction")),
+fn fill(row: &mut GroupOffset, start: i64, ends: &Ends, counts: &Counts) {
+    let Ends { last_stable_offset: stable, high_watermark: high, .. } = *ends;
+    let lag = |end: i64| row.committed_offset.map(|offset| (end - offset).max(0));
+    row.last_stable_offset = Some(stable);
+    row.high_watermark = Some(high);
+    row.lag_to_last_stable_offset = lag(stable);
+    row.lag_to_high_watermark = lag(high);
+    row.note = match row.committed_offset {
+        None => (start < high).then(|| format!("no commit: up to {} unread", high - start)),
+        Some(offset) if offset > high => Some(format!("{} past the end", offset - high)),
+        Some(offset) if offset > stable => {
+            Some(format!("{} past the LSO: reads uncommitted, or was moved", offset - stable))
+        }
+        Some(offset) => note(
+            stable - offset,
+            (start - offset).max(0),
+            high - stable,
+            &counts[&(key(row), offset.max(start))],
+        ),
+    };
+}
+
+/// Explains a `lag` to the last stable offset, whose first offsets may be `deleted`.
+fn note(lag: i64, deleted: i64, undecided: i64, unread: &Unread) -> Option<String> {
+    let Unread { aborted, markers, .. } = *unread;
+    let left = unread.records + unread.uncounted();
+    let held = (left == 0 && undecided > 0).then(|| format!("{undecided} behind an open transaction"));
+    if left == lag {
+        return held;
     }
+    if markers == lag {
+        return held.or_else(|| Some(format!("{lag} left: marker{} only", if lag == 1 { "" } else { "s" })));
+    }
+    let parts = [
+        (deleted, "deleted unread"),
+        (aborted, "aborted"),
+        (lag - left - deleted - aborted - markers, "compacted"),
+        (markers, if markers == 1 { "marker" } else { "markers" }),
+    ];
+    let parts = parts.iter().filter(|(count, _)| *count > 0).map(|(count, what)| format!("{count} {what}"));
+    let bound = if unread.uncounted() > 0 { "at most " } else { "" };
+    Some(format!("{bound}{} left; {}", counted(left, "record"), Vec::from_iter(parts.chain(held)).join(", ")))
+}
+
+fn counted(count: i64, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }

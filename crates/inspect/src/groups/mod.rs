@@ -4,6 +4,7 @@ mod lag;
 mod members;
 mod offsets;
 mod tasks;
+mod unread;
 mod waiting;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,7 +23,7 @@ pub(crate) use waiting::staged_groups;
 
 impl Inspector {
     /// The first `limit` of the named groups, or of all if none is named. Needs DESCRIBE on the groups and their
-    /// topics. Notes on markers need READ on the topics, and staged offsets READ on `__consumer_offsets`.
+    /// topics. Notes on markers and aborted records need READ on the topics, and staged offsets READ on `__consumer_offsets`.
     pub async fn groups(&self, ids: &[String], limit: usize) -> Result<Groups> {
         let mut omissions = Omissions::default();
         let mut listed = match ids {

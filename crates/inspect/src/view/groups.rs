@@ -34,7 +34,8 @@ crate::view! {
         pub lag_to_last_stable_offset: i64,
         /// By member id.
         pub members: Vec<Member>,
-        /// Each partition with a committed or staged offset or an owner, by topic and index.
+        /// Each partition with a committed or staged offset or an owner, by topic and index. Without members, also the other
+        /// partitions of those topics that have records.
         pub offsets: Vec<GroupOffset>,
     }
 

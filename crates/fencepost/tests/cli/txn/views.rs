@@ -166,9 +166,9 @@ async fn a_groups_lag_is_explained() {
     for (it, staged) in [(inspector(&broker), Some((2, Some("app")))), (old, None)] {
         let group = it.groups(&["g".into()], 10).await.unwrap().groups.remove(0);
         let note = if staged.is_some() {
-            "offset 2 staged by app"
+            "1 record left; 1 marker; offset 2 staged by app"
         } else {
-            "an offset is staged by an open transaction"
+            "1 record left; 1 marker; an offset is staged by an open transaction"
         };
         let notes: Vec<_> = group.offsets.iter().map(|it| (it.note.as_deref(), it.unstable)).collect();
         assert_eq!(
