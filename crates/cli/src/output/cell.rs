@@ -13,11 +13,16 @@ use super::wrap::{self, BREAK};
 const TIME_ENDINGS: [&str; 4] = ["at_ms", "since_ms", "timestamp_ms", "_time_ms"];
 /// The endings of the names of fields that another command may need, so that not even a space in them ends a line.
 const NAME_ENDINGS: [&str; 6] = ["_id", "name", "topic", "principal", "user", "directory"];
+const DAY_MS: i64 = 86_400_000;
 
 /// Makes the cells of rows of one shape.
 pub(super) struct Cells {
     pub(super) shape: &'static Shape,
     pub(super) is_terminal: bool,
+    /// The time from which ages count.
+    pub(super) now_ms: i64,
+    /// Whether a time goes without its age, and without today's date.
+    pub(super) is_brief: bool,
 }
 
 impl Cells {
@@ -31,12 +36,30 @@ impl Cells {
         if self.is_terminal && !is_free_form && values.first().is_some_and(is_partition) {
             return partitions(&values);
         }
-        let word = |value: &Value| match value.is_mapping() && is_free_form {
-            true => prose(&compact_json(value)).replace("\":", &format!("\":{BREAK}")),
-            false => word(value, column.path),
+        let is_time = TIME_ENDINGS.iter().any(|ending| column.path.ends_with(ending));
+        let word = |value: &Value| match value.as_i64().filter(|_| is_time) {
+            Some(ms) => self.time(ms),
+            None if value.is_mapping() && is_free_form => {
+                prose(&compact_json(value)).replace("\":", &format!("\":{BREAK}"))
+            }
+            None => word(value, column.path),
         };
         let cell = values.into_iter().map(word).collect::<Vec<_>>().join(&format!(",{BREAK}"));
         if cell.is_empty() { EMPTY.to_owned() } else { cell }
+    }
+
+    fn time(&self, ms: i64) -> String {
+        let time = text::timestamp(ms);
+        match self.now_ms.saturating_sub(ms) {
+            _ if ms == -1 => EMPTY.to_owned(),
+            _ if ms < 0 => time,
+            _ if self.is_brief && ms / DAY_MS == self.now_ms / DAY_MS => {
+                time.rsplit('T').next().unwrap_or_default().to_owned()
+            }
+            _ if self.is_brief => time,
+            age_ms @ 0.. => format!("{time} {BREAK}({} ago)", text::duration(age_ms)),
+            age_ms => format!("{time} {BREAK}(in {})", text::duration(age_ms.saturating_neg())),
+        }
     }
 }
 
@@ -54,7 +77,6 @@ fn partitions(values: &[&Value]) -> String {
 }
 
 fn word(value: &Value, name: &str) -> String {
-    let is_time = TIME_ENDINGS.iter().any(|ending| name.ends_with(ending));
     match value {
         Value::Null => EMPTY.to_owned(),
         Value::Bool(flag) => if *flag { "yes" } else { "no" }.to_owned(),
@@ -63,7 +85,6 @@ fn word(value: &Value, name: &str) -> String {
         }
         Value::String(text) => prose(text),
         Value::Number(number) => match (number.as_i64(), number.as_f64()) {
-            (Some(ms), _) if is_time => time_and_age(ms),
             (Some(ms), _) if name.ends_with("_ms") => text::duration(ms),
             (Some(bytes), _) if name.ends_with("_bytes") => text::size(bytes),
             (_, Some(rate)) if name.ends_with("_bytes_per_second") => text::size(rate as i64) + "/s",
@@ -85,12 +106,4 @@ fn word(value: &Value, name: &str) -> String {
 
 fn prose(text: &str) -> String {
     wrap::prose(&text::escape(text)).replace(',', &format!(",{BREAK}"))
-}
-
-fn time_and_age(ms: i64) -> String {
-    match (text::timestamp(ms), text::now_ms().saturating_sub(ms)) {
-        (number, _) if ms < 0 => number,
-        (time, age_ms @ 0..) => format!("{time} {BREAK}({} ago)", text::duration(age_ms)),
-        (time, age_ms) => format!("{time} {BREAK}(in {})", text::duration(-age_ms)),
-    }
 }

@@ -37,6 +37,8 @@ pub(crate) struct Grid {
     header_style: Style,
     /// The first cell of the last row, which is not repeated on a line of its own.
     above: String,
+    /// Whether a header such as FIRST-OFFSET takes two lines.
+    is_stacked: bool,
 }
 
 impl Grid {
@@ -47,7 +49,40 @@ impl Grid {
         screen: usize,
         header_style: Style,
     ) -> Self {
-        let floors: Vec<_> = headers.iter().map(|header| width(header)).collect();
+        Self::fitted(headers, rows, screen, header_style, false)
+    }
+
+    /// As [`Self::new`], with headers on two lines if the table gets shorter by that.
+    pub(crate) fn compact(
+        headers: Vec<String>,
+        rows: &[Vec<String>],
+        screen: usize,
+        header_style: Style,
+    ) -> Self {
+        let [plain, stacked] =
+            [false, true].map(|it| Self::fitted(headers.clone(), rows, screen, header_style, it));
+        let height =
+            |grid: &Self| rows.iter().map(|cells| grid.row(cells, false).lines().count()).sum::<usize>();
+        if stacked.shown().count() > plain.shown().count() && height(&stacked) + 1 < height(&plain) {
+            stacked
+        } else {
+            plain
+        }
+    }
+
+    fn fitted(
+        headers: Vec<String>,
+        rows: &[Vec<String>],
+        screen: usize,
+        header_style: Style,
+        is_stacked: bool,
+    ) -> Self {
+        let header_lines = header_lines(&headers, is_stacked);
+        let floor_of =
+            |column: usize| header_lines.iter().map(|line| width(&line[column])).max().unwrap_or(0);
+        let floors: Vec<_> = (0..headers.len()).map(floor_of).collect();
+        let is_prose = |column: &usize| rows.iter().any(|row| need(&row[*column]) < width(&row[*column]));
+        let mut last_prose = headers.len().checked_sub(1).filter(is_prose);
         let needs_of = |column: usize| -> Vec<usize> {
             rows.iter()
                 .map(|row| &row[column])
@@ -58,7 +93,14 @@ impl Grid {
         let needs: Vec<_> = (0..headers.len()).map(needs_of).collect();
         let widths =
             needs.iter().zip(&floors).map(|(needs, floor)| needs.iter().chain([floor]).max().copied());
-        let mut grid = Self { widths: widths.collect(), headers, screen, header_style, above: String::new() };
+        let mut grid = Self {
+            widths: widths.collect(),
+            headers,
+            screen,
+            header_style,
+            above: String::new(),
+            is_stacked,
+        };
         while grid.used() > screen {
             let floor = |column: usize| if column == 0 { 0 } else { floors[column] };
             let wide = grid.shown().filter(|(column, width)| *width > floor(*column).max(NARROW_WIDTH));
@@ -67,22 +109,32 @@ impl Grid {
                 let next = needs.iter().copied().filter(|need| *need < width).fold(floor(column), usize::max);
                 let displaced = needs.iter().filter(|need| **need > next).count();
                 let holds_most = displaced * 100 <= needs.len() * DISPLACED_PERCENT_MAX;
-                grid.widths[column] = (column == 0 || holds_most).then_some(next);
+                if column == 0 || holds_most {
+                    grid.widths[column] = Some(next);
+                } else {
+                    // A sentence at the end reads well below its row, so it goes there before a short name does.
+                    grid.widths[last_prose.take_if(|_| width <= screen / 3).unwrap_or(column)] = None;
+                }
             } else if let Some((last @ 1.., _)) = grid.shown().last() {
                 grid.widths[last] = None;
             } else {
                 break;
             }
         }
-        grid.widen(&[grid.headers.clone()]);
+        grid.widen(&header_lines);
         grid.widen(rows);
         grid
     }
 
     pub(crate) fn header(&self) -> String {
         let style = self.header_style;
-        let headers: Vec<_> = self.headers.iter().map(|header| format!("{style}{header}{style:#}")).collect();
-        self.row(&headers, true)
+        let styled = |line: &[String]| {
+            line.iter().map(|header| format!("{style}{header}{style:#}")).collect::<Vec<_>>()
+        };
+        header_lines(&self.headers, self.is_stacked)
+            .iter()
+            .map(|line| self.row(&styled(line), true))
+            .collect()
     }
 
     /// Gives the spare room to the columns in which `rows` can use it: first to bring cells into the row, then to wrap less.
@@ -149,6 +201,15 @@ impl Grid {
     fn used(&self) -> usize {
         self.shown().map(|(_, width)| width + GAP).sum::<usize>().saturating_sub(GAP)
     }
+}
+
+fn header_lines(headers: &[String], is_stacked: bool) -> Vec<Vec<String>> {
+    if !is_stacked {
+        return vec![headers.to_vec()];
+    }
+    let halves = headers.iter().map(|header| header.rsplit_once('-').unwrap_or(("", header)));
+    let (upper, lower) = halves.map(|(upper, lower)| (upper.to_owned(), lower.to_owned())).unzip();
+    vec![upper, lower]
 }
 
 /// A line for each pair of a label and a value, with the values aligned.

@@ -20,16 +20,20 @@ pub(super) struct Layout {
     widths: Vec<usize>,
     /// Of the current table on a terminal.
     grid: Option<Grid>,
+    /// When the current view was read, by the clock of its times.
+    at_ms: Option<i64>,
 }
 
 impl Layout {
     pub(super) fn new(is_wide: bool, has_color: bool) -> Self {
         let header = if has_color { Style::new().bold() } else { Style::new() };
-        Self { is_wide, screen: None, header, widths: Vec::new(), grid: None }
+        Self { is_wide, screen: None, header, widths: Vec::new(), grid: None, at_ms: None }
     }
 
     /// All tables of a view. Only the first is shown without rows.
     pub(super) fn view(&mut self, spec: &Spec, view: &Value) -> String {
+        let by_age = || Some(view["started_at_ms"].as_i64()?.saturating_add(view["age_ms"].as_i64()?));
+        self.at_ms = view["at_ms"].as_i64().or_else(by_age);
         let mut texts = Vec::new();
         for table in spec.tables {
             let rows = fields::rows(view, table.path);
@@ -49,11 +53,14 @@ impl Layout {
     fn table(&mut self, spec: &Spec, table: &Table, rows: &[&Value], has_header: bool) -> String {
         let found = spec.shape.and_then(|view| fields::follow(view, table.path));
         let (shape, is_list) = found.unwrap_or((&Shape::Any, true));
-        let cells = Cells { shape, is_terminal: self.screen.is_some() };
+        let now_ms = self.at_ms.unwrap_or_else(fencepost_inspect::text::now_ms);
+        let cells = Cells { shape, is_terminal: self.screen.is_some(), now_ms, is_brief: false };
         let columns = fields::columns(table.columns, self.is_wide);
         let headers: Vec<_> = columns.iter().map(|column| column.header.clone()).collect();
-        let line = |row: &&Value| columns.iter().map(|column| cells.of(row, column)).collect();
-        let lines: Vec<Vec<String>> = rows.iter().map(line).collect();
+        let lines_of = |cells: &Cells| -> Vec<Vec<String>> {
+            rows.iter().map(|row| columns.iter().map(|column| cells.of(row, column)).collect()).collect()
+        };
+        let mut lines = lines_of(&cells);
         if !is_list || columns.is_empty() {
             return self
                 .object(headers.into_iter().zip(lines.into_iter().next().unwrap_or_default()).collect());
@@ -62,9 +69,13 @@ impl Layout {
             let header = has_header.then(|| headers.iter().map(|header| self.styled(header)).collect());
             return grid::aligned(&header.into_iter().chain(lines).collect::<Vec<_>>(), &mut self.widths);
         };
-        if !table.block.is_empty() && !self.is_wide && one_line_width(&headers, &lines) > screen {
+        let is_cramped = !self.is_wide && one_line_width(&headers, &lines) > screen;
+        if is_cramped && !table.block.is_empty() {
             let blocks = rows.iter().map(|row| self.block(table, &cells, row, screen));
             return blocks.collect::<Vec<_>>().join("\n");
+        }
+        if is_cramped {
+            lines = lines_of(&Cells { is_brief: true, ..cells });
         }
         match self.grid.as_mut().filter(|_| !has_header) {
             Some(grid) => {
@@ -72,7 +83,7 @@ impl Layout {
                 grid.rows(&lines)
             }
             None => {
-                let grid = self.grid.insert(Grid::new(headers, &lines, screen, self.header));
+                let grid = self.grid.insert(Grid::compact(headers, &lines, screen, self.header));
                 grid.header() + &grid.rows(&lines)
             }
         }
