@@ -4,6 +4,7 @@ import subprocess
 import time
 
 import pytest
+from fencepost_harness.certificates import openssl
 from fencepost_harness.process import new_port
 
 from secured import SCRAM_MODULE, make_certificates
@@ -33,6 +34,17 @@ STEPS = [
     ('group seek billing --to @1h -y', 0, 'orders/0,moved from 3 to 1'),
     ('group seek billing orders/0 --shift-by 1 -y', 0, 'moved from 1 to 2'),
     ('group describe billing', 0, 'orders,0,2,3,5,3,1,'),
+    ('topics --create --topic days --config retention.ms=-1 --replica-assignment 1', 0, 'days,created'),
+    ('topic describe days', 0, '0,1,0,'),
+    ('produce days a --timestamp 2020-05-01 --transactional-id days', 0, ''),
+    ('produce days b c --timestamp 2020-05-02 --transactional-id days --end abort', 0, ''),
+    ('wait lso days', 0, ''),
+    ('topic offset-at days --time 2020-05-02', 0, 'days,0,2'),
+    ('groups --reset-offsets --group audit --from-file offsets.csv --execute', 0, 'from none to 0'),
+    ('topic delete-records --offset-json-file cuts.json -y', 0, 'starts at 1'),
+    ('group describe audit', 0, '0 records left; 1 deleted unread, 2 aborted, 2 markers'),
+    ('configs --alter --entity-type topics --entity-name days --add-config cleanup.policy=[delete,compact]', 0, ''),
+    ('config get --topic days', 0, '"delete,compact",dynamic_topic'),
     ('group list', 0, 'billing,1,classic,Empty,'),
     ('group describe biling', 4, 'did you mean `billing`?'),
     ('group delete-offsets billing orders/1,2 -y', 0, 'orders/2,deleted'),
@@ -111,6 +123,8 @@ def test_every_command(lab, scenario):
     (folder / 'alice.properties').write_text(
         'security.protocol=SASL_SSL\nssl.truststore.type=PEM\nssl.truststore.location=ca.crt\nsasl.mechanism=SCRAM-SHA-512\n'
         f'sasl.jaas.config={SCRAM_MODULE} username="alice" password="secret";\n')
+    (folder / 'offsets.csv').write_text('days,0,0\n')
+    (folder / 'cuts.json').write_text('{"version":1,"partitions":[{"topic":"days","partition":0,"offset":1}]}')
     ports = {listener: new_port() for listener in ('plain', 'secure', 'admin')}
     node = lab.broker(*settings(folder, ports), kafka=scenario == 'kafka', port=ports['plain'], start=False)
     # The first command waits for the broker.
@@ -120,3 +134,14 @@ def test_every_command(lab, scenario):
     failed = [line for line, code, text in steps if not passes([str(lab.executable), *line.format(**ports).split()], code, text, **options)]
     assert not failed
     lab.note(f'{len(steps)} commands on {scenario}')
+
+
+@pytest.mark.only_ours
+def test_an_unsupported_signature_is_named(lab):
+    folder, port = lab.folder, new_port()
+    new = 'req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes'
+    openssl(folder, f'{new} -subj /CN=ca -keyout ca.key -out ca.crt')
+    openssl(folder, f'{new} -sha512 -subj /CN=broker -CA ca.crt -CAkey ca.key -keyout broker.pem -out broker.pem -addext basicConstraints=CA:FALSE')
+    lab.broker('ssl.keystore.type=PEM', f'ssl.keystore.location={folder}/broker.pem', f'fencepost.admin.listener=https://127.0.0.1:{port}')
+    line = f'health --admin https://127.0.0.1:{port} -X ssl.ca.location=ca.crt'
+    assert passes([str(lab.executable), *line.split()], 3, 'is signed with SHA512withECDSA', cwd=folder)

@@ -61,12 +61,21 @@ pub struct Failure {
     pub(crate) hint: Option<String>,
     /// A name that the cluster does not know. The frame suggests a similar one.
     pub(crate) unknown: Option<(Name, String)>,
+    /// Whether a login was refused.
+    pub(crate) is_login: bool,
 }
 
 impl Failure {
     /// A failure without a hint.
     pub fn new(exit: Exit, message: &dyn Display) -> Self {
-        Self { exit, is_undecided: false, message: message.to_string(), hint: None, unknown: None }
+        Self {
+            exit,
+            is_undecided: false,
+            message: message.to_string(),
+            hint: None,
+            unknown: None,
+            is_login: false,
+        }
     }
 
     /// A check worked and found a problem.
@@ -158,7 +167,11 @@ impl From<ClientError> for Failure {
                     .hint("`fencepost cluster api-versions` lists what the brokers support"),
             }
         };
-        Self { hint: error.hint().map(str::to_owned).or(failure.hint), ..failure }
+        Self {
+            hint: error.hint().map(str::to_owned).or(failure.hint),
+            is_login: error.kind() == ErrorKind::Login,
+            ..failure
+        }
     }
 }
 

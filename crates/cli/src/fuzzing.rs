@@ -4,13 +4,13 @@ use std::ffi::OsString;
 
 use crate::commands::{self, plan_file};
 use crate::failure::Failure;
-use crate::grammar::Selection;
 use crate::options::Options;
+use crate::spellings;
 
 /// Reads a command line: its command, its options, and values such as selectors and positions.
 pub fn read_arguments(arguments: Vec<OsString>) -> Result<(), Failure> {
     let catalog: Vec<_> = commands::ALL.iter().map(|entry| entry.declaration).collect();
-    let selection = Selection::new(&catalog, arguments);
+    let selection = spellings::select(&catalog, arguments)?;
     selection.check(&catalog)?;
     let matches = selection.parser(&catalog).no_binary_name(true).try_get_matches_from(&selection.rest)?;
     if let Some(index) = selection.command {

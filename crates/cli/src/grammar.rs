@@ -27,13 +27,17 @@ const fn noun(name: &'static str, aliases: &'static [&'static str], about: &'sta
 const NOUNS: &[Noun] = &[
     noun("txn", &["transactions", "transaction"], "Find, explain and end transactions"),
     noun("topic", &["topics"], "List, create and delete topics"),
-    noun("group", &["groups"], "Show the lag of groups and change their offsets"),
+    noun("group", &["groups", "consumer-groups"], "Show the lag of groups and change their offsets"),
     noun("bench", &[], "Measure throughput and latency"),
     noun("acl", &["acls"], "List, create and delete ACLs"),
     noun("user", &["users"], "Manage SCRAM users"),
     noun("quota", &["quotas"], "Limit the rates of users, client ids and addresses"),
-    noun("reassign", &["reassignment", "reassignments"], "Move replicas between brokers"),
-    noun("leader", &["leaders"], "Elect the leaders of partitions"),
+    noun(
+        "reassign",
+        &["reassignment", "reassignments", "reassign-partitions"],
+        "Move replicas between brokers",
+    ),
+    noun("leader", &["leaders", "leader-election"], "Elect the leaders of partitions"),
     noun(
         "log-dir",
         &["log-dirs", "logdir", "logdirs"],

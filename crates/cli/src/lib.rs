@@ -38,6 +38,7 @@ mod run;
 mod session;
 mod settings;
 mod spec;
+mod spellings;
 mod terminal;
 
 /// What a command needs from the frame.

@@ -51,15 +51,16 @@ impl Options {
 pub(crate) struct Connection {
     /// Brokers to connect to [default: FENCEPOST_BROKERS, the context's, or localhost:9092].
     #[arg(long, short = 'b', visible_alias = "bootstrap-server", value_name = "HOST:PORT,…")]
+    #[arg(aliases = ["bootstrap-servers", "broker-list"])]
     pub(crate) brokers: Option<String>,
     /// A stored context [default: FENCEPOST_CONTEXT, the project's, or the current one].
     #[arg(long, value_name = "NAME")]
     pub(crate) context: Option<String>,
     /// A file of Kafka client properties, as for Kafka's tools.
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, short = 'F', alias = "admin.config", value_name = "FILE")]
     pub(crate) command_config: Option<PathBuf>,
     /// Set a Kafka client property, by its Java or librdkafka name.
-    #[arg(short = 'X', value_name = "KEY=VALUE")]
+    #[arg(short = 'X', long = "command-property", value_name = "KEY=VALUE")]
     pub(crate) client_properties: Vec<String>,
     /// Limit for a request with its retries, or for a wait [default: 30s]. If given, it also ends --watch.
     #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
@@ -132,7 +133,7 @@ pub(crate) struct Watch {
 #[group(skip)]
 pub(crate) struct Change {
     /// Do not ask for confirmation.
-    #[arg(long, short = 'y')]
+    #[arg(long, short = 'y', alias = "no-confirm")]
     pub(crate) yes: bool,
     /// Print the effect and the exact requests, and change nothing.
     #[arg(long)]

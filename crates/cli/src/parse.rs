@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
+use fencepost_config::redact;
 use fencepost_inspect::units;
 
 use crate::failure::Failure;
+use crate::session::Session;
 
 /// A duration with a unit, such as `500ms` or `1h 30m`.
 pub fn duration(text: &str) -> Result<Duration, String> {
@@ -26,13 +28,56 @@ pub fn time_ms(text: &str) -> Result<i64, String> {
     units::parse_time_ms(text)
 }
 
-/// As [`pairs`], with durations and sizes such as `7d` and `1GiB` turned into the numbers that a broker takes.
+/// As [`pairs`], with durations and sizes such as `7d` and `1GiB` turned into the numbers that a broker takes. A text may
+/// also be as kafka-configs takes it: `cleanup.policy=[delete,compact],retention.ms=1000`.
 pub fn settings(texts: &[String]) -> Result<Vec<(String, String)>, Failure> {
     let plain = |(key, value): (String, String)| match units::parse_setting(&key, &value) {
         Ok(value) => Ok((key, value)),
         Err(why) => Err(Failure::usage(format!("{key}={value}: {why}"))),
     };
-    pairs(texts)?.into_iter().map(plain).collect()
+    // A password, or the value of a plugin's key, may have brackets and commas of its own.
+    let is_public =
+        |text: &String| text.split_once('=').is_some_and(|(key, _)| redact(key.trim(), "").is_empty());
+    let split = |text: &String| {
+        Some(listed_pairs(text)).filter(|all| all.iter().all(is_public)).unwrap_or_else(|| vec![text.clone()])
+    };
+    pairs(&Vec::from_iter(texts.iter().flat_map(split)))?.into_iter().map(plain).collect()
+}
+
+/// As [`settings`], with each key once. The last value wins, with a warning.
+pub(crate) fn distinct_settings(
+    session: &Session,
+    texts: &[String],
+) -> Result<Vec<(String, String)>, Failure> {
+    let mut distinct: Vec<(String, String)> = Vec::new();
+    for (key, value) in settings(texts)? {
+        if distinct.extract_if(.., |(earlier, _)| *earlier == key).any(|(_, earlier)| earlier != value) {
+            session.warn(format!("{key} is given more than once; only the last value counts"));
+        }
+        distinct.push((key, value));
+    }
+    Ok(distinct)
+}
+
+/// `a=1,b=[x,y]` as `a=1` and `b=x,y`.
+pub(crate) fn listed_pairs(text: &str) -> Vec<String> {
+    let mut depth = 0;
+    let pieces = text.split(|character| {
+        depth += i64::from(character == '[') - i64::from(character == ']');
+        character == ',' && depth == 0
+    });
+    let mut pairs: Vec<String> = Vec::new();
+    for piece in pieces {
+        match pairs.last_mut().filter(|_| !piece.contains('=')) {
+            Some(last) => last.extend([",", piece]),
+            None => pairs.push(piece.to_owned()),
+        }
+    }
+    let bare = |pair: &str| {
+        let (key, value) = pair.split_once('=')?;
+        Some(format!("{key}={}", value.trim().strip_prefix('[')?.strip_suffix(']')?))
+    };
+    pairs.into_iter().map(|pair| bare(&pair).unwrap_or(pair)).collect()
 }
 
 /// Splits each `KEY=VALUE`. This is not left to clap, whose error would repeat a text that may hold a secret.
@@ -65,13 +110,24 @@ mod tests {
             "2026-03-01 17:30:00 +0530",
             "2026-02-28T23:00-13",
             "1772366400000",
+            "1772366400s",
+            "@1772366400000ms",
+            "1772366400000000us",
+            "1772366400000000000ns",
         ] {
             assert_eq!(time_ms(text), Ok(NOON_MS), "{text}");
         }
+        assert_eq!(duration("P1DT1H30M"), duration("25h 30m"));
         assert_eq!(time_ms("2026-03-01"), Ok(NOON_MS - 12 * 3_600_000));
         assert_eq!(time_ms("2026-03-01 12:00:00,250"), Ok(NOON_MS + 250));
         for text in [
             "01/03/2026",
+            "946684800",
+            "17723664000000",
+            "1772366400.5",
+            "30M",
+            "P1M",
+            "-1",
             "2026-02-30",
             "2026-03-01 12:00 CET",
             "2026-03-01T12:00+25",
@@ -112,6 +168,8 @@ mod tests {
             ("max.message.bytes", "1048588", "1048588"),
             ("flush.messages", "1024", "1024"),
             ("broker.rack", "1d", "1d"),
+            ("ssl.key.password", "[a],retention.ms=1", "[a],retention.ms=1"),
+            ("super.users", "User:CN=a,OU=b", "User:CN=a,OU=b"),
         ] {
             assert_eq!(read(key, shown).as_deref(), Some(plain));
             assert_eq!(units::show_setting(key, plain), shown);

@@ -114,8 +114,7 @@ pub(crate) fn page(catalog: &[Declaration]) -> String {
         &format!("\nWith `--dry-run`, every command prints these fields:\n{}", field_table(DryRun::SHAPE));
     page += "\n## Client properties\n\nThey mean what they do in the Java client or in librdkafka.\n\n| Property | Variable |\n|---|---|\n";
     page.extend(
-        fencepost_client::config::keys()
-            .map(|key| format!("| `{key}` | `{}` |\n", settings::variable_of(key))),
+        crate::settings::keys().map(|key| format!("| `{key}` | `{}` |\n", settings::variable_of(key))),
     );
     page.extend(grammar::visible(catalog).map(section));
     page

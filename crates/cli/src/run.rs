@@ -10,11 +10,11 @@ use tokio::runtime::Builder;
 
 use crate::entry::{Code, Entry, Start};
 use crate::failure::{Exit, Failure};
-use crate::grammar::{ROOT, Selection};
+use crate::grammar::ROOT;
 use crate::options::Options;
 use crate::output::wrap;
 use crate::session::Session;
-use crate::{commands, complete, reference, terminal};
+use crate::{commands, complete, reference, spellings, terminal};
 
 /// Runs the command that the process's arguments name: one of `own`, which the binary defines, or one of this crate's.
 /// `metrics_page` renders the reference of the broker's metrics.
@@ -38,7 +38,7 @@ fn dispatch(entries: &[Entry], arguments: Vec<OsString>, session: &mut Session) 
     if let Ok(shell) = std::env::var(complete::VARIABLE) {
         return session.write(complete::respond(&catalog, &shell, arguments).as_bytes());
     }
-    let selection = Selection::new(&catalog, arguments);
+    let selection = spellings::select(&catalog, arguments)?;
     selection.check(&catalog)?;
     if selection.has(&["--help-json"]) {
         return session.write(format!("{:#}\n", reference::json(&selection.commands(&catalog))).as_bytes());
@@ -62,6 +62,7 @@ fn dispatch(entries: &[Entry], arguments: Vec<OsString>, session: &mut Session) 
     if let Some(spelling) = selection.spelling {
         session.note(format!("note: the official spelling of {spelling} is `fencepost {}`", spec.path));
     }
+    spellings::repeated(&declaration, &selection.rest).iter().for_each(|warning| session.warn(warning));
     match code {
         Code::Program(run) => run(&matches, session),
         Code::Command(start) => {

@@ -8,6 +8,7 @@ use std::time::Duration;
 use clap::builder::StyledStr;
 use clap::builder::styling::AnsiColor;
 use fencepost_client::Cluster;
+use fencepost_client::types::ErrorCode;
 use fencepost_inspect::view::Omission;
 use fencepost_inspect::{Inspector, text};
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
@@ -185,6 +186,11 @@ impl Session {
     pub(crate) fn report(&self, failure: &Failure) {
         if failure.exit != Exit::Ok {
             self.aside("fencepost: ", AnsiColor::Red, failure);
+            if failure.is_login
+                && let Some(Ok(settings)) = self.settings.get()
+            {
+                settings.login_remarks.iter().for_each(|remark| self.hint(remark));
+            }
             failure.hint.iter().for_each(|hint| self.hint(hint));
         }
     }
@@ -255,6 +261,8 @@ impl Session {
         match omissions.first().map(|omission| omission.error_code) {
             None => Ok(()),
             Some(None) => Err(Failure::unreachable(MESSAGE)),
+Some(Some(code)) if code == ErrorCode::LeaderNotAvailable.code() => Err(Failure::new(Exit::Refused, &MESSAGE)
+.hint("the broker's log says why a partition is offline; for a damaged log, see `fencepost repair --help`")),
             Some(Some(code)) => Err(Failure::refused(MESSAGE, fencepost_client::requests::code(code), None)),
         }
     }

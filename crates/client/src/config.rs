@@ -314,7 +314,7 @@ impl Properties<'_> {
             }
             Mechanism::OAuthBearer => {
                 let token =
-                    token.ok_or("OAUTHBEARER needs sasl.oauthbearer.token; tokens are not fetched")?;
+                    token.ok_or("OAUTHBEARER needs sasl.oauthbearer.token, or for a command sasl.oauthbearer.token.endpoint.url")?;
                 let listed =
                     self.get("sasl.oauthbearer.extensions").unwrap_or_default().split_terminator(',');
                 let listed: Option<Vec<_>> = listed.map(|pair| pair.trim().split_once('=')).collect();

@@ -28,6 +28,9 @@ pub type Connecting<'a> = Pin<Box<dyn Future<Output = io::Result<Box<dyn Stream>
 /// A name that is being looked up, with an attempt for each of its addresses. An attempt begins when it is first polled.
 pub type Resolving<'a> = Pin<Box<dyn Future<Output = io::Result<Vec<Connecting<'a>>>> + Send + 'a>>;
 
+/// A bearer token that is being fetched. The error is a reason without secrets.
+pub type FetchingToken<'a> = Pin<Box<dyn Future<Output = Result<String, String>> + Send + 'a>>;
+
 /// Opens streams, including any TLS. The caller applies the timeout and logs in.
 pub trait Connector: Send + Sync {
     /// Opens a stream to `host:port`.
@@ -36,6 +39,12 @@ pub trait Connector: Send + Sync {
     /// The ways to `host:port`, so that a caller can go on to the next if no broker answers on an open stream.
     fn attempts<'a>(&'a self, address: &'a str) -> Resolving<'a> {
         Box::pin(async move { Ok(vec![self.connect(address)]) })
+    }
+
+    /// The token that an OAUTHBEARER login sends in place of the `configured` one.
+    #[doc(hidden)]
+    fn bearer_token<'a>(&'a self, configured: &'a str) -> FetchingToken<'a> {
+        Box::pin(async move { Ok(configured.to_owned()) })
     }
 }
 
@@ -53,8 +62,9 @@ impl Config {
         &self,
         properties: &[(String, String)],
     ) -> Result<Arc<dyn Connector>, ClientError> {
-        let tls = self.tls.as_ref().map(|tls| tls_connector(tls, offer(properties)?));
-        Ok(Arc::new(Tcp(tls.transpose().map_err(ClientError::Config)?)))
+        let tls = self.tls.as_ref().map(|tls| rustls_config(tls, offer(properties)?));
+        let tls = tls.transpose().map_err(ClientError::Config)?;
+        Ok(Arc::new(Tcp(tls.map(|tls| Arc::new(tls).into()))))
     }
 }
 
@@ -89,7 +99,10 @@ fn invalid_address() -> io::Error {
     io::Error::new(io::ErrorKind::InvalidInput, "not a valid HOST:PORT")
 }
 
-fn tls_connector(tls: &TlsConfig, Offer { versions, provider, .. }: Offer) -> Result<TlsConnector, String> {
+pub(crate) fn rustls_config(
+    tls: &TlsConfig,
+    Offer { versions, provider, .. }: Offer,
+) -> Result<ClientConfig, String> {
     let verifier = ServerVerifier::new(trusted(tls)?, &provider, tls.check)
         .map_err(|error| format!("the trust store is unusable: {error}"))?;
     let builder = ClientConfig::builder_with_provider(provider)
@@ -97,11 +110,11 @@ fn tls_connector(tls: &TlsConfig, Offer { versions, provider, .. }: Offer) -> Re
         .map_err(|error| error.to_string())?
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(verifier));
-    let Some(first) = tls.keystore.first() else { return Ok(Arc::new(builder.with_no_client_auth()).into()) };
+    let Some(first) = tls.keystore.first() else { return Ok(builder.with_no_client_auth()) };
     let parts: Result<Vec<_>, _> = tls.keystore.iter().map(|store| store.read("key")).collect();
     let key = read_keystore(&parts?.concat(), tls.keystore_password.expose(), tls.key_password.expose())
         .map_err(|why| first.fault("key", &why))?;
-    Ok(Arc::new(builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(key)))).into())
+    Ok(builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(key))))
 }
 
 fn trusted(tls: &TlsConfig) -> Result<Vec<CertificateDer<'static>>, String> {

@@ -28,7 +28,8 @@ pub(crate) struct Listed {
 impl Cluster {
     /// The first offset of each partition with a time at or after `timestamp`; [`Offset::NONE`] if there is none.
     ///
-    /// Kafka can answer "none" although records match, so that answer is confirmed, if need be by reading the partition.
+    /// It is never that of a marker, or under read_committed of an aborted record, unless the caller may not read the topic.
+    /// Kafka can also answer "none" although records match. So answers are confirmed, if need be by reading the partition.
     /// It is an error if that fails or takes longer than the API timeout.
     pub async fn list_offsets(
         &self,
@@ -38,7 +39,7 @@ impl Cluster {
     ) -> BTreeMap<TopicPartition, Result<Offset, ClientError>> {
         let mut offsets = self.unconfirmed_offsets(partitions, timestamp, isolation).await;
         if timestamp >= 0 {
-            self.confirm_misses(&mut offsets, timestamp, isolation).await;
+            self.confirm_search(&mut offsets, timestamp, isolation).await;
         }
         offsets
     }

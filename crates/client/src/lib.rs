@@ -37,12 +37,17 @@ pub mod producer;
 mod race;
 pub mod requests;
 mod time_search;
+#[cfg(feature = "web")]
+#[doc(hidden)]
+pub mod web;
 
 pub use apis::{Apis, usual_version};
 pub use blocking::{Connection, Options, TransactionalProducer};
 pub use cluster::{Cluster, Coordinator, Node, Target};
 pub use committed::{CommittedRecord, read_committed};
 pub use config::{Config, Sasl, TlsConfig};
+#[doc(hidden)]
+pub use connector::FetchingToken;
 pub use connector::{Connecting, Connector, Resolving, Stream};
 pub use error::{ClientError, ErrorKind};
 pub use fencepost_protocol as protocol;

@@ -318,6 +318,13 @@ impl Report {
                 log.partition, log.unlisted_transactions
             ));
         }
+        for log in self.partitions.iter().filter(|log| log.keeps == PREFIX) {
+            if let Some(offset) = log.first_offset
+                && self.transactions.iter().any(|txn| txn.partition == log.partition)
+            {
+                session.note(format!("{}: FIRST-OFFSET and RECORDS-CUT leave out the damage at offset {offset}, which may hold more records of a transaction", log.partition));
+            }
+        }
         if self.partitions.is_empty()
             && self.journals.iter().any(|it| it.damage.is_some() || it.doubt.is_some())
         {

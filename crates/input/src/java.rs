@@ -1,6 +1,8 @@
 //! The system properties that Kafka's scripts and the JVM take from the environment.
 
 use std::collections::BTreeMap;
+use std::os::unix::fs::MetadataExt;
+use std::{env, fs};
 
 use crate::variables::Variables;
 
@@ -27,8 +29,10 @@ impl JavaOptions {
             let (name, value) = word.strip_prefix("-D")?.split_once('=')?;
             Some((name.to_owned(), value.to_owned()))
         });
-        let home = variables.get("HOME").map(|home| ("user.home".to_owned(), home.clone()));
-        Self(home.into_iter().chain(options).collect())
+        let inherited = [("user.home", "HOME"), ("java.home", "JAVA_HOME")].into_iter();
+        let inherited = inherited
+            .filter_map(|(name, variable)| Some((name.to_owned(), variables.get(variable)?.clone())));
+        Self(inherited.chain(options).collect())
     }
 
     /// The value of a system property.
@@ -44,11 +48,46 @@ impl JavaOptions {
             && let Some((name, after)) = reference.split_once('}')
         {
             expanded.push_str(before);
-            expanded.push_str(if name == "/" { name } else { self.get(name)? });
+            if name.starts_with('{') {
+                // Java leaves `${{…}}` as it is.
+                let (kept, after) = reference.split_at(reference.find("}}").unwrap_or(reference.len()));
+                expanded.extend(["${", kept]);
+                rest = after;
+                continue;
+            }
+            expanded += &self.get(name).map(str::to_owned).or_else(|| built_in(name))?;
             rest = after;
         }
         Some(expanded + rest)
     }
+}
+
+/// The system properties that a JVM has without any option.
+fn built_in(name: &str) -> Option<String> {
+    Some(match name {
+        "/" | "file.separator" => "/".to_owned(),
+        "path.separator" => ":".to_owned(),
+        "line.separator" => "\n".to_owned(),
+        "java.io.tmpdir" => "/tmp".to_owned(),
+        "os.name" => "Linux".to_owned(),
+        "user.dir" => env::current_dir().ok()?.display().to_string(),
+        "user.name" => account_field(0).or_else(|| env::var("USER").ok())?,
+        "user.home" => account_field(5)?,
+        "java.home" => {
+            let java =
+                env::split_paths(&env::var_os("PATH")?).find_map(|it| it.join("java").canonicalize().ok())?;
+            java.parent()?.parent()?.display().to_string()
+        }
+        _ => return None,
+    })
+}
+
+/// A field of this user's line in passwd(5). A static executable cannot safely ask the C library.
+fn account_field(index: usize) -> Option<String> {
+    let id = fs::metadata("/proc/self").ok()?.uid().to_string();
+    let accounts = fs::read_to_string("/etc/passwd").ok()?;
+    let account = accounts.lines().find(|line| line.split(':').nth(2) == Some(&id))?;
+    account.split(':').nth(index).map(str::to_owned)
 }
 
 /// Splits at blanks, and removes quotes. As in `JAVA_TOOL_OPTIONS`, quotes within an option keep its blanks.

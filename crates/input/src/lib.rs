@@ -16,14 +16,18 @@ mod jaas;
 mod java;
 mod properties;
 mod providers;
+mod remarks;
 mod setting;
 pub mod text;
 mod variables;
+mod yaml;
 
 pub use broker::BrokerInput;
 pub use jaas::client_login;
 pub use java::JavaOptions;
 pub use properties::read_properties;
 pub use providers::{is_provider_key, resolve_placeholders};
+pub use remarks::Remarks;
 pub use setting::{Origin, Setting};
 pub use variables::{Variables, environment};
+pub use yaml::read_yaml;

@@ -10,6 +10,22 @@ use crate::text::is_blank;
 ///
 /// Errors: a message that names the line.
 pub fn read_properties(text: &str, is_key: &dyn Fn(&str) -> bool) -> Result<Vec<Setting>, String> {
+    read(text, is_key, &|_| true)
+}
+
+/// The last setting of `key` in a file that other programs share. As in Java, their lines may hold anything.
+pub(crate) fn find_property(text: &str, key: &str) -> Result<Option<Setting>, String> {
+    let is_key = |name: &str| name == key;
+    let settings = read(text, &is_key, &|line| begins_with_key(line, &is_key))?;
+    Ok(settings.into_iter().rfind(|setting| setting.key == key))
+}
+
+/// A line that is no setting is skipped unless it `matters`.
+fn read(
+    text: &str,
+    is_key: &dyn Fn(&str) -> bool,
+    matters: &dyn Fn(&str) -> bool,
+) -> Result<Vec<Setting>, String> {
     let mut lines = text.lines().flat_map(|line| line.split('\r')).zip(1..).peekable();
     let mut settings = Vec::new();
     while let Some((first, line)) = lines.next() {
@@ -40,8 +56,11 @@ pub fn read_properties(text: &str, is_key: &dyn Fn(&str) -> bool) -> Result<Vec<
         }
         whole.push_str(without_trailing_blanks(part));
         if !whole.is_empty() {
-            let (key, value) = split(&whole, is_key).map_err(|why| format!("line {line} {why}"))?;
-            settings.push(Setting { key, value, origin: Origin::Line(line) });
+            match split(&whole, is_key) {
+                Ok((key, value)) => settings.push(Setting { key, value, origin: Origin::Line(line) }),
+                Err(why) if matters(&whole) => return Err(format!("line {line} {why}")),
+                Err(_) => {}
+            }
         }
     }
     Ok(settings)

@@ -7,7 +7,9 @@ use std::path::{Component, Path, PathBuf};
 
 use fencepost_config::Placeholder;
 
-use crate::properties::read_properties;
+use crate::properties::find_property;
+use crate::remarks::Remarks;
+use crate::setting::{Origin, Setting};
 use crate::text::{self, FILE_BYTES_MAX};
 use crate::variables::Variables;
 
@@ -30,8 +32,7 @@ pub fn resolve_placeholders(
     variables: &Variables,
     is_read: &dyn Fn(&str) -> bool,
 ) -> Result<(), String> {
-    let settings = pairs.iter().filter(|(key, _)| is_provider_key(key)).cloned().collect();
-    let providers = Providers { settings, variables };
+    let mut providers = Providers::new(pairs, variables);
     let last: BTreeMap<String, usize> = pairs.iter().map(|(key, _)| key.clone()).zip(0..).collect();
     for (key, at) in last.into_iter().filter(|(key, _)| is_read(key) && !is_provider_key(key)) {
         pairs[at].1 = providers.resolve(&pairs[at].1).map_err(|why| format!("{key}: {why}"))?;
@@ -39,14 +40,32 @@ pub fn resolve_placeholders(
     Ok(())
 }
 
+impl Remarks {
+    /// Examines the values that the placeholders in `pairs` stand for.
+    pub fn of_placeholders(pairs: &[(String, String)], variables: &Variables) -> Self {
+        let mut providers = Providers::new(pairs, variables);
+        for (_, value) in pairs {
+            // `resolve_placeholders` reports the errors.
+            let _ = providers.resolve(value);
+        }
+        providers.remarks
+    }
+}
+
 struct Providers<'a> {
+    remarks: Remarks,
     settings: BTreeMap<String, String>,
     variables: &'a Variables,
 }
 
-impl Providers<'_> {
-    fn resolve(&self, value: &str) -> Result<String, String> {
-        let names = self.settings.get(PROVIDERS).map_or("", String::as_str);
+impl<'a> Providers<'a> {
+    fn new(pairs: &[(String, String)], variables: &'a Variables) -> Self {
+        let settings = pairs.iter().filter(|(key, _)| is_provider_key(key)).cloned().collect();
+        Self { remarks: Remarks::default(), settings, variables }
+    }
+
+    fn resolve(&mut self, value: &str) -> Result<String, String> {
+        let names = self.settings.get(PROVIDERS).cloned().unwrap_or_default();
         let mut resolved = String::new();
         let mut rest = value;
         while let Some(placeholder) = Placeholder::find(rest) {
@@ -63,29 +82,46 @@ impl Providers<'_> {
         Ok(resolved + rest)
     }
 
-    fn look_up(&self, placeholder: &Placeholder<'_>) -> Result<String, String> {
+    fn look_up(&mut self, placeholder: &Placeholder<'_>) -> Result<String, String> {
         let Placeholder { provider, path, key, .. } = *placeholder;
         let class = self.option(provider, "class");
         let class = class.ok_or_else(|| format!("{PROVIDERS}.{provider}.class is not set"))?;
         let read = |path: &Path| text::read_file(path, FILE_BYTES_MAX).map_err(|error| error.to_string());
-        match class.strip_prefix(PACKAGE) {
+        let setting = |value: &str, origin| Setting { key: key.to_owned(), value: value.to_owned(), origin };
+        let (source, text, setting) = match class.strip_prefix(PACKAGE) {
             Some("FileConfigProvider") => {
-                let settings = read_properties(&read(&self.allowed(provider, path)?)?, &|name| name == key)?;
-                let found = settings.into_iter().rfind(|setting| setting.key == key);
-                Ok(found.ok_or("the file does not have that key")?.value)
+                let text = read(&self.allowed(provider, path)?)?;
+                let found = find_property(&text, key)?.ok_or("the file does not have that key")?;
+                (path.to_owned(), text, found)
             }
             Some("DirectoryConfigProvider") if key.contains('/') => {
-                Err("the key is not a file's name".to_owned())
+                return Err("the key is not a file's name".to_owned());
             }
             // Most tools end a file with a line break, which is no part of the secret.
             Some("DirectoryConfigProvider") => {
-                Ok(read(&self.allowed(provider, path)?.join(key))?.trim_end_matches('\n').to_owned())
+                let value = read(&self.allowed(provider, path)?.join(key))?;
+                (
+                    format!("{path}/{key}"),
+                    String::new(),
+                    setting(value.trim_end_matches('\n'), Origin::Line(1)),
+                )
             }
-            Some("EnvVarConfigProvider") => self.variable(provider, path, key),
-            Some(_) | None => Err(format!(
-                "{class} is a Java class, which cannot be run; Kafka's file, directory and environment providers work"
-            )),
-        }
+            Some("EnvVarConfigProvider") => {
+                let value = self.variable(provider, path, key)?;
+                (
+                    format!("the provider {provider}"),
+                    String::new(),
+                    setting(&value, Origin::Variable(key.to_owned())),
+                )
+            }
+            Some(_) | None => {
+                return Err(format!(
+                    "{class} is a Java class, which cannot be run; Kafka's file, directory and environment providers work"
+                ));
+            }
+        };
+        self.remarks.add(&source, &text, &setting);
+        Ok(setting.value)
     }
 
     fn variable(&self, provider: &str, path: &str, name: &str) -> Result<String, String> {

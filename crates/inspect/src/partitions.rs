@@ -157,7 +157,15 @@ pub(crate) fn unsorted_leaders(
             let is_wanted = scope.partition.is_none_or(|wanted| wanted == index)
                 && scope.broker_id.is_none_or(|id| partition.replica_nodes.contains(&id));
             if is_wanted && partition.leader_id < 0 {
-                omissions.add(format!("partition {name}/{index}"), "no leader".into(), None);
+                let is_live = |id: &i32| metadata.brokers.iter().any(|it| it.node_id == *id);
+                let (why, code) = match partition.replica_nodes.iter().all(is_live) {
+                    true => (
+                        "no leader, although the brokers of its replicas run",
+                        Some(ErrorCode::LeaderNotAvailable),
+                    ),
+                    false => ("no leader", None),
+                };
+                omissions.add(format!("partition {name}/{index}"), why.into(), code);
             } else if is_wanted {
                 leaders.push((TopicPartition::new(name.clone(), index), partition.leader_id));
             }

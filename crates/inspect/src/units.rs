@@ -21,6 +21,8 @@ const SIZE_ENDINGS: [&str; 3] = [".buffer.size", ".receive.size", ".throttled.ra
 const DECIMALS_MAX: usize = 15;
 /// A hundred years, which can be added to any instant.
 const DURATION_MAX: Duration = Duration::from_hours(100 * 365 * 24);
+/// Twenty years. Nobody gives a longer age in seconds.
+const COUNTED_AGE_MAX: Duration = Duration::from_hours(20 * 365 * 24);
 
 /// What the number of a configuration key counts.
 enum Quantity {
@@ -61,10 +63,28 @@ pub fn parse_size(text: &str) -> Result<u64, String> {
     i64::try_from(bytes).map(i64::unsigned_abs).map_err(|_| "the size is too large".to_owned())
 }
 
-/// A duration with a unit, such as `500ms` or `1h 30m`.
+/// A duration with a unit, such as `500ms`, `1h 30m` or `PT1H30M`.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
-    let duration = sum_of_terms(text).filter(|duration| *duration <= DURATION_MAX);
+    let duration =
+        sum_of_terms(text).or_else(|| iso_duration(text)).filter(|duration| *duration <= DURATION_MAX);
     duration.ok_or_else(|| "expected a duration with a unit, such as 500ms, 30s or 15m".to_owned())
+}
+
+/// `PnDTnHnMnS`, as Java's `Duration` has it.
+fn iso_duration(text: &str) -> Option<Duration> {
+    let text = text.to_ascii_lowercase();
+    let terms = text.strip_prefix('p')?;
+    let (days, time) = terms.split_once('t').unwrap_or((terms, ""));
+    // Before the T, an M would be months.
+    sum_of_terms(&format!("{days}{time}")).filter(|_| !days.contains('m'))
+}
+
+/// Humantime takes `M` for months, and people for minutes.
+fn check_minutes(text: &str) -> Result<(), String> {
+    match !text.starts_with('P') && text.split(|c: char| !c.is_alphabetic()).any(|unit| unit == "M") {
+        true => Err("M is ambiguous; write m for minutes, or months".to_owned()),
+        false => Ok(()),
+    }
 }
 
 /// Humantime panics on a sum that just overflows, so it gets one number and its unit at a time.
@@ -88,13 +108,23 @@ pub fn parse_time_ms(text: &str) -> Result<i64, String> {
     let text = text.strip_prefix('@').unwrap_or(text);
     text.parse().map_or(Ok(()), check_time_unit)?;
     let age = text.strip_suffix("ago").unwrap_or(text).trim_end();
+    let age = if age == "now" { "0s" } else { age.strip_prefix('-').unwrap_or(age) };
+    check_minutes(age)?;
     let relative = || Some(UNIX_EPOCH.elapsed().ok()?.saturating_sub(parse_duration(age).ok()?));
-    let since_1970 = text.parse().ok().map(Duration::from_millis).or_else(|| date(text)).or_else(relative);
+    let since_1970 = text.parse().ok().map(Duration::from_millis).or_else(|| date(text));
+    let since_1970 = since_1970.or_else(|| count_with_unit(text)).or_else(relative);
     since_1970.and_then(|time| time.as_millis().try_into().ok()).ok_or_else(|| {
         "expected a date such as 2026-03-01, 2026-03-01T12:00 (UTC) or 2026-03-01T12:00:00+02:00, an age such as 2h, \
          or milliseconds since 1970"
             .to_owned()
     })
+}
+
+/// `1772366400s`. As an age it would be a day in 1970.
+fn count_with_unit(text: &str) -> Option<Duration> {
+    let unit = text.trim_start_matches(|c: char| c.is_ascii_digit()).trim_start();
+    sum_of_terms(text)
+        .filter(|count| ["s", "ms", "us", "µs", "ns"].contains(&unit) && *count > COUNTED_AGE_MAX)
 }
 
 /// Fails if a number of milliseconds since 1970 was probably meant otherwise. The error says what to write. It is not converted,
@@ -109,8 +139,8 @@ pub fn check_time_unit(number: i64) -> Result<(), String> {
             return date(&day)
                 .map_or(Ok(()), |_| Err(format!("{number} looks like a date, which is written as {day}")));
         }
-        10 => ("seconds", number * 1_000),
-        15..=17 => ("microseconds", number / 1_000),
+        9 | 10 => ("seconds", number * 1_000),
+        14..=17 => ("microseconds", number / 1_000),
         18.. => ("nanoseconds", number / 1_000_000),
         _ => return Ok(()),
     };
@@ -165,10 +195,8 @@ pub fn parse_setting(key: &str, value: &str) -> Result<String, String> {
     match Quantity::of(key).filter(|_| has_unit) {
         None => Ok(value.to_owned()),
         Some(Quantity::Bytes) => parse_size(text).map(|bytes| bytes.to_string()),
-        Some(Quantity::Time { .. }) if text.split(|c: char| !c.is_alphabetic()).any(|unit| unit == "M") => {
-            Err("M is ambiguous; write m for minutes, or months".to_owned())
-        }
         Some(Quantity::Time { unit_ms }) => {
+            check_minutes(text)?;
             let duration = sum_of_terms(text)
                 .ok_or_else(|| "expected a number, or a duration such as 30s, 12h or 7d".to_owned())?;
             let unit_ns = u128::from(unit_ms) * 1_000_000;

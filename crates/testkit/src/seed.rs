@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use fencepost_client::producer::partition_for_key;
 use fencepost_client::protocol::Request;
 use fencepost_client::protocol::messages::{
     AlterUserScramCredentialsRequest, CreateAclsRequest, CreateTopicsRequest, ProduceRequest,
@@ -81,7 +82,8 @@ pub(crate) struct Topic {
 #[derive(Clone, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 struct Record {
-    partition: i32,
+    /// `None` for the partition of the key, or else the first.
+    partition: Option<i32>,
     key: Option<String>,
     value: Option<String>,
 }
@@ -89,14 +91,8 @@ struct Record {
 impl Seed {
     /// Adds the content of a YAML document.
     pub(crate) fn read(&mut self, yaml: &str) -> Result<(), Error> {
-        let seed: Self = yaml_serde::from_str(yaml).map_err(|error| {
-            // A quoted value may be a password.
-            let mut text = error.to_string();
-            if let Some((first, last)) = text.find('"').zip(text.rfind('"')) {
-                text.replace_range(first..=last, "value");
-            }
-            Error::Invalid(format!("the seed is invalid: {text}"))
-        })?;
+        let seed: Self = fencepost_input::read_yaml(yaml)
+            .map_err(|why| Error::Invalid(format!("the seed is invalid: {why}")))?;
         self.settings.extend(seed.settings);
         self.topics.extend(seed.topics);
         self.users.extend(seed.users);
@@ -109,7 +105,7 @@ impl Seed {
         if let Some(level) = self.transaction_version {
             set_transaction_version(client, level)?;
         }
-        for topic in &self.topics {
+        for topic in self.merged_topics()? {
             match topic.create(client) {
                 Err(Error::Refused { code: ErrorCode::TopicAlreadyExists, .. }) => {}
                 created => created?,
@@ -122,11 +118,40 @@ impl Seed {
         }
         self.acls.iter().try_for_each(|rule| create_acls(client, rule))
     }
+
+    /// Each name once, with the settings and records of all its entries.
+    fn merged_topics(&self) -> Result<Vec<Topic>, Error> {
+        let mut topics: Vec<Topic> = Vec::new();
+        for topic in self.topics.iter().cloned() {
+            match topics.iter_mut().find(|it| it.name == topic.name) {
+                Some(first) => first.merge(topic)?,
+                None => topics.push(topic),
+            }
+        }
+        Ok(topics)
+    }
 }
 
 impl Topic {
     pub(crate) fn new(name: &str, partitions: i32) -> Self {
         Self { name: name.to_owned(), partitions: Some(partitions), ..Self::default() }
+    }
+
+    fn merge(&mut self, other: Self) -> Result<(), Error> {
+        let count =
+            self.partitions.zip(other.partitions).filter(|(own, other)| own != other).map(|_| "partitions");
+        let key =
+            other.config.iter().find(|(key, value)| self.config.get(*key).is_some_and(|own| own != *value));
+        if let Some(what) = count.or(key.map(|(key, _)| key.as_str())) {
+            return Err(Error::Invalid(format!(
+                "the topic {:?} is given twice, with different {what}",
+                self.name
+            )));
+        }
+        self.partitions = self.partitions.or(other.partitions);
+        self.config.extend(other.config);
+        self.records.extend(other.records);
+        Ok(())
     }
 
     /// Creates the topic and writes its records.
@@ -144,15 +169,20 @@ impl Topic {
             .topics
         {
             Error::check(&format!("create the topic {:?}", self.name), row.error_code, row.error_message)?;
+            let count = row.num_partitions.max(1) as usize;
+            self.records.iter().try_for_each(|record| self.write(client, record, count))?;
         }
-        self.records.iter().try_for_each(|record| self.write(client, record))
+        Ok(())
     }
 
     fn write(
         &self,
         client: &impl SeedClient,
         Record { partition, key, value }: &Record,
+        partition_count: usize,
     ) -> Result<(), Error> {
+        let of_key = key.as_ref().map_or(0, |key| partition_for_key(key.as_bytes(), partition_count) as i32);
+        let partition = partition.unwrap_or(of_key);
         let mut batch = BatchBuilder::new(Offset(0), LeaderEpoch::NONE);
         batch.append(
             client.now(),
@@ -161,7 +191,7 @@ impl Topic {
             &[],
         );
         let batch = batch.build().expect("a plain batch needs no codec").into_bytes();
-        let batches = [(TopicPartition::new(self.name.as_str(), *partition), batch)];
+        let batches = [(TopicPartition::new(self.name.as_str(), partition), batch)];
         let request =
             ProduceRequest { transactional_id: None, ..Identity::new("").produce(&batches, TIMEOUT_MS) };
         let code = client.produce(&batches[0].0, &request)?.code();

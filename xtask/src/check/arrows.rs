@@ -60,7 +60,10 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("fencepost-cli", &["events", "config", "input", "client", "inspect", "top", "re2"]),
     (
         "fencepost-testkit",
-        &["config", "security", "records", "storage", "engine", "broker", "server", "client", "inspect"],
+        &[
+            "config", "input", "security", "records", "storage", "engine", "broker", "server", "client",
+            "inspect",
+        ],
     ),
     (
         "fencepost",

@@ -19,10 +19,19 @@ const ANY: i8 = 1;
 struct Parts {
     /// Whom it is for: User:alice or just alice, or * for everyone.
     #[arg(long)]
-    principal: Option<String>,
+    principal: Vec<String>,
     /// The operations, separated by commas.
     #[arg(long, value_delimiter = ',', ignore_case = true, value_parser = operations())]
     operation: Vec<Operation>,
+    /// A producer's operations: Write, Describe and Create on topics, and the first two on transactional ids.
+    #[arg(long, conflicts_with = "operation")]
+    producer: bool,
+    /// With --producer, also IdempotentWrite on the cluster, which Kafka needs before 2.8.
+    #[arg(long, requires = "producer")]
+    idempotent: bool,
+    /// A consumer's operations: Read and Describe on topics, and Read on groups.
+    #[arg(long, conflicts_with = "operation")]
+    consumer: bool,
     /// A topic, or * for all.
     #[arg(long, add = complete::topics())]
     topic: Vec<String>,
@@ -42,11 +51,11 @@ struct Parts {
     #[arg(long, value_name = "PRINCIPAL")]
     user_principal: Vec<String>,
     /// How the names are meant; in a filter, match finds all that apply to a name [default for a new ACL: literal].
-    #[arg(long, alias = "resource-pattern-type")]
+    #[arg(long, alias = "resource-pattern-type", ignore_case = true)]
     pattern: Option<Pattern>,
     /// The client's address [default for a new ACL: *].
     #[arg(long)]
-    host: Option<String>,
+    host: Vec<String>,
     /// Whether it allows or denies [default for a new ACL: allow].
     #[arg(long)]
     permission: Option<Permission>,
@@ -58,6 +67,7 @@ enum Pattern {
     Literal = Acl::LITERAL,
     Prefixed = Acl::PREFIXED,
     Match = 2,
+    Any = ANY,
 }
 
 #[derive(Clone, Copy, ValueEnum)]
@@ -68,25 +78,47 @@ enum Permission {
 }
 
 fn operations() -> impl TypedValueParser<Value = Operation> {
-    let names = Operation::VALUES.iter().map(|operation| PossibleValue::new(operation.to_string()));
+    let names = Operation::VALUES.iter().map(ToString::to_string).map(|name| {
+        // Kafka prints DESCRIBE_CONFIGS, and rpk takes that.
+        let words = name
+            .char_indices()
+            .flat_map(|(at, it)| (at > 0 && it.is_uppercase()).then_some('_').into_iter().chain([it]));
+        PossibleValue::new(name.clone()).alias(words.collect::<String>())
+    });
     PossibleValuesParser::new(names).try_map(|name| {
         Operation::VALUES
             .iter()
             .copied()
-            .find(|it| it.to_string().eq_ignore_ascii_case(&name))
+            .find(|it| it.to_string().eq_ignore_ascii_case(&name.replace('_', "")))
             .ok_or("no such operation")
     })
 }
 
 impl Parts {
-    fn principal(&self) -> Option<String> {
+    fn principals(&self) -> Vec<String> {
         self.principal
-            .as_ref()
+            .iter()
             .map(|name| if name.contains(':') { name.clone() } else { format!("User:{name}") })
+            .collect()
+    }
+
+    /// Source: Kafka AclCommand.getProducerResourceFilterToAcls, getConsumerResourceFilterToAcls.
+    fn operations_on(&self, resource_type: i8) -> Vec<i8> {
+        use Operation::{Create, Describe, IdempotentWrite, Read, Write};
+        let roles: [(bool, ResourceType, &[Operation]); 6] = [
+            (self.producer, ResourceType::Topic, &[Write, Create]),
+            (self.consumer, ResourceType::Topic, &[Read]),
+            (self.producer || self.consumer, ResourceType::Topic, &[Describe]),
+            (self.producer, ResourceType::TransactionalId, &[Write, Describe]),
+            (self.consumer, ResourceType::Group, &[Read]),
+            (self.idempotent, ResourceType::Cluster, &[IdempotentWrite]),
+        ];
+        let given = roles.into_iter().filter(|(is_given, kind, _)| *is_given && *kind as i8 == resource_type);
+        given.flat_map(|(.., operations)| operations).chain(&self.operation).map(|it| *it as i8).collect()
     }
 
     fn resources(&self) -> Vec<(i8, String)> {
-        let cluster = Vec::from_iter(self.cluster.then(|| CLUSTER.to_owned()));
+        let cluster = Vec::from_iter((self.cluster || self.idempotent).then(|| CLUSTER.to_owned()));
         let kinds = [
             (ResourceType::Topic, &self.topic),
             (ResourceType::Group, &self.group),
@@ -108,14 +140,15 @@ impl Parts {
         if resources.is_empty() {
             resources.push((ANY, None));
         }
+        let principals = self.principals();
         let mut found = Vec::new();
         for (resource_type_filter, resource_name_filter) in resources {
             let request = DescribeAclsRequest {
                 resource_type_filter,
                 resource_name_filter,
                 pattern_type_filter: self.pattern.map_or(ANY, |pattern| pattern as i8),
-                principal_filter: self.principal(),
-                host_filter: self.host.clone(),
+                principal_filter: principals.first().filter(|_| principals.len() == 1).cloned(),
+                host_filter: None,
                 operation: ANY,
                 permission_type: self.permission.map_or(ANY, |permission| permission as i8),
             };
@@ -133,9 +166,11 @@ impl Parts {
                 }));
             }
         }
-        found.retain(|acl| {
-            self.operation.is_empty() || self.operation.iter().any(|it| *it as i8 == acl.operation)
-        });
+        found.retain(|acl| principals.is_empty() || principals.contains(&acl.principal));
+        found.retain(|acl| self.host.is_empty() || self.host.contains(&acl.host));
+        if self.producer || self.consumer || !self.operation.is_empty() {
+            found.retain(|acl| self.operations_on(acl.resource_type).contains(&acl.operation));
+        }
         found.sort();
         found.dedup();
         Ok(found)
@@ -219,18 +254,27 @@ impl Command for Create {
     async fn run(&self, session: &Session) -> Result<(), Failure> {
         let parts = &self.parts;
         let mut acls = Vec::new();
+        let principals = parts.principals();
+        let hosts = if parts.host.is_empty() { &vec!["*".to_owned()] } else { &parts.host };
         for (resource_type, name) in parts.resources() {
-            acls.extend(parts.operation.iter().map(|operation| Acl {
-                resource_type,
-                resource_name: name.clone(),
-                pattern_type: parts.pattern.unwrap_or(Pattern::Literal) as i8,
-                principal: parts.principal().unwrap_or_default(),
-                host: parts.host.as_deref().unwrap_or("*").to_owned(),
-                operation: *operation as i8,
-                permission_type: parts.permission.unwrap_or(Permission::Allow) as i8,
-            }));
+            let operations = parts.operations_on(resource_type);
+            if operations.is_empty() && (parts.producer || parts.consumer) {
+                return Err(Failure::usage(format!("that role has no operation on {name}")));
+            }
+            for (principal, host) in principals.iter().flat_map(|it| hosts.iter().map(move |host| (it, host)))
+            {
+                acls.extend(operations.iter().map(|operation| Acl {
+                    resource_type,
+                    resource_name: name.clone(),
+                    pattern_type: parts.pattern.unwrap_or(Pattern::Literal) as i8,
+                    principal: principal.clone(),
+                    host: host.clone(),
+                    operation: *operation,
+                    permission_type: parts.permission.unwrap_or(Permission::Allow) as i8,
+                }));
+            }
         }
-        if acls.is_empty() || parts.principal.is_none() {
+        if acls.is_empty() {
             return Err(Failure::usage(
                 "an ACL needs --principal, --operation and a resource such as --topic",
             ));
@@ -271,7 +315,7 @@ impl Command for Delete {
         .examples(&[("Delete all ACLs of a user", "acl delete --principal shop")]);
 
     async fn run(&self, session: &Session) -> Result<(), Failure> {
-        if self.filter.principal.is_none() && self.filter.resources().is_empty() {
+        if self.filter.principal.is_empty() && self.filter.resources().is_empty() {
             return Err(Failure::usage("the filter needs --principal or a resource such as --topic"));
         }
         // An exact filter for each match deletes only what the user has confirmed.

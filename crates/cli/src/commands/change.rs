@@ -76,6 +76,11 @@ pub(super) fn misrouted(mut codes: impl Iterator<Item = i16>) -> i16 {
 /// Prints all outcomes, and fails if any is a refusal.
 pub(super) fn report(session: &Session, outcomes: Vec<Outcome>) -> Result<(), Failure> {
     session.print(&outcomes)?;
+    check_all(&outcomes)
+}
+
+/// Fails if any outcome is a refusal.
+pub(super) fn check_all(outcomes: &[Outcome]) -> Result<(), Failure> {
     let mut refused = outcomes.iter().filter_map(|outcome| Some((&outcome.name, outcome.error.as_ref()?)));
     let Some((name, refusal)) = refused.next() else { return Ok(()) };
     let what = match refused.count() {

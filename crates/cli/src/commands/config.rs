@@ -1,6 +1,7 @@
 //! `fencepost config`: the configuration of brokers, topics and groups, and of this client.
 
 use std::io::IsTerminal;
+use std::path::PathBuf;
 
 use clap::Args;
 use fencepost_client::Target;
@@ -33,7 +34,7 @@ struct Whose {
     #[arg(long, value_name = "ID")]
     broker: Option<i32>,
     /// The dynamic defaults of all brokers.
-    #[arg(long)]
+    #[arg(long, alias = "broker-defaults")]
     cluster: bool,
 }
 
@@ -155,6 +156,12 @@ pub(super) struct Set {
     /// The new values. Durations and sizes may have units, such as 7d and 1GiB.
     #[arg(required = true, value_name = "KEY=VALUE")]
     values: Vec<String>,
+    /// Take the values from this properties file.
+    #[arg(long, value_name = "FILE", alias = "add-config-file", conflicts_with = "values")]
+    from_file: Option<PathBuf>,
+    /// Remove these keys in the same step.
+    #[arg(long, alias = "delete-config", value_name = "KEY,…", value_delimiter = ',')]
+    unset: Vec<String>,
     #[command(flatten)]
     whose: Whose,
 }
@@ -166,15 +173,29 @@ impl Command for Set {
     ]);
 
     async fn run(&self, session: &Session) -> Result<(), Failure> {
-        let changes = parse::settings(&self.values)?.into_iter().map(|(key, value)| (key, Some(value)));
-        self.whose.alter(session, changes.collect()).await
+        let mut texts = self.values.clone();
+        if let Some(path) = &self.from_file {
+            for line in settings::files::properties(path)? {
+                line.stray_syntax()
+                    .iter()
+                    .for_each(|remark| session.warn(format!("{}, {remark}", path.display())));
+                texts.push(format!("{}={}", line.key, line.value));
+            }
+        }
+        let set =
+            parse::distinct_settings(session, &texts)?.into_iter().map(|(key, value)| (key, Some(value)));
+        let changes: Vec<_> = set.chain(self.unset.iter().map(|key| (key.trim().to_owned(), None))).collect();
+        if changes.is_empty() {
+            return Err(Failure::usage("the file sets no key"));
+        }
+        self.whose.alter(session, changes).await
     }
 }
 
 #[derive(Args)]
 pub(super) struct Unset {
     /// The keys.
-    #[arg(required = true)]
+    #[arg(required = true, value_delimiter = ',')]
     keys: Vec<String>,
     #[command(flatten)]
     whose: Whose,

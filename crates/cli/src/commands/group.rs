@@ -1,16 +1,19 @@
 //! `fencepost group`.
 
-use clap::Args;
+use std::path::PathBuf;
+
+use clap::{ArgGroup, Args};
 use fencepost_client::protocol::messages::{
     DeleteGroupsRequest, OffsetCommitRequest, OffsetDeleteRequest, offset_commit_request,
     offset_delete_request,
 };
 use fencepost_client::types::{ErrorCode, TopicPartition};
 use fencepost_client::{Target, by_topic};
-use fencepost_inspect::InspectError;
-use fencepost_inspect::view::{Group, Groups, StreamsTasks};
+use fencepost_inspect::view::{Group, GroupOffset, Groups, StreamsTasks};
+use fencepost_inspect::{InspectError, text};
 
 use super::change::{self, Outcome, listed, misrouted};
+use super::lists;
 use super::positions::{self, Offsets, Position, Selector};
 use crate::prelude::*;
 
@@ -31,7 +34,17 @@ impl Command for List {
         .watchable();
 
     async fn run(&self, session: &Session) -> Result<(), Failure> {
-        show(session, &[]).await.map(drop)
+        let view = show(session, &[]).await?;
+        let noted: Vec<_> =
+            view.groups.iter().filter(|it| it.lag_note().is_some()).map(|it| &it.group_id).collect();
+        if let Some(first) = noted.first() {
+            let command = session.inspector().await?.command_on(&["group", "describe"], first, &[]);
+            session.note(format!(
+                "note: the lag of {} is not what is left to read; `{command}` says why",
+                listed(&noted)
+            ));
+        }
+        Ok(())
     }
 }
 
@@ -64,11 +77,21 @@ impl Command for Describe {
     async fn run(&self, session: &Session) -> Result<(), Failure> {
         let view = show(session, std::slice::from_ref(&self.group)).await?;
         let offsets = || view.groups.iter().flat_map(|group| &group.offsets);
+        // The note of an only row is also that of the total.
+        let is_explained = offsets().count() == 1 && offsets().all(|it| it.lag_to_high_watermark.is_some());
+        if let Some(note) = view.groups.iter().find_map(Group::lag_note).filter(|_| !is_explained) {
+            session.note(format!("note: the total lag is {note}"));
+        }
+        let is_past_stable = |it: &GroupOffset| {
+            it.last_stable_offset < it.committed_offset && it.committed_offset <= it.high_watermark
+        };
         if let Some(staged) = offsets().find(|it| it.unstable) {
             let command = session.inspector().await?.command(&["txn", "who-holds", &staged.topic]);
             session.hint(format!(
                 "a consumer cannot start until the transaction that staged an offset ends; see `{command}`"
             ));
+        } else if offsets().any(is_past_stable) {
+            session.hint("the group does not wait for open transactions, so it can read aborted records; set isolation.level=read_committed");
         } else if let Some(held) = offsets().find(|it| it.last_stable_offset < it.high_watermark) {
             let command = session.inspector().await?.command(&["txn", "who-holds", &held.topic]);
             session.hint(format!("an open transaction holds back read_committed readers; see `{command}`"));
@@ -113,6 +136,7 @@ async fn show(session: &Session, ids: &[String]) -> Result<Groups, Failure> {
 }
 
 #[derive(Args)]
+#[command(group = ArgGroup::new("destination").required(true))]
 pub(super) struct Seek {
     /// The group id. It must have no members.
     #[arg(add = complete::groups())]
@@ -121,11 +145,20 @@ pub(super) struct Seek {
     #[arg(value_name = "TOPIC[/0,1]", add = complete::topics())]
     partitions: Vec<Selector>,
     /// An offset, earliest, stable, latest, or a time such as @2h or @2026-03-01T00:00:00Z.
-    #[arg(long, value_name = "POSITION", required_unless_present = "shift_by", conflicts_with = "shift_by")]
+    #[arg(long, value_name = "POSITION", group = "destination")]
     to: Option<Position>,
     /// Move this many offsets forward, or back if negative.
-    #[arg(long, value_name = "N", allow_negative_numbers = true)]
+    #[arg(long, value_name = "N", allow_negative_numbers = true, group = "destination")]
     shift_by: Option<i64>,
+    /// Take the offsets from lines of TOPIC,PARTITION,OFFSET, as Kafka's tool and rpk have them; - is stdin.
+    #[arg(long, alias = "to-file", value_name = "FILE", group = "destination")]
+    from_file: Option<PathBuf>,
+    /// Take the offsets of this group.
+    #[arg(long, value_name = "ID", group = "destination", add = complete::groups())]
+    to_group: Option<String>,
+    /// Print the new offsets as lines for --from-file. Nothing changes unless --yes is given.
+    #[arg(long)]
+    export: bool,
 }
 
 impl Command for Seek {
@@ -134,24 +167,35 @@ impl Command for Seek {
         .examples(&[
             ("Read the last two hours again", "group seek billing --to @2h"),
             ("Skip one record", "group seek billing orders/0 --shift-by 1"),
+            ("Save the offsets", "group seek billing --shift-by 0 --export > offsets.csv"),
+            ("Restore them", "group seek billing --from-file offsets.csv"),
         ]);
 
     async fn run(&self, session: &Session) -> Result<(), Failure> {
         let group = self.idle_group(session).await?;
-        let offsets = group.iter().flat_map(|group| &group.offsets);
-        let old: Offsets = offsets
-            .filter_map(|it| {
-                Some((TopicPartition::new(it.topic.as_str(), it.partition), it.committed_offset?))
-            })
-            .collect();
+        let old = committed(group.as_slice());
         let new = self.new_offsets(session, &old).await?;
+        if self.export {
+            let lines = new
+                .iter()
+                .map(|(it, offset)| format!("{},{},{offset}\n", text::escape(&it.topic), it.partition));
+            session.write(lines.collect::<String>().as_bytes())?;
+        }
+        if self.only_exports(session) {
+            return Ok(());
+        }
+        let time = if let Some(Position::TimeMs(ms)) = self.to {
+            format!(" to {}", text::timestamp(ms))
+        } else {
+            String::new()
+        };
         let movement = |partition: &TopicPartition| {
             let [from, to] =
                 [&old, &new].map(|offsets| offsets.get(partition).map_or("none".to_owned(), i64::to_string));
             format!("from {from} to {to}")
         };
         let plan = Plan::dangerous(format!(
-            "Move the offsets of {} {}: {}. Its consumers will skip records or read them again.",
+            "Move the offsets of {} {}{time}: {}. Its consumers will skip records or read them again.",
             if group.is_some() { "group" } else { "the new group" },
             self.group,
             listed(new.keys().map(|partition| format!(
@@ -178,21 +222,59 @@ impl Command for Seek {
                 None,
             )
         });
-        change::report(session, outcomes.collect())
+        let outcomes: Vec<_> = outcomes.collect();
+        if self.export { change::check_all(&outcomes) } else { change::report(session, outcomes) }
     }
 }
 
+fn committed(groups: &[Group]) -> Offsets {
+    let rows = groups.iter().flat_map(|group| &group.offsets);
+    rows.filter_map(|it| Some((TopicPartition::new(it.topic.as_str(), it.partition), it.committed_offset?)))
+        .collect()
+}
+
 impl Seek {
+    fn only_exports(&self, session: &Session) -> bool {
+        self.export && (session.is_dry_run() || !session.options.change.yes)
+    }
+
+    /// The offsets of `--from-file` or `--to-group` in the selected partitions.
+    async fn listed_offsets(
+        &self,
+        session: &Session,
+        selected: &[TopicPartition],
+    ) -> Result<Option<Offsets>, Failure> {
+        let mut offsets = match (&self.from_file, &self.to_group) {
+            (Some(path), _) => lists::offsets(path, Some(&self.group))?,
+            (None, Some(other)) => {
+                let view = session.inspector().await?.groups(std::slice::from_ref(other), 1).await?;
+                session.require_complete(&view.omissions)?;
+                committed(&view.groups)
+            }
+            (None, None) => return Ok(None),
+        };
+        offsets.retain(|it, _| selected.is_empty() || selected.binary_search(it).is_ok());
+        if offsets.is_empty() {
+            return Err(Failure::usage("there is no offset to take for the selected partitions"));
+        }
+        let unlisted = listed(selected.iter().filter(|it| !offsets.contains_key(it)).map(positions::name));
+        if !unlisted.is_empty() {
+            session.warn(format!("not moved, because there is no offset to take: {unlisted}"));
+        }
+        Ok(Some(offsets))
+    }
+
     /// `None` if the group is to be created.
     async fn idle_group(&self, session: &Session) -> Result<Option<Group>, Failure> {
+        let may_create = self.shift_by.is_none() && (self.to.is_none() || !self.partitions.is_empty());
         let mut view = match session.inspector().await?.groups(std::slice::from_ref(&self.group), 1).await {
-            Err(InspectError::NotFound { .. }) if !self.partitions.is_empty() && self.to.is_some() => {
+            Err(InspectError::NotFound { .. }) if may_create => {
                 return Ok(None);
             }
             view => view?,
         };
         view.omissions.iter().for_each(|omission| session.warn(omission));
-        if view.groups.iter().any(|group| !group.members.is_empty()) {
+        if !self.only_exports(session) && view.groups.iter().any(|group| !group.members.is_empty()) {
             return Err(Failure::refused(&self.group, ErrorCode::NonEmptyGroup, None)
                 .hint("stop its consumers first"));
         }
@@ -202,9 +284,12 @@ impl Seek {
     /// An offset outside the log becomes the nearer end, as in kafka-consumer-groups.
     async fn new_offsets(&self, session: &Session, old: &Offsets) -> Result<Offsets, Failure> {
         let cluster = session.cluster().await?;
-        let partitions = match self.partitions.is_empty() {
-            true => old.keys().cloned().collect(),
-            false => positions::select(session, &self.partitions).await?,
+        let selected = positions::select(session, &self.partitions).await?;
+        let given = self.listed_offsets(session, &selected).await?;
+        let partitions = match &given {
+            Some(offsets) => positions::existing(session, offsets).await?,
+            None if selected.is_empty() => old.keys().cloned().collect(),
+            None => selected,
         };
         if partitions.is_empty() {
             return Err(
@@ -213,10 +298,20 @@ impl Seek {
         }
         let base = match self.to {
             Some(position) => &position.find(&cluster, &partitions).await?,
-            None => old,
+            None => given.as_ref().unwrap_or(old),
         };
         let starts = Position::Earliest.find(&cluster, &partitions).await?;
         let ends = Position::Latest.find(&cluster, &partitions).await?;
+        let passed = partitions.iter().filter(|it| starts[*it] < ends[*it] && base.get(*it) == ends.get(*it));
+        let passed = listed(passed.map(positions::name));
+        if let Some(Position::TimeMs(ms)) = self.to
+            && !passed.is_empty()
+        {
+            session.warn(format!(
+                "no record of {passed} has the time {} or a later one; using the end",
+                text::timestamp(ms)
+            ));
+        }
         let mut new = Offsets::new();
         for partition in partitions {
             let name = positions::name(&partition);

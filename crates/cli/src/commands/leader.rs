@@ -1,5 +1,7 @@
 //! `fencepost leader`. Source: KIP-460.
 
+use std::path::PathBuf;
+
 use clap::Args;
 use fencepost_client::protocol::messages::{
     ElectLeadersRequest, ElectLeadersResponse, elect_leaders_request,
@@ -8,6 +10,7 @@ use fencepost_client::types::{ErrorCode, TopicPartition};
 use fencepost_client::{Cluster, Target, by_topic};
 
 use super::change::{self, Outcome, listed, misrouted};
+use super::lists;
 use super::positions::{self, Selector};
 use crate::prelude::*;
 
@@ -22,6 +25,9 @@ pub(super) struct Elect {
     /// Whole topics, or some of their partitions [default: all].
     #[arg(value_name = "TOPIC[/0,1]", add = complete::topics())]
     partitions: Vec<Selector>,
+    /// Take the partitions from a JSON file of kafka-leader-election.
+    #[arg(long, value_name = "FILE", alias = "path-to-json-file")]
+    from_file: Option<PathBuf>,
     /// Give each partition without a leader any live replica, even one that lacks committed records.
     #[arg(long)]
     unclean: bool,
@@ -36,7 +42,9 @@ impl Command for Elect {
 
     async fn run(&self, session: &Session) -> Result<(), Failure> {
         let cluster = session.cluster().await?.at_versions(VERSION_MIN..=i16::MAX);
-        let mut partitions = positions::select(session, &self.partitions).await?;
+        let mut partitions =
+            positions::select(session, &lists::selectors(&self.partitions, self.from_file.as_deref())?)
+                .await?;
         let mut plan = Plan::new(match partitions.is_empty() {
             true => "Make the first replica the leader of every partition.".to_owned(),
             false => format!("Make the first replica the leader of {}.", names(&partitions)),

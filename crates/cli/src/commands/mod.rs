@@ -14,6 +14,7 @@ mod guides;
 mod health;
 mod help;
 mod leader;
+mod lists;
 mod log_dir;
 mod positions;
 mod quorum;
@@ -55,6 +56,7 @@ pub(crate) const ALL: &[Entry] = &[
     entry::<txn::Fence>(),
     entry::<topic::List>(),
     entry::<topic::Describe>(),
+    entry::<topic::OffsetAt>(),
     entry::<topic::Create>(),
     entry::<topic::Delete>(),
     entry::<topic::AddPartitions>(),

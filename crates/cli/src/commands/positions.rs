@@ -1,15 +1,19 @@
 //! Partitions and places in their logs, as the user writes them.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::str::FromStr;
 
 use fencepost_client::Cluster;
 use fencepost_client::consumer::{EARLIEST, Isolation, LATEST};
 use fencepost_client::types::TopicPartition;
-use fencepost_inspect::InspectError;
 use fencepost_inspect::view::Partition;
+use fencepost_inspect::{InspectError, text};
 
 use crate::prelude::*;
+
+/// From 2011 to 2039.
+const USUAL_TIMES_MS: Range<i64> = 1_300_000_000_000..2_200_000_000_000;
 
 /// An offset for each partition.
 pub(super) type Offsets = BTreeMap<TopicPartition, i64>;
@@ -19,6 +23,12 @@ pub(super) type Offsets = BTreeMap<TopicPartition, i64>;
 pub(super) struct Selector {
     topic: String,
     indexes: Vec<i32>,
+}
+
+impl Selector {
+    pub(super) fn new(topic: &str, index: Option<i32>) -> Self {
+        Self { topic: topic.to_owned(), indexes: Vec::from_iter(index) }
+    }
 }
 
 impl FromStr for Selector {
@@ -40,8 +50,12 @@ pub(super) async fn select(
 ) -> Result<Vec<TopicPartition>, Failure> {
     let inspector = session.inspector().await?;
     let mut selected = Vec::new();
+    let mut counts = BTreeMap::new();
     for Selector { topic, indexes } in selectors {
-        let all = 0..inspector.topic(topic).await?.summary.partitions as i32;
+        if !counts.contains_key(topic) {
+            counts.insert(topic, inspector.topic(topic).await?.summary.partitions as i32);
+        }
+        let all = 0..counts[topic];
         if let Some(index) = indexes.iter().find(|index| !all.contains(index)) {
             let unknown = InspectError::NotFound { kind: "partition", name: format!("{topic}/{index}") };
             return Err(
@@ -54,6 +68,12 @@ pub(super) async fn select(
     selected.sort();
     selected.dedup();
     Ok(selected)
+}
+
+/// The partitions of `offsets`. Fails if one does not exist.
+pub(super) async fn existing(session: &Session, offsets: &Offsets) -> Result<Vec<TopicPartition>, Failure> {
+    select(session, &Vec::from_iter(offsets.keys().map(|it| Selector::new(&it.topic, Some(it.partition.0)))))
+        .await
 }
 
 /// `orders/0`.
@@ -78,9 +98,11 @@ impl FromStr for Position {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        match (text, text.strip_prefix('@'), text.parse()) {
-            ("earliest" | "start", ..) => Ok(Self::Earliest),
-            ("latest" | "end", ..) => Ok(Self::Latest),
+        // kcat marks the start and the end of a period.
+        let time = ["@", "s@", "e@"].into_iter().find_map(|mark| text.strip_prefix(mark));
+        match (text, time, text.parse()) {
+            ("earliest" | "start" | "beginning" | "oldest", ..) => Ok(Self::Earliest),
+            ("latest" | "end" | "newest", ..) => Ok(Self::Latest),
             ("stable", ..) => Ok(Self::Stable),
             (_, Some(time), _) => parse::time_ms(time).map(Self::TimeMs),
             (.., Ok(offset @ 0..)) => Ok(Self::Offset(offset)),
@@ -100,24 +122,51 @@ impl Position {
         cluster: &Cluster,
         partitions: &[TopicPartition],
     ) -> Result<Offsets, Failure> {
+        self.find_for(cluster, partitions, Isolation::ReadUncommitted).await
+    }
+
+    /// As [`Self::find`], where a time counts only the records that such a reader sees.
+    pub(super) async fn find_for(
+        self,
+        cluster: &Cluster,
+        partitions: &[TopicPartition],
+        reader: Isolation,
+    ) -> Result<Offsets, Failure> {
         let (timestamp, isolation) = match self {
-            Self::Offset(offset) => return Ok(partitions.iter().map(|it| (it.clone(), offset)).collect()),
+            Self::Offset(offset) => {
+                check_is_no_time(cluster, partitions, offset).await?;
+                return Ok(partitions.iter().map(|it| (it.clone(), offset)).collect());
+            }
+            Self::Latest => (LATEST, Isolation::ReadUncommitted),
             Self::Earliest => (EARLIEST, Isolation::ReadUncommitted),
             Self::Stable => (LATEST, Isolation::ReadCommitted),
             // The end is read first, so that no record that arrives in between is passed over.
-            Self::Latest | Self::TimeMs(_) => (LATEST, Isolation::ReadUncommitted),
+            Self::TimeMs(_) => (LATEST, reader),
         };
         let mut offsets = list(cluster, partitions, timestamp, isolation).await?;
         if let Self::TimeMs(ms) = self {
             offsets.extend(
-                list(cluster, partitions, ms, Isolation::ReadUncommitted)
-                    .await?
-                    .into_iter()
-                    .filter(|(_, offset)| *offset >= 0),
+                list(cluster, partitions, ms, reader).await?.into_iter().filter(|(_, offset)| *offset >= 0),
             );
         }
         Ok(offsets)
     }
+}
+
+/// rpk takes a bare number for a time. As an offset it would mean the end of the log.
+async fn check_is_no_time(
+    cluster: &Cluster,
+    partitions: &[TopicPartition],
+    offset: i64,
+) -> Result<(), Failure> {
+    let readings_ms = [offset.saturating_mul(1_000), offset, offset / 1_000, offset / 1_000_000];
+    let Some(ms) = readings_ms.into_iter().find(|ms| USUAL_TIMES_MS.contains(ms)) else { return Ok(()) };
+    let ends = list(cluster, partitions, LATEST, Isolation::ReadUncommitted).await?;
+    if ends.is_empty() || ends.values().any(|end| *end >= offset / 2) {
+        return Ok(());
+    }
+    Err(Failure::usage(format!("the offset {offset} is far past the end, and looks like a time"))
+        .hint(format!("for {}, write @{ms}", text::timestamp(ms))))
 }
 
 async fn list(

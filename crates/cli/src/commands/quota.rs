@@ -31,20 +31,20 @@ struct Whose {
     #[arg(long, short = 'u', value_name = "NAME")]
     user: Option<String>,
     /// Each user that has no quota of its own.
-    #[arg(long, conflicts_with = "user")]
+    #[arg(long, alias = "user-defaults", conflicts_with = "user")]
     default_user: bool,
     /// A client id. It can be combined with a user.
-    #[arg(long, value_name = "ID")]
+    #[arg(long, alias = "client", value_name = "ID")]
     client_id: Option<String>,
     /// Each client id that has no quota of its own.
-    #[arg(long, conflicts_with = "client_id")]
+    #[arg(long, alias = "client-defaults", conflicts_with = "client_id")]
     default_client_id: bool,
     /// A client's address.
     #[arg(long, value_name = "ADDRESS")]
     #[arg(conflicts_with_all = ["user", "default_user", "client_id", "default_client_id"])]
     ip: Option<String>,
     /// Each address that has no quota of its own.
-    #[arg(long, conflicts_with_all = ["ip", "user", "default_user", "client_id", "default_client_id"])]
+    #[arg(long, alias = "ip-defaults", conflicts_with_all = ["ip", "user", "default_user", "client_id", "default_client_id"])]
     default_ip: bool,
 }
 
@@ -221,7 +221,9 @@ impl Command for Set {
             session.warn(format!("a quota names a user without `User:`; did you mean --user {name}?"));
         }
         let mut ops = Vec::new();
-        for (name, text) in parse::pairs(&self.values)? {
+        for (name, text) in
+            parse::pairs(&Vec::from_iter(self.values.iter().flat_map(|it| parse::listed_pairs(it))))?
+        {
             let key = key(&name)?;
             ops.push(alter::Ops { key: key.to_owned(), value: value(key, &text)?, remove: false });
         }
@@ -234,7 +236,7 @@ impl Command for Set {
 #[derive(Args)]
 pub(super) struct Delete {
     /// The quotas to delete [default: all of the entity].
-    #[arg(value_name = "KEY")]
+    #[arg(value_name = "KEY", value_delimiter = ',')]
     keys: Vec<String>,
     #[command(flatten)]
     whose: Whose,

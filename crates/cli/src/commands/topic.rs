@@ -1,6 +1,8 @@
 //! `fencepost topic`.
 
 use std::collections::BTreeMap;
+use std::io::IsTerminal;
+use std::path::PathBuf;
 
 use clap::{Args, value_parser};
 use fencepost_client::protocol::messages::{
@@ -13,6 +15,7 @@ use fencepost_config::{OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
 use fencepost_inspect::view::{Omission, TopicListing, TopicReport};
 
 use super::change::{self, Outcome, listed, misrouted};
+use super::lists;
 use super::positions::{self, Offsets, Position, Selector};
 use super::trim::Trim;
 use crate::prelude::*;
@@ -38,6 +41,11 @@ impl Command for List {
     async fn run(&self, session: &Session) -> Result<(), Failure> {
         let mut view = session.inspector().await?.topic_listing().await?;
         view.topics.retain(|topic| !(self.exclude_internal && topic.internal));
+        if session.format() == Format::Table && std::io::stdout().is_terminal() {
+            // Their settings would fill the screen before the user's own topics.
+            view.topics.sort_by_key(|topic| topic.internal);
+            view.topics.iter_mut().filter(|topic| topic.internal).for_each(|topic| topic.settings.clear());
+        }
         session.print(&view)?;
         explain_gaps(session, &view.unavailable);
         session.require_complete(&view.omissions)
@@ -77,6 +85,55 @@ fn explain_gaps(session: &Session, unavailable: &[Omission]) {
     }
 }
 
+fencepost_inspect::view! {
+    struct Found {
+        /// The topic's name.
+        topic: String,
+        /// The partition's index.
+        partition: i32,
+        /// The position's offset. For a time without a record at or after it, the high watermark.
+        offset: i64,
+    }
+}
+
+#[derive(Args)]
+pub(super) struct OffsetAt {
+    /// Whole topics, or some of their partitions.
+    #[arg(required = true, value_name = "TOPIC[/0,1]", add = complete::topics())]
+    partitions: Vec<Selector>,
+    /// earliest, stable, latest, or a time such as 2h, 2026-03-01T12:00Z or milliseconds since 1970.
+    #[arg(long, allow_negative_numbers = true, value_parser = time)]
+    time: Position,
+}
+
+/// As kafka-get-offsets takes it.
+fn time(text: &str) -> Result<Position, String> {
+    match text.parse::<i64>() {
+        Ok(-1) => Ok(Position::Latest),
+        Ok(-2) => Ok(Position::Earliest),
+        Ok(_) => parse::time_ms(text).map(Position::TimeMs),
+        Err(_) => text.parse(),
+    }
+}
+
+impl Command for OffsetAt {
+    const SPEC: Spec =
+        Spec::new("topic offset-at", "Show the offset of each partition's first record at or after a time")
+            .examples(&[("See where a day begins", "topic offset-at orders --time 2026-03-01")])
+            .prints::<Vec<Found>>(&[Table::new("", "topic partition offset")]);
+
+    async fn run(&self, session: &Session) -> Result<(), Failure> {
+        let partitions = positions::select(session, &self.partitions).await?;
+        let offsets = self.time.find(&session.cluster().await?, &partitions).await?.into_iter();
+        let rows = offsets.map(|(it, offset)| Found {
+            topic: it.topic.to_string(),
+            partition: it.partition.0,
+            offset,
+        });
+        session.print(&rows.collect::<Vec<_>>())
+    }
+}
+
 #[derive(Args)]
 pub(super) struct Create {
     /// The new topics.
@@ -86,14 +143,22 @@ pub(super) struct Create {
     #[arg(long, short = 'p', value_name = "N", value_parser = value_parser!(i32).range(1..))]
     partitions: Option<i32>,
     /// The number of replicas [default: the broker's default.replication.factor].
-    #[arg(long, short = 'r', value_name = "N", value_parser = value_parser!(i16).range(1..))]
+    #[arg(long, short = 'r', alias = "replicas", value_name = "N", value_parser = value_parser!(i16).range(1..))]
     replication_factor: Option<i16>,
+    /// The brokers of each partition, such as 1:2,2:3 for two partitions.
+    #[arg(long, value_name = "ID:ID,…", value_delimiter = ',', value_parser = replicas)]
+    #[arg(conflicts_with_all = ["partitions", "replication_factor"])]
+    replica_assignment: Vec<Box<[i32]>>,
     /// Set a topic configuration key. Durations and sizes may have units, such as 7d and 1GiB.
-    #[arg(long, short = 'c', value_name = "KEY=VALUE")]
+    #[arg(long, short = 'c', alias = "topic-config", value_name = "KEY=VALUE")]
     config: Vec<String>,
     /// Accept a topic that already exists.
     #[arg(long)]
     if_not_exists: bool,
+}
+
+fn replicas(text: &str) -> Result<Box<[i32]>, std::num::ParseIntError> {
+    text.split(':').map(|id| id.trim().parse()).collect()
 }
 
 impl Command for Create {
@@ -104,12 +169,17 @@ impl Command for Create {
 
     async fn run(&self, session: &Session) -> Result<(), Failure> {
         let config = |(name, value)| create_topics_request::Configs { name, value: Some(value) };
-        let configs: Vec<_> = parse::settings(&self.config)?.into_iter().map(config).collect();
+        let configs: Vec<_> =
+            parse::distinct_settings(session, &self.config)?.into_iter().map(config).collect();
+        let assignments = self.replica_assignment.iter().zip(0..).map(|(ids, partition_index)| {
+            create_topics_request::Assignments { partition_index, broker_ids: ids.to_vec() }
+        });
+        let assignments: Vec<_> = assignments.collect();
         let topics = self.topics.iter().map(|name| create_topics_request::Topics {
             name: name.clone(),
             num_partitions: self.partitions.unwrap_or(-1),
             replication_factor: self.replication_factor.unwrap_or(-1),
-            assignments: Vec::new(),
+            assignments: assignments.clone(),
             configs: configs.clone(),
         });
         let request = CreateTopicsRequest {
@@ -192,7 +262,11 @@ pub(super) struct AddPartitions {
     topic: String,
     /// How many partitions it has afterwards.
     #[arg(long, value_name = "N", value_parser = value_parser!(i32).range(1..))]
-    total: i32,
+    #[arg(alias = "partitions", required = true)]
+    total: Option<i32>,
+    /// How many to add.
+    #[arg(long, short = 'n', value_name = "N", conflicts_with = "total", value_parser = value_parser!(i32).range(1..))]
+    num: Option<i32>,
 }
 
 impl Command for AddPartitions {
@@ -200,8 +274,9 @@ impl Command for AddPartitions {
         .examples(&[("Grow a topic to twelve partitions", "topic add-partitions orders --total 12")]);
 
     async fn run(&self, session: &Session) -> Result<(), Failure> {
-        let Self { topic, total } = self;
+        let topic = &self.topic;
         let current = session.inspector().await?.topic(topic).await?.summary;
+        let total = self.total.unwrap_or((current.partitions as i32).saturating_add(self.num.unwrap_or(0)));
         // Kafka would allow it.
         if current.internal {
             return Err(Failure::usage(format!(
@@ -209,7 +284,7 @@ impl Command for AddPartitions {
             )));
         }
         let topics =
-            vec![create_partitions_request::Topics { name: topic.clone(), count: *total, assignments: None }];
+            vec![create_partitions_request::Topics { name: topic.clone(), count: total, assignments: None }];
         let request =
             CreatePartitionsRequest { topics, timeout_ms: session.timeout_ms(), validate_only: false };
         let plan = Plan::dangerous(format!(
@@ -235,13 +310,17 @@ pub(super) struct DeleteRecords {
     #[arg(required = true, value_name = "TOPIC[/0,1]", add = complete::topics())]
     partitions: Vec<Selector>,
     /// The new start of the log: an offset, stable, latest, or a time such as @7d or @2026-03-01T00:00:00Z.
-    #[arg(long, value_name = "POSITION")]
-    before: Position,
+    #[arg(long, value_name = "POSITION", alias = "offset", required = true)]
+    before: Option<Position>,
+    /// Take partitions and offsets from the JSON of kafka-delete-records, or from lines of TOPIC PARTITION OFFSET; - is stdin.
+    #[arg(conflicts_with_all = ["partitions", "before"])]
+    #[arg(long, value_name = "FILE", alias = "offset-json-file")]
+    from_file: Option<PathBuf>,
 }
 
 impl Command for DeleteRecords {
     const SPEC: Spec = change::spec("topic delete-records", "Delete the records before an offset or a time")
-        .aliases(&["trim"])
+        .aliases(&["trim", "trim-prefix"])
         .examples(&[
             ("Delete the records that are older than a week", "topic delete-records orders --before @7d"),
             ("Empty one partition", "topic delete-records orders/0 --before latest"),
@@ -249,8 +328,18 @@ impl Command for DeleteRecords {
 
     async fn run(&self, session: &Session) -> Result<(), Failure> {
         let cluster = session.cluster().await?;
-        let partitions = positions::select(session, &self.partitions).await?;
-        let Trim { starts, effect } = Trim::plan(session, &partitions, self.before).await?;
+        let Trim { starts, effect } = match (&self.from_file, self.before) {
+            (Some(path), _) => {
+                let starts = lists::offsets(path, None)?;
+                positions::existing(session, &starts).await?;
+                Trim::at(&cluster, starts).await?
+            }
+            (None, Some(before)) => {
+                Trim::plan(session, &positions::select(session, &self.partitions).await?, before).await?
+            }
+            (None, None) => return Err(Failure::usage("give --before or --from-file")),
+        };
+        let partitions = Vec::from_iter(starts.keys().cloned());
         let mut plan = Plan::dangerous(effect);
         let mut requests = Vec::new();
         for (leader, partitions) in by_leader(&cluster, &partitions).await? {

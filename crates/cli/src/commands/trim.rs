@@ -36,35 +36,47 @@ impl Trim {
         before: Position,
     ) -> Result<Self, Failure> {
         let cluster = session.cluster().await?;
+        let Position::TimeMs(before_ms) = before else {
+            return Self::at(&cluster, before.find(&cluster, partitions).await?).await;
+        };
+        if before_ms > text::now_ms() {
+            let failure = Failure::usage(format!("{} is in the future", text::timestamp(before_ms)));
+            return Err(
+                failure.hint("a date without a zone is in UTC; to delete all records, use --before latest")
+            );
+        }
         let ends = Position::Latest.find(&cluster, partitions).await?;
         let firsts = Position::Earliest.find(&cluster, partitions).await?;
-        let (starts, what) = match before {
-            Position::TimeMs(ms) if ms > text::now_ms() => {
-                let failure = Failure::usage(format!("{} is in the future", text::timestamp(ms)));
-                return Err(failure
-                    .hint("a date without a zone is in UTC; to delete all records, use --before latest"));
-            }
-            Position::TimeMs(before_ms) => {
-                let mut scan = Scan { before_ms, positions: firsts, ends, older: 0, untimed: Vec::new() };
-                scan.run(session, &cluster).await?;
-                if !scan.untimed.is_empty() {
-                    let places = listed(&scan.untimed);
-                    session.warn(format!("a record without a timestamp is not known to be old, and stays with all after it: {places}"));
-                }
-                (scan.positions, format!("{} older than {}", records(scan.older), text::timestamp(before_ms)))
-            }
-            Position::Earliest | Position::Latest | Position::Stable | Position::Offset(_) => {
-                let starts = before.find(&cluster, partitions).await?;
-                // Markers and compacted records have offsets too.
-                let offsets =
-                    starts.iter().map(|(it, start)| ends[it].min(*start).saturating_sub(firsts[it]).max(0));
-                let what = format!("up to {}", records(offsets.fold(0, i64::saturating_add)));
-                (starts, what)
-            }
-        };
+        let mut scan = Scan { before_ms, positions: firsts, ends, older: 0, untimed: Vec::new() };
+        scan.run(session, &cluster).await?;
+        if !scan.untimed.is_empty() {
+            let places = listed(&scan.untimed);
+            session.warn(format!(
+                "a record without a timestamp is not known to be old, and stays with all after it: {places}"
+            ));
+        }
+        Ok(Self::new(
+            scan.positions,
+            &format!("{} older than {}", records(scan.older), text::timestamp(before_ms)),
+        ))
+    }
+
+    /// At these offsets, where -1 is the high watermark.
+    pub(super) async fn at(cluster: &Cluster, mut starts: Offsets) -> Result<Self, Failure> {
+        let partitions = Vec::from_iter(starts.keys().cloned());
+        let ends = Position::Latest.find(cluster, &partitions).await?;
+        let firsts = Position::Earliest.find(cluster, &partitions).await?;
+        starts.iter_mut().filter(|(_, start)| **start == -1).for_each(|(it, start)| *start = ends[it]);
+        // Markers and compacted records have offsets too.
+        let offsets = starts.iter().map(|(it, start)| ends[it].min(*start).saturating_sub(firsts[it]).max(0));
+        let what = format!("up to {}", records(offsets.fold(0, i64::saturating_add)));
+        Ok(Self::new(starts, &what))
+    }
+
+    fn new(starts: Offsets, what: &str) -> Self {
         let cuts =
             listed(starts.iter().map(|(it, start)| format!("{} before offset {start}", positions::name(it))));
-        Ok(Self { starts, effect: format!("Delete the records of {cuts}: {what}. This cannot be undone.") })
+        Self { starts, effect: format!("Delete the records of {cuts}: {what}. This cannot be undone.") }
     }
 }
 

@@ -115,16 +115,15 @@ impl Project {
 
 /// The properties in a file of Java's format.
 pub(crate) fn properties(path: &Path) -> Result<Vec<fencepost_input::Setting>, Failure> {
-    fencepost_input::read_properties(&read(path, FILE_BYTES_MAX)?, &super::is_known)
-        .map_err(|why| invalid(path, &why))
+    properties_in(&read(path, FILE_BYTES_MAX)?, path)
+}
+
+pub(super) fn properties_in(text: &str, path: &Path) -> Result<Vec<fencepost_input::Setting>, Failure> {
+    fencepost_input::read_properties(text, &super::is_known).map_err(|why| invalid(path, &why))
 }
 
 fn yaml<T: DeserializeOwned>(path: &Path, bytes_max: u64) -> Result<T, Failure> {
-    yaml_serde::from_str(&text::plain_yaml(&read(path, bytes_max)?)).map_err(|error| {
-        // The parser's message may quote a secret.
-        let line = error.location().map_or(1, |location| location.line());
-        invalid(path, &format_args!("unexpected content in line {line}"))
-    })
+    fencepost_input::read_yaml(&text::plain_yaml(&read(path, bytes_max)?)).map_err(|why| invalid(path, &why))
 }
 
 pub(crate) fn read(path: &Path, bytes_max: u64) -> Result<String, Failure> {

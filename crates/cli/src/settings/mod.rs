@@ -3,14 +3,17 @@
 //! Source: operator §6.
 
 pub(crate) mod files;
+mod foreign;
 mod indirect;
+mod oauth;
 
 use std::path::Path;
 use std::time::Duration;
 
 use fencepost_client::Cluster;
 use fencepost_client::config::{self, canonical};
-use fencepost_input::{environment, is_provider_key};
+use fencepost_config::Placeholder;
+use fencepost_input::{Remarks, environment, is_provider_key};
 
 use crate::failure::Failure;
 use crate::names::similar;
@@ -40,6 +43,8 @@ pub(crate) struct Settings {
     /// The context that contributes to them.
     pub(crate) context: Option<String>,
     pub(crate) warnings: Vec<String>,
+    /// What may explain a refused login.
+    pub(crate) login_remarks: Vec<String>,
     /// The keys that were given but are not read.
     pub(crate) ignored: Vec<String>,
 }
@@ -65,6 +70,9 @@ impl Settings {
         }
         settings.add(BROKERS, "localhost:9092", "default");
         settings.add(TIMEOUT, &TIMEOUT_DEFAULT.as_millis().to_string(), "default");
+        let remarks = Remarks::of_placeholders(&settings.properties(), &environment().collect());
+        settings.warnings.extend(remarks.likely);
+        settings.login_remarks.extend(remarks.possible);
         Ok(settings)
     }
 
@@ -77,7 +85,7 @@ impl Settings {
         if let Some(timeout) = flags.timeout {
             settings.add(TIMEOUT, &timeout.as_millis().clamp(1, i32::MAX as u128).to_string(), "--timeout");
         }
-        for (key, value) in parse::pairs(&flags.client_properties)?.iter().rev() {
+        for (key, value) in foreign::from_rpk(parse::pairs(&flags.client_properties)?).iter().rev() {
             settings.add_checked(key.strip_prefix("kafka.").unwrap_or(key), value, "-X")?;
         }
         if let Some(path) = &flags.command_config {
@@ -90,7 +98,8 @@ impl Settings {
     /// Such a file is shared with other clients, so keys that we do not read are no mistake, unless TLS depends on one.
     fn add_file(&mut self, path: &Path) -> Result<(), Failure> {
         let origin = format!("--command-config {}", path.display());
-        let lines = files::properties(path)?;
+        let text = files::read(path, fencepost_input::text::FILE_BYTES_MAX)?;
+        let lines = files::properties_in(&text, path)?;
         for line in lines.iter().rev() {
             self.add(&line.key, &line.value, &origin);
         }
@@ -104,10 +113,25 @@ impl Settings {
                     format!("unknown property {} in {} of {}", line.key, line.origin, path.display());
                 return Err(Failure::usage(message).suggest(Some(PROTOCOL.to_owned())));
             }
-            let remark = line.stray_syntax().filter(|_| is_known(&line.key));
-            self.warnings.extend(remark.map(|remark| format!("{}, {remark}", path.display())));
+            self.examine(&path.display().to_string(), &text, line);
         }
+        self.warnings.extend(foreign::repeated(&lines).map(|remark| format!("{}, {remark}", path.display())));
         Ok(())
+    }
+
+    /// Notes what the writer of a line may not expect.
+    fn examine(&mut self, path: &str, text: &str, line: &fencepost_input::Setting) {
+        if !is_known(&line.key) {
+            let remark = foreign::unread(line, &|key| self.get(key).is_some());
+            self.warnings.extend(remark.map(|remark| format!("{path}, {remark}")));
+            return;
+        }
+        let mut remarks = Remarks::default();
+        remarks.add(path, text, line);
+        self.warnings.extend(remarks.likely);
+        if line.key.starts_with("sasl.") && Placeholder::find(&line.value).is_none() {
+            self.login_remarks.extend(remarks.possible);
+        }
     }
 
     /// Adds a setting below those that there are.
@@ -131,7 +155,7 @@ impl Settings {
         if is_known(key) {
             return Ok(());
         }
-        if let Some(known) = similar(key, config::keys()).filter(is_typo) {
+        if let Some(known) = similar(key, keys()).filter(is_typo) {
             return Err(Failure::usage(format!("unknown property {key} from {origin}")).suggest(Some(known)));
         }
         self.warnings.push(format!("ignored property {key} from {origin}"));
@@ -139,7 +163,7 @@ impl Settings {
     }
 
     fn add_environment(&mut self) {
-        let named = config::keys().map(|key| (key, variable_of(key)));
+        let named = keys().map(|key| (key, variable_of(key)));
         for (key, name) in [(BROKERS, "FENCEPOST_BROKERS".to_owned())].into_iter().chain(named) {
             if let Some(value) = variable(&name) {
                 self.add(key, &value, &name);
@@ -207,7 +231,7 @@ impl Settings {
     }
 
     pub(crate) fn cluster(&self) -> Result<Cluster, Failure> {
-        Ok(Cluster::from_properties(&self.resolved()?)?)
+        Ok(oauth::cluster(self.resolved()?)?)
     }
 
     /// The brokers and who chose them.
@@ -217,8 +241,13 @@ impl Settings {
     }
 }
 
+/// The properties that say how to connect.
+pub(crate) fn keys() -> impl Iterator<Item = &'static str> {
+    config::keys().chain(oauth::KEYS)
+}
+
 fn is_known(key: &str) -> bool {
-    config::keys().any(|known| known == key) || is_provider_key(key)
+    keys().any(|known| known == key) || is_provider_key(key)
 }
 
 /// `value`, unless it is a secret. That of an unknown key may be one.

@@ -15,14 +15,14 @@ use ring::rand::{SystemRandom, generate};
 use super::{Encoded, Link};
 use crate::error::quoted;
 use crate::requests::code;
-use crate::{ClientError, Sasl};
+use crate::{ClientError, Connector, Sasl};
 
 /// The random bytes in a SCRAM nonce.
 const NONCE_BYTES: usize = 24;
 
 impl Link {
     /// Returns the lifetime of the session in milliseconds; 0 is no limit.
-    pub(super) async fn log_in(&self, sasl: &Sasl) -> Result<i64, ClientError> {
+    pub(super) async fn log_in(&self, sasl: &Sasl, connector: &dyn Connector) -> Result<i64, ClientError> {
         self.choose(sasl.mechanism().name()).await?;
         let failed = |reason: &str| self.login_error(ErrorCode::SaslAuthenticationFailed, reason);
         let last = match sasl {
@@ -43,11 +43,11 @@ impl Link {
                 last
             }
             Sasl::OAuthBearer { token, extensions } => {
+                let token = connector.bearer_token(token.expose()).await.map_err(|why| failed(&why))?;
                 let extensions: String =
                     extensions.iter().flat_map(|(key, value)| [key, "=", value, "\x01"]).collect();
-                let last = self
-                    .authenticate(format!("n,,\x01auth=Bearer {}\x01{extensions}\x01", token.expose()))
-                    .await?;
+                let last =
+                    self.authenticate(format!("n,,\x01auth=Bearer {token}\x01{extensions}\x01")).await?;
                 // A refusal comes as a challenge, which the client must acknowledge.
                 if !last.auth_bytes.is_empty() {
                     let _ = self.authenticate("\x01".to_owned()).await;

@@ -114,7 +114,7 @@ impl Link {
         let greeted = first_success(attempts, is_telling).await;
         let mut link = greeted.ok_or_else(|| ClientError::io(address, no_address()))??;
         if let Some(sasl) = &config.sasl
-            && let Ok(session_ms @ 1..) = u64::try_from(link.log_in(sasl).await?)
+            && let Ok(session_ms @ 1..) = u64::try_from(link.log_in(sasl, connector).await?)
         {
             link.lifetime = Duration::from_millis(session_ms).mul_f64(SESSION_USED_PART);
         }

@@ -30,12 +30,15 @@ fn an_offline_partition_is_served_again() {
     fs::write(&log, &bytes).unwrap();
     broker.restart().unwrap();
     assert_eq!(broker.json("health")["offline_partitions"], 1);
+    broker.run("topic describe orders").fails(4, "fencepost repair");
     broker.stop().unwrap();
 
     repair("payments/0").fails(1, "no replica of payments-0");
     repair("").fails(2, "orders/0 loses offsets 3 to 3");
     repair("--keep prefix").fails(2, "orders/0 loses offsets 3 to 5");
-    let planned = repair("--keep prefix --dry-run").data();
+    let planned = repair("--keep prefix --dry-run");
+    assert!(planned.stderr.contains("leave out the damage at offset 3"), "{planned:?}");
+    let planned = planned.data();
     let cut = &planned["partitions"][0];
     assert_eq!(json!([planned["repaired"], cut["first_offset"], cut["last_offset"]]), json!([false, 3, 5]));
     assert_eq!(column(&planned["transactions"], "transactional_id"), json!(["till-2"]));

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::dev::Process;
-use crate::support::{Broker, Ran, column, command, json_at};
+use crate::support::{Broker, Ran, column, command};
 
 const RATE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
 
@@ -32,11 +32,18 @@ impl Disks {
     }
 
     fn run(&self, line: &str) -> Ran {
-        Ran::of(command(line).env("FENCEPOST_BROKERS", self.process.bootstrap()).current_dir(&self.folder))
+        Ran::of(
+            command(line)
+                .env("FENCEPOST_BROKERS", self.process.bootstrap())
+                .current_dir(&self.folder)
+                .env("HOME", self.folder.path()),
+        )
     }
 
     fn json(&self, line: &str) -> Value {
-        json_at(self.process.bootstrap(), line)
+        let ran = self.run(&format!("-o json {line}"));
+        assert_eq!(ran.code, 0, "{ran:?}");
+        ran.data()
     }
 
     /// The directory of the replica, and the other one.
@@ -122,6 +129,23 @@ fn a_throttled_move_is_shown_and_cancelled() {
     disks.json("reassign wait");
     assert_eq!(disks.paths()[0], to);
     assert_eq!(disks.rate(), None);
+}
+
+#[test]
+fn a_later_wait_leaves_the_throttles_that_were_there() {
+    let disks = Disks::start();
+    disks.run(&format!("config set --broker 1 {RATE}=123456789")).ok();
+    assert!(disks.run("reassign wait").stderr.contains(RATE));
+    assert_eq!(disks.rate(), Some(json!("123456789")));
+    disks.run("config set -t orders leader.replication.throttled.replicas=0:1").ok();
+    for throttle in ["--throttle 1GiB", ""] {
+        let [_, to] = disks.paths();
+        disks.run(&format!("log-dir move orders/0 --to {to} {throttle} --no-wait")).ok();
+        disks.run("reassign wait").ok();
+        assert_eq!(disks.paths()[0], to);
+        assert_eq!(disks.rate(), Some(json!("123456789")));
+        assert!(disks.run("config get -t orders --changed").ok().contains("0:1"));
+    }
 }
 
 #[test]

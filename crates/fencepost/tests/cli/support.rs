@@ -31,6 +31,13 @@ impl Broker {
         Ran::of(&mut self.command(line))
     }
 
+    /// Runs a command in a folder where `file` holds `text`.
+    pub fn run_with_file(&self, line: &str, text: &str) -> Ran {
+        let folder = tempfile::tempdir().unwrap();
+        std::fs::write(folder.path().join("file"), text).unwrap();
+        Ran::of(self.command(line).current_dir(&folder))
+    }
+
     #[track_caller]
     pub fn ok(&self, line: &str) -> String {
         self.run(line).ok()

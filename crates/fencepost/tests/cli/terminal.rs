@@ -42,6 +42,22 @@ fn who_holds_is_a_block_with_the_verdict_first() {
     assert!(screen(&broker, 99, &format!("fencepost config get -t {TOPIC} retention.ms")).contains(" 7d "));
 }
 
+#[test]
+fn the_usual_tables_are_short() {
+    let broker = Broker::start();
+    for _ in 0..3 {
+        broker.ok("produce orders a --transactional-id till");
+    }
+    let topics = screen(&broker, 99, "fencepost topic list");
+    assert!(topics.lines().nth(1).unwrap().starts_with("orders ") && topics.lines().count() <= 6, "{topics}");
+    for line in ["history till", "fencing-log"] {
+        let text = screen(&broker, 99, &format!("fencepost txn {line}"));
+        assert!(text.contains("Z  producer.epoch_bumped"), "{text}");
+    }
+    let timeline = screen(&broker, 99, "fencepost txn timeline orders/0");
+    assert!(timeline.lines().count() <= 5, "{timeline}");
+}
+
 /// Only what is longer than the screen is paged, and a pager that is missing costs no text.
 #[test]
 fn long_help_is_rendered_and_paged() {

@@ -139,3 +139,22 @@ fn a_search_that_cannot_be_confirmed_is_refused() {
     }
     assert_eq!(log_start(&broker), json!([3]));
 }
+
+/// The markers have today's time.
+#[test]
+fn a_time_is_a_record_and_never_a_marker() {
+    let broker = Broker::start();
+    broker.ok("topic create t -c retention.ms=-1");
+    for day in 1..=3 {
+        broker.ok(&format!("produce t {day} --timestamp 2020-05-0{day} --transactional-id a"));
+    }
+    assert_eq!(broker.ok("consume t --until 2020-05-03"), "1\n2\n");
+    assert_eq!(broker.ok("consume t -e --from 2020-05-03"), "3\n");
+    assert_eq!(broker.ok("group seek g t --to 2020-05-03 --export"), "t,0,4\n");
+    assert_eq!(broker.json("topic offsets --topic t --time 1588464000000")[0]["offset"], 4);
+    let late = broker.run("group seek g t --to 2020-05-04 --export");
+    assert!(late.stdout == "t,0,6\n" && late.stderr.contains("using the end"), "{late:?}");
+    for command in ["group seek g t -y --to", "topic trim t -y --before"] {
+        broker.run(&format!("{command} 1588464000")).fails(2, "write @1588464000000");
+    }
+}

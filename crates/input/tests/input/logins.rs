@@ -83,3 +83,14 @@ fn options_may_be_quoted() {
         assert_eq!(JavaOptions::of(&variables(&[("KAFKA_OPTS", text)])).get("a"), Some(expected), "{text}");
     }
 }
+
+#[test]
+fn the_properties_of_every_jvm_are_known() {
+    let (_file, java) = saved(
+        r#"KafkaClient { @plain.PlainLoginModule required username="${user.name}" password="${{x}}${java.home}"; };"#,
+    );
+    let java = JavaOptions::of(&variables(&[("KAFKA_OPTS", &java), ("JAVA_HOME", "/jdk")]));
+    let user = std::process::Command::new("id").arg("-un").output().unwrap().stdout;
+    let expected = "password=${{x}}/jdk username=".to_owned() + str::from_utf8(&user).unwrap().trim();
+    assert_eq!(options(&client_login(&java, None).unwrap().unwrap()), expected);
+}

@@ -162,7 +162,12 @@ fn harmless_leftovers_do_not_stop_the_start() {
 fn providers_resolve_placeholders() {
     let directory = tempfile::tempdir().unwrap();
     let at = directory.path().display();
-    std::fs::write(directory.path().join("secrets"), "\u{feff}key=old\r\nkey=hush\r\n").unwrap();
+    let foreign = "TOKEN=\ndb/password=x\nusers[0]=x\n_token=x\nschlüssel=x\nexport A=b\nkeys\n";
+    std::fs::write(
+        directory.path().join("secrets"),
+        format!("\u{feff}key=old\r\n{foreign}key=hush\r\n{foreign}"),
+    )
+    .unwrap();
     std::fs::write(directory.path().join("zone"), "north\n").unwrap();
     let limits = format!(
         "config.providers.env.param.allowlist.pattern=R.*\nconfig.providers.dir.param.allowed.paths={at}"

@@ -1,19 +1,15 @@
 //! Plans in the JSON format of `kafka-reassign-partitions`.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::File;
-use std::io;
 use std::path::Path;
 
 use fencepost_client::types::TopicPartition;
 use fencepost_input::text;
 use serde::{Deserialize, Serialize};
 
-use crate::commands::positions;
+use crate::commands::{lists, positions};
 use crate::prelude::*;
 
-/// Enough for a million partitions with names of usual length.
-const FILE_BYTES_MAX: u64 = 256 << 20;
 const VERSION: i32 = 1;
 /// In `log_dirs`, it leaves the choice to the broker.
 const ANY_DIRECTORY: &str = "any";
@@ -22,7 +18,7 @@ const ANY_DIRECTORY: &str = "any";
 pub(crate) type Targets = BTreeMap<TopicPartition, Wanted>;
 
 /// Where the replicas of one partition are to be.
-#[derive(Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Wanted {
     /// The first is the preferred leader.
     pub replicas: Vec<i32>,
@@ -56,11 +52,7 @@ struct Entry {
 
 /// Reads a plan from a file, or from stdin for `-`.
 pub(super) fn read(path: &Path) -> Result<Targets, Failure> {
-    let text = match path.as_os_str() == "-" {
-        true => text::read(io::stdin(), FILE_BYTES_MAX),
-        false => File::open(path).and_then(|file| text::read(file, FILE_BYTES_MAX)),
-    };
-    text.map_err(|error| error.to_string()).and_then(|text| parse(&text)).map_err(|why| {
+    lists::read_text(path).and_then(|text| parse(&text)).map_err(|why| {
         Failure::usage(format!("cannot read the plan {}: {why}", path.display()))
             .hint("`fencepost reassign plan` writes one")
     })

@@ -1,8 +1,8 @@
 //! Carries out a plan: check it, throttle, begin the moves, wait, remove the throttle, and verify the result.
 //!
-//! The cluster keeps all state, so a job that is run again takes up its moves where they are.
+//! The cluster keeps the state of the moves, so a job that is run again takes up its moves where they are.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -25,6 +25,8 @@ use crate::prelude::*;
 
 /// How long a broker may take to show what the controller has decided.
 const PROPAGATION_TIME_MAX: Duration = Duration::from_secs(10);
+/// How long the rate of writes is measured.
+const SAMPLE_TIME: Duration = Duration::from_secs(2);
 
 /// The options of the commands that move replicas.
 #[derive(Args)]
@@ -121,7 +123,7 @@ impl<'a> Job<'a> {
             return change::report(session, self.outcomes(&refusals, "moving", &BTreeMap::new()));
         }
         let begun: Vec<_> = self.partitions.iter().filter(|it| !refusals.contains_key(it)).cloned().collect();
-        moves::wait(session, &begun).await?;
+        moves::wait(session, &begun, &self.targets).await?;
         let released = self.release(&throttle).await;
         self.verify(&begun, &refusals).await.and(released)
     }
@@ -137,7 +139,7 @@ impl<'a> Job<'a> {
         let pace = Pace { throttle: rate, no_wait: false, rollback: None };
         let (throttle, setting) = self.throttle(&pace, &changes).await?;
         let refusals = self.begin(&throttle, setting, changes).await?;
-        moves::wait(self.session, &self.partitions).await?;
+        moves::wait(self.session, &self.partitions, &self.targets).await?;
         // Moves that an interrupted run has begun may have ended since, and left their throttle.
         let all: Vec<_> = self.placement.replicas.keys().cloned().collect();
         release(self.session, &throttle, &all).await?;
@@ -152,6 +154,7 @@ impl<'a> Job<'a> {
         setting: Requests,
         changes: Changes,
     ) -> Result<Refusals, Failure> {
+        throttle.save(self.session);
         let begin = async {
             setting.send(self.session, "cannot set the throttle").await?;
             changes.send(self.session).await
@@ -185,16 +188,47 @@ impl<'a> Job<'a> {
     }
 
     async fn throttle(&self, pace: &Pace, changes: &Changes) -> Result<(Throttle, Requests), Failure> {
-        let Some(rate) = pace.throttle else {
-            let resumes_directories = changes
-                .directories
-                .iter()
-                .any(|(id, paths)| paths.keys().any(|it| self.stored.future(it, *id).is_some()));
-            return Ok((Throttle::left_behind(resumes_directories), Requests::default()));
+        let moves = Moves::read(self.session, None).await?.moves;
+        let mut throttle = Throttle::new(self.session, &self.partitions, &moves).await?;
+        changes.brokers.keys().for_each(|it| throttle.begin(it, None));
+        for (id, paths) in &changes.directories {
+            paths.iter().for_each(|(it, path)| throttle.begin(it, Some((*id, path.clone()))));
+        }
+        let Some(rate) = pace.throttle else { return Ok((throttle, Requests::default())) };
+        self.compare_with_writes(rate, changes).await?;
+        let setting =
+            throttle.prepare(self.session, rate, &self.transfers(), !changes.directories.is_empty()).await?;
+        Ok((throttle, setting))
+    }
+
+    /// Warns if the partitions that one broker is to copy grow faster than the throttle allows.
+    async fn compare_with_writes(&self, rate: u64, changes: &Changes) -> Result<(), Failure> {
+        let mut copies: BTreeMap<i32, BTreeSet<&TopicPartition>> =
+            changes.directories.iter().map(|(id, paths)| (*id, paths.keys().collect())).collect();
+        for it in self.transfers() {
+            for id in it.destinations {
+                copies.entry(id).or_default().insert(it.partition);
+            }
+        }
+        let bytes = |stored: &Stored, partitions: &BTreeSet<&TopicPartition>| {
+            partitions.iter().map(|it| stored.copy_bytes(it, 1) as f64).sum::<f64>()
         };
-        let is_quiet = Moves::read(self.session, None).await?.moves.is_empty();
-        Throttle::prepare(self.session, rate, &self.transfers(), !changes.directories.is_empty(), is_quiet)
-            .await
+        if copies.values().all(|partitions| bytes(&self.stored, partitions) <= rate as f64) {
+            return Ok(());
+        }
+        let began = Instant::now();
+        let before = Stored::read(self.session).await?;
+        sleep(SAMPLE_TIME).await;
+        let after = Stored::read(self.session).await?;
+        for (id, partitions) in &copies {
+            let growth =
+                (bytes(&after, partitions) - bytes(&before, partitions)) / began.elapsed().as_secs_f64();
+            if growth >= rate as f64 {
+                let [growth, rate] = [growth as i64, rate as i64].map(text::size);
+                self.session.warn(format!("what broker {id} is to copy grows by {growth}/s, so with a throttle of {rate}/s the move never ends"));
+            }
+        }
+        Ok(())
     }
 
     fn plan(&self, pace: &Pace, changes: &Changes) -> Plan {
@@ -266,22 +300,9 @@ impl<'a> Job<'a> {
     /// Prints the result. A move also ends when somebody cancels it, or when its disk fills up.
     async fn verify(&self, begun: &[TopicPartition], refusals: &Refusals) -> Result<(), Failure> {
         let session = self.session;
-        let deadline = Instant::now() + session.timeout().min(PROPAGATION_TIME_MAX);
-        let (now, strays) = loop {
-            let now = Placement::read(session).await?;
-            let stored = Stored::read(session).await?;
-            let strays: BTreeMap<_, _> =
-                begun.iter().filter_map(|it| Some((it, self.stray(it, &now, &stored)?))).collect();
-            if strays.is_empty() || Instant::now() >= deadline {
-                break (now, strays);
-            }
-            sleep(PAUSE_MIN).await;
-        };
+        let (now, strays) = strays(session, &self.targets, begun).await?;
         change::report(session, self.outcomes(refusals, "moved", &strays))?;
-        if !strays.is_empty() {
-            return Err(Failure::found(format!("{} did not arrive", listed(strays.into_keys().map(name))))
-                .hint("the move was cancelled or replaced, or has failed; the brokers' logs say which"));
-        }
+        check_arrived(&strays)?;
         if begun.iter().any(|it| now.leaders.get(it) != self.targets[it].replicas.first()) {
             let command = session.inspector().await?.command(&["leader", "elect"]);
             session.hint(format!(
@@ -289,20 +310,6 @@ impl<'a> Job<'a> {
             ));
         }
         Ok(())
-    }
-
-    /// How a partition differs from the plan.
-    fn stray(&self, partition: &TopicPartition, now: &Placement, stored: &Stored) -> Option<String> {
-        let wanted = &self.targets[partition];
-        match now.replicas.get(partition) {
-            None => Some("deleted".to_owned()),
-            Some(replicas) if *replicas != wanted.replicas => {
-                Some(format!("not moved: on {}", ids(replicas)))
-            }
-            Some(_) => {
-                misplaced(stored, partition, wanted).first().map(|(_, path)| format!("not moved to {path}"))
-            }
-        }
     }
 
     fn outcomes(
@@ -338,7 +345,44 @@ pub(super) async fn release(
 ) -> Result<(), Failure> {
     let moves = Moves::read(session, None).await?.moves;
     let removal = throttle.removal(session, partitions, &moves).await?;
-    removal.send(session, "cannot remove the throttle").await
+    throttle.remove(session, removal).await
+}
+
+/// The placement after the moves of `begun`, and how each partition differs from its target, if it does.
+pub(super) async fn strays<'a>(
+    session: &Session,
+    targets: &Targets,
+    begun: &'a [TopicPartition],
+) -> Result<(Placement, BTreeMap<&'a TopicPartition, String>), Failure> {
+    let deadline = Instant::now() + session.timeout().min(PROPAGATION_TIME_MAX);
+    loop {
+        let now = Placement::read(session).await?;
+        let stored = Stored::read(session).await?;
+        let strays: BTreeMap<_, _> =
+            begun.iter().filter_map(|it| Some((it, stray(it, &targets[it], &now, &stored)?))).collect();
+        if strays.is_empty() || Instant::now() >= deadline {
+            return Ok((now, strays));
+        }
+        sleep(PAUSE_MIN).await;
+    }
+}
+
+fn stray(partition: &TopicPartition, wanted: &Wanted, now: &Placement, stored: &Stored) -> Option<String> {
+    match now.replicas.get(partition) {
+        None => Some("deleted".to_owned()),
+        Some(replicas) if *replicas != wanted.replicas => Some(format!("not moved: on {}", ids(replicas))),
+        Some(_) => {
+            misplaced(stored, partition, wanted).first().map(|(_, path)| format!("not moved to {path}"))
+        }
+    }
+}
+
+pub(super) fn check_arrived(strays: &BTreeMap<&TopicPartition, String>) -> Result<(), Failure> {
+    if strays.is_empty() {
+        return Ok(());
+    }
+    Err(Failure::found(format!("{} did not arrive", listed(strays.keys().map(|it| name(it)))))
+        .hint("the move was cancelled or replaced, or has failed; the brokers' logs say which"))
 }
 
 /// The wanted directories in which the replicas are not at rest.

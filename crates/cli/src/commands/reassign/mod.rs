@@ -4,10 +4,12 @@
 //! planning ─► planner          decides what moves
 //!    └──────► job ─► requests, throttle, moves ─► placement, stored        carries it out
 //! file: the plan as Kafka's JSON
+//! ledger: what the throttle has replaced
 //! ```
 
 pub(crate) mod file;
 mod job;
+mod ledger;
 mod moves;
 mod placement;
 mod planner;
@@ -17,6 +19,7 @@ mod requests;
 mod stored;
 mod throttle;
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use clap::Args;
@@ -25,6 +28,7 @@ use fencepost_client::types::{ErrorCode, TopicPartition};
 use super::change::{self, Outcome, listed};
 use super::positions::{self, Selector, name};
 use crate::prelude::*;
+use file::Targets;
 pub(super) use file::Wanted;
 pub(super) use job::{Job, Pace};
 use moves::{Move, Moves};
@@ -33,6 +37,7 @@ use placement::ids;
 pub(super) use planning::{Drain, Propose};
 pub use replicate::Replicate;
 use requests::Changes;
+use stored::Stored;
 use throttle::Throttle;
 
 #[derive(Args)]
@@ -64,27 +69,95 @@ struct Selection {
     /// Whole topics, or some of their partitions [default: all].
     #[arg(value_name = "TOPIC[/0,1]", add = complete::topics())]
     partitions: Vec<Selector>,
+    /// Only the partitions of this plan. `wait` also checks that they have arrived.
+    #[arg(conflicts_with = "partitions")]
+    #[arg(long, value_name = "FILE", alias = "reassignment-json-file")]
+    from_file: Option<PathBuf>,
+}
+
+/// The cluster as a command finds it.
+struct Situation {
+    /// The selected partitions, whether they move or not.
+    partitions: Vec<TopicPartition>,
+    /// Empty unless a plan selects them.
+    planned: Targets,
+    placement: Placement,
+    stored: Stored,
+    /// Of the whole cluster.
+    moves: Vec<Move>,
 }
 
 impl Selection {
-    /// `None` stands for all.
-    async fn named(&self, session: &Session) -> Result<Option<Vec<TopicPartition>>, Failure> {
-        Ok(Some(positions::select(session, &self.partitions).await?).filter(|all| !all.is_empty()))
+    async fn read(&self, session: &Session) -> Result<Situation, Failure> {
+        let planned = self.from_file.as_deref().map(file::read).transpose()?;
+        let named = positions::select(session, &self.partitions).await?;
+        let placement = Placement::read(session).await?;
+        let stored = Stored::read(session).await?;
+        let moves = Moves::of(placement.ongoing.clone(), &stored, None).moves;
+        let mut partitions: Vec<_> = match &planned {
+            Some(targets) => targets
+                .keys()
+                .map(|it| placement.replicas_of(it).map(|_| it.clone()))
+                .collect::<Result<_, _>>()?,
+            // ACLs may hide a moving topic from the metadata.
+            None if named.is_empty() => {
+                placement.replicas.keys().cloned().chain(moves.iter().map(Move::key)).collect()
+            }
+            None => named,
+        };
+        partitions.sort();
+        partitions.dedup();
+        Ok(Situation { partitions, planned: planned.unwrap_or_default(), placement, stored, moves })
     }
+}
 
-    /// The selected partitions, whether they move or not.
-    async fn all(&self, session: &Session) -> Result<Vec<TopicPartition>, Failure> {
-        match self.named(session).await? {
-            Some(named) => Ok(named),
-            None => Ok(Placement::read(session).await?.replicas.into_keys().collect()),
-        }
-    }
-
+impl Situation {
     /// The selected moves, and the others.
-    async fn moves(&self, session: &Session) -> Result<(Vec<Move>, Vec<Move>), Failure> {
-        let named = self.named(session).await?;
-        let is_selected = |it: &Move| named.as_ref().is_none_or(|all| all.binary_search(&it.key()).is_ok());
-        Ok(Moves::read(session, None).await?.moves.into_iter().partition(is_selected))
+    fn moves(&self) -> (Vec<Move>, Vec<Move>) {
+        self.moves.iter().cloned().partition(|it| self.partitions.binary_search(&it.key()).is_ok())
+    }
+
+    /// Moves that have ended already may have left a throttle too.
+    async fn throttle(&self, session: &Session) -> Result<Throttle, Failure> {
+        let mut throttle = Throttle::new(session, &self.partitions, &self.moves).await?;
+        throttle.adopt_ended(&self.partitions);
+        Ok(throttle)
+    }
+
+    /// Where the selected moves lead, with those of the ledger that a broker cannot show now.
+    fn targets(&self, throttle: &Throttle) -> Targets {
+        let seen = self.moves().0.into_iter().map(|it| (it.key(), it.to_path.map(|path| (it.from[0], path))));
+        let begun = self.partitions.iter().filter_map(|it| Some((it, throttle.inherited.begun(it)?)));
+        let unseen = begun.flat_map(|(it, begun)| {
+            let silent = begun.log_dirs.iter().filter(move |(id, _)| self.silent(it).contains(id));
+            silent.map(move |(id, path)| (it.clone(), Some((*id, path.clone()))))
+        });
+        let mut targets = Targets::new();
+        for (partition, log_dir) in seen.chain(unseen) {
+            let replicas = self.placement.replicas.get(&partition).cloned().unwrap_or_default();
+            let log_dir = log_dir.filter(|(id, _)| replicas.contains(id));
+            targets.entry(partition).or_insert(replicas.into()).log_dirs.extend(log_dir);
+        }
+        targets.extend(self.planned.clone());
+        targets
+    }
+
+    /// The brokers that have a replica of the partition and have not answered.
+    fn silent(&self, partition: &TopicPartition) -> Vec<i32> {
+        let has_gaps = self.stored.0.omissions.iter().any(|it| it.error_code.is_none());
+        let replicas = self.placement.replicas.get(partition).into_iter().flatten().copied();
+        let unseen = replicas.filter(|id| self.stored.replica(partition, *id).is_none());
+        unseen.filter(|id| has_gaps || !self.placement.brokers.contains_key(id)).collect()
+    }
+
+    /// Fails if a broker, other than the `known` ones, may have a move that is not seen.
+    fn require_complete(&self, known: &BTreeSet<i32>) -> Result<(), Failure> {
+        let silent: BTreeSet<_> = self.partitions.iter().flat_map(|it| self.silent(it)).collect();
+        let Some(id) = silent.difference(known).next() else { return Ok(()) };
+        Err(Failure::unreachable(format!(
+            "broker {id} has not answered, and only it knows of moves between its directories"
+        ))
+        .hint("run this again when it is back"))
     }
 }
 
@@ -112,8 +185,10 @@ impl Command for Status {
         .watchable();
 
     async fn run(&self, session: &Session) -> Result<(), Failure> {
-        let view = Moves::read(session, self.selection.named(session).await?.as_deref()).await?;
+        let found = self.selection.read(session).await?;
+        let view = Moves { moves: found.moves().0, omissions: found.stored.0.omissions.clone() };
         session.print(&view)?;
+        found.require_complete(&BTreeSet::new()).unwrap_or_else(|gap| session.warn(gap));
         session.require_complete(&view.omissions)
     }
 }
@@ -130,20 +205,34 @@ impl Command for Wait {
             .examples(&[("Finish what `--no-wait` or Kafka's tool has begun", "reassign wait")]);
 
     async fn run(&self, session: &Session) -> Result<(), Failure> {
-        let (own, others) = self.selection.moves(session).await?;
-        let moving = partitions_of(&own);
-        // Moves that have ended already may have left a throttle too.
-        let partitions = self.selection.all(session).await?;
-        let throttle = Throttle::left_behind(true);
-        let mut plan = Plan::new(format!("Wait for {} moves, then remove the throttles.", own.len()));
-        throttle.removal(session, &partitions, &others).await?.add_to(&mut plan, session).await?;
+        let found = self.selection.read(session).await?;
+        let throttle = found.throttle(session).await?;
+        let targets = found.targets(&throttle);
+        let moving = Vec::from_iter(targets.keys().cloned());
+        let mut plan = Plan::new(format!("Wait for {} moves, then remove the throttles.", moving.len()));
+        if session.is_dry_run() {
+            throttle
+                .removal(session, &found.partitions, &found.moves().1)
+                .await?
+                .requests
+                .add_to(&mut plan, session)
+                .await?;
+        }
         if !session.approve(&plan)? {
             return Ok(());
         }
-        moves::wait(session, &moving).await?;
-        let released = job::release(session, &throttle, &partitions).await;
-        change::report(session, moving.iter().map(|it| Outcome::new(&name(it), "ended", 0, None)).collect())
-            .and(released)
+        moves::wait(session, &moving, &targets).await?;
+        let released = job::release(session, &throttle, &found.partitions).await;
+        let visible: Vec<_> =
+            moving.iter().filter(|it| found.placement.replicas.contains_key(it)).cloned().collect();
+        let (_, strays) = job::strays(session, &targets, &visible).await?;
+        let outcomes = moving
+            .iter()
+            .map(|it| Outcome::new(&name(it), strays.get(it).map_or("ended", String::as_str), 0, None));
+        change::report(session, outcomes.collect())?;
+        let receivers = found.moves().0.into_iter().flat_map(|it| placement::without(&it.to, &it.from));
+        let awaited = receivers.chain(targets.values().flat_map(|it| it.log_dirs.keys().copied())).collect();
+        job::check_arrived(&strays).and(released).and(found.require_complete(&awaited))
     }
 }
 
@@ -162,7 +251,9 @@ impl Command for Cancel {
             ]);
 
     async fn run(&self, session: &Session) -> Result<(), Failure> {
-        let (own, others) = self.selection.moves(session).await?;
+        let found = self.selection.read(session).await?;
+        found.require_complete(&BTreeSet::new()).unwrap_or_else(|gap| session.warn(gap));
+        let (own, others) = found.moves();
         if own.is_empty() {
             session.note("Nothing is being moved.");
             session.hint("`fencepost reassign wait` removes the throttle of moves that have ended");
@@ -179,20 +270,20 @@ impl Command for Cancel {
         }
         let moving = partitions_of(&own);
         // The partitions of the same plan that have arrived are still throttled.
-        let partitions = self.selection.all(session).await?;
-        let throttle = Throttle::left_behind(!changes.directories.is_empty());
+        let partitions = &found.partitions;
+        let throttle = found.throttle(session).await?;
         let mut plan = Plan::dangerous(format!(
             "Cancel the moves of {}, and remove their throttle. What has been copied is deleted, and the \
              order of the replicas can differ from that before the move.",
             listed(moving.iter().map(name))
         ));
         changes.add_to(&mut plan, session).await?;
-        throttle.removal(session, &partitions, &others).await?.add_to(&mut plan, session).await?;
+        throttle.removal(session, partitions, &others).await?.requests.add_to(&mut plan, session).await?;
         if !session.approve(&plan)? {
             return Ok(());
         }
         let refusals = changes.send(session).await?;
-        let released = job::release(session, &throttle, &partitions).await;
+        let released = job::release(session, &throttle, partitions).await;
         let outcomes = own.iter().map(|it| {
             let name = name(&it.key());
             let place = it.from_path.clone().unwrap_or_else(|| ids(&it.from));

@@ -1,20 +1,27 @@
 //! The moves that are under way, between brokers and between directories, and the wait for their end.
 
-use std::time::Duration;
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
 
-use fencepost_client::types::TopicPartition;
+use fencepost_client::types::{ErrorCode, TopicPartition};
+use fencepost_inspect::text;
 use fencepost_inspect::view::Omission;
 use indicatif::{ProgressBar, ProgressStyle};
 use tokio::time::{sleep, timeout};
 
-use super::placement::{self, without};
+use super::file::Targets;
+use super::placement::{self, Ongoing, Placement, without};
 use super::stored::Stored;
+use crate::commands::change::listed;
+use crate::commands::positions::name;
 use crate::commands::traffic::interruption;
 use crate::prelude::*;
 
 /// The pause between two looks doubles from the first to the second.
 pub(super) const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
+/// A throttled move copies in bursts, so its progress is judged over this time.
+const TREND_TIME: Duration = Duration::from_secs(15);
 const BAR: &str = "{prefix} {wide_bar} {binary_bytes}/{binary_total_bytes} ETA {eta} {msg}";
 
 fencepost_inspect::view! {
@@ -35,11 +42,11 @@ fencepost_inspect::view! {
         /// The brokers before the move.
         pub(super) from: Vec<i32>,
         /// The brokers after it. Between directories, both lists have only the replica's broker.
-        to: Vec<i32>,
+        pub(super) to: Vec<i32>,
         /// The directory before a move between directories.
         pub(super) from_path: Option<String>,
         /// The directory after it.
-        to_path: Option<String>,
+        pub(super) to_path: Option<String>,
         /// What has been copied.
         copied_bytes: i64,
         /// What is to be copied in all. It grows with the partition.
@@ -54,7 +61,10 @@ impl Moves {
         partitions: Option<&[TopicPartition]>,
     ) -> Result<Self, Failure> {
         let ongoing = placement::ongoing(session).await?;
-        let stored = Stored::read(session).await?;
+        Ok(Self::of(ongoing, &Stored::read(session).await?, partitions))
+    }
+
+    pub(super) fn of(ongoing: Ongoing, stored: &Stored, partitions: Option<&[TopicPartition]>) -> Self {
         let between_brokers = ongoing.into_iter().map(|(partition, it)| {
             let adding = without(&it.to, &it.from);
             Move {
@@ -85,7 +95,7 @@ impl Moves {
         let mut moves: Vec<_> = between_brokers.chain(between_directories).collect();
         moves.retain(|it| partitions.is_none_or(|all| all.binary_search(&it.key()).is_ok()));
         moves.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
-        Ok(Self { moves, omissions: stored.0.omissions })
+        Self { moves, omissions: stored.0.omissions.clone() }
     }
 }
 
@@ -100,13 +110,17 @@ impl Move {
 }
 
 /// Shows a progress bar until none of these sorted partitions moves. Only a `--timeout` that the user gave ends it sooner.
-pub(super) async fn wait(session: &Session, partitions: &[TopicPartition]) -> Result<(), Failure> {
+pub(super) async fn wait(
+    session: &Session,
+    partitions: &[TopicPartition],
+    targets: &Targets,
+) -> Result<(), Failure> {
     let bar = session.progress("Moving", Some(0));
     bar.set_style(ProgressStyle::with_template(BAR).expect("a valid template"));
     let limit = session.options.connection.timeout.unwrap_or(Duration::MAX);
     let interrupted = interruption(true)?;
     let ended = tokio::select! {
-        done = timeout(limit, follow(session, partitions, &bar)) => {
+        done = timeout(limit, follow(session, partitions, targets, &bar)) => {
             done.unwrap_or_else(|_| Err(Failure::found("timed out")))
         }
         () = interrupted => Err(Failure::found("interrupted")),
@@ -124,24 +138,104 @@ pub(super) async fn wait(session: &Session, partitions: &[TopicPartition]) -> Re
 }
 
 /// It outlasts a broker's restart.
-async fn follow(session: &Session, partitions: &[TopicPartition], bar: &ProgressBar) -> Result<(), Failure> {
+async fn follow(
+    session: &Session,
+    partitions: &[TopicPartition],
+    targets: &Targets,
+    bar: &ProgressBar,
+) -> Result<(), Failure> {
     let mut pause = PAUSE_MIN;
-    let mut is_reachable = true;
+    let mut is_hindered = false;
+    let mut trend = Trend::default();
     loop {
-        match Moves::read(session, Some(partitions)).await {
-            Ok(found) if found.moves.is_empty() => return Ok(()),
-            Ok(found) => {
-                show(bar, &found.moves);
-                is_reachable = true;
+        let obstacle = match look(session, partitions, targets).await {
+            Ok((moves, None)) if moves.is_empty() => return Ok(()),
+            Ok((moves, obstacle)) => {
+                show(bar, &moves);
+                if obstacle.is_some() {
+                    trend.first = None;
+                } else if let Some(warning) = trend.add(Instant::now(), &moves) {
+                    bar.suspend(|| session.warn(warning));
+                }
+                obstacle
             }
             Err(failure) if failure.exit() != Exit::Unreachable => return Err(failure),
-            Err(failure) if std::mem::take(&mut is_reachable) => {
-                bar.suspend(|| session.warn(format!("{failure}; still waiting")));
-            }
-            Err(_) => {}
+            Err(failure) => Some(failure.to_string()),
+        };
+        if let Some(why) = obstacle.as_ref().filter(|_| !is_hindered) {
+            bar.suspend(|| session.warn(format!("{why}; still waiting")));
         }
+        is_hindered = obstacle.is_some();
         sleep(pause).await;
         pause = PAUSE_MAX.min(pause * 2);
+    }
+}
+
+/// The moves that are seen, and why one cannot end now. Only its own broker shows a move between directories.
+async fn look(
+    session: &Session,
+    partitions: &[TopicPartition],
+    targets: &Targets,
+) -> Result<(Vec<Move>, Option<String>), Failure> {
+    let ongoing = placement::ongoing(session).await?;
+    let stored = Stored::read(session).await?;
+    let moves = Moves::of(ongoing, &stored, Some(partitions)).moves;
+    let between_brokers =
+        moves.iter().flat_map(|it| without(&it.to, &it.from).into_iter().map(|id| (it.key(), id, false)));
+    let between_directories =
+        partitions.iter().flat_map(|it| targets[it].log_dirs.keys().map(|id| (it.clone(), *id, true)));
+    let mut unseen: Vec<_> = between_brokers
+        .chain(between_directories)
+        .filter(|(it, id, _)| stored.replica(it, *id).is_none())
+        .collect();
+    if !unseen.is_empty() {
+        let now = Placement::read(session).await?;
+        // The move of a replica on a failed disk is over.
+        let has_failed_disk =
+            stored.0.omissions.iter().any(|it| it.error_code == Some(ErrorCode::KafkaStorageError.code()));
+        unseen.retain(|(it, id, is_local)| {
+            let should_report = *is_local && !has_failed_disk && !now.ongoing.contains_key(it);
+            now.replicas.get(it).is_some_and(|all| all.contains(id))
+                && (should_report || !now.brokers.contains_key(id))
+        });
+    }
+    let obstacle = unseen
+        .first()
+        .map(|(it, id, _)| format!("the move of {} cannot end until broker {id} is back", name(it)));
+    Ok((moves, obstacle))
+}
+
+/// Notices moves that fall behind the writes to their partitions.
+#[derive(Default)]
+struct Trend {
+    /// When the period began, with the size and the copied bytes of each partition.
+    first: Option<(Instant, BTreeMap<TopicPartition, (i64, i64)>)>,
+    has_warned: bool,
+}
+
+impl Trend {
+    /// Returns one warning at most.
+    fn add(&mut self, now: Instant, moves: &[Move]) -> Option<String> {
+        let sizes = || {
+            moves.iter().map(|it| (it.key(), (it.size_bytes, it.copied_bytes))).collect::<BTreeMap<_, _>>()
+        };
+        let time = now - self.first.get_or_insert_with(|| (now, sizes())).0;
+        if time < TREND_TIME || self.has_warned {
+            return None;
+        }
+        let after = sizes();
+        let (_, before) = self.first.replace((now, after.clone()))?;
+        let rate = |bytes: fn(&(i64, i64)) -> i64| {
+            let [before, after] =
+                [&before, &after].map(|all| all.values().map(|it| bytes(it) as f64).sum::<f64>());
+            ((after - before) / time.as_secs_f64()) as i64
+        };
+        let (written, copied) = (rate(|it| it.0), rate(|it| it.1));
+        self.has_warned = before.keys().eq(after.keys()) && written > 0 && (0..=written).contains(&copied);
+        self.has_warned.then(|| format!(
+            "{} grew by {}/s while {}/s were copied; at these rates the move never ends, so run its command again with a higher --throttle",
+            listed(after.keys().map(name)), text::size(written), text::size(copied)
+        ))
     }
 }
 
@@ -154,4 +248,34 @@ fn show(bar: &ProgressBar, moves: &[Move]) {
     bar.set_length(length);
     bar.set_position(length - listed.saturating_sub(sum(|it| it.copied_bytes)));
     bar.set_message(format!("({} left)", moves.len()));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_move_that_falls_behind_the_writes_is_reported_once() {
+        let began = Instant::now();
+        let mut trend = Trend::default();
+        let mut add = |seconds, size_bytes, copied_bytes| {
+            let it = Move {
+                topic: "t".to_owned(),
+                partition: 0,
+                from: vec![1],
+                to: vec![2],
+                from_path: None,
+                to_path: None,
+                copied_bytes,
+                size_bytes,
+            };
+            trend.add(began + Duration::from_secs(seconds), &[it])
+        };
+        assert_eq!(
+            [add(0, 1_000, 0), add(1, 1_200, 0), add(20, 1_200, 400), add(40, 1_200, 400)],
+            [const { None }; 4]
+        );
+        assert!(add(60, 3_200, 800).unwrap().starts_with("t/0 grew by 100B/s while 20B/s were copied"));
+        assert_eq!(add(80, 9_000, 900), None);
+    }
 }

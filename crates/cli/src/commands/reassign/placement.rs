@@ -18,6 +18,7 @@ use crate::prelude::*;
 pub(super) type Ongoing = BTreeMap<TopicPartition, Reassignment>;
 
 /// A partition on its way to other brokers.
+#[derive(Clone)]
 pub(super) struct Reassignment {
     /// The replicas that a cancellation returns to. The controller does not remember their order.
     pub from: Vec<i32>,

@@ -1,6 +1,7 @@
 //! The commands that make a plan: `reassign plan` prints it, and `reassign drain` carries it out.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 
 use clap::{Args, value_parser};
 use fencepost_client::Target;
@@ -15,6 +16,7 @@ use super::placement::{Placement, without};
 use super::planner::{Assignment, Goal, TooFewBrokers};
 use super::stored::Stored;
 use crate::commands::change::{self, listed};
+use crate::commands::lists;
 use crate::commands::positions::{self, Selector};
 use crate::prelude::*;
 
@@ -25,7 +27,7 @@ struct Destinations {
     #[arg(long, value_name = "ID,…", value_delimiter = ',')]
     to: Vec<i32>,
     /// Place replicas without regard to broker.rack.
-    #[arg(long)]
+    #[arg(long, alias = "disable-rack-aware")]
     ignore_racks: bool,
 }
 
@@ -120,6 +122,9 @@ pub(in crate::commands) struct Propose {
     /// Whole topics, or some of their partitions [default: all].
     #[arg(value_name = "TOPIC[/0,1]", add = complete::topics())]
     partitions: Vec<Selector>,
+    /// Take the topics from a JSON file of kafka-reassign-partitions.
+    #[arg(long, value_name = "FILE", alias = "topics-to-move-json-file")]
+    from_file: Option<PathBuf>,
     #[command(flatten)]
     destinations: Destinations,
     /// Move the replicas of these brokers, and no others.
@@ -144,7 +149,9 @@ impl Command for Propose {
             .own_output();
 
     async fn run(&self, session: &Session) -> Result<(), Failure> {
-        let selected = positions::select(session, &self.partitions).await?;
+        let selected =
+            positions::select(session, &lists::selectors(&self.partitions, self.from_file.as_deref())?)
+                .await?;
         let placement = Placement::read(session).await?;
         let mut goal = self.destinations.goal(session, &placement, &self.drain).await?;
         goal.replication_factor = self.replication_factor.map(usize::from);

@@ -2,6 +2,8 @@
 //! up after the other. Source: KIP-73, KIP-113.
 //!
 //! A broker's rate applies to the replicas that their topics list. The entries of other partitions are left alone.
+//!
+//! What the ledger has is undone exactly. The throttle of any other move is removed as by Kafka's tool, with a note of its values.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,8 +16,10 @@ use fencepost_client::types::{ErrorCode, TopicPartition};
 use fencepost_config::ResourceType;
 use fencepost_inspect::view::ConfigResource;
 
+use super::ledger::{Ledger, LedgerFile, Rate};
 use super::moves::Move;
-use crate::commands::change::{self, misrouted};
+use crate::commands::change::{self, listed, misrouted};
+use crate::commands::positions::name;
 use crate::prelude::*;
 
 const LEADER_REPLICAS: &str = "leader.replication.throttled.replicas";
@@ -33,6 +37,8 @@ const TOPICS_PER_REQUEST_MAX: usize = 1_000;
 
 /// The entries, such as `0:1` for partition 0 on broker 1, by topic and key.
 type Lists = BTreeMap<(String, &'static str), BTreeSet<String>>;
+/// The values that are set at run time, by live broker and key.
+type Rates = BTreeMap<i32, BTreeMap<String, String>>;
 
 /// A partition that is copied from some brokers to others.
 pub(super) struct Transfer<'a> {
@@ -45,99 +51,263 @@ pub(super) struct Transfer<'a> {
 #[derive(Default)]
 pub(super) struct Requests(Vec<(Target, IncrementalAlterConfigsRequest)>);
 
-/// What this run knows of a throttle. The default is one that an earlier run or Kafka's tool may have left.
-#[derive(Default)]
+/// What this command knows of the throttles of its moves.
 pub(super) struct Throttle {
-    /// Whether the rate between directories is to be removed. No list shows whose it is.
-    has_directory_rate: bool,
-    /// The topics whose lists this run has set. The broker that is asked for them may not show that yet.
-    topics: BTreeSet<String>,
-    /// The brokers whose rates it has set.
-    brokers: BTreeSet<i32>,
-    /// The rates that brokers had for another purpose, and get back.
-    earlier: BTreeMap<(i32, &'static str), String>,
+    file: LedgerFile,
+    /// What earlier commands have changed.
+    pub inherited: Ledger,
+    /// What this command changes. The brokers may not show it yet.
+    own: Ledger,
+    /// Whether a move of the ledger is under way. If none is, another tool may have ended them long ago.
+    is_current: bool,
+    /// The partitions of other tools' moves that this command finishes.
+    adopted: BTreeSet<TopicPartition>,
+    /// Whether one of those is between directories. No list shows whose that rate is.
+    adopts_directory_rate: bool,
+}
+
+/// The end of a throttle.
+#[derive(Default)]
+pub(super) struct Removal {
+    pub requests: Requests,
+    /// The partitions and the rates that leave the ledger.
+    ended: Vec<String>,
+    rates: Vec<(i32, &'static str)>,
+    /// The settings, in words, that go although they are not known to be a move's.
+    removed: Vec<String>,
+    kept: Vec<String>,
+    /// The brokers that are down and still have the rate of a move.
+    unreached: Vec<i32>,
 }
 
 impl Throttle {
-    pub fn left_behind(has_directory_rate: bool) -> Self {
-        Self { has_directory_rate, ..Self::default() }
+    /// For a command that finishes those of the cluster's `moves` that are in these sorted partitions.
+    pub async fn new(
+        session: &Session,
+        partitions: &[TopicPartition],
+        moves: &[Move],
+    ) -> Result<Self, Failure> {
+        let file = LedgerFile::of(session).await?;
+        let inherited = file.read()?;
+        let (known, mut foreign): (Vec<&Move>, Vec<&Move>) =
+            moves.iter().partition(|it| inherited.begun(&it.key()).is_some());
+        foreign.retain(|it| partitions.binary_search(&it.key()).is_ok());
+        Ok(Self {
+            file,
+            inherited,
+            own: Ledger::default(),
+            is_current: !known.is_empty(),
+            adopted: foreign.iter().filter(|it| !it.is_between_directories()).map(|it| it.key()).collect(),
+            adopts_directory_rate: foreign.iter().any(|it| it.is_between_directories()),
+        })
     }
 
-    /// A throttle of `rate` bytes a second on each broker, and the requests that set it. `is_quiet` says that nothing
-    /// moves in the cluster.
+    /// Takes the entries of these partitions for what another tool's moves have left, unless the ledger shows that the moves were ours.
+    pub fn adopt_ended(&mut self, partitions: &[TopicPartition]) {
+        if partitions.iter().all(|it| self.inherited.begun(it).is_none()) {
+            self.adopted.extend(partitions.iter().cloned());
+        }
+    }
+
+    /// Notes a move that this command begins.
+    pub fn begin(&mut self, partition: &TopicPartition, log_dir: Option<(i32, String)>) {
+        self.own.moves.entry(name(partition)).or_default().log_dirs.extend(log_dir);
+    }
+
+    /// The requests that set a throttle of `rate` bytes a second on each broker.
     pub async fn prepare(
+        &mut self,
         session: &Session,
         rate: u64,
         transfers: &[Transfer<'_>],
         has_directory_rate: bool,
-        is_quiet: bool,
-    ) -> Result<(Self, Requests), Failure> {
-        let mut throttle = Self::left_behind(has_directory_rate);
-        throttle.topics.extend(transfers.iter().map(|it| it.partition.topic.to_string()));
+    ) -> Result<Requests, Failure> {
+        let mut requests = Requests::default();
         let keys = rate_keys(!transfers.is_empty(), has_directory_rate);
         if keys.is_empty() {
-            return Ok((throttle, Requests::default()));
+            return Ok(requests);
         }
-        // The rate is set on all brokers, so a later command can remove it without knowing the plan.
-        throttle.brokers.extend(session.cluster().await?.brokers().await?.iter().map(|it| it.id));
-        let mut lists = read_lists(session, &throttle.topics).await?;
-        if is_quiet && lists.values().flatten().all(|entry| entry == ALL_REPLICAS) {
-            throttle.earlier = read_rates(session, &throttle.brokers, &keys).await?;
-        }
+        let mut lists =
+            read_lists(session, &transfers.iter().map(|it| it.partition.topic.to_string()).collect()).await?;
         lists.retain(|_, entries| !entries.contains(ALL_REPLICAS));
+        let mut resumes_throttle = false;
         for it in transfers {
+            let begun = self.own.moves.entry(name(it.partition)).or_default();
             for (key, brokers) in [(LEADER_REPLICAS, it.sources), (FOLLOWER_REPLICAS, &it.destinations[..])] {
                 let Some(entries) = lists.get_mut(&(it.partition.topic.to_string(), key)) else { continue };
-                entries.extend(brokers.iter().map(|id| format!("{}:{id}", it.partition.partition.0)));
+                for entry in brokers.iter().map(|id| format!("{}:{id}", it.partition.partition.0)) {
+                    let is_new = entries.insert(entry.clone());
+                    if is_new || self.adopted.contains(it.partition) {
+                        resumes_throttle |= !is_new;
+                        begun.entries.insert((key.to_owned(), entry));
+                    }
+                }
             }
         }
-        let mut requests = Requests::default();
         requests.write_lists(&lists);
-        for id in &throttle.brokers {
-            requests.write_rates(*id, keys.iter().map(|key| (*key, Some(rate.to_string()))));
+        let resumed = rate_keys(resumes_throttle, self.adopts_directory_rate);
+        // The rate is set on all brokers, so a later command can remove it without knowing the plan.
+        for (id, mut present) in read_rates(session).await? {
+            for key in &keys {
+                let present = present.remove(*key);
+                let earlier = match self.inherited.rate(id, key) {
+                    Some(it) if self.is_current || present.as_ref() == Some(&it.set) => it.earlier.clone(),
+                    Some(_) | None => present.filter(|_| !resumed.contains(key)),
+                };
+                self.own
+                    .rates
+                    .entry(id)
+                    .or_default()
+                    .insert((*key).to_owned(), Rate { set: rate.to_string(), earlier });
+            }
+            requests.write_rates(id, keys.iter().map(|key| (*key, Some(rate.to_string()))));
         }
-        Ok((throttle, requests))
+        Ok(requests)
     }
 
-    /// Whether this run has set it.
+    /// Whether this run sets it.
     pub fn is_own(&self) -> bool {
-        !self.brokers.is_empty()
+        !self.own.rates.is_empty()
     }
 
-    /// The requests that remove it from these sorted partitions. Whatever one of `moves` needs stays.
+    /// Writes the ledger. This comes before any change, so that it also holds after a kill.
+    pub fn save(&self, session: &Session) {
+        if self.own == Ledger::default() {
+            return;
+        }
+        let saved = self.file.update(|ledger| ledger.add(self.own.clone()));
+        let rates = self
+            .own
+            .rates
+            .iter()
+            .flat_map(|(id, rates)| rates.iter().map(move |(key, rate)| (id, key, rate)));
+        let replaced =
+            listed(rates.filter_map(|(id, key, rate)| {
+                Some(format!("{key}={} on broker {id}", rate.earlier.as_ref()?))
+            }));
+        if !replaced.is_empty() {
+            session.note(format!("note: until the moves end, the throttle replaces {replaced}"));
+        }
+        if let Err(error) = saved
+            && self.is_own()
+        {
+            session.warn(format!("a later command cannot restore the throttles, because they cannot be saved: {error}; set XDG_STATE_HOME"));
+        }
+    }
+
+    /// How to remove it from these sorted partitions. Whatever one of `moves` needs stays.
     pub async fn removal(
         &self,
         session: &Session,
         partitions: &[TopicPartition],
         moves: &[Move],
-    ) -> Result<Requests, Failure> {
-        let moving: BTreeSet<_> =
-            moves.iter().filter(|it| !it.is_between_directories()).map(Move::key).collect();
-        let topics = partitions.iter().chain(&moving).map(|it| it.topic.to_string()).collect();
-        let mut lists = read_lists(session, &topics).await?;
-        let mut is_needed = false;
-        lists.retain(|(topic, _), entries| {
-            let count = entries.len();
+    ) -> Result<Removal, Failure> {
+        let mut ledger = self.file.read()?;
+        ledger.add(self.own.clone());
+        let moving: BTreeSet<_> = moves.iter().map(Move::key).collect();
+        let ended: BTreeSet<_> = partitions.iter().filter(|it| !moving.contains(it)).collect();
+        let mut removal = Removal { ended: ended.iter().map(|it| name(it)).collect(), ..Removal::default() };
+        let mut lists =
+            read_lists(session, &partitions.iter().chain(&moving).map(|it| it.topic.to_string()).collect())
+                .await?;
+        let is_needed = moves.iter().any(|it| !it.is_between_directories() && is_listed(&lists, it));
+        // The broker that was asked may not show our entries yet.
+        let with_entries =
+            ended.iter().filter(|it| ledger.begun(it).is_some_and(|it| !it.entries.is_empty()));
+        let changed: BTreeSet<&str> = with_entries.map(|it| &*it.topic).collect();
+        lists.retain(|(topic, key), entries| {
+            let mut foreign = Vec::new();
+            let mut kept = Vec::new();
             entries.retain(|entry| {
-                let Some(partition) = partition_of(topic, entry) else { return true };
-                is_needed |= moving.contains(&partition);
-                moving.contains(&partition) || partitions.binary_search(&partition).is_err()
+                let Some(partition) = partition_of(topic, entry).filter(|it| ended.contains(it)) else {
+                    return true;
+                };
+                if ledger
+                    .begun(&partition)
+                    .is_some_and(|it| it.entries.contains(&((*key).to_owned(), entry.clone())))
+                {
+                    return false;
+                }
+                let stays = !self.adopted.contains(&partition);
+                if stays {
+                    kept.push(entry.clone())
+                } else {
+                    foreign.push(entry.clone())
+                }
+                stays
             });
-            entries.len() < count || self.topics.contains(topic)
+            let words = |entries: &[String]| {
+                (!entries.is_empty()).then(|| format!("{key}={} of {topic}", entries.join(",")))
+            };
+            removal.removed.extend(words(&foreign));
+            removal.kept.extend(words(&kept));
+            !foreign.is_empty() || changed.contains(topic.as_str())
         });
-        let mut requests = Requests::default();
-        requests.write_lists(&lists);
-        let ends_directory_rate = self.has_directory_rate && !moves.iter().any(Move::is_between_directories);
-        let keys = rate_keys(!lists.is_empty() && !is_needed, ends_directory_rate);
-        if keys.is_empty() {
-            return Ok(requests);
+        removal.requests.write_lists(&lists);
+        let unneeded = rate_keys(!is_needed, !moves.iter().any(Move::is_between_directories));
+        self.end_rates(&mut removal, &ledger, &read_rates(session).await?, &unneeded);
+        Ok(removal)
+    }
+
+    fn end_rates(&self, removal: &mut Removal, ledger: &Ledger, brokers: &Rates, keys: &[&'static str]) {
+        let adopted = rate_keys(!removal.removed.is_empty(), self.adopts_directory_rate);
+        for (id, rates) in brokers {
+            let mut changes = Vec::new();
+            for key in keys {
+                let present = rates.get(*key);
+                let words = present.map(|value| format!("{key}={value} on broker {id}"));
+                let is_current = self.is_current || self.own.rate(*id, key).is_some();
+                match ledger.rate(*id, key) {
+                    Some(it) if is_current || [Some(&it.set), it.earlier.as_ref()].contains(&present) => {
+                        changes.push((*key, it.earlier.clone()))
+                    }
+                    Some(_) | None if adopted.contains(key) => {
+                        changes.push((*key, None));
+                        removal.removed.extend(words);
+                    }
+                    Some(_) | None => removal.kept.extend(words),
+                }
+                removal.rates.push((*id, key));
+            }
+            if !changes.is_empty() {
+                removal.requests.write_rates(*id, changes.into_iter());
+            }
         }
-        let mut brokers = self.brokers.clone();
-        brokers.extend(session.cluster().await?.brokers().await?.iter().map(|it| it.id));
-        for id in brokers {
-            requests.write_rates(id, keys.iter().map(|key| (*key, self.earlier.get(&(id, *key)).cloned())));
+        removal.unreached.extend(ledger.rates.keys().filter(|id| !brokers.contains_key(id)));
+    }
+
+    /// Carries out a removal, and says what it has done with settings that are not ours.
+    pub async fn remove(&self, session: &Session, removal: Removal) -> Result<(), Failure> {
+        removal.requests.send(session, "cannot remove the throttle").await?;
+        if !removal.removed.is_empty() {
+            session.note(format!(
+                "note: removed as the throttle of moves that were begun elsewhere: {}",
+                removal.removed.join("; ")
+            ));
         }
-        Ok(requests)
+        if !removal.kept.is_empty() {
+            session.note(format!(
+                "note: kept, because no move is known to have set it: {}",
+                listed(&removal.kept)
+            ));
+        }
+        for id in &removal.unreached {
+            session.warn(format!(
+                "broker {id} is down and keeps its throttle; run `fencepost reassign wait` when it is back"
+            ));
+        }
+        if self.file.read()? == Ledger::default() {
+            return Ok(());
+        }
+        let updated = self.file.update(|ledger| {
+            for partition in &removal.ended {
+                ledger.moves.remove(partition);
+            }
+            for (id, key) in &removal.rates {
+                ledger.rates.entry(*id).or_default().remove(*key);
+            }
+        });
+        updated.map_err(|error| Failure::local(format!("cannot note that the throttle is removed: {error}")))
     }
 }
 
@@ -218,6 +388,15 @@ fn partition_of(topic: &str, entry: &str) -> Option<TopicPartition> {
     Some(TopicPartition::new(topic, entry.split_once(':')?.0.parse().ok()?))
 }
 
+fn is_listed(lists: &Lists, it: &Move) -> bool {
+    let start = format!("{}:", it.partition);
+    let mut own = LISTS.into_iter().filter_map(|key| lists.get(&(it.topic.clone(), key)));
+    own.any(|entries| {
+        entries.contains(ALL_REPLICAS)
+            || entries.range(start.clone()..).next().is_some_and(|entry| entry.starts_with(&start))
+    })
+}
+
 /// A topic that was deleted meanwhile has no throttle.
 fn is_deleted(code: i16) -> bool {
     code == ErrorCode::UnknownTopicOrPartition.code()
@@ -250,19 +429,21 @@ async fn read_lists(session: &Session, topics: &BTreeSet<String>) -> Result<List
     Ok(lists)
 }
 
-async fn read_rates(
-    session: &Session,
-    brokers: &BTreeSet<i32>,
-    keys: &[&'static str],
-) -> Result<BTreeMap<(i32, &'static str), String>, Failure> {
+async fn read_rates(session: &Session) -> Result<Rates, Failure> {
     let inspector = session.inspector().await?;
-    let mut rates = BTreeMap::new();
-    for id in brokers {
-        let configs = inspector.configs(&ConfigResource::Broker(Some(*id))).await?.configs;
-        for config in configs.into_iter().filter(|it| it.source == "dynamic_broker") {
-            let key = keys.iter().find(|key| **key == config.name);
-            rates.extend(key.map(|key| (*id, *key)).zip(config.value));
-        }
+    let mut rates = Rates::new();
+    for broker in inspector.cluster().brokers().await? {
+        let configs =
+            match inspector.configs(&ConfigResource::Broker(Some(broker.id))).await.map_err(Failure::from) {
+                // A broker that has just died is still listed, and must not keep the others throttled.
+                Err(failure) if failure.exit() == Exit::Unreachable => {
+                    session.warn(format!("the throttle of broker {} stays as it is: {failure}", broker.id));
+                    continue;
+                }
+                view => view?.configs,
+            };
+        let own = configs.into_iter().filter(|it| it.source == "dynamic_broker");
+        rates.insert(broker.id, own.filter_map(|it| Some((it.name, it.value?))).collect());
     }
     Ok(rates)
 }

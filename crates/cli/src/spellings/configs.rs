@@ -1,0 +1,128 @@
+//! kafka-configs, whose work is divided among `config`, `quota` and `user`.
+
+use super::line::Line;
+use crate::failure::Failure;
+use crate::parse::listed_pairs;
+
+/// A type of entity, the option for a name, and the flag for its default.
+const ENTITIES: [(&str, &str, Option<&str>); 6] = [
+    ("topics", "--topic", None),
+    ("groups", "--group", None),
+    ("brokers", "--broker", Some("--cluster")),
+    ("users", "--user", Some("--user-defaults")),
+    ("clients", "--client", Some("--client-defaults")),
+    ("ips", "--ip", Some("--ip-defaults")),
+];
+const OF_QUOTAS: [&str; 6] =
+    ["--user", "--user-defaults", "--client", "--client-defaults", "--ip", "--ip-defaults"];
+/// Stands for `--entity-default` among the names. No argument can hold it.
+const DEFAULT: &str = "\0";
+
+pub(super) fn describe(line: &mut Line) -> Result<&'static str, Failure> {
+    if !line.has(&["--entity-name", "--entity-default"])
+        && let Some(kind) = line.values("--entity-type").first()
+    {
+        return match kind.as_str() {
+            "topics" => Ok("topic list"),
+            "users" | "clients" | "ips" => Ok("quota list"),
+            _ => Err(unnamed()),
+        };
+    }
+    entities(line)?;
+    let shows_all = line.take("--all");
+    if line.has(&OF_QUOTAS) {
+        return Ok("quota list");
+    }
+    if !shows_all {
+        line.push("--changed");
+    }
+    Ok("config get")
+}
+
+pub(super) fn alter(line: &mut Line) -> Result<&'static str, Failure> {
+    entities(line)?;
+    if !line.has(&OF_QUOTAS) {
+        return Ok(set_or_unset(line));
+    }
+    let adds = line.has(&["--add-config"]);
+    additions(line, if adds { "--add-config" } else { "--delete-config" });
+    if line.operands.iter().any(|it| it.contains("SCRAM-")) {
+        return credential(line).map(|()| if adds { "user set" } else { "user delete" });
+    }
+    // Without a key, `quota delete` would delete all.
+    Ok(if adds || line.operands.is_empty() { "quota set" } else { "quota delete" })
+}
+
+/// `topic alter-config orders --set a=1 --delete b`.
+pub(super) fn of_rpk(line: &mut Line) -> &'static str {
+    if let Some(topic) = line.first_operand() {
+        line.push(format!("--topic={topic}"));
+    }
+    line.operand("--set");
+    line.operand("-s");
+    line.rename("--delete", "--delete-config=");
+    line.rename("-d", "--delete-config=");
+    set_or_unset(line)
+}
+
+fn set_or_unset(line: &mut Line) -> &'static str {
+    if line.has(&["--add-config", "--add-config-file"])
+        || !line.operands.is_empty()
+        || !line.has(&["--delete-config"])
+    {
+        return "config set";
+    }
+    line.operand("--delete-config");
+    "config unset"
+}
+
+/// Pairs the types and the names in their order.
+pub(super) fn entities(line: &mut Line) -> Result<(), Failure> {
+    line.replace("--entity-default", &format!("--entity-name={DEFAULT}"));
+    let kinds = line.values("--entity-type");
+    let names = line.values("--entity-name");
+    if kinds.len() != names.len() {
+        return Err(unnamed());
+    }
+    for (kind, name) in kinds.iter().zip(names) {
+        let (_, option, default) = ENTITIES.iter().find(|(known, ..)| known == kind).ok_or_else(|| {
+            Failure::usage(format!("the entity type `{kind}` is not supported"))
+                .hint(format!("the types are {}", ENTITIES.map(|(kind, ..)| kind).join(", ")))
+        })?;
+        line.push(if name == DEFAULT {
+            default.ok_or_else(unnamed)?.to_owned()
+        } else {
+            format!("{option}={name}")
+        });
+    }
+    Ok(())
+}
+
+pub(super) fn additions(line: &mut Line, option: &str) {
+    let values = line.values(option);
+    line.operands.extend(values.iter().flat_map(|it| listed_pairs(it)));
+}
+
+/// `SCRAM-SHA-256=[iterations=8192,password=…]`, or the mechanism alone.
+fn credential(line: &mut Line) -> Result<(), Failure> {
+    let invalid = || {
+        Failure::usage("expected one credential, such as SCRAM-SHA-512=[iterations=8192,password=…]")
+            .hint("`fencepost user set NAME` sets the password for both mechanisms")
+    };
+    let [only] = &std::mem::take(&mut line.operands)[..] else { return Err(invalid()) };
+    let (mechanism, parts) = only.split_once('=').unwrap_or((only, ""));
+    line.push(format!("--mechanism={}", mechanism.trim()));
+    for part in parts.split_terminator(',').map(str::trim_start) {
+        if !part.starts_with("password=") && !part.starts_with("iterations=") {
+            return Err(invalid());
+        }
+        line.push(format!("--{part}"));
+    }
+    line.operand("--user");
+    Ok(())
+}
+
+fn unnamed() -> Failure {
+    Failure::usage("each --entity-type needs one --entity-name")
+        .hint("brokers, users, clients and ips also take --entity-default")
+}

@@ -1,0 +1,176 @@
+//! Rewrites the command lines of Kafka's administrative tools and of rpk as ours. An option that differs only in its name is an
+//! alias in its command. What is not understood stays, so that the parser refuses it.
+
+mod actions;
+mod configs;
+mod line;
+
+use std::ffi::OsString;
+
+use clap::{ArgAction, Command};
+
+use crate::failure::Failure;
+use crate::grammar::{Selection, flags};
+use crate::spec::Declaration;
+use line::Line;
+
+/// The command that the arguments name, in any spelling.
+pub(crate) fn select(catalog: &[Declaration], arguments: Vec<OsString>) -> Result<Selection, Failure> {
+    let selection = Selection::new(catalog, arguments.clone());
+    let Some((noun, mut line)) = selection.noun.zip(line_of(&selection.rest)) else { return Ok(selection) };
+    let named = selection.command.map(|index| catalog[index].spec.path);
+    // In `topics --create --topic list`, the last word is no verb.
+    let after_noun = line_of(&Selection::new(&[], arguments).rest);
+    let mut path = named;
+    if let Some(mut whole) = after_noun
+        && (named.is_none() || actions::is_given(noun.name, &whole))
+        && let Some(action) = actions::take(noun.name, &mut whole)?
+    {
+        (path, line) = (Some(action), whole);
+    }
+    let Some(path) = path else { return Ok(selection) };
+    let path = options(path, &mut line)?;
+    let command = catalog.iter().position(|it| it.spec.path == path);
+    Ok(Selection {
+        command,
+        unknown: None,
+        rest: line.into_words().map(OsString::from).collect(),
+        ..selection
+    })
+}
+
+/// A warning for each of the command's own options of which only the last value counts.
+pub(crate) fn repeated(declaration: &Declaration, arguments: &[OsString]) -> Vec<String> {
+    let Some(line) = line_of(arguments).filter(|_| declaration.spec.connects) else { return Vec::new() };
+    let own = (declaration.arguments)(Command::new(""));
+    let single = own.get_arguments().filter(|it| matches!(it.get_action(), ArgAction::Set)).map(flags);
+    let repeated = single.filter(|names| names.iter().map(|name| line.count(name)).sum::<usize>() > 1);
+    repeated
+        .map(|names| format!("{} is given more than once; only the last value counts", names.join(" or ")))
+        .collect()
+}
+
+fn line_of(arguments: &[OsString]) -> Option<Line> {
+    arguments.iter().map(|it| it.to_str().map(str::to_owned)).collect::<Option<_>>().map(Line::new)
+}
+
+/// Rewrites the options of a command, and returns the command that takes them.
+fn options(path: &'static str, line: &mut Line) -> Result<&'static str, Failure> {
+    match path {
+        "topic describe" if line.has(&["--time"]) => return options("topic offset-at", line),
+        "topic describe" | "topic create" | "topic add-partitions" => line.operand("--topic"),
+        "topic delete" => line.topics("--topic"),
+        "topic offset-at" => ["--topic", "--topic-partitions"].into_iter().for_each(|it| line.topics(it)),
+        "topic delete-records" | "leader elect" => partitions(line)?,
+        "group describe" => {
+            line.operand("--group");
+            line.replace("--verbose", "--output=wide");
+            // All three are always shown.
+            for part in ["--offsets", "--members", "--state"] {
+                line.take(part);
+            }
+        }
+        "group delete" => line.operand("--group"),
+        "group delete-offsets" => group_and_topics(line)?,
+        "group seek" => {
+            group_and_topics(line)?;
+            destination(line);
+        }
+        "acl list" | "acl create" | "acl delete" => permissions(line)?,
+        "config get" | "config set" | "config unset" | "quota list" | "quota set" | "quota delete" => {
+            configs::entities(line)?;
+            configs::additions(line, "--add-config");
+        }
+        "reassign plan" => _ = line.rename("--broker-list", "--to="),
+        "reassign run" => {
+            line.operand("--reassignment-json-file");
+            line.rename("--replica-alter-log-dirs-throttle", "--throttle=");
+            // A run always adds to the moves that are under way.
+            line.take("--additional");
+        }
+        "log-dir replicas" | "log-dir list" => {
+            line.topics("--topic-list");
+            line.topics("--topics");
+            line.rename("--broker-list", "--broker=");
+        }
+        _ => {}
+    }
+    if path == "leader elect" {
+        election(line)?;
+    }
+    Ok(path)
+}
+
+/// `--topic a --partition 0` and `a --partitions 0,1`.
+fn partitions(line: &mut Line) -> Result<(), Failure> {
+    line.operand("--topic");
+    let indexes = ["--partition", "--partitions", "-p"].map(|option| line.values(option)).concat();
+    if indexes.is_empty() {
+        return Ok(());
+    }
+    while let Some(topic) = line.first_operand() {
+        line.operands.push(topic);
+    }
+    if line.operands.is_empty() {
+        return Err(Failure::usage("the partitions lack their topic").hint("write TOPIC/0,1"));
+    }
+    line.operands.iter_mut().for_each(|topic| topic.extend(["/", &indexes.join(",")]));
+    Ok(())
+}
+
+fn group_and_topics(line: &mut Line) -> Result<(), Failure> {
+    if line.count("--group") > 1 || line.has(&["--all-groups"]) {
+        return Err(Failure::usage("this command takes one group").hint("run it for each group"));
+    }
+    if line.has(&["--group"]) {
+        let topics = Vec::from_iter(std::iter::from_fn(|| line.first_operand()));
+        line.operand("--group");
+        line.operands.extend(topics);
+    }
+    line.topics("--topic");
+    line.topics("--topics");
+    Ok(())
+}
+
+fn destination(line: &mut Line) {
+    // Both are the default.
+    line.take("--all-topics");
+    line.take("--allow-new-topics");
+    line.replace("--execute", "--yes");
+    line.replace("--to-earliest", "--to=earliest");
+    line.replace("--to-latest", "--to=latest");
+    line.replace("--to-current", "--shift-by=0");
+    line.rename("--to-offset", "--to=");
+    line.rename("--to-datetime", "--to=@");
+    line.rename("--by-duration", "--to=@");
+}
+
+fn permissions(line: &mut Line) -> Result<(), Failure> {
+    line.replace("--force", "--yes");
+    for permission in ["allow", "deny"] {
+        let has_principal = line.rename(&format!("--{permission}-principal"), "--principal=");
+        let has_host = line.rename(&format!("--{permission}-host"), "--host=");
+        if (has_principal || has_host) && line.has(&["--permission"]) {
+            return Err(Failure::usage("one command either allows or denies").hint("run it once for each"));
+        }
+        if has_principal || has_host {
+            line.or("--permission", permission);
+        }
+    }
+    Ok(())
+}
+
+fn election(line: &mut Line) -> Result<(), Failure> {
+    line.take("--all-topic-partitions");
+    for kind in line.values("--election-type") {
+        match kind.to_lowercase().as_str() {
+            "preferred" => {}
+            "unclean" => line.push("--unclean"),
+            _ => {
+                return Err(Failure::usage(format!("there is no election type `{kind}`"))
+                    .hint("write preferred or unclean"));
+            }
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,60 @@
+//! HTTP for the tools, with this crate's trust stores and curl's proxy variables.
+
+use std::error::Error;
+
+pub use reqwest;
+use reqwest::header::LOCATION;
+use reqwest::redirect::Policy;
+use reqwest::{Client, ClientBuilder, Response, Url};
+
+use crate::TlsConfig;
+use crate::config::offer;
+use crate::connector::rustls_config;
+
+const REDIRECTS_MAX: usize = 5;
+
+/// A client without a time limit, which follows redirects within one server. Errors: a store is unusable.
+pub fn builder(tls: &TlsConfig) -> Result<ClientBuilder, String> {
+    // reqwest drops a password for a redirect to another server, but sends it again if that server redirects to itself.
+    let redirects = Policy::custom(|attempt| {
+        match attempt.previous().iter().all(|it| it.origin() == attempt.url().origin()) {
+            true => Policy::limited(REDIRECTS_MAX).redirect(attempt),
+            false => attempt.stop(),
+        }
+    });
+    Ok(ClientBuilder::new()
+        .use_preconfigured_tls(rustls_config(tls, offer(&[])?)?)
+        .redirect(redirects)
+        .referer(false)
+        .user_agent(concat!("fencepost/", env!("CARGO_PKG_VERSION"))))
+}
+
+/// A GET that also follows redirects to other servers, which do not get the URL's password.
+pub async fn get(client: &Client, url: Url) -> reqwest::Result<Response> {
+    let mut response = client.get(url).send().await?;
+    for _ in 0..REDIRECTS_MAX {
+        let location = response.headers().get(LOCATION).filter(|_| response.status().is_redirection());
+        let Some(next) = location.and_then(|it| response.url().join(it.to_str().ok()?).ok()) else { break };
+        response = client.get(next).send().await?;
+    }
+    Ok(response)
+}
+
+/// The whole body. Errors: it breaks off, or exceeds `bytes_max`.
+pub async fn body(mut response: Response, bytes_max: usize) -> Result<Vec<u8>, String> {
+    let mut body = Vec::new();
+    while let Some(chunk) = response.chunk().await.map_err(describe)? {
+        body.extend_from_slice(&chunk);
+        if body.len() > bytes_max {
+            return Err(format!("the response is longer than {bytes_max} bytes"));
+        }
+    }
+    Ok(body)
+}
+
+/// The error with its causes, but without the URL, which may hold a secret.
+pub fn describe(error: reqwest::Error) -> String {
+    let error = error.without_url();
+    let causes = std::iter::successors(Some(&error as &dyn Error), |error| (*error).source());
+    causes.map(ToString::to_string).collect::<Vec<_>>().join(": ")
+}
