@@ -17,7 +17,7 @@
 //! quotas.rs          the quotas in effect, and their accounts
 //! cluster/           the metadata image and its appliers, the controller, the metadata log
 //! access/            the listeners, and what logins are checked against
-//! memory_budget.rs   the limit on a coordinator's memory
+//! memory_budget/     the limit on a coordinator's memory
 //! presence.rs        the connections of transactional producers
 //! probe.rs           how the edge times requests and markers
 //! ```

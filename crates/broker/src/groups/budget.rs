@@ -79,7 +79,7 @@ impl<'a> Applicant<'a> {
         }
         let growth = shard.growth(self.group, decision);
         let claim = match (growth.before_bytes, growth.after_bytes) {
-            (before, after) if after <= before => return Ok(()),
+            (before, after) if after <= before => Claim::Small,
             (0, ..=SMALL_NEW_BYTES_MAX) => Claim::New,
             (0, _) => Claim::LargeNew,
             (_, ..=SMALL_BYTES_MAX) if growth.adds_offsets => Claim::Offsets,
@@ -89,7 +89,7 @@ impl<'a> Applicant<'a> {
             _ => Claim::Large,
         };
         let setting = host.cluster.memory_limits().groups_bytes;
-        let more_bytes = growth.after_bytes - growth.before_bytes;
-        host.memory.admits(cx, setting, claim, self.group, more_bytes).then_some(()).ok_or(self.refusal)
+        let sizes = growth.before_bytes..growth.after_bytes;
+        host.memory.admits(cx, setting, claim, self.group, sizes).then_some(()).ok_or(self.refusal)
     }
 }

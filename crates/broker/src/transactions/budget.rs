@@ -8,6 +8,7 @@
 //! application's deadline.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
 use fencepost_engine::Cx;
@@ -96,7 +97,7 @@ impl TransactionHost {
             return Ok(());
         }
         let claim = if transactional_id.len() > SHORT_ID_BYTES_MAX { Claim::LargeNew } else { Claim::New };
-        self.claim(cx, claim, transactional_id, TransactionShard::bytes_of_id(transactional_id))
+        self.claim(cx, claim, transactional_id, 0..TransactionShard::bytes_of_id(transactional_id))
     }
 
     /// Fails if the partitions that `record` adds to a transaction do not fit.
@@ -108,13 +109,19 @@ impl TransactionHost {
     ) -> Result<(), ErrorCode> {
         let (before, after) = shard.bytes_around(record);
         let claim = if after > SMALL_TXN_BYTES_MAX { Claim::Large } else { Claim::Small };
-        self.claim(cx, claim, &record.transactional_id, after.saturating_sub(before))
+        self.claim(cx, claim, &record.transactional_id, before..after)
     }
 
-    fn claim(&self, cx: &Cx, claim: Claim, transactional_id: &str, bytes: usize) -> Result<(), ErrorCode> {
+    fn claim(
+        &self,
+        cx: &Cx,
+        claim: Claim,
+        transactional_id: &str,
+        growth: Range<usize>,
+    ) -> Result<(), ErrorCode> {
         let setting = self.cluster.memory_limits().transactional_ids_bytes;
         self.memory
-            .admits(cx, setting, claim, transactional_id, bytes)
+            .admits(cx, setting, claim, transactional_id, growth)
             .then_some(())
             .ok_or(ErrorCode::PolicyViolation)
     }

@@ -284,3 +284,52 @@ fn offsets_take_neither_all_headroom_nor_more_after_a_restart() {
     world.restart();
     assert_eq!(grow(699), ErrorCode::InvalidCommitOffsetSize.code());
 }
+
+#[test]
+fn a_running_producer_outlasts_a_flood_of_open_transactions() {
+    let world = world(IDS, MIB);
+    let running = Producer::start(world.client(), "running");
+    let transact = |value| {
+        (0..3).for_each(|partition| drop(running.produce(12, "t", partition, &[value])));
+        running.end(5, true);
+    };
+    transact("a");
+    let greedy: Vec<_> = (0..300).map(|it| Producer::start(world.client(), &it.to_string())).collect();
+    let add = |number: usize, partitions| {
+        let mut request = greedy[number].add_request("t", 0);
+        request.v3_and_below_topics[0].partitions = (0..partitions).collect();
+        greedy[number].client.call(3, &request).results_by_topic_v3_and_below[0].results_by_partition[0]
+            .partition_error_code
+    };
+    flood(ErrorCode::PolicyViolation, |number| add(number, PARTITIONS));
+    for value in ["b", "c"] {
+        assert!((270..300).any(|number| add(number, 1) == ErrorCode::PolicyViolation.code()));
+        transact(value);
+    }
+    assert_eq!(committed_values(&world.client(), "t", 2), ["a", "b", "c"]);
+}
+
+#[test]
+fn a_running_group_outlasts_a_flood_of_members() {
+    let world = world(GROUPS, MIB);
+    let (client, producer) = (world.client(), Producer::start(world.client(), "till"));
+    for group in (0..8).map(|it| it.to_string()).chain(["running".into()]) {
+        assert_eq!(commit(&client, &group, 0..1, 0), 0);
+    }
+    let work = || {
+        assert_eq!(subscribe(&client, "running", long(0), 0), 0);
+        assert_eq!(stage(&client, &producer, "running"), 0);
+        producer.end(5, true);
+        let (group_id, member_id) = ("running".into(), long(0));
+        let leave =
+            ConsumerGroupHeartbeatRequest { group_id, member_id, member_epoch: -1, ..Default::default() };
+        assert_eq!(client.call(1, &leave).error_code, 0);
+    };
+    work();
+    flood(ErrorCode::GroupMaxSizeReached, |n| {
+        subscribe(&client, &(n % 8).to_string(), format!("{n:010000}"), 0)
+    });
+    work();
+    work();
+    assert!(world.broker().group_memory().bytes <= 2 * MIB);
+}

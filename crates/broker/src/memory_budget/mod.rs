@@ -2,12 +2,17 @@
 //!
 //! New ids and groups are refused at the limit. Those that exist need memory to go on, for a transaction or a rebalance, so they
 //! have a quarter more. The last part of each share is kept for small claims, so that one greedy client does not stop the rest.
-//! Nothing is evicted, and a load is never refused.
+//! Another quarter is leased to those that are at work. Nothing is evicted, and a load is never refused.
 
+mod leases;
+
+use std::ops::Range;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicU64, AtomicUsize};
 
 use fencepost_engine::{Cx, Edge};
+
+use leases::Leases;
 
 /// Without a setting, each coordinator gets the process's memory divided by this.
 const MEMORY_SHARES: u64 = 8;
@@ -35,6 +40,8 @@ pub(crate) enum Claim {
     LargeRoutine,
     /// Another transaction or group grows.
     Small,
+    /// A transaction or group takes back what it has had.
+    Leased,
 }
 
 /// A coordinator's memory, for metrics.
@@ -57,13 +64,15 @@ pub(crate) struct MemoryBudget {
     /// The part of `bytes` that was loaded, or admitted below the limit of its time. The headroom lies on top of it, so that what
     /// exists keeps working after a failover or under a lowered limit.
     granted: AtomicUsize,
+    leases: Box<Leases>,
     refused: AtomicU64,
     next_warning: AtomicU64,
 }
 
 impl MemoryBudget {
     pub(crate) fn new(key: &'static str) -> Self {
-        Self { key, bytes: 0.into(), granted: 0.into(), refused: 0.into(), next_warning: 0.into() }
+        let (bytes, granted, leases, refused, next_warning) = Default::default();
+        Self { key, bytes, granted, leases, refused, next_warning }
     }
 
     /// Follows a change of one shard.
@@ -81,24 +90,31 @@ impl MemoryBudget {
         self.granted.fetch_add(bytes, Relaxed);
     }
 
-    /// Whether the id or group `name` may have `more_bytes`. Concurrent requests can exceed the limit by one for each thread.
+    /// Whether the id or group `name` may grow from one size to another. Concurrent requests can exceed the limit by one for each thread.
     pub(crate) fn admits(
         &self,
         cx: &Cx,
         setting: Option<i64>,
         claim: Claim,
         name: &str,
-        more_bytes: usize,
+        growth: Range<usize>,
     ) -> bool {
+        let more_bytes = growth.len();
         let wanted = self.bytes.load(Relaxed).saturating_add(more_bytes);
-        let is_far_below = setting.is_none() && wanted < DEFAULT_BYTES_MIN / 2;
-        let limit = if is_far_below { DEFAULT_BYTES_MIN } else { limit(&*cx.kernel.edge, setting) };
-        if wanted > self.ceiling(limit, claim) {
+        let surely_fits = setting.is_none() && (more_bytes == 0 || wanted < DEFAULT_BYTES_MIN / 2);
+        let limit = if surely_fits { DEFAULT_BYTES_MIN } else { limit(&*cx.kernel.edge, setting) };
+        let fits = |claim| wanted <= self.ceiling(limit, claim);
+        let is_temporary = matches!(claim, Claim::Small | Claim::Large | Claim::LargeRoutine);
+        let is_leased = || is_temporary && fits(Claim::Leased) && self.leases.cover(name, &growth);
+        if more_bytes > 0 && !fits(claim) && !is_leased() {
             self.refuse(cx, limit, name, more_bytes);
             return false;
         }
-        if wanted <= limit {
+        if more_bytes > 0 && wanted <= limit {
             self.granted.store(wanted, Relaxed);
+        }
+        if is_temporary {
+            self.leases.renew(cx.now.mono, name, growth.end, headroom(limit));
         }
         true
     }
@@ -113,7 +129,7 @@ impl MemoryBudget {
 
     fn ceiling(&self, limit: usize, claim: Claim) -> usize {
         let base = limit.max(self.granted.load(Relaxed));
-        let headroom = (limit / 4).max(HEADROOM_BYTES_MIN);
+        let headroom = headroom(limit);
         match claim {
             Claim::LargeNew => limit - limit / 8,
             Claim::New => limit,
@@ -123,6 +139,7 @@ impl MemoryBudget {
             Claim::Large => base.saturating_add(headroom / 4),
             Claim::LargeRoutine => base.saturating_add(headroom / 4 * 3),
             Claim::Small => base.saturating_add(headroom),
+            Claim::Leased => base.saturating_add(headroom * 2),
         }
     }
 
@@ -141,6 +158,10 @@ impl MemoryBudget {
             );
         }
     }
+}
+
+fn headroom(limit: usize) -> usize {
+    (limit / 4).max(HEADROOM_BYTES_MIN)
 }
 
 fn limit(edge: &dyn Edge, setting: Option<i64>) -> usize {
