@@ -73,6 +73,11 @@ impl EndSlot {
         numbers[8..].copy_from_slice(&end.0.to_be_bytes());
         drop(self.ends.file.write_at(self.number * SLOT_BYTES as u64, &[&self.topic_id.0, &numbers]));
     }
+
+    /// The log has left this directory. If the partition comes back, it need not reach its former end.
+    pub(crate) fn clear(self) {
+        self.note(Offset(0));
+    }
 }
 
 impl Drop for EndSlot {

@@ -98,8 +98,8 @@ impl ProducerIds {
     }
 
     fn allocated(self: Arc<Self>, cx: &mut Cx, response: Result<AllocateProducerIdsResponse, PeerError>) {
-        let shift = self.cluster.statics().get(SHIFT_KEY).and_then(|text| text.trim().parse().ok());
-        let shift = shift.filter(|_| self.cluster.is_standalone()).unwrap_or(0);
+        let shift =
+            self.cluster.statics().get(SHIFT_KEY).and_then(|text| text.trim().parse().ok()).unwrap_or(0);
         let mut state = self.state.lock();
         let accepted =
             response.map_err(|error| error.to_string()).and_then(|it| state.accept(cx, &it, shift));

@@ -5,7 +5,9 @@ use std::rc::Rc;
 use fencepost_broker::BrokerState;
 use fencepost_config::TRANSACTION_STATE_TOPIC;
 use fencepost_kit::{Cluster, CrashModel, Producer, QUORUM, Verdict};
-use fencepost_protocol::messages::{BrokerHeartbeatRequest, BrokerRegistrationRequest, FetchRequest};
+use fencepost_protocol::messages::{
+    BrokerHeartbeatRequest, BrokerRegistrationRequest, FetchRequest, InitProducerIdRequest,
+};
 use fencepost_storage::Disk;
 use fencepost_types::{BrokerId, TopicPartition, Uuid};
 
@@ -283,4 +285,24 @@ fn a_late_heartbeat_makes_no_leader_of_a_short_log() {
     cluster.run_until(|| cluster.isr("t", 0) == [1, 2]);
     cluster.advance_ms(1_000);
     assert_eq!(cluster.values("t", 0), ["a"]);
+}
+
+/// A replica that left this broker and comes back need not reach the end that it had.
+#[test]
+fn a_deleted_log_leaves_no_end_behind() {
+    let cluster = three(&[]);
+    let noted_end = || cluster.disk(3, 0).content("fencepost.log-ends").last().copied();
+    assert_eq!(noted_end(), Some(1));
+    cluster.reassign("t", 0, &[1, 2]);
+    cluster.run_until(|| cluster.partition("t", 0).replicas.len() == 2);
+    cluster.settle();
+    assert_eq!(noted_end(), Some(0));
+}
+
+/// `fencepost dev --nodes` keeps the ids of its runs apart in this way.
+#[test]
+fn the_producer_ids_of_a_cluster_can_begin_higher() {
+    let cluster = three(&[("fencepost.test.initial.producer.id", "5000")]);
+    let request = InitProducerIdRequest { transactional_id: None, ..Default::default() };
+    assert_eq!([1, 2].map(|id| cluster.client(id).call(4, &request).producer_id), [5_000, 6_000]);
 }

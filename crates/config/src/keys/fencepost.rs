@@ -69,7 +69,7 @@ pub(super) const KEYS: &[Key] = &[
     key("fencepost.test.initial.producer.epoch", Short, Some("0"), Between(0, 32_766), ReadOnly,
         "Epoch that new transactional ids begin with, for tests of exhausted epochs.").used().internal(),
     key("fencepost.test.initial.producer.id", Long, Some("0"), AtLeast(0), ReadOnly,
-        "Added to the producer ids of a standalone node. `fencepost dev` varies it if its data is in memory. Never lower it on the same data.").used().internal(),
+        "Added to every producer id. `fencepost dev` varies it if it keeps no data. It must be the same on all brokers, and never fall on the same data.").used().internal(),
     key("fencepost.transaction.abort.on.disconnect.grace.ms", Long, Some("1000"), Between(100, 1 << 40), ClusterWide,
         "Time that a producer has to reconnect before it counts as gone.").used(),
     key("fencepost.transaction.abort.on.disconnect.prefixes", List, Some(""), Any, ClusterWide,
