@@ -11,3 +11,5 @@ mod release_0_2_0;
 mod release_0_3_0;
 #[path = "../../releases/0.4.0/names.rs"]
 mod release_0_4_0;
+#[path = "../../releases/0.5.0/names.rs"]
+mod release_0_5_0;
