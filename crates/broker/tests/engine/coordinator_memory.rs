@@ -287,26 +287,29 @@ fn offsets_take_neither_all_headroom_nor_more_after_a_restart() {
 
 #[test]
 fn a_running_producer_outlasts_a_flood_of_open_transactions() {
-    let world = world(IDS, MIB);
+    let (world, topic) = (world(IDS, 50_000), "x".repeat(249));
+    world.create_topic(&topic, 45);
     let running = Producer::start(world.client(), "running");
     let transact = |value| {
-        (0..3).for_each(|partition| drop(running.produce(12, "t", partition, &[value])));
+        for partition in 0..5 {
+            running.produce(12, "t", partition, &[value]);
+        }
         running.end(5, true);
     };
     transact("a");
-    let greedy: Vec<_> = (0..300).map(|it| Producer::start(world.client(), &it.to_string())).collect();
+    let greedy: Vec<_> = (0..100).map(|it| Producer::start(world.client(), &it.to_string())).collect();
     let add = |number: usize, partitions| {
-        let mut request = greedy[number].add_request("t", 0);
+        let mut request = greedy[number].add_request(&topic, 0);
         request.v3_and_below_topics[0].partitions = (0..partitions).collect();
         greedy[number].client.call(3, &request).results_by_topic_v3_and_below[0].results_by_partition[0]
             .partition_error_code
     };
-    flood(ErrorCode::PolicyViolation, |number| add(number, PARTITIONS));
+    flood(ErrorCode::PolicyViolation, |number| add(number, 45));
     for value in ["b", "c"] {
-        assert!((270..300).any(|number| add(number, 1) == ErrorCode::PolicyViolation.code()));
+        assert!((75..100).any(|number| add(number, 1) == ErrorCode::PolicyViolation.code()));
         transact(value);
     }
-    assert_eq!(committed_values(&world.client(), "t", 2), ["a", "b", "c"]);
+    assert_eq!(committed_values(&world.client(), "t", 4), ["a", "b", "c"]);
 }
 
 #[test]
