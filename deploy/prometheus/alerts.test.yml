@@ -294,3 +294,27 @@ tests:
       - expr: count by (instance) (ALERTS{alertname="FencepostCoordinatorRefused",alertstate="firing"})
         eval_time: 1m
         exp_samples: [{labels: '{instance="bad"}', value: 1}]
+
+  - name: The alerts of txn advise ignore notes, and a crash under the default timeout
+    interval: 1m
+    input_series:
+      - series: fencepost_txn_findings{instance="bad",finding="producer-gone",kind="certain"}
+        values: 1x30
+      - series: fencepost_txn_findings{instance="bad",finding="shared-id",kind="certain"}
+        values: 1x30
+      - series: fencepost_txn_findings{instance="bad",finding="unstable-id",kind="guess"}
+        values: 1x30
+      - series: fencepost_txn_findings{instance="good",finding="old-protocol",kind="note"}
+        values: 1x30
+      - series: fencepost_txn_findings{instance="good",finding="producer-gone",kind="certain"}
+        values: 0x28 1 1
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="FencepostProducerGone",alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{labels: '{instance="bad"}', value: 1}]
+      - expr: count by (instance) (ALERTS{alertname="FencepostApplicationMistake",alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{labels: '{instance="bad"}', value: 1}]
+      - expr: count by (instance) (ALERTS{alertname="FencepostApplicationSuspect",alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{labels: '{instance="bad"}', value: 1}]

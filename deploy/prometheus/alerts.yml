@@ -118,7 +118,34 @@ groups:
         annotations:
           summary: "{{ $labels.topic }}{{ with $labels.partition }}/{{ . }}{{ end }} has too few in-sync replicas"
           description: Every transactional id of this partition stands still.
-          runbook_url: https://github.com/fencepost/fencepost/blob/main/docs/runbook.md#offline-partition
+          runbook_url: https://github.com/fencepost/fencepost/blob/main/docs/runbook.md#replica-out-of-sync
+
+      - alert: FencepostProducerGone
+        expr: fencepost_txn_findings{finding="producer-gone",kind="certain"} > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: A producer has gone and left its transaction open
+          description: It holds back read_committed consumers until its timeout.
+          runbook_url: https://github.com/fencepost/fencepost/blob/main/docs/runbook.md#producer-gone
+
+      - alert: FencepostApplicationMistake
+        expr: fencepost_txn_findings{finding!="producer-gone",kind="certain"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "txn advise reports {{ $labels.finding }}"
+          description: It can lead to duplicates, losses or frozen consumers.
+          runbook_url: https://github.com/fencepost/fencepost/blob/main/docs/runbook.md#application-mistakes
+
+      - alert: FencepostApplicationSuspect
+        expr: fencepost_txn_findings{kind="guess"} > 0
+        for: 30m
+        labels: {severity: info}
+        annotations:
+          summary: "txn advise suspects {{ $labels.finding }}"
+          description: If the application is right, add the finding to fencepost.advice.silence.
+          runbook_url: https://github.com/fencepost/fencepost/blob/main/docs/runbook.md#application-mistakes
 
       # A busy broker always has pending markers, so only old ones count.
       - alert: FencepostMarkerBacklog

@@ -18,6 +18,7 @@
 //! cluster/           the metadata image and its appliers, the controller, the metadata log
 //! access/            the listeners, and what logins are checked against
 //! memory_budget/     the limit on a coordinator's memory
+//! notebook.rs        the notes about clients, for `txn advise`
 //! presence.rs        the connections of transactional producers
 //! probe.rs           how the edge times requests and markers
 //! ```
@@ -45,6 +46,7 @@ mod groups;
 mod hanging;
 mod life;
 mod memory_budget;
+mod notebook;
 mod observe;
 mod presence;
 mod probe;
@@ -68,6 +70,7 @@ pub use broker::Broker;
 pub use cluster::metadata_log::format::Format;
 pub use cluster::source::{QuorumReading, Trouble};
 pub use directories::startup::{Disks, LogDisk};
+pub use fencepost_advice as advice;
 pub use fencepost_config::{Durability, SecurityProtocol};
 pub use fencepost_dump as dump;
 pub use fencepost_engine::{

@@ -176,6 +176,18 @@ impl Presence {
         Seen::from_sightings(&self.sightings(id, producer))
     }
 
+    /// When each id was last looked up, over a connection that was still open after `since`.
+    pub(crate) fn lookups(&self, since: Nanos) -> Vec<(Arc<str>, Nanos)> {
+        let all: Vec<_> =
+            self.0.lock().by_id.iter().map(|((id, _), it)| (Arc::clone(id), Arc::clone(it))).collect();
+        let lookups = all.into_iter().filter_map(|(id, shared)| {
+            let uses = shared.0.lock();
+            let at = uses.ids.iter().find(|it| it.id == id)?.looked_up_at?;
+            uses.closed_at.is_none_or(|closed| closed.mono > since).then_some((id, at))
+        });
+        lookups.collect()
+    }
+
     /// The evidence for [`Self::of`]. If there is too much, the open connections and the last closed ones are kept.
     pub(crate) fn sightings(&self, id: &str, (producer_id, epoch): Producer) -> Vec<Sighting> {
         let id: Arc<str> = clip(id).into();

@@ -115,7 +115,7 @@ macro_rules! with_event_table {
                 "the {result} was decided after {duration_ms} ms (cause: {cause})"
             TxnCompleted "txn.completed" Info Transition
                 [result cause state partitions partition_count records started_at duration_ms marker_ms visibility]
-                "the {result} is complete; its markers took {marker_ms} ms[, so it became visible {visibility}]"
+                "the {result} is complete[; its markers took {marker_ms} ms][, so it became visible {visibility}]"
             TxnTimeoutAbort "txn.timeout_abort" Info Incident
                 [new_epoch partitions partition_count started_at last_write_at timeout_ms overdue_ms]
                 "the coordinator aborted a transaction that was open for longer than its timeout of {timeout_ms} ms"

@@ -10,7 +10,6 @@ use fencepost_types::ErrorCode;
 use crate::error::{InspectError, Omissions, Result};
 use crate::inspector::Inspector;
 use crate::limits::EVENTS_MAX;
-use crate::text::now_ms;
 use crate::view::{Client, Event, Events};
 
 impl Inspector {
@@ -68,7 +67,8 @@ impl Inspector {
         }
         events.sort_by_key(|it| it.at_ms);
         events.drain(..events.len().saturating_sub(limit));
-        Ok(Events { at_ms: now_ms(), events, omissions: omissions.0 })
+        self.read_clock().await;
+        Ok(Events { at_ms: self.now_ms(), events, omissions: omissions.0 })
     }
 }
 

@@ -1,6 +1,7 @@
 //! The handle through which views are read.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicI64;
 
 use fencepost_client::Cluster;
 
@@ -14,12 +15,14 @@ use crate::text::shell_quote;
 pub struct Inspector {
     pub(crate) cluster: Cluster,
     arguments: Arc<[String]>,
+    /// How far the brokers' clock is ahead of this machine's.
+    pub(crate) clock_skew_ms: Arc<AtomicI64>,
 }
 
 impl Inspector {
     /// An inspector of `cluster`.
     pub fn new(cluster: Cluster) -> Self {
-        Self { cluster, arguments: Arc::default() }
+        Self { cluster, arguments: Arc::default(), clock_skew_ms: Arc::default() }
     }
 
     /// Sets the options with which a suggested command reaches the same cluster. They must hold no secret.

@@ -19,11 +19,13 @@
 #![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm))]
 
 mod abort;
+mod advice;
 mod cluster;
 mod commit;
 mod contents;
 mod error;
 mod events;
+mod facts;
 mod groups;
 mod inspector;
 pub mod limits;
@@ -47,4 +49,5 @@ mod visibility;
 
 pub use commit::{CommitMarkerPlan, CommitPlan};
 pub use error::InspectError;
+pub use fencepost_advice::Silence;
 pub use inspector::Inspector;

@@ -16,7 +16,6 @@ use futures_util::future::join_all;
 use crate::error::{Omissions, Result};
 use crate::inspector::{Inspector, known};
 use crate::partitions::{Each, keys, successes};
-use crate::text::now_ms;
 use crate::view::{Client, ConfigResource, Producer, Producers, RememberedBatch, Scope};
 
 /// The partitions in one request to a given broker.
@@ -61,7 +60,8 @@ impl Inspector {
             let computed = it.last_write_at_ms.zip(expiration_ms).map(|(at, idle)| at.saturating_add(idle));
             it.expires_at_ms = it.expires_at_ms.or(computed).filter(|_| it.start_offset.is_none());
         }
-        Ok(Producers { at_ms: now_ms(), producers, omissions: omissions.0 })
+        self.read_clock().await;
+        Ok(Producers { at_ms: self.now_ms(), producers, omissions: omissions.0 })
     }
 
     /// A cheap first pass over many partitions, without details, routing or a result for each. Drops those that certainly

@@ -22,6 +22,12 @@ impl Inspector {
             commands: commands.into_iter().flatten().collect(),
         };
         match it.verdict {
+            Verdict::Ongoing if it.is_producer_gone() => step(
+                "producer-gone",
+                "Producer gone",
+                "Its connections are closed. Restart the application with the same id, or fence it to abort now, unless it is Flink.",
+                vec![on_id("describe"), on_id("fence")],
+            ),
             Verdict::Ongoing => step(
                 "live-transaction",
                 "Live transaction",
@@ -49,6 +55,12 @@ impl Inspector {
                 "Possible commit",
                 "The outcome is unknown. The records may belong to a commit, and an abort would lose them. Examine them first.",
                 vec![records, on_id("history")],
+            ),
+            Verdict::Hanging if it.awaits_review() => step(
+                "hanging-transaction",
+                "Hanging transaction",
+                "The broker has not judged it yet, so its outcome is unknown. Look again in a few seconds.",
+                vec![records, on_partition("who-holds", &[])],
             ),
             // A coordinator shows only its latest state, and Apache Kafka 4.4.0 can drop the marker of a commit.
             Verdict::Hanging if it.hanging_remedy.is_none() => step(

@@ -11,7 +11,6 @@ use crate::groups::{OFFSETS_TOPIC, staged_groups};
 use crate::inspector::Inspector;
 use crate::partitions::{Bound, Ends, Leaders, keys, successes, unsorted_leaders};
 use crate::producers::Keep;
-use crate::text::now_ms;
 use crate::verdict::unjudged;
 use crate::view::{Hanging, HeldPartition, OpenTransaction, Scope, Stuck, Verdict};
 use crate::visibility::Listing;
@@ -40,7 +39,13 @@ impl Inspector {
         }
         open.retain(|it| matches!(it.verdict, Verdict::Hanging | Verdict::Unknown));
         let (transactions, unverified) = open.into_iter().partition(|it| it.verdict == Verdict::Hanging);
-        Ok(Hanging { at_ms: now_ms(), partitions_examined, transactions, unverified, omissions: omissions.0 })
+        Ok(Hanging {
+            at_ms: self.now_ms(),
+            partitions_examined,
+            transactions,
+            unverified,
+            omissions: omissions.0,
+        })
     }
 
     /// The `limit` partitions that have been held back longest, each with its holder and the groups behind it. Needs
@@ -68,6 +73,12 @@ impl Inspector {
         if let Err(error) = self.add_waiting_groups(&mut partitions, &staged, &mut omissions).await {
             omissions.failed("waiting groups".into(), &error);
         }
+        if partitions.iter().any(|it| !it.waiting_groups.is_empty()) {
+            let unhindered = self.uncommitted_readers().await;
+            for HeldPartition { topic, waiting_groups, .. } in &mut partitions {
+                waiting_groups.retain(|it| !unhindered.contains(&(it.group_id.to_string(), topic.clone())));
+            }
+        }
         if !scope.topics.is_empty() && !scope.topics.iter().any(|topic| topic == OFFSETS_TOPIC) {
             match self.held_by_staged_offsets(&keys(&leaders), &mut omissions).await {
                 Ok(staged) => {
@@ -79,7 +90,7 @@ impl Inspector {
             }
         }
         Ok(Stuck {
-            at_ms: now_ms(),
+            at_ms: self.now_ms(),
             partitions_examined,
             partitions_held,
             partitions,

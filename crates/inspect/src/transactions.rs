@@ -14,7 +14,6 @@ use fencepost_types::ErrorCode;
 use crate::error::{InspectError, Omissions, Result};
 use crate::inspector::{Inspector, known};
 use crate::partitions::only;
-use crate::text::now_ms;
 use crate::view::{Client, MarkerState, Transaction, TransactionFilter, TransactionPartition, Transactions};
 
 /// The states in which an id has an open transaction.
@@ -57,7 +56,7 @@ impl Inspector {
         transactions.sort_by_key(|it| it.started_at_ms.unwrap_or(i64::MAX));
         let total = transactions.len() + left_out;
         transactions.truncate(limit);
-        Ok(Transactions { at_ms: now_ms(), total, transactions, omissions: omissions.0 })
+        Ok(Transactions { at_ms: self.now_ms(), total, transactions, omissions: omissions.0 })
     }
 
     /// One id. Needs DESCRIBE on it.
@@ -105,7 +104,10 @@ impl Inspector {
         let found: Vec<String> =
             results.iter().filter(|(_, it)| it.is_ok()).map(|(id, _)| id.clone()).collect();
         let mut coordinators = self.cluster.coordinators(Coordinator::Transaction, &found).await;
-        let now_ms = now_ms();
+        if !found.is_empty() {
+            self.read_clock().await;
+        }
+        let now_ms = self.now_ms();
         let mut described = BTreeMap::new();
         for (id, result) in results {
             let coordinator = coordinators.remove(&id).and_then(Result::ok).unwrap_or(-1);

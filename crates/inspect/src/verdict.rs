@@ -8,6 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use fencepost_advice::Section;
 use fencepost_client::Coordinator;
 use fencepost_types::TopicPartition;
 
@@ -22,6 +23,11 @@ use crate::visibility::Listing;
 /// Kafka's default `transaction.max.timeout.ms`. A follower that lacks a marker for longer is not merely behind.
 const FOLLOWER_LAG_MS_MAX: i64 = 900_000;
 
+/// The part of an opinion which says that the producer is gone.
+const GONE: &str = "; its connections closed";
+/// Fencepost judges an open transaction within this time.
+const REVIEW_MS_MAX: i64 = 3_000;
+
 /// What the coordinators said about each producer id: its id and state, or `None` if it certainly belongs to no id.
 /// There is no entry if that could not be established.
 type Opinions = BTreeMap<i64, Option<(SharedId, Transaction)>>;
@@ -30,7 +36,11 @@ impl Inspector {
     /// Gives each transaction its verdict, and drops those that turn out to have ended.
     pub(crate) async fn judge(&self, open: &mut Vec<OpenTransaction>, omissions: &mut Omissions) {
         let opinions = self.opinions(open, omissions).await;
-        let now_ms = now_ms();
+        // Describing an id has read the clock already.
+        if !open.is_empty() && opinions.values().all(Option::is_none) {
+            self.read_clock().await;
+        }
+        let now_ms = self.now_ms();
         for it in open.iter_mut() {
             match opinions.get(&it.producer_id) {
                 Some(Some((id, transaction))) => it.compare(id, transaction),
@@ -49,6 +59,21 @@ impl Inspector {
             it.age_ms = it.open_since_ms.map(|since| (now_ms - since).max(0));
         }
         self.confirm(open, omissions).await;
+        self.note_gone(open).await;
+    }
+
+    async fn note_gone(&self, open: &mut [OpenTransaction]) {
+        if open.iter().all(|it| it.verdict != Verdict::Ongoing) {
+            return;
+        }
+        let facts = self.optional_facts(Section::Links).await;
+        let gone = facts.gone();
+        // The producer may be connected to a broker that has not told.
+        for it in open.iter_mut().filter(|it| it.verdict == Verdict::Ongoing && !facts.is_partial) {
+            if let Some(at_ms) = it.transactional_id.as_deref().and_then(|id| gone.get(id)) {
+                it.opinion += &format!("{GONE} {} ago", duration((self.now_ms() - at_ms).max(0)));
+            }
+        }
     }
 
     /// Like [`judge`](Self::judge), for transactions that were read from the replicas on one broker. The leader has
@@ -179,7 +204,8 @@ impl OpenTransaction {
         };
         self.rule(verdict, format!("{state}, {outlook}"));
         self.is_listed = true;
-        self.open_since_ms = self.open_since_ms.or(transaction.started_at_ms);
+        // A leader that has not seen the first record goes by its timestamp, which may be an old event time.
+        self.open_since_ms = self.open_since_ms.max(transaction.started_at_ms);
         self.timeout_left_ms = transaction.timeout_left_ms;
     }
 
@@ -194,6 +220,18 @@ impl OpenTransaction {
     /// Every transaction is idle for 0 ms, even if its producer's clock is ahead.
     pub(crate) fn is_idle_for(&self, ms: i64) -> bool {
         ms <= 0 || self.last_write_at_ms.is_none_or(|at| now_ms() - at > ms)
+    }
+
+    /// Whether the transaction is Ongoing, and its producer has closed all its connections. Fencepost only.
+    pub fn is_producer_gone(&self) -> bool {
+        self.opinion.contains(GONE)
+    }
+
+    /// Whether it is so young that Fencepost, which alone reports a last client, may not have judged it.
+    pub(crate) fn awaits_review(&self) -> bool {
+        self.hanging_remedy.is_none()
+            && self.last_client.is_some()
+            && self.age_ms.is_some_and(|age| age < REVIEW_MS_MAX)
     }
 
     /// Whether fencing its producer would end it, or is the step before an abort.

@@ -68,6 +68,11 @@ impl Index {
         self.open.first().map(|(start, _)| *start)
     }
 
+    /// Transactions that are not complete, the oldest first.
+    pub(crate) fn unfinished(&self) -> impl Iterator<Item = &TransactionalId> {
+        self.open.iter().map(|(_, id)| id)
+    }
+
     /// When the next unused id expires, given `expiration_ms`.
     pub(crate) fn next_expiry(&self, expiration_ms: i64) -> Option<Millis> {
         self.unused.first().map(|(last_update, _)| last_update.plus(expiration_ms))

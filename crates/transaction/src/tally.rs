@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use fencepost_types::{Millis, TopicPartition};
 
 use crate::shard::TransactionShard;
-use crate::state::TransactionState;
+use crate::state::{TransactionState, TransactionalId, TxnMetadata};
 
 /// A shard in numbers.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,6 +21,11 @@ pub struct Tally {
 }
 
 impl TransactionShard {
+    /// The transactions that are not complete, the oldest first. No idle id is visited.
+    pub fn unfinished(&self) -> impl Iterator<Item = (&TransactionalId, &TxnMetadata)> {
+        self.index.unfinished().filter_map(|id| Some((id, self.get(id)?)))
+    }
+
     /// Counts from the indexes. Only completing transactions are visited.
     pub fn tally(&self) -> Tally {
         let completing = || self.index.completing().filter_map(|id| self.entries.get_key_value(id));
@@ -41,7 +46,6 @@ mod tests {
     use fencepost_types::Offset;
 
     use super::*;
-    use crate::TxnMetadata;
     use crate::testing::*;
 
     /// A transaction counts toward the oldest start until it is complete.

@@ -105,6 +105,10 @@ def test_the_counts_are_exact(lab, scenario, passed):
     stage.progress()
     first_s = time.monotonic() - stage.began
     SCENARIOS[scenario](stage, lab.rounds(10))
+    # A killed instance's open transaction is rightly reported. Anything else is a false warning.
+    silenced = [] if SCENARIOS[scenario] is plain else ['--silence', 'producer-gone']
+    if lab.options.against != 'kafka':
+        lab.run([lab.executable, 'txn', 'advise', *silenced, '-b', stage.broker.bootstrap])
     said = stage.close()
     times = stage.recoveries_s or [0]
     warnings = sum(' WARN' in line or 'ERROR' in line for line in stage.broker.output().splitlines())

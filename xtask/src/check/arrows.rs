@@ -12,6 +12,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("fencepost-config", &["types"]),
     ("fencepost-security", &["types", "re2"]),
     ("fencepost-protocol", &["types"]),
+    ("fencepost-advice", &["types", "events", "protocol"]),
     ("fencepost-records", &["types"]),
     ("fencepost-coordinator", &["types"]),
     ("fencepost-partition", &["types", "records", "coordinator"]),
@@ -44,6 +45,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "engine",
             "peers",
             "events",
+            "advice",
         ],
     ),
     (
@@ -54,10 +56,10 @@ const ALLOWED: &[(&str, &[&str])] = &[
         ],
     ),
     ("fencepost-client", &["types", "protocol", "records", "security", "keystore", "layout"]),
-    ("fencepost-inspect", &["types", "records", "client", "events"]),
+    ("fencepost-inspect", &["types", "records", "client", "events", "advice"]),
     ("fencepost-console", &["client", "inspect", "server", "testkit"]),
     ("fencepost-top", &["client", "inspect", "testkit"]),
-    ("fencepost-cli", &["events", "config", "input", "client", "inspect", "top", "re2"]),
+    ("fencepost-cli", &["advice", "events", "config", "input", "client", "inspect", "top", "re2"]),
     (
         "fencepost-testkit",
         &[

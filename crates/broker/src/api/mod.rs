@@ -4,6 +4,7 @@
 
 mod cluster;
 pub(crate) mod dispatch;
+pub(crate) mod facts;
 pub(crate) mod fetch;
 mod forward;
 mod groups;
@@ -27,6 +28,7 @@ use crate::directories::Directories;
 use crate::groups::GroupCoordinator;
 use crate::groups::creations::Creations;
 use crate::hanging::Detector;
+use crate::notebook::Notebook;
 use crate::presence::Presence;
 use crate::quotas::Quotas;
 use crate::remedies::departures::Departures;
@@ -76,6 +78,7 @@ pub(crate) struct Node {
     pub(crate) markers: Arc<LocalMarkers>,
     pub(crate) hanging: Arc<Detector>,
     pub(crate) fetch_sessions: Arc<FetchSessions>,
+    pub(crate) notebook: Arc<Notebook>,
     pub(crate) fetch_waits: fetch::WaitBudget,
     pub(crate) versions: ServedVersions,
     pub(crate) directories: Arc<Directories>,

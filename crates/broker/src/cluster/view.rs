@@ -20,6 +20,7 @@ use super::session::Session;
 use super::throttles::Throttles;
 use crate::access::listeners::{Listener, Listeners};
 use crate::access::logins::Logins;
+use crate::notebook;
 use crate::settings::BrokerSettings;
 
 /// This broker's view of the cluster. Only the publisher changes it.
@@ -180,6 +181,9 @@ impl ClusterView {
     /// Checks that the listeners and directories can work with `proposed`. `requested` are the keys that a request names.
     pub(crate) fn validate(&self, proposed: ConfigView<'_>, requested: &[&str]) -> Result<(), String> {
         self.logins.validate(proposed)?;
+        if requested.contains(&notebook::SILENCE_KEY) {
+            notebook::check_silences(proposed)?;
+        }
         if requested.contains(&"cordoned.log.dirs") {
             let config = BrokerConfig::resolve(proposed);
             fencepost_config::check_cordoned(&config.cordoned_log_dirs, config.log_directories())?;

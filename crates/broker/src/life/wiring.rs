@@ -29,6 +29,7 @@ use crate::cluster::view::ClusterView;
 use crate::directories::Directories;
 use crate::groups::GroupHost;
 use crate::hanging::Detector;
+use crate::notebook::{Notebook, check_silences};
 use crate::presence::Presence;
 use crate::quotas::Quotas;
 use crate::remedies::departures::Departures;
@@ -123,6 +124,9 @@ fn node(
     cleaner: Arc<Cleaner>,
 ) -> Arc<Node> {
     let Parts { cluster, replicas, publisher, network, versions, authorizer, decorate, .. } = parts;
+    if let Err(problem) = check_silences(cluster.config_view(&cluster.statics(), &cluster.image())) {
+        tracing::warn!("ignoring an entry of {problem}");
+    }
     let controller = match site {
         ControllerSite::Embedded(own) => ControllerClient::Embedded(own.clone()),
         ControllerSite::Remote(_) => ControllerClient::Remote(Forwarder::new(link.clone())),
@@ -168,6 +172,7 @@ fn node(
         first_batches: FirstBatches::new(replicas.clone()),
         mender,
         streams_topics: Default::default(),
+        notebook: Notebook::following(&cx.kernel.events),
         fetch_waits: Default::default(),
         fetch_sessions: Arc::new(FetchSessions::new(&cluster.config())),
         bad_requests: LogLimit::default(),

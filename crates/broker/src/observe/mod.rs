@@ -1,5 +1,6 @@
 //! Inspecting a running broker: metrics, lag, a report for operators, and checks for tests.
 
+mod advice;
 pub(crate) mod census;
 pub(crate) mod cluster_lag;
 pub(crate) mod lag;

@@ -7,7 +7,7 @@ use fencepost_broker::{ClusterLag, LagGroups, LagLimits};
 use fencepost_config::OFFSETS_TOPIC;
 use fencepost_kit::requests::commit_offset;
 use fencepost_kit::{Cluster, Line};
-use fencepost_peers::{Outgoing, Route};
+use fencepost_peers::{Answer, Outgoing, PeerError, Route};
 use fencepost_protocol::RequestHeader;
 use fencepost_protocol::messages::{CreateAclsRequest, create_acls_request};
 use fencepost_types::wire::Writer;
@@ -26,6 +26,11 @@ fn behind(settings: &[(&str, &str)]) -> Rc<Cluster> {
 }
 
 fn lag(cluster: &Cluster, id: i32, groups: LagGroups) -> ClusterLag {
+    cluster.node(id).broker().cluster_lag(groups, LagLimits::default(), &|calls| call_all(cluster, calls))
+}
+
+/// What the edge does for a broker that asks its peers.
+pub(crate) fn call_all(cluster: &Cluster, calls: Vec<(Route, Outgoing)>) -> Vec<Result<Answer, PeerError>> {
     let call = |(route, request): (Route, Outgoing)| {
         let ((api_version, body), mut header) =
             (request.encode(request.versions.clone()).unwrap(), Writer::new());
@@ -51,8 +56,7 @@ fn lag(cluster: &Cluster, id: i32, groups: LagGroups) -> ClusterLag {
         });
         answer.unwrap()
     };
-    let calls = |calls: Vec<_>| calls.into_iter().map(call).collect();
-    cluster.node(id).broker().cluster_lag(groups, LagLimits::default(), &calls)
+    calls.into_iter().map(call).collect()
 }
 
 /// Each row's lag to both ends, and its pending transactions.

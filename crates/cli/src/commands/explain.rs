@@ -1,16 +1,25 @@
-//! `fencepost explain`: the reference page of an error code or an event.
+//! `fencepost explain`: the reference page of an error code, an event or a finding.
 
 use clap::Args;
 use clap_complete::ArgValueCandidates;
+use fencepost_advice::Mistake;
 use fencepost_client::types::ErrorCode;
 use fencepost_events::Kind;
-use fencepost_events::reference::{Page, pages};
+use fencepost_events::reference::{self, Page};
 
+use super::guides::ADVICE;
 use crate::prelude::*;
 use crate::{page, terminal};
 
-/// Java's exceptions whose names are not those of their codes, as [`simplified`] returns them.
-const EXCEPTIONS: [(&str, ErrorCode); 8] = [
+/// Java's exceptions and librdkafka's errors whose names are not those of their codes, as [`simplified`] returns them.
+const EXCEPTIONS: [(&str, ErrorCode); 15] = [
+    ("fenced", ErrorCode::ProducerFenced),
+    ("commit", ErrorCode::IllegalGeneration),
+    ("assignmentlost", ErrorCode::UnknownMemberId),
+    ("maxpollexceeded", ErrorCode::UnknownMemberId),
+    ("unknowntopic", ErrorCode::UnknownTopicOrPartition),
+    ("unknownpartition", ErrorCode::UnknownTopicOrPartition),
+    ("msgsizetoolarge", ErrorCode::MessageTooLarge),
     ("outofordersequence", ErrorCode::OutOfOrderSequenceNumber),
     ("invalidpidmapping", ErrorCode::InvalidProducerIdMapping),
     ("invalidtxntimeout", ErrorCode::InvalidTransactionTimeout),
@@ -26,7 +35,7 @@ fencepost_inspect::view! {
     pub struct Explanation {
         /// Its name.
         pub name: String,
-        /// `error` or `event`.
+        /// `error`, `event` or `finding`.
         pub kind: String,
         /// The number of an error code.
         pub code: Option<i16>,
@@ -51,14 +60,14 @@ fencepost_inspect::view! {
 
 #[derive(Args)]
 pub(super) struct Explain {
-    /// The name, number or Java exception of an error code, or the name of an event. Without it, all are listed.
+    /// The name, number or Java exception of an error code, or the name of an event or a finding. Without it, all are listed.
     #[arg(value_name = "CODE|EVENT", allow_negative_numbers = true)]
     #[arg(add = ArgValueCandidates::new(|| complete::candidates(pages().map(|page| page.name.to_owned()).collect())))]
     name: Option<String>,
 }
 
 impl Program for Explain {
-    const SPEC: Spec = Spec::new("explain", "Explain an error code or an event")
+    const SPEC: Spec = Spec::new("explain", "Explain an error code, an event or a finding of txn advise")
         .examples(&[
             ("Show the causes of an error, and its fix", "explain PRODUCER_FENCED"),
             ("Look up a number", "explain 47"),
@@ -80,12 +89,20 @@ impl Program for Explain {
     }
 }
 
+fn pages() -> impl Iterator<Item = Page> {
+    let sections = ADVICE.split("\n## ").filter_map(|section| section.split_once('\n'));
+    let findings = sections.filter(|(name, _)| Mistake::ALL.iter().any(|it| it.name() == *name));
+    reference::pages().chain(findings.map(|(name, text)| Page { name, text: text.trim() }))
+}
+
 fn find(name: &str) -> Option<Page> {
     use fencepost_events::reference::page;
     if let Ok(number) = name.parse() {
         return page(ErrorCode::from_code(number)?.name());
     }
-    let simple = simplified(name.strip_prefix("org.apache.kafka.common.errors.").unwrap_or(name));
+    let is_qualified = name.starts_with("org.apache.kafka.") || name.starts_with("KafkaError.");
+    let bare = name.rsplit('.').next().filter(|_| is_qualified).unwrap_or(name);
+    let simple = simplified(bare.trim_start_matches("RD_KAFKA_RESP_ERR_"));
     let exception = EXCEPTIONS.iter().find(|(exception, _)| *exception == simple);
     page(exception.map_or(name, |(_, code)| code.name()))
         .or_else(|| pages().find(|it| simplified(it.name) == simple))
@@ -109,7 +126,14 @@ fn explanation(page: Page) -> Explanation {
     let paragraph = |label| page.part(label).map(|text| text.replace('\n', " "));
     Explanation {
         name: page.name.to_owned(),
-        kind: if code.is_some() { "error" } else { "event" }.to_owned(),
+        kind: if code.is_some() {
+            "error"
+        } else if kind.is_some() {
+            "event"
+        } else {
+            "finding"
+        }
+        .to_owned(),
         code: code.map(|code| code.code()),
         retriable: code.map(|code| code.is_retriable()),
         level: kind.map(|kind| kind.level().name().to_owned()),

@@ -90,7 +90,15 @@ impl Command for Describe {
             session.hint(format!(
                 "a consumer cannot start until the transaction that staged an offset ends; see `{command}`"
             ));
-        } else if offsets().any(is_past_stable) {
+        } else if offsets().any(is_past_stable)
+            || session
+                .inspector()
+                .await?
+                .uncommitted_readers()
+                .await
+                .iter()
+                .any(|(group, _)| *group == self.group)
+        {
             session.hint("the group does not wait for open transactions, so it can read aborted records; set isolation.level=read_committed");
         } else if let Some(held) = offsets().find(|it| it.last_stable_offset < it.high_watermark) {
             let command = session.inspector().await?.command(&["txn", "who-holds", &held.topic]);

@@ -7,6 +7,7 @@ macro_rules! page {
 }
 
 // Statics, so that the executable has each page once.
+pub(super) static ADVICE: &str = page!("advice");
 static CLI: &str = page!("cli");
 static CONSOLE: &str = page!("console");
 static GUARANTEES: &str = page!("guarantees");
@@ -26,6 +27,7 @@ static PAGES: &[(&str, &str)] = &[
     ("console", CONSOLE),
     ("runbook", RUNBOOK),
     ("remedies", page!("remedies")),
+    ("advice", ADVICE),
     ("operations", OPERATIONS),
     ("monitoring", MONITORING),
     ("security", SECURITY),

@@ -7,6 +7,8 @@ use fencepost_client::protocol::messages::{ListGroupsRequest, ListTransactionsRe
 use fencepost_client::types::ErrorCode;
 use fencepost_client::{ClientError, Cluster, ErrorKind, Target, requests};
 use fencepost_config::{OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
+use fencepost_inspect::Inspector;
+use fencepost_inspect::view::ConfigResource;
 use futures_util::future::join_all;
 use serde::Deserialize;
 
@@ -116,7 +118,7 @@ async fn over_http(session: &Session, url: &str, is_own: bool) -> Result<Readine
         })
 }
 
-/// A cluster is ready if every broker responds, and every partition of the coordinators has a leader and is loaded.
+/// A cluster is ready if every broker responds, and every partition of the coordinators is loaded and can be written.
 pub(super) async fn over_kafka(cluster: &Cluster) -> Result<Readiness, Failure> {
     let metadata = cluster.metadata(None).await?;
     let brokers = join_all(metadata.brokers.iter().map(|broker| loaded(cluster, broker.node_id))).await;
@@ -133,10 +135,24 @@ pub(super) async fn over_kafka(cluster: &Cluster) -> Result<Readiness, Failure> 
     for topic in &metadata.topics {
         readiness.offline_partitions += topic.partitions.iter().filter(|it| it.leader_id < 0).count();
         if let Some(name @ (OFFSETS_TOPIC | TRANSACTION_STATE_TOPIC)) = topic.name.as_deref() {
-            readiness.require(name, &mut topic.partitions.iter().map(|it| it.leader_id >= 0));
+            let lacks_replicas =
+                topic.partitions.iter().any(|it| it.isr_nodes.len() < it.replica_nodes.len());
+            let min_isr = if lacks_replicas { min_isr(cluster, name).await.unwrap_or(1) } else { 1 };
+            let mut writable = topic
+                .partitions
+                .iter()
+                .map(|it| it.leader_id >= 0 && it.isr_nodes.len() >= min_isr.min(it.replica_nodes.len()));
+            readiness.require(name, &mut writable);
         }
     }
     Ok(readiness)
+}
+
+/// `None` without the right to read it.
+async fn min_isr(cluster: &Cluster, topic: &str) -> Option<usize> {
+    let view =
+        Inspector::new(cluster.clone()).configs(&ConfigResource::Topic(topic.to_owned())).await.ok()?;
+    view.configs.into_iter().find(|it| it.name == "min.insync.replicas")?.value?.parse().ok()
 }
 
 /// Whether a broker's group coordinator and transaction coordinator are loaded. Nothing is `Dead`, so the lists are empty.

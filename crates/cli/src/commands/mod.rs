@@ -41,10 +41,12 @@ use crate::entry::{Entry, entry, program};
 
 /// In the order of `--help`.
 pub(crate) const ALL: &[Entry] = &[
+    entry::<txn::Advise>(),
     entry::<txn::WhoHolds>(),
     entry::<txn::Hanging>(),
     entry::<txn::Lag>(),
     entry::<txn::List>(),
+    entry::<txn::Clients>(),
     entry::<txn::Describe>(),
     entry::<txn::History>(),
     entry::<txn::FencingLog>(),

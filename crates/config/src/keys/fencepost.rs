@@ -10,6 +10,8 @@ use super::{ConsoleAccess, Durability, HangingMode, Key, key};
 pub(super) const KEYS: &[Key] = &[
     key("fencepost.admin.listener", String, None, Any, ReadOnly,
         "HOST:PORT or https://HOST:PORT for the console and the probes; on a broker without security also for /metrics and /lag.").used(),
+    key("fencepost.advice.silence", List, Some(""), Any, ClusterWide,
+        "Findings that `txn advise`, the console and the metrics leave out: FINDING, or FINDING:NAME for an id, group, topic or client id. A name can end with *.").used(),
     key("fencepost.api.versions.max", List, Some(""), Any, ReadOnly,
         "NAME:VERSION for each API that clients are shown, and served, up to a lower version than the broker knows; NAME:none takes the API away.").used(),
     key("fencepost.bootstrap.scram", Password, None, Any, ReadOnly,

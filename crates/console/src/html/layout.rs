@@ -10,8 +10,9 @@ use crate::url::Url;
 use crate::visit::{Reply, Source, Visit};
 
 /// The pages in the navigation, with their titles.
-const SECTIONS: [(&str, &str); 8] = [
+const SECTIONS: [(&str, &str); 9] = [
     ("stuck", "Stuck now"),
+    ("advice", "Advice"),
     ("transactions", "Transactional ids"),
     ("fencing", "Fencing log"),
     ("groups", "Groups"),

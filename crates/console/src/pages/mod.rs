@@ -1,5 +1,6 @@
 //! The table of pages. Each reads a view, and returns it as JSON or renders it.
 
+mod advice;
 mod changes;
 mod cluster;
 mod groups;
@@ -52,6 +53,7 @@ const ROUTES: &[Route] = routes! {
     "transactions" in "transactions": View => transactions::all;
     "transaction" in "transactions": View => transactions::one;
     "history" in "transactions": View => transactions::history;
+    "advice" in "advice": View => advice::all;
     "fencing" in "fencing": View => transactions::fencing_log;
     "groups" in "groups": View => groups::all;
     "group" in "groups": View => groups::one;

@@ -56,6 +56,18 @@ fn the_brokers_own_finding_reaches_the_console() {
 }
 
 #[test]
+fn advice_names_the_mistake_and_its_remedy() {
+    let site = Site::of(builder());
+    let mut slow = site.producer("slow");
+    write(&mut slow, &orders(0), "v");
+    site.page("advice").has(&["No mistake was seen"]);
+    site.0.advance(Duration::from_secs(601)).unwrap();
+    slow.end(Commit).unwrap_err();
+    site.page("advice").has(&["timeout-too-short", "slow-client", "Set transaction.timeout.ms="]);
+    site.page("v1/advice").has(&["txn advise", "timeout-too-short"]);
+}
+
+#[test]
 fn a_partition_shows_what_became_of_each_record() {
     let site = Site::of(builder());
     let mut producer = site.producer("p");

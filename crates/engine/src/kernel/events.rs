@@ -21,6 +21,7 @@ pub struct Events {
     kinds: [(AtomicU64, Lines); Kind::ALL.len()],
     kept: AtomicU64,
     first_at: OnceLock<Millis>,
+    follower: OnceLock<Box<dyn Fn(Now, &Event) + Send + Sync>>,
 }
 
 /// How often one kind of event has happened since startup.
@@ -41,11 +42,18 @@ impl Events {
             kinds: std::array::from_fn(|_| Default::default()),
             kept: AtomicU64::new(0),
             first_at: OnceLock::new(),
+            follower: OnceLock::new(),
         }
+    }
+
+    /// Shows every later event to `follower`, which may be called under any lock. Only the first follower counts.
+    pub fn follow(&self, follower: impl Fn(Now, &Event) + Send + Sync + 'static) {
+        self.follower.get_or_init(|| Box::new(follower));
     }
 
     pub(super) fn add(&self, now: Now, mut event: Event) {
         self.first_at.get_or_init(|| now.wall);
+        self.follower.get().inspect(|follower| follower(now, &event));
         let (emitted, limit) = &self.kinds[event.kind as usize];
         emitted.fetch_add(1, Ordering::Relaxed);
         let subject_hash = hash(&event.subject());

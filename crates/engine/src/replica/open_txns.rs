@@ -16,6 +16,9 @@ use crate::kernel::deadlines::{DeadlineKey, Lane};
 const TXN_REVIEW_MS: i64 = 250;
 /// The most reviews of one replica in one turn of the timer thread.
 const REVIEWS_AT_ONCE_MAX: usize = 256;
+/// How often a replica without known transactions looks for some, and among how many producers.
+const TXN_SEARCH_INTERVAL_MS: i64 = 10_000;
+const TXN_SEARCH_PRODUCERS_MAX: usize = 10_000;
 
 /// Follows the open transactions of all leaders. It is called without a lock, except for [`Self::pinned_long_ms`].
 pub trait TxnWatcher: Send + Sync {
@@ -59,6 +62,8 @@ pub(super) struct OpenTxns {
     by_producer: BTreeMap<ProducerId, Tracked>,
     reviews: BTreeSet<(Nanos, ProducerId)>,
     deadline: Option<(Nanos, DeadlineKey)>,
+    has_seen_any: bool,
+    next_search: Option<Nanos>,
 }
 
 struct Tracked {
@@ -77,6 +82,7 @@ impl OpenTxns {
     }
 
     fn insert(&mut self, txn: OpenTxn, review_at: Nanos, is_unread: bool) {
+        self.has_seen_any = true;
         self.reviews.insert((review_at, txn.producer_id));
         let tracked = Tracked { txn, review_at, is_unread, is_flagged: false, is_pinned_long: false };
         self.by_producer.insert(txn.producer_id, tracked);
@@ -87,6 +93,18 @@ impl ReplicaState {
     /// The open transaction of a producer, if this replica leads.
     pub fn open_txn(&self, producer_id: ProducerId) -> Option<OpenTxn> {
         self.open_txns.by_producer.get(&producer_id).map(|open| open.txn)
+    }
+
+    /// Whether a producer that the partition remembers has used transactions. A follower can take seconds to notice.
+    pub fn has_transactions(&mut self, now: Nanos) -> bool {
+        let OpenTxns { has_seen_any, next_search, .. } = &mut self.open_txns;
+        if !*has_seen_any && *next_search <= Some(now) {
+            *next_search = Some(now.plus_ms(TXN_SEARCH_INTERVAL_MS));
+            let mut producers = self.log.producer_states().producers().take(TXN_SEARCH_PRODUCERS_MAX);
+            *has_seen_any =
+                producers.any(|(_, it)| it.coordinator_epoch.0 >= 0 || it.current_txn_first_offset.is_some());
+        }
+        *has_seen_any
     }
 
     /// The open transaction that holds the last stable offset.

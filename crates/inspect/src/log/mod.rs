@@ -5,6 +5,7 @@
 
 mod contents;
 mod scan;
+mod starts;
 
 use std::collections::BTreeSet;
 
@@ -98,7 +99,7 @@ impl Inspector {
         let producer_ids: BTreeSet<i64> = spans.iter().map(|it| it.producer_id).collect();
         let owners = self.owners(&producer_ids, &mut Omissions::default()).await;
         let mut events = Vec::new();
-        if spans.iter().any(|it| it.outcome == Outcome::Aborted) {
+        if !spans.is_empty() {
             let kinds = [Kind::TxnCompleted, Kind::AdminAbort, Kind::TxnHealed];
             events = self.events(None, &kinds, EVENTS_MAX).await.map(|it| it.events).unwrap_or_default();
         }
@@ -106,7 +107,14 @@ impl Inspector {
             span.transactional_id = span.transactional_id.take().or_else(|| owners.id(span.producer_id));
             span.cause = abort_cause(partition, span, &events);
         }
-        Ok(Timeline { at_ms: now_ms(), extent, spans })
+        let ids = self.describe(&Vec::from_iter(owners.ids.into_values())).await;
+        starts::correct(
+            &mut spans,
+            &events,
+            partition,
+            &Vec::from_iter(ids.into_values().flatten().flatten()),
+        );
+        Ok(Timeline { at_ms: self.now_ms(), extent, spans })
     }
 
     async fn extent(&self, partition: &Partition, from: Option<i64>, count: usize) -> Result<Extent> {

@@ -189,7 +189,7 @@ impl<'a> Scan<'a> {
         let first_at_ms =
             header.delete_horizon().map_or(header.record_timestamp(0), |_| header.max_timestamp).0;
         let span = match is_open.then(|| self.open.remove(&producer_id)).flatten() {
-            Some(open) if open.start_offset < offset => open_span(open),
+            Some(open) if open.start_offset < offset || open.open_since_ms.is_some() => open_span(open),
             Some(open) => Span { first_at_ms, ..open_span(open) },
             None => span(producer_id, header.producer_epoch.0, outcome, offset, first_at_ms),
         };

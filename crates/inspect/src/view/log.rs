@@ -117,7 +117,8 @@ crate::view! {
         pub cause: Option<String>,
         /// Its first offset that is known. An ended transaction may have begun before the window.
         pub first_offset: i64,
-        /// The timestamp at that offset.
+        /// When it began, by the broker's clock. If no broker remembers that, the timestamp at that offset, or -1 if the
+        /// transaction cannot have begun then.
         pub first_at_ms: i64,
         /// The offset of its marker, if that was read.
         pub marker_offset: Option<i64>,

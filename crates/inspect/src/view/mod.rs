@@ -32,6 +32,7 @@ macro_rules! words {
     };
 }
 
+mod advice;
 mod cluster;
 mod common;
 mod contents;
@@ -43,6 +44,7 @@ mod sizes;
 mod stuck;
 mod transactions;
 
+pub use advice::*;
 pub use cluster::*;
 pub use common::*;
 pub use contents::*;

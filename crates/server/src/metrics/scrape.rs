@@ -3,6 +3,7 @@
 use std::sync::{Arc, Weak};
 use std::time::Instant;
 
+use fencepost_broker::advice::Finding;
 use fencepost_broker::{
     Broker, Census, ClusterLag, LagGroups, LagLimits, Lock, QuotaKind, QuotaReport, TopicCensus,
 };
@@ -61,6 +62,13 @@ pub(crate) struct Metrics {
 }
 
 impl Metrics {
+    /// Blocks while other brokers are asked.
+    pub(super) fn advice(&self, broker: &Broker) -> Vec<Finding> {
+        let network = self.listeners.outgoing.as_ref();
+        let calls = |calls| network.map(|network| network.call_all(calls, LAG_CALL_MS)).unwrap_or_default();
+        broker.advice(self.clock.now(), &calls)
+    }
+
     /// `None` if the broker is gone. Blocks while other brokers are asked.
     pub(crate) fn lag(&self, groups: LagGroups<'_>, limits: LagLimits) -> Option<ClusterLag> {
         let network = self.listeners.outgoing.as_ref();

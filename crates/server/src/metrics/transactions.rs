@@ -2,6 +2,7 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use fencepost_broker::advice::{Level, Mistake};
 use fencepost_broker::{Flow, ShardCounts};
 use fencepost_config::{OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
 
@@ -45,6 +46,10 @@ pub(super) const TRANSACTIONS: &[Metric] = metrics! {
     Gauge fencepost_txn_hanging {reason, remedy}
         "Hanging transactions, including ids that a refused marker has left in a Prepare state. Absent at 0."
         => hanging;
+    Gauge fencepost_txn_findings {finding, kind}
+        "Findings of txn advise that are not silenced. The kind is certain, guess or note. One about a client is counted \
+         by one broker, and one about the cluster by each."
+        => findings;
     Counter fencepost_txn_hanging_detected_total {}
         "Hanging transactions found."
         => |it, out| out.one(it.broker.hanging_counts().detected);
@@ -169,6 +174,20 @@ pub(super) const COORDINATORS: &[Metric] = metrics! {
 fn ended(scrape: &Scrape<'_>, out: &mut Series<'_>) {
     for (result, counts) in RESULTS.iter().zip(&scrape.meters.events.ended) {
         CAUSES.iter().zip(counts).for_each(|(cause, count)| out.put(&[result, cause], count.load(Relaxed)));
+    }
+}
+
+fn findings(it: &Scrape<'_>, out: &mut Series<'_>) {
+    let all = it.server.advice(&it.broker);
+    for mistake in Mistake::ALL {
+        let kinds = all.iter().filter(|it| it.mistake == *mistake).map(|it| match (it.level, it.is_guess) {
+            (Level::Note, _) => "note",
+            (_, true) => "guess",
+            (_, false) => "certain",
+        });
+        for kind in ["certain", "guess", "note"] {
+            out.put(&[mistake.name(), kind], kinds.clone().filter(|it| *it == kind).count());
+        }
     }
 }
 

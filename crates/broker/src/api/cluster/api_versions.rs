@@ -30,6 +30,7 @@ pub(crate) fn response(
     if let Err(code) = check(node, version, request) {
         return ApiVersionsResponse { error_code: code.code(), ..no_features() };
     }
+    connection.notes.set_library(&request.client_software_name, &request.client_software_version);
     let image = node.cluster.image();
     let shown = |name: &str, lowest: i16| version >= LEVEL_0_FROM || (lowest > 0 && !name.is_empty());
     // The levels that can be finalized. A remote controller goes by the registration; the embedded one allows fewer.

@@ -11,6 +11,7 @@
 
 mod budget;
 pub(crate) mod list_offsets;
+mod notes;
 mod parked;
 mod pending;
 mod quota;
@@ -179,9 +180,11 @@ pub(crate) fn fetch(node: &Node, cx: &mut Cx, exchange: Exchange, request: Fetch
         };
     }
     reading.bytes_min = reading.bytes_min.min(reading.bytes_max as u64);
+    let notebook = notes::begin(&node.notebook, &exchange, &reading, &wanted);
     let wanted = Arc::new(wanted);
     let changed = Vec::new();
-    let pending = Pending { exchange, rights, authorized_at, plan, wanted, changed, quota, _permit: permit };
+    let pending =
+        Pending { exchange, rights, authorized_at, plan, wanted, changed, quota, notebook, _permit: permit };
     Parked::begin(cx, &node.cluster, reading, pending, has_idle);
 }
 

@@ -9,10 +9,11 @@ use super::budget::WaitPermit;
 use super::quota::FetchQuota;
 use super::read::{self, Reader, Reads};
 use super::session::{Plan, Session, Visit};
-use super::{READ, Reading, Wanted, require_replication, response};
+use super::{READ, Reading, Wanted, notes, require_replication, response};
 use crate::api::request::exchange::Exchange;
 use crate::api::request::rights::Rights;
 use crate::cluster::view::ClusterView;
+use crate::notebook::Notebook;
 
 /// What is freed with the response.
 pub(super) struct Pending {
@@ -25,6 +26,8 @@ pub(super) struct Pending {
     /// The partitions that were idle when the request arrived, and have changed since.
     pub(super) changed: Vec<Wanted>,
     pub(super) quota: Option<FetchQuota>,
+    /// Set for a `read_uncommitted` consumer.
+    pub(super) notebook: Option<Arc<Notebook>>,
     pub(super) _permit: Option<WaitPermit>,
 }
 
@@ -63,7 +66,7 @@ impl Pending {
     }
 
     fn send(self, cx: &Cx, cluster: &ClusterView, reading: &Reading, mut parts: Vec<read::Part>) {
-        let Self { exchange, rights, authorized_at, plan, wanted, quota, .. } = self;
+        let Self { exchange, rights, authorized_at, plan, wanted, quota, notebook, .. } = self;
         if cluster.borrow_image().offset() != authorized_at {
             withhold_revoked(reading, &rights, &wanted, &mut parts);
         }
@@ -73,6 +76,9 @@ impl Pending {
         };
         if let Some(exchange) = admitted {
             read::count(reading, &wanted, &parts);
+            if let Some(notebook) = notebook {
+                notes::served(&notebook, cx, &exchange, &wanted, &parts);
+            }
             response::respond(cluster, exchange, plan, parts);
         }
     }

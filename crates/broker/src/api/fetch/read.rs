@@ -45,6 +45,8 @@ pub(crate) struct Read {
     pub(crate) aborted: Option<Vec<AbortedTxn>>,
     /// The follower from which the consumer should read instead.
     pub(crate) read_replica: Option<BrokerId>,
+    /// Where the records end, if they are read uncommitted from a partition with transactions.
+    pub(crate) uncommitted_end: Option<Offset>,
 }
 
 impl Part {
@@ -83,6 +85,8 @@ struct Current {
     /// The records that were found, while the index entries of their aborted transactions are read.
     found: Option<Box<(LogRecords, AbortSearch)>>,
     at: Watermarks,
+    /// The offset after the records that were found.
+    end: Offset,
     /// Whether its records count toward the leader's throttle.
     is_counted: bool,
     idle: Option<IdleWatch>,
@@ -122,6 +126,7 @@ impl Current {
                     SearchStep::Read => return Ok(Progress::NeedsRead),
                     SearchStep::Outdated => return Ok(Progress::Outdated),
                 };
+                self.end = slice.next_offset;
                 let is_committed = isolation == FetchIsolation::TxnCommitted;
                 if !is_committed || slice.records.bytes() == 0 {
                     return Ok(Progress::Found(slice.records, is_committed.then(Vec::new)));
@@ -208,7 +213,9 @@ impl Reader {
         if current.is_counted {
             throttle.record(cx.now.mono, records.bytes());
         }
-        Ok(Some(Read { at: current.at, records, aborted, read_replica: one.read_replica }))
+        let is_uncommitted = self.reading.isolation == FetchIsolation::HighWatermark && records.bytes() > 0;
+        let uncommitted_end = (is_uncommitted && state.has_transactions(cx.now.mono)).then_some(current.end);
+        Ok(Some(Read { at: current.at, records, aborted, read_replica: one.read_replica, uncommitted_end }))
     }
 
     fn begin(
@@ -250,7 +257,7 @@ impl Reader {
         } else {
             search.for_consumer()
         };
-        Current { search, found: None, at, is_counted, idle }
+        Current { search, found: None, at, end: params.offset, is_counted, idle }
     }
 }
 

@@ -32,6 +32,7 @@ pub(crate) fn offset_commit(node: &Node, cx: &mut Cx, exchange: Exchange, reques
     if known.is_empty() {
         return exchange.respond(committed(places.filled(Ok(Vec::new()))));
     }
+    node.notebook.note_commit(cx, &exchange, [&request.group_id, &request.member_id], None, &known);
     let group_id = request.group_id.clone();
     let ask = group::OffsetCommit {
         api_version: version,

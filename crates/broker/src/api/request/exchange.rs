@@ -22,6 +22,7 @@ use fencepost_types::wire::Writer;
 
 use super::frame::Frame;
 use crate::access::listeners::Listener;
+use crate::notebook::ConnectionNotes;
 use crate::presence::ConnectionUses;
 use crate::probe::RequestProbe;
 use crate::quotas::{LastAccounts, ThreadTime};
@@ -218,6 +219,7 @@ pub struct Connection {
     /// The fetch session that it last used, which spares its requests the table of all sessions.
     pub(in crate::api) fetch_session: Lock<Option<Weak<dyn Any + Send + Sync>>>,
     pub(crate) uses: Arc<ConnectionUses>,
+    pub(in crate::api) notes: ConnectionNotes,
     order: Lock<Order>,
     /// Whether `order.works` is above 0 or the connection is muted, readable without the lock.
     is_at_work: AtomicBool,
@@ -267,6 +269,7 @@ impl Connection {
             client,
             fetch_session,
             uses: Arc::default(),
+            notes: ConnectionNotes::default(),
             order,
             is_at_work,
         })
@@ -303,6 +306,7 @@ impl Connection {
 
     /// Ends the wait of the connection's Fetch.
     pub(crate) fn close(&self, cx: &mut Cx) {
+        self.notes.close();
         let mut order = self.order.lock();
         order.is_closed = true;
         if let Some(deadline) = order.muted {

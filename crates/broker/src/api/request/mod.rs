@@ -6,6 +6,7 @@ pub(crate) mod audit;
 pub(crate) mod exchange;
 pub(crate) mod frame;
 pub(super) mod mutations;
+mod notes;
 mod presence;
 pub(crate) mod rights;
 pub(super) mod row;

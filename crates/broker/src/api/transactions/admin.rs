@@ -229,7 +229,7 @@ pub(crate) fn list_transactions(
         return exchange.respond(response);
     }
     if let Some(filter) = &request.event_filter {
-        let event_log = Some(event_log(&cx.kernel.events, &node.rights(cx, &exchange), filter));
+        let event_log = Some(event_log(node, cx, &node.rights(cx, &exchange), filter));
         return exchange.respond(ListTransactionsResponse { event_log, ..Default::default() });
     }
     let refuse = |exchange: Exchange, code: ErrorCode| {

@@ -3,11 +3,15 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use fencepost_engine::Events;
+use fencepost_advice::Section;
+use fencepost_engine::Cx;
 use fencepost_events::{Event, Kind, Value};
 use fencepost_protocol::messages::list_transactions_request::EventFilter;
 use fencepost_protocol::messages::list_transactions_response::{self as wire, EventLog};
 
+use super::logged_history;
+use crate::api::Node;
+use crate::api::facts::facts;
 use crate::api::request::rights::Operation::{Describe, Read};
 use crate::api::request::rights::{Right, Rights};
 
@@ -20,11 +24,19 @@ const GROUP_FIELDS: [&str; 6] = ["group", "member_id", "expected", "since", "by_
 /// The same for a topic.
 const TOPIC_FIELDS: [&str; 5] = ["topic", "partition", "first_offset", "lso", "hw"];
 
-/// The newest events that pass `filter` and that the client may see.
-pub(super) fn event_log(events: &Events, rights: &Rights, filter: &EventFilter) -> EventLog {
+/// The newest events that pass `filter` and that the client may see, or the facts that the filter names.
+pub(super) fn event_log(node: &Node, cx: &Cx, rights: &Rights, filter: &EventFilter) -> EventLog {
+    let sections = Section::named_in(filter);
+    if !sections.is_empty() {
+        return facts(node, &*cx.kernel.edge, cx.now, rights, &sections).to_wire();
+    }
+    let (events, id) = (&cx.kernel.events, filter.transactional_id.as_deref());
+    let recent = events.recent(id);
+    let id = id.filter(|id| filter.names.is_empty() && rights.allows(Right::TransactionalId(Describe), id));
+    let earlier = id.map(|id| logged_history::earlier(&node.transactions, id, &recent)).unwrap_or_default();
     let kinds: BTreeSet<Kind> = filter.names.iter().filter_map(|name| Kind::from_name(name)).collect();
     let limit = if filter.limit > 0 { EVENTS_MAX.min(filter.limit as usize) } else { EVENTS_MAX };
-    let mut matching = events.recent(filter.transactional_id.as_deref()).into_iter().rev().filter(|event| {
+    let mut matching = earlier.into_iter().chain(recent).rev().filter(|event| {
         (filter.names.is_empty() || kinds.contains(&event.kind))
             && (filter.producer_id < 0 || event.producer.is_some_and(|(id, _)| id.0 == filter.producer_id))
             && is_visible(rights, event)

@@ -5,6 +5,7 @@ pub(crate) mod admin;
 mod details;
 mod event_log;
 mod inquiries;
+mod logged_history;
 pub(crate) mod offset_commit;
 pub(crate) mod write_markers;
 
@@ -57,6 +58,7 @@ pub(crate) fn init_producer_id(node: &Node, cx: &mut Cx, exchange: Exchange, req
         Ok(cell) => cell,
         Err(code) => return respond_init(exchange, Err(code)),
     };
+    node.notebook.note_call(cx, &exchange, &transactional_id, Some(request.transaction_timeout_ms));
     let ask = InitProducerId {
         transactional_id: transactional_id.into(),
         timeout_ms: request.transaction_timeout_ms,
@@ -130,6 +132,7 @@ pub(crate) fn end_txn(node: &Node, cx: &mut Cx, exchange: Exchange, request: End
         Ok(cell) => cell,
         Err(code) => return respond_end(exchange, Err(code)),
     };
+    node.notebook.note_call(cx, &exchange, &request.transactional_id, None);
     let transaction_version =
         if exchange.version() >= 5 { TransactionVersion::V2 } else { TransactionVersion::V0 };
     let producer = ProducerName {

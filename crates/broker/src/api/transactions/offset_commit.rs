@@ -55,6 +55,8 @@ pub(crate) fn txn_offset_commit(
         Ok(cell) => cell,
         Err(code) => return respond(exchange, places, Err(code)),
     };
+    let member = [request.group_id.as_str(), &request.member_id];
+    node.notebook.note_commit(cx, &exchange, member, Some(&request.transactional_id), &known);
     let ask = group::TxnOffsetCommit {
         api_version: version,
         group: request.group_id.into(),

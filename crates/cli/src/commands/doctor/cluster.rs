@@ -12,7 +12,7 @@ use fencepost_inspect::view::{ConfigResource, Scope};
 use fencepost_inspect::{Inspector, text};
 use futures_util::future::join_all;
 
-use super::{Finding, settings, transaction_log};
+use super::{Finding, settings, transactions};
 use crate::commands::change::{self, listed};
 use crate::commands::health::{self, PROBE_TIME_MAX};
 use crate::prelude::*;
@@ -51,13 +51,15 @@ pub(super) async fn check(
     };
     findings.push(or_skipped("clock", clock(cluster).await));
     findings.push(or_skipped("partitions", partitions(&inspector).await));
-    findings.push(or_skipped(transaction_log::CHECK, transaction_log::check(&inspector, size).await));
+    findings.push(transactions::log(&inspector).await);
     if is_whole {
         findings.push(or_skipped("readiness", readiness(cluster).await));
         findings.push(or_skipped("hanging", hanging(&inspector).await));
+        findings.extend(transactions::applications(&inspector).await);
     } else {
         findings.extend(
-            ["readiness", "hanging"].map(|check| Finding::skipped(check, "needs every broker".to_owned())),
+            ["readiness", "hanging", transactions::APPLICATIONS]
+                .map(|check| Finding::skipped(check, "needs every broker".to_owned())),
         );
     }
     Ok(local)
@@ -190,8 +192,10 @@ async fn partitions(inspector: &Inspector) -> Result<Finding, Failure> {
 async fn readiness(cluster: &Cluster) -> Result<Finding, Failure> {
     Ok(match health::over_kafka(cluster).await?.verdict() {
         Ok(()) => Finding::ok("readiness", "the coordinators are loaded".to_owned()),
-        Err(failure) => Finding::ok("readiness", failure.to_string())
-            .fail_if(true, "wait for the load, or look for errors in the broker's log"),
+        Err(failure) => Finding::ok("readiness", failure.to_string()).fail_if(
+            true,
+            "wait for the load, bring missing replicas back, or look for errors in the broker's log",
+        ),
     })
 }
 

@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use clap::Args;
 use clap::builder::PossibleValuesParser;
+use fencepost_advice::Mistake;
 use fencepost_client::types::TRANSACTION_STATE_NAMES;
+use fencepost_events::Kind;
 use fencepost_inspect::view::{Events, Transaction, TransactionFilter, Transactions};
 
 use super::arguments::{Id, is_table, millis};
@@ -143,15 +145,31 @@ impl Command for FencingLog {
 
     async fn run(&self, session: &Session) -> Result<(), Failure> {
         let view = session.inspector().await?.fencing_log(self.id.as_deref(), self.limit).await?;
-        print_events(session, &view)
+        let printed = print_events(session, &view);
+        if is_table(session) && view.events.iter().any(|it| it.event == Kind::ProducerFenced.name()) {
+            note_shared_ids(session, &view).await?;
+        }
+        printed
     }
+}
+
+/// One takeover looks like another, so the log alone does not show that two instances take turns.
+async fn note_shared_ids(session: &Session, view: &Events) -> Result<(), Failure> {
+    let findings = session.inspector().await?.advice(&[]).await.map(|it| it.findings).unwrap_or_default();
+    for it in findings.iter().filter(|it| it.name == Mistake::SharedId.name()) {
+        if view.events.iter().any(|event| event.transactional_id == it.transactional_id) {
+            let (id, verb) = (it.subject().unwrap_or_default(), if it.guess { "may be" } else { "is" });
+            session.warn(format!("{id} {verb} shared ({}). {} {}", it.name, it.evidence, it.remedy));
+        }
+    }
+    Ok(())
 }
 
 fn print_events(session: &Session, view: &Events) -> Result<(), Failure> {
     session.print(view)?;
     if view.events.is_empty() && is_table(session) {
         session.note(
-            "A broker remembers only recent events, and none from before its startup. Its log has more.",
+            "A broker remembers only recent events, and no refusal from before its startup. Its log has more.",
         );
     }
     session.require_complete(&view.omissions)

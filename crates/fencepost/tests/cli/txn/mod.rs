@@ -1,5 +1,6 @@
 //! The `txn` commands, and the views of `fencepost-inspect` behind them.
 
+mod advice;
 mod commands;
 mod commit;
 mod outages;

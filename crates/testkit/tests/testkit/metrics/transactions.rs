@@ -19,10 +19,12 @@ fn a_slow_commit(moved: &mut Moved) {
     let mut watch = Watch::start(TestBroker::builder(), moved);
     let mut producer = begin(&watch.broker, "a");
     socket(&watch.broker).call(8, &requests::commit_offset("g", 0));
+    socket(&watch.broker).call(12, &requests::fetch("t", 0, 0, 0));
     watch.expect(
         "fencepost_txn_open{state=Ongoing} 1
          fencepost_transactional_ids{state=Ongoing} 1
          fencepost_txn_oldest_open_seconds up
+         fencepost_txn_findings{finding=reads-uncommitted,kind=certain} 1
          fencepost_events_total{event=txn.started} 1
          fencepost_producer_entries 2
          fencepost_partition_high_watermark{topic=t,partition=0} 1

@@ -1,0 +1,168 @@
+//! The notes about Fetch, OffsetFetch and the two kinds of offset commit.
+
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::ops::Range;
+
+use super::{Notes, Sender};
+use crate::WINDOW_MS;
+use crate::facts::{Committer, Facts, Reader};
+
+/// The most ranges of offsets for one reader and topic.
+const RANGES_MAX: usize = 64;
+
+/// A partition, and consecutive offsets that a reader got from it.
+pub type Served = (i32, Range<i64>);
+
+#[derive(Default)]
+pub(super) struct ReaderNote {
+    sender: Option<Arc<Sender>>,
+    last_at_ms: i64,
+    got_undecided: bool,
+    /// Records are often aborted after they were served, so their fate is looked up only when someone asks.
+    served: Vec<Served>,
+}
+
+#[derive(Default)]
+pub(super) struct CommitterNote {
+    fact: Committer,
+    /// A bit for each partition, modulo 128, whose offset was sent in a transaction.
+    staged: u128,
+    /// Of the offsets of the last plain commit.
+    sum: i64,
+    heard_at_ms: i64,
+}
+
+impl Notes {
+    /// A `read_uncommitted` consumer gets records of a partition that has transactions.
+    pub fn served(
+        &mut self,
+        now_ms: i64,
+        sender: &Arc<Sender>,
+        topic: &str,
+        served: Served,
+        stable_end: i64,
+    ) {
+        if sender.is_tool {
+            return;
+        }
+        let (partition, offsets) = served;
+        self.readers.update(now_ms, &reader_key(sender, topic), |note| {
+            (note.sender, note.last_at_ms) = (Some(Arc::clone(sender)), now_ms);
+            note.got_undecided |= offsets.end > stable_end;
+            let touches = |(index, known): &&mut Served| {
+                *index == partition && known.start <= offsets.end && offsets.start <= known.end
+            };
+            if let Some((_, known)) = note.served.iter_mut().find(touches) {
+                *known = known.start.min(offsets.start)..known.end.max(offsets.end);
+            } else {
+                note.served.truncate(RANGES_MAX - 1);
+                note.served.push((partition, offsets));
+            }
+        });
+    }
+
+    /// A client begins to read with `read_committed`. If it has replaced one that did not, that mistake is fixed.
+    pub fn reads_committed(&mut self, sender: &Sender, topic: &str) {
+        if sender.who.has_own_id() {
+            let is_gone = |note: &ReaderNote| note.sender.as_ref().is_some_and(|it| it.is_closed());
+            self.readers.remove_if(&reader_key(sender, topic), is_gone);
+        }
+    }
+
+    /// A client fetches a group's offsets of a topic.
+    pub fn subscribed(
+        &mut self,
+        now_ms: i64,
+        sender: &Sender,
+        group: &str,
+        topic: &str,
+        requires_stable: bool,
+    ) {
+        if !sender.is_tool {
+            let who = &sender.who;
+            self.subscribers.update(now_ms, &[group, topic, &who.client_id, &who.host], |note| {
+                (note.who, note.requires_stable, note.last_at_ms) =
+                    (Arc::clone(who), requires_stable, now_ms);
+            });
+        }
+    }
+
+    /// A member commits these partitions and offsets: in a transaction of `id`, or else plainly.
+    pub fn committed(
+        &mut self,
+        now_ms: i64,
+        sender: &Sender,
+        [group, member, topic]: [&str; 3],
+        id: Option<&str>,
+        offsets: impl Iterator<Item = (i32, i64)>,
+    ) {
+        if sender.is_tool {
+            return;
+        }
+        let (partitions, sum) = offsets.fold((0_u128, 0_i64), |(partitions, sum), (partition, offset)| {
+            (partitions | 1 << (partition & 127), sum.wrapping_add(offset))
+        });
+        self.committers.update(now_ms, &[group, topic, member, &sender.who.host], |note| {
+            let fact = &mut note.fact;
+            note.heard_at_ms = now_ms;
+            if let Some(id) = id {
+                note.staged |= partitions;
+                if fact.id != id && fencepost_events::clip(id) == id {
+                    fact.id = id.into();
+                }
+                return;
+            }
+            // Without a member id, only its connection shows that a consumer has restarted.
+            if member.is_empty() && fact.who.address != sender.who.address {
+                fact.advances = 0;
+            }
+            fact.who = Arc::clone(&sender.who);
+            // Spring commits the position of a partition that has no offset yet, before its first transaction.
+            fact.mixed += i64::from(note.staged & partitions != 0);
+            if fact.advances == 0 {
+                fact.first_at_ms = now_ms;
+            }
+            if sum != note.sum {
+                (fact.advances, fact.last_at_ms, note.sum) = (fact.advances + 1, now_ms, sum);
+            }
+        });
+    }
+
+    /// Adds the subscribers and the committers to `facts`.
+    pub fn add_groups(&self, now_ms: i64, broker: i64, facts: &mut Facts) {
+        for (names, note) in self.subscribers.iter() {
+            let mut fact = note.clone();
+            (fact.group, fact.topic) = (names[0].into(), names[1].into());
+            facts.subscribers.push(fact);
+        }
+        for (names, note) in self.committers.iter().filter(|(_, it)| now_ms - it.heard_at_ms < WINDOW_MS) {
+            let (group, topic, is_member) = (names[0].into(), names[1].into(), !names[2].is_empty());
+            facts.committers.push(Committer { broker, group, topic, is_member, ..note.fact.clone() });
+        }
+    }
+
+    /// The readers that are connected or were served lately, each with what it got.
+    pub fn readers(&self, now_ms: i64, broker: i64) -> Vec<(Reader, Vec<Served>)> {
+        let readers = self.readers.iter().filter_map(|(names, note)| {
+            let sender =
+                note.sender.as_ref().filter(|it| !it.is_closed() || now_ms - note.last_at_ms < WINDOW_MS)?;
+            let reader = Reader {
+                broker,
+                who: Arc::clone(&sender.who),
+                is_closed: sender.is_closed(),
+                topic: names[0].into(),
+                last_at_ms: note.last_at_ms,
+                got_undecided: note.got_undecided,
+                ..Reader::default()
+            };
+            Some((reader, note.served.clone()))
+        });
+        readers.collect()
+    }
+}
+
+fn reader_key<'a>(sender: &'a Sender, topic: &'a str) -> [&'a str; 5] {
+    let [client_id, host, principal, library] = sender.who.identity();
+    [topic, client_id, host, principal, library]
+}

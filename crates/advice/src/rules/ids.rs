@@ -1,0 +1,167 @@
+//! `shared-id`, `producer-gone` and `unstable-id`.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use super::{Case, grouped, span};
+use crate::facts::{Facts, Producer, Takeover};
+use crate::finding::{Finding, Level, Mistake};
+use crate::names::{family, random_stem};
+
+/// So many takeovers from live instances within [`STORM_MS`] are no series of deployments.
+const STORM_TURNS: usize = 8;
+const STORM_MS: i64 = 120_000;
+/// A client reconnects within this time: Java's `reconnect.backoff.max.ms`.
+const RECONNECT_MS: i64 = 1_000;
+/// The timeout of Streams, which makes new ids by design. On Kafka nothing else shows that an id is one of its.
+const STREAMS_TIMEOUT_MS: i64 = 10_000;
+/// So many unused ids of one pattern are worth a note.
+const PILE_MIN: usize = 20;
+const STABLE_IDS: &str =
+    "Give each instance a transactional.id that it keeps over restarts, so that it fences its predecessor.";
+
+pub(super) fn find(case: &Case) -> Vec<Finding> {
+    let contested =
+        case.facts.takeovers.iter().filter(|it| case.refused.contains_key(&(it.id.as_str(), it.epoch)));
+    let contested = grouped(contested, |it| &it.id);
+    let mut findings = Vec::new();
+    for it in &case.facts.producers {
+        findings
+            .extend(contested.get(&it.id).and_then(|turns| shared_id(turns)).map(|found| found.about(it)));
+        findings.extend(producer_gone(case, it));
+    }
+    let chosen = || case.producers().filter(|it| !it.who.is_streams() && !it.who.is_connect());
+    let by_stem = grouped(chosen(), |it| (random_stem(&it.id), &it.who.principal));
+    for ((stem, _), ids) in &by_stem {
+        if let Some(stem) = stem {
+            findings.extend(random_ids(case, stem, ids).or_else(|| pile(stem, ids)));
+        }
+    }
+    let named: BTreeSet<_> = findings
+        .iter()
+        .filter(|it| it.mistake == Mistake::UnstableId)
+        .filter_map(|it| it.id.as_deref().map(family))
+        .collect();
+    for ids in grouped(chosen().filter(|it| !named.contains(&family(&it.id))), |it| it.who.process()).values()
+    {
+        findings.extend(ids.iter().filter_map(|it| renamed(case, it, ids)));
+    }
+    findings
+}
+
+/// `turns` are the takeovers of an id whose losers were refused afterwards, and so were alive. A rolling restart has
+/// one such turn too, but its loser does not come back.
+pub(crate) fn shared_id(turns: &[&Takeover]) -> Option<Finding> {
+    let (first, last) = (turns.first()?, turns.last()?);
+    let returns = turns.windows(2).filter(|it| it[0].from != it[0].to && it[1].to == it[0].from).count();
+    let is_storm = turns.windows(STORM_TURNS).any(|it| it[STORM_TURNS - 1].at_ms - it[0].at_ms <= STORM_MS);
+    let hosts: BTreeSet<_> = turns.iter().map(|it| it.to.rsplit('@').next()).collect();
+    let is_certain = returns >= 2 || is_storm;
+    if !is_certain && returns == 0 && (turns.len() < 4 || hosts.len() == turns.len()) {
+        return None;
+    }
+    let rivals = match last.from == last.to {
+        true => format!("Instances of {}", last.to),
+        false => format!("{} and {}", last.from, last.to),
+    };
+    let evidence = format!(
+        "{rivals} fence each other in turn: the id was taken from a live instance at least {} times in {}.",
+        turns.len(),
+        span(last.at_ms - first.at_ms)
+    );
+    let remedy =
+        "Give each instance its own transactional.id, and do not restart one that was fenced by another.";
+    let finding = Finding::new(Mistake::SharedId, evidence, remedy);
+    Some(Finding { is_guess: !is_certain, seen_at_ms: Some(last.at_ms), ..finding })
+}
+
+impl Facts {
+    /// The ids with an open transaction whose producers have closed their connections, and when they closed the last.
+    /// If a broker closed that one, or none has seen the producer, nothing is known.
+    pub fn gone(&self) -> BTreeMap<&str, i64> {
+        let lookups = grouped(&self.lookups, |it| it.id.as_str());
+        let gone = grouped(&self.links, |it| it.id.as_str()).into_iter().filter_map(|(id, links)| {
+            let last = links.iter().max_by_key(|it| it.closed_at_ms)?;
+            let first_ms = links.iter().map(|it| it.closed_at_ms).min()?;
+            let is_back = lookups.get(id).into_iter().flatten().any(|it| it.at_ms >= first_ms);
+            (last.closed_by_client && first_ms > 0 && !is_back).then_some((id, last.closed_at_ms))
+        });
+        gone.collect()
+    }
+}
+
+fn gone_at_ms(case: &Case, it: &Producer) -> Option<i64> {
+    case.gone.get(it.id.as_str()).copied().filter(|_| it.open_since_ms > 0)
+}
+
+fn producer_gone(case: &Case, it: &Producer) -> Option<Finding> {
+    let gone_ms = case.now_ms - gone_at_ms(case, it)?;
+    let (outlook, remedy) = match it.timeout_ms {
+        0 => (
+            String::from("and it never times out"),
+            "Restart the application, which may still commit it. Otherwise decide with `fencepost txn commit` or `txn fence`.",
+        ),
+        timeout_ms => (
+            format!("until it times out in {}", span(it.open_since_ms + timeout_ms - case.now_ms)),
+            "Restart the application with the same id, or abort with `fencepost txn fence`, but never for Flink, which commits \
+             after its restart. fencepost.transaction.abort.on.disconnect.prefixes lets the broker abort.",
+        ),
+    };
+    let evidence = format!(
+        "The producer's connections closed {} ago. Its open transaction holds back read_committed consumers, {outlook}.",
+        span(gone_ms)
+    );
+    let is_guess = gone_ms < RECONNECT_MS || case.facts.is_partial;
+    Some(Finding { is_guess, ..Finding::new(Mistake::ProducerGone, evidence, remedy).about(it) })
+}
+
+/// Among ids that differ only in a generated part, one that left a transaction behind before the newest appeared.
+fn random_ids(case: &Case, stem: &str, ids: &[&Producer]) -> Option<Finding> {
+    let newest = ids.iter().max_by_key(|it| (it.born_at_ms, it.producer_id))?;
+    ids.iter().filter(|it| it.id != newest.id).find_map(|it| {
+        let is_older = |start_ms| (1..=newest.born_at_ms).contains(&start_ms);
+        let open_ms = if it.open_since_ms > 0 { case.now_ms - it.open_since_ms } else { 0 };
+        let (fate, is_guess) = if gone_at_ms(case, it).is_some() && is_older(it.open_since_ms) {
+            ("is still open", false)
+        } else if is_older(it.timed_out_start_ms) && !it.timed_out_connected && case.returned_at_ms(it).is_none() {
+            ("stayed open until the coordinator aborted it", false)
+        } else if it.who.host.is_empty() && it.timeout_ms > STREAMS_TIMEOUT_MS && open_ms > STREAMS_TIMEOUT_MS {
+            ("is still open", true)
+        } else {
+            return None;
+        };
+        let evidence = format!(
+            "The application seems to make a new id like {stem} at each start. {} did not fence this one, whose transaction {fate}.",
+            newest.id
+        );
+        Some(Finding { is_guess, ..Finding::new(Mistake::UnstableId, evidence, STABLE_IDS).about(it) })
+    })
+}
+
+/// A new id that appeared on the same host after `it` had gone. It may also belong to another instance.
+fn renamed(case: &Case, it: &Producer, neighbors: &[&Producer]) -> Option<Finding> {
+    let (gone_at_ms, kin) = (gone_at_ms(case, it)?, family(&it.id));
+    let next =
+        neighbors.iter().filter(|next| next.id != it.id && next.born_at_ms >= gone_at_ms).find(|next| {
+            it.who.has_own_id() && next.who.client_id == it.who.client_id || family(&next.id) == kin
+        })?;
+    let evidence = format!(
+        "After this producer had gone, a similar one started on its host with the new id {}. That did not fence this one, \
+         whose transaction is still open.",
+        next.id
+    );
+    Some(Finding { is_guess: true, ..Finding::new(Mistake::UnstableId, evidence, STABLE_IDS).about(it) })
+}
+
+fn pile(stem: &str, ids: &[&Producer]) -> Option<Finding> {
+    let unused: Vec<_> = ids.iter().filter(|it| it.is_closed || it.who.host.is_empty()).collect();
+    let last = unused.iter().max_by_key(|it| it.producer_id).filter(|_| unused.len() >= PILE_MIN)?;
+    let evidence = format!(
+        "At least {} ids look like {stem}. A crash would leave a transaction open until its timeout.",
+        unused.len()
+    );
+    let finding = Finding::new(Mistake::UnstableId, evidence, STABLE_IDS).about(last);
+    Some(Finding { level: Level::Note, is_guess: true, ..finding })
+}

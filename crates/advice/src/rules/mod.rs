@@ -1,0 +1,101 @@
+//! From facts to findings.
+
+mod cluster;
+mod ids;
+mod offsets;
+mod readers;
+mod timeouts;
+
+use alloc::collections::BTreeMap;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use crate::WINDOW_MS;
+use crate::facts::{Facts, Producer};
+use crate::finding::{Finding, Mistake};
+use crate::names::family;
+use crate::silence::Silence;
+pub(crate) use ids::shared_id;
+
+/// More findings of one kind about similar ids are shown as one.
+const SIMILAR_MAX: usize = 5;
+
+/// All findings, the worst first. Those that `silences` or a broker's setting cover are marked.
+pub fn advise(facts: &Facts, now_ms: i64, silences: &[Silence]) -> Vec<Finding> {
+    let refused = facts.refusals.iter().map(|it| ((it.id.as_str(), it.epoch), it.at_ms)).collect();
+    let case = Case { facts, now_ms, refused, gone: facts.gone() };
+    let rules = [readers::find, offsets::find, ids::find, timeouts::find, cluster::find];
+    let mut findings: Vec<Finding> = rules.iter().flat_map(|rule| rule(&case)).collect();
+    let settings = facts.brokers.iter().flat_map(|it| &it.silences);
+    let settings: Vec<Silence> = settings.filter_map(|it| it.parse().ok()).collect();
+    for finding in &mut findings {
+        finding.is_silenced = silences.iter().chain(&settings).any(|it| it.covers(finding));
+    }
+    let key = |it: &Finding| (it.level, it.mistake, it.is_guess, it.is_silenced, kin(it));
+    grouped(findings, key).into_values().flat_map(summarized).collect()
+}
+
+/// The facts, with what several rules look up in them.
+struct Case<'a> {
+    facts: &'a Facts,
+    now_ms: i64,
+    /// When an epoch of an id was refused.
+    refused: BTreeMap<(&'a str, i64), i64>,
+    gone: BTreeMap<&'a str, i64>,
+}
+
+impl Case<'_> {
+    fn is_recent(&self, at_ms: i64) -> bool {
+        self.now_ms - at_ms < WINDOW_MS
+    }
+
+    /// The applications' producers that are connected or were used lately.
+    fn producers(&self) -> impl Iterator<Item = &Producer> {
+        let is_current =
+            |it: &Producer| !it.is_closed || it.open_since_ms > 0 || self.is_recent(it.last_at_ms);
+        self.facts.producers.iter().filter(move |it| is_current(it) && !it.who.is_tool())
+    }
+
+    /// When the producer came back to its transaction that had timed out.
+    fn returned_at_ms(&self, it: &Producer) -> Option<i64> {
+        self.refused
+            .get(&(it.id.as_str(), it.timed_out_epoch))
+            .copied()
+            .filter(|at_ms| *at_ms > it.timed_out_start_ms)
+    }
+}
+
+/// What similar findings share.
+fn kin(it: &Finding) -> Option<String> {
+    match &it.who {
+        Some(who) if it.mistake == Mistake::OldProtocol => Some(who.library.clone()),
+        _ => it.id.as_deref().map(family),
+    }
+}
+
+fn summarized(mut similar: Vec<Finding>) -> Vec<Finding> {
+    similar.sort_by(|a, b| a.id.cmp(&b.id));
+    if similar.len() > SIMILAR_MAX && similar[0].id.is_some() {
+        let more = similar.len() - 1;
+        similar.truncate(1);
+        similar[0].evidence += &format!(" So it is with {more} more ids.");
+    }
+    similar
+}
+
+fn grouped<K: Ord, T>(items: impl IntoIterator<Item = T>, key: impl Fn(&T) -> K) -> BTreeMap<K, Vec<T>> {
+    let mut groups = BTreeMap::<K, Vec<T>>::new();
+    items.into_iter().for_each(|item| groups.entry(key(&item)).or_default().push(item));
+    groups
+}
+
+/// A duration in a sentence.
+fn span(ms: i64) -> String {
+    match ms {
+        ..1_000 => format!("{} ms", ms.max(0)),
+        1_000..10_000 if ms % 1_000 >= 100 => format!("{}.{} s", ms / 1_000, ms % 1_000 / 100),
+        1_000..120_000 => format!("{} s", ms / 1_000),
+        _ => format!("{} min", ms / 60_000),
+    }
+}

@@ -1,0 +1,132 @@
+//! `offsets-outside-transaction`.
+//!
+//! A member that commits both ways proves it. If it only commits plainly, nothing in the protocol ties it to a producer,
+//! so the rule looks for one that seems to be in the same process.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+use super::{Case, grouped};
+use crate::facts::{Committer, Producer, Who};
+use crate::finding::{Finding, Mistake};
+
+/// How far a commit may be from its transaction: a little more than the default `auto.commit.interval.ms`.
+const STEP_MS_MAX: i64 = 6_000;
+/// With fewer commits, an equal pace may be chance.
+const PACE_SAMPLES_MIN: i64 = 100;
+/// The most producers whose outputs are followed for one group.
+const CANDIDATES_MAX: usize = 8;
+
+/// For each topic, those that correct applications derive from it.
+type Flows<'a> = BTreeMap<&'a String, BTreeSet<&'a String>>;
+
+pub(super) fn find(case: &Case) -> Vec<Finding> {
+    let (committers, mut flows) = (&case.facts.committers, Flows::new());
+    let inputs = grouped(committers, |it| &it.id);
+    for producer in &case.facts.producers {
+        for input in inputs.get(&producer.id).into_iter().flatten() {
+            flows.entry(&input.topic).or_default().extend(&producer.topics);
+        }
+    }
+    let suspects = case.producers().filter(|it| {
+        it.transactions >= 2 && !it.sends_offsets && !inputs.contains_key(&it.id) && !is_framework(&it.who)
+    });
+    let suspects = grouped(suspects, |it| it.who.process());
+    let of_group = |members: Vec<&Committer>| {
+        let recent = members.iter().copied().filter(|it| case.is_recent(it.last_at_ms));
+        if let Some(it) =
+            recent.clone().filter(|it| it.mixed > 0).max_by_key(|it| (it.is_member, it.last_at_ms))
+        {
+            return Some(mixed(it));
+        }
+        // Spring commits once when it is assigned a partition.
+        let plain = recent.filter(|it| it.id.is_empty() && it.advances > i64::from(it.who.is_java()));
+        let mut pairs = Vec::new();
+        for it in plain.filter(|it| !is_framework(&it.who)) {
+            let near = suspects.get(&it.who.process()).into_iter().flatten();
+            pairs.extend(near.filter_map(|producer| Some((distance_ms(it, producer)?, it, *producer))));
+            pairs.sort_by_key(|(distance_ms, it, producer)| {
+                (it.who.client_id != producer.who.client_id, *distance_ms)
+            });
+            pairs.truncate(CANDIDATES_MAX);
+        }
+        let (_, it, producer) =
+            pairs.into_iter().find(|(_, it, producer)| !feeds(&flows, producer, &it.topic))?;
+        Some(in_step(it, producer))
+    };
+    grouped(committers, |it| &it.group).into_values().filter_map(of_group).collect()
+}
+
+/// They handle offsets themselves, and a Connect worker runs unrelated sources and sinks side by side.
+fn is_framework(who: &Who) -> bool {
+    who.is_streams() || who.is_connect()
+}
+
+/// `None` unless the commits and the transactions began together and were last seen together. One client id or one pace
+/// makes up for the beginning, which a coordinator that has taken over has not seen.
+fn distance_ms(it: &Committer, producer: &Producer) -> Option<i64> {
+    let is_namesake = it.who.has_own_id() && it.who.client_id == producer.who.client_id;
+    let first_ms = if is_namesake || has_same_pace(it, producer) {
+        0
+    } else {
+        (it.first_at_ms - producer.first_end_at_ms).abs()
+    };
+    let last_ms = (it.last_at_ms - producer.last_end_at_ms).abs();
+    (first_ms.max(last_ms) <= STEP_MS_MAX).then_some(first_ms + last_ms)
+}
+
+/// Whether there is a commit for each transaction, to within a percent.
+fn has_same_pace(it: &Committer, producer: &Producer) -> bool {
+    let pace = |span_ms: i64, count: i64| span_ms as f64 / (count - 1) as f64;
+    let commit_ms = pace(it.last_at_ms - it.first_at_ms, it.advances);
+    let transaction_ms = pace(producer.last_end_at_ms - producer.first_end_at_ms, producer.ends);
+    it.advances.min(producer.ends) >= PACE_SAMPLES_MIN
+        && (0.99..=1.01).contains(&(commit_ms / transaction_ms))
+}
+
+/// A consumer downstream of a producer is in step with it too.
+fn feeds(flows: &Flows, producer: &Producer, topic: &String) -> bool {
+    let (mut reached, mut next) = (BTreeSet::new(), Vec::from_iter(&producer.topics));
+    while let Some(name) = next.pop() {
+        if reached.insert(name) {
+            next.extend(flows.get(name).into_iter().flatten());
+        }
+    }
+    reached.contains(topic)
+}
+
+fn mixed(it: &Committer) -> Finding {
+    let evidence = format!(
+        "It sends its offsets of topic {} in transactions, and also commits them plainly. Such a commit stays when the transaction \
+         aborts, so input is lost.",
+        it.topic
+    );
+    let remedy = "Set enable.auto.commit=false, and remove the consumer's own commits.";
+    Finding { is_guess: !it.is_member, ..finding(it, &it.id, evidence, remedy) }
+}
+
+fn in_step(it: &Committer, producer: &Producer) -> Finding {
+    let evidence = format!(
+        "It commits its offsets of topic {} plainly. The producer has the same host and library, works at the same times, and sent \
+         no offsets in {} transactions. If they are one application, a crash repeats or loses records.",
+        it.topic, producer.transactions
+    );
+    let remedy = "Send the offsets with sendOffsetsToTransaction, and set enable.auto.commit=false. Silence this for Flink, \
+                  which keeps its offsets in checkpoints.";
+    Finding { is_guess: true, ..finding(it, &producer.id, evidence, remedy) }
+}
+
+fn finding(it: &Committer, id: &str, evidence: String, remedy: &str) -> Finding {
+    Finding {
+        broker: Some(it.broker),
+        who: Some(Arc::clone(&it.who)),
+        id: (!id.is_empty()).then(|| id.into()),
+        group: Some(it.group.clone()),
+        topic: Some(it.topic.clone()),
+        seen_at_ms: Some(it.last_at_ms),
+        ..Finding::new(Mistake::OffsetsOutsideTransaction, evidence, remedy)
+    }
+}

@@ -1,0 +1,273 @@
+//! Each mistake beside the correct behavior that looks most like it.
+
+use alloc::format;
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+use fencepost_events::{Client, Event, Kind};
+use fencepost_types::{Millis, ProducerEpoch, ProducerId, TopicPartition};
+
+use crate::names::random_stem;
+use crate::*;
+
+const JAVA: &str = "apache-kafka-java 4.4.0";
+const START_MS: i64 = 1_700_000_000_000;
+
+#[derive(Default)]
+struct Stage {
+    notes: Notes,
+    elapsed_ms: i64,
+    epoch: i16,
+}
+
+fn client(id: &str, host: u8) -> Arc<Client> {
+    Client::new(id, ([10, 0, 0, host], 1).into(), "User:app")
+}
+
+fn java(id: &str) -> Arc<Sender> {
+    Sender::new(client(id, 1), JAVA)
+}
+
+impl Stage {
+    fn now_ms(&self) -> i64 {
+        START_MS + self.elapsed_ms
+    }
+
+    fn emit(&mut self, id: &str, client: &Arc<Client>, event: Event) -> Option<Finding> {
+        self.notes.called(self.now_ms(), &Sender::new(Arc::clone(client), JAVA), id, Some(60_000));
+        let event = event.producer(ProducerId(1), ProducerEpoch(self.epoch)).client(Some(Arc::clone(client)));
+        self.notes.take(id, &Event { at: Millis(self.now_ms()), ..event })
+    }
+
+    fn transaction(&mut self, id: &str, client_id: &str, topic: &str) {
+        self.elapsed_ms += 100;
+        let event = Event::new(Kind::TxnPrepared).with("cause", "client");
+        self.emit(id, &client(client_id, 1), event.partitions([TopicPartition::new(topic, 0)].iter()));
+    }
+
+    fn commit(&mut self, client_id: &str, names: [&str; 3], id: Option<&str>, partition: i32) {
+        self.elapsed_ms += 1;
+        self.notes.committed(
+            self.now_ms(),
+            &java(client_id),
+            names,
+            id,
+            [(partition, self.elapsed_ms)].into_iter(),
+        );
+    }
+
+    /// The facts as a tool gets them.
+    fn facts(&self) -> Facts {
+        let (mut sent, mut received) = (Facts::default(), Facts::default());
+        self.notes.add_producers(self.now_ms(), &mut sent);
+        self.notes.add_groups(self.now_ms(), 1, &mut sent);
+        sent.readers.extend(self.notes.readers(self.now_ms(), 1).into_iter().map(|(it, _)| it));
+        received.add_wire(Some(&sent.to_wire()));
+        assert_eq!(received, sent);
+        received
+    }
+
+    fn found(&self) -> String {
+        found(&self.facts(), self.now_ms())
+    }
+}
+
+/// The names of the findings, with `?` after a guess.
+fn found(facts: &Facts, now_ms: i64) -> String {
+    let name = |it: &Finding| format!("{}{}", it.mistake.name(), if it.is_guess { "?" } else { "" });
+    advise(facts, now_ms, &[]).iter().map(name).collect::<Vec<_>>().join(" ")
+}
+
+#[test]
+fn a_shared_id_is_told_from_restarts() {
+    for (hosts, are_alive, expected) in [
+        (&[1, 2, 1, 2][..], true, "shared-id"),
+        (&[1, 2, 1], true, "shared-id?"),
+        (&[1; 9], true, "shared-id"),
+        (&[1; 5], true, "shared-id?"),
+        (&[1; 4], true, ""),
+        (&[1, 2, 3, 4, 5, 6], true, ""),
+        (&[1, 2, 1, 2, 1, 2, 1, 2, 1, 2], false, ""),
+    ] {
+        let (mut stage, mut warning) = (Stage::default(), None);
+        for host in hosts {
+            stage.epoch += 1;
+            let app = client("app", *host);
+            stage.emit("x", &app, Event::new(Kind::ProducerEpochBumped).with("why", "new_instance"));
+            if are_alive {
+                warning = stage.emit(
+                    "x",
+                    &app,
+                    Event::new(Kind::ProducerFenced).with("request_epoch", stage.epoch),
+                );
+            }
+        }
+        assert_eq!((&*stage.found(), warning.is_some()), (expected, expected == "shared-id"), "{hosts:?}");
+        stage.elapsed_ms += WINDOW_MS;
+        assert_eq!(stage.found(), "");
+    }
+}
+
+/// Spring commits a new partition's position, and a migration has members of both kinds.
+#[test]
+fn a_plain_commit_counts_only_after_a_transactional_one() {
+    let mut stage = Stage::default();
+    for partition in 0..3 {
+        stage.commit("listener", ["g", "new", "in"], None, partition);
+        stage.commit("producer", ["g", "new", "in"], Some("x"), partition);
+        stage.commit("listener", ["g", "old", "in"], None, partition);
+    }
+    assert_eq!(stage.found(), "");
+    stage.commit("listener", ["g", "new", "in"], None, 1);
+    assert_eq!(stage.found(), "offsets-outside-transaction");
+}
+
+#[test]
+fn a_consumer_is_tied_only_to_a_producer_that_it_could_drive() {
+    for (producer, input, head_start_ms, expected) in [
+        ("producer", "in", 0, "offsets-outside-transaction?"),
+        ("producer", "in", 60_000, ""),
+        ("producer", "out", 0, ""),
+        ("producer", "derived", 0, ""),
+        ("connector-producer-files-0", "in", 0, ""),
+    ] {
+        let mut stage = Stage::default();
+        stage.transaction("x", producer, "out");
+        stage.elapsed_ms += head_start_ms;
+        for _ in 0..3 {
+            stage.transaction("x", producer, "out");
+            stage.commit("correct", ["middle", "m", "out"], Some("y"), 0);
+            stage.transaction("y", "correct", "derived");
+            stage.commit("consumer", ["g", "m", input], None, 0);
+        }
+        assert_eq!(stage.found(), expected, "{producer} {input} {head_start_ms}");
+    }
+}
+
+/// A group coordinator that has taken over has not seen the first commits.
+#[test]
+fn an_equal_pace_ties_a_consumer_to_its_producer() {
+    for (every, expected) in [(1, "offsets-outside-transaction?"), (2, "")] {
+        let mut stage = Stage::default();
+        for number in 0..400 {
+            stage.transaction("x", "producer", "out");
+            if number > 100 && number % every == 0 {
+                stage.commit("consumer", ["g", "m", "in"], None, 0);
+            }
+        }
+        assert_eq!(stage.found(), expected);
+    }
+}
+
+#[test]
+fn frameworks_and_tools_may_read_uncommitted() {
+    let mut stage = Stage::default();
+    let ours = |id| Sender::new(client(id, 1), "fencepost 0.5.0");
+    for sender in
+        [java("a-StreamThread-1-restore-consumer"), java("connect-configs"), ours("fencepost"), ours("ops")]
+    {
+        stage.notes.served(START_MS, &sender, "t", (0, 0..1), 1);
+    }
+    assert_eq!(stage.found(), "");
+    let reader = java("shipping");
+    stage.notes.served(START_MS, &reader, "t", (0, 0..1), 1);
+    stage.notes.reads_committed(&java("shipping"), "t");
+    assert_eq!(stage.found(), "reads-uncommitted");
+    reader.close();
+    stage.notes.reads_committed(&java("shipping"), "t");
+    assert_eq!(stage.found(), "");
+}
+
+/// All its clients are called `rdkafka`.
+#[test]
+fn the_right_group_of_librdkafka_is_blamed() {
+    let (mut stage, sender) = (Stage::default(), Sender::new(client("rdkafka", 1), "librdkafka 2.6.0"));
+    stage.notes.subscribed(START_MS, &sender, "careful", "t", true);
+    stage.notes.subscribed(START_MS, &sender, "careless", "t", false);
+    stage.notes.served(START_MS, &sender, "t", (0, 0..1), 1);
+    assert_eq!(stage.facts().uncommitted_groups(), [("careless".into(), "t".into())].into());
+    for (entry, expected) in [
+        ("reads-uncommitted", true),
+        ("*:care*", true),
+        ("*:t", true),
+        ("*:care", false),
+        ("shared-id", false),
+    ] {
+        assert_eq!(
+            advise(&stage.facts(), START_MS, &[entry.parse().unwrap()])[0].is_silenced,
+            expected,
+            "{entry}"
+        );
+    }
+    assert!(["reads", "*:", "*:a*b"].iter().all(|it| it.parse::<Silence>().is_err()));
+}
+
+#[test]
+fn a_successor_is_recognized_by_its_id() {
+    assert_eq!(random_stem("tx-0b9f2c1e-abcd-4f00-a123-5d2c9e8f7a61-3").as_deref(), Some("tx-*-3"));
+    for (ids, client_id, expected) in [
+        (["app-1700000000", "app-1700000007"], "rdkafka", "unstable-id producer-gone"),
+        (["pod-x7kq2", "pod-9zzt4"], "rdkafka", "unstable-id producer-gone"),
+        (["worker1", "worker2"], "rdkafka", "unstable-id? producer-gone"),
+        (["billing", "shipping"], "rdkafka", "producer-gone"),
+        (["app-0b9f2c1e-1", "app-5d2c9e8f-1"], "app-StreamThread-1-producer", "producer-gone"),
+    ] {
+        let who = Arc::new(Who { client_id: client_id.into(), host: "h".into(), ..Who::default() });
+        let [old, new] =
+            ids.map(|id| Producer { id: id.into(), who: Arc::clone(&who), ..Producer::default() });
+        let mut facts = Facts {
+            producers: [Producer { open_since_ms: 1, ..old }, Producer { born_at_ms: 3, ..new }].into(),
+            links: [Link { id: ids[0].into(), closed_at_ms: 2, closed_by_client: true }].into(),
+            ..Facts::default()
+        };
+        assert_eq!(found(&facts, 5_000), expected);
+        facts.links[0].closed_by_client = false;
+        assert_eq!(found(&facts, 5_000), "");
+    }
+}
+
+#[test]
+fn timeouts_are_held_against_durations() {
+    for (timeout_ms, slowest_ms, transactions, expected) in [
+        (60_000, 5, 100, ""),
+        (900_000, 5, 100, "timeout-too-long"),
+        (900_000, 5, 3, "timeout-too-long?"),
+        (900_000, 100_000, 100, ""),
+        (10_000, 7_999, 1, ""),
+        (10_000, 8_000, 1, "timeout-too-short"),
+        (0, 8_000, 100, ""),
+    ] {
+        let producers = [Producer { timeout_ms, slowest_ms, transactions, ..Producer::default() }].into();
+        assert_eq!(found(&Facts { producers, ..Facts::default() }, 0), expected, "{timeout_ms} {slowest_ms}");
+    }
+}
+
+#[test]
+fn the_log_is_judged_by_its_worst_partition() {
+    for (brokers, replicas, isr, min_isr, level) in [
+        (3, 3, 2, 2, None),
+        (3, 3, 1, 2, Some(Level::Failure)),
+        (3, 1, 0, 1, Some(Level::Failure)),
+        (3, 1, 1, 2, Some(Level::Warning)),
+        (3, 3, 3, 1, Some(Level::Warning)),
+        (5, 3, 3, 2, None),
+        (1, 1, 1, 2, None),
+    ] {
+        let log = TransactionLog::new(brokers, min_isr, &[(3, 3), (replicas, isr)]);
+        assert_eq!(log.finding().map(|it| it.level), level, "{log:?}");
+    }
+}
+
+/// A1. An id that is in use survives a flood of others.
+#[test]
+fn notes_are_bounded() {
+    let mut stage = Stage::default();
+    for number in 0..2_000 {
+        stage.transaction(&format!("flood-{number}"), "app", "t");
+        stage.transaction("steady", "app", "t");
+    }
+    let producers = stage.facts().producers;
+    assert!(producers.len() <= 256 && stage.notes.has_dropped(stage.now_ms()));
+    assert_eq!(producers.iter().find(|it| it.id == "steady").unwrap().transactions, 2_000);
+}

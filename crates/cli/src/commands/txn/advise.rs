@@ -1,0 +1,100 @@
+//! The commands about applications.
+
+use std::collections::BTreeMap;
+
+use clap::Args;
+use fencepost_advice::Silence;
+use fencepost_inspect::view::{Advice, TransactionalClients};
+
+use super::arguments::is_table;
+use crate::prelude::*;
+
+#[derive(Args)]
+pub struct Advise {
+    /// Leave out a finding, or only those about an id, group, topic or client id. A name can end with `*`. The broker's
+    /// fencepost.advice.silence does the same for everyone.
+    #[arg(long, value_name = "FINDING[:NAME]", value_delimiter = ',')]
+    silence: Vec<Silence>,
+    /// Leave out the guesses.
+    #[arg(long)]
+    no_guesses: bool,
+}
+
+impl Command for Advise {
+    const SPEC: Spec = Spec::new("txn advise", "Name the mistakes of applications; exits with 1 if there are any")
+        .examples(&[
+            ("Find out why there are duplicates", "txn advise"),
+            ("Leave out what Flink does by design", "txn advise --silence '*:flink-*'"),
+        ])
+        .prints::<Advice>(&[Table::new(
+            "findings",
+            "FINDING=name level guess transactional_id GROUP=group_id +topic client +principal +library +SEEN=seen_at_ms \
+             evidence remedy",
+        )
+        .or_blocks(&[
+            ("{level}", "{name}"),
+            ("guess", "{guess}"),
+            ("id", "{transactional_id}"),
+            ("group", "{group_id}"),
+            ("client", "{client}"),
+            ("library", "{library}"),
+            ("seen", "{seen_at_ms}"),
+            ("evidence", "{evidence}"),
+            ("remedy", "{remedy}"),
+        ])])
+        .watchable();
+
+    async fn run(&self, session: &Session) -> Result<(), Failure> {
+        let mut view = session.inspector().await?.advice(&self.silence).await?;
+        view.silenced.extend(view.findings.extract_if(.., |it| it.guess && self.no_guesses));
+        session.print(&view)?;
+        if is_table(session) {
+            note_gaps(session, &view);
+        }
+        let complete = session.require_complete(&view.omissions);
+        let mistakes: Vec<_> = view.findings.iter().filter(|it| it.needs_action()).collect();
+        let Some(first) = mistakes.first() else { return complete };
+        let plural = if mistakes.len() == 1 { "" } else { "s" };
+        Err(Failure::found(format!("found {} problem{plural}", mistakes.len()))
+            .hint(format!("`fencepost explain {}` says more, and --silence leaves it out", first.name)))
+    }
+}
+
+fn note_gaps(session: &Session, view: &Advice) {
+    if view.findings.is_empty() && view.omissions.is_empty() {
+        session.note("No finding.");
+    }
+    if !view.silenced.is_empty() {
+        session.note(format!("Silenced: {}. `-o json` lists them.", view.silenced.len()));
+    }
+    let mut gaps = BTreeMap::<_, Vec<_>>::new();
+    view.not_checked
+        .iter()
+        .for_each(|it| gaps.entry((it.partly_checked, &it.why)).or_default().push(it.name));
+    for ((is_partly, why), names) in gaps {
+        session.note(format!(
+            "{} checked: {}; {why}.",
+            if is_partly { "Partly" } else { "Not" },
+            names.join(", ")
+        ));
+    }
+}
+
+#[derive(Args)]
+pub struct Clients {}
+
+impl Command for Clients {
+    const SPEC: Spec = Spec::new("txn clients", "Show the library and slowest transaction of recent ids (Fencepost only)")
+        .examples(&[("Choose a timeout, or plan an upgrade", "txn clients")])
+        .prints::<TransactionalClients>(&[Table::new(
+            "clients",
+            "transactional_id +client library VERSION=transaction_version +transactions SLOWEST=slowest_ms TIMEOUT=timeout_ms",
+        )])
+        .watchable();
+
+    async fn run(&self, session: &Session) -> Result<(), Failure> {
+        let view = session.inspector().await?.transactional_clients().await?;
+        session.print(&view)?;
+        session.require_complete(&view.omissions)
+    }
+}
