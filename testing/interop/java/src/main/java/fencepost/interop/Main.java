@@ -21,6 +21,7 @@ public final class Main {
                 case "transactions" -> System.out.println(Transactions.run(options));
                 case "late-commit" -> System.out.println(LateCommit.run(options));
                 case "held-commit" -> System.out.println(HeldCommit.run(options));
+                case "overtaking-commit" -> System.out.println(OvertakingCommit.run(options));
                 case "replaced" -> System.out.println(Replaced.run(options));
                 case "turns" -> System.out.println(Turns.run(options));
                 case "bounce" -> System.out.println(Bounce.run(options));
