@@ -157,6 +157,11 @@ impl<'a> Job<'a> {
         throttle.save(self.session);
         let begin = async {
             setting.send(self.session, "cannot set the throttle").await?;
+            // A move between directories does not pass the controller, so it could overtake its throttle.
+            let deadline = Instant::now() + PROPAGATION_TIME_MAX;
+            while Instant::now() < deadline && !throttle.is_in_effect(self.session).await? {
+                sleep(PAUSE_MIN).await;
+            }
             changes.send(self.session).await
         };
         let begun = begin.await;

@@ -83,6 +83,7 @@ struct Situation {
     planned: Targets,
     placement: Placement,
     stored: Stored,
+    reporters: BTreeSet<i32>,
     /// Of the whole cluster.
     moves: Vec<Move>,
 }
@@ -107,7 +108,14 @@ impl Selection {
         };
         partitions.sort();
         partitions.dedup();
-        Ok(Situation { partitions, planned: planned.unwrap_or_default(), placement, stored, moves })
+        Ok(Situation {
+            partitions,
+            planned: planned.unwrap_or_default(),
+            placement,
+            reporters: stored.reporters(),
+            stored,
+            moves,
+        })
     }
 }
 
@@ -144,10 +152,10 @@ impl Situation {
 
     /// The brokers that have a replica of the partition and have not answered.
     fn silent(&self, partition: &TopicPartition) -> Vec<i32> {
-        let has_gaps = self.stored.0.omissions.iter().any(|it| it.error_code.is_none());
-        let replicas = self.placement.replicas.get(partition).into_iter().flatten().copied();
-        let unseen = replicas.filter(|id| self.stored.replica(partition, *id).is_none());
-        unseen.filter(|id| has_gaps || !self.placement.brokers.contains_key(id)).collect()
+        let is_known = self.placement.replicas.contains_key(partition);
+        let holders = if is_known { self.placement.origin_of(partition) } else { &[] };
+        let stays = |id: &i32| self.placement.replicas[partition].contains(id);
+        holders.iter().copied().filter(|id| stays(id) && !self.reporters.contains(id)).collect()
     }
 
     /// Fails if a broker, other than the `known` ones, may have a move that is not seen.

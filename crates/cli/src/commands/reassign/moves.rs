@@ -193,10 +193,11 @@ async fn look(
         // The move of a replica on a failed disk is over.
         let has_failed_disk =
             stored.0.omissions.iter().any(|it| it.error_code == Some(ErrorCode::KafkaStorageError.code()));
+        let reporters = stored.reporters();
         unseen.retain(|(it, id, is_local)| {
             let should_report = *is_local && !has_failed_disk && !now.ongoing.contains_key(it);
             now.replicas.get(it).is_some_and(|all| all.contains(id))
-                && (should_report || !now.brokers.contains_key(id))
+                && ((should_report && !reporters.contains(id)) || !now.brokers.contains_key(id))
         });
     }
     let obstacle = unseen

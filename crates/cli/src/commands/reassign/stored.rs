@@ -1,5 +1,7 @@
 //! What the live brokers have on their disks.
 
+use std::collections::BTreeSet;
+
 use fencepost_client::types::TopicPartition;
 use fencepost_inspect::view::{ReplicaSize, Scope, Sizes};
 
@@ -22,6 +24,11 @@ impl Stored {
     /// Its copy in the directory that it is being moved to.
     pub fn future(&self, partition: &TopicPartition, broker: i32) -> Option<&ReplicaSize> {
         self.of(partition).iter().find(|it| it.broker_id == broker && it.future)
+    }
+
+    /// The brokers that have shown a replica. A list of live brokers that was read a moment earlier or later cannot tell that.
+    pub fn reporters(&self) -> BTreeSet<i32> {
+        self.0.replicas.iter().map(|it| it.broker_id).collect()
     }
 
     pub fn replica_bytes(&self, partition: &TopicPartition, broker: i32) -> i64 {

@@ -165,6 +165,19 @@ impl Throttle {
         Ok(requests)
     }
 
+    /// Whether the brokers have applied the rates that this run has set.
+    pub async fn is_in_effect(&self, session: &Session) -> Result<bool, Failure> {
+        let has_own = |(id, present): (&i32, &BTreeMap<String, String>)| {
+            self.own
+                .rates
+                .get(id)
+                .into_iter()
+                .flatten()
+                .all(|(key, rate)| present.get(key) == Some(&rate.set))
+        };
+        Ok(!self.is_own() || read_rates(session).await?.iter().all(has_own))
+    }
+
     /// Whether this run sets it.
     pub fn is_own(&self) -> bool {
         !self.own.rates.is_empty()
