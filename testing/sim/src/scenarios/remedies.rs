@@ -27,6 +27,8 @@ const SETTINGS: [Setting; 4] = [
 ];
 /// The grace time by the fastest broker's clock.
 const GRACE_MS_MIN: u64 = 450;
+/// For how long the last fault may still fence a broker. A death during that failover would prove nothing.
+const AFTERMATH_MS: u64 = 3_000;
 /// The prefix of the other ids.
 const APP: &str = "app";
 
@@ -57,7 +59,11 @@ pub(super) fn run_in_cluster(seed: u64, trace: Trace) -> Summary {
     let mut all = cast(&stage, &bench, &mut rng, dialects);
     all.push(Box::pin(disturb(Rc::clone(&world))));
     stage.run(all);
-    stage.run(vec![Box::pin(Rc::clone(&world).converge())]);
+    let healed = Rc::clone(&world);
+    stage.run(vec![Box::pin(async move {
+        healed.sleep(AFTERMATH_MS).await;
+        healed.converge().await;
+    })]);
     stage.run(deaths(&stage));
     finish(&stage, &bench, &[], 0);
     world.summary(stage.outcomes())
