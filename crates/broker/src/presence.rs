@@ -18,6 +18,8 @@ const CLOSED_MAX: usize = 16_384;
 const SIGHTINGS_MAX: usize = 16;
 /// A client may have closed a connection as idle if the producer has not used it for this long.
 const IDLE_MS_MIN: i64 = 500;
+/// The client of a lookup that stands for several which were left out.
+const ANY_CLIENT: u64 = 0;
 
 pub(crate) type Producer = (ProducerId, ProducerEpoch);
 
@@ -55,13 +57,14 @@ pub(crate) struct Sighting {
 impl Seen {
     /// Sums up the sightings of one producer, on any number of brokers.
     ///
-    /// A client that has closed its idle connections opens another to look up its brokers. That one counts as the producer's.
+    /// A client that has closed or lost its connections opens another to look up its brokers. That one counts as the producer's.
     pub(crate) fn from_sightings(all: &[Sighting]) -> Self {
         let latest = |it: &&Sighting| (it.closed.is_none(), it.closed.map(|(at, by)| (at.mono, by)));
         let Some(last) = all.iter().filter(|it| !it.is_lookup).max_by_key(latest) else { return Self::Never };
         let idle_from = last.used_at.plus_ms(IDLE_MS_MIN);
-        let was_idle = last.closed.is_some_and(|(at, by)| by == ClosedBy::Client && at.mono >= idle_from);
-        let lookups = all.iter().filter(|it| was_idle && it.client == last.client && it.used_at >= idle_from);
+        let left_at = last.closed.filter(|(_, by)| *by == ClosedBy::Client).map(|(at, _)| at.mono);
+        let is_later = |it: &&Sighting| left_at.is_some_and(|at| it.used_at > at.min(idle_from));
+        let lookups = all.iter().filter(|it| [last.client, ANY_CLIENT].contains(&it.client)).filter(is_later);
         let closed = lookups.chain([last]).max_by_key(latest).and_then(|it| it.closed);
         closed.map_or(Self::Connected, |(at, by)| Self::Closed { at, by })
     }
@@ -205,9 +208,18 @@ impl Presence {
         }
         let newest = |mut all: Vec<Sighting>| {
             all.sort_by_key(|it| (it.closed.is_none(), it.closed.map(|(at, _)| at.mono), it.used_at));
-            all.into_iter().rev().take(SIGHTINGS_MAX / 2)
+            all.into_iter().rev()
         };
-        newest(own).chain(newest(lookups)).collect()
+        let mut lookups = newest(lookups);
+        let mut kept: Vec<_> = newest(own).take(SIGHTINGS_MAX / 2).collect();
+        kept.extend(lookups.by_ref().take(SIGHTINGS_MAX / 2 - 1));
+        // Anyone can add lookups, and must not make a producer seem gone by crowding out its own.
+        kept.extend(lookups.reduce(|sum, it| Sighting {
+            client: ANY_CLIENT,
+            used_at: sum.used_at.max(it.used_at),
+            ..sum
+        }));
+        kept
     }
 }
 

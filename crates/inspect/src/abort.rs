@@ -116,7 +116,7 @@ impl Inspector {
         let fate = match (transaction.state.as_str(), transaction.timeout_left_ms) {
             ("Ongoing", Some(_)) => "Its open transaction is aborted in all its partitions",
             ("Ongoing", None) => {
-                "Its open two-phase transaction is aborted, even if it is committed elsewhere"
+                "Its open transaction is aborted, even if a checkpoint or a two-phase commit has prepared it"
             }
             ("PrepareCommit", _) => "Its transaction is already decided and still commits",
             ("PrepareAbort" | "PrepareEpochFence", _) => "Its transaction is already being aborted",

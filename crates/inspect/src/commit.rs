@@ -91,11 +91,9 @@ impl Inspector {
     }
 
     async fn objection_to_commit(&self, it: &Transaction) -> Result<Option<String>> {
-        let connected = self.broker_connected_to(it).await;
-        if let Ok(Some(broker)) = connected {
-            return Ok(Some(format!(
-                "its producer is still connected to broker {broker}, and may write more"
-            )));
+        let connected = self.sign_of_life(it).await;
+        if let Ok(Some(why)) = connected {
+            return Ok(Some(why.to_owned()));
         }
         if it.timeout_left_ms.is_some() {
             let why =
@@ -103,6 +101,9 @@ impl Inspector {
             return Ok(Some(why.to_owned()));
         }
         connected?;
+        if it.partitions.is_empty() {
+            return Ok(Some("it has no partition that you may describe, so it cannot be checked".to_owned()));
+        }
         let partitions =
             Vec::from_iter(it.partitions.iter().map(|it| TopicPartition::new(&*it.topic, it.partition)));
         for (TopicPartition { topic, partition }, entries) in
@@ -117,7 +118,7 @@ impl Inspector {
         Ok(None)
     }
 
-    async fn broker_connected_to(&self, it: &Transaction) -> Result<Option<i32>> {
+    async fn sign_of_life(&self, it: &Transaction) -> Result<Option<&'static str>> {
         let question = format!("{} {} {}", it.producer_id, it.producer_epoch, it.transactional_id);
         let request = ListTransactionsRequest {
             producer_id_filters: vec![it.producer_id],
@@ -127,14 +128,22 @@ impl Inspector {
             }),
             ..Default::default()
         };
-        for (broker, response) in self.list(&request).await? {
+        let mut sightings = String::new();
+        for (_, response) in self.list(&request).await? {
             let reply = response?.event_log.and_then(|mut log| log.events.pop());
             let reply = reply.ok_or(InspectError::NotFencepost("record of a producer's connections"))?;
-            if reply.message.lines().any(|line| line.starts_with("producer open ")) {
-                return Ok(Some(broker));
-            }
+            sightings += &reply.message;
         }
-        Ok(None)
+        let rows: Vec<Vec<&str>> = sightings.lines().map(|line| line.split(' ').collect()).collect();
+        let own = || rows.iter().filter(|row| row.starts_with(&["producer"]));
+        // After a restart of the brokers, a lookup is all that they have seen of a live producer.
+        let may_be_own = |client| own().next().is_none() || own().any(|row| row.get(4) == client);
+        if rows.iter().any(|row| row.get(1) == Some(&"open") && may_be_own(row.get(4))) {
+            return Ok(Some("its producer is still connected, and may write more"));
+        }
+        let last = own().min_by_key(|row| row.get(2).and_then(|age_ms| age_ms.parse::<u64>().ok()));
+        let was_evicted = last.is_some_and(|row| row.get(1) != Some(&"client"));
+        Ok(was_evicted.then_some("a broker closed the last connection of its producer, which may be alive"))
     }
 }
 

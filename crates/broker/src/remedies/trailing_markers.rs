@@ -4,16 +4,18 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use bytes::Bytes;
 use fencepost_engine::{ConnectionId, Cx, Gather, Replica, Replicas};
 use fencepost_protocol::messages::offset_fetch_response::Groups;
 use fencepost_records::Batch;
+use fencepost_storage::{LogRecords, LogSearch, ReadSlice, SearchStep};
 use fencepost_types::{BrokerId, LeaderEpoch, Offset, TopicPartition, Uuid};
 
 use super::inquiry::{Inquiry, MARKERS};
 use crate::cluster::view::ClusterView;
 use crate::transactions::remote::witness::batches::{Batches, Link};
 
-/// The bytes read under the replica's lock at a time: about fifty markers.
+/// The bytes read at a time: about fifty markers.
 const READ_BYTES: usize = 4_096;
 /// The most such reads for one offset.
 const READS_MAX: usize = 256;
@@ -135,10 +137,9 @@ impl TrailingMarkers {
 pub(crate) fn past_markers(replica: &Replica, from: Offset) -> Option<Position> {
     let (mut at, mut found) = (from, None);
     for _ in 0..READS_MAX {
-        let read = replica.with(|state| state.log.read(at, READ_BYTES, state.log.high_watermark(), false));
-        let Ok(Ok(mut slice)) = read else { break };
+        let Some(mut batches) = read(replica, at) else { break };
         let before = at;
-        while let Ok(Some(batch)) = Batch::split_first(&mut slice.records) {
+        while let Ok(Some(batch)) = Batch::split_first(&mut batches) {
             let header = batch.header();
             if !header.is_control() || (header.base_offset, header.next_offset()) != (at, at.next()) {
                 return found;
@@ -151,6 +152,19 @@ pub(crate) fn past_markers(replica: &Replica, from: Offset) -> Option<Position> 
         }
     }
     found
+}
+
+/// Some acknowledged batches, read without the replica's lock.
+fn read(replica: &Replica, from: Offset) -> Option<Bytes> {
+    let end = replica.with(|state| state.log.high_watermark()).ok()?;
+    let mut search = LogSearch::new(from, READ_BYTES, end, false, usize::MAX);
+    loop {
+        match replica.with(|state| search.advance(&state.log)).ok()?.ok()? {
+            SearchStep::Read => search.read(),
+            SearchStep::Found(ReadSlice { records: LogRecords::Held(bytes), .. }) => return Some(bytes),
+            SearchStep::Found(_) | SearchStep::Outdated => return None,
+        }
+    }
 }
 
 impl Lookup {

@@ -75,6 +75,19 @@ fn a_lookup_stands_in_for_an_idle_connection() {
     assert_eq!(state_after(&world, 1_300, "x"), "CompleteAbort");
 }
 
+/// A connection that is reset right after a write is replaced too, and the lookups of others do not hide that.
+#[test]
+fn a_reconnect_counts_among_many_lookups() {
+    let world = alone(&[(ABORT, "*")]);
+    open(&world, "x").client.hang_up();
+    let strangers = (0..20).map(|_| world.client().certified_as("stranger"));
+    for client in std::iter::once(world.client()).chain(strangers) {
+        world.advance_ms(10);
+        client.call(2, &FindCoordinatorRequest { key: "x".to_owned(), key_type: 1, ..Default::default() });
+    }
+    assert_eq!(state_after(&world, 3_000, "x"), "Ongoing");
+}
+
 /// The second transaction of `x`, with its connections to the coordinator and to the leader.
 fn spread() -> (Rc<Cluster>, Client, Client) {
     let cluster = coordinated(&[]);

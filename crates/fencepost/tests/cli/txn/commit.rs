@@ -105,6 +105,7 @@ fn a_socket_that_the_broker_closes_does_not() {
         Broker(builder.set("fencepost.transaction.abort.on.disconnect.prefixes", "*").start().unwrap());
     let idle = begin(&broker, "idle", 0);
     await_disconnect(&broker, "idle");
+    broker.run("txn commit idle --yes").fails(1, "may be alive");
     drop(idle);
     broker.advance(Duration::from_secs(5)).unwrap();
     assert_eq!(broker.json("txn describe idle")["state"], "Ongoing");
