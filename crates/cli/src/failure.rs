@@ -112,6 +112,11 @@ impl Failure {
             .hint(format!("`fencepost explain {code}` lists causes and fixes"))
     }
 
+    /// A broker has sent a batch that cannot be read.
+    pub(crate) fn damaged(message: impl Display) -> Self {
+        Self::found(message).hint("on the broker, `fencepost dump-log --problems` shows the damage, and `fencepost repair` removes it")
+    }
+
     /// The cluster has no topic, group or transactional id called `name`.
     pub fn not_found(kind: Name, name: &str) -> Self {
         let failure = Self::new(Exit::Refused, &format_args!("there is no {} `{name}`", kind.word()));
@@ -156,6 +161,8 @@ impl From<ClientError> for Failure {
     fn from(error: ClientError) -> Self {
         let failure = if let ClientError::Refused { api_key, code } = &error {
             Self::refused(format!("{} was refused", api_key.name()), *code, None)
+        } else if matches!(error, ClientError::Records { .. }) {
+            Self::damaged(&error)
         } else {
             match error.kind() {
                 ErrorKind::Config => {

@@ -22,6 +22,8 @@
 
 mod commands;
 pub mod complete;
+mod decoding;
+mod defaulted;
 mod entry;
 mod failure;
 #[doc(hidden)]
@@ -56,6 +58,8 @@ pub mod prelude {
 pub use commands::fault::{DevState, Hung};
 #[doc(hidden)]
 pub use commands::{Replicate, SavedRecord, fault::DevNode};
+#[doc(hidden)]
+pub use decoding::Decoding;
 pub use fencepost_inspect::shape::OUTPUT_VERSION;
 pub use prelude::*;
 pub use run::run;

@@ -46,7 +46,10 @@ fn dispatch(entries: &[Entry], arguments: Vec<OsString>, session: &mut Session) 
     let mut parser = selection.parser(&catalog).no_binary_name(true);
     let help = format!("`{} --help` has examples and options", parser.get_bin_name().unwrap_or("fencepost"));
     let or_help = |failure: Failure| if failure.hint.is_some() { failure } else { failure.hint(&help) };
-    let matches = match parser.try_get_matches_from_mut(&selection.rest) {
+    let path = selection.command.map_or("", |index| catalog[index].spec.path);
+    let arguments =
+        commands::traffic::spellings::translate(path, &parser, selection.rest).map_err(or_help)?;
+    let matches = match parser.try_get_matches_from_mut(&arguments) {
         Ok(matches) => matches,
         Err(error) if error.use_stderr() => return Err(or_help(error.into())),
         Err(help) => return session.write_styled(&help.render()),
@@ -62,7 +65,7 @@ fn dispatch(entries: &[Entry], arguments: Vec<OsString>, session: &mut Session) 
     if let Some(spelling) = selection.spelling {
         session.note(format!("note: the official spelling of {spelling} is `fencepost {}`", spec.path));
     }
-    spellings::repeated(&declaration, &selection.rest).iter().for_each(|warning| session.warn(warning));
+    spellings::repeated(&declaration, &arguments).iter().for_each(|warning| session.warn(warning));
     match code {
         Code::Program(run) => run(&matches, session),
         Code::Command(start) => {

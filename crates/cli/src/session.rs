@@ -58,7 +58,11 @@ impl Session {
     pub(crate) fn settings(&self) -> Result<&Settings, Failure> {
         let load = || {
             let settings = Settings::load(&self.options.connection)?;
-            settings.warnings.iter().for_each(|warning| self.warn(warning));
+            settings
+                .warnings
+                .iter()
+                .chain(&settings.unread_by(self.spec.path))
+                .for_each(|warning| self.warn(warning));
             Ok(settings)
         };
         self.settings.get_or_init(load).as_ref().map_err(Failure::clone)

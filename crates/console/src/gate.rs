@@ -12,6 +12,7 @@ use fencepost_client::security::sasl::Mechanism;
 use fencepost_client::types::Secret;
 use fencepost_client::{Cluster, Config, Connecting, Connector, ErrorKind, Sasl, Stream, Target};
 use fencepost_inspect::Inspector;
+use fencepost_inspect::decoding::Registry;
 use fencepost_server::{Admission, HttpPeer, InProcess};
 use ring::rand::{SystemRandom, generate};
 use subtle::ConstantTimeEq;
@@ -44,7 +45,7 @@ pub fn new_token() -> io::Result<String> {
 /// The way to the cluster.
 #[derive(Clone)]
 pub(crate) enum Gate {
-    Broker(Arc<InProcess>),
+    Broker(Arc<InProcess>, Option<Arc<dyn Registry>>),
     Cluster(Inspector, Visitors),
 }
 
@@ -89,10 +90,13 @@ impl Gate {
         last: &LastMechanisms,
     ) -> Result<Entered> {
         match self {
-            Self::Broker(broker) => {
+            Self::Broker(broker, registry) => {
                 let mut admission = broker.admit(client)?;
                 let user = admission.principal.as_ref().map(|principal| principal.name().to_owned());
-                match (admission.mechanisms.take(), OwnBroker::inspector(admission)) {
+                match (
+                    admission.mechanisms.take(),
+                    OwnBroker::inspector(admission).with_registry(registry.clone()),
+                ) {
                     (None, inspector) => Ok(Entered { inspector, user }),
                     (Some(mechanisms), inspector) => log_in(&inspector, mechanisms, given, last).await,
                 }

@@ -44,7 +44,11 @@ pub fn routes(server: &Server) -> Router {
         ConsoleAccess::ReadOnly => false,
         ConsoleAccess::ReadWrite => true,
     };
-    front::router(broker.hosts.clone(), may_change, Gate::Broker(broker))
+    let registry = broker.schema_registry_url.as_ref().and_then(|url| {
+        let registry = fencepost_schemas::registry(url.expose(), &[]);
+        registry.inspect_err(|why| tracing::warn!("the console decodes no records: {why}")).ok()
+    });
+    front::router(broker.hosts.clone(), may_change, Gate::Broker(broker, registry))
 }
 
 /// A console in front of any cluster.

@@ -66,7 +66,8 @@ impl Worker {
         }
         let (queue, jobs) = mpsc::channel(REQUESTS_MAX);
         let (gate, log) = (self.gate.clone(), tracing::dispatcher::get_default(Clone::clone));
-        let thread = std::thread::Builder::new().name("console".to_owned()).spawn(move || {
+        let builder = std::thread::Builder::new().stack_size(fencepost_schemas::STACK_BYTES);
+        let thread = builder.name("console".to_owned()).spawn(move || {
             let _log = tracing::dispatcher::set_default(&log);
             match tokio::runtime::Builder::new_current_thread().enable_all().build() {
                 Ok(runtime) => LocalSet::new().block_on(&runtime, serve(gate, jobs)),

@@ -28,6 +28,8 @@ pub struct Console {
     /// A host name of the console, besides IP addresses and localhost.
     #[arg(long, value_name = "NAME")]
     host: Vec<String>,
+    #[command(flatten)]
+    decoding: fencepost_cli::Decoding,
 }
 
 impl Command for Console {
@@ -42,7 +44,7 @@ impl Command for Console {
         .own_output();
 
     async fn run(&self, session: &Session) -> Result<(), Failure> {
-        let inspector = session.inspector().await?;
+        let inspector = self.decoding.inspector(session).await?;
         if self.login.is_none() {
             inspector.cluster().brokers().await?;
         }

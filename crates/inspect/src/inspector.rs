@@ -5,6 +5,7 @@ use std::sync::atomic::AtomicI64;
 
 use fencepost_client::Cluster;
 
+use crate::decoding::Registry;
 use crate::text::shell_quote;
 
 /// Reads views from a cluster. Clones share its connections.
@@ -17,17 +18,23 @@ pub struct Inspector {
     arguments: Arc<[String]>,
     /// How far the brokers' clock is ahead of this machine's.
     pub(crate) clock_skew_ms: Arc<AtomicI64>,
+    pub(crate) registry: Option<Arc<dyn Registry>>,
 }
 
 impl Inspector {
     /// An inspector of `cluster`.
     pub fn new(cluster: Cluster) -> Self {
-        Self { cluster, arguments: Arc::default(), clock_skew_ms: Arc::default() }
+        Self { cluster, arguments: Arc::default(), clock_skew_ms: Arc::default(), registry: None }
     }
 
     /// Sets the options with which a suggested command reaches the same cluster. They must hold no secret.
     pub fn with_arguments(self, arguments: Vec<String>) -> Self {
         Self { arguments: arguments.into(), ..self }
+    }
+
+    /// Sets the registry through which keys and values are decoded.
+    pub fn with_registry(self, registry: Option<Arc<dyn Registry>>) -> Self {
+        Self { registry, ..self }
     }
 
     /// The same inspector over other connections, such as another user's.

@@ -13,7 +13,7 @@
 //!   were asked, and they did not list it; or if the broker itself says so.
 //! - I2: a missing response or right proves nothing. It yields the verdict `unknown` or an omission.
 //! - I3: the last stable offset is read before the high watermark, and is never shown above it.
-//! - I4: the number of round trips does not grow with the number of partitions, ids or groups.
+//! - I4: the number of round trips does not grow with the number of partitions, ids or groups, unless records are read.
 //! - I5: only `abort`, `commit`, `commit_marker` and `fence` change anything. Unless forced, `abort` ends only a hanging transaction.
 //! - I6: a view reads a bounded amount of record data; see [`limits`].
 #![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm))]
@@ -23,6 +23,7 @@ mod advice;
 mod cluster;
 mod commit;
 mod contents;
+pub mod decoding;
 mod error;
 mod events;
 mod facts;

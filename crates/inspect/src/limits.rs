@@ -38,3 +38,9 @@ pub const EVENTS_MAX: usize = 1_000;
 pub const OMISSIONS_MAX: usize = 20;
 /// The longest transactional id for which a step of the runbook has commands. Each held partition has its own copy.
 pub const COMMAND_ID_BYTES_MAX: usize = 512;
+/// The schemas that are looked up for the keys of one partition in one Fetch response, and likewise for the values.
+pub(crate) const SCHEMAS_MAX: usize = 256;
+/// One step of a search over a topic begins no further window after this time, and a window decodes no further record.
+pub(crate) const TOPIC_TIME_MAX: std::time::Duration = std::time::Duration::from_secs(3);
+/// The windows in which the newest records of a partition are looked for, between markers and compacted offsets.
+pub(crate) const LOOKS_BACK_MAX: usize = 16;

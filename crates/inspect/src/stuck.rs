@@ -48,7 +48,8 @@ impl Inspector {
         })
     }
 
-    /// The `limit` partitions that have been held back longest, each with its holder and the groups behind it. Needs
+    /// The first `limit` partitions that are held back, each with its holder and the groups behind it: those with a
+    /// hanging transaction, and then those that have been held longest. Needs
     /// the rights of [`hanging`](Self::hanging). Shows only the groups that the user may describe.
     ///
     /// A scope with topics also gets the partitions of `__consumer_offsets` in which an offset of theirs is staged.
@@ -84,6 +85,7 @@ impl Inspector {
                 Ok(staged) => {
                     partitions_held += staged.len();
                     partitions.extend(staged);
+                    partitions.sort_by_key(|it| !has_hanging(&it.holder, &it.others));
                     partitions.truncate(limit);
                 }
                 Err(error) => omissions.add("staged offsets".into(), error.to_string(), error.code()),
@@ -147,7 +149,7 @@ impl Inspector {
             .filter_map(|open| Some((&open[0], &open[1..], ends.get(&open[0].key())?)))
             .filter(|(holder, _, ends)| holder.start_offset < ends.high_watermark)
             .collect();
-        held.sort_by_key(|(holder, ..)| holder.open_since_ms);
+        held.sort_by_key(|(holder, others, _)| (!has_hanging(holder, others), holder.open_since_ms));
         let partitions = held.iter().take(limit).map(|&(holder, others, ends)| {
             // An earlier holder may have ended since the offsets were read.
             let last_stable_offset = ends.last_stable_offset.max(holder.start_offset);
@@ -166,4 +168,8 @@ impl Inspector {
         });
         (held.len(), partitions.collect())
     }
+}
+
+fn has_hanging(holder: &OpenTransaction, others: &[OpenTransaction]) -> bool {
+    others.iter().chain([holder]).any(|it| it.verdict == Verdict::Hanging)
 }

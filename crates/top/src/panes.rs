@@ -137,6 +137,7 @@ fn held_row(it: &HeldPartition) -> Row {
     let (partition, holder) = (Partition::new(&it.topic, it.partition), &it.holder);
     let (verdict, color) = match holder.verdict {
         Verdict::Hanging => ("HANGING", Color::Red),
+        _ if it.others.iter().any(|it| it.verdict == Verdict::Hanging) => ("+HANGING", Color::Red),
         Verdict::Ongoing => ("ongoing", Color::Reset),
         Verdict::Completing | Verdict::Unknown => (holder.verdict.as_str(), Color::Yellow),
     };

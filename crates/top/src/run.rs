@@ -6,7 +6,6 @@ use std::pin::{Pin, pin};
 use std::task::Poll;
 use std::time::Duration;
 
-use fencepost_inspect::text::now_ms;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 use tokio::time::sleep;
@@ -39,7 +38,7 @@ pub async fn run(mut sampler: Sampler, first: Sample, options: Options) -> io::R
     let mut task: Pin<Box<dyn Future<Output = Dialog>>> = Box::pin(pending());
     let (mut app, mut screen) = (App::new(options, first), Screen::open()?);
     loop {
-        screen.terminal.draw(|frame| draw(frame, &mut app, now_ms()))?;
+        screen.terminal.draw(|frame| draw(frame, &mut app, inspector.now_ms()))?;
         let signaled = poll_fn(|cx| {
             signals.iter_mut().map(|it| it.poll_recv(cx)).find(Poll::is_ready).unwrap_or(Poll::Pending)
         });

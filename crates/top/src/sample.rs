@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use fencepost_inspect::view::{Omission, PartitionLag, Scope, Stuck, TransactionFilter, Transactions};
 use fencepost_inspect::{InspectError, Inspector};
 
-/// The most held partitions, and the most open transactions, in a sample. The oldest come first.
+/// The most held partitions, and the most open transactions, in a sample. Hanging ones come first, then the oldest.
 const ROWS_MAX: usize = 2_000;
 
 fencepost_inspect::view! {

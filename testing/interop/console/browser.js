@@ -21,6 +21,8 @@ const PAGES = {
   record: [`record?${RETURNS}&offset=1`, 'traceparent'],
   'record-hex': [`record?${RETURNS}&offset=1&as=Hex`, '00000010'],
   search: [`search?${ORDERS}&q=order-41`, 'found in the offsets'],
+  'topic-records': ['records?topic=orders', 'the newest first'],
+  'topic-search': ['search?topic=orders&q=order-41', 'found in'],
   producers: [`producers?${ORDERS}`, 'open from'],
   transactions: ['transactions', '<img src=x'],
   transaction: ['transaction?id=shipping-4', 'shipments/3'],
@@ -138,7 +140,7 @@ async function activate(page, text) {
 
 async function keyboardAlone(page) {
   await page.goto(base + PAGES['timeline-by-time'][0]);
-  const openWidth = () => document.querySelector('.chart .bar.undecided').getBBox().width;
+  const openWidth = () => document.querySelector('.chart .bar.hanging').getBBox().width;
   const before = await page.evaluate(openWidth);
   await activate(page, 'Live');
   for (let refreshes = 0; (await page.evaluate(openWidth)) <= before; refreshes++) {

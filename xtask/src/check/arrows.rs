@@ -57,9 +57,10 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ),
     ("fencepost-client", &["types", "protocol", "records", "security", "keystore", "layout"]),
     ("fencepost-inspect", &["types", "records", "client", "events", "advice"]),
-    ("fencepost-console", &["client", "inspect", "server", "testkit"]),
+    ("fencepost-schemas", &["client", "inspect"]),
+    ("fencepost-console", &["client", "inspect", "schemas", "transaction", "server", "testkit"]),
     ("fencepost-top", &["client", "inspect", "testkit"]),
-    ("fencepost-cli", &["advice", "events", "config", "input", "client", "inspect", "top", "re2"]),
+    ("fencepost-cli", &["advice", "events", "config", "input", "client", "inspect", "schemas", "top", "re2"]),
     (
         "fencepost-testkit",
         &[

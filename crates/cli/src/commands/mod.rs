@@ -26,7 +26,7 @@ mod record;
 mod tests;
 mod top;
 mod topic;
-mod traffic;
+pub(crate) mod traffic;
 mod trim;
 mod txn;
 mod user;
@@ -63,6 +63,7 @@ pub(crate) const ALL: &[Entry] = &[
     entry::<topic::Delete>(),
     entry::<topic::AddPartitions>(),
     entry::<topic::DeleteRecords>(),
+    entry::<record::Records>(),
     entry::<record::Record>(),
     entry::<record::Search>(),
     entry::<group::List>(),

@@ -1,12 +1,59 @@
-//! The commands that look into records: `topic record` and `topic search`.
+//! The commands that look into records: `topic records`, `topic record` and `topic search`.
 
 use clap::{Args, value_parser};
 use fencepost_client::types::TopicPartition;
-use fencepost_inspect::limits::SEARCH_OFFSETS_MAX;
-use fencepost_inspect::view::{self, Partition, WholeRecord, Window};
+use fencepost_inspect::Inspector;
+use fencepost_inspect::limits::{RECORDS_MAX, SEARCH_OFFSETS_MAX};
+use fencepost_inspect::view::{self, Partition, Scope, TopicRecords, WholeRecord, Window};
 
 use super::positions::Position;
+use crate::decoding::Decoding;
+use crate::defaulted::{Defaulted, WithSource};
 use crate::prelude::*;
+
+/// The matches of the search of a topic by default.
+const TOPIC_MATCHES: u32 = 1_000;
+
+#[derive(Args)]
+pub(super) struct Records {
+    /// The topic.
+    #[arg(add = complete::topics())]
+    topic: String,
+    /// How many records to show.
+    #[arg(long, value_name = "N", default_value_t = 20, value_parser = value_parser!(u32).range(1..=RECORDS_MAX as i64))]
+    count: u32,
+    /// End in each partition before the first record of this time or later.
+    #[arg(long, value_name = "TIME", value_parser = parse::time_ms)]
+    until: Option<i64>,
+    /// End before these offsets, one for each partition in turn.
+    #[arg(long, value_name = "OFFSET,…", value_delimiter = ',', value_parser = value_parser!(i64).range(0..))]
+    before: Vec<i64>,
+    #[command(flatten)]
+    decoding: Decoding,
+}
+
+impl Command for Records {
+    const SPEC: Spec = Spec::new("topic records", "Show the newest records of all partitions, with their outcomes")
+        .examples(&[("See what was written last", "topic records orders")])
+        .prints::<TopicRecords>(&[Table::new(
+            "records",
+            "partition record.offset record.outcome +TIME=record.timestamp_ms KEY=record.key.text VALUE=record.value.text",
+        )]);
+
+    async fn run(&self, session: &Session) -> Result<(), Failure> {
+        let inspector = self.decoding.inspector(session).await?;
+        let view =
+            inspector.topic_records(&self.topic, self.until, &self.before, self.count as usize).await?;
+        session.print(&view)?;
+        if let Some(first) = &view.undecoded {
+            session.warn(format!("some records could not be decoded, such as {first}"));
+        }
+        if let Some(offsets) = view.earlier(",") {
+            session.hint(format!("--before {offsets} shows earlier records"));
+        }
+        session.require_complete(&view.omissions)
+    }
+}
 
 #[derive(Args)]
 pub(super) struct Record {
@@ -16,6 +63,8 @@ pub(super) struct Record {
     /// The record's offset.
     #[arg(long, value_parser = value_parser!(i64).range(0..))]
     offset: i64,
+    #[command(flatten)]
+    decoding: Decoding,
 }
 
 impl Command for Record {
@@ -27,13 +76,20 @@ impl Command for Record {
                 "offset TIME=timestamp_ms outcome visible +producer_id +producer_epoch KEY=key.data SIZE=value.size_bytes \
                  VALUE=value.data",
             ),
+            Table::new("decoded_key", "KEY_SCHEMA=schema_id DECODED_KEY=json"),
+            Table::new("decoded_value", "VALUE_SCHEMA=schema_id DECODED_VALUE=json"),
             Table::new("headers", "HEADER=key.data VALUE=value.data"),
         ])
         .one_row();
 
     async fn run(&self, session: &Session) -> Result<(), Failure> {
-        let view = session.inspector().await?.record(&self.partition, self.offset).await?;
+        let view = self.decoding.inspector(session).await?.record(&self.partition, self.offset).await?;
         session.print(&view)?;
+        for (part, decoded) in [("key", &view.decoded_key), ("value", &view.decoded_value)] {
+            if let Some(why) = decoded.as_ref().and_then(|it| it.error.as_ref()) {
+                session.warn(format!("cannot decode the {part}: {why}"));
+            }
+        }
         let of_headers = view.headers.iter().flat_map(|it| it.value.iter().chain([&it.key]));
         let is_cut = view.key.iter().chain(&view.value).chain(of_headers).any(|it| it.truncated);
         if is_cut || view.headers.len() < view.header_count {
@@ -45,48 +101,127 @@ impl Command for Record {
 
 #[derive(Args)]
 pub(super) struct Search {
-    /// The partition.
-    #[arg(value_name = "TOPIC/PARTITION", add = complete::topics())]
-    partition: Partition,
+    /// A whole topic, or one partition.
+    #[arg(value_name = "TOPIC[/PARTITION]", add = complete::topics())]
+    partition: String,
     /// The text to find in keys, values and headers. Case matters.
     #[arg(long)]
     text: String,
     /// Where to begin: earliest, an offset, or a time such as @2h [default: --count offsets before the end].
     #[arg(long, value_name = "POSITION")]
     from: Option<Position>,
-    /// How many offsets to search. A search also ends after 50 matches or 16 MiB.
-    #[arg(long, value_name = "N", default_value_t = 10_000)]
-    #[arg(value_parser = value_parser!(u32).range(1..=SEARCH_OFFSETS_MAX as i64))]
-    count: u32,
+    /// How many offsets to search in a partition. Without it, a topic is searched whole. The search of one partition also
+    /// ends after 50 matches or 16 MiB.
+    #[arg(long, value_name = "N", default_value = "10000")]
+    #[arg(value_parser = WithSource(value_parser!(u32).range(1..=SEARCH_OFFSETS_MAX as i64)))]
+    count: Defaulted<u32>,
+    /// Search all offsets, until this many records match [default for a topic: 1000].
+    #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..=100_000))]
+    limit: Option<u32>,
+    #[command(flatten)]
+    decoding: Decoding,
 }
 
 impl Command for Search {
     const SPEC: Spec = Spec::new(
         "topic search",
-        "Find the records that contain a text, in a range of offsets",
+        "Find the records that contain a text, in a topic or a partition",
     )
-    .examples(&[(
-        "Find an order of the last two hours",
-        "topic search orders/0 --text order-4711 --from @2h",
-    )])
+    .examples(&[("Find an order of the last two hours", "topic search orders --text order-4711 --from @2h")])
     .prints::<view::Search>(&[Table::new(
         "matches",
         "record.offset record.outcome IN=found_in +TIME=record.timestamp_ms KEY=record.key.text before after \
-             +VALUE=record.value.text",
+             +VALUE=record.value.text partition",
     )]);
 
     async fn run(&self, session: &Session) -> Result<(), Failure> {
-        let inspector = session.inspector().await?;
+        let inspector = self.decoding.inspector(session).await?;
+        let view = match self.one_partition(&inspector).await? {
+            Some(partition) if self.limit.is_none() => {
+                self.in_window(session, &inspector, &partition).await?
+            }
+            Some(partition) => self.in_scope(session, &inspector, &Scope::from(&partition)).await?,
+            None => self.in_scope(session, &inspector, &Scope::topic(&self.partition)).await?,
+        };
+        if let Some(first) = &view.undecoded {
+            session.warn(format!("some records were searched without decoding, such as {first}"));
+        }
+        session.require_complete(&view.omissions)
+    }
+}
+
+impl Search {
+    /// `orders-0` is a partition, unless a topic has that name.
+    async fn one_partition(&self, inspector: &Inspector) -> Result<Option<Partition>, Failure> {
+        match self.partition.parse() {
+            parsed if self.partition.contains(['/', ':']) => parsed.map(Some).map_err(Failure::usage),
+            Ok(partition) if inspector.cluster().partitions(&self.partition, false).await.is_err() => {
+                Ok(Some(partition))
+            }
+            Ok(_) | Err(_) => Ok(None),
+        }
+    }
+
+    async fn in_scope(
+        &self,
+        session: &Session,
+        inspector: &Inspector,
+        scope: &Scope,
+    ) -> Result<view::Search, Failure> {
+        let from_ms = if let Some(Position::TimeMs(ms)) = self.from { Some(ms) } else { None };
+        let mut view = inspector.plan_search(scope, from_ms).await?;
+        if let Some(position @ Position::Offset(_)) = self.from {
+            // This refuses a time that lacks its `@`.
+            let partitions = Vec::from_iter(
+                view.unsearched.iter().map(|it| TopicPartition::new(&*it.topic, it.partition)),
+            );
+            position.find(inspector.cluster(), &partitions).await?;
+        }
+        let count = if self.count.is_given { self.count.value.into() } else { i64::MAX };
+        for it in &mut view.unsearched {
+            let from = match self.from {
+                None => it.end_offset - count,
+                Some(Position::Earliest | Position::TimeMs(_)) => it.from_offset,
+                Some(Position::Stable) => it.last_stable_offset,
+                Some(Position::Latest) => it.end_offset,
+                Some(Position::Offset(offset)) => offset,
+            };
+            it.from_offset = from.clamp(it.from_offset, it.end_offset);
+            it.end_offset = it.end_offset.min(it.from_offset.saturating_add(count));
+        }
+        let (total, limit) = (view.offsets_left(), self.limit.unwrap_or(TOPIC_MATCHES) as usize);
+        let progress = session.progress("offsets", Some(total));
+        while !view.unsearched.is_empty() && view.matches.len() < limit {
+            inspector.search_on(&mut view, &self.text, limit).await?;
+            progress.set_position(total - view.offsets_left());
+        }
+        drop(progress);
+        session.print(&view)?;
+        if !view.unsearched.is_empty() {
+            let left = view.offsets_left();
+            session.warn(format!(
+                "the search ended after {limit} matches, with {left} offsets left; raise --limit"
+            ));
+        }
+        Ok(view)
+    }
+
+    async fn in_window(
+        &self,
+        session: &Session,
+        inspector: &Inspector,
+        partition: &Partition,
+    ) -> Result<view::Search, Failure> {
         let from = match self.from {
             None => None,
-            Some(Position::TimeMs(ms)) => Some(inspector.offset_at(&self.partition, ms).await?),
+            Some(Position::TimeMs(ms)) => Some(inspector.offset_at(partition, ms).await?),
             Some(position) => {
-                let partition = TopicPartition::new(&*self.partition.topic, self.partition.partition);
+                let partition = TopicPartition::new(&*partition.topic, partition.partition);
                 position.find(inspector.cluster(), &[partition]).await?.into_values().next()
             }
         };
-        let window = Window { from, count: self.count as usize };
-        let view = inspector.search(&self.partition, window, &self.text).await?;
+        let window = Window { from, count: self.count.value as usize };
+        let view = inspector.search(partition, window, &self.text).await?;
         session.print(&view)?;
         let extent = &view.extent;
         if extent.from_offset > extent.log_start_offset && self.from.is_none() {
@@ -101,6 +236,6 @@ impl Command for Search {
                 extent.high_watermark, extent.end_offset
             ));
         }
-        Ok(())
+        Ok(view)
     }
 }

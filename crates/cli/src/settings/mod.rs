@@ -6,6 +6,7 @@ pub(crate) mod files;
 mod foreign;
 mod indirect;
 mod oauth;
+mod records;
 
 use std::path::Path;
 use std::time::Duration;
@@ -163,7 +164,7 @@ impl Settings {
     }
 
     fn add_environment(&mut self) {
-        let named = keys().map(|key| (key, variable_of(key)));
+        let named = keys().chain(records::VARIABLES).map(|key| (key, variable_of(key)));
         for (key, name) in [(BROKERS, "FENCEPOST_BROKERS".to_owned())].into_iter().chain(named) {
             if let Some(value) = variable(&name) {
                 self.add(key, &value, &name);
@@ -226,8 +227,11 @@ impl Settings {
 
     /// The properties with the values that they refer to.
     pub(crate) fn resolved(&self) -> Result<Vec<(String, String)>, Failure> {
-        indirect::resolve(self.properties(), &environment().collect())
-            .map_err(|why| Failure::usage(why).hint("`fencepost config show --origin` lists the settings"))
+        indirect::resolve(
+            self.properties().into_iter().filter(|(key, _)| !records::is_key(key)).collect(),
+            &environment().collect(),
+        )
+        .map_err(|why| Failure::usage(why).hint("`fencepost config show --origin` lists the settings"))
     }
 
     pub(crate) fn cluster(&self) -> Result<Cluster, Failure> {
@@ -247,13 +251,14 @@ pub(crate) fn keys() -> impl Iterator<Item = &'static str> {
 }
 
 fn is_known(key: &str) -> bool {
-    keys().any(|known| known == key) || is_provider_key(key)
+    keys().any(|known| known == key) || is_provider_key(key) || records::is_key(key)
 }
 
 /// `value`, unless it is a secret. That of an unknown key may be one.
 pub(crate) fn shown<'a>(key: &str, value: &'a str) -> &'a str {
     let is_parameter = is_provider_key(key) && key.contains(".param.");
-    if config::is_secret(key) || !is_known(key) || is_parameter { "[hidden]" } else { value }
+    let has_login = key == records::REGISTRY_URL && value.contains('@');
+    if config::is_secret(key) || has_login || !is_known(key) || is_parameter { "[hidden]" } else { value }
 }
 
 /// The environment variable that sets a property.

@@ -32,6 +32,8 @@ pub(super) const KEYS: &[Key] = &[
         "Host names of the console over plain HTTP, besides IP addresses, localhost and the broker's own names; * is any.").used(),
     key("fencepost.console.listener.name", String, None, Any, ReadOnly,
         "Kafka listener whose logins apply to the console; by default the first that authenticates its clients.").used(),
+    key("fencepost.console.schema.registry.url", Password, None, Any, ReadOnly,
+        "Schema registry through which the console decodes records. The URL may hold a user and a password.").used(),
     key("fencepost.disk.hang.timeout.ms", Long, Some("10000"), Between(0, 1 << 40), ReadOnly,
         "A broker in a cluster hands its partitions over when a disk has made no progress for this long, or one call to it has taken six times as long. With 0 it never does.").used(),
     key("fencepost.durability", String, Some("fsync"), OneOf(Durability::NAMES), ReadOnly,

@@ -22,7 +22,7 @@ const TOOLTIP_BYTES_MAX: usize = 32_000;
 const TICKS_MAX: i64 = 10;
 
 /// How one kind of transaction is drawn: its class, its legend, and the shape at its end as a relative path.
-const LOOKS: [(&str, &str, &str); 7] = [
+const LOOKS: [(&str, &str, &str); 8] = [
     ("committed", "committed", "m-7 0a7 7 0 1 0 0-.1z"),
     ("aborted", "aborted", "m-7-7h14v14h-14z"),
     ("aborted", "aborted by timeout", "m0-9 9 16h-18z"),
@@ -30,15 +30,19 @@ const LOOKS: [(&str, &str, &str); 7] = [
     ("aborted", "aborted by an operator or by healing", "m0 9 9-16h-18z"),
     ("undecided", "open", "m0-9 12 9-12 9z"),
     ("unknown", "ended beyond what was read", "m-2-9h4v18h-4z"),
+    ("hanging", "hanging", "m-6-9 6 6 6-6 3 3-6 6 6 6-3 3-6-6-6 6-3-3 6-6-6-6z"),
 ];
 
-fn look(span: &Span) -> usize {
+type IsHanging<'a> = &'a dyn Fn(&Span) -> bool;
+
+fn look(span: &Span, is_hanging: IsHanging) -> usize {
     match (span.outcome, span.cause.as_deref()) {
         (Outcome::Committed, _) => 0,
         (Outcome::Aborted, Some("timeout")) => 2,
         (Outcome::Aborted, Some("new_instance")) => 3,
         (Outcome::Aborted, Some("admin" | "healed")) => 4,
         (Outcome::Aborted, _) => 1,
+        (Outcome::Undecided, _) if is_hanging(span) => 7,
         (Outcome::Undecided, _) => 5,
         _ => 6,
     }
@@ -56,14 +60,14 @@ struct Chart<'a> {
 }
 
 /// The chart with its legend.
-pub(crate) fn timeline(view: &Timeline, by_time: bool) -> Markup {
-    let chart = Chart::new(view, by_time);
+pub(crate) fn timeline(view: &Timeline, by_time: bool, is_hanging: IsHanging) -> Markup {
+    let chart = Chart::new(view, by_time, is_hanging);
     let mut paths: [(String, String); LOOKS.len()] = Default::default();
     for span in &view.spans {
-        let ((x, y, width), (bars, ends)) = (chart.place(span), &mut paths[look(span)]);
+        let ((x, y, width), (bars, ends)) = (chart.place(span), &mut paths[look(span, is_hanging)]);
         *bars += &format!("M{x} {}h{width}v12H{x}z", y - 6);
         if span.marker_offset.is_none_or(|offset| by_time || offset <= chart.high) {
-            *ends += &format!("M{} {y}{}", x + width, LOOKS[look(span)].2);
+            *ends += &format!("M{} {y}{}", x + width, LOOKS[look(span, is_hanging)].2);
         }
     }
     let drawn = || LOOKS.iter().zip(&paths).filter(|(_, (bars, _))| !bars.is_empty());
@@ -78,7 +82,7 @@ pub(crate) fn timeline(view: &Timeline, by_time: bool) -> Markup {
                 (chart.watermarks())
                 @for ((class, ..), (bars, _)) in drawn() { path.bar.(class) d=(bars) {} }
                 @for ((class, ..), (_, ends)) in drawn() { path.end.(class) d=(ends) {} }
-                (chart.tooltips())
+                (chart.tooltips(is_hanging))
             }
             figcaption {
                 @for ((class, legend, end), _) in drawn() {
@@ -103,9 +107,9 @@ fn by_urgency(view: &Timeline) -> impl Iterator<Item = &Span> {
 }
 
 impl<'a> Chart<'a> {
-    fn new(view: &'a Timeline, by_time: bool) -> Self {
+    fn new(view: &'a Timeline, by_time: bool, is_hanging: IsHanging) -> Self {
         let mut lanes: Vec<&Span> = Vec::new();
-        for span in by_urgency(view) {
+        for span in view.spans.iter().filter(|it| is_hanging(it)).chain(by_urgency(view)) {
             if lanes.len() <= LANES_MAX && lanes.iter().all(|lane| lane.producer_id != span.producer_id) {
                 lanes.push(span);
             }
@@ -139,6 +143,7 @@ impl<'a> Chart<'a> {
     /// The left edge, the middle line and the width of a bar. Producers choose timestamps, so the end may come first.
     fn place(&self, span: &Span) -> (i32, i32, i32) {
         let (start, end) = match self.by_time {
+            true if span.first_at_ms < 0 => (span.marker_at_ms.unwrap_or(self.low), span.marker_at_ms),
             true => (span.first_at_ms, span.marker_at_ms),
             false => (span.first_offset, span.marker_offset),
         };
@@ -204,7 +209,7 @@ impl<'a> Chart<'a> {
     }
 
     /// An invisible link over each bar, which shows the first records on hover.
-    fn tooltips(&self) -> Markup {
+    fn tooltips(&self, is_hanging: IsHanging) -> Markup {
         let records = Url::of_partition("records", &self.view.extent.topic, self.view.extent.partition);
         let mut all = String::new();
         for span in by_urgency(self.view) {
@@ -212,7 +217,7 @@ impl<'a> Chart<'a> {
             let link = html! {
                 a href=(records.with("from", &span.first_offset)) tabindex="-1" {
                     title {
-                        (owner(span, 60)) ": " (LOOKS[look(span)].1)
+                        (owner(span, 60)) ": " (LOOKS[look(span, is_hanging)].1)
                         @if let Some(ms) = length_ms(span, self.view.at_ms) { ", " (duration(ms)) }
                         @for record in &span.sample { "\n" (record_line(record)) }
                     }

@@ -32,6 +32,13 @@ impl Visit {
         Ok(Reply::Page(document(title, self.section, true, html! { (main) (self.footer()) })))
     }
 
+    /// One of the pages of a topic.
+    pub fn topic_page(&self, topic: &str, about: &str, source: &Source, body: Markup) -> Result<Reply> {
+        let tabs = [("Partitions", "topic"), ("Records", "records"), ("Search", "search")]
+            .map(|(text, page)| (text, Url::new(page).with("topic", &topic), page == self.url.page));
+        self.page(topic, about, source, html! { (choices("tabs", "Views of the topic", &tabs)) (body) })
+    }
+
     /// One of the pages of a partition.
     pub fn partition_page(
         &self,
@@ -49,6 +56,8 @@ impl Visit {
             ("Producers", "producers"),
         ]
         .map(|(text, page)| (text, Url::of_partition(page, &it.topic, it.partition), page == current));
+        let whole = Url::new(if matches!(current, "records" | "search") { current } else { "topic" });
+        let tabs = [&tabs[..], &[("Whole topic", whole.with("topic", &it.topic), false)]].concat();
         self.page(
             &it.to_string(),
             about,

@@ -3,7 +3,6 @@
 use std::fmt::Display;
 
 use axum::http::StatusCode;
-use fencepost_inspect::text::now_ms;
 use fencepost_inspect::view::{AbortTarget, Verdict};
 use maud::{Markup, html};
 
@@ -31,7 +30,7 @@ pub(super) async fn abort(visit: &Visit) -> Result<Reply> {
         p { (prose(&plan.effect)) " This cannot be undone." }
         @if let Some(why) = &plan.needs_force { (notice(Tone::Bad, "This abort is not safe", sentence(why))) }
         @for warning in &plan.warnings { (notice(Tone::Warn, "Warning", sentence(warning))) }
-        @if let Some(it) = &plan.transaction { (holder(it, now_ms())) }
+        @if let Some(it) = &plan.transaction { (holder(it, visit.inspector.now_ms())) }
         @if to_fence.is_some_and(|it| it.verdict == Verdict::Ongoing) {
             p { "Fencing the producer aborts the whole transaction safely." }
         }
@@ -67,7 +66,7 @@ pub(super) async fn fence(visit: &Visit) -> Result<Reply> {
         (notice(Tone::Warn, "Effect", prose(&plan.effect)))
         (facts(&[
             ("State", state(&it.state)),
-            ("Started", when(it.started_at_ms, now_ms())),
+            ("Started", when(it.started_at_ms, visit.inspector.now_ms())),
             ("Last client", client(it.last_client.as_ref())),
         ]))
         form method="post" action="fence" {

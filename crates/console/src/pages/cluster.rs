@@ -113,7 +113,7 @@ pub(super) async fn topic(visit: &Visit) -> Result<Reply> {
         (table)
         (unavailable(&view.unavailable))
     };
-    visit.page(topic, "A topic's partitions.", &source, body)
+    visit.topic_page(topic, "A topic's partitions.", &source, body)
 }
 
 pub(super) async fn configs(visit: &Visit) -> Result<Reply> {
@@ -261,15 +261,15 @@ pub(super) async fn protocol(visit: &Visit) -> Result<Reply> {
     let table = table.show(&visit.url, &Vec::from_iter(clients), |((version, client_id), ids)| {
         vec![
             name(client_id),
-            badge(if *version < 2 { Tone::Warn } else { Tone::Good }, &format!("TV{version}")),
+            badge(if *version < 2 { Tone::Warn } else { Tone::Good }, &format!("version {version}")),
             few(&mut ids.iter().map(|id| id_link(Some(id)))),
         ]
     });
     let body = html! {
         (omissions(&[&view.omissions[..], &overview.omissions].concat()))
         (figures(&[
-            ("Ids on TV2", &count(Some(2))),
-            ("Ids on TV1", &count(Some(1))),
+            ("Ids on version 2", &count(Some(2))),
+            ("Ids on version 1", &count(Some(1))),
             ("Not known", &count(None)),
             ("Ids examined", &format_args!("{} of {}", view.transactions.len(), view.total)),
         ]))
@@ -279,7 +279,7 @@ pub(super) async fn protocol(visit: &Visit) -> Result<Reply> {
     };
     visit.page(
         "Protocol",
-        "Which clients use which transaction version. TV2 gives each transaction its own epoch.",
+        "Which clients use which transaction version. Version 2 gives each transaction its own epoch.",
         &list,
         body,
     )

@@ -26,7 +26,7 @@ pub(super) async fn all(visit: &Visit) -> Result<Reply> {
                 name(&it.group_type),
                 plain(&it.members.len()),
                 plain(&it.offsets.len()),
-                plain(&it.lag_to_high_watermark),
+                html! { (it.lag_to_high_watermark) @if let Some(note) = it.lag_note() { small.note { (note) } } },
                 plain(&it.lag_to_last_stable_offset),
                 few(&mut noted.iter().map(
                     |(at, note)| html! { (partition_link(&at.topic, at.partition)) " · " (name(note)) },
@@ -56,7 +56,8 @@ pub(super) async fn one(visit: &Visit) -> Result<Reply> {
 }
 
 fn group(url: &Url, group: &Group) -> Markup {
-    let is_behind = |it: &&GroupOffset| it.lag_to_high_watermark != Some(0) || it.unstable;
+    let is_behind =
+        |it: &&GroupOffset| it.lag_to_high_watermark != Some(0) || it.unstable || it.note.is_some();
     let shown: Vec<_> = group
         .offsets
         .iter()
@@ -92,6 +93,7 @@ fn group(url: &Url, group: &Group) -> Markup {
             ("Lag to high watermark", &group.lag_to_high_watermark),
             ("Lag to stable offset", &group.lag_to_last_stable_offset),
         ]))
+        @if let Some(note) = group.lag_note() { (notice(Tone::Warn, "About this lag", html! { "The total is " (note) "." })) }
         div.tools { (search(url, "q", "Part of a topic name", &["id", "behind"])) (switch(url, "behind", "All", "Behind only")) }
         (offsets)
         h2 { "Members" } (members)

@@ -3,7 +3,9 @@
 use fencepost_inspect::limits::{MATCHES_MAX, TIMELINE_OFFSETS_MAX, WINDOW_BYTES_MAX};
 use fencepost_inspect::text::{self, timestamp};
 use fencepost_inspect::units;
-use fencepost_inspect::view::{Excerpt, Extent, Partition, Producer, Scope, Search, Timeline, Window};
+use fencepost_inspect::view::{
+    Excerpt, Extent, Outcome, Partition, Producer, Scope, Search, Span, Timeline, Window,
+};
 use maud::{Markup, html};
 
 use crate::html::chart;
@@ -18,7 +20,9 @@ use crate::visit::{Reply, Source, Visit};
 const TIMELINE_OFFSETS: usize = 100;
 /// The offsets that a search covers unless it is told otherwise.
 const SEARCH_OFFSETS: usize = 10_000;
-const TIME_EXAMPLE: &str = "2026-03-01 12:00 or 2h";
+pub(super) const TIME_EXAMPLE: &str = "2026-03-01 12:00 or 2h";
+/// A longer key or value may break anywhere, because JSON has no blanks to break at.
+const WORD_BYTES_MAX: usize = 40;
 /// The factor of one step of zoom, and the fewest offsets that it leads to.
 const ZOOM: i64 = 4;
 /// The batches that a partition remembers of a producer.
@@ -32,27 +36,41 @@ pub(super) async fn timeline(visit: &Visit) -> Result<Reply> {
     }
     let (extent, records) =
         (&view.extent, Url::of_partition("records", &partition.topic, partition.partition));
+    let mut hanging = Vec::new();
+    if view.spans.iter().any(|it| it.outcome == Outcome::Undecided) {
+        // Without a verdict, a transaction is shown as open.
+        let found = visit.inspector.hanging(&Scope::from(&partition), 0).await;
+        hanging.extend(found.iter().flat_map(|it| &it.transactions).map(|it| it.producer_id));
+    }
+    let is_hanging = |it: &Span| it.outcome == Outcome::Undecided && hanging.contains(&it.producer_id);
+    let mut spans = Vec::from_iter(&view.spans);
+    spans.sort_by_key(|it| !is_hanging(it));
     let columns = "Transactional id|Outcome|#First offset|#Marker|#Records|Began|#Duration|First records";
-    let table = Table::new("Transactions", columns, "No transaction wrote to these offsets.").show(url, &view.spans, |it| {
-        vec![
-            producer(it.transactional_id.as_deref(), it.producer_id, it.producer_epoch.into()),
-            html! { (outcome(it.outcome)) @if let Some(cause) = &it.cause { small { "cause: " (name(cause)) } } },
-            html! { a href=(records.with("from", &it.first_offset)) { (it.first_offset) } },
-            number(it.marker_offset),
-            plain(&it.record_count),
-            when(Some(it.first_at_ms), view.at_ms),
-            duration(chart::length_ms(it, view.at_ms)),
-            few(&mut it.sample.iter().map(|record| html! { code { (record_line(record)) } })),
-        ]
-    });
+    let table = Table::new("Transactions", columns, "No transaction wrote to these offsets.").show(
+        url,
+        &spans,
+        |it| {
+            vec![
+                producer(it.transactional_id.as_deref(), it.producer_id, it.producer_epoch.into()),
+                html! {
+                    @if is_hanging(it) { (badge(Tone::Bad, "hanging")) } @else { (outcome(it.outcome)) }
+                    @if let Some(cause) = &it.cause { small { "cause: " (name(cause)) } }
+                },
+                html! { a href=(records.with("from", &it.first_offset)) { (it.first_offset) } },
+                number(it.marker_offset),
+                plain(&it.record_count),
+                when(Some(it.first_at_ms).filter(|ms| *ms >= 0), view.at_ms),
+                duration(chart::length_ms(it, view.at_ms)),
+                few(&mut it.sample.iter().map(|record| html! { code { (record_line(record)) } })),
+            ]
+        },
+    );
     let body = html! {
         div.tools {
             (jump(url, "by_time"))
-            (switch(url, "by_time", "By offset", "By time"))
-            (zoom(url, &view))
-            (pan(url, extent, window))
+            div.steps { (switch(url, "by_time", "By offset", "By time")) (zoom(url, &view)) (pan(url, extent, window)) }
         }
-        (chart::timeline(&view, url.is("by_time")))
+        (chart::timeline(&view, url.is("by_time"), &is_hanging))
         (table)
     };
     visit.partition_page(&partition, &about(extent), &source, body)
@@ -86,8 +104,7 @@ pub(super) async fn records(visit: &Visit) -> Result<Reply> {
     let body = html! {
         div.tools {
             (jump(url, "visible"))
-            (switch(url, "visible", "Everything", "What read_committed sees"))
-            (pan(url, &view.extent, window))
+            div.steps { (switch(url, "visible", "Everything", "What read_committed sees")) (pan(url, &view.extent, window)) }
         }
         (table)
     };
@@ -119,14 +136,25 @@ pub(super) async fn search_records(visit: &Visit) -> Result<Reply> {
     if visit.wants_json() {
         return source.json(&view);
     }
+    let table = matches(url, &view, wanted);
+    let body = html! {
+        (tools)
+        div.tools { span.summary { (coverage(&view, window)) } (pan(url, &view.extent, window)) }
+        (table)
+    };
+    visit.partition_page(&partition, &about(&view.extent), &source, body)
+}
+
+pub(super) fn matches(url: &Url, view: &Search, wanted: &str) -> Markup {
     let table = Table::new(
         "Matches",
-        "#Offset|Outcome|Key|Found in|Match|Timestamp",
+        "#Partition|#Offset|Outcome|Key|Found in|Match|Timestamp",
         "None of these offsets has the text.",
     );
     let table = table.show(url, &view.matches, |it| {
         vec![
-            record_link(&partition, it.record.offset),
+            plain(&it.partition),
+            record_link(&Partition::new(&view.extent.topic, it.partition), it.record.offset),
             outcome(it.record.outcome),
             or_dash(it.record.key.as_ref().map(|key| html! { code { (name(&key.text)) } })),
             plain(&it.found_in),
@@ -134,12 +162,10 @@ pub(super) async fn search_records(visit: &Visit) -> Result<Reply> {
             html! { time.dim { (timestamp(it.record.timestamp_ms)) } },
         ]
     });
-    let body = html! {
-        (tools)
-        div.tools { span.summary { (coverage(&view, window)) } (pan(url, &view.extent, window)) }
+    html! {
+        @if let Some(first) = &view.undecoded { (notice(Tone::Warn, "Some records were searched without decoding", prose(first))) }
         (table)
-    };
-    visit.partition_page(&partition, &about(&view.extent), &source, body)
+    }
 }
 
 /// What a search has read, and why it read no more.
@@ -200,13 +226,9 @@ async fn asked(
     flags: &[&str],
 ) -> Result<(Partition, Window, Source)> {
     let (partition, url) = (visit.partition()?, &visit.url);
-    let from = match (url.number("from")?, url.get("at")) {
+    let from = match (url.number("from")?, time(url)?) {
         (Some(_), Some(_)) => return Err(Problem::invalid("Give an offset or a time, not both.")),
-        (None, Some(time)) => {
-            let time_ms =
-                units::parse_time_ms(time).map_err(|why| Problem::invalid(format!("the time: {why}")))?;
-            Some(visit.inspector.offset_at(&partition, time_ms).await?)
-        }
+        (None, Some(time_ms)) => Some(visit.inspector.offset_at(&partition, time_ms).await?),
         (from, None) => from,
     };
     let window = Window { from, count: url.number("count")?.unwrap_or(count).clamp(1, TIMELINE_OFFSETS_MAX) };
@@ -216,6 +238,13 @@ async fn asked(
     options.extend(["--count", &count].iter().chain(flags));
     let source = visit.source(command, Some(&partition.to_string()), &options);
     Ok((partition, window, source))
+}
+
+pub(super) fn time(url: &Url) -> Result<Option<i64>> {
+    url.get("at")
+        .map(units::parse_time_ms)
+        .transpose()
+        .map_err(|why| Problem::invalid(format!("the time: {why}")))
 }
 
 /// The forms that lead to an offset or a time. `view` is the parameter of the page's switch.
@@ -229,7 +258,7 @@ fn jump(url: &Url, view: &str) -> Markup {
     }
 }
 
-fn record_link(partition: &Partition, offset: i64) -> Markup {
+pub(super) fn record_link(partition: &Partition, offset: i64) -> Markup {
     html! { a href=(Url::of_partition("record", &partition.topic, partition.partition).with("offset", &offset)) { (offset) } }
 }
 
@@ -241,7 +270,7 @@ fn about(it: &Extent) -> String {
 }
 
 /// A link to another window, or its place if there is none.
-fn step(text: &str, url: &Url, is_possible: bool) -> Markup {
+pub(super) fn step(text: &str, url: &Url, is_possible: bool) -> Markup {
     html! { @if is_possible { a.button href=(url.without("skip").without("at")) { (text) } } @else { span.button { (text) } } }
 }
 
@@ -271,6 +300,6 @@ fn zoom(url: &Url, view: &Timeline) -> Markup {
     }
 }
 
-fn excerpt(excerpt: Option<&Excerpt>) -> Markup {
-    or_dash(excerpt.map(|it| html! { code { (prose(&it.text)) } @if it.truncated { small { "the start of " (it.size_bytes) " bytes" } } }))
+pub(super) fn excerpt(excerpt: Option<&Excerpt>) -> Markup {
+    or_dash(excerpt.map(|it| html! { code class=[(it.text.len() > WORD_BYTES_MAX).then_some("long")] { (prose(&it.text)) } @if it.truncated { small { "the start of " (it.size_bytes) " bytes" } } }))
 }

@@ -7,6 +7,7 @@ mod groups;
 mod log;
 mod record;
 mod stuck;
+mod topic_log;
 mod transactions;
 
 use std::pin::Pin;
@@ -46,9 +47,9 @@ const ROUTES: &[Route] = routes! {
     "lag" in "stuck": JsonOnly => stuck::lag;
     "partition" in "topics": View => stuck::partition;
     "timeline" in "topics": View => log::timeline;
-    "records" in "topics": View => log::records;
+    "records" in "topics": View => records;
     "record" in "topics": View => record::one;
-    "search" in "topics": View => log::search_records;
+    "search" in "topics": View => search;
     "producers" in "topics": View => log::producers;
     "transactions" in "transactions": View => transactions::all;
     "transaction" in "transactions": View => transactions::one;
@@ -69,4 +70,18 @@ const ROUTES: &[Route] = routes! {
 
 pub(crate) fn find(name: &str) -> Option<&'static Route> {
     ROUTES.iter().find(|route| route.name == name)
+}
+
+async fn records(visit: &Visit) -> Result<Reply> {
+    match visit.url.get("partition") {
+        Some(_) => log::records(visit).await,
+        None => topic_log::records(visit).await,
+    }
+}
+
+async fn search(visit: &Visit) -> Result<Reply> {
+    match visit.url.get("partition") {
+        Some(_) => log::search_records(visit).await,
+        None => topic_log::search_records(visit).await,
+    }
 }

@@ -2,7 +2,7 @@
 
 use fencepost_inspect::limits::RECORD_BYTES_MAX;
 use fencepost_inspect::text;
-use fencepost_inspect::view::{Content, WholeRecord};
+use fencepost_inspect::view::{Content, Decoded, WholeRecord};
 use maud::{Markup, html};
 
 use crate::html::content::{self, Form};
@@ -29,6 +29,11 @@ pub(super) async fn one(visit: &Visit) -> Result<Reply> {
     if visit.url.is("download") {
         return download(&view, field, content);
     }
+    let decoded = match field {
+        "key" => view.decoded_key.as_ref(),
+        "value" => view.decoded_value.as_ref(),
+        _ => None,
+    };
     let headers: Vec<_> = view.headers.iter().enumerate().collect();
     let headers =
         Table::new("Headers", "Header|Value", "It has no headers.").show(&visit.url, &headers, |(at, it)| {
@@ -48,7 +53,7 @@ pub(super) async fn one(visit: &Visit) -> Result<Reply> {
             }
         }
         @match content {
-            Some(content) => (pane(visit, &own, field, &title, content)),
+            Some(content) => (pane(visit, &own, field, &title, content, decoded)),
             None => { h2 { (title) } p.empty { "It is null." } }
         }
     };
@@ -61,6 +66,11 @@ fn summary(view: &WholeRecord, own: &Url) -> Markup {
         .zip(view.producer_epoch)
         .map(|(id, epoch)| html! { (id) small { "epoch " (epoch) } });
     let around = Url::of_partition("records", &view.topic, view.partition).with("from", &view.offset);
+    let whole_key = own.with("field", &"key");
+    let key = match view.decoded_key.as_ref().and_then(|it| it.json.as_ref()) {
+        Some(json) => html! { code { (name(json)) } small { a href=(whole_key) { "open" } } },
+        None => preview(view.key.as_ref(), &whole_key),
+    };
     facts(&[
         ("Offset", html! { (view.offset) small { a href=(around) { "the records from here" } } }),
         (
@@ -70,7 +80,7 @@ fn summary(view: &WholeRecord, own: &Url) -> Markup {
         ("Outcome", outcome(view.outcome)),
         ("read_committed", fate(view.outcome, view.visible)),
         ("Producer", or_dash(producer)),
-        ("Key", preview(view.key.as_ref(), &own.with("field", &"key"))),
+        ("Key", key),
     ])
 }
 
@@ -104,27 +114,37 @@ fn preview(content: Option<&Content>, whole: &Url) -> Markup {
     html! { code { (shown) } @if !is_all { small { a href=(whole) { "open " (text::size(content.size_bytes as i64)) } } } }
 }
 
-fn pane(visit: &Visit, own: &Url, field: &str, title: &str, content: &Content) -> Markup {
+fn pane(
+    visit: &Visit,
+    own: &Url,
+    field: &str,
+    title: &str,
+    content: &Content,
+    decoded: Option<&Decoded>,
+) -> Markup {
     let url = own.with("field", &field);
-    let forms = Form::of(&content.data.0);
+    let json = decoded.and_then(|it| it.json.as_ref());
+    let forms = if json.is_some() { &[Form::Json, Form::Hex, Form::Text] } else { Form::of(&content.data.0) };
     let form = forms.iter().copied().find(|it| visit.url.get("as") == Some(it.name())).unwrap_or(forms[0]);
     let links: Vec<_> = forms.iter().map(|it| (it.name(), url.with("as", &it.name()), *it == form)).collect();
-    let part = content::part(&content.data.0, form, visit.url.skipped("part"));
+    let bytes = json.filter(|_| form == Form::Json).map_or(&content.data.0[..], String::as_bytes);
+    let part = content::part(bytes, form, visit.url.skipped("part"));
     let to = |index: usize| url.with("as", &form.name()).with("part", &index);
     html! {
         div.tools {
             h2 { (title) }
-            span.summary.dim { (text::size(content.size_bytes as i64)) }
+            span.summary.dim { (text::size(content.size_bytes as i64)) @if let Some(it) = decoded { ", schema " (it.schema_id) } }
             @if field != "value" { a.button href=(own) { "Back to the value" } }
             (choices("toggle", "Show as", &links))
             @if !content.truncated { a.button href=(url.with("download", &true)) { "Download" } }
         }
+        @if let Some(why) = decoded.and_then(|it| it.error.as_ref()) { (notice(Tone::Warn, "It cannot be decoded", prose(why))) }
         @if content.truncated {
             (notice(Tone::Warn, "This is only the beginning", html! {
                 "The console keeps " (text::size(RECORD_BYTES_MAX as i64)) " of a record. " code { "fencepost consume" } " prints all of it."
             }))
         }
-        @if content.size_bytes == 0 { p.empty { "It is empty." } } @else { (part.markup) }
+        @if content.size_bytes == 0 && bytes.is_empty() { p.empty { "It is empty." } } @else { (part.markup) }
         @if part.index > 0 || !part.is_last {
             nav.pager aria-label="Parts" {
                 span { "Part " (part.index + 1) @if part.is_last { ", the last" } }

@@ -2,6 +2,7 @@
 
 use fencepost_inspect::text;
 use fencepost_inspect::view::{HeldPartition, OpenTransaction, Scope, Verdict};
+use fencepost_transaction::{HangingReason, Remedy};
 use maud::{Markup, html};
 
 use crate::html::parts::*;
@@ -34,7 +35,10 @@ pub(super) async fn all(visit: &Visit) -> Result<Reply> {
             plain(&it.undecided_records),
             producer(it.holder.transactional_id.as_deref(), it.holder.producer_id, it.holder.producer_epoch),
             client(it.holder.last_client.as_ref()),
-            opinion(&it.holder),
+            html! {
+                (opinion(&it.holder))
+                @if it.others.iter().any(|it| it.verdict == Verdict::Hanging) { (badge(Tone::Bad, "Another one hangs")) }
+            },
             few(&mut it.waiting_groups.iter().map(|group| link("group", "id", &group.group_id))),
         ]
     });
@@ -51,7 +55,7 @@ pub(super) async fn all(visit: &Visit) -> Result<Reply> {
     };
     visit.page(
         "Stuck now",
-        "Where read_committed consumers wait for an open transaction, the longest first.",
+        "Where read_committed consumers wait for an open transaction: hanging ones first, then the longest.",
         &source,
         body,
     )
@@ -90,13 +94,15 @@ pub(super) async fn partition(visit: &Visit) -> Result<Reply> {
 fn held(visit: &Visit, it: &HeldPartition, now_ms: i64) -> Markup {
     let ((tone, title), step) = (verdict(it.holder.verdict), &it.next_step);
     let to_fence = it.holder.transactional_id.as_deref().filter(|_| it.holder.fencing_helps());
+    let reason =
+        HangingReason::ALL.iter().find(|known| it.holder.hanging_reason.as_deref() == Some(known.name()));
+    let remedy = Remedy::ALL.iter().find(|known| it.holder.hanging_remedy.as_deref() == Some(known.name()));
     let answer = html! {
         "Held back by "
         b { @if let Some(id) = &it.holder.transactional_id { (name(id)) } @else { "producer " (it.holder.producer_id) } }
         ". The coordinator's opinion: " (outlook(&it.holder)) "."
-        @if let (Some(reason), Some(remedy)) = (&it.holder.hanging_reason, &it.holder.hanging_remedy) {
-            " The broker's finding: " code { (name(reason)) } ", remedy " code { (name(remedy)) } "."
-        }
+        @if let Some(reason) = reason { " " (reason.explanation()) }
+        @if let Some(remedy) = remedy { " " (remedy.explanation()) }
     };
     html! {
         (notice(tone, title, answer))
@@ -121,8 +127,7 @@ fn held(visit: &Visit, it: &HeldPartition, now_ms: i64) -> Markup {
 
 /// The groups and the other transactions behind the holder.
 fn behind(visit: &Visit, it: &HeldPartition, now_ms: i64) -> Markup {
-    let groups =
-        Table::new("Groups behind it", "Group|#Committed offset", "No group that you may see waits here.");
+    let groups = Table::new("Groups behind it", "Group|#Committed offset", "No waiting group was found.");
     let groups = groups.show(&visit.url, &it.waiting_groups, |it| {
         vec![link("group", "id", &it.group_id), number(it.committed_offset)]
     });

@@ -84,7 +84,7 @@ pub(super) async fn one(visit: &Visit) -> Result<Reply> {
                 (facts(&[
                     ("State", state(&view.state)),
                     ("Producer", html! { (view.producer_id) ", epoch " (view.producer_epoch) }),
-                    ("Started", when(view.started_at_ms, text::now_ms())),
+                    ("Started", when(view.started_at_ms, visit.inspector.now_ms())),
                     ("Timeout left", timeout_left(&view)),
                     ("Last client", client(view.last_client.as_ref())),
                     ("Transaction version", number(view.transaction_version.map(i64::from))),

@@ -50,7 +50,7 @@ fn the_brokers_own_finding_reaches_the_console() {
     let abort = format!("fencepost txn abort orders/0 --start-offset 0 -b {}", site.0.bootstrap());
     site.page("partition?topic=orders&partition=0").has(&[
         "Hanging",
-        "The broker's finding: <code>ended",
+        "last transaction is complete. No commit held these records",
         &abort,
     ]);
 }
@@ -140,7 +140,7 @@ fn groups_markers_and_fencing_are_explained() {
         "txn.prepared",
     ]);
     site.page("").has(&["Marker missing"]);
-    site.page("protocol").has(&["worker-client", "TV2", "transaction.version"]);
+    site.page("protocol").has(&["worker-client", "version 2", "transaction.version"]);
 }
 
 #[test]
@@ -233,7 +233,7 @@ fn bad_parameters_get_a_message() {
         ("topic?topic=none", 404),
         ("transaction?id=none", 404),
         ("records?topic=orders&partition=2", 404),
-        ("records?topic=orders", 400),
+        ("timeline?topic=orders", 400),
         ("records?topic=orders&partition=0&from=-1", 400),
         ("timeline?topic=orders&partition=0&from=9223372036854775807&count=18446744073709551615", 200),
         ("timeline?topic=orders&partition=1&count=0&by_time=true", 200),
@@ -246,4 +246,32 @@ fn bad_parameters_get_a_message() {
         .is(404)
         .has(&["application/json", r#""message":"there is no group none""#]);
     site.page("topics").lacks(">none<");
+}
+
+#[test]
+fn a_hanging_transaction_comes_before_an_older_open_one() {
+    let site = Site::of(builder());
+    let mut live = site.producer("live");
+    write(&mut live, &orders(0), "v");
+    site.0.hang_partition("orders", 1).unwrap();
+    site.page("").has(&["orders/1", "Hanging", "orders/0", "Ongoing"]);
+    site.page("timeline?topic=orders&partition=1").has(&["bar hanging", "badge bad\">hanging"]);
+    site.page("timeline?topic=orders&partition=0").lacks("hanging");
+}
+
+#[test]
+fn records_and_search_cover_a_whole_topic() {
+    let site = Site::of(builder());
+    let mut producer = site.producer("p");
+    for number in 0..60 {
+        write(&mut producer, &orders(number / 30), &format!("item-{number:02}"));
+    }
+    let newest = site.page(&site.page("topic?topic=orders").link("Records").unwrap());
+    let newest = newest.has(&["item-59", "item-10"]).lacks("item-09");
+    site.page(&newest.link("← Earlier").unwrap()).has(&["item-09", "item-00"]).lacks("item-10");
+    let first =
+        site.page("search?topic=orders&q=item").has(&["10 offsets are not searched", "item-00", "item-49"]);
+    site.page(&first.link("Search on").unwrap())
+        .has(&["reached the end", "item-50", "item-59"])
+        .lacks("item-49");
 }

@@ -9,14 +9,14 @@ use serde_json::Value;
 
 use crate::support::{Broker, run};
 
-struct Console {
+pub struct Console {
     process: Child,
     address: String,
     token: String,
 }
 
 impl Console {
-    fn start(broker: &Broker, options: &str) -> Self {
+    pub fn start(broker: &Broker, options: &str) -> Self {
         let line = format!("console --listen 127.0.0.1:0 -b {} {options}", broker.bootstrap());
         let mut process = broker.command(&line).stdout(Stdio::piped()).spawn().unwrap();
         let line = BufReader::new(process.stdout.take().unwrap()).lines().next().unwrap().unwrap();
@@ -25,7 +25,7 @@ impl Console {
         Self { process, address: address.into(), token: token.into() }
     }
 
-    fn get(&self, path: &str, authorization: &str) -> (u16, String) {
+    pub fn get(&self, path: &str, authorization: &str) -> (u16, String) {
         let (mut stream, mut response) = (TcpStream::connect(&self.address).unwrap(), String::new());
         write!(stream, "GET /{path} HTTP/1.0\r\nHost: localhost\r\nAuthorization: {authorization}\r\n\r\n")
             .unwrap();

@@ -1,6 +1,7 @@
 //! `consume` in a group, within bounds, and by pattern.
 
 use std::io::{BufRead, BufReader};
+use std::os::unix::fs::FileExt;
 use std::process::Child;
 use std::time::Duration;
 
@@ -133,4 +134,86 @@ fn a_signal_ends_a_member_whose_output_is_blocked() {
     assert_eq!(output.next().unwrap(), "first");
     assert!(std::process::Command::new("kill").arg(reader.id().to_string()).status().unwrap().success());
     assert_eq!(reader.wait().unwrap().code(), Some(1));
+}
+
+#[test]
+fn the_last_records_are_counted_without_markers_and_aborted_ones() {
+    let broker = with_topic(2);
+    broker.ok("produce t a b c -p 0 --transactional-id x");
+    shell(&broker, "seq 200 | fencepost produce t/0 --transactional-id x --end abort").ok();
+    broker.ok("produce t/0 d --transactional-id x");
+    broker.ok("produce t/1 e");
+    for (options, values) in
+        [("-1", "de"), ("-3", "bcde"), ("-9", "abcde"), ("-0", ""), ("-2 --isolation uncommitted", "200de")]
+    {
+        assert_eq!(broker.ok(&format!("consume t -e -f %s --offset {options}")), values, "{options}");
+    }
+}
+
+/// The markers have the time of the commit, and the records that of their events.
+#[test]
+fn event_times_are_positions_and_their_disorder_is_named() {
+    let broker = with_topic(1);
+    for day in [1, 2, 4, 3] {
+        broker.ok(&format!("produce t {day} --timestamp 2026-05-0{day} --transactional-id x"));
+    }
+    let ran = broker.run("consume t -f %s --until 2026-05-04");
+    assert!(ran.stdout == "12" && ran.stderr.contains("offset 6 is earlier"), "{ran:?}");
+    let ran = broker.run("consume t -f %s -e --from 2026-05-04");
+    assert!(ran.stdout == "43" && ran.stderr.contains("offset 6 of t/0 has an earlier"), "{ran:?}");
+    let ran = broker.run("consume t -f %s --from 2026-05-02 --until 2026-05-03");
+    assert_eq!((&*ran.stdout, &*ran.stderr), ("2", ""));
+}
+
+/// The new topic ends before, at or after the reader's offset.
+#[test]
+fn a_recreated_topic_is_read_from_its_start() {
+    for (group, values) in [("", "x"), ("", "x y"), ("", "x y z"), ("-g g", "x y z")] {
+        let broker = with_topic(1);
+        broker.ok("produce t a b");
+        let mut reader = spawn(&broker, &format!("consume t -c 3 --timeout 2m {group}"));
+        let mut output = lines(&mut reader);
+        assert_eq!(output.nth(1).unwrap(), "b");
+        let pid = reader.id();
+        shell(&broker, &format!("kill -STOP {pid}; fencepost topic delete t -y; fencepost produce t {values}; kill -CONT {pid}")).ok();
+        assert_eq!(output.collect::<Vec<_>>(), ["x"], "{group} {values}");
+        assert!(reader.wait().unwrap().success());
+    }
+}
+
+#[test]
+fn a_cooperative_group_is_joined() {
+    let broker = with_topic(2);
+    broker.ok("produce t/1 a");
+    let options =
+        "-X client.id=a -X partition.assignment.strategy=cooperative-sticky -X enable.auto.commit=false";
+    let mut first = spawn(&broker, &format!("consume t -g g --timeout 2m {options}"));
+    let mut output = lines(&mut first);
+    assert_eq!(output.next().unwrap(), "a");
+    assert_eq!(broker.ok("consume t -g g -e -X client.id=b"), "a\n");
+    first.kill().and_then(|()| first.wait()).unwrap();
+}
+
+#[test]
+fn the_session_timeout_is_a_property() {
+    let builder = TestBroker::builder().set("group.initial.rebalance.delay.ms", "0");
+    let broker = Broker(builder.set("group.max.session.timeout.ms", "30000").start().unwrap());
+    broker.ok("produce t a");
+    broker.run("consume t -g g -e").fails(4, "-X session.timeout.ms");
+    assert_eq!(broker.ok("consume t -g g -e -X session.timeout.ms=30000"), "a\n");
+}
+
+#[test]
+fn a_damaged_batch_is_named_by_its_offset() {
+    let directory = tempfile::tempdir().unwrap();
+    let broker = Broker(TestBroker::builder().data(directory.path()).start().unwrap());
+    broker.ok("produce t a b");
+    broker.ok("produce t damaged");
+    let log = directory.path().join("t-0/00000000000000000000.log");
+    let at = std::fs::read(&log).unwrap().windows(7).position(|it| it == b"damaged").unwrap();
+    std::fs::File::options().write(true).open(log).unwrap().write_all_at(b"D", at as u64).unwrap();
+    let ran =
+        broker.run("consume t -e").fails(1, "the batch at offset 2 of t/0").fails(1, "dump-log --problems");
+    assert_eq!(ran.stdout, "a\nb\n");
+    broker.run("topic search t --text a").fails(1, "dump-log --problems");
 }

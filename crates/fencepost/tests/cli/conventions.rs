@@ -99,7 +99,7 @@ fn failures_have_exit_codes_and_hints() {
         ("topic lsit", 2, "did you mean `fencepost topic list`?"),
         ("topic list --wacth", 2, "'--watch'"),
         ("find-hanging", 2, "did you mean `fencepost txn hanging`?"),
-        ("produce --topic orders", 2, "`fencepost produce --help`"),
+        ("produce --queue orders", 2, "`fencepost produce --help`"),
         ("consume orders --from-beginning --offset 1", 2, "cannot be used with"),
         ("topic list -X kafka.security.protocol=TSL", 2, "TSL"),
         ("topic describe", 2, "<TOPIC>"),

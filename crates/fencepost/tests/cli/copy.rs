@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::support::{Broker, Ran, column};
 
-fn produce(broker: &Broker, line: &str, input: &[u8]) -> Ran {
+pub fn produce(broker: &Broker, line: &str, input: &[u8]) -> Ran {
     let (stdin, mut writer) = std::io::pipe().unwrap();
     writer.write_all(input).unwrap();
     drop(writer);
@@ -15,7 +15,7 @@ fn produce(broker: &Broker, line: &str, input: &[u8]) -> Ran {
 }
 
 /// The fields of the records that a copy keeps.
-fn records(broker: &Broker, topic: &str) -> Value {
+pub fn records(broker: &Broker, topic: &str) -> Value {
     let kept = |it: &Value| {
         ["partition", "timestamp_ms", "key", "value", "headers"].map(|name| (name, it[name].clone()))
     };
@@ -74,7 +74,7 @@ fn a_bad_line_is_named() {
     let broker = Broker::start();
     let bad: [(&[u8], &str); 7] = [
         (br#"{"key":"k"}"#, "missing field `value`"),
-        (br#"{"value":"v","payload":1}"#, "unknown field `payload`"),
+        (br#"{"value":"v","body":1}"#, "unknown field `body`"),
         (br#"{"value":{"id":1}}"#, "a key or value must be a string"),
         (br#"{"value":{"base64":"!"}}"#, "invalid base64"),
         (br#"{"value":"v","timestamp_ms":-5}"#, "timestamp_ms is negative"),

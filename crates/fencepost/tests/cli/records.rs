@@ -3,6 +3,7 @@
 use serde_json::json;
 
 use crate::support::{Broker, column};
+use crate::traffic::shell;
 
 #[test]
 fn a_record_is_shown_whole_and_found() {
@@ -50,4 +51,41 @@ fn a_search_covers_the_newest_records_behind_an_open_transaction() {
     broker.ok("produce orders/0 open --transactional-id x --end open");
     broker.ok(&format!("produce orders/0 a b c d {}-needle-tail", "x".repeat(300)));
     assert!(broker.ok("topic search orders/0 --text needle --count 2").contains("-tail"));
+}
+
+/// More offsets and more matches than one window of a search has. The name could also be that of a partition.
+#[test]
+fn a_search_covers_a_whole_topic() {
+    let broker = Broker::start();
+    broker.ok("topic create t-1 -p 3");
+    shell(&broker, "(seq -f hit%g 60; seq 10000) | fencepost produce t-1/0").ok();
+    broker.ok("produce t-1/2 hit --transactional-id x --end abort");
+    let view = broker.json("topic search t-1 --text hit");
+    assert_eq!(column(&view["matches"], "partition"), json!([vec![0; 60], vec![2]].concat()));
+    assert_eq!(
+        [&view["matches"][60]["record"]["outcome"], &view["unsearched"]],
+        [&json!("aborted"), &json!([])]
+    );
+    broker.run("topic search t-1 --text hit --from 1772366400000").fails(2, "@");
+    let cut = broker.run("topic search t-1 --text hit --limit 2 -o json");
+    assert!(cut.stderr.contains("raise --limit"), "{cut:?}");
+    assert_eq!(column(&cut.data()["unsearched"], "from_offset"), json!([2, 0]));
+    assert_eq!(column(&broker.json("topic search t-1-2 --text hit")["matches"], "partition"), json!([2]));
+}
+
+/// Each record is on exactly one page, also where the timestamps are out of order.
+#[test]
+fn the_records_of_a_topic_are_paged_from_the_newest() {
+    let broker = Broker::start();
+    broker.ok("topic create t -p 3");
+    for (partition, time) in [(0, 1), (2, 2), (0, 9), (0, 3), (2, 4)] {
+        broker.ok(&format!("produce t/{partition} {time} --timestamp {time} --transactional-id x"));
+    }
+    let (mut pages, mut before) = (Vec::new(), Some(String::new()));
+    while let Some(option) = before {
+        let ran = broker.run(&format!("topic records t --count 2 -o json {option}"));
+        pages.push(column(&column(&ran.data()["records"], "record"), "timestamp_ms"));
+        before = ran.stderr.split(' ').nth(2).map(|offsets| format!("--before {offsets}"));
+    }
+    assert_eq!(json!(pages), json!([[3, 9], [4, 2], [1]]));
 }

@@ -3,7 +3,20 @@
 use fencepost_records::Record as Stored;
 
 use crate::limits::{CONTEXT_CHARS_MAX, HEADERS_MAX, RECORD_BYTES_MAX};
-use crate::view::{Content, Data, Header, Outcome, Partition, Record, WholeRecord};
+use crate::view::{Content, Data, Decoded, Header, Outcome, Partition, Record, WholeRecord};
+
+/// A record as it is stored, with its key and value as their schemas decode them.
+pub(super) struct Contents {
+    pub stored: Stored,
+    pub decoded: [Option<Decoded>; 2],
+}
+
+impl Contents {
+    /// The JSON of the key and of the value.
+    pub fn json(&self) -> [Option<&[u8]>; 2] {
+        self.decoded.each_ref().map(|it| Some(it.as_ref()?.json.as_ref()?.as_bytes()))
+    }
+}
 
 /// Where a record has a text.
 pub(super) struct Hit {
@@ -12,8 +25,9 @@ pub(super) struct Hit {
     pub after: String,
 }
 
-/// The first place of `text`.
-pub(super) fn find(stored: &Stored, text: &str) -> Option<Hit> {
+/// The first place of `text`. The stored bytes are searched after their JSON, because JSON escapes some characters.
+pub(super) fn find(contents: &Contents, text: &str) -> Option<Hit> {
+    let (stored, [key, value]) = (&contents.stored, contents.json());
     let within = |found_in, bytes: Option<&[u8]>| {
         let all = String::from_utf8_lossy(bytes?);
         let (before, after) = all.split_once(text)?;
@@ -27,13 +41,16 @@ pub(super) fn find(stored: &Stored, text: &str) -> Option<Hit> {
             within("header", Some(&it.key[..])).or_else(|| within("header", it.value.as_deref()))
         })
     };
-    within("key", stored.key.as_deref())
+    within("key", key)
+        .or_else(|| within("key", stored.key.as_deref()))
+        .or_else(|| within("value", value))
         .or_else(|| within("value", stored.value.as_deref()))
         .or_else(in_headers)
 }
 
-/// `record` with what `stored` holds. The value comes last, so that a huge one does not crowd out the rest.
-pub(super) fn whole(partition: &Partition, record: &Record, stored: &Stored) -> WholeRecord {
+/// `record` with its contents. The value comes last, so that a huge one does not crowd out the rest.
+pub(super) fn whole(partition: &Partition, record: &Record, contents: Contents) -> WholeRecord {
+    let Contents { stored, decoded: [decoded_key, decoded_value] } = contents;
     let is_control =
         matches!(record.outcome, Outcome::CommitMarker | Outcome::AbortMarker | Outcome::Control);
     let mut budget = Budget { left_bytes: RECORD_BYTES_MAX };
@@ -56,6 +73,8 @@ pub(super) fn whole(partition: &Partition, record: &Record, stored: &Stored) -> 
         value: stored.value.as_deref().filter(|_| !is_control).map(|bytes| budget.take(bytes)),
         header_count: stored.headers.iter().len(),
         headers,
+        decoded_key,
+        decoded_value,
     }
 }
 

@@ -6,6 +6,7 @@
 mod contents;
 mod scan;
 mod starts;
+mod topic;
 
 use std::collections::BTreeSet;
 
@@ -15,17 +16,18 @@ use fencepost_client::protocol::ApiKey;
 use fencepost_events::Kind;
 use fencepost_types::{Offset, TopicPartition};
 
+use crate::decoding::Decoder;
 use crate::error::{InspectError, Omissions, Result};
 use crate::inspector::Inspector;
 use crate::limits::{
-    EVENTS_MAX, FETCH_BYTES_MAX, RECORDS_MAX, SEARCH_OFFSETS_MAX, TIMELINE_OFFSETS_MAX, WINDOW_FETCHES_MAX,
+    EVENTS_MAX, FETCH_BYTES_MAX, RECORDS_MAX, SEARCH_OFFSETS_MAX, TIMELINE_OFFSETS_MAX, WINDOW_BYTES_MAX,
+    WINDOW_FETCHES_MAX,
 };
 use crate::partitions::{Bound, only};
 use crate::producers::Keep;
 use crate::text::now_ms;
 use crate::view::{
-    Event, Extent, Match, OpenTransaction, Outcome, Partition, Records, Search, Span, Timeline, WholeRecord,
-    Window,
+    Event, Extent, OpenTransaction, Outcome, Partition, Records, Search, Span, Timeline, WholeRecord, Window,
 };
 use scan::{Purpose, Scan};
 
@@ -56,7 +58,7 @@ impl Inspector {
         }
         let (_, mut found) = scan.into_stored();
         let (record, stored) = found.pop().ok_or_else(|| missing("compaction has removed it"))?;
-        Ok(contents::whole(partition, &record, &stored))
+        Ok(contents::whole(partition, &record, stored))
     }
 
     /// The records of a window whose key, value or headers contain `text`, whatever their outcome. The crate's limits
@@ -72,12 +74,7 @@ impl Inspector {
             extent.end_offset = extent.high_watermark;
             extent.from_offset = (extent.high_watermark - count as i64).max(extent.log_start_offset);
         }
-        let (extent, found) = self.scan(extent, Purpose::Search(text)).await?.into_stored();
-        let matches = found.into_iter().filter_map(|(record, stored)| {
-            let contents::Hit { found_in, before, after } = contents::find(&stored, text)?;
-            Some(Match { record, found_in, before, after })
-        });
-        Ok(Search { at_ms: now_ms(), extent, matches: matches.collect() })
+        Ok(self.scan(extent, Purpose::Search(text)).await?.into_search())
     }
 
     /// The first offset whose record has this time or a later one, or else the high watermark.
@@ -150,6 +147,7 @@ impl Inspector {
                 only(self.entries(&key, None, Keep::InTransaction).await, ApiKey::DescribeProducers);
             open.extend(entries.into_iter().flatten().map(|entry| OpenTransaction::new(&key[0], entry)));
         }
+        let end_offset = extent.end_offset;
         let mut scan = Scan::new(extent, purpose, open);
         for _ in 0..WINDOW_FETCHES_MAX {
             let Some(at) = scan.next_offset() else { break };
@@ -157,7 +155,11 @@ impl Inspector {
                 if at < last_stable_offset { Isolation::ReadCommitted } else { Isolation::ReadUncommitted };
             let position = [(key[0].clone(), Offset(at))].into();
             let answers = self.cluster.fetch_at_most(&position, isolation, 0, FETCH_BYTES_MAX).await;
-            scan.read(only(answers, ApiKey::Fetch)?)
+            let answer = only(answers, ApiKey::Fetch)?;
+            if let Some(registry) = &self.registry {
+                scan.decoder = Decoder::load(&**registry, &answer, at..end_offset, WINDOW_BYTES_MAX).await;
+            }
+            scan.read(answer)
                 .map_err(|source| ClientError::Records { partition: key[0].to_string(), source })?;
         }
         Ok(scan)

@@ -1,17 +1,20 @@
 //! Turns the batches of a window into transactions and records. It does no I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Instant;
 
 use fencepost_client::committed::{Classifier, Status};
 use fencepost_client::protocol::messages::fetch_response::Partitions;
-use fencepost_records::{Batch, BatchError, BatchHeader, Batches, Record as Stored};
+use fencepost_records::{Batch, BatchError, BatchHeader, Batches};
 
-use super::contents;
+use super::contents::{self, Contents, Hit};
+use crate::decoding::Decoder;
 use crate::inspector::known;
 use crate::limits::{
-    EXCERPT_BYTES_MAX, MATCHES_MAX, RECORDS_MAX, SAMPLE_RECORDS_MAX, SPANS_MAX, WINDOW_BYTES_MAX,
+    EXCERPT_BYTES_MAX, MATCHES_MAX, RECORDS_MAX, SAMPLE_RECORDS_MAX, SPANS_MAX, TOPIC_TIME_MAX,
+    WINDOW_BYTES_MAX,
 };
-use crate::view::{Excerpt, Extent, OpenTransaction, Outcome, Record, Span};
+use crate::view::{Excerpt, Extent, Match, OpenTransaction, Outcome, Record, Search, Span};
 
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Purpose<'a> {
@@ -31,6 +34,9 @@ pub(super) struct Scan<'a> {
     /// The next offset to read.
     at: i64,
     spent_bytes: usize,
+    json_bytes: usize,
+    /// When the first record was decoded by a schema.
+    decoding_since: Option<Instant>,
     /// The transactions that were open after the extent was read and have no span yet, by producer id.
     open: BTreeMap<i64, OpenTransaction>,
     spans: Vec<Span>,
@@ -42,7 +48,11 @@ pub(super) struct Scan<'a> {
     records: Vec<(Option<usize>, Record)>,
     /// The same records as they are stored, if the purpose needs them. They keep their batches in memory, which
     /// `spent_bytes` has counted.
-    stored: Vec<Stored>,
+    stored: Vec<Contents>,
+    /// For the response that is being read.
+    pub decoder: Decoder,
+    /// The first record that its schema did not decode, and why.
+    pub undecoded: Option<String>,
 }
 
 impl<'a> Scan<'a> {
@@ -52,12 +62,16 @@ impl<'a> Scan<'a> {
             extent,
             purpose,
             spent_bytes: 0,
+            json_bytes: 0,
+            decoding_since: None,
             open: BTreeMap::new(),
             spans: Vec::new(),
             unmarked: BTreeMap::new(),
             sought: BTreeSet::new(),
             records: Vec::new(),
             stored: Vec::new(),
+            decoder: Decoder::default(),
+            undecoded: None,
         };
         scan.open.extend(open.into_iter().map(|it| (it.producer_id, it)));
         scan
@@ -89,10 +103,26 @@ impl<'a> Scan<'a> {
         self.at > offset
     }
 
-    pub fn into_stored(mut self) -> (Extent, Vec<(Record, Stored)>) {
+    pub fn into_stored(mut self) -> (Extent, Vec<(Record, Contents)>) {
         let stored = std::mem::take(&mut self.stored);
         let (extent, records) = self.into_records();
         (extent, records.into_iter().zip(stored).collect())
+    }
+
+    pub fn into_search(mut self) -> Search {
+        let text = if let Purpose::Search(text) = self.purpose { text } else { "" };
+        let undecoded = self.undecoded.take();
+        let (extent, found) = self.into_stored();
+        let matches = found.into_iter().filter_map(|(record, stored)| {
+            let Hit { found_in, before, after } = contents::find(&stored, text)?;
+            Some(Match { record, found_in, before, after, partition: extent.partition })
+        });
+        Search {
+            matches: matches.collect(),
+            searched: vec![extent.clone()],
+            undecoded,
+            ..Search::new(extent)
+        }
     }
 
     pub fn into_records(mut self) -> (Extent, Vec<Record>) {
@@ -215,15 +245,18 @@ impl<'a> Scan<'a> {
             if offset >= self.extent.end_offset || records.len() == count {
                 break;
             }
-            let is_wanted = offset >= self.extent.from_offset
-                && match self.purpose {
-                    Purpose::Search(text) => contents::find(&record, text).is_some(),
-                    Purpose::Records | Purpose::Timeline | Purpose::Whole => true,
-                };
-            if !is_wanted {
+            if offset < self.extent.from_offset {
                 continue;
             }
-            let excerpt = |bytes: Option<&[u8]>| bytes.filter(|_| !header.is_control()).map(excerpt);
+            let contents = self.contents(header, offset, record);
+            if matches!(self.purpose, Purpose::Search(text) if contents::find(&contents, text).is_none()) {
+                continue;
+            }
+            let (record, [key, value]) = (&contents.stored, contents.json());
+            let excerpt = |bytes: Option<&[u8]>, json: Option<&[u8]>| {
+                let bytes = bytes.filter(|_| !header.is_control())?;
+                Some(Excerpt { size_bytes: bytes.len(), ..excerpt(json.unwrap_or(bytes)) })
+            };
             records.push(Record {
                 offset,
                 timestamp_ms: header.record_timestamp(record.timestamp_delta).0,
@@ -231,14 +264,33 @@ impl<'a> Scan<'a> {
                 visible: false,
                 producer_id: known(header.producer_id.0),
                 producer_epoch: header.has_producer_id().then_some(header.producer_epoch.0),
-                key: excerpt(record.key.as_deref()),
-                value: excerpt(record.value.as_deref()),
+                key: excerpt(record.key.as_deref(), key),
+                value: excerpt(record.value.as_deref(), value),
             });
             if matches!(self.purpose, Purpose::Whole | Purpose::Search(_)) {
-                self.stored.push(record);
+                self.stored.push(contents);
             }
         }
         Ok(records)
+    }
+
+    /// Decoding can cost far more than the size of a batch suggests, so the window ends with the record that crosses a limit.
+    fn contents(&mut self, header: &BatchHeader, offset: i64, stored: fencepost_records::Record) -> Contents {
+        let decoded = if header.is_control() { [None, None] } else { self.decoder.decode(&stored) };
+        for it in decoded.iter().flatten() {
+            self.decoding_since.get_or_insert_with(Instant::now);
+            self.json_bytes += it.json.as_ref().map_or(0, String::len);
+            if let (None, Some(why)) = (&self.undecoded, &it.error) {
+                let Extent { topic, partition, .. } = &self.extent;
+                self.undecoded = Some(format!("offset {offset} of {topic}/{partition}: {why}"));
+            }
+        }
+        if self.json_bytes >= WINDOW_BYTES_MAX
+            || self.decoding_since.is_some_and(|at| at.elapsed() > TOPIC_TIME_MAX)
+        {
+            self.extent.end_offset = offset + 1;
+        }
+        Contents { stored, decoded }
     }
 
     /// Gives each record the outcome of its transaction.

@@ -84,7 +84,7 @@ crate::view! {
 
     /// The beginning of a key or value.
     pub struct Excerpt {
-        /// The first bytes as UTF-8, with other bytes as `\xNN`.
+        /// The first bytes as UTF-8, with other bytes as `\xNN`; or those of its JSON, if a schema decodes it.
         pub text: String,
         /// The full size.
         pub size_bytes: usize,

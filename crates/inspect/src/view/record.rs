@@ -1,5 +1,6 @@
 //! Single records: one in full, or those that a search finds.
 
+use super::common::Omission;
 use super::log::{Extent, Outcome, Record};
 
 /// The bytes of a key or value. In JSON they are a string, or an object with the field `base64` if they are not UTF-8.
@@ -42,6 +43,45 @@ crate::view! {
         pub header_count: usize,
         /// The first 1,000 of them, in order.
         pub headers: Vec<Header>,
+        /// The key by its schema. `None` without a schema registry, or if the key names no schema.
+        pub decoded_key: Option<Decoded>,
+        /// The same for the value.
+        pub decoded_value: Option<Decoded>,
+    }
+
+    /// A key or value that names a schema.
+    #[non_exhaustive]
+    pub struct Decoded {
+        /// The schema's number or GUID.
+        pub schema_id: String,
+        /// The content as JSON text, if it could be decoded.
+        pub json: Option<String>,
+        /// Otherwise, why not.
+        pub error: Option<String>,
+    }
+
+    /// The newest records of a topic.
+    #[non_exhaustive]
+    pub struct TopicRecords {
+        /// When it was read.
+        pub at_ms: i64,
+        /// The newest first. Those of one partition are in the order of their offsets, whatever their timestamps are.
+        pub records: Vec<TopicRecord>,
+        /// The offsets that they cover in each partition.
+        pub extents: Vec<Extent>,
+        /// The first record that was read and names a schema, but could not be decoded, and why.
+        pub undecoded: Option<String>,
+        /// What could not be read.
+        pub omissions: Vec<Omission>,
+    }
+
+    /// A record with its partition.
+    #[non_exhaustive]
+    pub struct TopicRecord {
+        /// The partition's index.
+        pub partition: i32,
+        /// The record.
+        pub record: Record,
     }
 
     /// A header of a record.
@@ -69,10 +109,18 @@ crate::view! {
     pub struct Search {
         /// When it was read.
         pub at_ms: i64,
-        /// What was searched.
+        /// What was searched in the first partition.
         pub extent: Extent,
-        /// By offset.
+        /// By partition and offset.
         pub matches: Vec<Match>,
+        /// What was searched in each partition.
+        pub searched: Vec<Extent>,
+        /// What a search of a whole topic has left, because it reached a limit.
+        pub unsearched: Vec<Extent>,
+        /// The first record that names a schema but was searched only as bytes, and why.
+        pub undecoded: Option<String>,
+        /// The partitions that could not be searched.
+        pub omissions: Vec<Omission>,
     }
 
     /// A record that contains the text.
@@ -86,5 +134,7 @@ crate::view! {
         pub before: String,
         /// What stands just after it.
         pub after: String,
+        /// The partition's index.
+        pub partition: i32,
     }
 }

@@ -37,7 +37,7 @@ crate::view! {
         pub partitions_examined: usize,
         /// How many of them are held back. `partitions` has at most as many as the caller asked for.
         pub partitions_held: usize,
-        /// The longest held first.
+        /// Those with a hanging transaction first, then the longest held.
         pub partitions: Vec<HeldPartition>,
         /// What could not be examined.
         pub omissions: Vec<Omission>,

@@ -87,7 +87,7 @@ impl Server {
         let bound = bind_all(&settings.broker.statics.listeners()?).await?;
         let listeners = ListenerSet::new(&bound, &settings.broker, &clock)?;
         settings.broker.statics = listeners.with_bound_ports(settings.broker.statics)?;
-        let in_process = InProcess::new(&listeners, &config, &clock)?;
+        let in_process = InProcess::new(&listeners, &config, &settings.broker.statics, &clock)?;
         if listeners.is_secured() {
             check_modes(&settings);
         }

@@ -36,6 +36,8 @@ pub struct InProcess {
     pub access: ConsoleAccess,
     /// `fencepost.console.hosts`, the admin listener's host and the advertised hosts.
     pub hosts: Vec<String>,
+    /// `fencepost.console.schema.registry.url`, which may hold a password.
+    pub schema_registry_url: Option<crate::Secret<String>>,
     listeners: Arc<ListenerSet>,
     /// The listener that the settings name, or else all that are for clients.
     candidates: Vec<Arc<OpenListener>>,
@@ -76,6 +78,7 @@ impl InProcess {
     pub(crate) fn new(
         listeners: &Arc<ListenerSet>,
         config: &BrokerConfig,
+        statics: &fencepost_config::StaticConfig,
         clock: &Clock,
     ) -> Result<Arc<Self>, ServerError> {
         let name = config.console_listener_name.as_deref().unwrap_or_default();
@@ -92,9 +95,12 @@ impl InProcess {
         let mut hosts = config.console_hosts.clone();
         hosts.extend(admin.map(|(host, _)| host.to_owned()));
         hosts.extend(listeners.all.iter().map(|it| it.advertised.host.clone()));
+        let registry =
+            statics.get("fencepost.console.schema.registry.url").filter(|url| !url.trim().is_empty());
         Ok(Arc::new(Self {
             access: config.console_access,
             hosts,
+            schema_registry_url: registry.map(|url| crate::Secret::new(url.to_owned())),
             listeners: Arc::clone(listeners),
             candidates,
             broker: RwLock::default(),

@@ -174,7 +174,7 @@ impl Command for Consume {
         let mut meter = Meter::new(session, Some(limit.min(reader.offsets_left())));
         while !reader.is_done() && meter.began.elapsed() < self.extent.duration {
             let (began, mut records, mut bytes) = (Instant::now(), 0, 0);
-            let mut visit = |_: &TopicPartition, it: Classified| {
+            let mut visit = |_: &TopicPartition, it: Classified, _: &_| {
                 if matches!(it.status, Status::Plain | Status::Committed | Status::Undecided) {
                     records += 1;
                     bytes += it.record.value.map_or(0, |value| value.len() as u64);

@@ -1,72 +1,40 @@
 //! `fencepost consume`: prints records, and what transactions hide. Source: operator §6.
 
-use std::io::{self, IsTerminal};
 use std::num::NonZeroU64;
 use std::ops::ControlFlow;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use clap::Args;
-use fencepost_client::committed::{Classified, Status};
+use fencepost_client::committed::Classified;
 use fencepost_client::consumer::{Isolation, LATEST};
-use fencepost_client::json;
 use fencepost_client::types::TopicPartition;
-use serde_json::Value;
+use fencepost_inspect::decoding::Decoder;
 
 use super::interruption;
 use super::member::Member;
-use super::pattern::{Line, Pattern};
-use super::reader::{Offsets, name, offsets};
+use super::printing::{Appearance, Consumed, Printer};
+use super::reader::{Offsets, Start, name, offsets};
 use super::subscription::{Source, Subscription};
+use crate::decoding::Decoding;
 use crate::prelude::*;
 
 /// How long the command may take to end after a signal.
-const GRACE: std::time::Duration = std::time::Duration::from_secs(5);
+const GRACE: Duration = Duration::from_secs(5);
 
 #[derive(Args)]
 pub(crate) struct Consume {
     #[command(flatten)]
     source: Source,
     /// Stop after this many records.
-    #[arg(long, short = 'c', visible_short_alias = 'n', value_name = "N")]
+    #[arg(long, short = 'c', visible_short_alias = 'n', aliases = ["max-messages", "num"], value_name = "N")]
     count: Option<NonZeroU64>,
-    /// Print each record as in kcat: %t topic, %p partition, %o offset, %T timestamp, %k key, %s value, %K and %S their
-    /// lengths, %R the value's length in 4 bytes, %h headers; also %x status, %i producer id, %e epoch [default: %s\n].
-    #[arg(long, short = 'f', value_name = "TEXT", value_parser = Pattern::parse)]
-    format_string: Option<Pattern>,
-    /// Print null keys and values as NULL.
-    #[arg(long, short = 'Z')]
-    show_null: bool,
-    /// Also print transaction markers, with the value COMMIT or ABORT.
-    #[arg(long)]
-    show_markers: bool,
-    /// Also print the records of aborted transactions.
-    #[arg(long)]
-    show_aborted: bool,
-}
-
-fencepost_inspect::view! {
-    struct Consumed {
-        /// The topic.
-        topic: String,
-        /// The partition's number.
-        partition: i32,
-        /// The record's offset.
-        offset: i64,
-        /// The record's timestamp.
-        timestamp_ms: i64,
-        /// `plain`, `committed`, `aborted`, `undecided` (at or above the last stable offset), `marker` or `control`.
-        status: &'static str,
-        /// The producer id; -1 if there is none.
-        producer_id: i64,
-        /// The producer epoch; -1 if there is none.
-        producer_epoch: i16,
-        /// A string, null, or an object with the field `base64` if it is not UTF-8.
-        key: Value,
-        /// Like the key. `COMMIT` or `ABORT` for a marker.
-        value: Value,
-        /// An array of objects with `key` and `value`.
-        headers: Value,
-    }
+    /// Stop when no record has come for this long.
+    #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
+    idle: Option<Duration>,
+    #[command(flatten)]
+    appearance: Appearance,
+    #[command(flatten)]
+    decoding: Decoding,
 }
 
 impl Command for Consume {
@@ -74,7 +42,8 @@ impl Command for Consume {
         .examples(&[
             ("Print the committed values and stop", "consume orders -e"),
             ("See what transactions hide", "consume orders/0 -e --isolation read_uncommitted --show-markers"),
-            ("Follow from the last ten offsets", r"consume orders --offset -10 -f '%p:%o %k=%s\n'"),
+            ("Follow from the last ten records of each partition", r"consume orders --offset -10 -f '%p:%o %k=%s\n'"),
+            ("Decode Avro or Protobuf", "consume orders -e --schema-registry http://localhost:8081"),
             ("Go on where the group has stopped, in all matching topics", "consume -g audit --regex 'orders-.*'"),
             ("Print from the first record of one day to the first of the next", "consume orders --from 2026-03-01 --until 2026-03-02"),
         ])
@@ -82,11 +51,11 @@ impl Command for Consume {
         .threaded();
 
     async fn run(&self, session: &Session) -> Result<(), Failure> {
-        if self.format_string.is_some() && session.format() != Format::Table {
-            return Err(Failure::usage("-f cannot be combined with -o or FENCEPOST_OUTPUT"));
-        }
-        let cluster = session.cluster().await?;
-        let mut member = self.source.group.as_ref().map(|id| Member::new(cluster, id));
+        let source = self.source.with_properties(session)?;
+        let mut member = match &source.group {
+            Some(id) => Some(Member::new(session, id).await?),
+            None => None,
+        };
         // After Ctrl-C, a JSON document must be closed and a group must be left.
         let must_finish = session.format() == Format::Json || member.is_some();
         let (interrupted, overdue) = (interruption(must_finish)?, interruption(must_finish)?);
@@ -98,7 +67,7 @@ impl Command for Consume {
         });
         let done = tokio::select! {
             () = interrupted => Ok(()),
-            done = self.print_all(session, member.as_mut()) => done,
+            done = self.print_all(session, &source, member.as_mut()) => done,
         };
         let Some(member) = member else { return done };
         let left = member.leave(session).await;
@@ -107,32 +76,63 @@ impl Command for Consume {
 }
 
 impl Consume {
-    async fn print_all(&self, session: &Session, member: Option<&mut Member>) -> Result<(), Failure> {
-        let mut subscription = Subscription::open(session, &self.source, member).await?;
-        let held_back = self.held_back(session, &subscription.reader.ends).await?;
-        let has_rows = session.is_format_given() || self.show_markers || self.show_aborted;
-        let pattern = self.format_string.clone().or(Pattern::parse("%s\n").ok().filter(|_| !has_rows));
-        let null: &[u8] = if self.show_null { b"NULL" } else { b"" };
-        let mut line = Line { bytes: Vec::new(), is_terminal: io::stdout().is_terminal(), null };
-        let (total, follows) = (subscription.reader.offsets_left(), self.source.follows());
+    async fn print_all(
+        &self,
+        session: &Session,
+        source: &Source,
+        member: Option<&mut Member>,
+    ) -> Result<(), Failure> {
+        let has_rows = session.is_format_given() || source.show_markers || source.show_aborted;
+        let mut printer = Printer::new(session, &self.appearance, has_rows)?;
+        let mut registry = self.decoding.registry(session)?;
+        if !self.decoding.no_decode {
+            printer.follow_deserializers(registry.is_some(), self.decoding.is_asked_for())?;
+        }
+        registry.take_if(|_| !printer.uses_schemas.contains(&true));
+        if registry.is_some() && !self.decoding.is_asked_for() && session.settings()?.has_registry_from_file()
+        {
+            session
+                .note("note: decoding through the file's schema.registry.url; --no-decode keeps the bytes");
+        }
+        let mut subscription = Subscription::open(session, source, member).await?;
+        let held_back = held_back(session, source, &subscription.reader.ends).await?;
+        let (total, follows) = (subscription.reader.offsets_left(), source.follows());
         let progress = (!follows && is_stdout_a_file()).then(|| session.progress("offsets", Some(total)));
         let (began, mut left) = (Instant::now(), self.count.map_or(u64::MAX, u64::from));
         let limit = session.options.connection.timeout.filter(|_| follows);
+        let mut from_ms =
+            if let Start::Time(ms) = source.start() { source.group.is_none().then_some(ms) } else { None };
+        let (mut moved_at, needs_outcomes) = (began, printer.shows_status());
         while limit.is_none_or(|limit| began.elapsed() < limit) {
-            let mut printed = Ok(());
-            let mut visit = |partition: &TopicPartition, record: Classified| {
-                if self.shows(record.status) {
-                    printed = print(session, pattern.as_ref(), &mut line, partition, record);
+            let (mut printed, mut has_moved) = (Ok(()), false);
+            let mut visit = |partition: &TopicPartition, record: Classified, decoder: &Decoder| {
+                has_moved = true;
+                if source.shows(record.status) {
+                    if from_ms.take_if(|ms| record.timestamp.0 < *ms && !record.batch.is_control()).is_some()
+                    {
+                        session.warn(format!(
+                            "offset {} of {} has an earlier timestamp than the start, or none; it is printed too",
+                            record.offset,
+                            name(partition)
+                        ));
+                    }
+                    printed = printer.print(partition, record, decoder);
                     left -= 1;
                 }
                 if printed.is_err() || left == 0 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
             };
             let reader = &mut subscription.reader;
-            reader.needs_outcomes = pattern.as_ref().is_none_or(Pattern::shows_status);
+            reader.needs_outcomes = needs_outcomes;
+            reader.registry.clone_from(&registry);
             let round = reader.round(&mut visit).await;
             printed.and_then(|()| session.flush())?;
             progress.iter().for_each(|bar| bar.set_position(total.saturating_sub(reader.offsets_left())));
-            let is_done = left == 0 || (!follows && reader.is_done());
+            if has_moved {
+                moved_at = Instant::now();
+            }
+            let is_idle =
+                !has_moved && round.is_ok() && self.idle.is_some_and(|idle| moved_at.elapsed() >= idle);
+            let is_done = left == 0 || is_idle || (!follows && reader.is_done());
             subscription.commit(session).await?;
             if is_done {
                 break;
@@ -140,74 +140,44 @@ impl Consume {
             subscription.renew(session, round).await?;
         }
         drop(progress);
+        if printer.undecoded > 1 {
+            session.warn(format!("{} keys or values were printed without decoding", printer.undecoded));
+        }
+        // What was asked for is printed, so a failure beyond it does not count.
+        if left > 0
+            && let Ok(Some(note)) = source.missed_by_until(session, &subscription.reader.ends).await
+        {
+            session.warn(note);
+        }
         if let Some(note) = held_back.filter(|_| left > 0) {
             session.note(note);
             session
                 .hint("`fencepost txn who-holds` shows the producer; --isolation read_uncommitted reads on");
         }
         match self.count {
-            Some(count) if follows && left > 0 => {
+            Some(count) if left > 0 && limit.is_some_and(|limit| began.elapsed() >= limit) => {
                 Err(Failure::found(format!("timed out after {} of {count} records", count.get() - left))
                     .hint("`fencepost txn who-holds` shows whether an open transaction holds them back"))
             }
             Some(_) | None => Ok(()),
         }
     }
-
-    fn shows(&self, status: Status) -> bool {
-        let is_uncommitted = self.source.isolation == Isolation::ReadUncommitted;
-        match status {
-            // Under read_committed the broker sends nothing that is undecided.
-            Status::Plain | Status::Committed | Status::Undecided => true,
-            Status::Aborted => is_uncommitted || self.show_aborted,
-            Status::Marker(_) | Status::Control => self.show_markers,
-        }
-    }
-
-    /// A note if `-e` will stop before the high watermark because of an open transaction.
-    async fn held_back(&self, session: &Session, ends: &Offsets) -> Result<Option<String>, Failure> {
-        if self.source.follows() || self.source.isolation == Isolation::ReadUncommitted {
-            return Ok(None);
-        }
-        let cluster = session.cluster().await?;
-        let partitions = &Vec::from_iter(ends.keys().cloned());
-        let high = offsets(&cluster, partitions, LATEST, Isolation::ReadUncommitted).await?;
-        // Read again, because an ordinary write since `ends` has raised both.
-        let stable = offsets(&cluster, partitions, LATEST, Isolation::ReadCommitted).await?;
-        let held = ends.iter().find(|(partition, end)| stable[partition] == **end && **end < high[partition]);
-        Ok(held.map(|(partition, end)| {
-            format!("an open transaction holds {} at offset {end} of {}", name(partition), high[partition])
-        }))
-    }
 }
 
-fn print(
-    session: &Session,
-    pattern: Option<&Pattern>,
-    line: &mut Line,
-    partition: &TopicPartition,
-    mut it: Classified,
-) -> Result<(), Failure> {
-    if let Status::Marker(marker) = it.status {
-        it.record.key = None;
-        it.record.value = Some(if marker.result.is_commit() { "COMMIT" } else { "ABORT" }.into());
+/// A note if `-e` will stop before the high watermark because of an open transaction.
+async fn held_back(session: &Session, source: &Source, ends: &Offsets) -> Result<Option<String>, Failure> {
+    if source.follows() || source.isolation() == Isolation::ReadUncommitted {
+        return Ok(None);
     }
-    if let Some(pattern) = pattern {
-        pattern.render(line, partition, &it)?;
-        return session.write(&line.bytes);
-    }
-    session.print_item(&Consumed {
-        topic: partition.topic.to_string(),
-        partition: partition.partition.0,
-        offset: it.offset.0,
-        timestamp_ms: it.timestamp.0,
-        status: it.status.name(),
-        producer_id: it.batch.producer_id.0,
-        producer_epoch: it.batch.producer_epoch.0,
-        key: json::bytes(it.record.key.as_deref()),
-        value: json::bytes(it.record.value.as_deref()),
-        headers: json::headers(&it.record.headers),
-    })
+    let cluster = session.cluster().await?;
+    let partitions = &Vec::from_iter(ends.keys().cloned());
+    let high = offsets(&cluster, partitions, LATEST, Isolation::ReadUncommitted).await?;
+    // Read again, because an ordinary write since `ends` has raised both.
+    let stable = offsets(&cluster, partitions, LATEST, Isolation::ReadCommitted).await?;
+    let held = ends.iter().find(|(partition, end)| stable[partition] == **end && **end < high[partition]);
+    Ok(held.map(|(partition, end)| {
+        format!("an open transaction holds {} at offset {end} of {}", name(partition), high[partition])
+    }))
 }
 
 /// Behind a pipe, the records may still end up on the terminal, where a progress bar would garble them.

@@ -1,36 +1,41 @@
-//! Membership in a consumer group, by the classic protocol with the range assignor, which every broker and the default
-//! settings of the usual clients support.
+//! Membership in a consumer group, by the classic protocol, which every broker supports.
+//!
+//! The member commits and gives up all its partitions before it joins again, which is safe under any assignor.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use fencepost_client::protocol::Request;
 use fencepost_client::protocol::messages::{
-    HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, OffsetCommitRequest,
-    OffsetCommitResponse, OffsetFetchRequest, OffsetFetchResponse, SyncGroupRequest, join_group_request,
-    leave_group_request, offset_commit_request, offset_fetch_request, sync_group_request,
+    DescribeGroupsRequest, HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest,
+    OffsetCommitRequest, OffsetCommitResponse, OffsetFetchRequest, OffsetFetchResponse, SyncGroupRequest,
+    join_group_request, leave_group_request, offset_commit_request, offset_fetch_request, sync_group_request,
 };
 use fencepost_client::records::persisted::consumer_protocol_assignment::AssignedPartitions;
 use fencepost_client::records::persisted::{ConsumerProtocolAssignment, ConsumerProtocolSubscription};
 use fencepost_client::requests::code;
 use fencepost_client::types::wire::{Decoded, Reader, Writer};
-use fencepost_client::types::{ErrorCode, Offset, TopicPartition};
+use fencepost_client::types::{ErrorCode, Offset, TopicName, TopicPartition};
 use fencepost_client::{ClientError, Cluster, Config, Target, by_topic};
 use tokio::task::JoinSet;
 
+use super::assignor::{Assignor, Subscriber};
+use super::properties;
 use super::reader::Offsets;
 use crate::commands::change::misrouted;
 use crate::prelude::*;
 
 const PROTOCOL_TYPE: &str = "consumer";
-const ASSIGNOR: &str = "range";
 /// The defaults of Java's consumer.
 const SESSION_TIMEOUT_MS: i32 = 45_000;
 const REBALANCE_TIMEOUT_MS: i32 = 300_000;
-/// How long the coordinator may hold a JoinGroup or a SyncGroup.
-const JOIN_TIME_MAX: Duration = Duration::from_millis(REBALANCE_TIMEOUT_MS as u64 + 5_000);
+/// How much longer than the rebalance timeout the coordinator may hold a JoinGroup or a SyncGroup.
+const JOIN_GRACE: Duration = Duration::from_secs(5);
+/// How long the second round of a cooperative rebalance is awaited, and the pause between looks at the group.
+const HANDOVER_TIME_MAX: Duration = Duration::from_secs(30);
+const HANDOVER_POLL: Duration = Duration::from_millis(200);
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a coordinator that is down delays the exit.
 const LEAVE_TIME_MAX: Duration = Duration::from_secs(5);
@@ -47,6 +52,12 @@ pub(super) struct Member {
     /// Has connections of its own, because a held JoinGroup delays all that follows it on its connection.
     joining: Cluster,
     group_id: String,
+    session_timeout_ms: i32,
+    rebalance_timeout_ms: i32,
+    may_commit: bool,
+    /// Those that it offers, and the one that the group has chosen.
+    assignors: Vec<Assignor>,
+    assignor: Assignor,
     member_id: String,
     generation_id: i32,
     /// They run on another thread, so that a slow reader of stdout does not cost the membership.
@@ -58,19 +69,53 @@ pub(super) struct Member {
 }
 
 impl Member {
-    pub(super) fn new(cluster: Cluster, group_id: &str) -> Self {
-        let config = Config { request_timeout: JOIN_TIME_MAX, ..cluster.config().clone() };
-        Self {
-            joining: Cluster::with_connector(config, cluster.connector()).with_timeout(JOIN_TIME_MAX),
+    pub(super) async fn new(session: &Session, group_id: &str) -> Result<Self, Failure> {
+        let cluster = session.cluster().await?;
+        properties::warn_if_set(
+            session,
+            "group.instance.id",
+            "that would fence the member that has this id",
+        )?;
+        let is_classic = |name: &str| name.eq_ignore_ascii_case("classic").then_some(());
+        properties::get_or_warn(session, "group.protocol", "it joins as a classic member", is_classic)?;
+        let instead = format!("it offers {}", Assignor::ALL.map(Assignor::name).join(", "));
+        let assignors =
+            properties::get_or_warn(session, "partition.assignment.strategy", &instead, |names| {
+                names.split(',').map(Assignor::parse).collect()
+            })?;
+        let rebalance_timeout_ms =
+            properties::positive(session, "max.poll.interval.ms")?.unwrap_or(REBALANCE_TIMEOUT_MS);
+        let mut may_commit = properties::flag(session, "enable.auto.commit")? != Some(false);
+        // An application sets it because it commits by itself, as this command does.
+        if !may_commit && !properties::is_typed(session, "enable.auto.commit")? {
+            properties::warn_if_set(
+                session,
+                "enable.auto.commit",
+                "-g commits, unless -X sets this property",
+            )?;
+            may_commit = true;
+        }
+        // The longest timeout of all members counts.
+        let join_time =
+            Duration::from_millis(rebalance_timeout_ms.max(REBALANCE_TIMEOUT_MS) as u64) + JOIN_GRACE;
+        let config = Config { request_timeout: join_time, ..cluster.config().clone() };
+        Ok(Self {
+            joining: Cluster::with_connector(config, cluster.connector()).with_timeout(join_time),
             cluster,
             group_id: group_id.to_owned(),
+            session_timeout_ms: properties::positive(session, "session.timeout.ms")?
+                .unwrap_or(SESSION_TIMEOUT_MS),
+            rebalance_timeout_ms,
+            may_commit,
+            assignors: assignors.unwrap_or(Assignor::ALL.to_vec()),
+            assignor: Assignor::Range,
             member_id: String::new(),
             generation_id: -1,
             heartbeats: JoinSet::new(),
             must_rejoin: Arc::default(),
             committed: Offsets::new(),
             pending: Offsets::new(),
-        }
+        })
     }
 
     /// Subscribes to the topics of `partitions`, which are sorted. Returns this member's share.
@@ -78,14 +123,19 @@ impl Member {
         &mut self,
         partitions: &[TopicPartition],
     ) -> Result<Vec<TopicPartition>, Failure> {
-        self.heartbeats.abort_all();
         // A coordinator that is down fails here, within --timeout.
         self.cluster.link(&self.coordinator()).await?;
         let mut last = ErrorCode::None;
         for _ in 0..JOINS_MAX {
+            self.heartbeats.abort_all();
             match self.try_join(partitions).await? {
                 Ok(assigned) => {
                     self.start_heartbeats();
+                    if self.assignor == Assignor::CooperativeSticky && self.has_second_round(partitions).await
+                    {
+                        last = ErrorCode::RebalanceInProgress;
+                        continue;
+                    }
                     self.committed = self.fetch_offsets(&assigned).await?;
                     return Ok(assigned);
                 }
@@ -97,11 +147,22 @@ impl Member {
                 break;
             }
         }
-        Err(Failure::refused(format!("cannot join the group `{}`", self.group_id), last, None))
+        let failure = Failure::refused(format!("cannot join the group `{}`", self.group_id), last, None);
+        if last == ErrorCode::InvalidSessionTimeout {
+            return Err(failure.hint(format!(
+                "the broker does not allow {} ms; set -X session.timeout.ms within its group.min.session.timeout.ms and \
+                 group.max.session.timeout.ms",
+                self.session_timeout_ms
+            )));
+        }
+        Err(failure)
     }
 
     /// Notes that everything before `offsets` has reached stdout, and commits that.
     pub(super) async fn commit(&mut self, session: &Session, offsets: &Offsets) -> Result<(), Failure> {
+        if !self.may_commit {
+            return Ok(());
+        }
         let changed =
             offsets.iter().filter(|(partition, offset)| self.committed.get(partition) != Some(offset));
         self.pending = changed.map(|(partition, offset)| (partition.clone(), *offset)).collect();
@@ -135,6 +196,26 @@ impl Member {
         &self.committed
     }
 
+    /// A cooperative leader gives out a partition only after its owner has let go of it, so the first round may leave this
+    /// member with less than its share, and `-e` would end too early. Waits while a partition has no reader.
+    async fn has_second_round(&self, partitions: &[TopicPartition]) -> bool {
+        let request = DescribeGroupsRequest { groups: vec![self.group_id.clone()], ..Default::default() };
+        let began = Instant::now();
+        while !self.must_rejoin() && began.elapsed() < HANDOVER_TIME_MAX {
+            let described = self.cluster.call(&self.coordinator(), &request).await;
+            let group = described.ok().and_then(|mut it| it.groups.pop());
+            let Some(group) = group.filter(|it| it.error_code == 0 && !it.members.is_empty()) else { break };
+            let shares =
+                group.members.into_iter().filter_map(|it| assignment(Reader::new(it.member_assignment)).ok());
+            let assigned: BTreeSet<_> = shares.flatten().collect();
+            if partitions.iter().all(|it| assigned.contains(it)) {
+                break;
+            }
+            tokio::time::sleep(HANDOVER_POLL).await;
+        }
+        self.must_rejoin()
+    }
+
     async fn try_join(
         &mut self,
         partitions: &[TopicPartition],
@@ -150,13 +231,15 @@ impl Member {
             return Ok(Err(code(joined.error_code)));
         }
         self.generation_id = joined.generation_id;
+        self.assignor =
+            joined.protocol_name.as_deref().and_then(Assignor::parse).unwrap_or(self.assignors[0]);
         let request = SyncGroupRequest {
             group_id: self.group_id.clone(),
             generation_id: self.generation_id,
             member_id: self.member_id.clone(),
             group_instance_id: None,
             protocol_type: Some(PROTOCOL_TYPE.to_owned()),
-            protocol_name: Some(ASSIGNOR.to_owned()),
+            protocol_name: Some(self.assignor.name().to_owned()),
             assignments: self.assign(&joined).await?,
         };
         let synced =
@@ -176,25 +259,30 @@ impl Member {
     }
 
     fn join_request(&self, partitions: &[TopicPartition]) -> JoinGroupRequest {
-        let subscription = ConsumerProtocolSubscription {
-            topics: by_topic(partitions).map(|(name, _)| name).collect(),
-            // Only a changed subscription starts a rebalance, which new partitions need.
-            user_data: Some(partitions.len().to_string().into()),
-            ..Default::default()
+        let protocol = |assignor: &Assignor| {
+            // The sticky assignors of other clients read the user data.
+            let is_free = matches!(assignor, Assignor::Range | Assignor::RoundRobin);
+            let subscription = ConsumerProtocolSubscription {
+                topics: by_topic(partitions).map(|(name, _)| name).collect(),
+                // Only a changed subscription starts a rebalance, which new partitions need.
+                user_data: is_free.then(|| partitions.len().to_string().into()),
+                ..Default::default()
+            };
+            let mut metadata = Writer::new();
+            metadata.i16(ConsumerProtocolSubscription::VERSION_MAX);
+            subscription.encode(&mut metadata, ConsumerProtocolSubscription::VERSION_MAX);
+            join_group_request::Protocols {
+                name: assignor.name().to_owned(),
+                metadata: metadata.into_bytes(),
+            }
         };
-        let mut metadata = Writer::new();
-        metadata.i16(ConsumerProtocolSubscription::VERSION_MAX);
-        subscription.encode(&mut metadata, ConsumerProtocolSubscription::VERSION_MAX);
         JoinGroupRequest {
             group_id: self.group_id.clone(),
-            session_timeout_ms: SESSION_TIMEOUT_MS,
-            rebalance_timeout_ms: REBALANCE_TIMEOUT_MS,
+            session_timeout_ms: self.session_timeout_ms,
+            rebalance_timeout_ms: self.rebalance_timeout_ms,
             member_id: self.member_id.clone(),
             protocol_type: PROTOCOL_TYPE.to_owned(),
-            protocols: vec![join_group_request::Protocols {
-                name: ASSIGNOR.to_owned(),
-                metadata: metadata.into_bytes(),
-            }],
+            protocols: self.assignors.iter().map(protocol).collect(),
             ..Default::default()
         }
     }
@@ -204,34 +292,27 @@ impl Member {
         &self,
         joined: &JoinGroupResponse,
     ) -> Result<Vec<sync_group_request::Assignments>, Failure> {
-        let mut subscribers = BTreeMap::<String, BTreeSet<&str>>::new();
-        for member in &joined.members {
-            for topic in subscription(Reader::new(member.metadata.clone())).unwrap_or_default() {
-                subscribers.entry(topic).or_default().insert(&member.member_id);
-            }
+        let by_id: BTreeMap<_, _> = joined.members.iter().map(|it| (&it.member_id, &it.metadata)).collect();
+        let members: Vec<_> =
+            by_id.values().map(|it| subscription(Reader::new((*it).clone())).unwrap_or_default()).collect();
+        let names: BTreeSet<_> = members.iter().flat_map(|it| it.topics.clone()).collect();
+        let mut partitions = Vec::new();
+        for found in self.cluster.metadata(Some(&Vec::from_iter(names))).await?.topics {
+            let topic = TopicName::from(found.name.unwrap_or_default());
+            partitions.extend(
+                (0..found.partitions.len() as i32).map(|index| TopicPartition::new(topic.clone(), index)),
+            );
         }
-        let mut shares = BTreeMap::<&str, Vec<AssignedPartitions>>::new();
-        let names: Vec<_> = subscribers.keys().cloned().collect();
-        for found in self.cluster.metadata(Some(&names)).await?.topics {
-            let topic = found.name.unwrap_or_default();
-            let Some(members) = subscribers.get(&topic) else { continue };
-            for (rank, member) in members.iter().enumerate() {
-                let partitions = range(rank, members.len(), found.partitions.len());
-                shares
-                    .entry(member)
-                    .or_default()
-                    .push(AssignedPartitions { topic: topic.clone(), partitions });
-            }
-        }
-        let assignments = joined.members.iter().map(|member| {
-            let assigned_partitions = shares.remove(member.member_id.as_str()).unwrap_or_default();
+        partitions.sort();
+        let shares = by_id.into_keys().zip(self.assignor.assign(&members, &partitions));
+        let assignments = shares.map(|(member_id, share)| {
+            let assigned_partitions = by_topic(&share)
+                .map(|(topic, partitions)| AssignedPartitions { topic, partitions })
+                .collect();
             let mut bytes = Writer::new();
             bytes.i16(0);
             ConsumerProtocolAssignment { assigned_partitions, user_data: None }.encode(&mut bytes, 0);
-            sync_group_request::Assignments {
-                member_id: member.member_id.clone(),
-                assignment: bytes.into_bytes(),
-            }
+            sync_group_request::Assignments { member_id: member_id.clone(), assignment: bytes.into_bytes() }
         });
         Ok(assignments.collect())
     }
@@ -246,10 +327,11 @@ impl Member {
         };
         let (cluster, coordinator, must_rejoin) =
             (self.cluster.clone(), self.coordinator(), Arc::clone(&self.must_rejoin));
+        let interval = HEARTBEAT_INTERVAL.min(Duration::from_millis(self.session_timeout_ms as u64) / 3);
         self.heartbeats = JoinSet::new();
         self.heartbeats.spawn(async move {
             loop {
-                tokio::time::sleep(HEARTBEAT_INTERVAL).await;
+                tokio::time::sleep(interval).await;
                 let beat = cluster.call_checked(&coordinator, &request, |it| it.error_code).await;
                 if beat.is_err_and(|error| error.code().is_some()) {
                     must_rejoin.store(true, Ordering::Relaxed);
@@ -346,23 +428,23 @@ impl Member {
     }
 }
 
-/// The partitions of the member at `rank`. Source: Kafka RangeAssignor.
-fn range(rank: usize, members: usize, partitions: usize) -> Vec<i32> {
-    let start = |rank: usize| (rank * (partitions / members) + rank.min(partitions % members)) as i32;
-    (start(rank)..start(rank + 1)).collect()
-}
-
 /// Later versions only append fields, here and in an assignment.
-fn subscription(mut reader: Reader) -> Decoded<Vec<String>> {
+fn subscription(mut reader: Reader) -> Decoded<Subscriber> {
     let version = reader.i16()?.min(ConsumerProtocolSubscription::VERSION_MAX);
-    Ok(ConsumerProtocolSubscription::decode(&mut reader, version)?.topics)
+    let subscription = ConsumerProtocolSubscription::decode(&mut reader, version)?;
+    let mut owned = BTreeSet::new();
+    for it in subscription.owned_partitions {
+        let topic = TopicName::from(it.topic);
+        owned.extend(it.partitions.iter().map(|index| TopicPartition::new(topic.clone(), *index)));
+    }
+    Ok(Subscriber { topics: subscription.topics.into_iter().collect(), owned })
 }
 
 fn assignment(mut reader: Reader) -> Decoded<Vec<TopicPartition>> {
     let version = reader.i16()?.min(ConsumerProtocolAssignment::VERSION_MAX);
     let mut partitions = BTreeSet::new();
     for it in ConsumerProtocolAssignment::decode(&mut reader, version)?.assigned_partitions {
-        let topic = fencepost_client::types::TopicName::from(it.topic);
+        let topic = TopicName::from(it.topic);
         partitions.extend(it.partitions.iter().map(|index| TopicPartition::new(topic.clone(), *index)));
     }
     Ok(partitions.into_iter().collect())

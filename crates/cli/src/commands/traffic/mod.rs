@@ -11,16 +11,23 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use crate::prelude::*;
 
+mod assignor;
 pub(super) mod bench;
 pub(super) mod consume;
+mod line;
 mod member;
 mod ndjson;
+mod partitioner;
 mod pattern;
+mod printing;
 pub(super) mod produce;
+mod properties;
 mod reader;
 pub(super) mod saved;
+pub(crate) mod spellings;
 mod stdin;
 mod subscription;
+mod topic_ids;
 
 /// A topic, or one of its partitions.
 #[derive(Clone)]
@@ -51,6 +58,9 @@ impl Place {
             }
             other => other?,
         };
+        if self.partition.zip(partition).is_some_and(|(own, other)| own != other) && may_create {
+            session.warn(format!("-p has no effect, because {topic} is named with a partition"));
+        }
         let Some(index) = self.partition.or(partition) else { return Ok(all) };
         all.get(index).map(|partition| vec![partition.clone()]).ok_or_else(|| {
             Failure::refused(format!("{topic}/{index}"), ErrorCode::UnknownTopicOrPartition, None)

@@ -2,29 +2,38 @@
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
+use std::sync::Arc;
 use std::time::Duration;
 
-use fencepost_client::committed::{Classified, classify};
+use fencepost_client::committed::{Classified, Status, classify};
 use fencepost_client::consumer::{EARLIEST, Isolation, LATEST};
+use fencepost_client::protocol::messages::fetch_response::Partitions;
+use fencepost_client::records::{BatchError, Batches};
 use fencepost_client::types::{Offset, TopicPartition};
 use fencepost_client::{ClientError, Cluster, ErrorKind};
+use fencepost_inspect::decoding::{Decoder, Registry};
 
+use super::topic_ids::TopicIds;
 use crate::prelude::*;
 
 /// How long a leader may hold a fetch when no partition had records. A round lasts until all leaders have answered.
 const IDLE_WAIT_MS: i32 = 200;
 /// The pause between idle rounds, in case a broker does not hold the fetch.
 const IDLE_PAUSE: Duration = Duration::from_millis(5);
+/// The offsets of each partition in the first look for its last records. Each further look takes eight times as many.
+const LOOK_BACK_OFFSETS_MIN: i64 = 16;
+/// The offsets of all partitions in one such look.
+const LOOK_BACK_OFFSETS_MAX: i64 = 1 << 22;
 
 pub(super) type Offsets = BTreeMap<TopicPartition, Offset>;
-type Visit<'a> = &'a mut dyn FnMut(&TopicPartition, Classified) -> ControlFlow<()>;
+type Visit<'a> = &'a mut dyn FnMut(&TopicPartition, Classified, &Decoder) -> ControlFlow<()>;
 
 /// Where to start in each partition.
 #[derive(Clone, Copy)]
 pub(super) enum Start {
     /// At this offset, or at the log start if that is later.
     At(i64),
-    /// This many offsets before the end.
+    /// At the end, from where [`Reader::go_back`] passes this many records.
     BeforeEnd(i64),
     /// At the first record of this time or later.
     Time(i64),
@@ -36,10 +45,13 @@ impl Start {
             return parse::time_ms(time).map(Self::Time);
         }
         match (text, text.parse::<i64>()) {
-            ("beginning" | "start" | "earliest", _) => Ok(Self::At(0)),
-            ("end" | "latest", _) => Ok(Self::BeforeEnd(0)),
+            ("beginning" | "start" | "earliest" | "oldest", _) => Ok(Self::At(0)),
+            ("end" | "latest" | "newest", _) => Ok(Self::BeforeEnd(0)),
             (_, Ok(count)) if text.starts_with('-') => Ok(Self::BeforeEnd(count.saturating_neg())),
             (_, Ok(offset)) => Ok(Self::At(offset)),
+            (_, Err(_)) if text.starts_with(|c: char| c.is_ascii_digit()) => {
+                parse::time_ms(text).map(Self::Time)
+            }
             (_, Err(_)) => parse::time_ms(text).map(Self::Time).map_err(|_| {
                 "expected beginning, end, an offset, -COUNT, or a time such as @2h or @2026-03-01T12:00Z"
                     .to_owned()
@@ -61,6 +73,8 @@ pub(super) struct Reader {
     follows: bool,
     /// Whether a read_uncommitted reader tells committed from aborted records, which takes more fetches.
     pub(super) needs_outcomes: bool,
+    pub(super) registry: Option<Arc<dyn Registry>>,
+    pub(super) topic_ids: TopicIds,
     is_idle: bool,
 }
 
@@ -78,7 +92,7 @@ impl Reader {
         for (position, end) in positions.values_mut().zip(ends.values()) {
             position.0 = match start {
                 Start::At(offset) => offset.max(position.0),
-                Start::BeforeEnd(count) => end.0.saturating_sub(count).max(position.0),
+                Start::BeforeEnd(_) => end.0.max(position.0),
                 Start::Time(_) if *position == Offset::NONE => end.0,
                 Start::Time(_) => position.0,
             };
@@ -92,10 +106,76 @@ impl Reader {
             ends,
             follows,
             needs_outcomes: false,
+            registry: None,
+            topic_ids: TopicIds::default(),
             is_idle: false,
         };
         reader.resume(&Offsets::new());
         Ok(reader)
+    }
+
+    /// Moves each partition that is not `resumed` to the last `count` records of a status that `counts`. Markers, aborted
+    /// records and compaction leave gaps of any size, so it reads back from the end until it has them.
+    pub(super) async fn go_back(
+        &mut self,
+        count: i64,
+        resumed: &Offsets,
+        counts: impl Fn(Status) -> bool,
+    ) -> Result<(), Failure> {
+        let partitions: Vec<_> = self.ends.keys().filter(|it| !resumed.contains_key(it)).cloned().collect();
+        let mut scout =
+            Self::new(self.cluster.clone(), &partitions, Start::At(0), self.isolation, false).await?;
+        let mut log_starts = std::mem::take(&mut scout.stopped);
+        log_starts.append(&mut scout.positions);
+        let mut missing: BTreeMap<_, _> = partitions.into_iter().map(|it| (it, count)).collect();
+        let (mut starts, mut step) = (self.ends.clone(), count.max(LOOK_BACK_OFFSETS_MIN));
+        loop {
+            for (partition, _) in missing
+                .extract_if(.., |it, count| starts[it].0 - log_starts[it].0 <= *count)
+                .collect::<Vec<_>>()
+            {
+                starts.insert(partition.clone(), log_starts[&partition]);
+            }
+            missing.retain(|_, count| *count > 0);
+            if missing.is_empty() {
+                self.resume(&starts);
+                return Ok(());
+            }
+            step = step.min(LOOK_BACK_OFFSETS_MAX / missing.len() as i64).max(1);
+            scout.ends = starts.clone();
+            scout.positions = missing
+                .keys()
+                .map(|it| (it.clone(), Offset(starts[it].0 - step).max(log_starts[it])))
+                .collect();
+            starts.extend(scout.positions.clone());
+            let found = scout.offsets_of(&counts).await?;
+            for (partition, count) in &mut missing {
+                let offsets = found.get(partition).map_or(&[][..], Vec::as_slice);
+                if let Some(first) = offsets.iter().nth_back(*count as usize - 1) {
+                    starts.insert(partition.clone(), *first);
+                }
+                *count = (*count - offsets.len() as i64).max(0);
+            }
+            step *= 8;
+        }
+    }
+
+    async fn offsets_of(
+        &mut self,
+        counts: impl Fn(Status) -> bool,
+    ) -> Result<BTreeMap<TopicPartition, Vec<Offset>>, Failure> {
+        let mut found = BTreeMap::<_, Vec<_>>::new();
+        while !self.is_done() {
+            self.round(&mut |partition, record, _| {
+                found
+                    .entry(partition.clone())
+                    .or_default()
+                    .extend(counts(record.status).then_some(record.offset));
+                ControlFlow::Continue(())
+            })
+            .await?;
+        }
+        Ok(found)
     }
 
     /// Lowers the ends to `limits`. [`Self::resume`] must follow.
@@ -119,7 +199,9 @@ impl Reader {
     /// The next offset of each partition. One that was given beyond the end is left out until a broker has accepted it.
     pub(super) fn reached(&self) -> Offsets {
         let all = self.positions.iter().chain(&self.stopped);
-        let read = all.filter(|(partition, at)| **at <= self.ends[*partition]);
+        let read = all.filter(|(partition, at)| {
+            **at <= self.ends[*partition] && !self.topic_ids.recreated.contains(&partition.topic)
+        });
         read.map(|(partition, at)| (partition.clone(), *at)).collect()
     }
 
@@ -159,7 +241,18 @@ impl Reader {
         wait_ms: i32,
         visit: Visit<'_>,
     ) -> Result<(), Failure> {
-        for (partition, answer) in self.cluster.fetch(asked, isolation, wait_ms).await {
+        let answers = self.cluster.fetch(asked, isolation, wait_ms).await;
+        let is_quiet = |it: &Partitions| it.records.clone().unwrap_or_default().into_bytes().is_empty();
+        if self.topic_ids.is_due() || !answers.values().all(|it| it.as_ref().is_ok_and(is_quiet)) {
+            // If no broker has answered, asking again would only double the wait.
+            if !answers.values().all(|it| it.as_ref().is_err_and(|error| error.code().is_none())) {
+                self.topic_ids.check(&self.cluster).await?;
+            }
+        }
+        if !self.topic_ids.recreated.is_empty() {
+            return Ok(());
+        }
+        for (partition, answer) in answers {
             let (answer, from) = (answer.map_err(|error| failure(&partition, error))?, asked[&partition]);
             // The outcome has become known, and the next round will tell it.
             if self.needs_outcomes
@@ -169,21 +262,25 @@ impl Reader {
                 continue;
             }
             let end = if self.follows { Offset(i64::MAX) } else { self.ends[&partition] };
+            let decoder = self.decoder(&answer, from.0..end.0).await?;
             let mut flow = ControlFlow::Continue(());
             let next = classify(&answer, from, &mut |record| {
                 if record.offset >= end {
                     return ControlFlow::Break(());
                 }
-                flow = visit(&partition, record);
+                flow = visit(&partition, record, &decoder);
                 flow
             });
-            let next = next
-                .map_err(|why| Failure::found(format!("{} after offset {from}: {why}", name(&partition))))?;
+            let (next, damage) = match next {
+                Ok(next) => (next, None),
+                Err(why) => (end_of_intact(&answer, from), Some(why)),
+            };
             if self.follows {
                 self.ends.entry(partition.clone()).and_modify(|end| *end = next.max(*end));
             }
             if next < end {
-                self.positions.insert(partition, next);
+                self.positions.insert(partition.clone(), next);
+                damage.map_or(Ok(()), |why| Err(damaged(&partition, next, &why)))?;
             } else {
                 self.positions.remove(&partition);
                 self.stopped.insert(partition, end);
@@ -195,6 +292,32 @@ impl Reader {
         }
         Ok(())
     }
+
+    async fn decoder(&self, answer: &Partitions, offsets: std::ops::Range<i64>) -> Result<Decoder, Failure> {
+        let Some(registry) = &self.registry else { return Ok(Decoder::default()) };
+        let decoder = Decoder::load(&**registry, answer, offsets, usize::MAX).await;
+        match decoder.outage() {
+            Some(why) => Err(Failure::local(why).hint("--no-decode prints the records as they are stored")),
+            None => Ok(decoder),
+        }
+    }
+}
+
+/// Where the first batch begins that cannot be read.
+fn end_of_intact(answer: &Partitions, from: Offset) -> Offset {
+    let mut next = from;
+    for batch in Batches::new(answer.records.clone().unwrap_or_default().into_bytes()).map_while(Result::ok) {
+        let alone = Partitions { records: Some(batch.bytes().clone().into()), ..Partitions::default() };
+        match classify(&alone, next, &mut |_| ControlFlow::Continue(())) {
+            Ok(end) => next = end,
+            Err(_) => return next.max(batch.header().base_offset),
+        }
+    }
+    next
+}
+
+fn damaged(partition: &TopicPartition, offset: Offset, why: &BatchError) -> Failure {
+    Failure::damaged(format!("cannot read the batch at offset {offset} of {}: {why}", name(partition)))
 }
 
 pub(super) async fn offsets(

@@ -23,10 +23,10 @@ impl SavedRecord {
     /// `None` for a blank line, a marker or an uncommitted record.
     pub fn parse(line: &str) -> Result<Option<Self>, String> {
         let record = Record::parse(line.as_bytes())?.filter(|it| !it.is_marker() && !it.is_uncommitted());
-        Ok(record.map(|mut it| Self {
-            headers: it.take_headers(),
+        Ok(record.map(|it| Self {
+            value: it.value().map(<[u8]>::to_vec),
             key: it.key.0,
-            value: it.value.0,
+            headers: it.headers.0,
             timestamp_ms: it.timestamp_ms,
             partition: it.partition,
         }))

@@ -1,23 +1,28 @@
 //! Which partitions `consume` reads, and from where: named or matched topics, alone or as a member of a group.
 
+use std::collections::BTreeSet;
+use std::ops::ControlFlow;
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use fencepost_client::committed::{Classified, Status};
 use fencepost_client::consumer::{EARLIEST, Isolation, LATEST};
-use fencepost_client::types::TopicPartition;
+use fencepost_client::types::{TopicName, TopicPartition};
 use fencepost_inspect::text::shell_quote;
 use fencepost_re2::{Alphabet, NamePattern};
 
-use super::Place;
 use super::member::Member;
 use super::reader::{Offsets, Reader, Start, name, offsets};
+use super::topic_ids::TopicIds;
+use super::{Place, properties};
 use crate::commands::positions::Position;
+use crate::defaulted::{Defaulted, WithSource};
 use crate::prelude::*;
 
 /// How often a reader that awaits records looks for new topics and partitions.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 
-#[derive(Args)]
+#[derive(Args, Clone)]
 pub(super) struct Source {
     /// What to read.
     #[arg(value_name = "TOPIC[/PARTITION]", required = true, value_parser = Place::parse, add = complete::topics())]
@@ -25,20 +30,23 @@ pub(super) struct Source {
     /// Take each topic as a regular expression for whole names. Internal topics never match; new ones are picked up.
     #[arg(long, short = 'r')]
     regex: bool,
-    /// Read only this partition.
-    #[arg(long, short = 'p', value_name = "N")]
-    partition: Option<usize>,
+    /// Read only these partitions.
+    #[arg(long, short = 'p', alias = "partitions", value_name = "N", value_delimiter = ',')]
+    partition: Vec<usize>,
     /// Join this group: share the partitions with its members, start at its offsets, and commit what has been printed.
-    #[arg(long, short = 'g', value_name = "ID", conflicts_with = "partition", add = complete::groups())]
+    #[arg(long, short = 'g', short_alias = 'G', value_name = "ID", conflicts_with = "partition", add = complete::groups())]
     #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub(super) group: Option<String>,
-    /// Where to start in each partition, unless the group has an offset there: beginning, end, an offset, -COUNT before
-    /// the end, or @TIME (a date, in UTC unless it has a zone; an age such as 2h; or milliseconds).
-    #[arg(long, visible_alias = "from", default_value = "beginning", allow_negative_numbers = true, value_parser = Start::parse)]
-    offset: Start,
+    /// Where to start in each partition, unless the group has an offset there: beginning, end, an offset, -COUNT for the
+    /// last records, or @TIME (a date, in UTC unless it has a zone; an age such as 2h; or milliseconds).
+    #[arg(long, visible_alias = "from", allow_negative_numbers = true, default_value = "beginning", value_parser = WithSource(Start::parse))]
+    offset: Defaulted<Start>,
+    /// kcat's `-o stored`.
+    #[arg(long, hide = true)]
+    stored: bool,
     /// The default of --offset, as Kafka's tool spells it.
     #[arg(long = "from-beginning", conflicts_with = "offset")]
-    _from_beginning: bool,
+    from_beginning: bool,
     /// Stop in each partition before this offset or the first record of @TIME or later, or at the current end if that comes first.
     #[arg(long, visible_alias = "to", value_name = "POSITION")]
     until: Option<Position>,
@@ -46,11 +54,122 @@ pub(super) struct Source {
     #[arg(long, short = 'e')]
     exit: bool,
     /// read_uncommitted also prints aborted and undecided records.
-    #[arg(long, alias = "isolation-level", value_name = "LEVEL", default_value = "read_committed", value_parser = super::isolations())]
-    pub(super) isolation: Isolation,
+    #[arg(long, alias = "isolation-level", value_name = "LEVEL", default_value = "read_committed", value_parser = WithSource(super::isolations()))]
+    isolation: Defaulted<Isolation>,
+    /// Also print transaction markers, with the value COMMIT or ABORT.
+    #[arg(long, alias = "print-control-records")]
+    pub(super) show_markers: bool,
+    /// Also print the records of aborted transactions.
+    #[arg(long)]
+    pub(super) show_aborted: bool,
 }
 
 impl Source {
+    /// The options, with the client properties for those that are not given.
+    pub(super) fn with_properties(&self, session: &Session) -> Result<Self, Failure> {
+        let mut source = self.clone();
+        let isolation = properties::get(
+            session,
+            "isolation.level",
+            "read_committed or read_uncommitted",
+            |it| match it {
+                "read_committed" => Some(Isolation::ReadCommitted),
+                "read_uncommitted" => Some(Isolation::ReadUncommitted),
+                _ => None,
+            },
+        )?;
+        source.isolation.value = self.isolation.or(isolation);
+        if !self.offset.is_given && !self.from_beginning {
+            let instead = "without --offset, it starts at the beginning";
+            let start = properties::get_or_warn(session, "auto.offset.reset", instead, |it| {
+                match &*it.to_ascii_lowercase() {
+                    "earliest" | "smallest" | "beginning" => Some(Start::At(0)),
+                    "latest" | "largest" | "end" if self.follows() || self.group.is_some() => {
+                        Some(Start::BeforeEnd(0))
+                    }
+                    _ => None,
+                }
+            })?;
+            source.offset.value = self.offset.or(start);
+            if matches!(start, Some(Start::BeforeEnd(_))) {
+                session.note("note: auto.offset.reset starts it at the end; --from-beginning overrides that");
+            }
+        }
+        if self.group.is_none() {
+            // A file may be an application's own, and a look at a topic must not move that application's offsets.
+            let is_typed = properties::is_typed(session, "group.id")?;
+            let is_whole = self.partition.is_empty() && self.places.iter().all(|it| it.partition.is_none());
+            let instead = "-g joins a group, and moves its offsets";
+            source.group = properties::get_or_warn(session, "group.id", instead, |id| {
+                (is_typed && is_whole).then(|| id.to_owned())
+            })?;
+        }
+        if let (None, Some(id)) = (&self.group, &source.group) {
+            session.note(format!("note: as with -g, it joins the group `{id}` and moves its offsets"));
+        }
+        if self.stored && source.group.is_none() {
+            return Err(Failure::usage("the stored offsets are those of a group").hint("name it with -g"));
+        }
+        if self.regex {
+            let instead = "an internal topic must be named without --regex";
+            properties::get_or_warn(session, "exclude.internal.topics", instead, |it| {
+                (it == "true").then_some(())
+            })?;
+        }
+        properties::warn_if_set(session, "interceptor.classes", "the records are printed as they are")?;
+        Ok(source)
+    }
+
+    pub(super) fn isolation(&self) -> Isolation {
+        self.isolation.value
+    }
+
+    pub(super) fn start(&self) -> Start {
+        self.offset.value
+    }
+
+    pub(super) fn shows(&self, status: Status) -> bool {
+        match status {
+            Status::Marker(_) | Status::Control => self.show_markers,
+            // Under read_committed the broker sends nothing that is undecided.
+            Status::Plain | Status::Committed | Status::Undecided => true,
+            Status::Aborted => self.isolation() == Isolation::ReadUncommitted || self.show_aborted,
+        }
+    }
+
+    fn shows_record(&self, status: Status) -> bool {
+        self.shows(status) && !matches!(status, Status::Marker(_) | Status::Control)
+    }
+
+    /// A note if one Fetch beyond the `ends` of `--until TIME` finds a record of an earlier time.
+    pub(super) async fn missed_by_until(
+        &self,
+        session: &Session,
+        ends: &Offsets,
+    ) -> Result<Option<String>, Failure> {
+        let Some(Position::TimeMs(until_ms)) = self.until else { return Ok(None) };
+        let from_ms = if let Start::Time(ms) = self.start() { ms } else { 0 };
+        let partitions = Vec::from_iter(ends.keys().cloned());
+        let mut reader =
+            Reader::new(session.cluster().await?, &partitions, Start::At(0), self.isolation(), false).await?;
+        reader.resume(ends);
+        let mut note = None;
+        let mut visit = |partition: &TopicPartition, it: Classified, _: &_| {
+            if !self.shows_record(it.status) || !(from_ms..until_ms).contains(&it.timestamp.0) {
+                return ControlFlow::Continue(());
+            }
+            note = Some(format!(
+                "the timestamps of {} are out of order: --until stopped at offset {}, but offset {} is earlier too",
+                name(partition),
+                ends[partition],
+                it.offset
+            ));
+            ControlFlow::Break(())
+        };
+        reader.round(&mut visit).await?;
+        Ok(note)
+    }
+
     /// Whether new records are awaited.
     pub(super) fn follows(&self) -> bool {
         !self.exit && self.until.is_none()
@@ -65,10 +184,14 @@ impl Source {
                     Failure::usage("a group assigns the partitions").hint("with -g, name whole topics")
                 );
             }
-            partitions.extend(match self.regex {
-                true => matching(session, &place.topic, place.partition.or(self.partition)).await?,
-                false => place.partitions(session, self.partition, false).await?,
-            });
+            for index in
+                self.partition.iter().copied().map(Some).chain(self.partition.is_empty().then_some(None))
+            {
+                partitions.extend(match self.regex {
+                    true => matching(session, &place.topic, place.partition.or(index)).await?,
+                    false => place.partitions(session, index, false).await?,
+                });
+            }
         }
         if partitions.is_empty() {
             return Err(Failure::new(Exit::Refused, &"no topic matches")
@@ -89,9 +212,21 @@ impl Source {
     ) -> Result<Reader, Failure> {
         let cluster = session.cluster().await?;
         let mut reader =
-            Reader::new(cluster.clone(), partitions, start, self.isolation, self.follows()).await?;
+            Reader::new(cluster.clone(), partitions, start, self.isolation(), self.follows()).await?;
+        if let Start::BeforeEnd(count @ 1..) = start {
+            reader.go_back(count, resumed, |status| self.shows_record(status)).await?;
+        }
+        if let Start::At(offset) = start
+            && !self.follows()
+            && resumed.is_empty()
+            && let Some(end) = reader.ends.values().max().filter(|end| end.0 < offset)
+        {
+            session
+                .warn(format!("the offset {offset} is beyond the end at {end}; a time is written as @TIME"));
+        }
+        let visible = if self.show_aborted { Isolation::ReadUncommitted } else { self.isolation() };
         if let Some(until) = self.until {
-            reader.end_before(&until.find(&cluster, partitions).await?);
+            reader.end_before(&until.find_for(&cluster, partitions, visible).await?);
         }
         reader.resume(resumed);
         Ok(reader)
@@ -104,6 +239,7 @@ impl Source {
         member: &mut Member,
         all: &[TopicPartition],
         original: &[TopicPartition],
+        recreated: &BTreeSet<TopicName>,
     ) -> Result<Reader, Failure> {
         let progress = session.progress("Joining the group", None);
         let partitions = member.join(all).await?;
@@ -114,6 +250,8 @@ impl Source {
         let (cluster, mut committed) = (session.cluster().await?, member.committed().clone());
         let starts = offsets(&cluster, &partitions, EARLIEST, Isolation::ReadUncommitted).await?;
         let ends = offsets(&cluster, &partitions, LATEST, Isolation::ReadUncommitted).await?;
+        // An offset in the deleted topic may have been committed after the new one was created.
+        committed.retain(|partition, _| !recreated.contains(&partition.topic));
         for (partition, offset) in &mut committed {
             let (name, start, end) = (name(partition), starts[partition], ends[partition]);
             if *offset > end {
@@ -132,7 +270,7 @@ impl Source {
         for partition in partitions.iter().filter(|it| original.binary_search(it).is_err()) {
             committed.entry(partition.clone()).or_insert(starts[partition]);
         }
-        self.reader(session, &partitions, self.offset, &committed).await
+        self.reader(session, &partitions, self.start(), &committed).await
     }
 }
 
@@ -155,12 +293,16 @@ impl<'a> Subscription<'a> {
         mut member: Option<&'a mut Member>,
     ) -> Result<Self, Failure> {
         let partitions = source.partitions(session).await?;
-        let reader = match &mut member {
-            Some(member) => source.share(session, member, &partitions, &partitions).await?,
-            None => source.reader(session, &partitions, source.offset, &Offsets::new()).await?,
+        let mut topic_ids = TopicIds::default();
+        topic_ids.watch(&partitions);
+        topic_ids.check(&session.cluster().await?).await?;
+        let mut reader = match &mut member {
+            Some(member) => source.share(session, member, &partitions, &partitions, &BTreeSet::new()).await?,
+            None => source.reader(session, &partitions, source.start(), &Offsets::new()).await?,
         };
+        reader.topic_ids = topic_ids;
         if member.as_ref().is_some_and(|it| !it.committed().is_empty())
-            && !matches!(source.offset, Start::At(0))
+            && !matches!(source.start(), Start::At(0))
         {
             session.note(
                 "note: the group's offsets take precedence over --offset; `fencepost group seek` moves them",
@@ -189,11 +331,23 @@ impl<'a> Subscription<'a> {
         session: &Session,
         round: Result<(), Failure>,
     ) -> Result<(), Failure> {
-        let mut has_changed = false;
-        if self.source.follows() && (round.is_err() || self.refreshed_at.elapsed() >= REFRESH_INTERVAL) {
+        let (source, reached) = (self.source, self.reader.reached());
+        let recreated = std::mem::take(&mut self.reader.topic_ids.recreated);
+        for topic in &recreated {
+            let what = format!("the topic {topic} was deleted and created again");
+            if !source.follows() {
+                return Err(Failure::found(what).hint("run the command again to read the new topic"));
+            }
+            session.warn(what + "; reading the new one from its beginning");
+            self.original.retain(|it| it.topic != *topic);
+        }
+        let mut has_changed = !recreated.is_empty();
+        if source.follows()
+            && (has_changed || round.is_err() || self.refreshed_at.elapsed() >= REFRESH_INTERVAL)
+        {
             // The reads report an outage or a named topic that is gone.
             if let Ok(partitions) = self.source.partitions(session).await {
-                has_changed = partitions != self.partitions;
+                has_changed |= partitions != self.partitions;
                 self.original.retain(|it| partitions.binary_search(it).is_ok());
                 self.partitions = partitions;
             }
@@ -202,18 +356,16 @@ impl<'a> Subscription<'a> {
         if !has_changed {
             round?;
         }
-        let source = self.source;
-        match &mut self.member {
+        let reader = match &mut self.member {
             Some(member) if has_changed || member.must_rejoin() => {
-                self.reader = source.share(session, member, &self.partitions, &self.original).await?;
+                source.share(session, member, &self.partitions, &self.original, &recreated).await?
             }
             // All records of a new partition are newer than the start.
-            None if has_changed => {
-                self.reader =
-                    source.reader(session, &self.partitions, Start::At(0), &self.reader.reached()).await?;
-            }
-            Some(_) | None => {}
-        }
+            None if has_changed => source.reader(session, &self.partitions, Start::At(0), &reached).await?,
+            Some(_) | None => return Ok(()),
+        };
+        self.reader.topic_ids = std::mem::replace(&mut self.reader, reader).topic_ids;
+        self.reader.topic_ids.watch(&self.partitions);
         Ok(())
     }
 }

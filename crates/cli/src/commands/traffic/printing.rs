@@ -1,0 +1,260 @@
+//! How `consume` prints a record: decoded or not, by a format string or as a row.
+
+use std::collections::BTreeSet;
+use std::io::{self, IsTerminal};
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use clap::Args;
+use fencepost_client::committed::{Classified, Status};
+use fencepost_client::json;
+use fencepost_client::types::TopicPartition;
+use fencepost_inspect::decoding::Decoder;
+use serde::Serialize;
+use serde_json::Value;
+
+use super::pattern::{Line, Pattern, separator};
+use super::properties::{self, LineProperties, class};
+use super::reader::name;
+use crate::prelude::*;
+
+/// The warnings about records that could not be decoded.
+const WARNINGS_MAX: usize = 10;
+const PARTS: [&str; 2] = ["key", "value"];
+
+#[derive(Args)]
+pub(super) struct Appearance {
+    /// Print each record as in kcat: %t topic, %p partition, %o offset, %T timestamp, %k key, %s value, %K and %S their
+    /// lengths, %R the value's length in 4 bytes, %h headers; also %x status, %i producer id, %e epoch [default: %s\n].
+    #[arg(long, short = 'f', value_name = "TEXT", value_parser = Pattern::parse)]
+    format_string: Option<Pattern>,
+    /// Print the key and this text before each value.
+    #[arg(long, short = 'K', value_name = "TEXT", conflicts_with = "format_string")]
+    key_separator: Option<String>,
+    /// Print this text after each value [default: \n].
+    #[arg(long, short = 'D', value_name = "TEXT", conflicts_with = "format_string")]
+    delimiter: Option<String>,
+    #[arg(short = 'O', hide = true, conflicts_with = "format_string")]
+    shows_offset: bool,
+    /// Print each record as kcat's JSON.
+    #[arg(long, short = 'J', conflicts_with_all = ["format_string", "key_separator", "delimiter"])]
+    kcat_json: bool,
+    /// Print as Kafka's console consumer does with this property, such as print.key=true.
+    #[arg(long, alias = "formatter-property", value_name = "KEY=VALUE")]
+    #[arg(conflicts_with_all = ["format_string", "key_separator", "delimiter", "shows_offset", "kcat_json"])]
+    property: Vec<String>,
+    /// Print null keys and values as NULL.
+    #[arg(long, short = 'Z')]
+    show_null: bool,
+    /// kcat's `-s value=avro`, and rpk's `--use-schema-registry=value`.
+    #[arg(long, hide = true, value_delimiter = ',', value_parser = PARTS)]
+    decode_only: Vec<String>,
+}
+
+impl Appearance {
+    /// The pattern that the options ask for, and what stands for null in it.
+    fn pattern(&self) -> Result<(Option<Pattern>, Vec<u8>), Failure> {
+        if !self.property.is_empty() {
+            let properties = LineProperties::new(&self.property, &Pattern::PROPERTIES)?;
+            let null = properties.text("null.literal").unwrap_or("null".into());
+            return Ok((Some(Pattern::of_console_consumer(&properties)?), null));
+        }
+        let [key, end] = [&self.key_separator, &self.delimiter].map(|text| text.as_deref().map(separator));
+        let pattern = if self.kcat_json {
+            Some(Pattern::kcat_json())
+        } else if key.is_some() || end.is_some() || self.shows_offset {
+            Some(Pattern::delimited(self.shows_offset, key.as_deref(), end.as_deref().unwrap_or(b"\n")))
+        } else {
+            self.format_string.clone()
+        };
+        Ok((pattern, if self.show_null { "NULL" } else { "" }.into()))
+    }
+}
+
+fencepost_inspect::view! {
+    pub(super) struct Consumed {
+        /// The topic.
+        topic: String,
+        /// The partition's number.
+        partition: i32,
+        /// The record's offset.
+        offset: i64,
+        /// The record's timestamp.
+        timestamp_ms: i64,
+        /// `plain`, `committed`, `aborted`, `undecided` (at or above the last stable offset), `marker` or `control`.
+        status: &'static str,
+        /// The producer id; -1 if there is none.
+        producer_id: i64,
+        /// The producer epoch; -1 if there is none.
+        producer_epoch: i16,
+        /// A string, null, or an object with the field `base64` if it is not UTF-8 or was decoded. That object has the
+        /// result in `decoded`.
+        key: Data,
+        /// Like the key. `COMMIT` or `ABORT` for a marker.
+        value: Data,
+        /// An array of objects with `key` and `value`.
+        headers: Value,
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize)]
+#[serde(untagged)]
+enum Data {
+    Plain(Value),
+    /// It keeps the bytes, so that `produce` can copy the record. Unlike serde_json's value, this one keeps its order.
+    Decoded {
+        decoded: yaml_serde::Value,
+        base64: String,
+    },
+}
+
+fencepost_inspect::documented!(Any: Data);
+
+/// One of Kafka's deserializers for numbers. It returns `None` if the length is wrong.
+type Number = fn(&[u8]) -> Option<String>;
+
+pub(super) struct Printer<'a> {
+    session: &'a Session,
+    pattern: Option<Pattern>,
+    line: Line,
+    /// For the key and the value.
+    numbers: [Option<Number>; 2],
+    pub(super) uses_schemas: [bool; 2],
+    warned_of: BTreeSet<String>,
+    /// The keys and values that should have been decoded, and were printed as they are stored.
+    pub(super) undecoded: u64,
+}
+
+impl<'a> Printer<'a> {
+    /// Without options, it prints a table if `has_rows`, and otherwise the values.
+    pub(super) fn new(
+        session: &'a Session,
+        appearance: &Appearance,
+        has_rows: bool,
+    ) -> Result<Self, Failure> {
+        let (pattern, null) = appearance.pattern()?;
+        if pattern.is_some() && session.format() != Format::Table {
+            return Err(Failure::usage(
+                "-f cannot be combined with -o or FENCEPOST_OUTPUT, nor can -J, -K, -D or --property",
+            ));
+        }
+        Ok(Self {
+            session,
+            pattern: pattern.or_else(|| (!has_rows).then(|| Pattern::delimited(false, None, b"\n"))),
+            line: Line { is_terminal: io::stdout().is_terminal(), null, ..Line::default() },
+            numbers: [None; 2],
+            uses_schemas: PARTS.map(|part| {
+                appearance.decode_only.is_empty() || appearance.decode_only.iter().any(|it| it == part)
+            }),
+            warned_of: BTreeSet::new(),
+            undecoded: 0,
+        })
+    }
+
+    pub(super) fn follow_deserializers(
+        &mut self,
+        has_registry: bool,
+        is_asked_for: bool,
+    ) -> Result<(), Failure> {
+        let instead = "the stored bytes are printed; --schema-registry decodes Avro and Protobuf";
+        let read = |name: &str| -> Option<Option<Number>> {
+            Some(Some(match class(name).strip_suffix("Deserializer")? {
+                "Short" => |it| Some(i16::from_be_bytes(it.try_into().ok()?).to_string()),
+                "Integer" => |it| Some(i32::from_be_bytes(it.try_into().ok()?).to_string()),
+                "Long" => |it| Some(i64::from_be_bytes(it.try_into().ok()?).to_string()),
+                "Float" => |it| Some(format!("{:?}", f32::from_be_bytes(it.try_into().ok()?))),
+                "Double" => |it| Some(format!("{:?}", f64::from_be_bytes(it.try_into().ok()?))),
+                "String" | "ByteArray" | "Bytes" | "ByteBuffer" | "UUID" => return Some(None),
+                "KafkaAvro" | "KafkaProtobuf" | "KafkaJsonSchema" if has_registry => return Some(None),
+                _ => return None,
+            }))
+        };
+        for (at, part) in PARTS.iter().enumerate() {
+            let read = |name: &str| Some((read(name)?, class(name).starts_with("Kafka")));
+            let found =
+                properties::get_or_warn(self.session, &format!("{part}.deserializer"), instead, read)?;
+            if let Some((number, uses_schema)) = found {
+                self.numbers[at] = number;
+                self.uses_schemas[at] &= uses_schema || is_asked_for;
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn shows_status(&self) -> bool {
+        self.pattern.as_ref().is_none_or(Pattern::shows_status)
+    }
+
+    pub(super) fn print(
+        &mut self,
+        partition: &TopicPartition,
+        mut it: Classified,
+        decoder: &Decoder,
+    ) -> Result<(), Failure> {
+        self.line.decoded =
+            if it.batch.is_control() { [None, None] } else { self.decode(partition, &it, decoder) };
+        if let Status::Marker(marker) = it.status {
+            it.record.key = None;
+            it.record.value = Some(if marker.result.is_commit() { "COMMIT" } else { "ABORT" }.into());
+        }
+        if let Some(pattern) = &self.pattern {
+            pattern.render(&mut self.line, partition, &it)?;
+            return self.session.write(&self.line.bytes);
+        }
+        let [key, value] = std::mem::take(&mut self.line.decoded);
+        self.session.print_item(&Consumed {
+            topic: partition.topic.to_string(),
+            partition: partition.partition.0,
+            offset: it.offset.0,
+            timestamp_ms: it.timestamp.0,
+            status: it.status.name(),
+            producer_id: it.batch.producer_id.0,
+            producer_epoch: it.batch.producer_epoch.0,
+            key: self.data(it.record.key.as_deref(), key),
+            value: self.data(it.record.value.as_deref(), value),
+            headers: json::headers(&it.record.headers),
+        })
+    }
+
+    fn data(&self, bytes: Option<&[u8]>, decoded: Option<String>) -> Data {
+        let Some(json) = decoded else { return Data::Plain(json::bytes(bytes)) };
+        match self.session.format() {
+            Format::Table | Format::Wide | Format::Csv => Data::Plain(json.into()),
+            Format::Json | Format::Ndjson | Format::Yaml => Data::Decoded {
+                decoded: serde_json::from_str(&json).unwrap_or_else(|_| json.into()),
+                base64: STANDARD.encode(bytes.unwrap_or_default()),
+            },
+        }
+    }
+
+    /// The key and the value as JSON, where they have a schema or are numbers.
+    fn decode(
+        &mut self,
+        partition: &TopicPartition,
+        it: &Classified,
+        decoder: &Decoder,
+    ) -> [Option<String>; 2] {
+        let mut by_schema = decoder.decode(&it.record);
+        std::array::from_fn(|at| {
+            let bytes = [&it.record.key, &it.record.value][at].as_deref()?;
+            let decoded = match self.numbers[at] {
+                Some(number) => {
+                    number(bytes).ok_or_else(|| format!("its deserializer cannot read {} bytes", bytes.len()))
+                }
+                None if !self.uses_schemas[at] => return None,
+                None => by_schema[at].take().map(|it| it.json.ok_or(it.error.unwrap_or_default()))?,
+            };
+            if let Err(why) = &decoded {
+                self.undecoded += 1;
+                if self.warned_of.len() < WARNINGS_MAX && self.warned_of.insert(why.clone()) {
+                    let (part, offset) = (PARTS[at], it.offset);
+                    self.session.warn(format!(
+                        "cannot decode the {part} at offset {offset} of {}: {why}",
+                        name(partition)
+                    ));
+                }
+            }
+            decoded.ok()
+        })
+    }
+}

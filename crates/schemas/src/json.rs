@@ -1,0 +1,49 @@
+//! JSON as the result of every format, and as a format itself.
+
+use std::io;
+
+use fencepost_inspect::decoding::Schema;
+use serde::Serialize;
+use serde::de::IgnoredAny;
+
+use crate::limits::JSON_BYTES_MAX;
+
+/// A JSON Schema. The data describes itself, and is not validated.
+pub(crate) struct Json;
+
+impl Schema for Json {
+    fn to_json(&self, bytes: &[u8]) -> Result<String, String> {
+        if bytes.len() > JSON_BYTES_MAX {
+            return Err(too_long());
+        }
+        let text = str::from_utf8(bytes).ok().filter(|text| serde_json::from_str::<IgnoredAny>(text).is_ok());
+        // Valid JSON has line ends only between its tokens.
+        Ok(text.ok_or("it is not JSON")?.replace(['\r', '\n'], ""))
+    }
+}
+
+pub(crate) fn write(value: &impl Serialize) -> Result<String, String> {
+    let mut text = Limited(Vec::new());
+    serde_json::to_writer(&mut text, value).map_err(|error| error.to_string())?;
+    String::from_utf8(text.0).map_err(|error| error.to_string())
+}
+
+fn too_long() -> String {
+    format!("its JSON is longer than {JSON_BYTES_MAX} bytes")
+}
+
+struct Limited(Vec<u8>);
+
+impl io::Write for Limited {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if self.0.len() + bytes.len() > JSON_BYTES_MAX {
+            Err(io::Error::other(too_long()))
+        } else {
+            self.0.write(bytes)
+        }
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}

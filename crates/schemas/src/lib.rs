@@ -1,0 +1,35 @@
+//! Decodes Avro, Protobuf and JSON through a schema registry with Confluent's API.
+//!
+//! ```text
+//! inspect::decoding ─► cache ─► client: a schema and its references ─► avro, protobuf, json ─► one line of JSON
+//! ```
+//!
+//! Invariants
+//! - SC1: no record and no schema makes it allocate or recurse beyond the limits in `limits.rs`.
+//! - SC2: bytes that the schema does not explain are reported, never dropped.
+//! - SC3: no message has a password or a token.
+
+mod avro;
+mod cache;
+mod client;
+mod json;
+mod limits;
+mod protobuf;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+
+use fencepost_inspect::decoding::Registry;
+
+/// The stack that a thread needs to decode, which is what a main thread has. Without optimization, the Avro library takes about
+/// half of it for the deepest value.
+pub const STACK_BYTES: usize = 8 << 20;
+
+/// The registry at `urls`, which are separated by commas and tried in turn. `properties` are those of Confluent's clients
+/// for logins and TLS. Nothing is requested until a record names a schema.
+///
+/// Errors: a URL or a property is invalid.
+pub fn registry(urls: &str, properties: &[(String, String)]) -> Result<Arc<dyn Registry>, String> {
+    Ok(Arc::new(cache::Cache::new(client::Client::new(urls, properties)?)))
+}

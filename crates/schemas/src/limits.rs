@@ -1,0 +1,22 @@
+//! What a registry or a record can make this crate hold or do.
+
+use std::time::Duration;
+
+/// One request to the registry.
+pub(crate) const REQUEST_TIME_MAX: Duration = Duration::from_secs(10);
+/// One response, and one schema with all its references.
+pub(crate) const SCHEMA_BYTES_MAX: usize = 4 << 20;
+/// The direct and indirect references of a schema.
+pub(crate) const REFERENCES_MAX: usize = 256;
+/// The cache starts anew when the texts of its schemas exceed this.
+pub(crate) const CACHE_BYTES_MAX: usize = 16 << 20;
+/// How long an outage, or an id without a usable schema, is remembered.
+pub(crate) const FAILURE_TIME: Duration = Duration::from_secs(10);
+/// The memory for one decoded key or value.
+pub(crate) const VALUE_BYTES_MAX: usize = 64 << 20;
+/// Its JSON.
+pub(crate) const JSON_BYTES_MAX: usize = 16 << 20;
+/// The nesting of a schema or a value. In Avro, a union and a named type are a level each.
+pub(crate) const DEPTH_MAX: usize = 100;
+/// The digits of a decimal, which take quadratic time to print.
+pub(crate) const DECIMAL_DIGITS_MAX: usize = 1_000;
