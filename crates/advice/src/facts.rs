@@ -81,6 +81,8 @@ rows! {
         timed_out_epoch: i64,
         /// Whether the producer was connected at that timeout.
         timed_out_connected: bool,
+        /// Whether that was so at any timeout of the last day.
+        has_overrun: bool,
         /// Whether a transaction has included offsets.
         sends_offsets: bool,
         /// Some of the topics that it writes.
@@ -162,6 +164,8 @@ rows! {
         topic: String,
         /// Whether it required stable offsets (KIP-447).
         requires_stable: bool,
+        /// Whether its connection has closed.
+        is_closed: bool,
         /// When it last asked.
         last_at_ms: i64,
     }
@@ -186,6 +190,8 @@ rows! {
         advances: i64,
         /// When the first of them arrived.
         first_at_ms: i64,
+        /// When the second arrived. The first may only repeat the position of an idle consumer.
+        second_at_ms: i64,
         /// When the last of them arrived.
         last_at_ms: i64,
     }

@@ -71,7 +71,11 @@ pub(crate) fn random_stem(id: &str) -> Option<String> {
         let word = piece.trim_end_matches(|c: char| !c.is_alphanumeric());
         let tail = word.trim_start_matches(char::is_alphabetic);
         let is_counted = tail.len() < 4 && tail.bytes().all(|it| it.is_ascii_digit());
-        let is_random = word.len() >= 4 && (!is_counted || word.bytes().all(|it| it.is_ascii_hexdigit()));
+        let is_hex = word.bytes().all(|it| it.is_ascii_hexdigit());
+        // Kubernetes generates names without vowels.
+        let is_pod_suffix =
+            word.len() == 5 && stem.ends_with("*-") && !word.contains(['a', 'e', 'i', 'o', 'u']);
+        let is_random = word.len() >= 4 && (!is_counted || is_hex || is_pod_suffix);
         if is_random && stem.ends_with("*-") {
             stem.pop();
         } else {

@@ -160,6 +160,39 @@ fn an_equal_pace_ties_a_consumer_to_its_producer() {
     }
 }
 
+/// Java commits its position while it is still idle. Older clients send offsets without a member id.
+#[test]
+fn automatic_commits_are_found_after_an_idle_start() {
+    for sends_offsets in [false, true] {
+        let mut stage = Stage::default();
+        stage.commit("consumer", ["g", "m", "in"], None, 0);
+        stage.elapsed_ms += 60_000;
+        for _ in 0..3 {
+            if sends_offsets {
+                stage.commit("producer", ["g", "", "in"], Some("x"), 0);
+            }
+            stage.transaction("x", "producer", "out");
+            stage.commit("consumer", ["g", "m", "in"], None, 0);
+        }
+        assert_eq!(stage.found(), "offsets-outside-transaction?");
+    }
+}
+
+#[test]
+fn a_timeout_that_was_too_short_is_not_too_long_afterwards() {
+    let mut stage = Stage::default();
+    (0..20).for_each(|_| stage.transaction("x", "app", "t"));
+    stage.emit("x", &client("app", 1), Event::new(Kind::TxnTimeoutAbort).with("started_at", stage.now_ms()));
+    for (later_ms, expected) in
+        [(0, "timeout-too-short?"), (WINDOW_MS, ""), (24 * 3_600_000, "timeout-too-long")]
+    {
+        stage.elapsed_ms += later_ms;
+        let mut facts = stage.facts();
+        facts.producers[0].timeout_ms = 120_000;
+        assert_eq!(found(&facts, stage.now_ms()), expected);
+    }
+}
+
 #[test]
 fn frameworks_and_tools_may_read_uncommitted() {
     let mut stage = Stage::default();
@@ -183,6 +216,9 @@ fn frameworks_and_tools_may_read_uncommitted() {
 #[test]
 fn the_right_group_of_librdkafka_is_blamed() {
     let (mut stage, sender) = (Stage::default(), Sender::new(client("rdkafka", 1), "librdkafka 2.6.0"));
+    let earlier = Sender::new(client("rdkafka", 1), "librdkafka 2.6.0");
+    stage.notes.subscribed(START_MS, &earlier, "stopped", "t", false);
+    earlier.close();
     stage.notes.subscribed(START_MS, &sender, "careful", "t", true);
     stage.notes.subscribed(START_MS, &sender, "careless", "t", false);
     stage.notes.served(START_MS, &sender, "t", (0, 0..1), 1);
@@ -209,6 +245,8 @@ fn a_successor_is_recognized_by_its_id() {
     for (ids, client_id, expected) in [
         (["app-1700000000", "app-1700000007"], "rdkafka", "unstable-id producer-gone"),
         (["pod-x7kq2", "pod-9zzt4"], "rdkafka", "unstable-id producer-gone"),
+        (["app-8080", "app-8081"], "rdkafka", "unstable-id? producer-gone"),
+        (["app-7d9f8b6c5-xkqzw", "app-7d9f8b6c5-mnp24"], "rdkafka", "unstable-id producer-gone"),
         (["worker1", "worker2"], "rdkafka", "unstable-id? producer-gone"),
         (["billing", "shipping"], "rdkafka", "producer-gone"),
         (["app-0b9f2c1e-1", "app-5d2c9e8f-1"], "app-StreamThread-1-producer", "producer-gone"),

@@ -33,11 +33,12 @@ impl Notebook {
         notebook
     }
 
-    /// The notes for these names. Names mostly differ at their ends.
+    /// The notes for these names. Names mostly differ at one of their ends.
     pub(crate) fn of(&self, names: &[&str]) -> MutexGuard<'_, Notes> {
         let mut sum = 0;
         for name in names {
-            for byte in &name.as_bytes()[name.len().saturating_sub(16)..] {
+            let (head, tail) = name.as_bytes().split_at(name.len().saturating_sub(10));
+            for byte in head.iter().take(6).chain(tail) {
                 sum += usize::from(*byte);
             }
         }

@@ -22,6 +22,12 @@ impl Inspector {
             commands: commands.into_iter().flatten().collect(),
         };
         match it.verdict {
+            Verdict::Ongoing if it.timeout_left_ms.is_none() => step(
+                "live-transaction",
+                "Live transaction",
+                "It never times out, and a checkpoint may have prepared it. Restore its job, or commit it. Fencing loses its records.",
+                vec![on_id("describe"), records, on_id("commit")],
+            ),
             Verdict::Ongoing if it.is_producer_gone() => step(
                 "producer-gone",
                 "Producer gone",

@@ -74,14 +74,15 @@ impl Notes {
     pub fn subscribed(
         &mut self,
         now_ms: i64,
-        sender: &Sender,
+        sender: &Arc<Sender>,
         group: &str,
         topic: &str,
         requires_stable: bool,
     ) {
         if !sender.is_tool {
             let who = &sender.who;
-            self.subscribers.update(now_ms, &[group, topic, &who.client_id, &who.host], |note| {
+            self.subscribers.update(now_ms, &[group, topic, &who.client_id, &who.host], |(note, latest)| {
+                *latest = Some(Arc::clone(sender));
                 (note.who, note.requires_stable, note.last_at_ms) =
                     (Arc::clone(who), requires_stable, now_ms);
             });
@@ -122,6 +123,8 @@ impl Notes {
             fact.mixed += i64::from(note.staged & partitions != 0);
             if fact.advances == 0 {
                 fact.first_at_ms = now_ms;
+            } else if fact.advances == 1 && sum != note.sum {
+                fact.second_at_ms = now_ms;
             }
             if sum != note.sum {
                 (fact.advances, fact.last_at_ms, note.sum) = (fact.advances + 1, now_ms, sum);
@@ -131,9 +134,10 @@ impl Notes {
 
     /// Adds the subscribers and the committers to `facts`.
     pub fn add_groups(&self, now_ms: i64, broker: i64, facts: &mut Facts) {
-        for (names, note) in self.subscribers.iter() {
+        for (names, (note, sender)) in self.subscribers.iter() {
             let mut fact = note.clone();
             (fact.group, fact.topic) = (names[0].into(), names[1].into());
+            fact.is_closed = sender.as_ref().is_some_and(|it| it.is_closed());
             facts.subscribers.push(fact);
         }
         for (names, note) in self.committers.iter().filter(|(_, it)| now_ms - it.heard_at_ms < WINDOW_MS) {

@@ -21,7 +21,7 @@ use producers::ProducerNote;
 pub struct Notes {
     producers: Recent<ProducerNote>,
     readers: Recent<ReaderNote>,
-    subscribers: Recent<Subscriber>,
+    subscribers: Recent<(Subscriber, Option<Arc<Sender>>)>,
     committers: Recent<CommitterNote>,
 }
 

@@ -92,6 +92,7 @@ impl Notes {
                 id: names[0].into(),
                 who: Arc::clone(&holder.who),
                 is_closed: holder.is_closed(),
+                has_overrun: note.fact.has_overrun && now_ms - note.timed_out_at_ms < SLOWEST_AGE_MS_MAX,
                 timed_out_start_ms: if is_recent(note.timed_out_at_ms) {
                     note.fact.timed_out_start_ms
                 } else {
@@ -115,6 +116,7 @@ impl ProducerNote {
     }
 
     fn measure_anew(&mut self) {
+        self.fact.has_overrun = false;
         (self.fact.transactions, self.fact.slowest_ms, self.fact.timed_out_start_ms) = (0, 0, 0);
     }
 
@@ -179,6 +181,7 @@ impl ProducerNote {
         if let Some(holder) = self.holder.as_ref().filter(|_| start_ms >= self.known_since_ms) {
             (self.fact.timed_out_start_ms, self.fact.timed_out_epoch) = (start_ms, epoch);
             (self.fact.timed_out_connected, self.timed_out_at_ms) = (!holder.is_closed(), event.at.0);
+            self.fact.has_overrun |= self.fact.timed_out_connected;
         }
     }
 

@@ -15,6 +15,8 @@ const STORM_TURNS: usize = 8;
 const STORM_MS: i64 = 120_000;
 /// A client reconnects within this time: Java's `reconnect.backoff.max.ms`.
 const RECONNECT_MS: i64 = 1_000;
+/// A little below Java's default `connections.max.idle.ms`.
+const JAVA_IDLE_MS: i64 = 530_000;
 /// The timeout of Streams, which makes new ids by design. On Kafka nothing else shows that an id is one of its.
 const STREAMS_TIMEOUT_MS: i64 = 10_000;
 /// So many unused ids of one pattern are worth a note.
@@ -113,7 +115,9 @@ fn producer_gone(case: &Case, it: &Producer) -> Option<Finding> {
         "The producer's connections closed {} ago. Its open transaction holds back read_committed consumers, {outlook}.",
         span(gone_ms)
     );
-    let is_guess = gone_ms < RECONNECT_MS || case.facts.is_partial;
+    // With a client id of its own, Java's new connection does not show whose it is.
+    let may_be_idle = it.who.is_java() && case.now_ms - gone_ms - it.last_at_ms >= JAVA_IDLE_MS;
+    let is_guess = gone_ms < RECONNECT_MS || may_be_idle || case.facts.is_partial;
     Some(Finding { is_guess, ..Finding::new(Mistake::ProducerGone, evidence, remedy).about(it) })
 }
 
@@ -132,12 +136,19 @@ fn random_ids(case: &Case, stem: &str, ids: &[&Producer]) -> Option<Finding> {
         } else {
             return None;
         };
+let is_guess = is_guess || is_numbered(&it.id, stem);
         let evidence = format!(
             "The application seems to make a new id like {stem} at each start. {} did not fence this one, whose transaction {fate}.",
             newest.id
         );
         Some(Finding { is_guess, ..Finding::new(Mistake::UnstableId, evidence, STABLE_IDS).about(it) })
     })
+}
+
+/// Whether the generated part is only a few digits, which may also be a shard or a port.
+fn is_numbered(id: &str, stem: &str) -> bool {
+    let letters = |text: &str| text.chars().filter(|c| c.is_alphabetic()).count();
+    id.len() < stem.len() + 5 && letters(id) == letters(stem)
 }
 
 /// A new id that appeared on the same host after `it` had gone. It may also belong to another instance.

@@ -35,6 +35,7 @@ pub(super) fn find(case: &Case) -> Vec<Finding> {
         it.transactions >= 2 && !it.sends_offsets && !inputs.contains_key(&it.id) && !is_framework(&it.who)
     });
     let suspects = grouped(suspects, |it| it.who.process());
+    let by_id: BTreeMap<_, _> = case.producers().map(|it| (&it.id, it)).collect();
     let of_group = |members: Vec<&Committer>| {
         let recent = members.iter().copied().filter(|it| case.is_recent(it.last_at_ms));
         if let Some(it) =
@@ -44,6 +45,18 @@ pub(super) fn find(case: &Case) -> Vec<Finding> {
         }
         // Spring commits once when it is assigned a partition.
         let plain = recent.filter(|it| it.id.is_empty() && it.advances > i64::from(it.who.is_java()));
+        // Older clients send offsets without their member id.
+        for it in plain.clone().filter(|it| it.is_member && it.advances >= 2) {
+            let mut senders = members
+                .iter()
+                .filter(|other| !other.is_member && other.topic == it.topic)
+                .filter_map(|other| by_id.get(&other.id));
+            if let Some(producer) = senders.find(|producer| {
+                producer.who.process() == it.who.process() && distance_ms(it, producer).is_some()
+            }) {
+                return Some(Finding { is_guess: true, id: Some(producer.id.clone()), ..mixed(it) });
+            }
+        }
         let mut pairs = Vec::new();
         for it in plain.filter(|it| !is_framework(&it.who)) {
             let near = suspects.get(&it.who.process()).into_iter().flatten();
@@ -72,7 +85,9 @@ fn distance_ms(it: &Committer, producer: &Producer) -> Option<i64> {
     let first_ms = if is_namesake || has_same_pace(it, producer) {
         0
     } else {
-        (it.first_at_ms - producer.first_end_at_ms).abs()
+        (it.first_at_ms - producer.first_end_at_ms)
+            .abs()
+            .min((it.second_at_ms - producer.first_end_at_ms).abs())
     };
     let last_ms = (it.last_at_ms - producer.last_end_at_ms).abs();
     (first_ms.max(last_ms) <= STEP_MS_MAX).then_some(first_ms + last_ms)

@@ -53,6 +53,9 @@ fn consumers(facts: &Facts) -> Vec<Consumer<'_>> {
         let (who, subscribers) = (&reads[0].who, subscribers.get(&key).into_iter().flatten());
         // librdkafka requires stable offsets exactly if it reads committed. Java always does.
         let possible = subscribers.clone().filter(|it| !(it.requires_stable && who.is_librdkafka()));
+        // A reader that is connected is none of the subscribers that have left.
+        let is_live = reads.iter().any(|it| !it.is_closed) && possible.clone().any(|it| !it.is_closed);
+        let possible = possible.filter(|it| !(is_live && it.is_closed));
         let mut groups: BTreeSet<_> = possible.map(|it| &it.group).collect();
         if groups.is_empty() && who.has_own_id() {
             // A coordinator that has taken over sees only the commits.

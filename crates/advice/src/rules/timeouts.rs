@@ -63,7 +63,10 @@ fn too_short(case: &Case, it: &Producer) -> Option<Finding> {
 }
 
 fn too_long(it: &Producer) -> Option<Finding> {
-    if it.transactions < SAMPLES_MIN || it.timeout_ms <= DEFAULT_MS.max(it.slowest_ms * TOO_LONG_FACTOR) {
+    if it.has_overrun
+        || it.transactions < SAMPLES_MIN
+        || it.timeout_ms <= DEFAULT_MS.max(it.slowest_ms * TOO_LONG_FACTOR)
+    {
         return None;
     }
     let evidence = format!(

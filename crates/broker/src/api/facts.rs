@@ -186,6 +186,11 @@ impl Report<'_> {
         facts.lookups.retain(|it| id(&it.id));
         facts.links.retain(|it| id(&it.id));
         facts.readers.retain(|it| rights.allows(Right::Topic(Read), &it.topic));
+        // Java's default client id has the name of its group.
+        facts.readers.retain(|it| {
+            let default = it.who.client_id.strip_prefix("consumer-").and_then(|rest| rest.rsplit_once('-'));
+            default.is_none_or(|(name, _)| name == "null" || group(name))
+        });
         facts.subscribers.retain(|it| group(&it.group) && topic(&it.topic));
         facts.committers.retain(|it| group(&it.group) && topic(&it.topic));
         facts.committers.iter_mut().filter(|it| !id(&it.id)).for_each(|it| it.id.clear());

@@ -14,7 +14,8 @@ use crate::broker::Broker;
 const SECTIONS: &[Section] = &[Section::Links, Section::Producers, Section::Consumers];
 /// Every broker asks every other. The more they send, the longer the result is used, which bounds that traffic.
 const REUSE_MS_PER_ROW: i64 = 10;
-const REUSE_MS_MAX: i64 = 300_000;
+/// Below the time for which an alert waits.
+const REUSE_MS_MAX: i64 = 60_000;
 
 impl Broker {
     /// The findings that are not silenced and that this broker counts. One about a client is counted by one broker, and

@@ -43,7 +43,7 @@ impl Notebook {
     }
 
     /// A request for all of a group's offsets comes from a tool, and is not noted.
-    pub(crate) fn note_offset_fetch(&self, cx: &Cx, sender: &Sender, ask: &OffsetFetch) {
+    pub(crate) fn note_offset_fetch(&self, cx: &Cx, sender: &Arc<Sender>, ask: &OffsetFetch) {
         for wanted in ask.topics.iter().flatten().take(TOPICS_MAX) {
             self.of(&[&ask.group]).subscribed(
                 cx.now.wall.0,
