@@ -145,7 +145,7 @@ pub fn check_time_unit(number: i64) -> Result<(), String> {
         _ => return Ok(()),
     };
     Err(format!(
-        "{number} looks like {unit} since 1970, but the unit is milliseconds: {} is {ms}",
+        "{number} looks like {unit} since 1970, but the unit is milliseconds: {} is {ms}; write a time in 1970 as a date",
         timestamp(ms)
     ))
 }

@@ -82,9 +82,10 @@ impl Command for Set {
 
     async fn run(&self, session: &Session) -> Result<(), Failure> {
         let mut file = UserFile::load()?;
-        let given = Settings::of_flags(&session.options.connection, &file)?;
+        let mut given = Settings::of_flags(&session.options.connection, &file)?;
         given.warnings.iter().for_each(|warning| session.warn(warning));
         let properties = file.contexts.entry(self.name.clone()).or_default();
+        given.complete_for_rpk(properties)?;
         for (key, mut value) in given.properties() {
             // A relative path would let the working directory decide whom to trust.
             if key.ends_with(".location") && !value.is_empty() && !value.starts_with("${") {

@@ -25,6 +25,10 @@ pub(super) struct Elect {
     /// Whole topics, or some of their partitions [default: all].
     #[arg(value_name = "TOPIC[/0,1]", add = complete::topics())]
     partitions: Vec<Selector>,
+    /// Only these partitions of each topic.
+    #[arg(long = "partitions", short = 'p', alias = "partition", value_name = "N,…", value_delimiter = ',')]
+    #[arg(conflicts_with = "from_file")]
+    indexes: Vec<i32>,
     /// Take the partitions from a JSON file of kafka-leader-election.
     #[arg(long, value_name = "FILE", alias = "path-to-json-file")]
     from_file: Option<PathBuf>,
@@ -42,9 +46,9 @@ impl Command for Elect {
 
     async fn run(&self, session: &Session) -> Result<(), Failure> {
         let cluster = session.cluster().await?.at_versions(VERSION_MIN..=i16::MAX);
+        let named = positions::narrowed(&self.partitions, &self.indexes)?;
         let mut partitions =
-            positions::select(session, &lists::selectors(&self.partitions, self.from_file.as_deref())?)
-                .await?;
+            positions::select(session, &lists::selectors(&named, self.from_file.as_deref())?).await?;
         let mut plan = Plan::new(match partitions.is_empty() {
             true => "Make the first replica the leader of every partition.".to_owned(),
             false => format!("Make the first replica the leader of {}.", names(&partitions)),

@@ -83,8 +83,8 @@ fn parse_offsets(text: &str, group: Option<&str>) -> Result<Offsets, String> {
             .zip(offset)
             .ok_or_else(|| format!("an entry of {topic} lacks `partition` or `offset`"))?;
         let partition = TopicPartition::new(topic, index);
-        // To kafka-delete-records, -1 is the high watermark. In a group's offsets it could also mean none.
-        if offset < -1 || (offset < 0 && group.is_some()) {
+        // To kafka-delete-records, -1 is the high watermark. In rows and in a group's offsets it could also mean none.
+        if offset < -1 || (offset < 0 && (group.is_some() || !is_json)) {
             return Err(format!("{} has the offset {offset}", name(&partition)));
         }
         if let Some(other) = offsets.insert(partition.clone(), offset).filter(|other| *other != offset) {

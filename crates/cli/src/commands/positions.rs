@@ -43,6 +43,17 @@ impl FromStr for Selector {
     }
 }
 
+/// Only the partitions with these `indexes`, if there are any, of whole topics.
+pub(super) fn narrowed(selectors: &[Selector], indexes: &[i32]) -> Result<Vec<Selector>, Failure> {
+    if indexes.is_empty() {
+        return Ok(selectors.to_vec());
+    }
+    if selectors.is_empty() || selectors.iter().any(|it| !it.indexes.is_empty()) {
+        return Err(Failure::usage("--partitions needs the names of whole topics"));
+    }
+    Ok(selectors.iter().map(|it| Selector { topic: it.topic.clone(), indexes: indexes.to_vec() }).collect())
+}
+
 /// The selected partitions, sorted. Fails if one does not exist.
 pub(super) async fn select(
     session: &Session,

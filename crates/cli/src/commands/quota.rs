@@ -195,7 +195,13 @@ impl Command for List {
         .prints::<Vec<Row>>(&[Table::new("", "entity key limit +value")]);
 
     async fn run(&self, session: &Session) -> Result<(), Failure> {
-        session.print(&quotas(session, self.whose.entity(), false).await?)
+        let rows = quotas(session, self.whose.entity(), false).await?;
+        session.print(&rows)?;
+        if rows.is_empty() && session.format() == Format::Table {
+            // kafka-configs shows both for a user.
+            session.hint("`fencepost user list` shows the SCRAM credentials");
+        }
+        Ok(())
     }
 }
 

@@ -309,6 +309,10 @@ pub(super) struct DeleteRecords {
     /// Whole topics, or some of their partitions.
     #[arg(required = true, value_name = "TOPIC[/0,1]", add = complete::topics())]
     partitions: Vec<Selector>,
+    /// Only these partitions of each topic.
+    #[arg(long = "partitions", short = 'p', alias = "partition", value_name = "N,…", value_delimiter = ',')]
+    #[arg(conflicts_with = "from_file")]
+    indexes: Vec<i32>,
     /// The new start of the log: an offset, stable, latest, or a time such as @7d or @2026-03-01T00:00:00Z.
     #[arg(long, value_name = "POSITION", alias = "offset", required = true)]
     before: Option<Position>,
@@ -335,7 +339,8 @@ impl Command for DeleteRecords {
                 Trim::at(&cluster, starts).await?
             }
             (None, Some(before)) => {
-                Trim::plan(session, &positions::select(session, &self.partitions).await?, before).await?
+                let named = positions::narrowed(&self.partitions, &self.indexes)?;
+                Trim::plan(session, &positions::select(session, &named).await?, before).await?
             }
             (None, None) => return Err(Failure::usage("give --before or --from-file")),
         };

@@ -30,25 +30,31 @@ const SIGNIFICANT: [&str; 10] = [
     "ssl.engine.factory.class",
 ];
 
-/// The properties with Kafka's names for rpk's.
-pub(super) fn from_rpk(mut pairs: Vec<(String, String)>) -> Vec<(String, String)> {
-    let mut defaults = Vec::new();
-    for (key, value) in &mut pairs {
-        if key == "pass" {
-            // rpk's default. Ours would send the password as it is.
-            defaults.push(("sasl.mechanism".to_owned(), "SCRAM-SHA-256".to_owned()));
+/// What rpk's properties ask of the settings from all sources.
+#[derive(Default)]
+pub(super) struct Rpk {
+    pub(super) has_password: bool,
+    pub(super) needs_tls: bool,
+}
+
+impl Rpk {
+    /// The properties with Kafka's names for rpk's.
+    pub(super) fn rename(&mut self, mut pairs: Vec<(String, String)>) -> Vec<(String, String)> {
+        for (key, value) in &mut pairs {
+            let is_off = ["false", "f", "0"].contains(&&*value.to_lowercase());
+            self.has_password |= key == "pass";
+            self.needs_tls |= key.starts_with("tls.") && !is_off;
+            if let Some((_, name)) = RPK_NAMES.iter().find(|(theirs, _)| theirs == key) {
+                *key = (*name).to_owned();
+            } else if key == "tls.insecure_skip_verify" && value == "true" {
+                (*key, *value) = ("enable.ssl.certificate.verification".to_owned(), "false".to_owned());
+            } else if key == "tls.enabled" && !is_off {
+                // Like any `ssl.` property, this default turns on TLS, with or without SASL.
+                (*key, *value) = ("ssl.endpoint.identification.algorithm".to_owned(), "https".to_owned());
+            }
         }
-        if let Some((_, name)) = RPK_NAMES.iter().find(|(theirs, _)| theirs == key) {
-            *key = (*name).to_owned();
-        } else if key == "tls.insecure_skip_verify" && value == "true" {
-            (*key, *value) = ("enable.ssl.certificate.verification".to_owned(), "false".to_owned());
-        } else if key == "tls.enabled" && value != "false" {
-            // Like any `ssl.` property, this default turns on TLS, with or without SASL.
-            (*key, *value) = ("ssl.endpoint.identification.algorithm".to_owned(), "https".to_owned());
-        }
+        pairs
     }
-    defaults.extend(pairs);
-    defaults
 }
 
 /// A remark about a line with an unknown key, if the result may differ without it.

@@ -44,6 +44,7 @@ pub(crate) struct Settings {
     /// The context that contributes to them.
     pub(crate) context: Option<String>,
     pub(crate) warnings: Vec<String>,
+    rpk: foreign::Rpk,
     /// What may explain a refused login.
     pub(crate) login_remarks: Vec<String>,
     /// The keys that were given but are not read.
@@ -69,6 +70,7 @@ impl Settings {
         {
             settings.add_context(&user, Some(current), "user file")?;
         }
+        settings.complete_for_rpk(&Properties::new())?;
         settings.add(BROKERS, "localhost:9092", "default");
         settings.add(TIMEOUT, &TIMEOUT_DEFAULT.as_millis().to_string(), "default");
         let remarks = Remarks::of_placeholders(&settings.properties(), &environment().collect());
@@ -86,7 +88,7 @@ impl Settings {
         if let Some(timeout) = flags.timeout {
             settings.add(TIMEOUT, &timeout.as_millis().clamp(1, i32::MAX as u128).to_string(), "--timeout");
         }
-        for (key, value) in foreign::from_rpk(parse::pairs(&flags.client_properties)?).iter().rev() {
+        for (key, value) in settings.rpk.rename(parse::pairs(&flags.client_properties)?).iter().rev() {
             settings.add_checked(key.strip_prefix("kafka.").unwrap_or(key), value, "-X")?;
         }
         if let Some(path) = &flags.command_config {
@@ -94,6 +96,20 @@ impl Settings {
         }
         settings.add_context(user, flags.context.as_deref(), "--context")?;
         Ok(settings)
+    }
+
+    /// To be called after all sources. `stored` are properties below these.
+    pub(crate) fn complete_for_rpk(&mut self, stored: &Properties) -> Result<(), Failure> {
+        const MECHANISM: &str = "sasl.mechanism";
+        if self.rpk.has_password && stored.keys().all(|key| canonical(key) != MECHANISM) {
+            // Our default would send the password as it is.
+            self.add(MECHANISM, "SCRAM-SHA-256", "default of -X pass");
+        }
+        let protocol = self.get(PROTOCOL).or(stored.get(PROTOCOL).map(String::as_str)).unwrap_or_default();
+        if self.rpk.needs_tls && protocol.to_uppercase().contains("PLAINTEXT") {
+            return Err(Failure::usage(format!("-X asks for TLS, but {PROTOCOL} is {protocol}")));
+        }
+        Ok(())
     }
 
     /// Such a file is shared with other clients, so keys that we do not read are no mistake, unless TLS depends on one.
@@ -256,6 +272,9 @@ fn is_known(key: &str) -> bool {
 
 /// `value`, unless it is a secret. That of an unknown key may be one.
 pub(crate) fn shown<'a>(key: &str, value: &'a str) -> &'a str {
+    if key == oauth::URL && value.contains('@') {
+        return "[hidden]";
+    }
     let is_parameter = is_provider_key(key) && key.contains(".param.");
     let has_login = key == records::REGISTRY_URL && value.contains('@');
     if config::is_secret(key) || has_login || !is_known(key) || is_parameter { "[hidden]" } else { value }

@@ -19,7 +19,7 @@ use tokio::sync::Mutex;
 use tokio::time::{sleep, timeout};
 
 const TOKEN: &str = "sasl.oauthbearer.token";
-const URL: &str = "sasl.oauthbearer.token.endpoint.url";
+pub(super) const URL: &str = "sasl.oauthbearer.token.endpoint.url";
 /// Java's name and librdkafka's.
 const ID: [&str; 2] = ["sasl.oauthbearer.client.credentials.client.id", "sasl.oauthbearer.client.id"];
 const SECRET: [&str; 2] =
@@ -216,6 +216,7 @@ async fn fetch(request: &RequestBuilder) -> Result<Token, String> {
         .as_str()
         .or(body["id_token"].as_str())
         .ok_or("the response has no access_token")?;
-    let lifetime = Duration::from_secs(body["expires_in"].as_u64().unwrap_or(0));
+    let seconds = body["expires_in"].as_u64().or_else(|| body["expires_in"].as_str()?.parse().ok());
+    let lifetime = Duration::from_secs(seconds.unwrap_or(0));
     Ok(Token { text: text.trim().to_owned(), asked_at, lifetime })
 }

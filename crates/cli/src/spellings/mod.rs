@@ -61,7 +61,7 @@ fn options(path: &'static str, line: &mut Line) -> Result<&'static str, Failure>
         "topic describe" | "topic create" | "topic add-partitions" => line.operand("--topic"),
         "topic delete" => line.topics("--topic"),
         "topic offset-at" => ["--topic", "--topic-partitions"].into_iter().for_each(|it| line.topics(it)),
-        "topic delete-records" | "leader elect" => partitions(line)?,
+        "topic delete-records" | "leader elect" => line.operand("--topic"),
         "group describe" => {
             line.operand("--group");
             line.replace("--verbose", "--output=wide");
@@ -84,7 +84,15 @@ fn options(path: &'static str, line: &mut Line) -> Result<&'static str, Failure>
         "reassign plan" => _ = line.rename("--broker-list", "--to="),
         "reassign run" => {
             line.operand("--reassignment-json-file");
-            line.rename("--replica-alter-log-dirs-throttle", "--throttle=");
+            if line.rename("--replica-alter-log-dirs-throttle", "--throttle=") {
+                let mut rates = line.values("--throttle");
+                rates.dedup();
+                let [rate] = &rates[..] else {
+                    return Err(Failure::usage("a run has one rate for brokers and for directories")
+                        .hint("give only --throttle"));
+                };
+                line.or("--throttle", rate);
+            }
             // A run always adds to the moves that are under way.
             line.take("--additional");
         }
@@ -99,23 +107,6 @@ fn options(path: &'static str, line: &mut Line) -> Result<&'static str, Failure>
         election(line)?;
     }
     Ok(path)
-}
-
-/// `--topic a --partition 0` and `a --partitions 0,1`.
-fn partitions(line: &mut Line) -> Result<(), Failure> {
-    line.operand("--topic");
-    let indexes = ["--partition", "--partitions", "-p"].map(|option| line.values(option)).concat();
-    if indexes.is_empty() {
-        return Ok(());
-    }
-    while let Some(topic) = line.first_operand() {
-        line.operands.push(topic);
-    }
-    if line.operands.is_empty() {
-        return Err(Failure::usage("the partitions lack their topic").hint("write TOPIC/0,1"));
-    }
-    line.operands.iter_mut().for_each(|topic| topic.extend(["/", &indexes.join(",")]));
-    Ok(())
 }
 
 fn group_and_topics(line: &mut Line) -> Result<(), Failure> {

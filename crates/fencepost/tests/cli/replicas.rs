@@ -141,7 +141,9 @@ fn a_later_wait_leaves_the_throttles_that_were_there() {
     for throttle in ["--throttle 1GiB", ""] {
         let [_, to] = disks.paths();
         disks.run(&format!("log-dir move orders/0 --to {to} {throttle} --no-wait")).ok();
-        disks.run("reassign wait").ok();
+        for _ in 0..2 {
+            disks.run("reassign wait").ok();
+        }
         assert_eq!(disks.paths()[0], to);
         assert_eq!(disks.rate(), Some(json!("123456789")));
         assert!(disks.run("config get -t orders --changed").ok().contains("0:1"));

@@ -31,7 +31,10 @@ fn their_lines_send_the_requests_of_ours() {
         ),
         ("topics --topic t --alter --partitions 5", "topic add-partitions t --num 3"),
         ("topics --delete --topic t,u", "topic delete t u"),
-        ("topic trim-prefix t --offset 2 --partitions 1 --no-confirm", "topic delete-records t/1 --before 2"),
+        (
+            "topic trim-prefix t --offset 2 t --partitions 1 --no-confirm",
+            "topic delete-records t/1 --before 2",
+        ),
         (
             "topic alter-config t --set retention.ms=1 --delete flush.ms",
             "config set -t t retention.ms=1 --unset flush.ms",
@@ -95,6 +98,8 @@ fn no_part_of_a_line_is_dropped_in_silence() {
         ("groups --reset-offsets --group g --group t --to-latest", "one group"),
         ("acls --add --allow-principal a --deny-principal b --topic t", "either allows or denies"),
         ("configs --alter --entity-type topics --add-config flush.ms=1", "--entity-name"),
+        ("topic list -X tls.enabled=true -X security.protocol=plaintext", "asks for TLS"),
+        ("reassign run a --throttle 1 --replica-alter-log-dirs-throttle 2", "one rate"),
         ("configs --alter --user a -y", "KEY=VALUE"),
     ] {
         broker.run(line).fails(2, cause);
@@ -130,6 +135,7 @@ fn a_group_takes_a_list_of_offsets() {
     ] {
         read(text).fails(2, cause);
     }
+    broker.run_with_file("topic trim --from-file file -y", "t,0,-1").fails(2, "-1");
     read("t,2,0").fails(4, "no partition t/2");
 }
 

@@ -22,6 +22,8 @@ pub(super) struct Ledger {
     pub moves: BTreeMap<String, Begun>,
     /// By broker and key.
     pub rates: BTreeMap<i32, BTreeMap<String, Rate>>,
+    /// By partition, the keys and entries that have stayed after a move, so that a second `wait` leaves them too.
+    pub standing: BTreeMap<String, BTreeSet<(String, String)>>,
 }
 
 #[derive(Clone, Default, PartialEq, Deserialize, Serialize)]

@@ -76,6 +76,8 @@ pub(super) struct Removal {
     /// The settings, in words, that go although they are not known to be a move's.
     removed: Vec<String>,
     kept: Vec<String>,
+    /// As in the ledger, for the partitions that have `ended`.
+    standing: BTreeMap<String, BTreeSet<(String, String)>>,
     /// The brokers that are down and still have the rate of a move.
     unreached: Vec<i32>,
 }
@@ -241,7 +243,13 @@ impl Throttle {
                 {
                     return false;
                 }
-                let stays = !self.adopted.contains(&partition);
+                let pair = ((*key).to_owned(), entry.clone());
+                let is_standing =
+                    ledger.standing.get(&name(&partition)).is_some_and(|all| all.contains(&pair));
+                let stays = is_standing || !self.adopted.contains(&partition);
+                if stays {
+                    removal.standing.entry(name(&partition)).or_default().insert(pair);
+                }
                 if stays {
                     kept.push(entry.clone())
                 } else {
@@ -294,7 +302,7 @@ impl Throttle {
         removal.requests.send(session, "cannot remove the throttle").await?;
         if !removal.removed.is_empty() {
             session.note(format!(
-                "note: removed as the throttle of moves that were begun elsewhere: {}",
+                "note: removed what looks like the throttle of another tool's moves; `fencepost config set` restores it: {}",
                 removal.removed.join("; ")
             ));
         }
@@ -315,7 +323,9 @@ impl Throttle {
         let updated = self.file.update(|ledger| {
             for partition in &removal.ended {
                 ledger.moves.remove(partition);
+                ledger.standing.remove(partition);
             }
+            ledger.standing.extend(removal.standing);
             for (id, key) in &removal.rates {
                 ledger.rates.entry(*id).or_default().remove(*key);
             }
