@@ -99,7 +99,9 @@ fn may_be_other_tail(compare: &Compare, case: &Case, reference: &Evidence, run: 
         Compare::Last => is_ahead || is_behind,
         _ => (case.missing == 0 || is_behind) && (case.duplicated + case.unexpected == 0 || is_ahead),
     };
-    reference.holds_input_back() && is_explained
+    let lacks_a_wave =
+        run.stall.is_some() && reference.milestones.last().is_some_and(|count| run.output.len() <= *count);
+    reference.holds_input_back() && is_explained && !lacks_a_wave
 }
 
 fn miss(fault: Fault) -> &'static str {

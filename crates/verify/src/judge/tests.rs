@@ -101,6 +101,9 @@ fn uncommitted_input_is_not_lost() {
         |lag, words| judge(&Compare::Records, KILL, &behind(2, "a=1 a=2"), &behind(lag, words)).status;
     assert_eq!([status(3, "a=1"), status(1, "a=1 a=2 a=3")], [Status::CannotJudge; 2]);
     assert_eq!([status(2, "a=1"), status(3, "a=1 a=1")], [Status::Failed; 2]);
+    let reference = Evidence { milestones: vec![1, 2], ..behind(1, "a=1 a=2 a=3") };
+    let stalled = Evidence { stall: Some("it slept".into()), ..behind(3, "a=1") };
+    assert_eq!(judge(&Compare::Records, KILL, &reference, &stalled).finding, Some(Finding::Stall));
 }
 
 #[test]
