@@ -34,6 +34,8 @@ pub enum Fault {
     KillBefore(ApiKey),
     KillAfter(ApiKey),
     KillAfterDelay,
+    KillFirst,
+    AbortFirst,
     Terminate,
     AbortableError(ApiKey),
     LostResponse(ApiKey),
@@ -54,6 +56,7 @@ impl Fault {
         let mut all = vec![Self::AbortedInput];
         all.extend(telling.iter().flat_map(kills));
         all.extend(WRITING.map(Self::AbortableError));
+        all.extend([Self::KillFirst, Self::AbortFirst]);
         all.extend([Self::KillAfterDelay, Self::Timeout, Self::Zombie, Self::ZombieInGroup, Self::Rebalance]);
         all.extend([Self::BrokerRestart, Self::BrokerCrash, Self::LateResponse, Self::Terminate]);
         all.extend(WRITING.map(Self::LostResponse));
@@ -66,11 +69,13 @@ impl Fault {
         let killed =
             |api| if STARTING.contains(&api) { "killed in mid-work, and once more" } else { "killed" };
         match self {
-            Self::AbortedInput => "The input began with an aborted transaction.".into(),
+            Self::AbortedInput => "The input had an aborted transaction.".into(),
             Self::KillBefore(api) => format!("The application was {} before its {} reached the broker.", killed(api), api.name()),
             Self::KillAfter(api) => format!("The application was {} after the broker had carried out its {}.", killed(api), api.name()),
             Self::KillAfterDelay => "A write was held up for some seconds, and then the application was killed.".into(),
-            Self::Terminate => "The application got SIGTERM as it began to write.".into(),
+            Self::KillFirst => "The application was killed before its first commit.".into(),
+Self::AbortFirst => "The first transaction failed with an error that calls for an abort.".into(),
+Self::Terminate => "The application got SIGTERM as it began to write.".into(),
             Self::AbortableError(api) => format!("One {} failed with an error that calls for an abort.", api.name()),
             Self::LostResponse(api) => format!("One {} was carried out, but its connection closed before the response.", api.name()),
             Self::LateResponse => "A commit succeeded, but its response took some seconds.".into(),
@@ -91,6 +96,8 @@ impl fmt::Display for Fault {
             Self::KillBefore(api) => ("kill-before", Some(api)),
             Self::KillAfter(api) => ("kill-after", Some(api)),
             Self::KillAfterDelay => ("kill-after-delay", None),
+            Self::KillFirst => ("kill-first", None),
+            Self::AbortFirst => ("abort-first", None),
             Self::Terminate => ("terminate", None),
             Self::AbortableError(api) => ("abortable-error", Some(api)),
             Self::LostResponse(api) => ("lost-response", Some(api)),

@@ -14,6 +14,7 @@
 //! - VF4: runs share no broker, instance name or temporary directory, and a failure counts only if no other run was under way.
 //! - VF5: no descendant of the command outlives this process, however that ends.
 #![doc(hidden)]
+#![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm))]
 
 mod error;
 mod fault;
@@ -29,5 +30,5 @@ pub use input::{Input, Record};
 pub use judge::compare::Compare;
 pub use judge::report::{Case, Report, Status};
 pub use plan::Plan;
-pub use run::keeper::keep;
+pub use run::keeper::{end_descendants, keep};
 pub use suite::{Progress, verify};

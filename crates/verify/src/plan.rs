@@ -16,8 +16,10 @@ pub struct Plan {
     pub keeper: PathBuf,
     /// Its arguments, which end with the application's command.
     pub arguments: Vec<OsString>,
-    /// The user's settings and further topics.
+    /// The user's settings.
     pub broker: Builder,
+    /// Further topics, or outputs, with their numbers of partitions.
+    pub topics: Vec<(String, i32)>,
     /// What the application is fed.
     pub input: Input,
     /// The topics that are compared.

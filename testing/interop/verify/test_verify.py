@@ -25,6 +25,8 @@ MISTAKES = {
 }
 RARER_MISTAKES = {
     'auto-commit-too': ('kill-after-delay', 'loss', 'auto-commit'),
+    'latest': ('kill-first', 'loss', 'auto.offset.reset'),
+    'no-rewind': ('abort-first', 'loss', 'no offset is committed yet'),
     'off-by-one': ('kill-after:EndTxn', 'duplicate', 'offset after it'),
     'assign random-id': ('zombie', 'duplicate', 'does not fence'),
     'batching keeps-revoked': ('rebalance', 'duplicate', 'rebalance listener'),
@@ -120,6 +122,13 @@ def test_output_with_a_clock_needs_the_suggested_comparison(lab):
     records.write_text(''.join(f'k{number}={{"id":{number}}}\n' for number in range(12)))
     options = ['--compare=field:id', '--records', records, '-K', '=', '--fault=aborted-input,kill-after:EndTxn']
     assert missed(verify(lab, python(lab, 'clock read-uncommitted'), *options, code=1)) == {'aborted-input'}
+
+
+def test_aborted_input_shows_in_the_last_values(lab):
+    records = lab.folder / 'records.ndjson'
+    records.write_text(''.join(json.dumps({'key': f'k{number % 3}', 'value': str(number)}) + '\n' for number in range(12)))
+    [run] = verify(lab, python(lab, 'read-uncommitted'), '--compare=last', '--records', records, '--fault=aborted-input', code=1)
+    assert run['finding'] == 'aborted-read'
 
 
 def test_no_output_cannot_be_judged(lab):

@@ -88,10 +88,12 @@ impl Program for Verify {
         let plan = self.plan(session).map_err(|failure| failure.hint(HELP))?;
         let junit =
             self.junit.as_ref().map(|path| File::create(path).map_err(unwritable(path))).transpose()?;
-        let report = carry_out(session, &plan).map_err(failure)?;
+        let report = carry_out(session, &plan).map_err(failure);
         if let Some((mut file, path)) = junit.zip(self.junit.as_ref()) {
+            let report = report.clone().unwrap_or_else(|failure| Report::abandoned(failure.to_string()));
             file.write_all(report.junit().as_bytes()).map_err(unwritable(path))?;
         }
+        let report = report?;
         let printed = match session.format() {
             Format::Table => session.write(report.text().as_bytes()),
             Format::Wide | Format::Json | Format::Ndjson | Format::Yaml | Format::Csv => {
@@ -124,9 +126,7 @@ impl Verify {
             return Err(Failure::usage(format!("the topic `{}` is named twice", pair[0])));
         }
         let mut broker = TestBroker::builder();
-        for (name, partitions) in &self.topic {
-            broker = broker.topic(name, *partitions);
-        }
+
         for (key, value) in parse::pairs(&self.settings)? {
             if key.ends_with("listeners") {
                 return Err(Failure::usage(format!(
@@ -144,6 +144,7 @@ impl Verify {
             broker,
             input: self.source.read(session, self.inputs.clone())?,
             outputs: self.outputs.clone(),
+            topics: self.topic.clone(),
             compare: self.compare.clone(),
             faults: self.fault.clone(),
             stall: self.stall_timeout,
@@ -157,13 +158,8 @@ impl Verify {
 
 fn carry_out(session: &Session, plan: &Plan) -> Result<Report, Error> {
     let is_interrupted = Arc::new(AtomicBool::new(false));
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
-    let mut signals = runtime.block_on(async { Signals::listen() })?;
     let flag = Arc::clone(&is_interrupted);
-    runtime.spawn(async move {
-        signals.next().await;
-        flag.store(true, Ordering::SeqCst);
-    });
+    let _listening = on_signal(move || flag.store(true, Ordering::SeqCst))?;
     let spinner = session.progress("Verifying", None);
     fencepost_verify::verify(plan, &is_interrupted, &|progress| {
         spinner.suspend(|| match progress {
@@ -173,6 +169,16 @@ fn carry_out(session: &Session, plan: &Plan) -> Result<Report, Error> {
             }
         });
     })
+}
+
+fn on_signal(act: impl FnOnce() + Send + 'static) -> io::Result<tokio::runtime::Runtime> {
+    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
+    let mut signals = runtime.block_on(async { Signals::listen() })?;
+    runtime.spawn(async move {
+        signals.next().await;
+        act();
+    });
+    Ok(runtime)
 }
 
 /// The command line before and from its `--`, without the options that a repetition replaces or must not overwrite.
@@ -202,8 +208,9 @@ fn unwritable(path: &Path) -> impl Fn(io::Error) -> Failure {
 
 /// Exit code 1 would blame the application.
 fn failure(error: Error) -> Failure {
-    use fencepost_testkit::Error::{Invalid, Refused};
-    let is_usage = matches!(error, Error::Broker(Invalid(_) | Refused { .. }));
+    use fencepost_server::ServerError::Configuration;
+    use fencepost_testkit::Error::{Invalid, Refused, Server};
+    let is_usage = matches!(error, Error::Broker(Invalid(_) | Refused { .. } | Server(Configuration(_))));
     let message = format!("{:#}", anyhow::Error::from(error));
     if is_usage { Failure::usage(message) } else { Failure::undecided(format!("cannot judge: {message}")) }
         .hint(HELP)
@@ -224,6 +231,7 @@ impl Program for Keeper {
 
     fn run(self, _: &Session) -> Result<(), Failure> {
         let (program, arguments) = self.command.split_first().expect("it is required");
+        let _listening = on_signal(|| fencepost_verify::end_descendants())?;
         match fencepost_verify::keep(program, arguments) {
             Ok(code) => std::process::exit(code),
             Err(error) => Err(Failure::local(format!("cannot run {}: {error}", program.display()))),

@@ -13,7 +13,8 @@ fn verify(options: &str, script: &str) -> Command {
 
 #[test]
 fn a_command_that_fails_cannot_be_judged() {
-    let ran = Ran::of(&mut verify("-o json", "echo no licence; exit 7")).fails(5, "last with code 7");
+    let ran =
+        Ran::of(&mut verify("--topic b:1 -o json", "echo no licence; exit 7")).fails(5, "last with code 7");
     assert_eq!(ran.data()["runs"][0]["log"][0], "no licence");
 }
 
@@ -41,6 +42,7 @@ fn wrong_arguments_are_refused() {
     std::fs::write(&file, "a:1\nb\n").unwrap();
     let records = format!("--records {}", file.path().display());
     for (options, message) in [
+        ("-X num.partitions=x", "num.partitions"),
         ("--out a", "named twice"),
         ("--fault explode", "kill-after:EndTxn"),
         ("--compare field:", "field:NAME"),

@@ -21,6 +21,8 @@ pub(crate) struct Habits {
     pub(crate) reads_other_topics: bool,
     pub(crate) omits_group_metadata: bool,
     pub(crate) has_aborted: bool,
+    /// It has tried to commit a predecessor's transaction, which we had taken for abandoned.
+    pub(crate) has_resumed_orphan: bool,
     pub(crate) is_librdkafka: bool,
     pub(crate) session_timeout: Duration,
     pub(crate) transaction_timeout: Duration,
@@ -43,9 +45,10 @@ impl Habits {
     }
 
     /// Why `fault` cannot happen to this application.
+    #[allow(clippy::wildcard_enum_match_arm, reason = "only a few of the faults matter")]
     pub(crate) fn immunity(&self, fault: Fault) -> Option<String> {
         match fault {
-            Fault::AbortableError(_) | Fault::LateResponse | Fault::Timeout
+            Fault::AbortableError(_) | Fault::AbortFirst | Fault::LateResponse | Fault::Timeout
                 if !self.sends(ApiKey::EndTxn) =>
             {
                 Some("the application uses no transactions".into())

@@ -128,6 +128,11 @@ impl Report {
         Self { verdict: verdict.unwrap_or(Status::CannotJudge), input_records, output_records, runs }
     }
 
+    /// The result of a test that could not be carried out.
+    pub fn abandoned(reason: String) -> Self {
+        Self::new(0, 0, vec![Case::new(NO_FAULT, Status::CannotJudge).because(reason)])
+    }
+
     /// Why the verdict is [`Status::CannotJudge`], and what to do.
     pub fn doubt(&self) -> (&str, &str) {
         let run = self.with(Status::CannotJudge).next();

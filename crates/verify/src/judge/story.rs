@@ -62,8 +62,13 @@ pub(crate) fn judge(compare: &Compare, fault: Fault, reference: &Evidence, run: 
     let mut case = with_records(Case::new(fault, Status::Passed), &mismatches);
     case.duration_ms = run.duration.as_millis() as u64;
     case.story = run.is_hit.then(|| fault.story());
-    if mismatches.is_empty() {
-        return if run.is_hit { case } else { Case { status: Status::NotHit, ..case }.because(miss(fault)) };
+    if mismatches.is_empty() && (run.stall.is_none() || !run.is_hit) {
+        let is_untested = fault == Fault::AbortedInput && run.habits.reads_uncommitted;
+        return if run.is_hit && !is_untested {
+            case
+        } else {
+            Case { status: Status::NotHit, ..case }.because(miss(fault))
+        };
     }
     case.reason.clone_from(&run.stall);
     if run.stall.is_some() {
@@ -72,6 +77,10 @@ pub(crate) fn judge(compare: &Compare, fault: Fault, reference: &Evidence, run: 
     if !run.is_hit {
         case.reason.get_or_insert_with(|| "the output differs, although the fault was not hit".into());
         return Case { status: Status::CannotJudge, ..case };
+    }
+    if run.habits.has_resumed_orphan {
+        let reason = "it resumes a transaction after it has begun to read, when verify has aborted that";
+        return Case { status: Status::CannotJudge, ..case }.because(reason);
     }
     if may_be_other_tail(compare, &case, reference, run) {
         let hint = Some("choose a --count that fills its batches".into());
@@ -82,7 +91,7 @@ pub(crate) fn judge(compare: &Compare, fault: Fault, reference: &Evidence, run: 
     let has_surplus = case.duplicated + case.unexpected > 0;
     let finding = match (case.missing > 0, has_surplus) {
         (_, true) if fault == Fault::AbortedInput && run.stall.is_none() => Finding::AbortedRead,
-        (true, _) if run.stall.is_some() => Finding::Stall,
+        (true, _) | (false, false) if run.stall.is_some() => Finding::Stall,
         (true, false) => Finding::Loss,
         (false, _) if case.duplicated > 0 => Finding::Duplicate,
         _ => Finding::WrongResult,
@@ -97,17 +106,23 @@ fn may_be_other_tail(compare: &Compare, case: &Case, reference: &Evidence, run: 
     let is_behind = run.lag.iter().any(|(at, own)| reference.lag.get(at).is_none_or(|lag| own > lag));
     let is_explained = match compare {
         Compare::Last => is_ahead || is_behind,
-        _ => (case.missing == 0 || is_behind) && (case.duplicated + case.unexpected == 0 || is_ahead),
+        Compare::Records | Compare::Key | Compare::Fields(_) => {
+            (case.missing == 0 || is_behind) && (case.duplicated + case.unexpected == 0 || is_ahead)
+        }
     };
     let lacks_a_wave =
         run.stall.is_some() && reference.milestones.last().is_some_and(|count| run.output.len() <= *count);
     reference.holds_input_back() && is_explained && !lacks_a_wave
 }
 
+#[allow(clippy::wildcard_enum_match_arm, reason = "only a few of the faults matter")]
 fn miss(fault: Fault) -> &'static str {
     match fault {
         Fault::Zombie | Fault::ZombieInGroup | Fault::Rebalance => {
             "no second process took up work beside the first"
+        }
+        Fault::AbortedInput => {
+            "it reads with read_uncommitted, but these aborted records do not show in its output"
         }
         _ => "the request that it waits for did not come",
     }
@@ -116,7 +131,7 @@ fn miss(fault: Fault) -> &'static str {
 fn mistake(fault: Fault, finding: Finding, reference: &Evidence, run: &Evidence) -> &'static str {
     let sends = |api| run.habits.sends(api) || reference.habits.sends(api);
     let is_disconnect = matches!(fault, Fault::BrokerRestart | Fault::BrokerCrash | Fault::LostResponse(_));
-    let is_error = matches!(fault, Fault::AbortableError(_) | Fault::Timeout);
+    let is_error = matches!(fault, Fault::AbortFirst | Fault::AbortableError(_) | Fault::Timeout);
     let has_gone_on = (is_error || run.habits.has_aborted) && run.exits == 0;
     let is_one_short = reference.holds_input_back() && reference.lag.values().all(|lag| *lag == 1);
     match finding {
@@ -150,6 +165,12 @@ fn mistake(fault: Fault, finding: Finding, reference: &Evidence, run: &Evidence)
             "Offsets are left to auto-commit, or not stored with the output. Send them to the transaction."
         }
         _ if is_one_short => "The committed offset is that of the last record. Commit the offset after it.",
+        Finding::Loss if fault == Fault::KillFirst => {
+            "A partition without a committed offset starts at its end. Set auto.offset.reset=earliest."
+        }
+        Finding::Loss if fault == Fault::AbortFirst => {
+            "There is no rewind after an abort where no offset is committed yet. Seek to the first record of the batch."
+        }
         Finding::Loss if has_gone_on => {
             "There is no rewind after an abort. Seek to the committed offsets before the next poll."
         }
@@ -167,6 +188,7 @@ fn mistake(fault: Fault, finding: Finding, reference: &Evidence, run: &Evidence)
 }
 
 /// For an application that sends its offsets to the transaction.
+#[allow(clippy::wildcard_enum_match_arm, reason = "only a few of the faults matter")]
 fn cause_of_duplicates(fault: Fault, run: &Evidence) -> &'static str {
     match fault {
         Fault::Zombie => {
@@ -181,7 +203,7 @@ fn cause_of_duplicates(fault: Fault, run: &Evidence) -> &'static str {
         Fault::LateResponse | Fault::LostResponse(_) | Fault::BrokerCrash => {
             "A call whose outcome is unknown is taken for failed. Repeat the same call, or start again from the committed offsets."
         }
-        Fault::AbortableError(_) | Fault::Timeout => {
+        Fault::AbortFirst | Fault::AbortableError(_) | Fault::Timeout => {
             "After an error, records are both sent again and read again. Abort, drop them, and seek to the committed offsets."
         }
         _ => {

@@ -69,6 +69,12 @@ fn the_effect_and_the_requests_name_the_mistake() {
         (Fault::AbortedInput, uncommitted, Finding::AbortedRead, "read_uncommitted"),
         (KILL, run("a=1 a=2 a=1"), Finding::WrongResult, "only in memory"),
         (Fault::Zombie, run("a=1 a=2 a=2 a=3"), Finding::Duplicate, "does not fence"),
+        (
+            Fault::Timeout,
+            Evidence { stall: stalled.stall.clone(), ..run("a=1 a=2 a=3") },
+            Finding::Stall,
+            "swallowed",
+        ),
         (Fault::Timeout, stalled, Finding::Stall, "swallowed"),
     ] {
         let case = case(fault, &found);
@@ -88,6 +94,9 @@ fn suspicious_requests_fail_no_run() {
 fn a_fault_that_was_not_hit_proves_nothing() {
     let missed = |words| case(KILL, &Evidence { is_hit: false, ..run(words) });
     assert_eq!(missed("a=1").status, Status::CannotJudge);
+    let mut careless = run("a=1 a=2 a=3");
+    careless.habits.reads_uncommitted = true;
+    assert_eq!(case(Fault::AbortedInput, &careless).status, Status::NotHit);
     let report = Report::new(3, 3, vec![missed("a=1 a=2 a=3")]);
     assert_eq!((report.verdict, report.doubt().0), (Status::CannotJudge, "no fault was hit"));
     assert!(report.text().contains("0 passed, 0 failed, 1 not hit") && report.junit().contains("<skipped "));

@@ -10,6 +10,9 @@ use std::{fs, io, thread};
 use rustix::io::Errno;
 use rustix::process::{Pid, Signal, WaitOptions, getpid, kill_process, setsid, wait};
 
+const KILL_PAUSE: Duration = Duration::from_millis(100);
+const KILLS_MAX: u32 = 300;
+
 /// Runs a program until it exits or stdin closes, and ends its descendants. Returns its exit code as a shell would.
 pub fn keep(program: &OsStr, arguments: &[OsString]) -> io::Result<i32> {
     // A Ctrl-C at the terminal must not end the keeper before the application.
@@ -21,7 +24,7 @@ pub fn keep(program: &OsStr, arguments: &[OsString]) -> io::Result<i32> {
     let main = Pid::from_child(&child);
     thread::spawn(move || {
         drop(io::copy(&mut io::stdin(), &mut io::sink()));
-        signal_descendants(getpid(), Signal::KILL);
+        end_descendants()
     });
     let status = loop {
         match wait(WaitOptions::empty()) {
@@ -30,6 +33,10 @@ pub fn keep(program: &OsStr, arguments: &[OsString]) -> io::Result<i32> {
             Err(error) => return Err(error.into()),
         }
     };
+    if status.terminating_signal() == Some(Signal::TERM.as_raw()) {
+        // A wrapper dies of it at once, while the application may still be shutting down.
+        while matches!(wait(WaitOptions::empty()), Ok(_) | Err(Errno::INTR)) {}
+    }
     while let Ok(reaped) = wait(WaitOptions::NOHANG) {
         if reaped.is_none() {
             signal_descendants(getpid(), Signal::KILL);
@@ -37,6 +44,16 @@ pub fn keep(program: &OsStr, arguments: &[OsString]) -> io::Result<i32> {
         }
     }
     Ok(status.exit_status().unwrap_or(128 + status.terminating_signal().unwrap_or(0)))
+}
+
+/// Makes [`keep`] return on its thread. Exits if some descendant cannot be killed, such as another user's.
+pub fn end_descendants() -> ! {
+    for _ in 0..KILLS_MAX {
+        signal_descendants(getpid(), Signal::KILL);
+        thread::sleep(KILL_PAUSE);
+    }
+    eprintln!("fencepost: a process of the application cannot be killed");
+    std::process::exit(1)
 }
 
 /// Signals parents before their children, so that a wrapper cannot react to its child's fate.

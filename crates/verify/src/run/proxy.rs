@@ -1,5 +1,6 @@
 //! The broker's address for one process of the application, so that every request has a known sender. Like Kafka, it handles
 //! one request of a connection at a time.
+#![allow(clippy::wildcard_enum_match_arm, reason = "only a few of the APIs matter")]
 
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
@@ -17,7 +18,7 @@ use fencepost_client::protocol::{
 use fencepost_client::types::ErrorCode;
 use fencepost_client::types::wire::Reader;
 
-use super::traffic::{Action, Gate, Moment, Shared};
+use super::traffic::{Action, Gate, LONG_SESSION, Moment, Shared};
 
 const CONNECTIONS_MAX: usize = 1024;
 const FRAME_BYTES_MAX: u32 = 128 << 20;
@@ -128,6 +129,13 @@ impl Relay {
         if let RequestBody::Fetch(fetch) = &mut request {
             fetch.max_wait_ms = fetch.max_wait_ms.min(FETCH_WAIT_MS_MAX);
             frame = encode_request(header.correlation_id, header.client_id.as_deref(), version, fetch)
+                .into_bytes();
+        }
+        if let RequestBody::JoinGroup(join) = &mut request
+            && self.shared.lock().has_long_sessions
+        {
+            join.session_timeout_ms = LONG_SESSION.as_millis() as i32;
+            frame = encode_request(header.correlation_id, header.client_id.as_deref(), version, join)
                 .into_bytes();
         }
         write_frame(broker, &frame)?;

@@ -12,6 +12,7 @@ use super::traffic::{Action, Gate, Moment, Trap};
 use crate::error::Error;
 use crate::fault::{Fault, STARTING};
 use crate::input::{Placed, WAVES, by_partition};
+use crate::judge::compare::Compare;
 use crate::judge::evidence::Evidence;
 use crate::judge::report::NO_FAULT;
 
@@ -43,17 +44,17 @@ struct Script<'a> {
 impl<'a> Script<'a> {
     fn play(&mut self, fault: Option<Fault>) -> Step {
         let begun = Instant::now();
+        // If the jump of the clock ended the session too, the rejoin would rewind for an application that does not.
+        self.stage.shared.lock().has_long_sessions = fault == Some(Fault::Timeout);
         self.stage.supervisor.add(new_name())?;
-        // A consumer may start at the end of the log, and a batch job may exit if there is no input.
-        self.stage.until(|it| {
-            it.unread_partition().is_none()
-                || (it.supervisor.exits > 0 && it.supervisor.instances[FIRST].exit_code == 0)
-        })?;
+        self.stage.until(is_ready_for_input)?;
         self.stage.evidence.startup = begun.elapsed();
         self.stage.evidence.is_hit = fault == Some(Fault::AbortedInput);
         self.stage.topics.write_gap(self.stage.evidence.is_hit)?;
-        self.feed()?;
-        self.digest()?;
+        if !matches!(fault, Some(Fault::KillFirst | Fault::AbortFirst)) {
+            self.feed()?;
+            self.digest()?;
+        }
         match (fault, self.stage.setting.reference) {
             (Some(fault), _) => self.inflict(fault)?,
             (None, Some(_)) => self.feed_differently()?,
@@ -65,9 +66,24 @@ impl<'a> Script<'a> {
             self.feed()?;
         }
         match self.stage.setting.reference {
+            Some(reference) if fault == Some(Fault::AbortedInput) => {
+                self.finish(reference)?;
+                self.end_with_aborted_input()
+            }
             Some(reference) => self.finish(reference),
             None => self.finish_reference(),
         }
+    }
+
+    /// Later records may have overwritten what the first aborted ones did.
+    fn end_with_aborted_input(&mut self) -> Step {
+        if self.stage.setting.plan.compare == Compare::Last
+            && self.stage.shared.lock().habits.reads_uncommitted
+        {
+            self.stage.topics.write_gap(true)?;
+            self.stage.within(self.stage.lull(), |_| false)?;
+        }
+        Ok(())
     }
 
     fn next_wave(&mut self) -> &'a [Placed] {
@@ -80,13 +96,17 @@ impl<'a> Script<'a> {
         self.stage.feed(wave)
     }
 
-    /// Faults change the batches and the order of partitions. Output that depends on those must differ without faults too.
+    /// Faults change the batches and the order of partitions and topics. Output that depends on those must differ without faults too.
     fn feed_differently(&mut self) -> Step {
         let limit = SECOND + self.stage.setting.reference.map_or(Duration::ZERO, |it| it.latency * 2);
+        let mut topics = self.stage.setting.plan.input.topics.clone();
         for records in by_partition(self.next_wave()).values().rev() {
             for part in <[_; 2]>::from(records.split_at(1)) {
-                self.stage.feed(part)?;
-                self.stage.within(limit, |it| it.is_caught_up)?;
+                for topic in topics.chunks(1) {
+                    self.stage.feed_to(topic, part)?;
+                    self.stage.within(limit, |it| it.is_caught_up)?;
+                }
+                topics.reverse();
             }
         }
         Ok(())
@@ -161,6 +181,8 @@ impl<'a> Script<'a> {
             Fault::KillAfter(api) if STARTING.contains(&api) => self.kill_twice(After(api)),
             Fault::KillBefore(api) => self.at(Trap(Before(api), Freeze), Self::kill),
             Fault::KillAfter(api) => self.at(Trap(After(api), Freeze), Self::kill),
+            Fault::KillFirst => self.at(Trap(FirstWrite, Freeze), Self::kill),
+            Fault::AbortFirst => self.at(Trap(Before(ApiKey::Produce), Refuse), |_| Ok(())),
             Fault::KillAfterDelay => self.at(Trap(FirstWrite, Hold), |script| {
                 script.stage.within(LULL, |it| it.lag().is_empty())?;
                 script.kill()
@@ -333,6 +355,14 @@ impl<'a> Script<'a> {
         stage.shared.change(|traffic| traffic.is_broker_down = false);
         Ok(())
     }
+}
+
+/// A consumer may start at the end of the log, so the input waits for its Fetch. A batch job may instead exit, or watch the
+/// end offsets.
+fn is_ready_for_input(stage: &Stage<'_>) -> bool {
+    let has_finished = stage.supervisor.exits > 0 && stage.supervisor.instances[FIRST].exit_code == 0;
+    let is_watching = stage.peer(FIRST, |it| it.reading_since.is_some_and(|at| at.elapsed() > LULL));
+    stage.unread_partition().is_none() || has_finished || is_watching
 }
 
 fn cannot_run(stage: &Stage<'_>) -> bool {

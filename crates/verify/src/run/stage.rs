@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::supervisor::Supervisor;
-use super::topics::Topics;
-use super::traffic::{Gate, Peer, Shared};
+use super::topics::{OUTPUT_MIB_MAX, Topics};
+use super::traffic::{Gate, LONG_SESSION, Peer, Shared};
 use crate::error::Error;
 use crate::input::Placed;
 use crate::judge::evidence::{Evidence, Offsets};
@@ -66,8 +66,10 @@ pub(super) struct Stage<'a> {
     looked: (Instant, u64),
     /// When the input, the output or the offsets last changed, or the script acted.
     changed_at: Instant,
-    /// The same without the output.
+    /// When the input was last fed or consumed further than before, or the script acted.
     consumed_at: Instant,
+    /// The highest sum of the committed input offsets so far.
+    consumed: i64,
 }
 
 impl<'a> Stage<'a> {
@@ -90,6 +92,7 @@ impl<'a> Stage<'a> {
             looked: (now, 0),
             changed_at: now,
             consumed_at: now,
+            consumed: 0,
         })
     }
 
@@ -108,7 +111,11 @@ impl<'a> Stage<'a> {
     }
 
     pub(super) fn feed(&mut self, records: &[Placed]) -> Step {
-        self.topics.feed(records)?;
+        self.feed_to(&self.setting.plan.input.topics, records)
+    }
+
+    pub(super) fn feed_to(&mut self, topics: &[String], records: &[Placed]) -> Step {
+        self.topics.feed(topics, records)?;
         self.is_caught_up = false;
         self.touch();
         Ok(())
@@ -140,9 +147,11 @@ impl<'a> Stage<'a> {
             // It may rightly be waiting for the end of a session or a transaction that we could not tell was abandoned.
             if self.evidence.is_hit && !has_skipped_timeouts && self.silence() > self.patience() / 2 {
                 let habits = self.shared.lock().habits.clone();
-                self.topics.broker.advance(
-                    habits.session_timeout.max(habits.transaction_timeout).max(BROKER_SESSION_MAX) + SECOND,
-                )?;
+                let session =
+                    if self.shared.lock().has_long_sessions { LONG_SESSION } else { habits.session_timeout };
+                self.topics
+                    .broker
+                    .advance(session.max(habits.transaction_timeout).max(BROKER_SESSION_MAX) + SECOND)?;
                 has_skipped_timeouts = true;
             }
         }
@@ -232,6 +241,9 @@ impl<'a> Stage<'a> {
         if (self.setting.is_cancelled)() {
             return Err(Error::Interrupted);
         }
+        if self.shared.lock().produced_bytes > OUTPUT_MIB_MAX << 20 {
+            return Err(Error::TooMuchOutput(OUTPUT_MIB_MAX));
+        }
         std::thread::sleep(TICK);
         self.supervisor.reap()?;
         self.end_sessions()?;
@@ -249,7 +261,9 @@ impl<'a> Stage<'a> {
     fn look(&mut self) -> Result<(), Error> {
         let groups = self.shared.lock().groups.clone();
         let offsets = self.topics.offsets(groups)?;
-        let has_consumed = offsets != self.offsets;
+        let has_committed = offsets != self.offsets;
+        let consumed: i64 =
+            self.topics.fed.iter().filter_map(|(at, end)| Some(offsets.get(at)?.min(end))).sum();
         self.offsets = offsets;
         let has_stages = self.shared.lock().habits.reads_other_topics;
         let is_consumed =
@@ -261,7 +275,11 @@ impl<'a> Stage<'a> {
             self.evidence.latency = self.evidence.latency.max(self.silence());
             self.changed_at = Instant::now();
         }
-        if has_consumed {
+        if has_committed {
+            self.changed_at = Instant::now();
+        }
+        if self.consumed < consumed {
+            self.consumed = consumed;
             self.touch();
             self.supervisor.instances.iter_mut().filter(|it| it.is_running()).for_each(|it| it.failures = 0);
         }
@@ -294,6 +312,7 @@ impl<'a> Stage<'a> {
             let mut traffic = self.shared.lock();
             if traffic.owners.get(&id) == Some(&owner) {
                 traffic.owners.remove(&id);
+                traffic.orphans.extend(open.is_some().then_some(id));
                 drop(traffic);
                 open.iter().try_for_each(|producer| self.topics.abort(producer))?;
             }

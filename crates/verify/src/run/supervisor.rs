@@ -41,6 +41,8 @@ pub(super) struct Supervisor<'a> {
     folder: TempDir,
     log_path: PathBuf,
     log: File,
+    /// Where this run begins in the log, after earlier runs of its fault.
+    log_start: u64,
     /// How often a process has exited by itself.
     pub(super) exits: u32,
 }
@@ -102,8 +104,9 @@ impl<'a> Supervisor<'a> {
         let folder = TempDir::with_prefix("fencepost-verify-")?;
         let log_path =
             plan.logs.as_deref().unwrap_or(folder.path()).join(format!("{}.log", run.replace(':', "-")));
-        let log = File::create(&log_path)?;
-        Ok(Self { plan, shared, broker, instances: Vec::new(), folder, log_path, log, exits: 0 })
+        let log = File::options().create(true).append(true).open(&log_path)?;
+        let log_start = log.metadata()?.len();
+        Ok(Self { plan, shared, broker, instances: Vec::new(), folder, log_path, log, log_start, exits: 0 })
     }
 
     /// Starts another instance.
@@ -149,7 +152,7 @@ impl<'a> Supervisor<'a> {
 
     pub(super) fn last_lines(&self) -> io::Result<Vec<String>> {
         let (mut file, mut tail) = (File::open(&self.log_path)?, Vec::new());
-        file.seek(SeekFrom::Start(file.metadata()?.len().saturating_sub(LOG_BYTES_MAX)))?;
+        file.seek(SeekFrom::Start(file.metadata()?.len().saturating_sub(LOG_BYTES_MAX).max(self.log_start)))?;
         file.take(LOG_BYTES_MAX).read_to_end(&mut tail)?;
         let mut lines: Vec<_> =
             String::from_utf8_lossy(&tail).lines().map(|line| line.replace('\t', "  ")).collect();

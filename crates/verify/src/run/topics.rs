@@ -29,7 +29,7 @@ use crate::plan::Plan;
 
 const NAME: &str = "fencepost-verify";
 const TIMEOUT_MS: i32 = 120_000;
-const OUTPUT_MIB_MAX: usize = 256;
+pub(super) const OUTPUT_MIB_MAX: usize = 256;
 const BATCH_BYTES: usize = 16 << 10;
 /// The last versions that are about one group and one member.
 const OFFSET_FETCH_VERSION: i16 = 7;
@@ -77,7 +77,10 @@ impl<'a> Topics<'a> {
             }
         }
         let names = plan.input.topics.iter().chain(&plan.outputs);
-        let broker = names.fold(builder, |builder, name| builder.topic(name, count)).start()?;
+        let counts: BTreeMap<_, _> =
+            names.map(|name| (name.clone(), count)).chain(plan.topics.clone()).collect();
+        let broker =
+            counts.iter().fold(builder, |builder, (name, count)| builder.topic(name, *count)).start()?;
         let connection = connect(&broker)?;
         let mut topics = Self {
             input: &plan.input,
@@ -110,8 +113,8 @@ impl<'a> Topics<'a> {
             .collect())
     }
 
-    pub(super) fn feed(&mut self, records: &[Placed]) -> Result<(), Error> {
-        let ends = self.write(records, None)?;
+    pub(super) fn feed(&mut self, topics: &[String], records: &[Placed]) -> Result<(), Error> {
+        let ends = self.write(topics, records, None)?;
         self.fed.extend(ends);
         Ok(())
     }
@@ -132,7 +135,7 @@ impl<'a> Topics<'a> {
                 self.connection.call_up_to(ADD_PARTITIONS_VERSION, &producer.add_partitions(&partitions))?;
             ClientError::check(ApiKey::AddPartitionsToTxn, add_partitions_code(&added))?;
             if has_records {
-                self.write(&input.aborted, Some(&producer))?;
+                self.write(&input.topics, &input.aborted, Some(&producer))?;
             }
             let result = if has_records { TransactionResult::Abort } else { TransactionResult::Commit };
             let ended = self
@@ -203,6 +206,7 @@ impl<'a> Topics<'a> {
     }
 
     /// Does at once what the end of the member's session would do. It may have left already.
+    #[allow(clippy::wildcard_enum_match_arm, reason = "only a few of the APIs matter")]
     pub(super) fn evict(&mut self, Member { api, group_id, member_id }: Member) -> Result<(), Error> {
         let (connection, member_epoch) = (&mut self.connection, -1);
         Ok(match api {
@@ -286,7 +290,12 @@ impl<'a> Topics<'a> {
 
     /// Returns the offset after the last record in each partition. The partitions share requests, so that the application's
     /// batches span several.
-    fn write(&mut self, records: &[Placed], producer: Option<&Identity>) -> Result<Offsets, Error> {
+    fn write(
+        &mut self,
+        topics: &[String],
+        records: &[Placed],
+        producer: Option<&Identity>,
+    ) -> Result<Offsets, Error> {
         let mut queues: Vec<_> =
             by_partition(records).into_iter().map(|(index, records)| (index, records, 0)).collect();
         let mut ends = Offsets::new();
@@ -294,7 +303,11 @@ impl<'a> Topics<'a> {
             let (mut batches, mut counts) = (BTreeMap::new(), BTreeMap::new());
             for (index, records, sent) in &mut queues {
                 let (bytes, count) = batch(records, *sent, producer);
-                batches.extend(self.input.partitions(*index).map(|partition| (partition, bytes.clone())));
+                batches.extend(
+                    topics
+                        .iter()
+                        .map(|topic| (TopicPartition::new(topic.as_str(), *index as i32), bytes.clone())),
+                );
                 counts.insert(*index as i32, count as i64);
                 *sent += count;
             }

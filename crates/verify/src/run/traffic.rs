@@ -1,4 +1,5 @@
 //! What the proxies of one run have seen, and the trap that waits for a request.
+#![allow(clippy::wildcard_enum_match_arm, reason = "only a few of the APIs matter")]
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Condvar, Mutex, MutexGuard};
@@ -11,6 +12,8 @@ use fencepost_client::types::{TopicPartition, Uuid};
 use crate::fault::STARTING;
 use crate::judge::evidence::{Habits, Offsets};
 
+/// The longest session that the broker allows by default. It outlasts every transaction timeout.
+pub(super) const LONG_SESSION: Duration = Duration::from_secs(30 * 60);
 const UNPOISONED: &str = "no thread panics with the lock";
 
 /// [`Traffic`] for several threads.
@@ -64,6 +67,12 @@ pub(super) struct Traffic {
     pub(super) positions: Offsets,
     /// The requests so far that may have changed the output or the offsets.
     pub(super) writes: u64,
+    /// The size of all records sent, which the broker keeps in memory.
+    pub(super) produced_bytes: usize,
+    /// The ids whose transactions we have aborted, until they are initialized again.
+    pub(super) orphans: BTreeSet<String>,
+    /// Whether members of classic groups get a [`LONG_SESSION`].
+    pub(super) has_long_sessions: bool,
     pub(super) trap: Option<Trap>,
     /// Whether input was delivered since the trap was set.
     pub(super) has_delivered: bool,
@@ -173,6 +182,7 @@ impl Traffic {
             RequestBody::InitProducerId(it) => {
                 if let Some(id) = &it.transactional_id {
                     self.owners.insert(id.clone(), process);
+                    self.orphans.remove(id);
                     habits.transaction_timeout =
                         habits.transaction_timeout.max(span(it.transaction_timeout_ms));
                 }
@@ -184,11 +194,15 @@ impl Traffic {
             RequestBody::ConsumerGroupHeartbeat(_) | RequestBody::StreamsGroupHeartbeat(_) => {
                 peer.has_asked_to_join = true
             }
-            RequestBody::Produce(it) if it.transactional_id.is_none() => {
-                habits.writes_plainly |= it
-                    .topic_data
-                    .iter()
-                    .any(|topic| find(&self.outputs, topic.topic_id, &topic.name).is_some());
+            RequestBody::Produce(it) => {
+                let batches =
+                    it.topic_data.iter().flat_map(|it| &it.partition_data).flat_map(|it| &it.records);
+                self.produced_bytes += batches.map(|it| it.len()).sum::<usize>();
+                habits.writes_plainly |= it.transactional_id.is_none()
+                    && it
+                        .topic_data
+                        .iter()
+                        .any(|topic| find(&self.outputs, topic.topic_id, &topic.name).is_some());
             }
             RequestBody::OffsetCommit(it) => {
                 self.groups.insert(it.group_id.clone());
@@ -197,7 +211,10 @@ impl Traffic {
                 self.groups.insert(it.group_id.clone());
                 habits.omits_group_metadata |= it.member_id.is_empty();
             }
-            RequestBody::EndTxn(it) => habits.has_aborted |= !it.committed,
+            RequestBody::EndTxn(it) => {
+                habits.has_aborted |= !it.committed;
+                habits.has_resumed_orphan |= it.committed && self.orphans.contains(&it.transactional_id);
+            }
             RequestBody::Fetch(it) => self.note_fetch(process, it),
             _ => {}
         }

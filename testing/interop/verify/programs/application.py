@@ -28,7 +28,7 @@ class Application:
             'group.protocol': 'consumer' if 'new-protocol' in TRAITS else 'classic',
             'isolation.level': 'read_uncommitted' if 'read-uncommitted' in TRAITS else 'read_committed',
             'enable.auto.commit': bool(TRAITS & {'auto-commit', 'auto-commit-too'}),
-            'auto.offset.reset': 'earliest',
+            'auto.offset.reset': 'latest' if 'latest' in TRAITS else 'earliest',
             **({'session.timeout.ms': 300_000} if 'long-session' in TRAITS else {}),
         })
         self.batch: list[Message] = []
