@@ -17,6 +17,8 @@ use fencepost_types::Nanos;
 const LEASE_MS: i64 = 30 * 60_000;
 /// A larger group consists mostly of offsets, which it does not give back.
 const LEASE_BYTES_MAX: usize = 512 << 10;
+/// A quarter of the reserve is kept for leases up to this size.
+const SMALL_BYTES_MAX: usize = 16 << 10;
 const SWEEP_INTERVAL_MS: i64 = 10_000;
 const STRIPES: usize = 32;
 
@@ -51,7 +53,8 @@ impl Leases {
     pub(super) fn cover(&self, name: &str, growth: &Range<usize>) -> bool {
         let hash = hash(name);
         self.stripe(hash).lock().get(&hash).is_some_and(|lease| {
-            growth.end <= lease.peak_bytes && growth.start + lease.bytes() >= lease.peak_bytes
+            let is_near_peak = growth.start + lease.bytes() >= lease.peak_bytes;
+            growth.end <= if is_near_peak { lease.peak_bytes } else { lease.bytes() }
         })
     }
 
@@ -69,7 +72,8 @@ impl Leases {
             leased_bytes = lease.bytes();
         }
         let raised = Lease { peak_bytes: bytes, until };
-        let add = |sum| Some(sum + raised.bytes() - leased_bytes).filter(|sum| *sum <= reserve_bytes);
+        let sum_max = if bytes > SMALL_BYTES_MAX { reserve_bytes / 4 * 3 } else { reserve_bytes };
+        let add = |sum| Some(sum + raised.bytes() - leased_bytes).filter(|sum| *sum <= sum_max);
         if bytes > 0 && self.bytes.fetch_update(Relaxed, Relaxed, add).is_ok() {
             leases.insert(hash, raised);
         }
@@ -95,4 +99,31 @@ fn hash(name: &str) -> u64 {
     let mut hasher = DefaultHasher::new();
     hasher.write(name.as_bytes());
     hasher.finish()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIB: usize = 1 << 20;
+
+    #[test]
+    fn a_large_lease_covers_both_ends_of_its_size() {
+        let leases = Leases::default();
+        leases.renew(Nanos(0), "a", 2 * MIB, MIB);
+        let growths = [300..900, 2 * MIB - 900..2 * MIB, 300..MIB, 2 * MIB..2 * MIB + 1];
+        assert_eq!(growths.map(|it| leases.cover("a", &it)), [true, true, false, false]);
+    }
+
+    #[test]
+    fn large_leases_leave_room_and_idle_ones_end() {
+        let leases = Leases::default();
+        let lease = |now_ms, name, bytes| {
+            leases.renew(Nanos(0).plus_ms(now_ms), name, bytes, MIB);
+            leases.cover(name, &(0..bytes))
+        };
+        assert!(lease(0, "a", MIB / 2) && !lease(0, "b", MIB / 2) && lease(1, "small", 900));
+        assert!(lease(LEASE_MS, "b", MIB / 2));
+        assert_eq!(["a", "small"].map(|name| leases.cover(name, &(0..900))), [false, true]);
+    }
 }

@@ -65,14 +65,16 @@ pub(crate) struct MemoryBudget {
     /// exists keeps working after a failover or under a lowered limit.
     granted: AtomicUsize,
     leases: Box<Leases>,
+    /// The limit when it was last looked up.
+    last_limit: AtomicUsize,
     refused: AtomicU64,
     next_warning: AtomicU64,
 }
 
 impl MemoryBudget {
     pub(crate) fn new(key: &'static str) -> Self {
-        let (bytes, granted, leases, refused, next_warning) = Default::default();
-        Self { key, bytes, granted, leases, refused, next_warning }
+        let (bytes, granted, leases, last_limit, refused, next_warning) = Default::default();
+        Self { key, bytes, granted, leases, last_limit, refused, next_warning }
     }
 
     /// Follows a change of one shard.
@@ -102,7 +104,12 @@ impl MemoryBudget {
         let more_bytes = growth.len();
         let wanted = self.bytes.load(Relaxed).saturating_add(more_bytes);
         let surely_fits = setting.is_none() && (more_bytes == 0 || wanted < DEFAULT_BYTES_MIN / 2);
-        let limit = if surely_fits { DEFAULT_BYTES_MIN } else { limit(&*cx.kernel.edge, setting) };
+        let last_limit = self.last_limit.load(Relaxed);
+        let limit =
+            if surely_fits { last_limit.max(DEFAULT_BYTES_MIN) } else { limit(&*cx.kernel.edge, setting) };
+        if limit != last_limit {
+            self.last_limit.store(limit, Relaxed);
+        }
         let fits = |claim| wanted <= self.ceiling(limit, claim);
         let is_temporary = matches!(claim, Claim::Small | Claim::Large | Claim::LargeRoutine);
         let is_leased = || is_temporary && fits(Claim::Leased) && self.leases.cover(name, &growth);
