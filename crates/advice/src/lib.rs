@@ -13,6 +13,7 @@
 //! - A3: a finding that the facts only suggest is marked as a guess.
 
 #![no_std]
+#![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm))]
 
 extern crate alloc;
 

@@ -6,7 +6,6 @@ use fencepost_config::redact;
 use fencepost_inspect::units;
 
 use crate::failure::Failure;
-use crate::session::Session;
 
 /// A duration with a unit, such as `500ms` or `1h 30m`.
 pub fn duration(text: &str) -> Result<Duration, String> {
@@ -46,13 +45,13 @@ pub fn settings(texts: &[String]) -> Result<Vec<(String, String)>, Failure> {
 
 /// As [`settings`], with each key once. The last value wins, with a warning.
 pub(crate) fn distinct_settings(
-    session: &Session,
     texts: &[String],
+    warn: impl Fn(String),
 ) -> Result<Vec<(String, String)>, Failure> {
     let mut distinct: Vec<(String, String)> = Vec::new();
     for (key, value) in settings(texts)? {
         if distinct.extract_if(.., |(earlier, _)| *earlier == key).any(|(_, earlier)| earlier != value) {
-            session.warn(format!("{key} is given more than once; only the last value counts"));
+            warn(format!("{key} is given more than once; only the last value counts"));
         }
         distinct.push((key, value));
     }

@@ -9,6 +9,8 @@
 //! - SC2: bytes that the schema does not explain are reported, never dropped.
 //! - SC3: no message has a password or a token.
 
+#![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm))]
+
 mod avro;
 mod cache;
 mod client;

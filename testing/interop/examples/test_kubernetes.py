@@ -46,7 +46,7 @@ class Pod(Node):
             assert self.alive(), self.tail()
 
     def local(self, value):
-        value = re.sub(r'(?:(?<=://)|^0\.0\.0\.0):(\d+)', lambda port: f'127.0.0.1:{self.ports[int(port[1])]}', value)
+        value = re.sub(r'(?:(?<=://)|^):(\d+)', lambda port: f'127.0.0.1:{self.ports[int(port[1])]}', value)
         return value.replace(MOUNT['mountPath'], str(self.volume))
 
     def passes(self, probe):

@@ -61,6 +61,7 @@ impl Notes {
     /// Takes in an event of a transactional id. Returns a `shared-id` that this event has confirmed.
     pub fn take(&mut self, id: &str, event: &Event) -> Option<Finding> {
         let (now_ms, epoch, mut shared) = (event.at.0, i64::from(event.producer?.1.0), None);
+        #[allow(clippy::wildcard_enum_match_arm, reason = "few kinds of event tell of a producer")]
         self.producers.update(now_ms, &[id], |note| match event.kind {
             Kind::TxnPrepared if event.word("cause") == Some("client") => note.ended(event),
             Kind::TxnTimeoutAbort => note.timed_out(event, epoch),

@@ -182,8 +182,9 @@ impl Command for Set {
                 texts.push(format!("{}={}", line.key, line.value));
             }
         }
-        let set =
-            parse::distinct_settings(session, &texts)?.into_iter().map(|(key, value)| (key, Some(value)));
+        let set = parse::distinct_settings(&texts, |it| session.warn(it))?
+            .into_iter()
+            .map(|(key, value)| (key, Some(value)));
         let changes: Vec<_> = set.chain(self.unset.iter().map(|key| (key.trim().to_owned(), None))).collect();
         if changes.is_empty() {
             return Err(Failure::usage("the file sets no key"));

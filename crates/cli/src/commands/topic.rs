@@ -170,7 +170,7 @@ impl Command for Create {
     async fn run(&self, session: &Session) -> Result<(), Failure> {
         let config = |(name, value)| create_topics_request::Configs { name, value: Some(value) };
         let configs: Vec<_> =
-            parse::distinct_settings(session, &self.config)?.into_iter().map(config).collect();
+            parse::distinct_settings(&self.config, |it| session.warn(it))?.into_iter().map(config).collect();
         let assignments = self.replica_assignment.iter().zip(0..).map(|(ids, partition_index)| {
             create_topics_request::Assignments { partition_index, broker_ids: ids.to_vec() }
         });

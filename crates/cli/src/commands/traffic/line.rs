@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use fencepost_client::records::RecordHeader;
 
-use super::pattern::separator;
+use super::escapes::separator;
 use super::properties::LineProperties;
 use super::stdin::split_once;
 use crate::prelude::*;

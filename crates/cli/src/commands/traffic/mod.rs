@@ -14,6 +14,7 @@ use crate::prelude::*;
 mod assignor;
 pub(super) mod bench;
 pub(super) mod consume;
+mod escapes;
 mod line;
 mod member;
 mod ndjson;

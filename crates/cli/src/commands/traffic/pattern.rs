@@ -9,6 +9,7 @@ use fencepost_client::types::TopicPartition;
 use fencepost_inspect::text;
 use serde_json::Value;
 
+use super::escapes::unescape;
 use super::properties::LineProperties;
 use crate::output::printable_json;
 use crate::prelude::*;
@@ -243,31 +244,6 @@ fn field(letter: u8) -> Option<Piece> {
     let field =
         FIELDS.iter().find(|(known, _)| *known == letter).map(|(_, field)| Piece::Field(letter, *field));
     field.or_else(|| (letter == b'%').then(|| Piece::Text(vec![letter])))
-}
-
-/// A separator as it is typed: `\n`, `\r`, `\t` and `\xNN` are escapes, and any other backslash stands for itself.
-pub(super) fn separator(text: &str) -> Vec<u8> {
-    let (mut bytes, mut plain) = (text.bytes(), Vec::new());
-    while let Some(byte) = bytes.next() {
-        let mut ahead = bytes.clone();
-        let escaped = unescape(&mut ahead).filter(|it| byte == b'\\' && *it != b'\\');
-        if escaped.is_some() {
-            bytes = ahead;
-        }
-        plain.push(escaped.unwrap_or(byte));
-    }
-    plain
-}
-
-fn unescape(bytes: &mut std::str::Bytes<'_>) -> Option<u8> {
-    match bytes.next()? {
-        b'n' => Some(b'\n'),
-        b'r' => Some(b'\r'),
-        b't' => Some(b'\t'),
-        b'\\' => Some(b'\\'),
-        b'x' => u8::from_str_radix(str::from_utf8(&[bytes.next()?, bytes.next()?]).ok()?, 16).ok(),
-        _ => None,
-    }
 }
 
 #[cfg(test)]

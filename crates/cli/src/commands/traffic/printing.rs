@@ -13,7 +13,8 @@ use fencepost_inspect::decoding::Decoder;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::pattern::{Line, Pattern, separator};
+use super::escapes::separator;
+use super::pattern::{Line, Pattern};
 use super::properties::{self, LineProperties, class};
 use super::reader::name;
 use crate::prelude::*;

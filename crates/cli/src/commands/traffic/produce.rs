@@ -17,10 +17,10 @@ use fencepost_client::types::{ErrorCode, Millis, TopicPartition, TransactionResu
 use fencepost_inspect::text::shell_quote;
 use fencepost_inspect::view::ConfigResource;
 
+use super::escapes::separator;
 use super::line::{KEY_SEPARATOR, LineFormat};
 use super::ndjson;
 use super::partitioner::Partitioner;
-use super::pattern::separator;
 use super::properties;
 use super::stdin::{LINE_BYTES_MAX, lines, read_blocks};
 use super::{Place, approve, codecs, interruption, transaction_versions};

@@ -76,7 +76,7 @@ impl LineProperties {
     }
 
     pub(super) fn text(&self, key: &str) -> Option<Vec<u8>> {
-        self.get(key).map(super::pattern::separator)
+        self.get(key).map(super::escapes::separator)
     }
 
     pub(super) fn flag(&self, key: &str) -> Result<Option<bool>, Failure> {
