@@ -30,12 +30,11 @@ fn each_lag_that_misleads_has_a_note() {
         "69 past the end",
         "2 records left; 2 aborted, 2 markers",
         "1 past the LSO: reads uncommitted, or was moved",
-        null,
-        "no commit: up to 2 unread"
+        "1 other partition with records and no commit"
     ]);
     assert_eq!(column(&ran.data()["groups"][0]["offsets"], "note"), notes);
     assert!(
-        ran.stderr.contains("partial: it leaves out 1 partition ") && !ran.stderr.contains("holds back"),
+        ran.stderr.contains("partial: it leaves out the partitions") && !ran.stderr.contains("holds back"),
         "{ran:?}"
     );
     assert!(broker.run("group list").stderr.contains("the lag of g is not"));

@@ -15,8 +15,8 @@ use crate::view::{Group, GroupOffset, Scope};
 
 /// What a view of several groups reads to explain their lags. `top` repeats it every few seconds.
 const LISTING_BYTES_MAX: usize = 2 << 20;
-/// The rows that a view adds for partitions in which an idle group has no offset. After that, each group gets one.
-const ADDED_ROWS_MAX: usize = 10_000;
+/// Marks the note about partitions that have no row.
+const UNLISTED: &str = "with records and no commit";
 
 impl Inspector {
     pub(super) async fn add_lag(
@@ -37,7 +37,6 @@ impl Inspector {
             successes(self.after(omissions).offsets(&keys(&leaders), Bound::LogStart).await, omissions);
         leaders.retain(|partition, _| starts.contains_key(partition));
         let ends = self.ends(&leaders, omissions).await;
-        add_unread_partitions(groups, &starts, &ends);
         let mut counts = Counts::new();
         for row in groups.iter().flat_map(|it| &it.offsets) {
             let Some((ends, committed)) = ends.get(&key(row)).zip(row.committed_offset) else { continue };
@@ -50,6 +49,9 @@ impl Inspector {
             for row in &mut group.offsets {
                 let Some(ends) = ends.get(&key(row)) else { continue };
                 fill(row, starts[&key(row)].0.max(0), ends, &counts);
+            }
+            if group.members.is_empty() {
+                note_unlisted(&mut group.offsets, &starts, &ends);
             }
             let total = |lag: fn(&GroupOffset) -> Option<i64>| {
                 group.offsets.iter().filter_map(lag).fold(0, i64::saturating_add)
@@ -64,6 +66,9 @@ impl Inspector {
 impl Group {
     /// Why its total lag is not the number of records that it has left to read. It completes "the total is".
     pub fn lag_note(&self) -> Option<String> {
+        if self.offsets.iter().any(|it| it.note.as_ref().is_some_and(|note| note.contains(UNLISTED))) {
+            return Some(format!("partial: it leaves out the partitions {UNLISTED}"));
+        }
         let is_uncounted = |it: &&GroupOffset| {
             it.lag_to_high_watermark.is_none() && (it.note.is_some() || it.high_watermark.is_none())
         };
@@ -79,29 +84,22 @@ impl Group {
     }
 }
 
-/// A group without members has no assignment that would show the other partitions of its topics.
-fn add_unread_partitions(
-    groups: &mut [Group],
+/// A group without members has rows only for its offsets. The last row of a topic tells of its other partitions.
+fn note_unlisted(
+    rows: &mut [GroupOffset],
     starts: &BTreeMap<TopicPartition, Offset>,
     ends: &BTreeMap<TopicPartition, Ends>,
 ) {
-    let mut rows_left = ADDED_ROWS_MAX;
-    for group in groups.iter_mut().filter(|it| it.members.is_empty()) {
-        let known: BTreeSet<_> = group.offsets.iter().map(key).collect();
-        let topics: BTreeSet<&str> = known.iter().map(|it| &*it.topic).collect();
-        let all = topics
-            .into_iter()
-            .flat_map(|it| ends.range(TopicPartition::new(it, 0)..=TopicPartition::new(it, i32::MAX)));
-        let unread = all.filter(|(it, ends)| !known.contains(*it) && starts[*it].0 < ends.high_watermark);
-        for (it, _) in unread.take(rows_left.max(1)) {
-            group.offsets.push(GroupOffset {
-                topic: it.topic.to_string(),
-                partition: it.partition.0,
-                ..GroupOffset::default()
-            });
-            rows_left = rows_left.saturating_sub(1);
+    let listed: BTreeSet<_> = rows.iter().map(key).collect();
+    for row in rows.chunk_by_mut(|a, b| a.topic == b.topic).filter_map(<[_]>::last_mut) {
+        let topic = row.topic.as_str();
+        let all = ends.range(TopicPartition::new(topic, 0)..=TopicPartition::new(topic, i32::MAX));
+        let count =
+            all.filter(|(it, ends)| !listed.contains(*it) && starts[*it].0 < ends.high_watermark).count();
+        if count > 0 {
+            let own = row.note.take().map(|note| note + "; ").unwrap_or_default();
+            row.note = Some(format!("{own}{} {UNLISTED}", counted(count as i64, "other partition")));
         }
-        group.offsets.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
     }
 }
 
