@@ -1,6 +1,6 @@
 //! The notes for `fencepost txn advise`, behind leaf locks.
 
-use std::sync::atomic::{AtomicU8, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU8, Ordering::Relaxed};
 use std::sync::{Arc, MutexGuard, OnceLock};
 
 use fencepost_advice::{Finding, Notes, Sender, Silence};
@@ -20,6 +20,8 @@ pub(crate) const SILENCE_KEY: &str = "fencepost.advice.silence";
 pub(crate) struct Notebook {
     stripes: [Lock<Notes>; STRIPES],
     warnings: LogLimit,
+    /// Until a `read_uncommitted` reader is noted, other readers have nothing to correct, and take no lock.
+    pub(crate) has_readers: AtomicBool,
     /// The findings of the last scrape, and until when they are used again.
     pub(crate) scraped: Lock<Option<(Nanos, Vec<Finding>)>>,
 }

@@ -1,6 +1,7 @@
 //! What a consumer's Fetch adds to the notes for `fencepost txn advise`.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use fencepost_config::is_internal;
 use fencepost_engine::{Cx, FetchIsolation};
@@ -17,7 +18,10 @@ pub(super) fn begin(
     reading: &Reading,
     wanted: &[Wanted],
 ) -> Option<Arc<Notebook>> {
-    if reading.isolation == FetchIsolation::TxnCommitted && exchange.connection.notes.is_early_fetch() {
+    if reading.isolation == FetchIsolation::TxnCommitted
+        && exchange.connection.notes.is_early_fetch()
+        && notebook.has_readers.load(Relaxed)
+    {
         let sender = exchange.noted_sender();
         for of_topic in wanted.chunk_by(|a, b| a.key.topic_id == b.key.topic_id && a.key.topic == b.key.topic)
         {
@@ -38,6 +42,9 @@ pub(super) fn served(notebook: &Notebook, cx: &Cx, exchange: &Exchange, wanted: 
             && let Ok(replica) = &one.found
             && !is_internal(&replica.name.topic)
         {
+            if !notebook.has_readers.load(Relaxed) {
+                notebook.has_readers.store(true, Relaxed);
+            }
             let (sender, topic) = (exchange.noted_sender(), &replica.name.topic);
             let served = (one.key.partition.0, one.params.offset.0..end.0);
             let mut notes = notebook.of(&[topic, exchange.client_id()]);
