@@ -43,14 +43,14 @@ pub fn made(prefix: &str, count: i32, partitions: i32) -> Vec<Item> {
 
 fn arrived(message: &impl Message) -> Result<Item> {
     let text = |bytes: Option<&[u8]>| String::from_utf8_lossy(bytes.unwrap_or_default()).into_owned();
-    let headers = message.headers().context("no headers")?;
-    ensure!(headers.count() == 1 && headers.get(0).key == "h", "other headers");
+    let headers = message.headers();
+    ensure!(headers.is_none_or(|it| it.count() == 1 && it.get(0).key == "h"), "other headers");
     Ok(Item {
         partition: message.partition(),
         offset: message.offset(),
         key: text(message.key()),
         value: text(message.payload()),
-        header: text(headers.get(0).value),
+        header: text(headers.and_then(|it| it.get(0).value)),
     })
 }
 
