@@ -49,6 +49,8 @@ class Producer:
 class Member(contract.Member):
     def __init__(self, conf, topic):
         super().__init__(kafka.KafkaConsumer(topic, **conf))
+        # Otherwise it rejoins when the metadata comes, and never finishes that if a poll times out meanwhile (docs/clients.md).
+        self.inner.partitions_for_topic(topic)
 
     async def poll(self):
         found = self.inner.poll(int(PAUSE_S * 1000), 20)
