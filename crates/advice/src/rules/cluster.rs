@@ -49,7 +49,8 @@ fn near_limit(case: &Case, it: &Broker) -> Finding {
         evidence += &format!(" At least {} are like {} of {}.", most.len(), most[0].id, most[0].who.label());
     }
     let remedy = "Reuse ids, lower transactional.id.expiration.ms, or raise fencepost.transactional.ids.max and its .bytes.";
-    Finding { broker: Some(broker), ..Finding::new(Mistake::UnstableId, evidence, remedy) }
+    let level = if ids_percent >= 100 { Level::Failure } else { Level::Warning };
+    Finding { broker: Some(broker), level, ..Finding::new(Mistake::UnstableId, evidence, remedy) }
 }
 
 impl TransactionLog {

@@ -149,7 +149,8 @@ impl Report<'_> {
         let memory = host.memory.reading(edge, cluster.memory_limits().transactional_ids_bytes);
         self.own.ids = host.id_budget.ids() as i64;
         let by_count = self.own.ids * 100 / cluster.config().transactional_ids_max.max(1);
-        self.own.ids_percent = by_count.max((memory.bytes * 100 / memory.bytes_max.max(1)) as i64);
+        // Rounded up, because refusals begin a few bytes below the limit.
+        self.own.ids_percent = by_count.max((memory.bytes * 100).div_ceil(memory.bytes_max.max(1)) as i64);
     }
 
     fn add_consumers(&mut self, may_search: impl Fn(&str) -> bool) {

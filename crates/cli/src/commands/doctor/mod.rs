@@ -50,8 +50,7 @@ impl Finding {
     }
 
     fn of_disk(name: &str, free_bytes: u64, total_bytes: u64) -> Self {
-        const ADVICE: &str =
-            "free some space or shorten the retention; on a full disk, transactions cannot end";
+        const ADVICE: &str = "free some space or shorten the retention; a full disk refuses writes";
         let [free, total] =
             [free_bytes, total_bytes].map(|bytes| fencepost_inspect::text::size(bytes as i64));
         let is_low = free_bytes < total_bytes / 100 * FREE_PERCENT_LOW;

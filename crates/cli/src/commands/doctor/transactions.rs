@@ -43,7 +43,10 @@ pub(super) async fn applications(inspector: &Inspector) -> Vec<Finding> {
         let subject = it.subject().map(|name| format!(" of {name}")).unwrap_or_default();
         let guess = if it.guess { " (a guess)" } else { "" };
         let row = Finding::ok(APPLICATIONS, format!("{}{subject}{guess}: {}", it.name, it.evidence));
-        rows.push(row.warn_if(it.needs_action(), &format!("{}{subject}: {}", it.name, it.remedy)));
+        let remedy = format!("{}{subject}: {}", it.name, it.remedy);
+        rows.push(
+            row.warn_if(it.needs_action(), &remedy).fail_if(it.level == Level::Failure.name(), &remedy),
+        );
     }
     if let Some(more @ 1..) = view.findings.len().checked_sub(ROWS_MAX) {
         let command = inspector.command(&["txn", "advise"]);

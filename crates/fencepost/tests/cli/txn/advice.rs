@@ -117,3 +117,16 @@ fn findings_and_the_names_that_clients_print_are_explained() {
         assert!(found["name"] == page && found["fix"].is_string() && found["cause"].is_string(), "{found}");
     }
 }
+
+#[test]
+fn doctor_warns_near_the_limit_of_ids_and_fails_at_it() {
+    let broker = Broker(start());
+    broker.ok("config set --cluster fencepost.transactional.ids.max=5 --yes");
+    let add = |number| broker.ok(&format!("produce orders/0 x --transactional-id job-{number}"));
+    for number in 0..4 {
+        add(number);
+    }
+    assert!(broker.ok("doctor").contains("80% of its limit"));
+    add(4);
+    broker.run("doctor").fails(1, "fencepost.transactional.ids.max");
+}
