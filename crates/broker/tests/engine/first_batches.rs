@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use fencepost_kit::requests::{committed_values, produce};
-use fencepost_kit::{Producer, World, batch};
+use fencepost_kit::{Client, Producer, World, batch};
 use fencepost_protocol::messages::InitProducerIdRequest;
 use fencepost_types::ErrorCode;
 
@@ -22,11 +22,13 @@ fn new_id(world: &Rc<World>) -> i64 {
 
 /// Sends one record for each sequence, and returns the error codes.
 fn send<const N: usize>(world: &Rc<World>, id: i64, sequences: [i32; N]) -> [i16; N] {
-    sequences.map(|sequence| {
-        let records = batch((id, 0), sequence, false, world.now().wall, &[&sequence.to_string()]);
-        let response = world.client().call(9, &produce(None, -1, vec![("t", 0, records)]));
-        response.responses[0].partition_responses[0].error_code
-    })
+    sequences.map(|sequence| send_on(&world.client(), id, sequence))
+}
+
+fn send_on(client: &Client, id: i64, sequence: i32) -> i16 {
+    let records = batch((id, 0), sequence, false, client.world().now().wall, &[&sequence.to_string()]);
+    let response = client.call(9, &produce(None, -1, vec![("t", 0, records)]));
+    response.responses[0].partition_responses[0].error_code
 }
 
 fn recreate(world: &Rc<World>, restarts: bool) {
@@ -125,4 +127,16 @@ fn old_refusals_cost_one_retry() {
     assert_eq!(send(&world, STRANGER, std::array::from_fn(|at| at as i32)), [NO_TOPIC; 10]);
     world.create_topic("t", 1);
     assert_eq!(send(&world, STRANGER, [20, 21, 20, 21]), [RETRY, RETRY, 0, 0]);
+}
+
+/// A client has given up one connection, and the requests of both arrive in turns.
+#[test]
+fn a_copy_on_another_connection_is_no_retry() {
+    let world = World::new();
+    let (old, new) = (world.client(), world.client());
+    let on_both = |sequence| [&old, &new].map(|client| send_on(client, STRANGER, sequence));
+    assert_eq!(on_both(0), [NO_TOPIC; 2]);
+    world.create_topic("t", 1);
+    assert_eq!([1, 2].map(on_both), [[RETRY; 2]; 2]);
+    assert_eq!([0, 1, 2].map(|sequence| send_on(&new, STRANGER, sequence)), [0; 3]);
 }

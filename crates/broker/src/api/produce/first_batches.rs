@@ -13,7 +13,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use fencepost_engine::{Cx, Lock, Replicas};
+use fencepost_engine::{ConnectionId, Cx, Lock, Replicas};
 use fencepost_partition::is_before;
 use fencepost_records::BatchHeader;
 use fencepost_storage::StorageError;
@@ -39,6 +39,7 @@ pub(super) struct Sent {
     pub(super) sequence: Sequence,
     /// The partition as the request names it, because the broker may not know its topic yet.
     address: Digest,
+    connection: ConnectionId,
 }
 
 /// What becomes of an unknown producer's batch above sequence 0.
@@ -64,8 +65,12 @@ struct Seen {
     initialized: Recent<ProducerId, (u64, Digest)>,
     /// How the producers of deleted partitions go on.
     outlived: Recent<(ProducerId, Digest), (ProducerEpoch, Sequence)>,
-    refused: Recent<(ProducerId, ProducerEpoch, Digest), Refused>,
+    refused: Recent<Key, Refused>,
+    /// The same for each connection. The requests of one that a client has given up can arrive between their own retries.
+    refused_on: Recent<(Key, ConnectionId), Refused>,
 }
+
+type Key = (ProducerId, ProducerEpoch, Digest);
 
 /// The sequences of one producer and partition that got a retriable error, and no earlier one since. The highest comes first.
 /// Five batches can be in flight. Older entries may be of batches that were appended long ago.
@@ -84,18 +89,10 @@ impl FirstBatches {
 
     /// Notes a batch that got a retriable error.
     pub(super) fn note_refused(&self, sent: Option<Sent>) {
-        let Some(sent @ Sent { sequence, .. }) = sent else { return };
+        let Some(sent) = sent else { return };
         let mut seen = self.seen.lock();
-        let earlier = seen
-            .refused
-            .get(&sent.key())
-            .into_iter()
-            .flatten()
-            .flatten()
-            .filter(|it| is_before(*it, sequence));
-        let mut sequences = [sequence].into_iter().chain(earlier);
-        let refused = std::array::from_fn(|_| sequences.next());
-        seen.refused.insert(sent.key(), refused);
+        seen.refused.add(sent.key(), sent.sequence);
+        seen.refused_on.add((sent.key(), sent.connection), sent.sequence);
     }
 
     /// Decides about a batch for `partition`, which `is_new` if it has never held a record.
@@ -112,10 +109,12 @@ impl FirstBatches {
         let has_outlived_nothing = |(at, client)| deleted_at <= at && client == digest(client_id);
         let is_impossible = seen.initialized.get(&sent.producer_id).is_some_and(has_outlived_nothing)
             || outlived.is_some_and(|(epoch, _)| sent.epoch < epoch);
+        let is_retry = |refused: Refused| refused.contains(&Some(sent.sequence));
+        let on_connection = seen.refused_on.get(&(sent.key(), sent.connection));
         match seen.refused.get(&sent.key()) {
             _ if is_new && is_impossible => Admission::OutOfOrder,
             _ if outlived == Some((sent.epoch, sent.sequence)) => Admission::Append,
-            Some(refused) if refused.contains(&Some(sent.sequence)) => Admission::Append,
+            Some(refused) if is_retry(refused) && on_connection.is_none_or(is_retry) => Admission::Append,
             Some(refused) if refused.iter().flatten().any(|it| is_before(*it, sent.sequence)) => {
                 Admission::Retry
             }
@@ -163,6 +162,7 @@ impl Seen {
 impl Sent {
     /// The first batch of `records`, if it has a valid producer. A request names its topic by `id`, or else by `name`.
     pub(super) fn of(
+        connection: ConnectionId,
         records: Option<&Bytes>,
         id: Option<Uuid>,
         name: &str,
@@ -171,10 +171,16 @@ impl Sent {
         let BatchHeader { producer_id, producer_epoch: epoch, base_sequence: sequence, .. } =
             BatchHeader::parse(records?).ok()?;
         let is_valid = producer_id.0 >= 0 && epoch.0 >= 0 && sequence.0 >= 0;
-        is_valid.then(|| Self { producer_id, epoch, sequence, address: digest((id.ok_or(name), index)) })
+        is_valid.then(|| Self {
+            producer_id,
+            epoch,
+            sequence,
+            address: digest((id.ok_or(name), index)),
+            connection,
+        })
     }
 
-    fn key(self) -> (ProducerId, ProducerEpoch, Digest) {
+    fn key(self) -> Key {
         (self.producer_id, self.epoch, self.address)
     }
 }
@@ -207,5 +213,13 @@ impl<K: Ord, V: Copy> Recent<K, V> {
 
     fn get(&self, key: &K) -> Option<V> {
         self.newer.get(key).or_else(|| self.older.get(key)).copied()
+    }
+}
+
+impl<K: Ord> Recent<K, Refused> {
+    fn add(&mut self, key: K, sequence: Sequence) {
+        let earlier = self.get(&key).into_iter().flatten().flatten().filter(|it| is_before(*it, sequence));
+        let mut sequences = [sequence].into_iter().chain(earlier);
+        self.insert(key, std::array::from_fn(|_| sequences.next()));
     }
 }

@@ -76,6 +76,7 @@ pub(crate) fn produce(node: &Node, cx: &mut Cx, exchange: Exchange, request: Pro
             let id = (job.exchange.version() >= TopicData::TOPIC_ID_FROM).then_some(topic.topic_id);
             for data in &topic.partition_data {
                 node.first_batches.note_refused(Sent::of(
+                    job.exchange.connection.id,
                     data.records.as_ref(),
                     id,
                     &topic.name,
@@ -149,7 +150,8 @@ impl ProduceJob {
                         self.ready.push_back(Part { slot, replica, records, transactional, guard: None })
                     }
                     Err(code) => {
-                        let sent = Sent::of(records.as_ref(), id, &topic.name, PartitionIndex(data.index));
+                        let (connection, index) = (self.exchange.connection.id, PartitionIndex(data.index));
+                        let sent = Sent::of(connection, records.as_ref(), id, &topic.name, index);
                         self.first_batches.note_refused(sent.filter(|_| code.is_retriable()));
                         self.results.put(slot, PartitionResult::refused(code));
                     }
@@ -166,7 +168,7 @@ impl ProduceJob {
             let is_followed =
                 part.replica.with(|state| !state.has_followers() || state.is_followed(cx.now.mono, span_ms));
             if is_followed == Ok(false) {
-                self.first_batches.note_refused(part.sent(self.exchange.version()));
+                self.first_batches.note_refused(part.sent(&self.exchange));
                 self.results.put(part.slot, PartitionResult::refused(ErrorCode::NotLeaderOrFollower));
             }
             is_followed != Ok(false)
@@ -277,7 +279,7 @@ impl ProduceJob {
 
     fn refuse(&mut self, part: &Part, result: PartitionResult) {
         if result.code.is_retriable() {
-            self.first_batches.note_refused(part.sent(self.exchange.version()));
+            self.first_batches.note_refused(part.sent(&self.exchange));
         }
         self.results.put(part.slot, result);
     }
@@ -288,7 +290,7 @@ impl ProduceJob {
         let version = self.exchange.version();
         // Under transaction version 2, the partition itself takes only sequence 0.
         let bumps = version >= IMPLICIT_ADD_FROM && part.guard.is_some();
-        let Some(sent) = part.sent(version).filter(|_| !bumps) else { return Ok(()) };
+        let Some(sent) = part.sent(&self.exchange).filter(|_| !bumps) else { return Ok(()) };
         let (reason, code) =
             match self.first_batches.admit(sent, self.exchange.client_id(), &part.replica.name, is_new) {
                 Admission::Append => return Ok(()),
@@ -415,9 +417,10 @@ impl Part {
         Ok(Appended { slot, replica, tenure, end_offset: last_offset.next(), is_replicated, result })
     }
 
-    fn sent(&self, version: i16) -> Option<Sent> {
-        let id = (version >= TopicData::TOPIC_ID_FROM).then_some(self.replica.topic_id);
-        Sent::of(self.records.as_ref(), id, &self.replica.name.topic, self.replica.name.partition)
+    fn sent(&self, exchange: &Exchange) -> Option<Sent> {
+        let id = (exchange.version() >= TopicData::TOPIC_ID_FROM).then_some(self.replica.topic_id);
+        let name = &self.replica.name;
+        Sent::of(exchange.connection.id, self.records.as_ref(), id, &name.topic, name.partition)
     }
 
     fn is_single_batch(&self, version: i16) -> bool {
