@@ -98,8 +98,8 @@ def views(s):
     expect(s.ours('txn timeline orders/0')['spans'], 'first_offset marker_offset', [(0, 1), (2, 3), (4, None), (5, 6)])
     offsets = s.ours('group describe readers')['groups'][0]['offsets']
     staged = 'an offset is staged by an open transaction' if s.is_kafka else 'offset 2 staged by live'
-    held = '3 behind an open transaction; 2 other partitions with records and no commit'
-    expect(offsets, 'note unstable', [(held, False), (f'1 left: marker only; {staged}', True)])
+    others = '2 other partitions with records and no commit'
+    expect(offsets, 'note unstable', [('3 behind an open transaction', False), (f'1 left: marker only; {others}; {staged}', True)])
 
 
 # Covers: operator/checklist-4
