@@ -331,6 +331,8 @@ impl Cluster {
             Stage::Response { ending, .. } => result = Some(ending.clone()),
             _ => self.deliver(call),
         }
+        let broken =
+            result.as_ref().is_some_and(Result::is_err).then_some(call.line).filter(|it| it.is_pipelined);
         if let Some(ending) = result {
             if ending.is_err() {
                 wires.connections.remove(&call.line);
@@ -339,6 +341,12 @@ impl Cluster {
         }
         if call.finish.is_none() && !self.outlives_its_caller(call) {
             wires.calls.remove(position);
+        }
+        // They were written to the same connection, so none may reach the broker on the next one, ahead of its predecessors.
+        for behind in
+            wires.calls.iter_mut().filter(|it| Some(it.line) == broken && matches!(it.stage, Stage::Queued))
+        {
+            (behind.stage, behind.deadline) = (Stage::Lost, (self.elapsed_ms(), PeerError::Disconnected));
         }
     }
 
