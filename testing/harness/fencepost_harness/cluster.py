@@ -89,6 +89,9 @@ class Member(Node):
     def pause(self) -> None:
         self.is_paused = True
         self.child().send_signal(signal.SIGSTOP)
+        # One thread takes the signal. Until it gets a processor, the others work on.
+        if self.child().poll() is None:
+            os.waitid(os.P_PID, self.child().pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
 
     def resume(self) -> None:
         self.is_paused = False
