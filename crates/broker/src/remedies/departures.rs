@@ -24,6 +24,8 @@ use crate::transactions::{TransactionCell, TransactionCoordinator, tick};
 const ROUNDS_PER_GRACE: i64 = 5;
 /// The longest pause, which is also how long a shorter grace time may take to apply.
 const PAUSE_MS_MAX: i64 = 1_000;
+/// An age by another clock may be short by this part, if each is a tenth off.
+const DRIFT_PARTS: u64 = 4;
 const NANOS_PER_MS: u64 = 1_000_000;
 
 pub(crate) struct Departures {
@@ -164,11 +166,18 @@ impl Departures {
 
     /// Step 3: aborts if the grace time was over before any broker replied.
     fn judge(&self, cx: &mut Cx, suspect: &Suspect, asked_at: Nanos, mut sightings: Vec<Sighting>) {
-        sightings.extend(self.presence.sightings(&suspect.id, suspect.producer));
+        let (own, now) = (self.presence.sightings(&suspect.id, suspect.producer), cx.now.mono.0);
+        sightings.extend(&own);
+        // Another broker tells an age by its clock, and its reply takes time. So that close may be older than it seems.
+        let earliest = |at: Nanos| {
+            let is_own = own.iter().any(|it| it.closed.is_some_and(|(closed, _)| closed.mono == at));
+            let doubt = now.saturating_sub(asked_at.0) + now.saturating_sub(at.0) / DRIFT_PARTS;
+            if is_own { at.0 } else { at.0.saturating_sub(doubt) }
+        };
         let config = self.cluster.remedies();
         if let Seen::Closed { at, by: ClosedBy::Client } = Seen::from_sightings(&sightings)
             && at.mono.plus_ms(config.disconnect_grace_ms) <= asked_at
-            && at.mono.0 >= self.brokers_changed_at.load(Ordering::SeqCst)
+            && earliest(at.mono) >= self.brokers_changed_at.load(Ordering::SeqCst)
             && config.abort_on_disconnect.matches(&suspect.id)
         {
             suspect.cell.configure(|shard| shard.abandon(&suspect.id, suspect.seen_at));

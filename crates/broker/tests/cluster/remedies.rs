@@ -137,6 +137,20 @@ fn a_connection_that_a_broker_ends_proves_nothing() {
     }
 }
 
+/// The close came before a broker died, which may have had another connection. A slow reply does not make it a later one.
+#[test]
+fn a_slow_reply_does_not_move_a_close_behind_a_failover() {
+    let (cluster, coordinator, leader) = spread();
+    for connection in [coordinator, leader] {
+        connection.hang_up();
+        cluster.advance_ms(20);
+    }
+    cluster.kill(2);
+    cluster.run_until(|| cluster.is_fenced(2));
+    cluster.delay(3, 1, 100);
+    assert_eq!(state_later(&cluster, "x"), "Ongoing");
+}
+
 /// Apache Kafka responds with an empty listing. That matters only from a leader of the transaction.
 #[test]
 fn a_broker_that_cannot_tell_proves_nothing() {
