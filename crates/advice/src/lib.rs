@@ -5,7 +5,7 @@
 //! ```
 //!
 //! An application's partition leaders and its two coordinators can be different brokers. So a broker only takes notes,
-//! and whoever wants findings merges the facts of all brokers and applies the rules.
+//! and a tool or a scraped broker merges the facts of all brokers and applies the rules.
 //!
 //! Invariants
 //! - A1: notes have a fixed limit, and never affect a response to an application.

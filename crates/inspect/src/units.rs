@@ -21,7 +21,7 @@ const SIZE_ENDINGS: [&str; 3] = [".buffer.size", ".receive.size", ".throttled.ra
 const DECIMALS_MAX: usize = 15;
 /// A hundred years, which can be added to any instant.
 const DURATION_MAX: Duration = Duration::from_hours(100 * 365 * 24);
-/// Twenty years. Nobody gives a longer age in seconds.
+/// Twenty years. A larger number of seconds is unlikely to be an age.
 const COUNTED_AGE_MAX: Duration = Duration::from_hours(20 * 365 * 24);
 
 /// What the number of a configuration key counts.

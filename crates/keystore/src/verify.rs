@@ -183,7 +183,7 @@ impl Trust {
 
 /// An error in words, if the certificate's issuer has used an algorithm that only Java can check.
 fn unsupported_signature(bytes: &CertificateDer<'_>) -> Option<Error> {
-    // Nobody checks the signature of a root.
+    // TLS does not check a root's own signature.
     let certificate = parse(bytes).filter(|it| it.issuer() != it.subject())?;
     let id = certificate.signature_algorithm.algorithm.to_id_string();
     let (_, name) = UNSUPPORTED_SIGNATURES.iter().find(|(known, _)| *known == id)?;

@@ -7,7 +7,7 @@ use tokio::net::tcp::OwnedReadHalf;
 
 /// Close reason: the stream has ended.
 pub(super) const HUNG_UP: &str = "the client closed it";
-/// Unread bytes keep a socket ready, so its end wakes nobody and must be looked for.
+/// Unread bytes keep a socket ready, so a close wakes no task and must be polled for.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
 /// Resolves when the client has closed or reset its side. It reads nothing.

@@ -46,7 +46,7 @@ impl Assignor {
             Self::Range => ranges(members, partitions),
             Self::RoundRobin | Self::Sticky => balanced(members, partitions),
             Self::CooperativeSticky => {
-                // A partition that moves goes to nobody until its owner has let go of it and joined again. Source: KIP-429.
+                // A partition that moves stays unassigned until its owner has revoked it and joined again. Source: KIP-429.
                 let mut shares = balanced(members, partitions);
                 for (at, share) in shares.iter_mut().enumerate() {
                     let others = || members[..at].iter().chain(&members[at + 1..]);
