@@ -13,3 +13,5 @@ mod release_0_3_0;
 mod release_0_4_0;
 #[path = "../../releases/0.5.0/names.rs"]
 mod release_0_5_0;
+#[path = "../../releases/0.6.0/names.rs"]
+mod release_0_6_0;
