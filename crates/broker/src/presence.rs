@@ -3,8 +3,11 @@
 //! A connection belongs to a producer once a request on it has named the producer's id and epoch. Such a request takes only its
 //! own connection's lock. The shared table is locked, before that one, for a connection's first use of an id and for its end.
 
+pub(crate) mod spares;
+
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use fencepost_engine::{ConnectionId, Lock};
 use fencepost_events::{Client, clip};
@@ -54,31 +57,48 @@ pub(crate) struct Sighting {
     pub(crate) closed: Option<(Now, ClosedBy)>,
 }
 
+impl Sighting {
+    /// The last of the connections that have named the producer itself.
+    pub(crate) fn last_own(all: &[Self]) -> Option<&Self> {
+        all.iter().filter(|it| !it.is_lookup).max_by_key(|it| it.end())
+    }
+
+    /// Sorts open connections last.
+    fn end(&self) -> (bool, Option<(Nanos, ClosedBy)>) {
+        (self.closed.is_none(), self.closed.map(|(at, by)| (at.mono, by)))
+    }
+}
+
 impl Seen {
     /// Sums up the sightings of one producer, on any number of brokers.
     ///
     /// A client that has closed or lost its connections opens another to look up its brokers. That one counts as the producer's.
     pub(crate) fn from_sightings(all: &[Sighting]) -> Self {
-        let latest = |it: &&Sighting| (it.closed.is_none(), it.closed.map(|(at, by)| (at.mono, by)));
-        let Some(last) = all.iter().filter(|it| !it.is_lookup).max_by_key(latest) else { return Self::Never };
+        let Some(last) = Sighting::last_own(all) else { return Self::Never };
         let idle_from = last.used_at.plus_ms(IDLE_MS_MIN);
         let left_at = last.closed.filter(|(_, by)| *by == ClosedBy::Client).map(|(at, _)| at.mono);
         let is_later = |it: &&Sighting| left_at.is_some_and(|at| it.used_at > at.min(idle_from));
         let lookups = all.iter().filter(|it| [last.client, ANY_CLIENT].contains(&it.client)).filter(is_later);
-        let closed = lookups.chain([last]).max_by_key(latest).and_then(|it| it.closed);
+        let closed = lookups.chain([last]).max_by_key(|it| it.end()).and_then(|it| it.closed);
         closed.map_or(Self::Connected, |(at, by)| Self::Closed { at, by })
     }
 }
 
 /// What one connection has said about transactional ids. It outlives the connection.
 #[derive(Default)]
-pub(crate) struct ConnectionUses(Lock<Uses>);
+pub(crate) struct ConnectionUses {
+    uses: Lock<Uses>,
+    /// Whether it is known to be no [spare](spares).
+    is_busy: AtomicBool,
+}
 
 #[derive(Default)]
 struct Uses {
     ids: Vec<Use>,
     closed_at: Option<Now>,
     closed_by: ClosedBy,
+    is_reconnect: Option<bool>,
+    spare: Option<Box<spares::Spare>>,
 }
 
 struct Use {
@@ -102,13 +122,13 @@ impl Use {
 
 impl ConnectionUses {
     pub(crate) fn note_closed_by_client(&self) {
-        self.0.lock().closed_by = ClosedBy::Client;
+        self.uses.lock().closed_by = ClosedBy::Client;
     }
 
     /// Notes a request that names `id`. Returns false if it needs [`Presence::add`] instead.
     pub(crate) fn renew(&self, now: Nanos, id: &str, producer: Option<Producer>) -> bool {
         let id = clip(id);
-        self.0.lock().ids.iter_mut().rfind(|it| *it.id == *id).map(|it| it.renew(now, producer)).is_some()
+        self.uses.lock().ids.iter_mut().rfind(|it| *it.id == *id).map(|it| it.renew(now, producer)).is_some()
     }
 }
 
@@ -139,7 +159,7 @@ impl Presence {
         if shared.renew(now, id, producer) {
             return;
         }
-        let mut uses = shared.0.lock();
+        let mut uses = shared.uses.lock();
         if uses.closed_at.is_some() {
             return;
         }
@@ -156,13 +176,17 @@ impl Presence {
 
     /// Notes the end of a connection. Only the first call counts.
     pub(crate) fn close(&self, now: Now, connection: ConnectionId, shared: &ConnectionUses) {
-        let mut uses = shared.0.lock();
+        let mut uses = shared.uses.lock();
         if uses.closed_at.is_some() {
             return;
         }
         uses.closed_at = Some(now);
         let keys: Vec<_> = uses.ids.iter().map(|it| (Arc::clone(&it.id), connection)).collect();
+        let (spare, by) = (uses.spare.take(), uses.closed_by);
         drop(uses);
+        if let Some(spare) = spare {
+            self.close_spare(now, connection, &spare, by);
+        }
         for key in keys {
             let mut table = self.0.lock();
             if table.closed.len() == CLOSED_MAX
@@ -183,11 +207,12 @@ impl Presence {
     pub(crate) fn lookups(&self, since: Nanos) -> Vec<(Arc<str>, Nanos)> {
         let all: Vec<_> =
             self.0.lock().by_id.iter().map(|((id, _), it)| (Arc::clone(id), Arc::clone(it))).collect();
-        let lookups = all.into_iter().filter_map(|(id, shared)| {
-            let uses = shared.0.lock();
-            let at = uses.ids.iter().find(|it| it.id == id)?.looked_up_at?;
-            uses.closed_at.is_none_or(|closed| closed.mono > since).then_some((id, at))
-        });
+        let lookups =
+            all.into_iter().filter(|(id, _)| !id.starts_with(spares::PREFIX)).filter_map(|(id, shared)| {
+                let uses = shared.uses.lock();
+                let at = uses.ids.iter().find(|it| it.id == id)?.looked_up_at?;
+                uses.closed_at.is_none_or(|closed| closed.mono > since).then_some((id, at))
+            });
         lookups.collect()
     }
 
@@ -198,7 +223,7 @@ impl Presence {
         let connections: Vec<_> = self.0.lock().by_id.range(range).map(|(_, it)| Arc::clone(it)).collect();
         let (mut own, mut lookups) = (Vec::new(), Vec::new());
         for shared in connections {
-            let uses = shared.0.lock();
+            let uses = shared.uses.lock();
             let Some(it) = uses.ids.iter().find(|it| it.id == id) else { continue };
             let closed = uses.closed_at.map(|at| (at, uses.closed_by));
             let sighting = |is_lookup, used_at| Sighting { client: it.client, is_lookup, used_at, closed };
@@ -215,7 +240,7 @@ impl Presence {
         kept.extend(lookups.by_ref().take(SIGHTINGS_MAX / 2 - 1));
         // Anyone can add lookups, and must not make a producer seem gone by crowding out its own.
         kept.extend(lookups.reduce(|sum, it| Sighting {
-            client: ANY_CLIENT,
+            client: if sum.client == it.client { it.client } else { ANY_CLIENT },
             used_at: sum.used_at.max(it.used_at),
             ..sum
         }));

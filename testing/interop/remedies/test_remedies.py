@@ -102,9 +102,10 @@ def test_a_killed_producer_is_aborted(site):
 
 
 def test_a_producer_that_closes_idle_connections_is_not(site):
-    application = site.start('app-idle', LONG, 'connections.max.idle.ms=2000')
+    application = site.start('app-idle', LONG, 'connections.max.idle.ms=2000', 'client.id=idle')
     do(application, 'begin', 'write')
-    site.outlast(10_000)
+    # After about 15 s, librdkafka is left with connections that have never named its id.
+    site.outlast(20_000)
     do(application, 'write', 'commit', 'begin', 'write')
     site.outlast(4_000)
     application.kill()

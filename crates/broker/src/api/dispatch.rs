@@ -57,6 +57,9 @@ pub(crate) fn dispatch(
         log_close(node, cx, connection, format_args!("there is no API {}", header.api_key_code));
         return respond(Outcome::Close);
     };
+    if connection.uses.may_be_spare() {
+        connection.note_early_request(node, cx, api_key, &header);
+    }
     let mut exchange = Exchange::new(Arc::clone(connection), header, api_key, respond, probe);
     let (api, version, Row { gate, rights, .. }) = (api_key.name(), exchange.version(), row(api_key));
     tracing::trace!(api, version, listener = exchange.listener().name, principal = %exchange.principal(), ?rights, "request");

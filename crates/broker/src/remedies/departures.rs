@@ -1,7 +1,7 @@
 //! Aborts the transactions whose producers are gone. While any prefix is set, the coordinator makes rounds:
 //!
 //! ```text
-//! open, and not connected here ─► ask every other broker ─► all closed, the last by the client ─► abandon ─► tick
+//! open, and not connected here ─► ask every other broker ─► all closed, the last by the client ─► ask about spares ─► abandon
 //! ```
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -16,6 +16,7 @@ use fencepost_types::{BrokerId, Nanos, Now, Offset, ProducerEpoch, ProducerId};
 use super::inquiry::{CONNECTIONS, Inquiry};
 use crate::cluster::appliers::{Applier, Change, ChangedConfigs};
 use crate::cluster::view::ClusterView;
+use crate::presence::spares::spares_of;
 use crate::presence::{ClosedBy, Presence, Producer, Seen, Sighting};
 use crate::transactions::remote::witness::batches::{Batches, Link};
 use crate::transactions::{TransactionCell, TransactionCoordinator, tick};
@@ -46,6 +47,14 @@ struct Suspect {
     id: TransactionalId,
     producer: Producer,
     seen_at: Offset,
+}
+
+/// The sightings of one id on all brokers.
+struct Evidence {
+    asked_at: Nanos,
+    sightings: Vec<Sighting>,
+    /// Those of them that this broker has made.
+    own: Vec<Sighting>,
 }
 
 impl Departures {
@@ -92,7 +101,7 @@ impl Departures {
         });
         for (slot, suspect) in suspects.into_iter().enumerate() {
             let round = Arc::clone(&round);
-            self.ask_peers(cx, suspect, move |cx| round.put(cx, slot, ()));
+            self.review(cx, Arc::new(suspect), move |cx| round.put(cx, slot, ()));
         }
     }
 
@@ -124,27 +133,53 @@ impl Departures {
         suspects
     }
 
-    /// Step 2: collects the sightings of the other brokers. A former leader or coordinator may have the only connection.
-    fn ask_peers(
+    /// Step 2: aborts unless the producer has a connection, or its client a spare one.
+    fn review(
         self: &Arc<Self>,
         cx: &mut Cx,
-        suspect: Suspect,
+        suspect: Arc<Suspect>,
         done: impl FnOnce(&mut Cx) + Send + 'static,
+    ) {
+        self.collect(cx, &suspect, Arc::clone(&suspect.id), move |this, cx, suspect, evidence| {
+            let Some(mut evidence) = evidence.filter(|it| this.is_gone(cx, it)) else { return done(cx) };
+            let Some(last) = Sighting::last_own(&evidence.sightings) else { return done(cx) };
+            this.collect(cx, suspect, spares_of(last.client).into(), move |this, cx, suspect, spares| {
+                if let Some(spares) = spares {
+                    evidence.sightings.extend(spares.sightings);
+                    evidence.own.extend(spares.own);
+                    if this.is_gone(cx, &evidence)
+                        && this.cluster.remedies().abort_on_disconnect.matches(&suspect.id)
+                    {
+                        suspect.cell.configure(|shard| shard.abandon(&suspect.id, suspect.seen_at));
+                        tick(cx, &suspect.cell);
+                    }
+                }
+                done(cx);
+            });
+        });
+    }
+
+    /// Asks every broker about `id`, because a former leader or coordinator may have the only connection. `then` gets `None` if
+    /// one cannot tell.
+    fn collect(
+        self: &Arc<Self>,
+        cx: &mut Cx,
+        suspect: &Arc<Suspect>,
+        id: TransactionalId,
+        then: impl FnOnce(&Arc<Self>, &mut Cx, &Arc<Suspect>, Option<Evidence>) + Send + 'static,
     ) {
         let image = self.cluster.image();
         let brokers = image.brokers().keys().copied();
         let peers: Vec<_> = brokers.filter(|id| *id != self.cluster.node_id && image.is_alive(*id)).collect();
-        let question = format!("{} {} {}", suspect.producer.0, suspect.producer.1, clip(&suspect.id));
-        let (suspect, asked_at) = (Arc::new(suspect), cx.now.mono);
-        let (this, judged) = (Arc::clone(self), Arc::clone(&suspect));
+        let question = format!("{} {} {}", suspect.producer.0, suspect.producer.1, clip(&id));
+        let (this, judged, asked_at) = (Arc::clone(self), Arc::clone(suspect), cx.now.mono);
         let replies = Gather::new(cx, peers.len(), move |cx, replies: Vec<Option<Vec<Sighting>>>| {
-            if let Some(sightings) = replies.into_iter().collect::<Option<Vec<_>>>() {
-                this.judge(cx, &judged, asked_at, sightings.concat());
-            }
-            done(cx);
+            let own = this.presence.sightings(&id, judged.producer);
+            let all: Option<Vec<_>> = replies.into_iter().chain([Some(own.clone())]).collect();
+            then(&this, cx, &judged, all.map(|all| Evidence { asked_at, sightings: all.concat(), own }));
         });
         for (slot, peer) in peers.into_iter().enumerate() {
-            let (this, suspect, replies) = (Arc::clone(self), Arc::clone(&suspect), Arc::clone(&replies));
+            let (this, suspect, replies) = (Arc::clone(self), Arc::clone(suspect), Arc::clone(&replies));
             self.peers.ask(cx, peer, question.clone(), move |cx, reply| {
                 let sightings = match reply {
                     Ok(Some(text)) => text.lines().map(|line| parse_sighting(cx.now, line)).collect(),
@@ -164,25 +199,18 @@ impl Departures {
         })
     }
 
-    /// Step 3: aborts if the grace time was over before any broker replied.
-    fn judge(&self, cx: &mut Cx, suspect: &Suspect, asked_at: Nanos, mut sightings: Vec<Sighting>) {
-        let (own, now) = (self.presence.sightings(&suspect.id, suspect.producer), cx.now.mono.0);
-        sightings.extend(&own);
+    /// Whether the grace time was over before any broker replied.
+    fn is_gone(&self, cx: &Cx, Evidence { asked_at, sightings, own }: &Evidence) -> bool {
+        let now = cx.now.mono.0;
         // Another broker tells an age by its clock, and its reply takes time. So that close may be older than it seems.
         let earliest = |at: Nanos| {
             let is_own = own.iter().any(|it| it.closed.is_some_and(|(closed, _)| closed.mono == at));
             let doubt = now.saturating_sub(asked_at.0) + now.saturating_sub(at.0) / DRIFT_PARTS;
             if is_own { at.0 } else { at.0.saturating_sub(doubt) }
         };
-        let config = self.cluster.remedies();
-        if let Seen::Closed { at, by: ClosedBy::Client } = Seen::from_sightings(&sightings)
-            && at.mono.plus_ms(config.disconnect_grace_ms) <= asked_at
+        let Seen::Closed { at, by: ClosedBy::Client } = Seen::from_sightings(sightings) else { return false };
+        at.mono.plus_ms(self.cluster.remedies().disconnect_grace_ms) <= *asked_at
             && earliest(at.mono) >= self.brokers_changed_at.load(Ordering::SeqCst)
-            && config.abort_on_disconnect.matches(&suspect.id)
-        {
-            suspect.cell.configure(|shard| shard.abandon(&suspect.id, suspect.seen_at));
-            tick(cx, &suspect.cell);
-        }
     }
 }
 

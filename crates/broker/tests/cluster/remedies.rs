@@ -245,3 +245,41 @@ fn the_leader_tells_where_the_markers_end() {
     cluster.intercept::<ListTransactionsRequest>(|_| Verdict::Lose);
     assert_eq!(reported(), (1, 0));
 }
+
+/// librdkafka replaces its last connection, at any broker, and says nothing after the handshake until it needs to.
+#[test]
+fn a_spare_connection_counts() {
+    let (cluster, coordinator, mut last) = spread();
+    cluster.advance_ms(2_000);
+    coordinator.hang_up();
+    for broker in [2, 1, 3] {
+        last.hang_up();
+        cluster.advance_ms(300);
+        last = cluster.client(broker);
+        last.call(0, &ApiVersionsRequest::default());
+        assert_eq!(state_later(&cluster, "x"), "Ongoing");
+        last.call(12, &MetadataRequest::default());
+        assert_eq!(state_later(&cluster, "x"), "Ongoing");
+    }
+    last.hang_up();
+    assert_eq!(state_later(&cluster, "x"), "CompleteAbort");
+}
+
+/// Programs on one host often share a client id. Neither a new one nor a busy one stands in for the producer.
+#[test]
+fn the_connections_of_other_programs_are_no_spares() {
+    let world = alone(&[(ABORT, "*")]);
+    let greeted = |client: Client| {
+        client.call(0, &ApiVersionsRequest::default());
+        client
+    };
+    let _older = greeted(world.client());
+    open(&world, "x").client.hang_up();
+    world.advance_ms(10);
+    let [new, busy, _stranger] =
+        [world.client(), world.client(), world.client().certified_as("other")].map(greeted);
+    new.call(12, &MetadataRequest::default());
+    world.advance_ms(300);
+    committed_values(&busy, "t", 0);
+    assert_eq!(state_after(&world, 1_300, "x"), "CompleteAbort");
+}

@@ -55,6 +55,9 @@ pub(super) fn step(
     let step = login.step(cx.now, message.input(), &settings.offers, &accounts);
     let mechanism = login.mechanism().map_or("", Mechanism::name);
     drop(login);
+    if let Message::ApiVersions(header, _) = &message {
+        connection.uses.note_greeting(header);
+    }
 
     if let Step::Object(_, Failure { user, reason }) | Step::Fail(_, Some(Failure { user, reason })) = &step {
         let sent = (*reason == Reason::OutOfOrder).then(|| out_of_order(api_key, !mechanism.is_empty()));
@@ -71,6 +74,9 @@ pub(super) fn step(
         Step::Accept { token, principal, lifetime_ms } => {
             assert!(connection.authenticate(&principal), "L2: only a login binds a connection with SASL");
             node.audit.login(cx.now, connection, mechanism, success);
+            if let Message::Request(header, _) = &message {
+                connection.note_handshake(node, cx, header);
+            }
             message.token(token, lifetime_ms)
         }
         Step::Fail(farewell, _) => {

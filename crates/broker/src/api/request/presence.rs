@@ -1,8 +1,11 @@
 //! Tells [`Presence`] which producer a request comes from.
 
 use fencepost_engine::Cx;
+use fencepost_events::Client;
+use fencepost_protocol::{ApiKey, RequestHeader};
 
-use super::exchange::Exchange;
+use super::exchange::{Connection, Exchange};
+use crate::api::Node;
 use crate::presence::{Presence, Producer};
 
 /// Java's producer puts its transactional id after this, unless it is given a client id.
@@ -27,6 +30,34 @@ impl Exchange {
     pub(in crate::api) fn note_lookup(&self, cx: &Cx, presence: &Presence) {
         if let Some(id) = self.client_id().strip_prefix(JAVA_CLIENT_PREFIX) {
             self.note_use(cx, presence, id, None);
+        }
+    }
+}
+
+impl Connection {
+    /// Notes a request on a connection that may be a [spare](crate::presence::spares).
+    #[cold]
+    pub(in crate::api) fn note_early_request(
+        &self,
+        node: &Node,
+        cx: &Cx,
+        api_key: ApiKey,
+        header: &RequestHeader,
+    ) {
+        if api_key == ApiKey::ApiVersions {
+            self.uses.note_greeting(header);
+            self.note_handshake(node, cx, header);
+        } else {
+            node.presence.review_spare(cx.now, self.id, &self.uses, api_key);
+        }
+    }
+
+    /// Notes that the client is known, and could send any request from now on.
+    pub(in crate::api) fn note_handshake(&self, node: &Node, cx: &Cx, header: &RequestHeader) {
+        if !node.cluster.remedies().abort_on_disconnect.as_slice().is_empty() {
+            let client =
+                Client::new(header.client_id.as_deref().unwrap_or(""), self.peer, self.principal().as_str());
+            node.presence.add_spare(cx.now.mono, self.id, &self.uses, &client);
         }
     }
 }
