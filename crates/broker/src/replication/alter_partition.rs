@@ -11,8 +11,9 @@ use fencepost_partition::{AliveBroker, Brokers, IsrAccepted, IsrProposal};
 use fencepost_peers::{Channel, ControllerLink, PeerError, error_code};
 use fencepost_protocol::messages::alter_partition_request::{NewIsrWithEpochs, Partitions, Topics};
 use fencepost_protocol::messages::{AlterPartitionRequest, AlterPartitionResponse, alter_partition_response};
-use fencepost_types::{BrokerId, ErrorCode, LeaderEpoch, TopicPartition};
+use fencepost_types::{BrokerId, ErrorCode, LeaderEpoch, Nanos, TopicPartition};
 
+use crate::cluster::session::Lease;
 use crate::cluster::view::ClusterView;
 
 /// The version with broker epochs (KIP-903), which every supported controller has.
@@ -213,6 +214,10 @@ impl IsrHost for AlterPartitions {
             // The other proposals of the same Fetch or deadline come first.
             cx.push(move |cx| self.send(cx));
         }
+    }
+
+    fn has_controller(&self, now: Nanos) -> bool {
+        self.cluster.session.lease(now, 1) == Lease::Valid
     }
 }
 

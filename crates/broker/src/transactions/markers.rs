@@ -22,7 +22,7 @@ use fencepost_transaction::{
     MarkerAction, Markers, MarkersOwed, TransactionRecord, TransactionShard, TransactionState,
     TransactionalId, marker_action,
 };
-use fencepost_types::{CoordinatorEpoch, ErrorCode, Offset, TopicPartition};
+use fencepost_types::{CoordinatorEpoch, ErrorCode, Offset, TopicPartition, TransactionVersion};
 
 use super::asks::MarkerReport;
 use super::marker_origin::MarkerOrigin;
@@ -89,9 +89,24 @@ pub(super) fn after_load(cx: &mut Cx, cell: &Arc<TransactionCell>) {
     let sender = Arc::clone(cell);
     cell.replica.wait(cx, cell.replica.log_end_offset(), cell.tenure, move |cx, acknowledged| {
         if acknowledged.is_ok() {
-            owed.into_iter().for_each(|owed| MarkerRound::send(cx, &sender, owed, RETRY_MS_MIN));
+            resume(cx, sender, owed);
         }
     });
+}
+
+/// A predecessor that has not followed yet may have completed a transaction, and be elected again. It would then send no marker
+/// to fence this one. Below version 2 nothing else keeps that from ending the next transaction, so it waits for the followers.
+fn resume(cx: &mut Cx, cell: Arc<TransactionCell>, mut owed: Vec<MarkersOwed>) {
+    let is_aligned = cell.replica.with(|state| state.has_aligned_followers()) == Ok(true);
+    for owed in owed.extract_if(.., |it| is_aligned || it.transaction_version == TransactionVersion::V2) {
+        let latest = cell.read(|shard| shard.markers_owed_by(&owed.transactional_id));
+        if let Some(latest) = latest.filter(|it| it.decided_at == owed.decided_at) {
+            MarkerRound::send(cx, &cell, latest, RETRY_MS_MIN);
+        }
+    }
+    if !owed.is_empty() && cell.coordinator_epoch().is_ok() {
+        cx.after(Lane::Prompt, RETRY_MS_MIN, move |cx| resume(cx, cell, owed));
+    }
 }
 
 /// One attempt to write all markers that a decided transaction owes.

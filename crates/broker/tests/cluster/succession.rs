@@ -236,3 +236,56 @@ fn a_shard_gets_the_settings_of_the_end_of_its_load() {
     };
     assert_eq!(cluster.client(2).call(1, &join).heartbeat_interval_ms, 7_000);
 }
+
+/// The only follower that it knows could commit nothing alone, but has got a new partner.
+#[test]
+fn a_deposed_coordinator_allows_for_a_reassignment() {
+    let cluster = coordinated(&[]);
+    cluster.reassign(TRANSACTION_STATE_TOPIC, 0, &[1, 2]);
+    cluster.advance_ms(1_000);
+    let producer = Producer::start(cluster.client(1), "x");
+    depose(&cluster);
+    cluster.reassign(TRANSACTION_STATE_TOPIC, 0, &[1, 2, 3]);
+    cluster.advance_ms(1_000);
+    assert_eq!(write(&cluster, &producer, 12, "a"), ErrorCode::None);
+    cluster.resume(1);
+    assert_eq!(producer.client.call(5, &producer.end_request(true)).error_code, NOT_AVAILABLE);
+}
+
+/// Two brokers are cut off together, and an operator lets the third go on alone.
+#[test]
+fn a_deposed_coordinator_allows_for_a_lower_minimum() {
+    const TOPIC: i8 = 2;
+    let cluster = coordinated(&[]);
+    let producer = Producer::start(cluster.client(1), "x");
+    for id in [1, 2] {
+        cluster.cut(id, QUORUM);
+        cluster.cut(id, 3);
+    }
+    cluster.advance_ms(20_000);
+    cluster.set_config(TOPIC, TRANSACTION_STATE_TOPIC, "min.insync.replicas", "1");
+    assert_eq!(write(&cluster, &producer, 12, "a"), ErrorCode::None);
+    assert_eq!(producer.client.call(5, &producer.end_request(true)).error_code, NOT_AVAILABLE);
+}
+
+/// The predecessor completes the transaction in its own log, and can be elected again with that. It would send no marker to
+/// fence the successor's, which below version 2 could then end the producer's next transaction.
+#[test]
+fn a_marker_is_repeated_only_once_the_predecessor_follows() {
+    let cluster = coordinated(&[]);
+    let producer = Producer::start(cluster.client(1), "x");
+    producer.add_partition("t", 0);
+    assert_eq!(write(&cluster, &producer, 11, "a"), ErrorCode::None);
+    cluster.intercept::<WriteTxnMarkersRequest>(|_| Verdict::Hold);
+    producer.send_end(3, true);
+    cluster.advance_ms(100);
+    cluster.hold(QUORUM, 1);
+    cluster.move_leader(TRANSACTION_STATE_TOPIC, 0, 2);
+    cluster.advance_ms(500);
+    let has_repeated = || cluster.seen::<WriteTxnMarkersRequest>().iter().any(|it| it.from == 2);
+    assert!(cluster.node(2).broker().transaction_shards().serving == 1 && !has_repeated());
+    cluster.heal();
+    cluster.advance_ms(1_000);
+    assert!(has_repeated());
+    assert_eq!(transaction_state(&cluster.client(2), "x"), "CompleteCommit");
+}

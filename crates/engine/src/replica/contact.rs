@@ -200,15 +200,25 @@ impl Replica {
         }
     }
 
-    /// A successor commits a record only together with the minimum ISR, so fewer followers than that cannot have done so.
-    /// Nor can replicas outside the ISR have been elected, unless the ISR is below its minimum (KIP-966).
+    /// Replicas outside the ISR cannot have been elected, unless the ISR is below its minimum (KIP-966).
+    ///
+    /// A successor commits a record only together with the minimum ISR, so fewer followers than that cannot have done so. But it
+    /// may have got new followers or a lower minimum. That count therefore needs recent word from a controller, and from a
+    /// follower if any is in sync.
     fn answer_to(&self, cx: &Cx, state: &ReplicaState, number: u64) -> Option<Result<(), ErrorCode>> {
         let isr = state.isr();
         let min_isr = state.config.replication.min_isr.clamp(1, 1 + isr.followers().len());
         let is_open = |follower: &&Follower| !state.leading.contacts.has_confirmed(follower.id, number);
         let open = || isr.followers().iter().filter(is_open);
         let is_under_min = isr.is_under_min(min_isr);
-        if open().count() < min_isr || (!is_under_min && !open().any(|follower| isr.is_maximal(follower))) {
+        let (open_count, has_isr_confirmed) =
+            (open().count(), !open().any(|follower| isr.is_maximal(follower)));
+        let are_too_few = || {
+            open_count < min_isr
+                && (has_isr_confirmed || open_count < isr.followers().len())
+                && self.set.isr_host().is_none_or(|host| host.has_controller(cx.now.mono))
+        };
+        if open_count == 0 || (has_isr_confirmed && !is_under_min) || are_too_few() {
             return Some(Ok(()));
         }
         if cx.kernel.health.is_stopping() {
@@ -265,6 +275,13 @@ impl ReplicaState {
                 contact.end_idle(*id, isr);
             }
         }
+    }
+
+    /// Whether every replica that could be elected has fetched in this tenure, and so has dropped what this log lacks.
+    pub fn has_aligned_followers(&self) -> bool {
+        let is_electable = |follower: &&Follower| self.isr().is_maximal(follower) || self.is_under_min_isr();
+        let mut electable = self.isr().followers().iter().filter(is_electable);
+        electable.all(|follower| self.leading.contacts.followers.contains_key(&follower.id))
     }
 
     /// Whether this replica leads, and every member of its ISR has fetched within `span_ms`. If it is alone in the ISR, one

@@ -23,6 +23,11 @@ use crate::kernel::deadlines::{DeadlineKey, Lane};
 pub trait IsrHost: Brokers + Send + Sync {
     /// Sends the pending proposal of `replica` until [`Replica::isr_responded`] is content. Called without a lock.
     fn propose(self: Arc<Self>, cx: &mut Cx, replica: Arc<Replica>);
+
+    /// Whether a controller has recently taken this broker for alive. Called under a replica's lock, and must take none.
+    fn has_controller(&self, _now: Nanos) -> bool {
+        true
+    }
 }
 
 /// What a replica keeps only while it leads.
