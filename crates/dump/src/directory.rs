@@ -89,7 +89,8 @@ impl Run<'_, '_> {
     /// Reports problems of the directory as a whole: missing files and leftover files.
     fn whole(&mut self, path: &str, files: &[&str]) -> Walked {
         // The temporary file of an offset checkpoint is its checksummed copy, and stays (docs/design/storage.md).
-        let is_removed = |live: &str| FileKind::of_name(live) != Some(FileKind::OffsetCheckpoint);
+        let is_removed =
+            |live: &str| FileKind::of_name(live) != Some(FileKind::OffsetCheckpoint) && !is_brokers_own(live);
         let leftovers: Vec<&&str> =
             files.iter().filter(|name| leftover_of(name).is_some_and(is_removed)).collect();
         if let [first, ..] = leftovers[..] {

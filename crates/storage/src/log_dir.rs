@@ -98,6 +98,8 @@ pub struct LogDir {
     turn: Lock<()>,
     journal: OnceLock<Arc<Journal>>,
     journaled: Lock<BTreeMap<TopicPartition, journal::JournaledPoint>>,
+    /// The logs that lack batches of an earlier process's journal even after its replay.
+    unrestored: Lock<BTreeSet<TopicPartition>>,
     log_ends: OnceLock<Arc<LogEnds>>,
     _lock: Box<dyn DiskLock>,
 }
@@ -149,6 +151,7 @@ impl LogDir {
             turn: Lock::new(()),
             journal: OnceLock::new(),
             journaled: Lock::default(),
+            unrestored: Lock::default(),
             log_ends: OnceLock::new(),
             _lock: lock,
         };

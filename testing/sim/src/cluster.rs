@@ -325,6 +325,8 @@ fn settings(rng: &mut Rng, promise: Promise) -> Vec<Setting> {
     let syncs = promise == Promise::AnyPowerCut || (promise == Promise::Convergence && rng.one_in(3));
     vec![
         ("fencepost.durability", if syncs { "fsync" } else { "page-cache" }),
+        // From a copy of the generator, so that saved seeds keep their other settings. The smallest is often full.
+        ("fencepost.journal.bytes", rng.clone().fork().pick(&["16384", "65536", "1048576", "1048576", "0"])),
         ("fencepost.hanging.transactions", "heal"),
         ("offsets.topic.num.partitions", "1"),
         ("transaction.state.log.num.partitions", "1"),

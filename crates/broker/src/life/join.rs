@@ -72,6 +72,10 @@ impl Broker {
         let Node { cluster, replicas, .. } = &*self.node;
         startup::take_over(cx, replicas)?;
         startup::set_aside_strays(cx, cluster, replicas, &image, false)?;
+        let journal_bytes = cluster.config().journal_bytes.unsigned_abs();
+        if self.membership.syncs && journal_bytes > 0 {
+            startup::start_journals(cx, replicas, journal_bytes)?;
+        }
         let Some(claim) = self.membership.begin_recovery(cx)? else {
             self.publisher.recover(cx, appliers, image)?;
             return Ok(None);
@@ -108,6 +112,11 @@ impl Broker {
                 let expected = Expected {
                     is_eligible,
                     is_reported_lost: partition.directory(id) == Some(LOST),
+                    lacks_journaled: self
+                        .node
+                        .replicas
+                        .data_directories()
+                        .any(|it| it.log_dir.lacks_journaled(&name)),
                     recovery_point: checkpointed(Checkpoint::RecoveryPoint),
                     high_watermark: checkpointed(Checkpoint::HighWatermark),
                     noted_end: claim.noted_ends.get(&(topic.id, *index)).copied().unwrap_or_default(),

@@ -13,6 +13,7 @@ mod full_disk;
 mod hanging;
 mod healing;
 mod hung_disk;
+mod journal;
 mod lag;
 mod leader;
 mod lifecycle;

@@ -350,7 +350,7 @@ where
     }
 
     /// The end of the records that an answer without records of its own may depend on.
-    fn end_needed(&self, cx: &Cx, shard: &S, request: &S::Request, append: &CoordinatorAppend) -> Offset {
+    fn end_needed(&self, cx: &mut Cx, shard: &S, request: &S::Request, append: &CoordinatorAppend) -> Offset {
         if !append.is_unhurried {
             self.replica.queue_owed_sync(cx);
         }

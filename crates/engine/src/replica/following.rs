@@ -199,6 +199,7 @@ impl Replica {
         self.set.producer_budget.recount(state);
         self.set.producer_budget.trim(cx, state);
         self.prepare_for_truncations(cx, state);
+        self.sync_directory().queue_maintenance_if_due(cx, self);
         if !self.sync_if_due(cx, state)
             && let HighWatermarkRule::PageCache { flush_ms, .. } = state.config.high_watermark_rule
             && flush_ms < i64::MAX

@@ -161,6 +161,7 @@ impl Replica {
     fn check_lag(self: &Arc<Self>, cx: &mut Cx) {
         let state = &mut *self.state.lock();
         state.leading.disarm(cx);
+        state.offer_withheld(cx);
         state.credit_idle_followers(cx);
         let facts = self.facts(cx, state);
         if state.leading.isr.shrink(facts) {

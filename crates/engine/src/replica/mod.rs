@@ -321,7 +321,7 @@ impl Replica {
             self.set.producer_budget.recount(&mut state);
             let state = &mut *state;
             self.prepare_for_truncations(cx, state);
-            state.fetches.wake_followers(cx, &mut state.log);
+            self.offer_to_followers(cx, state, writer == Writer::UnhurriedBroker);
             self.acknowledge_or_queue(cx, state, writer == Writer::UnhurriedBroker);
         }
         Ok(appended)

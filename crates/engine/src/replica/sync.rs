@@ -28,6 +28,8 @@ pub(super) struct SyncState {
     awaits_commit: bool,
     /// Whether there are unsynced appends that no queued round covers.
     is_owed: bool,
+    /// Whether the followers have not been woken for the last append.
+    is_withheld: bool,
     /// Whether a deadline will queue the owed round.
     has_deadline: bool,
     /// Whether `flush.messages` or `flush.ms` requires the next round to sync the active segment too.
@@ -44,6 +46,15 @@ enum SyncPhase {
     Running,
     /// A round is running, and there have been appends since it began.
     RunningAndDirty,
+}
+
+impl ReplicaState {
+    /// Wakes the followers for an unhurried append. Until then an idle one seems to lag, so this precedes a shrinking of the ISR.
+    pub(super) fn offer_withheld(&mut self, cx: &mut Cx) {
+        if std::mem::take(&mut self.sync.is_withheld) {
+            self.fetches.wake_followers(cx, &mut self.log);
+        }
+    }
 }
 
 impl Replica {
@@ -65,6 +76,23 @@ impl Replica {
         // In this order: the guard must outlast the moment at which the journal has the records.
         self.with(|state| self.directory() == directory && state.log.is_journaled()) == Ok(true)
             && later.with(|state| later.directory() == directory && state.log.is_guarded()) == Ok(true)
+    }
+
+    /// Wakes the followers of a log that has grown. Each syncs what it fetches, so an unhurried append waits for the next one.
+    pub(super) fn offer_to_followers(
+        self: &Arc<Self>,
+        cx: &mut Cx,
+        state: &mut ReplicaState,
+        is_unhurried: bool,
+    ) {
+        state.sync.is_withheld = is_unhurried
+            && state.has_followers()
+            && state.config.high_watermark_rule == HighWatermarkRule::OwnDisk;
+        if state.sync.is_withheld {
+            self.queue_after(cx, state, UNHURRIED_SYNC_MS);
+        } else {
+            state.fetches.wake_followers(cx, &mut state.log);
+        }
     }
 
     /// Applies the [`HighWatermarkRule`] to a log that has grown.
@@ -103,9 +131,10 @@ impl Replica {
         self.visit(|state| self.queue(cx, state));
     }
 
-    /// Queues the sync that an unhurried append has deferred, if there is one.
-    pub(crate) fn queue_owed_sync(self: &Arc<Self>, cx: &Cx) {
+    /// Begins the sync and the replication that an unhurried append has deferred, if there is one.
+    pub(crate) fn queue_owed_sync(self: &Arc<Self>, cx: &mut Cx) {
         self.visit(|state| {
+            state.offer_withheld(cx);
             if state.sync.is_owed {
                 self.queue(cx, state);
             }
@@ -143,7 +172,7 @@ impl Replica {
     }
 
     /// The directory in whose queue it waits. One that is nowhere is offline, and its round does nothing.
-    fn sync_directory(&self) -> &Directory {
+    pub(super) fn sync_directory(&self) -> &Directory {
         self.directory().unwrap_or(&self.set.directories[0])
     }
 
@@ -198,6 +227,7 @@ impl Replica {
             state.sync.awaits_commit = false;
             let durable_end = state.log.mark_committed();
             self.advance_own_end(cx, state, durable_end);
+            state.following.wake(cx);
             if durable_end < state.log.log_end_offset() && state.log.is_journaled() {
                 self.queue(cx, state);
             }

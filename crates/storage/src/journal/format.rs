@@ -1,11 +1,11 @@
-//! The bytes of the journal file (data format 3). All numbers are big-endian.
+//! The bytes of the journal file (data format 5). All numbers are big-endian.
 //!
 //! ```text
 //! file    header sector, then a ring of sectors. Sector number n, counted from 1, lies in slot 1 + (n - 1) % capacity.
 //! header  "Fencepost journal\n", format u16, capacity u32, crc32c u32
 //! sector  number u64, tail u64, allocated u32, index u16, count u16, used u16, payload, crc32c u32, number u64
 //! group   the sectors of one sync. Their payloads together are a sequence of entries.
-//! entry   kind u8 [, name length u8, directory name, topic id, base offset i64
+//! entry   kind u8 [, name length u8, directory name, topic id, base offset i64 [, token u64]
 //!         [, position u32, leader epoch i32, end offset i64, length u32, bytes]]
 //! ```
 //!
@@ -15,6 +15,8 @@
 use bytes::{Buf, BufMut};
 use fencepost_types::{LeaderEpoch, Offset, Uuid};
 
+use super::Token;
+
 pub(super) const JOURNAL_FILE: &str = "fencepost.journal";
 /// An empty file that exists only while the journal durably does, so that the journal's loss is noticed (data format 4).
 pub(super) const JOURNALED_FILE: &str = ".fencepost_journaled";
@@ -22,7 +24,9 @@ pub(super) const SECTOR_BYTES: usize = 512;
 pub(super) const PAYLOAD_BYTES: usize = CRC_AT - PAYLOAD_AT;
 
 const MAGIC: &[u8] = b"Fencepost journal\n";
-const FORMAT: u16 = 3;
+const FORMAT: u16 = 5;
+/// What data formats 3 and 4 have in the header. They lack only [`REPLICA_WRITE`].
+const FORMAT_WITHOUT_TOKENS: u16 = 3;
 const NUMBER_BYTES: usize = 8;
 const PAYLOAD_AT: usize = 26;
 const CRC_AT: usize = SECTOR_BYTES - NUMBER_BYTES - 4;
@@ -31,11 +35,16 @@ const WRITE: u8 = 1;
 const GUARDED_WRITE: u8 = 2;
 const RELEASE: u8 = 3;
 const RELEASE_ALL: u8 = 4;
+const REPLICA_WRITE: u8 = 5;
 
 /// The first sector of a journal with room for `capacity` others.
 pub(super) fn header(capacity: u64) -> Vec<u8> {
+    header_of(FORMAT, capacity)
+}
+
+fn header_of(format: u16, capacity: u64) -> Vec<u8> {
     let mut header = MAGIC.to_vec();
-    header.put_u16(FORMAT);
+    header.put_u16(format);
     header.put_u32(capacity as u32);
     header.put_u32(crc32c::crc32c(&header));
     header.resize(SECTOR_BYTES, 0);
@@ -55,9 +64,9 @@ pub(super) fn parse_header(sector: &[u8]) -> Header {
     let format = fields.get_u16();
     let capacity = u64::from(fields.get_u32());
     let crc = crc32c::crc32c(&sector[..SECTOR_BYTES - fields.len()]);
-    if format != FORMAT && fields.get_u32() == crc {
+    if ![FORMAT, FORMAT_WITHOUT_TOKENS].contains(&format) && fields.get_u32() == crc {
         Header::OtherFormat(format)
-    } else if capacity > 0 && sector == header(capacity) {
+    } else if capacity > 0 && sector == header_of(format, capacity) {
         Header::Intact { capacity }
     } else {
         Header::Damaged
@@ -159,6 +168,8 @@ pub(crate) struct SegmentName<'a> {
     pub(crate) directory: &'a str,
     pub(crate) topic_id: Uuid,
     pub(crate) base_offset: Offset,
+    /// Set if the log is replicated.
+    pub(crate) token: Option<Token>,
 }
 
 /// Where batches were appended to a segment.
@@ -186,7 +197,7 @@ pub(super) enum Entry<'a> {
 impl SegmentName<'_> {
     /// The size of an entry for this segment, without batches, at most.
     pub(super) fn entry_bytes(&self) -> usize {
-        self.directory.len() + 46
+        self.directory.len() + 46 + self.token.map_or(0, |_| size_of::<Token>())
     }
 
     fn encode(&self, kind: u8, out: &mut Vec<u8>) {
@@ -199,7 +210,13 @@ impl SegmentName<'_> {
 }
 
 pub(super) fn encode_write(name: SegmentName<'_>, write: Write, slices: &[&[u8]], out: &mut Vec<u8>) {
-    name.encode(if write.is_guarded { GUARDED_WRITE } else { WRITE }, out);
+    if let Some(token) = name.token {
+        assert!(!write.is_guarded, "{}: journal order must not stand in for replication", name.directory);
+        name.encode(REPLICA_WRITE, out);
+        out.put_u64(token.0);
+    } else {
+        name.encode(if write.is_guarded { GUARDED_WRITE } else { WRITE }, out);
+    }
     out.put_u32(write.position as u32);
     out.put_i32(write.leader_epoch.0);
     out.put_i64(write.end_offset.0);
@@ -226,10 +243,11 @@ pub(super) fn parse_entry<'a>(entries: &mut &'a [u8]) -> Option<Entry<'a>> {
         directory: std::str::from_utf8(entries.split_off(..name_bytes)?).ok()?,
         topic_id: Uuid::from_u128(entries.try_get_u128().ok()?),
         base_offset: Offset(entries.try_get_i64().ok()?),
+        token: if kind == REPLICA_WRITE { Some(Token(entries.try_get_u64().ok()?)) } else { None },
     };
     match kind {
         RELEASE => Some(Entry::Release(name)),
-        WRITE | GUARDED_WRITE => {
+        WRITE | GUARDED_WRITE | REPLICA_WRITE => {
             let write = Write {
                 position: entries.try_get_u32().ok()?.into(),
                 leader_epoch: LeaderEpoch(entries.try_get_i32().ok()?),

@@ -34,7 +34,7 @@ impl JournaledBatches {
     pub fn read(file: &dyn DiskFile) -> Result<(Vec<Self>, Option<String>), StorageError> {
         let Contents { segments, damage, .. } = Contents::read(file)?;
         let mut all = Vec::new();
-        for ((partition, topic_id, segment), journaled) in segments {
+        for ((partition, topic_id, _, segment), journaled) in segments {
             for run in journaled.runs.into_iter().filter(|run| !run.is_suspect && !run.bytes.is_empty()) {
                 let partition = partition.clone();
                 all.push(Self {

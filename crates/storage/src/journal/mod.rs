@@ -13,12 +13,15 @@
 //! A *guarded* segment is one with a durable entry that tells recovery to cut whatever follows its last entry. No crash keeps
 //! an append to such a segment without the entries that were recorded before it. So a marker may be appended before its
 //! decision is durable, and both share one sync (docs/design/storage.md).
+//!
+//! A replicated log only shares the sync. It is never guarded, and its entries depend on a [`Token`].
 
 mod format;
 mod inspect;
 mod replay;
 mod ring;
 mod survey;
+mod token;
 mod verdict;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -32,6 +35,7 @@ pub(crate) use format::{SegmentName, Write};
 pub use inspect::JournaledBatches;
 pub use replay::JournalReplay;
 pub(crate) use survey::Checkpointed;
+pub(crate) use token::Token;
 
 /// The most that one log adds to a group. Beyond it, a sync of its own segment costs less than writing everything twice.
 pub(crate) const LOG_BYTES_MAX: usize = 64 * 1024;
@@ -101,6 +105,7 @@ struct State {
     /// The files written since the last checkpoint began. One that nothing else holds was deleted.
     written: Vec<Weak<dyn DiskFile>>,
     checkpoints: u64,
+    tokens: u64,
 }
 
 /// What the journal knows about one segment. The segment's log keeps it. Group 0 stands for none.
@@ -128,6 +133,13 @@ impl Journal {
             writer: Lock::default(),
             state: Lock::new(State { next: 1, tail: 1, durable_tail: 1, ..State::default() }),
         }
+    }
+
+    /// A token that no entry has named yet.
+    pub(crate) fn new_token(&self) -> Token {
+        let mut state = self.state.lock();
+        state.tokens += 1;
+        Token(state.tokens)
     }
 
     /// Adds batches that were just written to `file`, if there is room. All that precedes them in the file must be durable or in

@@ -4,7 +4,7 @@
 //! ring.rs: the entries ─► survey.rs: the segments beside them ─► verdict.rs: whose are they? ─► the plan ─► run
 //! ```
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use fencepost_types::{Offset, TopicPartition, Uuid};
@@ -39,6 +39,8 @@ pub struct JournalReplay {
     pub omitted_cuts: Vec<(String, &'static str)>,
     /// The segments that differ from the journal and are left as they are, and why.
     pub skipped: Vec<(String, &'static str)>,
+    /// The partitions of those segments.
+    pub(crate) unrestored: BTreeSet<TopicPartition>,
     /// How far each log is durable after the replay, with its topic id.
     pub(crate) recovery_points: BTreeMap<TopicPartition, (Uuid, Offset)>,
     /// Each with the position at which it is cut.
@@ -62,12 +64,12 @@ impl JournalReplay {
         let Contents { segments, damage, breaks } = contents;
         let mut replay = Self { damage, may_lack_entries: breaks > 0, ..Self::default() };
         let (mut compared, mut previous) = (Vec::new(), None::<LogFiles>);
-        for ((partition, topic_id, base), journaled) in segments {
+        for ((partition, topic_id, token, base), journaled) in segments {
             let log = match previous.filter(|log| log.partition == partition) {
                 Some(log) => log,
                 None => LogFiles::read(disk, root, partition.clone(), checkpointed(&partition))?,
             };
-            compared.extend(log.compare(disk, (topic_id, base), journaled, breaks)?);
+            compared.extend(log.compare(disk, (topic_id, token, base), journaled, breaks)?);
             previous = Some(log);
         }
         replay.decide(compared, was_clean);
@@ -99,7 +101,10 @@ impl JournalReplay {
                 }
             }
             if let Some(reason) = skips {
-                self.skipped.extend((findings.missing_bytes > 0).then(|| (path.clone(), reason)));
+                if findings.missing_bytes > 0 {
+                    self.skipped.push((path.clone(), reason));
+                    self.unrestored.insert(partition.clone());
+                }
                 continue;
             }
             self.restored_bytes += findings.missing_bytes;

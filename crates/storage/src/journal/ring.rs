@@ -7,6 +7,7 @@ use bytes::Bytes;
 use fencepost_records::Batches;
 use fencepost_types::{LeaderEpoch, Offset, TopicPartition, Uuid};
 
+use super::Token;
 use super::format::{
     self, Entry, Header, JOURNAL_FILE, Label, PAYLOAD_BYTES, SECTOR_BYTES, SegmentName, Slot, Write,
 };
@@ -18,11 +19,13 @@ use crate::file_name::{OFFSET_MAX, PartitionDirKind};
 const SECTORS_READ: usize = 128;
 const EPOCH_FIELD: Range<usize> = 12..16;
 
+/// The partition, topic id, token and base offset of a segment.
+type Key = (TopicPartition, Uuid, Option<Token>, Offset);
+
 /// The live entries of a journal.
 #[derive(Debug, Default)]
 pub(super) struct Contents {
-    /// By partition, topic id and base offset.
-    pub(super) segments: BTreeMap<(TopicPartition, Uuid, Offset), Journaled>,
+    pub(super) segments: BTreeMap<Key, Journaled>,
     /// The first thing that is wrong with the file.
     pub(super) damage: Option<String>,
     /// The number of places at which entries may be lost.
@@ -130,6 +133,10 @@ impl Contents {
 
     fn add(&mut self, name: SegmentName<'_>, write: Write, bytes: &[u8], is_suspect: bool) -> Option<()> {
         (is_suspect || (0..=OFFSET_MAX).contains(&write.end_offset.0)).then_some(())?;
+        if is_suspect && name.token.is_some() {
+            // Nothing confirms its token or its leader epoch.
+            return None;
+        }
         let journaled = self.segments.entry(key(name)?).or_default();
         let Write { position, end_offset, .. } = write;
         match journaled.runs.last_mut().filter(|run| run.end() == position && !run.is_suspect && !is_suspect)
@@ -185,11 +192,16 @@ pub(super) fn end_of_batches(bytes: &[u8]) -> Option<Offset> {
     end.filter(|_| read == bytes.len())
 }
 
-fn key(name: SegmentName<'_>) -> Option<(TopicPartition, Uuid, Offset)> {
+fn key(name: SegmentName<'_>) -> Option<Key> {
     let Some(PartitionDirKind::Live(partition)) = PartitionDirKind::parse(name.directory) else {
         return None;
     };
-    (0..=OFFSET_MAX).contains(&name.base_offset.0).then_some((partition, name.topic_id, name.base_offset))
+    (0..=OFFSET_MAX).contains(&name.base_offset.0).then_some((
+        partition,
+        name.topic_id,
+        name.token,
+        name.base_offset,
+    ))
 }
 
 /// The slots of a journal file.

@@ -6,6 +6,7 @@ use std::ops::Range;
 use fencepost_records::BatchHeader;
 use fencepost_types::{LeaderEpoch, Offset, TopicPartition, Uuid};
 
+use super::Token;
 use super::ring::{Journaled, Run, end_of_batches};
 use super::verdict::Findings;
 use crate::disk::{Disk, DiskErrorKind, DiskFile, DiskResult, join, read_text};
@@ -28,6 +29,7 @@ pub(super) struct LogFiles {
     pub(super) partition: TopicPartition,
     directory: String,
     topic_id: Option<Uuid>,
+    token: Option<Token>,
     segments: BTreeSet<Offset>,
     newest_snapshot: Option<Offset>,
     epochs: Vec<(LeaderEpoch, Offset)>,
@@ -71,6 +73,7 @@ impl LogFiles {
         Ok(Self {
             topic_id: text(METADATA_FILE)?.as_deref().and_then(parse_partition_metadata),
             epochs: text(EPOCH_FILE)?.as_deref().and_then(parse_epochs).unwrap_or_default(),
+            token: entries.iter().filter_map(|entry| Token::parse(&entry.name)).max(),
             segments: live(FileKind::Log).collect(),
             newest_snapshot: live(FileKind::Snapshot).max(),
             partition,
@@ -79,14 +82,18 @@ impl LogFiles {
         })
     }
 
-    /// `None` if the segment or its topic is gone. `breaks` counts the places at which the journal may have lost entries.
+    /// `None` if the segment or its topic is gone, or the log has a later token. `breaks` counts the places at which the journal
+    /// may have lost entries.
     pub(super) fn compare(
         &self,
         disk: &dyn Disk,
-        (topic_id, base): (Uuid, Offset),
+        (topic_id, token, base): (Uuid, Option<Token>, Offset),
         mut journaled: Journaled,
         breaks: u64,
     ) -> DiskResult<Option<Compared>> {
+        if token.is_some() && self.token > token {
+            return Ok(None);
+        }
         // Retention cannot have removed a segment without leaving a later one.
         let is_lost =
             self.topic_id.is_some() && journaled.last.is_some() && self.segments.last() < Some(&base);
@@ -105,9 +112,11 @@ impl LogFiles {
         let last_offset = journaled.last.map_or(Offset(0), |last| last.end_offset.plus(-1));
         let recovery_point = holes.last().map_or(last_offset, |hole| hole.end.max(last_offset));
         findings.may_lack_entries = journaled.breaks < breaks;
-        findings.lacks_topic_id = self.topic_id.is_none();
+        findings.lacks_token = token.is_some() && self.token != token;
+        findings.lacks_topic_id = self.topic_id.is_none() && token.is_none();
         findings.had_durable_data = self.checkpointed.recovery_point > Some(Offset(0));
-        if let Some(last) = journaled.last {
+        // In a replicated log our own process leaves these signs too.
+        if let Some(last) = journaled.last.filter(|_| token.is_none()) {
             let end = Some(last.end_offset);
             findings.lists_own_epoch =
                 self.epochs.binary_search_by_key(&last.leader_epoch, |it| it.0).is_ok();

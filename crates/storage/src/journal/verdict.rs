@@ -3,6 +3,8 @@
 //!
 //! So only what the journal's process never writes, and what one damaged file cannot fake, counts as proof of another broker.
 //! Any other sign of one stops the startup, if the replay has something to do.
+//!
+//! A replicated log has no cuts, and is judged by its own [token](super::token).
 
 /// What was found about one segment that the journal names.
 #[derive(Clone, Copy, Debug, Default)]
@@ -17,6 +19,8 @@ pub(super) struct Findings {
     pub(super) is_short: bool,
     /// The journal is damaged after this segment's last entry.
     pub(super) may_lack_entries: bool,
+    /// It is replicated, and its directory lacks the token that the entries name.
+    pub(super) lacks_token: bool,
     pub(super) lacks_topic_id: bool,
     pub(super) had_durable_data: bool,
     /// `leader-epoch-checkpoint` has the epoch of the last entry.
@@ -64,6 +68,8 @@ impl Verdict {
     pub(super) fn skips(self, it: &Findings, was_clean: bool) -> Option<&'static str> {
         if self == Self::Foreign && (was_clean || it.lists_later_epoch || it.is_below_clean_end) {
             Some(FOREIGN)
+        } else if it.lacks_token {
+            Some("its journal token is gone, as after another broker has opened it")
         } else if it.has_later_batch {
             Some("it has batches of a later leader epoch")
         } else if it.looks_cleaned() {
@@ -117,6 +123,9 @@ impl Findings {
     }
 
     fn doubt(&self, was_clean: bool) -> Option<&'static str> {
+        if self.lacks_token {
+            return None;
+        }
         let has_tail = self.tail_bytes > 0 && !self.may_lack_entries;
         let signs = [
             (

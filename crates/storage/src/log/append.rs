@@ -308,6 +308,7 @@ impl Log {
         slices: &[&[u8]],
         priority: WritePriority,
     ) -> Result<u64, StorageError> {
+        self.create_journal_token()?;
         self.sync_topic_id()?;
         let active = self.segments.last().expect("room was made");
         let position = active.bytes;

@@ -19,7 +19,9 @@ impl Log {
     /// Errors: see [`FollowError`]. After a disk error, the log may have grown by some of the batches.
     pub fn append_as_follower(&mut self, now: Now, fetched: &FetchedBatches) -> Result<(), FollowError> {
         self.check_online()?;
-        self.leave_journal().map_err(StorageError::from)?;
+        if !self.config.is_replicated {
+            self.leave_journal().map_err(StorageError::from)?;
+        }
         let mut rest = fetched.bytes().clone();
         while let Some(first) = batches(rest.clone()).next() {
             self.check_next(&first)?;
@@ -36,12 +38,14 @@ impl Log {
             let priority =
                 if run_bytes == first.header().total_bytes() { priority } else { self.topic_priority() };
             let run = rest.split_to(run_bytes);
-            let mut position = self.write_at_end(&[&run], priority)?;
-            for batch in batches(run) {
+            let start = self.write_at_end(&[&run], priority)?;
+            let mut position = start;
+            for batch in batches(run.clone()) {
                 let placed = PlacedBatch { position, header: *batch.header(), magic: MAGIC as u8 };
                 self.take_in(&placed, now.wall, &batch.facts());
                 position = placed.end();
             }
+            self.journal_append(start, &[&run], false);
             self.note_end();
             self.try_to_write_indexes();
         }

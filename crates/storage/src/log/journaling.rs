@@ -9,13 +9,16 @@ use std::sync::Arc;
 use fencepost_types::{LeaderEpoch, Offset};
 
 use super::Log;
-use crate::disk::DiskResult;
-use crate::journal::{Journal, LOG_BYTES_MAX, Member, SegmentName, Write};
+use super::sync::SyncStep;
+use crate::disk::{DiskErrorKind, DiskResult, join, remove_if_there, unless_shortage};
+use crate::journal::{Journal, LOG_BYTES_MAX, Member, SegmentName, Token, Write};
 
 /// The state of a log that has a journal.
 #[derive(Debug)]
 pub(super) struct Journaling {
     journal: Arc<Journal>,
+    /// A replicated log has no entries without one.
+    token: Option<Token>,
     /// The active segment.
     member: Member,
     /// The newest group with an entry of an earlier segment.
@@ -44,6 +47,18 @@ impl BeforeReplacement {
 }
 
 impl Journaling {
+    fn new(journal: Arc<Journal>, token: Option<Token>, direct_end: Offset) -> Self {
+        Self {
+            journal,
+            token,
+            member: Member::default(),
+            rolled: 0,
+            leader_epoch: LeaderEpoch::NONE,
+            direct_end,
+            awaited: VecDeque::new(),
+        }
+    }
+
     /// The journal and the group that a sync of the log must include, unless that is durable.
     pub(super) fn owed(&self) -> Option<(Arc<Journal>, u64)> {
         let group = self.member.newest;
@@ -54,14 +69,53 @@ impl Journaling {
 impl Log {
     /// From now on, small appends are durable once `journal` has committed them.
     pub(crate) fn use_journal(&mut self, journal: Arc<Journal>) {
-        self.journaling = Some(Journaling {
-            journal,
-            member: Member::default(),
-            rolled: 0,
-            leader_epoch: LeaderEpoch::NONE,
-            direct_end: self.log_end_offset,
-            awaited: VecDeque::new(),
-        });
+        self.journaling = Some(Journaling::new(journal, None, self.log_end_offset));
+    }
+
+    /// Gives a replicated log its [`Token`]. Appends are direct until that is durable, and while there is no room for it.
+    pub(super) fn create_journal_token(&mut self) -> DiskResult<()> {
+        let lacks_token =
+            |journaling: &&mut Journaling| self.config.is_replicated && journaling.token.is_none();
+        let Some(journaling) = self.journaling.as_mut().filter(lacks_token) else { return Ok(()) };
+        let token = journaling.journal.new_token();
+        unless_shortage(self.disk.create(&join(&self.directory, &token.file_name())).map(|_| {
+            journaling.token = Some(token);
+            self.sync.owe([SyncStep::Directory(self.directory.clone())]);
+        }))
+    }
+
+    /// Keeps recovery from writing this log's entries over the truncation that follows. A replicated log does without a
+    /// checkpoint, which would sync all other logs too.
+    pub(super) fn void_journal_entries(&mut self) -> DiskResult<()> {
+        if !self.config.is_replicated {
+            return self.leave_journal();
+        }
+        let Some(Journaling { journal, mut token, member, rolled, .. }) = self.journaling.take() else {
+            return Ok(());
+        };
+        if let Some(old) = token.filter(|_| member.newest.max(rolled) > 0) {
+            // The entries may be the only durable copy of batches that stay.
+            self.sync.owe(self.segments.last().map(|active| SyncStep::File(Arc::clone(&active.log))));
+            self.sync_each_once()?;
+            token = self.replace_token(old, journal.new_token())?;
+        }
+        // The truncation syncs all that it keeps.
+        self.journaling = Some(Journaling::new(journal, token, Offset(0)));
+        Ok(())
+    }
+
+    /// Returns the token that the directory durably has afterwards.
+    fn replace_token(&self, old: Token, new: Token) -> DiskResult<Option<Token>> {
+        let path = self.path(&old.file_name());
+        let token = match self.disk.rename(&path, &self.path(&new.file_name())) {
+            Ok(()) => Some(new),
+            Err(error) if matches!(error.kind, DiskErrorKind::NotFound | DiskErrorKind::NoSpace) => {
+                remove_if_there(&*self.disk, &path)?;
+                None
+            }
+            Err(error) => return Err(error),
+        };
+        self.disk.sync_dir(&self.directory).map(|()| token)
     }
 
     /// Whether every batch is durable or in the journal.
@@ -97,7 +151,8 @@ impl Log {
         }
         let Some(journaling) = &mut self.journaling else { return };
         let base_offset = self.segments.last().expect("a batch was appended").base_offset;
-        let name = SegmentName { directory: &self.directory, topic_id: self.topic_id, base_offset };
+        let name =
+            SegmentName { directory: &self.directory, topic_id: self.topic_id, base_offset, token: None };
         journaling.journal.release(&mut journaling.member, name);
         journaling.direct_end = self.log_end_offset;
     }
@@ -122,14 +177,21 @@ impl Log {
     }
 
     fn record(&mut self, position: u64, slices: &[&[u8]], is_guarded: bool) -> bool {
-        let Some(Journaling { journal, member, leader_epoch, awaited, .. }) = &mut self.journaling else {
+        let Some(Journaling { journal, token, member, leader_epoch, awaited, .. }) = &mut self.journaling
+        else {
             return false;
         };
+        if self.config.is_replicated && token.is_none() {
+            return false;
+        }
+        // A successor has another disk, so the order on this one is of no use to a replicated log.
+        let is_guarded = is_guarded && token.is_none();
         let active = self.segments.last().expect("a batch was appended");
         let name = SegmentName {
             directory: &self.directory,
             topic_id: self.topic_id,
             base_offset: active.base_offset,
+            token: *token,
         };
         let epoch = self.epochs.latest().unwrap_or(LeaderEpoch::NONE);
         let write = Write { position, leader_epoch: epoch, end_offset: self.log_end_offset, is_guarded };
@@ -144,7 +206,7 @@ impl Log {
 
     /// Makes durable what the appends to this log may have relied on, before they go where no guard holds them back.
     pub(super) fn commit_journal(&self) -> DiskResult<()> {
-        let used = self.journaling.as_ref().filter(|journaling| journaling.member.newest > 0);
+        let used = self.journaling.as_ref().filter(|it| it.member.newest > 0 && it.token.is_none());
         used.map_or(Ok(()), |journaling| journaling.journal.commit())
     }
 
@@ -155,17 +217,20 @@ impl Log {
         }
     }
 
-    /// Recovery takes a newer leader epoch on the disk than in the journal for the trace of another broker.
+    /// Recovery takes a newer leader epoch on the disk than in the journal for the trace of another broker, unless
+    /// a token tells.
     pub(super) fn checkpoint_earlier_epoch(&self) -> DiskResult<()> {
         match &self.journaling {
-            Some(journaling) if self.epochs.latest() > Some(journaling.leader_epoch) => {
+            Some(journaling)
+                if journaling.token.is_none() && self.epochs.latest() > Some(journaling.leader_epoch) =>
+            {
                 self.checkpoint_journal()
             }
             Some(_) | None => Ok(()),
         }
     }
 
-    /// Goes on without the journal, as a log must that is truncated or follows a leader.
+    /// Goes on without the journal, as a log without tokens must that is truncated or follows a leader.
     pub(super) fn leave_journal(&mut self) -> DiskResult<()> {
         self.checkpoint_journal()?;
         self.journaling = None;

@@ -124,7 +124,7 @@ impl Log {
         first: usize,
         first_snapshot: Offset,
     ) -> Result<Retired, StorageError> {
-        self.leave_journal()?;
+        self.void_journal_entries()?;
         std::mem::take(&mut self.lease).revoke();
         self.end_replacement()?;
         self.unlimit_checkpoints();

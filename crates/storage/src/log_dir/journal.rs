@@ -45,11 +45,21 @@ impl LogDir {
     ///
     /// Errors: the disk fails or is full. Nothing is lost then, and a new plan continues the work.
     pub fn replay(&self, plan: &mut JournalReplay) -> Result<(), StorageError> {
+        if plan.damage.is_some() || !plan.unrestored.is_empty() {
+            // Without the journal, no later start could tell that records may be missing.
+            self.forget_incarnation()?;
+        }
+        self.unrestored.lock().extend(plan.unrestored.iter().cloned());
         plan.restore(&*self.disk)?;
         self.checkpoint_journaled(&|partition, _| {
             plan.holes.iter().any(|(damaged, _)| damaged == partition)
         })?;
         Ok(plan.finish(&*self.disk)?)
+    }
+
+    /// Whether the replay has left a log without batches that the journal had for it.
+    pub fn lacks_journaled(&self, partition: &TopicPartition) -> bool {
+        self.unrestored.lock().contains(partition)
     }
 
     /// Makes recovery points of what the [planned](Self::plan_replay) journal shows to be durable, so that damage there does not
@@ -108,9 +118,9 @@ impl LogDir {
 
     /// Lets a log of this directory use the journal. [`Self::open_log`] does this for its own.
     ///
-    /// The metadata log is read before the replay, and a follower's truncations would each need a checkpoint, so these stay out.
+    /// The metadata log is read before the replay, so it stays out.
     pub fn share_journal(&self, log: &mut Log) {
-        let stays_out = log.config().is_replicated || &*log.partition().topic == METADATA_TOPIC;
+        let stays_out = &*log.partition().topic == METADATA_TOPIC;
         if let Some(journal) = self.journal().filter(|_| !stays_out) {
             log.use_journal(Arc::clone(journal));
         }

@@ -1,6 +1,7 @@
 //! A log that follows a leader (L9): one test per rule here, and random histories with power cuts in `histories`.
 
 mod histories;
+mod journal;
 
 use std::sync::Arc;
 
@@ -28,9 +29,14 @@ impl Follower {
     }
 
     fn try_open(disk: TestDisk) -> Result<Self, StorageError> {
+        Self::start(disk, None)
+    }
+
+    fn start(disk: TestDisk, journal_bytes: Option<u64>) -> Result<Self, StorageError> {
         let (cluster_id, id) = ("AAAAAAAAAAAAAAAAAAAAAQ".to_owned(), Uuid::from_u128(777));
         let meta = MetaProperties { cluster_id, node_id: BrokerId(1), directory_id: Some(id) };
         let log_dir = LogDir::open(Arc::new(disk.clone()), meta)?;
+        journal_bytes.map_or(Ok(()), |bytes| log_dir.start_journal(bytes))?;
         let config = LogConfig { is_replicated: true, ..crate::config() };
         let log = log_dir.open_log(partition(DIRECTORY), id, config, at(T))?;
         Ok(Self { disk, log_dir, log })

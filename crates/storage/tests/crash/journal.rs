@@ -537,3 +537,34 @@ fn a_restart_renews_the_names_that_a_failed_sync_has_dropped() {
         assert_eq!(values_after_restart(&disk), values);
     }
 }
+
+/// Data formats 3 and 4 have another header, and the same entries for a standalone node. A later format is refused.
+#[test]
+fn a_journal_of_an_older_format_is_replayed() {
+    for (format, is_known) in [(3, true), (5, true), (6, false)] {
+        let node = Node::warm();
+        let (values, disk) = (node.values.clone(), node.killed());
+        damage(&disk, SEGMENT, |segment| segment.truncate(batch(b"direct").bytes().len()));
+        damage(&disk, JOURNAL, |journal| {
+            assert_eq!(std::mem::replace(&mut journal[19], format), 5);
+            let crc = crc32c::crc32c(&journal[..24]);
+            journal[24..28].copy_from_slice(&crc.to_be_bytes());
+        });
+        assert_eq!(
+            Node::start(&disk, 1 << 20, 1 << 20).ok().map(|node| node.values),
+            is_known.then_some(values)
+        );
+    }
+}
+
+/// After a repair, nothing else would keep a broker from claiming that it has all its records.
+#[test]
+fn the_replay_of_a_damaged_journal_ends_the_claim_to_be_intact() {
+    let node = Node::warm();
+    node.log_dir.write_incarnation("intact").unwrap();
+    let disk = node.killed();
+    disk.flip_bits(JOURNAL, SECTOR_BYTES + 100, 1);
+    let log_dir = look(&disk);
+    log_dir.replay(&mut log_dir.plan_replay().unwrap().unwrap()).unwrap();
+    assert!(log_dir.read_incarnation().unwrap().is_none());
+}

@@ -103,6 +103,8 @@ pub(crate) struct Expected {
     pub(crate) is_eligible: bool,
     /// Whether the controller was last told that its files are lost.
     pub(crate) is_reported_lost: bool,
+    /// Whether the journal had batches for it that could not be put back.
+    pub(crate) lacks_journaled: bool,
     pub(crate) recovery_point: Offset,
     pub(crate) high_watermark: Offset,
     /// From `fencepost.log-ends`.
@@ -182,6 +184,7 @@ impl Intact {
             // It may have been copying the leader from the start.
             Proof::SamePageCache | Proof::Synced if expected.is_reported_lost => false,
             Proof::SamePageCache => found.end >= expected.noted_end,
+            Proof::Synced if expected.lacks_journaled => false,
             // Outside the ISR, a high watermark can pass what this replica has synced.
             Proof::Synced => !expected.is_eligible || found.end >= expected.high_watermark,
         };

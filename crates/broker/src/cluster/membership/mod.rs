@@ -49,7 +49,7 @@ pub(crate) struct Membership {
     /// `fencepost.cluster.fast.restart`.
     restarts_fast: bool,
     /// Whether the durability is `fsync`.
-    syncs: bool,
+    pub(crate) syncs: bool,
     /// Set when the broker begins to join a cluster, so never on a standalone node.
     member: OnceLock<Weak<dyn Member>>,
     state: Lock<State>,

@@ -10,6 +10,7 @@ use super::table::{Fate, SEGMENT_OFFSETS_MAX};
 use crate::disk::{DirEntry, Disk, DiskFile, DiskResult, join, read_text};
 use crate::error::StorageError;
 use crate::file_name::{FileKind, FileStage, GAPS_FILE, METADATA_FILE, OffsetFile, REBUILD_FILE};
+use crate::journal::Token;
 use crate::scan::Scan;
 use crate::text_file::parse_partition_metadata;
 
@@ -20,7 +21,7 @@ pub(crate) struct Files {
     pub(crate) segments: Vec<Source>,
     /// Every file that is named after an offset, in order.
     pub(crate) named: Vec<Named>,
-    /// The names of the `.tmp` files.
+    /// The names of the `.tmp` files, and of the token of a journal that has been replayed.
     pub(crate) temporary: Vec<String>,
     /// From `partition.metadata`.
     pub(crate) topic_id: Option<Uuid>,
@@ -62,7 +63,9 @@ impl Files {
             let text = || read_text(disk, &join(directory, name)).map(Option::unwrap_or_default);
             match OffsetFile::parse(name) {
                 Some(file) => files.named.push(Named { name: name.clone(), file, fate: Fate::Stays }),
-                None if name.ends_with(".tmp") => files.temporary.push(name.clone()),
+                None if name.ends_with(".tmp") || Token::parse(name).is_some() => {
+                    files.temporary.push(name.clone())
+                }
                 None if name == METADATA_FILE => files.topic_id = parse_partition_metadata(&text()?),
                 None if name == REBUILD_FILE => {
                     files.outdated_from = Some(Offset(text()?.parse().unwrap_or(0)))

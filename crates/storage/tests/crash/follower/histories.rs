@@ -107,6 +107,15 @@ impl Follower {
             4 => drop(self.log.apply_retention(at(T))?),
             // It leads for a moment, and writes nothing.
             5 => self.log.assign_leader_epoch(LeaderEpoch(leader.epoch.0 - 1)),
+            _ if self.log_dir.journal().is_some() => {
+                // Only small appends that follow a sync reach the journal.
+                for _ in 0..dice.below(6) {
+                    self.fetch(leader, dice.up_to(2))?;
+                    self.sync(FlushScope::All)?;
+                }
+                self.log_dir.journal().unwrap().maintain()?;
+                self.fetch(leader, dice.up_to(2))?;
+            }
             _ => drop(self.fetch(leader, dice.up_to(12))?),
         }
         Ok(())
@@ -131,11 +140,13 @@ impl Follower {
     }
 }
 
-fn live(seed: u64, interrupts_recovery: bool) {
-    let (mut dice, mut follower) = (Rng::new(seed), Follower::open(TestDisk::new()));
+fn live(seed: u64, interrupts_recovery: bool, journal_bytes: Option<u64>) {
+    let start = |disk| Follower::start(disk, journal_bytes);
+    let (mut dice, mut follower) = (Rng::new(seed), start(TestDisk::new()).unwrap());
     let mut leader = Leader { batches: Vec::new(), start: Offset(0), epoch: LeaderEpoch(0) };
     let (deletes, model) =
         (dice.one_in(2), dice.pick(&[CrashModel::ORDERED_NAMES, CrashModel::UNORDERED_NAMES]));
+    let mut acknowledged = Vec::new();
     for _ in 0..100 {
         match dice.below(20) {
             0..=6 => (0..dice.below(8)).for_each(|_| leader.append(&mut dice)),
@@ -156,11 +167,21 @@ fn live(seed: u64, interrupts_recovery: bool) {
             disk.seed(seed);
             disk.crash_with(model);
             if interrupts_recovery {
-                interrupt(&disk, seed, || Follower::try_open(disk.clone()));
+                interrupt(&disk, seed, || start(disk.clone()));
             }
-            follower = Follower::open(disk);
+            follower = start(disk).unwrap();
+            let kept = read_all(&follower.log);
+            let mut wanted = leader.batches.iter();
+            assert!(
+                deletes || wanted.all(|it| kept.contains(it) || !acknowledged.contains(it)),
+                "an acknowledged batch is lost"
+            );
+            acknowledged.clear();
         } else if let Err(error) = stepped {
             assert!(error.shortage().is_some(), "{error}");
+        } else {
+            acknowledged = read_all(&follower.log);
+            acknowledged.retain(|batch| batch.last_offset() < follower.log.durable_end());
         }
     }
     follower.disk.faults.repair();
@@ -174,8 +195,18 @@ fn a_follower_ends_up_equal_to_its_leader() {
     let failed: Vec<_> = (0..scaled(40))
         .chain(ONCE_FAILED.iter().copied())
         .filter(|seed| {
-            std::panic::catch_unwind(|| [false, true].map(|interrupts| live(*seed, interrupts))).is_err()
+            std::panic::catch_unwind(|| [false, true].map(|interrupts| live(*seed, interrupts, None)))
+                .is_err()
         })
         .collect();
+    assert!(failed.is_empty(), "seeds {failed:?}");
+}
+
+/// Covers: journal/replica-power-loss
+#[test]
+fn a_follower_with_a_journal_ends_up_equal_to_its_leader() {
+    let fails =
+        |seed: &u64| std::panic::catch_unwind(|| live(*seed, seed.is_multiple_of(2), Some(32_768))).is_err();
+    let failed: Vec<_> = (0..scaled(80)).filter(fails).collect();
     assert!(failed.is_empty(), "seeds {failed:?}");
 }

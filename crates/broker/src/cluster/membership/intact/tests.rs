@@ -114,6 +114,7 @@ fn recovery_can_refute_each_proof() {
         (Expected { noted_end: beyond, ..expected }, found, [true, false, true]),
         (Expected { high_watermark: beyond, ..expected }, found, [true, true, true]),
         (Expected { high_watermark: beyond, is_eligible: true, ..expected }, found, [true, true, false]),
+        (Expected { lacks_journaled: true, ..expected }, found, [true, true, false]),
         (Expected { is_reported_lost: true, ..expected }, found, [true, false, false]),
     ];
     for (expected, found, verdicts) in table {
