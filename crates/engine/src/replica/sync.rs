@@ -16,7 +16,7 @@ use super::{Replica, ReplicaState};
 use crate::kernel::Cx;
 use crate::kernel::deadlines::Lane;
 
-/// Longest an append that no request waits for may stay unsynced.
+/// Longest an append that no request waits for may stay unsynced, or hidden from parked followers.
 const UNHURRIED_SYNC_MS: i64 = 5;
 /// Delay before a sync that lacked a file handle is retried.
 pub(super) const SYNC_RETRY_MS: i64 = 50;
@@ -30,6 +30,8 @@ pub(super) struct SyncState {
     is_owed: bool,
     /// Whether the followers have not been woken for the last append.
     is_withheld: bool,
+    /// Whether a deadline will wake them.
+    has_offer_deadline: bool,
     /// Whether a deadline will queue the owed round.
     has_deadline: bool,
     /// Whether `flush.messages` or `flush.ms` requires the next round to sync the active segment too.
@@ -78,20 +80,25 @@ impl Replica {
             && later.with(|state| later.directory() == directory && state.log.is_guarded()) == Ok(true)
     }
 
-    /// Wakes the followers of a log that has grown. Each syncs what it fetches, so an unhurried append waits for the next one.
+    /// Wakes the followers of a log that has grown. That costs each a Fetch and perhaps a sync, so an unhurried append waits
+    /// for the next one.
     pub(super) fn offer_to_followers(
         self: &Arc<Self>,
         cx: &mut Cx,
         state: &mut ReplicaState,
         is_unhurried: bool,
     ) {
-        state.sync.is_withheld = is_unhurried
-            && state.has_followers()
-            && state.config.high_watermark_rule == HighWatermarkRule::OwnDisk;
-        if state.sync.is_withheld {
-            self.queue_after(cx, state, UNHURRIED_SYNC_MS);
-        } else {
+        state.sync.is_withheld = is_unhurried && state.has_followers();
+        if !state.sync.is_withheld {
             state.fetches.wake_followers(cx, &mut state.log);
+        } else if !std::mem::replace(&mut state.sync.has_offer_deadline, true) {
+            let replica = Arc::clone(self);
+            cx.after(Lane::Prompt, UNHURRIED_SYNC_MS, move |cx| {
+                replica.visit(|state| {
+                    state.sync.has_offer_deadline = false;
+                    state.offer_withheld(cx);
+                });
+            });
         }
     }
 
