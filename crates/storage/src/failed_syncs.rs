@@ -19,6 +19,7 @@ use crate::disk::{
     open_if_there, parent,
 };
 use crate::file_name::{FAILED_NAMES_FILE, FAILED_SYNC_FILE, INCARNATION_FILE};
+use crate::journal::Token;
 use crate::lock::Lock;
 
 /// The advice where no note can be left.
@@ -99,9 +100,10 @@ struct WatchedFile {
 impl WatchedDisk {
     /// Passes on the result of a change to `path`.
     fn changed<T>(&self, path: &str, result: DiskResult<T>) -> DiskResult<T> {
-        // Recovery removes a `.deleted` file, whether or not it was gone before.
-        if result.is_ok() && !path.is_empty() && !path.ends_with(".deleted") {
-            let (directory, name) = path.rsplit_once('/').unwrap_or(("", path));
+        let (directory, name) = path.rsplit_once('/').unwrap_or(("", path));
+        // Recovery removes a `.deleted` file, whether or not it was gone before. But the replay goes by a token first.
+        let is_useless = name.ends_with(".deleted") && Token::parse(name).is_none();
+        if result.is_ok() && !path.is_empty() && !is_useless {
             let unsynced = &mut *self.unsynced.lock();
             unsynced.changes += 1;
             unsynced.names.entry(directory.to_owned()).or_default().insert(name.to_owned(), unsynced.changes);

@@ -29,7 +29,7 @@ pub(super) struct LogFiles {
     pub(super) partition: TopicPartition,
     directory: String,
     topic_id: Option<Uuid>,
-    token: Option<Token>,
+    tokens: BTreeSet<Token>,
     segments: BTreeSet<Offset>,
     newest_snapshot: Option<Offset>,
     epochs: Vec<(LeaderEpoch, Offset)>,
@@ -73,7 +73,7 @@ impl LogFiles {
         Ok(Self {
             topic_id: text(METADATA_FILE)?.as_deref().and_then(parse_partition_metadata),
             epochs: text(EPOCH_FILE)?.as_deref().and_then(parse_epochs).unwrap_or_default(),
-            token: entries.iter().filter_map(|entry| Token::parse(&entry.name)).max(),
+            tokens: entries.iter().filter_map(|entry| Token::parse(&entry.name)).collect(),
             segments: live(FileKind::Log).collect(),
             newest_snapshot: live(FileKind::Snapshot).max(),
             partition,
@@ -82,7 +82,7 @@ impl LogFiles {
         })
     }
 
-    /// `None` if the segment or its topic is gone, or the log has a later token. `breaks` counts the places at which the journal
+    /// `None` if the segment or its topic is gone, or its token was replaced. `breaks` counts the places at which the journal
     /// may have lost entries.
     pub(super) fn compare(
         &self,
@@ -91,7 +91,8 @@ impl LogFiles {
         mut journaled: Journaled,
         breaks: u64,
     ) -> DiskResult<Option<Compared>> {
-        if token.is_some() && self.token > token {
+        let lacks_token = token.is_some_and(|token| !self.tokens.contains(&token));
+        if lacks_token && self.tokens.last().copied() > token {
             return Ok(None);
         }
         // Retention cannot have removed a segment without leaving a later one.
@@ -112,7 +113,7 @@ impl LogFiles {
         let last_offset = journaled.last.map_or(Offset(0), |last| last.end_offset.plus(-1));
         let recovery_point = holes.last().map_or(last_offset, |hole| hole.end.max(last_offset));
         findings.may_lack_entries = journaled.breaks < breaks;
-        findings.lacks_token = token.is_some() && self.token != token;
+        findings.lacks_token = lacks_token;
         findings.lacks_topic_id = self.topic_id.is_none() && token.is_none();
         findings.had_durable_data = self.checkpointed.recovery_point > Some(Offset(0));
         // In a replicated log our own process leaves these signs too.

@@ -4,7 +4,7 @@
 //! So only what the journal's process never writes, and what one damaged file cannot fake, counts as proof of another broker.
 //! Any other sign of one stops the startup, if the replay has something to do.
 //!
-//! A replicated log has no cuts, and is judged by its own [token](super::token).
+//! A replicated log has no cuts, and is judged by its own token (token.rs).
 
 /// What was found about one segment that the journal names.
 #[derive(Clone, Copy, Debug, Default)]

@@ -1,6 +1,6 @@
 //! A replicated log in the journal: a replay restores what was acknowledged, and undoes nothing.
 
-use fencepost_kit::{CrashModel, TestDisk};
+use fencepost_kit::{CrashModel, ErrorRates, TestDisk};
 use fencepost_records::Batch;
 use fencepost_storage::{Disk, FlushScope, FollowError};
 use fencepost_types::{LeaderEpoch, Offset};
@@ -151,5 +151,33 @@ fn a_log_that_kafka_has_loaded_is_left_alone() {
         assert_eq!(log_dir.lacks_journaled(log.partition()), is_loaded);
         assert_eq!(read(&disk, "fencepost.journal.kept").is_some(), is_loaded);
         assert!(!disk.files().iter().any(|path| path.ends_with(".deleted")));
+    }
+}
+
+/// An earlier process's token that is back, as from a backup, does not pass for a truncation.
+#[test]
+fn a_stale_token_hides_no_entry() {
+    let disk = Follower::journaled().disk.copy();
+    disk.put(SEGMENT, &joined(&batches()[..1]));
+    disk.create("t-0/fencepost.journal-token-99.deleted").unwrap();
+    assert_eq!(read_all(&Follower::open(disk).log), batches());
+}
+
+/// Each process counts its tokens from 1, so an old one could vouch for entries that a truncation has given up.
+#[test]
+fn a_failed_sync_brings_no_token_back() {
+    for seed in 0..10 {
+        let Follower { disk, log_dir, .. } = Follower::journaled();
+        let tokens = || disk.files().into_iter().filter(|path| path.contains("token"));
+        log_dir.disk().remove(&tokens().next().unwrap()).unwrap();
+        disk.seed(seed);
+        disk.faults.set_rates(ErrorRates { sync_error_permille: 1000, ..ErrorRates::default() });
+        log_dir.disk().sync_dir(DIRECTORY).unwrap_err();
+        disk.faults.set_rates(ErrorRates::default());
+        drop(log_dir);
+        disk.kill();
+        Follower::open(disk.clone());
+        disk.crash(seed);
+        assert_eq!(tokens().next(), None, "seed {seed}");
     }
 }
