@@ -1,4 +1,6 @@
 //! The real disk: a log directory on the file system, accessed through `std` and `rustix`.
+//!
+//! Every sync goes through `std`, which uses `F_FULLFSYNC` on macOS. A plain `fsync` leaves the data in the drive's cache there.
 
 pub(crate) mod directories;
 pub mod dump;
@@ -273,7 +275,7 @@ impl DiskFile for RealFile {
 
     fn read_once_at(&self, position: u64, buffer: &mut [u8]) -> DiskResult<usize> {
         let file = self.file.get().map_err(self.failed("read"))?;
-        if page_cache::read_uncached(&file, position, buffer) {
+        if self.page_cache.read_uncached(&file, position, buffer) {
             Ok(buffer.len())
         } else {
             self.read_at(position, buffer)

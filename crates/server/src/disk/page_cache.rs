@@ -5,8 +5,6 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::time::{Duration, Instant};
 
-pub(super) use system::read_uncached;
-
 /// A read from memory takes less than this, plus a nanosecond for each byte.
 const FAST_READ_MAX: Duration = Duration::from_micros(300);
 /// The slowness from which no read counts as one from memory. A single slow read may only have been preempted.
@@ -16,17 +14,27 @@ const SLOWNESS_MAX: u8 = 8;
 /// The page cache of one log directory.
 #[derive(Debug, Default)]
 pub(crate) struct PageCache {
-    /// Whether the file system has no device.
-    is_memory: bool,
+    file_system: FileSystem,
     /// Goes up with each slow read that has not reported a miss, and down with each fast one.
     slowness: AtomicU8,
     /// Set once the system has refused to tell which pages it has.
     is_opaque: AtomicBool,
 }
 
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[cfg_attr(not(target_os = "linux"), allow(dead_code, reason = "only Linux tells them apart"))]
+enum FileSystem {
+    /// It has no device.
+    Memory,
+    /// Its pages belong to the file below. It refuses `RWF_NOWAIT`, and cachestat finds nothing.
+    Overlay,
+    #[default]
+    Other,
+}
+
 impl PageCache {
     pub(crate) fn of(directory: &Path) -> Self {
-        Self { is_memory: system::is_memory(directory), ..Self::default() }
+        Self { file_system: system::file_system(directory), ..Self::default() }
     }
 
     /// Fills `buffer` without waiting, or returns false. The ordinary read that follows reports errors and the end of the file.
@@ -40,6 +48,11 @@ impl PageCache {
         self.is_slow() && self.timed_read(file, position, buffer)
     }
 
+    /// Fills `buffer`, and keeps its pages only where the file was cached before. After false, an ordinary read must follow.
+    pub(crate) fn read_uncached(&self, file: &File, position: u64, buffer: &mut [u8]) -> bool {
+        system::read_uncached(file, self.file_system, position, buffer)
+    }
+
     /// Whether [`Self::holds`] can be true.
     pub(crate) fn is_transparent(&self) -> bool {
         !self.is_slow() && !self.is_opaque.load(Ordering::Relaxed)
@@ -47,12 +60,14 @@ impl PageCache {
 
     /// Whether these bytes are in memory. `count` must not be 0.
     pub(crate) fn holds(&self, file: &File, position: u64, count: usize) -> bool {
-        let Ok(is_cached) = system::is_cached(file, position, count) else {
+        let Ok(is_cached) = system::is_cached(file, self.file_system, position, count) else {
             self.is_opaque.store(true, Ordering::Relaxed);
             return false;
         };
-        // Pages also count as cached while they are read ahead, which reaches the last one last.
-        is_cached && self.try_read(file, position + count as u64 - 1, &mut [0])
+        // Cachestat also counts pages while they are read ahead, which reaches the last one last.
+        is_cached
+            && (self.file_system == FileSystem::Overlay
+                || self.try_read(file, position + count as u64 - 1, &mut [0]))
     }
 
     fn is_slow(&self) -> bool {
@@ -61,7 +76,7 @@ impl PageCache {
 
     fn timed_read(&self, file: &File, position: u64, buffer: &mut [u8]) -> bool {
         let begun = Instant::now();
-        let read = system::read_cached(file, self.is_memory, position, buffer);
+        let read = system::read_cached(file, self.file_system, position, buffer);
         self.note_read(buffer.len(), begun.elapsed());
         read == Some(buffer.len())
     }
@@ -88,36 +103,48 @@ mod system {
     use rustix::fs::{Advice, fadvise};
     use rustix::io::{ReadWriteFlags, preadv2};
 
+    use super::FileSystem;
+
     /// The number of cachestat(2), which Linux has since 6.5.
     const CACHESTAT: libc::c_long = 451;
     const TMPFS: rustix::fs::FsWord = 0x0102_1994;
+    const OVERLAYFS: rustix::fs::FsWord = 0x794c_7630;
     /// The largest folio. The kernel evicts only whole ones.
     const UNIT_BYTES: u64 = 2 << 20;
     const READ_AHEAD_BYTES_MAX: u64 = 32 << 20;
 
-    pub(super) fn is_memory(directory: &Path) -> bool {
-        rustix::fs::statfs(directory).is_ok_and(|system| system.f_type == TMPFS)
+    pub(super) fn file_system(directory: &Path) -> FileSystem {
+        match rustix::fs::statfs(directory).map(|system| system.f_type) {
+            Ok(TMPFS) => FileSystem::Memory,
+            Ok(OVERLAYFS) => FileSystem::Overlay,
+            _ => FileSystem::Other,
+        }
     }
 
-    /// A file system that cannot read without waiting refuses the flag, so all its reads count as misses.
     pub(super) fn read_cached(
         file: &File,
-        is_memory: bool,
+        on: FileSystem,
         position: u64,
         buffer: &mut [u8],
     ) -> Option<usize> {
-        let flags = if is_memory { ReadWriteFlags::empty() } else { ReadWriteFlags::NOWAIT };
+        let flags = match on {
+            FileSystem::Memory => ReadWriteFlags::empty(),
+            FileSystem::Overlay => {
+                is_resident(file, position, buffer.len()).ok()?.then(ReadWriteFlags::empty)?
+            }
+            // One that cannot read without waiting refuses the flag, so all its reads count as misses.
+            FileSystem::Other => ReadWriteFlags::NOWAIT,
+        };
         preadv2(file, &mut [IoSliceMut::new(buffer)], position, flags).ok()
     }
 
-    /// Fills `buffer`, and keeps its pages only where the file was cached before. After false, an ordinary read must follow.
-    pub(crate) fn read_uncached(file: &File, position: u64, buffer: &mut [u8]) -> bool {
+    pub(super) fn read_uncached(file: &File, on: FileSystem, position: u64, buffer: &mut [u8]) -> bool {
         // Read-ahead belongs to the open file, and the consumers need theirs.
         let Ok(own) = File::open(format!("/proc/self/fd/{}", file.as_raw_fd())) else { return false };
         let _ = fadvise(&own, 0, None, Advice::Random);
         let units =
             (position - position % UNIT_BYTES..position + buffer.len() as u64).step_by(UNIT_BYTES as usize);
-        let cold = Vec::from_iter(units.filter(|unit| !is_warm(&own, *unit)));
+        let cold = Vec::from_iter(units.filter(|unit| !is_warm(&own, on, *unit)));
         let evict = || {
             for unit in &cold {
                 let _ = fadvise(&own, *unit, std::num::NonZeroU64::new(UNIT_BYTES), Advice::DontNeed);
@@ -131,17 +158,20 @@ mod system {
     }
 
     /// Whether a read at `position` can load no page. Without cachestat, that is assumed for the end of a file that is being written.
-    fn is_warm(file: &File, position: u64) -> bool {
+    fn is_warm(file: &File, on: FileSystem, position: u64) -> bool {
         let Ok(metadata) = file.metadata() else { return false };
         let rest = metadata.len().saturating_sub(position);
-        is_cached(file, position, rest.clamp(1, READ_AHEAD_BYTES_MAX) as usize).unwrap_or_else(|_| {
+        is_cached(file, on, position, rest.clamp(1, READ_AHEAD_BYTES_MAX) as usize).unwrap_or_else(|_| {
             let age = metadata.modified().ok().and_then(|at| at.elapsed().ok());
             rest <= READ_AHEAD_BYTES_MAX && age.is_none_or(|age| age.as_secs() < 60)
         })
     }
 
     #[allow(unsafe_code, reason = "neither std nor rustix has cachestat")]
-    pub(super) fn is_cached(file: &File, position: u64, count: usize) -> io::Result<bool> {
+    pub(super) fn is_cached(file: &File, on: FileSystem, position: u64, count: usize) -> io::Result<bool> {
+        if on == FileSystem::Overlay {
+            return is_resident(file, position, count);
+        }
         let range = [position, count as u64];
         // The first is the number of cached pages.
         let mut counts = [0_u64; 5];
@@ -154,6 +184,35 @@ mod system {
         let page_bytes = rustix::param::page_size() as u64;
         Ok(counts[0] >= (position + count as u64).div_ceil(page_bytes) - position / page_bytes)
     }
+
+    /// Asks through a mapping, which an overlay hands to the file below. No page is touched, so none is loaded.
+    #[allow(unsafe_code, reason = "neither std nor rustix has mincore")]
+    fn is_resident(file: &File, position: u64, count: usize) -> io::Result<bool> {
+        let page_bytes = rustix::param::page_size();
+        let start = position - position % page_bytes as u64;
+        let bytes = (position - start) as usize + count;
+        let start = start.try_into().map_err(|_| io::ErrorKind::InvalidInput)?;
+        let mut pages = vec![0_u8; bytes.div_ceil(page_bytes)];
+        // SAFETY: the mapping is new, is never accessed, and ends in this block. `pages` has a byte for each of its pages.
+        let error = unsafe {
+            let mapping = libc::mmap(
+                std::ptr::null_mut(),
+                bytes,
+                libc::PROT_NONE,
+                libc::MAP_SHARED,
+                file.as_raw_fd(),
+                start,
+            );
+            if mapping == libc::MAP_FAILED {
+                return Err(io::Error::last_os_error());
+            }
+            let error =
+                (libc::mincore(mapping, bytes, pages.as_mut_ptr()) != 0).then(io::Error::last_os_error);
+            libc::munmap(mapping, bytes);
+            error
+        };
+        error.map_or_else(|| Ok(pages.iter().all(|page| page & 1 == 1)), Err)
+    }
 }
 
 #[cfg(not(target_os = "linux"))]
@@ -162,19 +221,21 @@ mod system {
     use std::io;
     use std::path::Path;
 
-    pub(super) fn is_memory(_: &Path) -> bool {
-        false
+    use super::FileSystem;
+
+    pub(super) fn file_system(_: &Path) -> FileSystem {
+        FileSystem::Other
     }
 
-    pub(super) fn read_cached(_: &File, _: bool, _: u64, _: &mut [u8]) -> Option<usize> {
+    pub(super) fn read_cached(_: &File, _: FileSystem, _: u64, _: &mut [u8]) -> Option<usize> {
         None
     }
 
-    pub(crate) fn read_uncached(_: &File, _: u64, _: &mut [u8]) -> bool {
+    pub(super) fn read_uncached(_: &File, _: FileSystem, _: u64, _: &mut [u8]) -> bool {
         false
     }
 
-    pub(super) fn is_cached(_: &File, _: u64, _: usize) -> io::Result<bool> {
+    pub(super) fn is_cached(_: &File, _: FileSystem, _: u64, _: usize) -> io::Result<bool> {
         Err(io::ErrorKind::Unsupported.into())
     }
 }
@@ -189,6 +250,25 @@ mod tests {
     #[test]
     #[cfg(target_os = "linux")]
     fn an_uncached_read_neither_loads_nor_evicts_a_file() {
+        read_half_cached_file(system::file_system(&std::env::temp_dir()));
+        // An overlay's way to ask works on any file system. `cargo xtask package` mounts a real one.
+        read_half_cached_file(FileSystem::Overlay);
+    }
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn an_overlay_reads_only_resident_pages() {
+        const HOLE: u64 = 4 << 20;
+        let mut file = tempfile::tempfile().unwrap();
+        file.write_all(&[7; 10_000]).and_then(|()| file.set_len(2 * HOLE)).unwrap();
+        let read = |position| system::read_cached(&file, FileSystem::Overlay, position, &mut [0; 5_000]);
+        assert_eq!([4_999, HOLE, 3 * HOLE].map(read), [Some(5_000), None, None]);
+        let cache = PageCache { file_system: FileSystem::Overlay, ..PageCache::default() };
+        assert!(cache.holds(&file, 1, 9_999) && !cache.holds(&file, 1, HOLE as usize));
+    }
+
+    #[cfg(target_os = "linux")]
+    fn read_half_cached_file(on: FileSystem) {
         use std::os::unix::fs::FileExt;
         const HALF: usize = 8 << 20;
         let mut file = tempfile::tempfile().unwrap();
@@ -198,12 +278,13 @@ mod tests {
         let mut buffer = vec![0; 10_000];
         file.read_exact_at(&mut buffer, 0).unwrap();
         let cached = || {
-            [(HALF / 2, 1), (HALF, HALF)].map(|(at, count)| system::is_cached(&file, at as u64, count).ok())
+            [(HALF / 2, 1), (HALF, HALF)]
+                .map(|(at, count)| system::is_cached(&file, on, at as u64, count).ok())
         };
         let before = cached();
         for position in (0..2 * HALF - buffer.len()).step_by(buffer.len()) {
             buffer.fill(0);
-            assert!(read_uncached(&file, position as u64, &mut buffer) && buffer[9_999] == 7);
+            assert!(system::read_uncached(&file, on, position as u64, &mut buffer) && buffer[9_999] == 7);
         }
         assert_eq!(cached(), before);
     }
@@ -214,7 +295,7 @@ mod tests {
     fn slow_reads_count_as_misses() {
         let mut file = tempfile::tempfile().unwrap();
         file.write_all(b"cached").unwrap();
-        let cache = PageCache { is_memory: true, ..PageCache::default() };
+        let cache = PageCache { file_system: FileSystem::Memory, ..PageCache::default() };
         for _ in 0..10 {
             cache.note_read(100, Duration::from_millis(1));
             assert!(!cache.is_slow());
