@@ -5,7 +5,7 @@ use std::ffi::{OsStr, OsString};
 use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
 use std::time::Duration;
-use std::{fs, io, thread};
+use std::{io, thread};
 
 use rustix::io::Errno;
 use rustix::process::{Pid, Signal, WaitOptions, getpid, kill_process, setsid, wait};
@@ -58,9 +58,7 @@ pub fn end_descendants() -> ! {
 
 /// Signals parents before their children, so that a wrapper cannot react to its child's fate.
 pub(super) fn signal_descendants(ancestor: Pid, signal: Signal) {
-    let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
-    let pids = entries.filter_map(|entry| Pid::from_raw(entry.file_name().to_str()?.parse().ok()?));
-    let mut others: Vec<_> = pids.filter_map(|pid| Some((pid, parent(pid)?))).collect();
+    let mut others = processes();
     let mut parents = vec![ancestor];
     while let Some(next) = parents.pop() {
         for (child, _) in others.extract_if(.., |(_, parent)| *parent == next) {
@@ -71,8 +69,32 @@ pub(super) fn signal_descendants(ancestor: Pid, signal: Signal) {
     }
 }
 
+/// Each process, and its parent.
+#[cfg(target_os = "linux")]
+fn processes() -> Vec<(Pid, Pid)> {
+    let entries = std::fs::read_dir("/proc").into_iter().flatten().flatten();
+    let pids = entries.filter_map(|entry| Pid::from_raw(entry.file_name().to_str()?.parse().ok()?));
+    pids.filter_map(|pid| Some((pid, parent(pid)?))).collect()
+}
+
+#[cfg(not(target_os = "linux"))]
+fn processes() -> Vec<(Pid, Pid)> {
+    let mut ps = Command::new("/bin/ps");
+    ps.args(["-A", "-o", "pid=", "-o", "ppid="]).stdout(Stdio::piped());
+    let Ok(mut ps) = ps.spawn() else { return Vec::new() };
+    let table = ps.stdout.take().and_then(|out| io::read_to_string(out).ok()).unwrap_or_default();
+    // The keeper's other thread may have reaped it.
+    let _ = ps.wait();
+    let row = |line: &str| {
+        let mut pids = line.split_whitespace().map(|word| Pid::from_raw(word.parse().ok()?));
+        Some((pids.next()??, pids.next()??))
+    };
+    table.lines().filter_map(row).collect()
+}
+
+#[cfg(target_os = "linux")]
 fn parent(pid: Pid) -> Option<Pid> {
-    let stat = fs::read(format!("/proc/{}/stat", pid.as_raw_nonzero())).ok()?;
+    let stat = std::fs::read(format!("/proc/{}/stat", pid.as_raw_nonzero())).ok()?;
     // The name, in parentheses, can hold anything. The state and the parent follow it.
     let after_name = stat.rsplit(|byte| *byte == b')').next()?;
     Pid::from_raw(str::from_utf8(after_name).ok()?.split_whitespace().nth(1)?.parse().ok()?)
