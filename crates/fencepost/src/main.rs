@@ -24,6 +24,8 @@ mod format;
 mod grow;
 mod lifecycle;
 mod memory;
+#[cfg(all(target_os = "linux", target_env = "gnu", target_feature = "crt-static"))]
+mod name_service;
 mod panics;
 mod properties;
 mod random;
@@ -52,5 +54,7 @@ const COMMANDS: &[Entry] = &[
 fn main() -> std::process::ExitCode {
     panics::print_backtraces();
     memory::give_large_buffers_back();
-    fencepost_cli::run(COMMANDS, fencepost_server::metrics_page)
+    #[cfg(all(target_os = "linux", target_env = "gnu", target_feature = "crt-static"))]
+    name_service::use_built_in_sources();
+    entrypoint::run_as_shell().unwrap_or_else(|| fencepost_cli::run(COMMANDS, fencepost_server::metrics_page))
 }

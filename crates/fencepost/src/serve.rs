@@ -21,6 +21,8 @@ use crate::properties::Properties;
 const DEFAULT_DATA: &str = "fencepost-data";
 /// The variable by which the entry point says that the broker stands in for a Kafka image.
 pub const IN_IMAGE: &str = "FENCEPOST_IN_IMAGE";
+/// The variable by which it says that Testcontainers has started the broker. The module for Rust reads only stdout.
+pub const FROM_START_SCRIPT: &str = "FENCEPOST_FROM_START_SCRIPT";
 
 /// Command-line arguments.
 #[derive(Args)]
@@ -115,7 +117,8 @@ pub fn run(arguments: &ServeArguments) -> anyhow::Result<()> {
                 "for tools that wait for Kafka: Transitioning from RECOVERY to RUNNING; Kafka Server started; [KafkaServer id={node_id}] started"
             );
         }
-        lifecycle::say(format!("fencepost ready {}", server.address()));
+        let for_script = std::env::var_os(FROM_START_SCRIPT).map_or("", |_| "\nKafka Server started");
+        lifecycle::say(format!("fencepost ready {}{for_script}", server.address()));
         Ok(())
     };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;

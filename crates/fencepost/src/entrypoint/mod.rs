@@ -3,10 +3,11 @@
 
 mod data;
 mod script;
+mod shell;
 mod words;
 
 use std::os::unix::process::CommandExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use fencepost_cli::prelude::*;
@@ -17,6 +18,7 @@ use fencepost_input::{BrokerInput, Variables, environment};
 use crate::serve::IN_IMAGE;
 use data::DATA;
 use script::Script;
+pub use shell::run_as_shell;
 
 /// Where the images of Apache Kafka and Bitnami look for a mounted file.
 const MOUNTED_SETTINGS: [&str; 3] = [
@@ -33,6 +35,9 @@ pub struct Entrypoint {
     /// The container's command: one of fencepost, or one for a Kafka image.
     #[arg(last = true)]
     command: Vec<String>,
+    /// Only create the links `sh` and `bash` in this directory, to build the image.
+    #[arg(long, value_name = "DIR", conflicts_with = "command")]
+    link_shells: Option<PathBuf>,
 }
 
 impl Program for Entrypoint {
@@ -43,6 +48,9 @@ impl Program for Entrypoint {
         .hidden();
 
     fn run(self, session: &Session) -> Result<(), Failure> {
+        if let Some(directory) = &self.link_shells {
+            return Ok(shell::link(directory)?);
+        }
         let mut variables: Variables = environment().collect();
         let Some(arguments) = Script::translate(&self.command, &mut variables, session)? else {
             return Ok(());

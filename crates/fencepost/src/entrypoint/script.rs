@@ -1,4 +1,4 @@
-//! Turns a container's command for a Kafka image into arguments of `fencepost`. The image has no shell, so the steps that such
+//! Turns a container's command for a Kafka image into arguments of `fencepost`. The image has no real shell, so the steps that such
 //! commands and the start scripts of Testcontainers have are carried out here, and any other is refused.
 
 use std::path::Path;
@@ -8,7 +8,9 @@ use fencepost_cli::prelude::*;
 use fencepost_input::Variables;
 use fencepost_input::text::{self, FILE_BYTES_MAX};
 
+use super::shell::is_shell;
 use super::words;
+use crate::serve::FROM_START_SCRIPT;
 
 /// The sample files in Kafka's images.
 const SAMPLE_SETTINGS: [&str; 3] =
@@ -63,7 +65,8 @@ impl<'a> Script<'a> {
         let words: Vec<&str> = command.iter().map(String::as_str).collect();
         match words[..] {
             [] => script.start(&["serve"]),
-            [shell, _, text] if matches!(program_name(shell), "sh" | "bash") => script.run(text)?,
+            [shell, _, text] if is_shell(Path::new(shell)) => script.run(text)?,
+            [shell, ..] if is_shell(Path::new(shell)) => return Err(no_shell(shell)),
             _ if script.run_program(&words)? => {}
             _ => script.start(&words),
         }
@@ -110,11 +113,18 @@ impl<'a> Script<'a> {
                 self.awaited = Some(path.to_owned());
             }
             ["do", "sleep", _] | ["done"] if self.awaited.is_some() => {}
+            ["chmod", _, path] if self.awaited.as_deref() == Some(path) => {}
+            // The module for Rust delivers its script through a second shell.
+            ["echo", text, ">", path] if path.ends_with("/testcontainers_start.sh") => {
+                std::fs::write(path, text)
+                    .map_err(|error| Failure::local(format!("cannot write {path}: {error}")))?;
+            }
             [path] | ["sh" | "bash" | "source" | ".", path] if self.awaited.as_deref() == Some(path) => {
                 let text = text::read_file(Path::new(path), FILE_BYTES_MAX)
                     .map_err(|error| Failure::local(format!("cannot read {path}: {error}")))?;
                 self.awaited = None;
                 self.is_nested = true;
+                self.variables.insert(FROM_START_SCRIPT.to_owned(), "1".to_owned());
                 self.run(&text)?;
             }
             ["export", ref assignments @ ..] => {

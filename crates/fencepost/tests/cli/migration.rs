@@ -168,3 +168,20 @@ fn the_start_scripts_of_testcontainers_work() {
         assert!(broker.interrupt().contains(awaited_line));
     }
 }
+
+/// Most modules of Testcontainers replace the image's entry point with a shell.
+#[test]
+fn the_links_stand_in_for_a_shell() {
+    let directory = tempfile::tempdir().unwrap();
+    assert!(command("entrypoint --link-shells").arg(directory.path()).status().unwrap().success());
+    let status = |shell: &str, script: &str| {
+        let mut shell = std::process::Command::new(directory.path().join(shell));
+        shell.args(["-c", script]).output().unwrap().status.code()
+    };
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let port = listener.local_addr().unwrap().port();
+    assert_eq!(status("bash", &format!("</dev/tcp/localhost/{port}")), Some(0));
+    assert_eq!(status("bash", "</dev/tcp/localhost/0"), Some(1));
+    assert_eq!(status("sh", "echo hello; fencepost version"), Some(0));
+    assert_eq!(status("sh", "ls"), Some(2));
+}
