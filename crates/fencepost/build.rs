@@ -9,7 +9,9 @@ const LIST: &str = "hot-functions.txt";
 
 fn main() -> io::Result<()> {
     println!("cargo::rerun-if-changed={LIST}");
-    if variable("OPT_LEVEL") == "0" || variable("CARGO_CFG_TARGET_OS") != "linux" {
+    // With a profile, the compiler knows the hot functions itself.
+    let is_guided = variable("CARGO_ENCODED_RUSTFLAGS").contains("-Cprofile-");
+    if is_guided || variable("OPT_LEVEL") == "0" || variable("CARGO_CFG_TARGET_OS") != "linux" {
         return Ok(());
     }
     let list = fs::read_to_string(LIST)?;

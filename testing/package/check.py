@@ -2,6 +2,8 @@
 
   check.py image SCRATCH CONTEXT ARCHIVE      builds the image with buildah, and writes it to ARCHIVE
   check.py deb SCRATCH PACKAGE
+  check.py wheel SCRATCH WHEEL                SCRATCH/wheels has the other packages that its tests need
+  check.py executable SCRATCH EXECUTABLE
   check.py installed SCRATCH EXECUTABLE
 
 No container engine or systemd runs here. A process gets the root, user, variables and command that either would give it.
@@ -9,6 +11,7 @@ No container engine or systemd runs here. A process gets the root, user, variabl
 import configparser
 import contextlib
 import fcntl
+import filecmp
 import gzip
 import json
 import os
@@ -20,6 +23,7 @@ import struct
 import subprocess
 import sys
 import tempfile
+import urllib.request
 
 import yaml
 
@@ -33,6 +37,9 @@ IMAGE_BYTES_MAX = 20_000_000
 # systemd rates a unit from 0 (locked down) to 100.
 EXPOSURE_MAX = 20
 PATIENCE_S = 60
+# Runs a command with the checkout hidden and no variables.
+HIDDEN = ['unshare', '--mount', 'sh', '-ec', 'mount -t tmpfs none "$0"; exec env -i "$@"', REPOSITORY]
+PYTEST = ['-B', '-m', 'pytest', '--quiet', '--disable-warnings', '--strict-markers', '-p', 'no:cacheprovider']
 
 
 def run(*command):
@@ -99,13 +106,21 @@ def image(scratch, context, archive):
     for name, service in services.items():
         container(tree, scratch / name, config, service)
         print(f'OK image as {name}: commits, is healthy, stops and restarts')
+    for name, module in yaml.safe_load((REPOSITORY / 'testing/package/testcontainers.yaml').read_text()).items():
+        under_testcontainers(tree, scratch / name, config, module)
+        print(f'OK image under the steps of Testcontainers for {name}')
+    pod_probes(tree, scratch / 'pod', config)
     size, compressed = archive.stat().st_size, len(gzip.compress(archive.read_bytes()))
     assert compressed < IMAGE_BYTES_MAX, f'the compressed image has {compressed} bytes'
     print(f'OK {archive.name}: {size / 1e6:.1f} MB, {compressed / 1e6:.1f} MB compressed')
 
 
+def variables(config, service):
+    return dict(pair.split('=', 1) for pair in config['Env']) | {key: str(value) for key, value in service.get('environment', {}).items()}
+
+
 def container(tree, path, config, service):
-    environment = dict(pair.split('=', 1) for pair in config['Env']) | {key: str(value) for key, value in service.get('environment', {}).items()}
+    environment = variables(config, service)
     [volume] = config['Volumes']
     assert all(mount.endswith(f':{volume}') for mount in service.get('volumes', []))
     root = Root(tree, path, config['User'], environment, [volume], service.get('read_only', False))
@@ -119,6 +134,39 @@ def container(tree, path, config, service):
     assert not root.succeeds(health)
     meta = pathlib.Path(f'{path}{environment.get("KAFKA_LOG_DIRS", volume)}/meta.properties')
     assert not meta.exists() if command[0] == 'dev' else f'cluster.id={environment.get("CLUSTER_ID", "")}' in meta.read_text()
+
+
+def under_testcontainers(tree, path, config, module):
+    root = Root(tree, path, config['User'], variables(config, module), config['Volumes'], read_only=False)
+    script = f'#!/bin/bash\nexport KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://localhost:9092,BROKER://broker:9093\n{module["script"]} \n'
+    wait = f'while [ ! -f {module["path"]} ]; do sleep 0.1; done'
+    probes = [config['Healthcheck']['Test'][1:], module.get('probe', ['/bin/sh', '-c', 'fencepost health'])]
+    assert not any(map(root.succeeds, probes))
+    process = root.spawn([word.format(wait=wait, path=module['path']) for word in module['command']])
+    assert module.get('first_line', '') in process.stderr.readline()
+    if module.get('is_written_by_shell'):
+        assert root.succeeds(['sh', '-c', f"echo '{script}' > {module['path']}"])
+    else:
+        copy = pathlib.Path(f'{path}{module["path"]}')
+        copy.parent.mkdir(exist_ok=True)
+        copy.write_text(script)
+    with serving(process, '127.0.0.2'):
+        assert any(module.get('line', '') in line for line in getattr(process, module.get('stream', 'stderr')))
+        assert all(map(root.succeeds, probes))
+
+
+def pod_probes(tree, path, config):
+    """A kubelet probes the pod's address, which can be of either family."""
+    manifest = yaml.safe_load_all((REPOSITORY / 'deploy/kubernetes.yaml').read_text())
+    [[pod]] = [part['spec']['template']['spec']['containers'] for part in manifest if part['kind'] == 'StatefulSet']
+    listener = {one['name']: one['value'] for one in pod['env'] if one['name'].endswith('ADMIN_LISTENER')}
+    root = Root(tree, path, config['User'], variables(config, {'environment': listener}), config['Volumes'])
+    direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    with serving(root.spawn(config['Entrypoint'] + config['Cmd'])):
+        for host in ('127.0.0.2', '[::1]'):
+            for probe in ('startupProbe', 'readinessProbe', 'livenessProbe'):
+                direct.open(f'http://{host}:9644{pod[probe]["httpGet"]["path"]}', timeout=PATIENCE_S).close()
+    print("OK the pod's probes answer over IPv4 and IPv6")
 
 
 def deb(scratch, package):
@@ -154,13 +202,37 @@ def run_unit(tree, path, service):
             missing -= set(manager.recv(4096).decode().splitlines())
 
 
+def wheel(scratch, package):
+    with tempfile.TemporaryDirectory() as outside:
+        python = f'{outside}/venv/bin/python'
+        run(sys.executable, '-m', 'venv', '--without-pip', f'{outside}/venv')
+        run(sys.executable, '-m', 'pip', '--python', python, 'install', '--no-index', '--no-compile', package, *(scratch / 'wheels').iterdir())
+        assert filecmp.cmp(f'{outside}/venv/bin/fencepost', scratch / 'release/fencepost', shallow=False)
+        for file in ('testing/package/test_wheel.py', 'examples/python/shout.py'):
+            shutil.copy(REPOSITORY / file, outside)
+        # `cargo xtask setup` may have put Python itself into the checkout.
+        launcher = ['env', '-i'] if REPOSITORY in pathlib.Path(python).resolve().parents else HIDDEN
+        subprocess.run([*launcher, python, *PYTEST, 'test_wheel.py'], cwd=outside, check=True)
+    print(f'OK {package.name}: {package.stat().st_size / 1e6:.1f} MB; its fixture commits and `verify` runs, outside the checkout')
+
+
+def static(scratch, executable):
+    run_outside(executable)
+    tests = [sys.executable, *PYTEST, f'--basetemp={scratch}/tests', REPOSITORY / 'testing/package/test_executable.py']
+    subprocess.run(tests, env=os.environ | {'FENCEPOST_DIST': str(executable), 'PYTEST_DISABLE_PLUGIN_AUTOLOAD': '1'}, check=True)
+    print('OK the static executable commits outside the checkout, and loads no module of the machine')
+
+
 def installed(_scratch, executable):
-    """The executable runs from an empty directory, with the checkout hidden and no variables."""
+    run_outside(executable)
+    print('OK cargo install --git: the executable commits outside the checkout')
+
+
+def run_outside(executable):
     with tempfile.TemporaryDirectory() as outside:
         copy = shutil.copy(executable, outside)
-        hidden = ['unshare', '--mount', 'sh', '-ec', 'mount -t tmpfs none "$0"; exec env -i "$@"', REPOSITORY]
-        with serving(spawn([*hidden, copy, 'serve', '--data', 'data'], cwd=outside)):
-            print('OK cargo install --git: the executable commits outside the checkout')
+        with serving(spawn([*HIDDEN, copy, 'serve', '--data', 'data'], cwd=outside)):
+            pass
 
 
 def bring_loopback_up():
@@ -171,4 +243,4 @@ def bring_loopback_up():
 
 if __name__ == '__main__':
     bring_loopback_up()
-    {'image': image, 'deb': deb, 'installed': installed}[sys.argv[1]](*map(pathlib.Path, sys.argv[2:]))
+    {'image': image, 'deb': deb, 'wheel': wheel, 'executable': static, 'installed': installed}[sys.argv[1]](*map(pathlib.Path, sys.argv[2:]))

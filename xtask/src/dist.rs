@@ -1,66 +1,124 @@
 //! `cargo xtask dist`: builds the release binary, a single static file that needs only Linux.
 
-use std::fs;
+mod hot_functions;
+mod pgo;
+
+use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::sync::OnceLock;
+use std::{env, fs};
 
 use anyhow::{Context, Result, bail, ensure};
+use clap::Args;
 use object::elf::{FileHeader64, PT_DYNAMIC, PT_INTERP};
 use object::read::elf::{Dyn as _, ElfFile64, FileHeader as _, ProgramHeader as _};
 use object::{Endianness, Object as _, elf};
 
-use crate::broker::{Broker, End, Setup};
+use crate::process::Guarded;
 use crate::summary::Summary;
 use crate::{tools, workspace};
 
 /// Links the C library statically. This cannot go in `.cargo/config.toml`: without `--target`, which moves
 /// the build directory, it would also apply to procedural macros, which must be shared objects.
-const STATIC: &str = "-Ctarget-feature=+crt-static";
+/// The flags of that file are replaced, and so repeated here.
+pub const STATIC_FLAGS: [&str; 2] = ["-Ctarget-feature=+crt-static", "-Csymbol-mangling-version=v0"];
+/// Names an executable that all tasks take for the shipped one.
+const GIVEN: &str = "FENCEPOST_DIST";
+
+/// How to build.
+#[derive(Args)]
+pub struct Dist {
+    /// Optimize with the profile of a training run, into target/dist/pgo. It takes two builds, and Java.
+    #[arg(long)]
+    pgo: bool,
+    /// Fail if crates/fencepost/hot-functions.txt is stale.
+    #[arg(long, conflicts_with = "pgo")]
+    check_layout: bool,
+}
 
 /// Builds the binary, checks that it is static, and starts it once.
-pub fn run() -> Result<Summary> {
-    let binary = shipped()?;
-    let scratch = workspace::scratch("dist")?;
-    let setup = Setup {
-        executable: binary.clone(),
-        data: scratch.join("data"),
-        config: None,
-        settings: Vec::new(),
-        log: scratch.join("broker.log"),
-    };
-    let mut broker = Broker::start(setup)?;
-    ensure!(broker.answers(), "{} does not answer", binary.display());
-    broker.end(End::Stop)?;
+pub fn run(options: &Dist) -> Result<Summary> {
+    let binary = if options.pgo { guided()? } else { shipped()? };
+    check_portable(&binary)?;
+    start_once(&binary)?;
     let content = fs::read(&binary)?;
     let file = ElfFile64::<Endianness>::parse(&*content)?;
-    let has_section = |name| file.section_by_name(name).is_some();
-    ensure!(has_section(".eh_frame") && has_section(".symtab"), "a panic could not print a backtrace");
-    let line = format!(
-        "dist: {} is statically linked: {:.1} MB; it starts and accepts connections",
-        binary.display(),
-        content.len() as f64 / 1e6
-    );
+    ensure!(file.section_by_name(".eh_frame").is_some(), "a panic could not print a backtrace");
+    let megabytes = content.len() as f64 / 1e6;
+    let mut line =
+        format!("dist: {} is statically linked: {megabytes:.1} MB; it starts and answers", binary.display());
+    if options.check_layout {
+        line += &format!("; {}", hot_functions::check(&file)?);
+    }
     Ok(Summary { line, passed: 1, failed: 0 })
 }
 
-/// Writes `dist/fencepost` below the build directory, unless it is current. `fencepost.debug` beside it is the same
-/// executable with its line tables (docs/design/engine.md).
-fn strip(built: &Path) -> Result<PathBuf> {
-    let _stripping = workspace::lock("strip")?;
-    let directory = workspace::target_dir().join("dist");
-    let stripped = directory.join("fencepost");
-    let modified = |path: &Path| fs::metadata(path).and_then(|file| file.modified()).ok();
-    if modified(&stripped) > modified(built) {
-        return Ok(stripped);
+fn start_once(binary: &Path) -> Result<()> {
+    let mut serve = Command::new(binary);
+    serve.args(["serve", "--listen", "127.0.0.1:0", "--data"]).arg(workspace::scratch("dist")?);
+    let mut broker = Guarded(serve.env("FENCEPOST_LOG", "warn").stdout(Stdio::piped()).spawn()?);
+    let mut line = String::new();
+    BufReader::new(broker.0.stdout.take().expect("it is piped")).read_line(&mut line)?;
+    let address = line.trim().strip_prefix("fencepost ready ").context("the broker did not start")?;
+    tools::run(Command::new(binary).args(["topic", "list", "--brokers", address])).map(drop)
+}
+
+/// Builds the broker as it is shipped, which the packages and the benchmarks use, and returns its path.
+pub fn shipped() -> Result<PathBuf> {
+    if let Some(given) = env::var_os(GIVEN) {
+        return fs::canonicalize(given).context(GIVEN);
     }
+    if !cfg!(target_os = "linux") {
+        return optimized("dist", "fencepost");
+    }
+    let _building = workspace::lock("dist")?;
+    strip("objcopy", &compile(&[])?, "dist")
+}
+
+fn guided() -> Result<PathBuf> {
+    let _building = workspace::lock("dist")?;
+    strip("objcopy", &compile(&pgo::flags()?)?, "dist/pgo")
+}
+
+/// Selects only the broker's package, so that no feature for tests is shipped.
+fn compile(more_flags: &[String]) -> Result<PathBuf> {
+    let (host, output) = (host()?, workspace::target_dir().join("dist"));
+    fs::create_dir_all(&output)?;
+    let mut flags: Vec<&str> = linux_flags(&host);
+    flags.extend(more_flags.iter().map(String::as_str));
+    let mut command = workspace::cargo();
+    command.args(["rustc", "--quiet", "--locked", "--profile", "dist", "--target", &host]);
+    command.args(["--package", "fencepost", "--bin", "fencepost", "--"]);
+    if more_flags.is_empty() {
+        command.arg(format!("-Clinker={}", workspace::root().join("xtask/link-twice.sh").display()));
+        command.env("UNORDERED", output.join("fencepost.unordered"));
+    }
+    command.env("CARGO_ENCODED_RUSTFLAGS", flags.join("\x1f"));
+    ensure!(command.status()?.success(), "the build failed; its linker needs the static C library (libc.a)");
+    Ok(workspace::target_dir().join(host).join("dist/fencepost"))
+}
+
+/// Writes `fencepost` into this directory below the build directory. `fencepost.debug` beside it is the same
+/// executable with its line tables (docs/design/engine.md).
+pub fn strip(objcopy: &str, built: &Path, directory: &str) -> Result<PathBuf> {
+    let directory = workspace::target_dir().join(directory);
+    let stripped = directory.join("fencepost");
     fs::create_dir_all(&directory)?;
     let objcopy = |flags: &[&str], output: &str| {
-        tools::run(Command::new("objcopy").current_dir(&directory).args(flags).arg(built).arg(output))
+        tools::run(Command::new(objcopy).current_dir(&directory).args(flags).arg(built).arg(output))
     };
-    objcopy(&["--compress-debug-sections=zlib"], "fencepost.debug")?;
-    objcopy(&["--strip-debug", "--add-gnu-debuglink=fencepost.debug"], "fencepost")?;
+    derive(built, &stripped, || {
+        objcopy(&["--compress-debug-sections=zlib"], "fencepost.debug")?;
+        objcopy(&["--strip-debug", "--add-gnu-debuglink=fencepost.debug"], "fencepost").map(drop)
+    })?;
     Ok(stripped)
+}
+
+/// Calls `write` unless `result` is newer than `source`.
+fn derive(source: &Path, result: &Path, write: impl FnOnce() -> Result<()>) -> Result<()> {
+    let modified = |path: &Path| fs::metadata(path).and_then(|file| file.modified()).ok();
+    if modified(result) > modified(source) { Ok(()) } else { write() }
 }
 
 /// Builds the binaries as the tests do, once, and returns the path of one of them.
@@ -77,15 +135,9 @@ pub fn as_for_tests(binary: &str) -> Result<PathBuf> {
     Ok(workspace::target_dir().join("debug").join(binary))
 }
 
-/// Builds the broker for tests and benchmarks and returns its path, see [`release`].
+/// Builds the broker for tests and returns its path, see [`release`].
 pub fn build() -> Result<PathBuf> {
     release("fencepost")
-}
-
-/// Builds the broker as it is shipped, which takes much longer, and returns its path.
-pub fn shipped() -> Result<PathBuf> {
-    let built = optimized("dist", "fencepost")?;
-    if cfg!(target_os = "linux") { strip(&built) } else { Ok(built) }
 }
 
 /// Builds the broker, the simulator, the history checker or `examples/NAME` of the testkit with optimization and returns its path. On Linux it is statically linked.
@@ -122,8 +174,7 @@ fn optimized(profile: &str, binary: &str) -> Result<PathBuf> {
 
 /// The flags that make the binary static and small.
 fn linux_flags(host: &str) -> Vec<&'static str> {
-    // These replace the flags of `.cargo/config.toml`.
-    let mut flags = vec![STATIC, "-Csymbol-mangling-version=v0"];
+    let mut flags = STATIC_FLAGS.to_vec();
     // Rust links with lld for this target, which can merge identical functions.
     if host == "x86_64-unknown-linux-gnu" {
         flags.push("-Clink-arg=-Wl,--icf=all");
@@ -139,11 +190,29 @@ fn linux_flags(host: &str) -> Vec<&'static str> {
 
 /// The triple that this machine's compiler builds for.
 fn host() -> Result<String> {
-    let out =
-        Command::new("rustc").arg("-vV").current_dir(workspace::root()).output().context("rustc -vV")?;
-    let text = String::from_utf8(out.stdout)?;
-    let host = text.lines().find_map(|line| line.strip_prefix("host: "));
-    Ok(host.context("rustc does not say its host")?.to_owned())
+    about_rustc("host")
+}
+
+fn about_rustc(field: &str) -> Result<String> {
+    let text = tools::run(tools::command("rustc").arg("-vV"))?;
+    let value = text.lines().find_map(|line| line.strip_prefix(field)?.strip_prefix(": "));
+    Ok(value.with_context(|| format!("rustc does not say its {field}"))?.to_owned())
+}
+
+/// Fails if the executable would load a library of the machine, at its start or later (crates/fencepost/src/name_service.rs).
+pub fn check_portable(executable: &Path) -> Result<()> {
+    let name = executable.display();
+    let content = fs::read(executable).with_context(|| name.to_string())?;
+    is_whole(&content).with_context(|| name.to_string())?;
+    let file = ElfFile64::<Endianness>::parse(&*content)?;
+    let has = |symbol| file.symbol_by_name(symbol).is_some();
+    ensure!(has("main"), "{name} has no symbols, which a backtrace needs");
+    ensure!(
+        has("_nss_dns_gethostbyname4_r"),
+        "{name} has no resolver of its own; build it with glibc 2.34 or later"
+    );
+    ensure!(!has("iconv_open"), "{name} calls iconv, which loads modules of the machine");
+    Ok(())
 }
 
 /// Fails if the executable needs a dynamic loader or a shared object.

@@ -13,6 +13,7 @@ mod check;
 mod ci;
 mod codegen;
 mod conformance;
+mod cross;
 mod dist;
 mod fuzz;
 mod interop;
@@ -64,8 +65,11 @@ enum Task {
     /// Benchmarks against Apache Kafka on the same machine; writes docs/performance.md.
     Bench(bench::Bench),
     /// The broker as one static file, which loads nothing else.
-    Dist,
-    /// The container image, the Debian package and `cargo install`, each built and run.
+    Dist(dist::Dist),
+    /// Other platforms: Linux on arm64, and macOS.
+    #[command(subcommand)]
+    Cross(cross::Cross),
+    /// The static executable, the image, the Debian package, the wheel and `cargo install`, each built and run.
     Package(package::Package),
     /// The documentation as a static site, in target/book, with the test reports.
     Book,
@@ -113,7 +117,8 @@ fn main() -> Result<ExitCode> {
         Task::Interop(options) => interop::run(&options)?,
         Task::Mutate(options) => mutate::run(&options)?,
         Task::Bench(options) => bench::run(&options)?,
-        Task::Dist => dist::run()?,
+        Task::Dist(options) => dist::run(&options)?,
+        Task::Cross(platform) => cross::run(&platform)?,
         Task::Package(options) => package::run(&options)?,
         Task::Book => book::run()?,
         Task::Register => register::run()?,

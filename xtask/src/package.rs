@@ -1,15 +1,17 @@
-//! `cargo xtask package`: builds the container image and the Debian package from `deploy`, and runs what they contain.
+//! `cargo xtask package`: builds the packages from `deploy`, and runs each outside the checkout.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use clap::Args;
 
 use crate::summary::Summary;
 use crate::{conformance, dist, prerequisites, process, python, tools, workspace};
 
+const NAMES: [&str; 5] = ["executable", "image", "deb", "wheel", "install"];
+const MATURIN: &str = "1.12.6";
 const CARGO_DEB: &str = "3.8.0";
 /// Time limit for the checks of one package.
 const CHECKS_MAX: Duration = Duration::from_secs(600);
@@ -18,24 +20,33 @@ const CHECKS_MAX: Duration = Duration::from_secs(600);
 #[derive(Args)]
 pub struct Package {
     /// The packages; all by default. `install` compiles the last commit again with `cargo install --git`.
-    #[arg(value_parser = ["image", "deb", "install"], default_values = ["image", "deb", "install"])]
+    #[arg(value_parser = NAMES, default_values = NAMES)]
     names: Vec<String>,
     /// Package this static executable instead of building one.
     #[arg(long)]
     executable: Option<PathBuf>,
 }
 
-/// Leaves the image and the Debian package in `dist` below the build directory.
+/// Leaves the image, the Debian package and the wheel in `dist` below the build directory.
 pub fn run(options: &Package) -> Result<Summary> {
-    if options.names.iter().any(|name| name == "image") {
-        // Before the long build, and outside the checks' namespace, which has no network.
-        prerequisites::install_buildah()?;
+    // Before the long build, and outside the checks' namespace, which has no network.
+    for name in &options.names {
+        if name == "image" || !rustix::process::geteuid().is_root() {
+            prerequisites::install_program("buildah", &["buildah"])?;
+        }
+        if name == "executable" {
+            prerequisites::install_program("strace", &["strace"])?;
+        }
+        if name == "executable" || name == "deb" {
+            prerequisites::install_program("systemd-analyze", &["systemd"])?;
+        }
     }
     let (scratch, output) = (workspace::scratch("package")?, workspace::target_dir().join("dist"));
     let executable = match &options.executable {
         Some(path) => workspace::root().join(path),
         None => dist::shipped()?,
     };
+    dist::check_portable(&executable)?;
     // cargo-deb expects this layout. The directory is also the context of the image.
     let staged = scratch.join("release");
     [&staged, &output].into_iter().try_for_each(fs::create_dir_all)?;
@@ -45,6 +56,8 @@ pub fn run(options: &Package) -> Result<Summary> {
         let done = match name.as_str() {
             "image" => check("image", &[&scratch, &staged, &output.join("fencepost-image.tar")]),
             "deb" => deb(&scratch, &output),
+            "wheel" => wheel(&scratch, &staged.join("fencepost"), &output),
+            "executable" => check("executable", &[&scratch, &staged.join("fencepost")]),
             _ => install(&scratch),
         };
         if let Err(error) = done {
@@ -72,6 +85,33 @@ fn deb(scratch: &Path, output: &Path) -> Result<()> {
     check("deb", &[scratch, Path::new(&built)])
 }
 
+/// See `deploy/python/link.sh` for how the executable gets in.
+fn wheel(scratch: &Path, executable: &Path, output: &Path) -> Result<()> {
+    let project = scratch.join("python");
+    fs::create_dir_all(project.join("src"))?;
+    tools::run(tools::command("cp").args(["-R", "deploy/python/.", "LICENSE"]).arg(&project))?;
+    let version = env!("CARGO_PKG_VERSION");
+    let manifest =
+        format!("[package]\nname = 'fencepost'\nversion = '{version}'\nedition = '2024'\n[workspace]\n");
+    fs::write(project.join("Cargo.toml"), manifest)?;
+    fs::write(project.join("src/main.rs"), "fn main() {}\n")?;
+    let mut maturin = tools::rust("maturin", MATURIN)?;
+    maturin.current_dir(&project).env("CARGO_TARGET_DIR", "target").env("FENCEPOST_DIST", executable);
+    maturin.env("CARGO_ENCODED_RUSTFLAGS", format!("-Clinker={}", project.join("link.sh").display()));
+    tools::run(maturin.args(["build", "--out", "out", "--compatibility", "manylinux2014"]))?;
+    let built = fs::read_dir(project.join("out"))?.next().context("maturin wrote no wheel")??;
+    let wheel = output.join(built.file_name());
+    fs::copy(built.path(), &wheel)?;
+    let mut pip = tools::command(interpreter()?);
+    pip.args(["-m", "pip", "download", "pytest", "-r", "examples/python/requirements.txt", "--dest"]);
+    tools::run(pip.arg(scratch.join("wheels")))?;
+    check("wheel", &[scratch, &wheel])
+}
+
+fn interpreter() -> Result<PathBuf> {
+    python::environment(&[conformance::REQUIREMENTS, "testing/package/requirements.txt"])
+}
+
 /// Installs from a clone that is gone before the check, so the executable can depend on nothing that is not committed, and on no
 /// file beside it.
 fn install(scratch: &Path) -> Result<()> {
@@ -86,13 +126,14 @@ fn install(scratch: &Path) -> Result<()> {
 
 /// The checks use the default ports and mount file systems, so they get their own namespaces.
 fn check(name: &str, paths: &[&Path]) -> Result<()> {
-    let python = python::environment(&[conformance::REQUIREMENTS, "testing/package/requirements.txt"])?;
+    let python = interpreter()?;
     let mut command = tools::command("unshare");
     if !rustix::process::geteuid().is_root() {
         command = tools::command("buildah");
         command.args(["unshare", "--", "unshare"]);
     }
     command.args(["--mount", "--net"]).arg(python).args(["-B", "testing/package/check.py", name]).args(paths);
-    ensure!(process::succeeds(&mut command, CHECKS_MAX)?, "see above");
+    let status = process::run_in_group(&mut command, CHECKS_MAX)?.context("the checks did not end")?;
+    ensure!(status.success(), "see above");
     Ok(())
 }

@@ -107,9 +107,14 @@ pub fn install() -> Result<Summary> {
     Ok(Summary { line: "setup: everything that the tests need is there".into(), passed: 1, failed: 0 })
 }
 
-/// Installs what `cargo xtask package` needs for the image. No other task does.
-pub fn install_buildah() -> Result<()> {
-    provide(&[Need { about: "Buildah", probe: "buildah --version", debian: &["buildah"], ..BY_HAND }])
+/// Installs a program that only one task needs, from these packages of Debian.
+pub fn install_program(program: &str, packages: &[&str]) -> Result<()> {
+    let is_there = || tools::command(program).arg("--version").output().is_ok();
+    if !is_there() {
+        apt_install(packages);
+    }
+    ensure!(is_there(), "{program} is missing (Debian: {})", packages.join(" "));
+    Ok(())
 }
 
 fn provide(needs: &[Need]) -> Result<()> {
@@ -176,6 +181,10 @@ fn from_conda(missing: &[&Need]) {
 
 fn from_debian(missing: &[&Need]) {
     let packages: Vec<&str> = missing.iter().flat_map(|need| need.debian).copied().collect();
+    apt_install(&packages);
+}
+
+fn apt_install(packages: &[&str]) {
     let apt = |arguments: &[&str]| {
         let mut command = tools::command("apt-get");
         tools::run(
@@ -186,7 +195,7 @@ fn from_debian(missing: &[&Need]) {
         return;
     }
     println!("installing {} with apt-get", packages.join(" "));
-    let install = [&["install", "--no-install-recommends"], &packages[..]].concat();
+    let install = [&["install", "--no-install-recommends"], packages].concat();
     if let Err(error) = apt(&["update"]).and_then(|_| apt(&install)) {
         println!("setup: apt-get: {error:#}");
     }

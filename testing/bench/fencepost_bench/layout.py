@@ -63,8 +63,6 @@ def main() -> None:
     patterns = dict.fromkeys(pattern(name) for names in hot_functions(options.executable, options.scratch) for name in names)
     if not any('fencepost_broker' in one for one in patterns):
         raise SystemExit('the executable needs its symbols, and the flags of .cargo/config.toml')
-    if any('fencepost_testkit' in one for one in patterns):
-        raise SystemExit('code of the request path was compiled in the testkit, which is not optimized; see docs/design/engine.md')
     LIST.write_text(HEADING + ''.join(f'{one}\n' for one in patterns))
     print(f'{len(patterns)} functions are in {LIST.relative_to(ROOT)}')
 

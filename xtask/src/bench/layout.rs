@@ -10,12 +10,12 @@ use super::module;
 use crate::summary::Summary;
 use crate::{dist, interop, tools, workspace};
 
-/// Profiles the release build, because the compiler's inlining decides which functions there are.
+/// Profiles the shipped build, because the compiler's inlining decides which functions there are.
 pub fn run(executable: Option<&Path>) -> Result<Summary> {
     tools::run(Command::new("valgrind").arg("--version")).context("the layout needs valgrind")?;
     let executable = match executable {
         Some(path) => fs::canonicalize(path).with_context(|| path.display().to_string())?,
-        None => dist::build()?,
+        None => dist::shipped()?,
     };
     let mut command = module(&interop::interpreter()?, "fencepost_bench.layout");
     command.arg("--executable").arg(executable).arg("--scratch").arg(workspace::scratch("bench-layout")?);

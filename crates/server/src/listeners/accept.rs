@@ -95,7 +95,7 @@ impl Acceptor {
     }
 
     /// Starts [`Self::run`] as a task. An `async fn` is compiled in the crate that polls it. Without this plain function, that would be
-    /// the caller of `Server::start`, and the code of every connection would get that crate's optimization (docs/design/engine.md).
+    /// the caller of `Server::start`, and the code of every connection would get that crate's optimization.
     #[inline(never)]
     pub(crate) fn spawn(self) -> JoinHandle<()> {
         tokio::spawn(self.run())
