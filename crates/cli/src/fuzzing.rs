@@ -19,6 +19,16 @@ pub fn read_arguments(arguments: Vec<OsString>) -> Result<(), Failure> {
     Ok(())
 }
 
+/// Whether `consume` takes this pattern for its output.
+pub fn is_pattern(text: &str) -> bool {
+    commands::traffic::is_pattern(text)
+}
+
+/// Whether `produce` takes this line of JSON.
+pub fn is_record(line: &[u8]) -> bool {
+    commands::traffic::is_record(line)
+}
+
 /// Reads a reassignment plan, and writes it again.
 pub fn rewrite_plan(text: &str) -> Result<String, String> {
     plan_file::parse(text).map(|targets| plan_file::write(&targets))

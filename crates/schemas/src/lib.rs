@@ -14,6 +14,8 @@
 mod avro;
 mod cache;
 mod client;
+#[doc(hidden)]
+pub mod fuzzing;
 mod json;
 mod limits;
 mod protobuf;

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::io::Read;
 
+use fencepost_cli::fuzzing::{is_pattern, is_record};
 use fencepost_input::text::{self, plain_json, plain_yaml};
 use fencepost_inspect::units::{parse_duration, parse_setting, parse_size, parse_time_ms};
 use fencepost_inspect::view::Partition;
@@ -16,20 +17,12 @@ use fencepost_types::Uuid;
 use libfuzzer_sys::fuzz_target;
 use serde_json::Value;
 
-// These two are private to the command line.
-#[allow(dead_code)]
-#[path = "../../../crates/cli/src/commands/traffic/ndjson.rs"]
-mod ndjson;
-#[allow(dead_code)]
-#[path = "../../../crates/cli/src/commands/traffic/pattern.rs"]
-mod pattern;
-
 fn notations(word: &str) {
     let _ = parse_size(word);
     let _ = parse_duration(word);
     let _ = parse_time_ms(word);
     let _ = word.split_once('=').map(|(key, value)| parse_setting(key, value));
-    let _ = pattern::Pattern::parse(word);
+    let _ = is_pattern(word);
     let _ = PartitionDirKind::parse(word);
     let _ = Authorizer::new(word, false);
     let acl = Acl {
@@ -54,7 +47,7 @@ fn notations(word: &str) {
 }
 
 fuzz_target!(|input: &[u8]| {
-    let _ = ndjson::Record::parse(input);
+    let _ = is_record(input);
     let whole = text::read(input, u32::MAX.into()).ok();
     let (head, tail) = input.split_at(input.len() / 2);
     assert_eq!(text::read(head.chain(tail), u32::MAX.into()).ok(), whole);

@@ -30,6 +30,16 @@ mod stdin;
 mod subscription;
 mod topic_ids;
 
+/// For [`crate::fuzzing`].
+pub(crate) fn is_pattern(text: &str) -> bool {
+    pattern::Pattern::parse(text).is_ok()
+}
+
+/// For [`crate::fuzzing`].
+pub(crate) fn is_record(line: &[u8]) -> bool {
+    ndjson::Record::parse(line).is_ok()
+}
+
 /// A topic, or one of its partitions.
 #[derive(Clone)]
 struct Place {

@@ -1,0 +1,20 @@
+//! A schema from a registry and a record for it: either is refused, or the result is one line of JSON.
+//!
+//! The input is `FORMAT`, `SCHEMA` and any pairs of a reference's name and text, separated by the byte 1. The record follows a zero byte.
+#![no_main]
+
+use fencepost_schemas::fuzzing::compile;
+use libfuzzer_sys::fuzz_target;
+use serde::de::IgnoredAny;
+
+fuzz_target!(|input: &[u8]| {
+    let Some(end) = input.iter().position(|&byte| byte == 0) else { return };
+    let texts = String::from_utf8_lossy(&input[..end]);
+    let texts: Vec<&str> = texts.split('\x01').collect();
+    let [format, root, references @ ..] = &texts[..] else { return };
+    let references: Vec<_> = references.chunks_exact(2).map(|pair| (pair[0], pair[1])).collect();
+    if let Ok(json) = compile(format, root, &references).and_then(|schema| schema.to_json(&input[end + 1..]))
+    {
+        assert!(serde_json::from_str::<IgnoredAny>(&json).is_ok() && !json.contains(['\r', '\n']), "{json}");
+    }
+});
