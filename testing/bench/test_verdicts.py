@@ -3,7 +3,7 @@ import collections
 import platform
 
 import pytest
-from fencepost_bench import counts, failover_page, limits, page, results, terminal, ticker
+from fencepost_bench import counts, failover_page, in_memory, limits, page, results, sustained, terminal, ticker, warming
 from fencepost_bench.rows import BY_NAME, ROWS
 
 LIMITS = {'round_trip_us': 10, 'sync_us': 240, 'socket_mb_s': 4000, 'file_mb_s': 2000}
@@ -45,6 +45,54 @@ def test_a_busy_machine_and_a_failed_row_are_not_hidden(found):
     assert results.incomplete(found) == ['start', 'fetch']
     text = page.text(found)
     assert 'no verdict:** `small`' in text and 'incomplete:** `start`, `fetch`' in text
+
+
+def warmed(slices, bound_s):
+    spent = []
+
+    def run(seconds):
+        spent.append(seconds)
+        return warming.Slice(*slices[len(spent) - 1])
+    return warming.until_steady(run, bound_s, lambda: sum(spent))
+
+
+def test_kafka_is_warm_when_its_cost_is_level_and_its_compilers_rest():
+    slices = [(900, 0.5), (900, 0.5), (500, 0.05), (495, 0.05)]
+    assert warmed(slices, 60) == {'seconds': 4, 'is_steady': True}
+    assert warmed(slices, 3) == {'seconds': 3, 'is_steady': False}
+
+
+def test_the_page_says_where_the_warm_up_hit_its_bound(found):
+    assert 'No row hit it' in ' '.join(page.text(found).split())
+    found['parts']['small']['warm_up'] = {'seconds': 9, 'is_steady': False}
+    assert 'may lower their ratios:** `small`.' in page.text(found)
+
+
+def test_a_higher_latency_and_a_lower_rate_are_both_slower(found):
+    assert terminal.slower(found) == []
+    found['parts']['latency'] = part(fencepost=[{'p50_us': 2000}], kafka=[{'p50_us': 1000}], earlier=[{'p50_us': 500}])
+    found['parts']['small']['samples']['earlier'] = rounds(2500)
+    assert terminal.slower(found) == ['small (0.80, but the rounds overlap)', 'latency (0.25)']
+    assert 'Kafka is faster in `latency`.' in ' '.join(page.text(found).split())
+
+
+def test_the_consumer_skips_a_partial_batch_and_notices_a_gap():
+    first, second = (sustained.HEADER.pack(offset, 88, 4).ljust(100) for offset in (10, 15))
+    assert sustained.skip_batches(first + second[:-1], 10) == (15, 100)
+    with pytest.raises(AssertionError):
+        sustained.skip_batches(second, 10)
+
+
+def test_a_log_that_grows_with_the_work_misses_its_target():
+    runs = [{'cleaner': cleaner, 'count': 9, 'start_ms': 1, '__consumer_offsets': {'bytes': size, 'records': 1},
+             '__transaction_state': {'bytes': 7, 'records': 2}} for cleaner, size in ((False, 1), (True, 100), (False, 1), (True, 1000))]
+    assert list(in_memory.compaction(runs).values()) == [False, True]
+
+
+def test_each_target_of_the_metadata_log_can_be_missed():
+    good = {'count': 1000, 'topics': 100, 'changes_s': 1, 'bytes_max': 200e6, 'bytes': 7, 'start_ms': 999}
+    for at, change in enumerate(({'bytes_max': 201e6}, {'start_ms': 1000}, {'changes_s': 2.1})):
+        assert list(in_memory.metadata([good, good | change]).values()) == [index != at for index in range(3)]
 
 
 def test_only_the_marked_paragraph_of_the_readme_changes(found):

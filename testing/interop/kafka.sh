@@ -32,8 +32,9 @@ install() {
 # Picks a port below the ephemeral range, so that it is still free when the broker restarts.
 free_port() {
   python3 - <<'P'
-import random, socket
-for port in random.sample(range(20000, 32000), 100):
+import os, random, socket
+first, last = map(int, (os.environ.get("FENCEPOST_TEST_PORTS") or "20000-31999").split("-"))
+for port in random.choices(range(first, last + 1), k=100):
     with socket.socket() as one:
         try:
             one.bind(("127.0.0.1", port))

@@ -1,30 +1,26 @@
 //! `cargo xtask bench`: benchmarks against Apache Kafka on the same machine.
+//!
+//! This builds the broker as it is shipped. The Python package `testing/bench/fencepost_bench` measures.
 
-mod authorizer;
-mod compaction;
 pub mod counts;
-mod failover;
 mod layout;
 pub mod machine;
-mod metadata;
-mod page;
-mod scale;
-mod security;
-mod start;
 mod table;
-mod txn;
 
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use clap::{Args, ValueEnum};
 
+use crate::broker::Program;
 use crate::summary::Summary;
-use crate::{tools, workspace};
+use crate::{dist, interop, process, tools, workspace};
 
-/// How often a named benchmark measures each figure.
-const RUNS: usize = 5;
+/// Ends a run that hangs.
+const RUN_MAX: Duration = Duration::from_hours(3);
 
 /// What to measure.
 #[derive(Args, Debug)]
@@ -32,22 +28,25 @@ pub struct Bench {
     /// A benchmark that prints its own report. Without a name, the table of docs/performance.md is measured.
     #[arg(value_enum)]
     name: Option<Name>,
-    /// How often each figure is measured; the reports have the medians [default: 3 for the table and `failover`, otherwise 5].
+    /// How often each figure is measured; the reports have the medians [default: 3, and 5 for `security`].
     #[arg(long)]
     runs: Option<usize>,
-    /// Number of transactions to run before measuring memory.
-    #[arg(long, default_value_t = 10_000)]
-    transactions: u32,
+    /// Has no effect: memory is measured in every row. Scripts may still pass it.
+    #[arg(long = "transactions", hide = true)]
+    _transactions: Option<u32>,
     /// Number of offset commits and of transactions in the larger `compaction` run, or of changes in each
     /// `metadata` run.
     #[arg(long, default_value_t = 1_000_000)]
     count: u32,
-    /// For the table, `txn`, `failover`, `security`, `scale`, `counts` and `layout`: use this Fencepost executable instead of building one.
+    /// Use this Fencepost executable instead of building one. `authorizer`, `compaction` and `metadata` run none.
     #[arg(long)]
     executable: Option<PathBuf>,
     /// For `counts`: write new budgets.
     #[arg(long)]
     record: bool,
+    /// For `counts`: count the shipped build, which has budgets of its own, instead of that of `ci`.
+    #[arg(long)]
+    shipped: bool,
     #[command(flatten)]
     table: table::Table,
 }
@@ -55,9 +54,9 @@ pub struct Bench {
 /// The benchmarks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Name {
-    /// Start to first committed transaction, memory, transactions per second.
+    /// The table's rows for the start, memory and one Java producer.
     Start,
-    /// Back-to-back transactions of three clients.
+    /// The table's rows for back-to-back transactions of three clients.
     Txn,
     /// Pauses when a broker fails, and the cost of visible commits, for docs/performance.md. Needs root.
     Failover,
@@ -71,6 +70,8 @@ pub enum Name {
     Security,
     /// Processor time for a unit of work at 1, 10 and 100 times the usual partitions, connections, groups, ids and log size.
     Scale,
+    /// A short run of each other script in testing/bench, which shows that it works.
+    Scripts,
     /// Syncs, system calls, allocations and instructions for each operation, against their budgets. Part of `ci`.
     Counts,
     /// Finds the functions that those operations run, and writes the list that the linker keeps together.
@@ -79,22 +80,49 @@ pub enum Name {
 
 /// Runs the benchmark.
 pub fn run(options: &Bench) -> Result<Summary> {
-    ensure!(!options.record || options.name == Some(Name::Counts), "--record applies only to `counts`");
+    ensure!(
+        !(options.record || options.shipped) || options.name == Some(Name::Counts),
+        "--record and --shipped apply only to `counts`"
+    );
     let executable = options.executable.as_deref();
-    let runs = options.runs.unwrap_or(RUNS);
-    match options.name {
-        None => table::run(&options.table, options.runs, executable),
-        Some(Name::Start) => start::run(runs, options.transactions),
-        Some(Name::Txn) => txn::run(runs, executable),
-        Some(Name::Failover) => failover::run(options.runs, executable),
-        Some(Name::Authorizer) => authorizer::run(),
-        Some(Name::Security) => security::run(runs, executable),
-        Some(Name::Scale) => scale::run(executable),
-        Some(Name::Compaction) => compaction::run(options.count),
-        Some(Name::Metadata) => metadata::run(options.count),
-        Some(Name::Layout) => layout::run(executable),
-        Some(Name::Counts) => counts::run(executable, options.record),
+    let mut command = match options.name {
+        None => options.table.command()?,
+        Some(Name::Start) => table::rows(&["start", "*java-txn"])?,
+        Some(Name::Txn) => table::rows(&["*txn-1", "*java-txn", "*rdkafka-*"])?,
+        Some(Name::Failover) => package("failover", &[])?,
+        Some(Name::Authorizer) => package("in_memory", &["authorizer"])?,
+        Some(Name::Compaction) => package("in_memory", &["compaction"])?,
+        Some(Name::Metadata) => package("in_memory", &["metadata"])?,
+        Some(Name::Security) => package("scripts", &["--only=security"])?,
+        Some(Name::Scale) => package("scripts", &["--only=scale"])?,
+        Some(Name::Scripts) => package("scripts", &[])?,
+        Some(Name::Layout) => return layout::run(executable),
+        Some(Name::Counts) => return counts::run(executable, options.record, options.shipped),
+    };
+    if matches!(options.name, Some(Name::Authorizer | Name::Compaction | Name::Metadata)) {
+        command.arg(format!("--count={}", options.count));
+    } else {
+        command.args(options.runs.map(|rounds| format!("--rounds={rounds}")));
+        if options.table.render {
+            return finish(&mut command);
+        }
+        command.arg("--executable").arg(executable.map_or_else(dist::shipped, existing)?);
+        if options.name != Some(Name::Scale) {
+            Program::Kafka.prepare()?;
+        }
     }
+    let name = options.name.and_then(|name| name.to_possible_value());
+    let scratch =
+        workspace::scratch(&format!("bench-{}", name.as_ref().map_or("table", |it| it.get_name())))?;
+    finish(command.arg("--machine").arg(machine::describe(&scratch)).arg("--scratch").arg(scratch))
+}
+
+/// Runs a module of `fencepost_bench`, which may call cargo.
+fn package(name: &str, arguments: &[&str]) -> Result<Command> {
+    let mut command =
+        workspace::building(module(&interop::interpreter()?, &format!("fencepost_bench.{name}")));
+    command.args(arguments);
+    Ok(command)
 }
 
 /// Runs a Python module, which can import the package in `testing/bench`.
@@ -104,22 +132,19 @@ fn module(python: &Path, name: &str) -> Command {
     command
 }
 
-/// The middle value; the mean of the two middle ones of an even count.
-fn median(mut values: Vec<f64>) -> f64 {
-    assert!(!values.is_empty(), "a figure was measured at least once");
-    values.sort_by(f64::total_cmp);
-    let middle = values.len() / 2;
-    if values.len() % 2 == 1 { values[middle] } else { (values[middle - 1] + values[middle]) / 2.0 }
+/// Runs a measurement that prints its own report.
+fn finish(command: &mut Command) -> Result<Summary> {
+    let began = Instant::now();
+    let status = process::run_in_group(command, RUN_MAX)?.context("the run did not end")?;
+    let failed = usize::from(!status.success());
+    let outcome = if status.success() { "done" } else { "failed, see above" };
+    Ok(Summary {
+        line: format!("bench: {outcome}; {} s", began.elapsed().as_secs()),
+        passed: 1 - failed,
+        failed,
+    })
 }
 
-#[cfg(test)]
-mod tests {
-    use super::median;
-
-    // The median ignores the order and a single outlier.
-    #[test]
-    fn the_middle_value() {
-        assert_eq!(median(vec![900.0, 1.0, 2.0]), 2.0);
-        assert_eq!(median(vec![4.0, 1.0, 2.0, 3.0]), 2.5);
-    }
+fn existing(path: &Path) -> Result<PathBuf> {
+    fs::canonicalize(path).with_context(|| path.display().to_string())
 }

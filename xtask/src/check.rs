@@ -1,5 +1,6 @@
 //! `cargo xtask check`: the static checks of code, dependencies and documents. [`STEPS`] lists them.
 
+mod api;
 mod arrows;
 mod ban;
 mod built;
@@ -35,13 +36,24 @@ const STEPS: &[Step] = &[
     ("javascript", linters::javascript),
     ("java", linters::java),
     ("go", linters::go),
+    ("shell", linters::shell),
     ("format", format),
     ("generated", generated_code),
     ("clippy", clippy),
     ("consumer", consumer),
+    ("fuzz", fuzz_targets),
     ("docs", documentation),
     ("pages", reference_pages),
+    (ONLY_IF_NAMED, api::against_last_release),
 ];
+
+/// It compiles a tool and two trees.
+const ONLY_IF_NAMED: &str = "api";
+
+/// The Rust files that `cargo fmt --all` does not see.
+const OUTSIDE_THE_WORKSPACE: [&str; 3] = ["testing/bench/", "testing/fuzz/", "testing/lint/"];
+/// It is older than the check of those files.
+const UNFORMATTED: &str = "testing/fuzz/fuzz_targets/tls_store.rs";
 
 /// Names that scripts may still pass, with what to tell them.
 const RETIRED: &[(&str, &str)] = &[
@@ -52,8 +64,12 @@ const RETIRED: &[(&str, &str)] = &[
 ];
 
 /// The steps that `ci` runs when the tests are built. It leaves `docs` to the nightly run, because rustdoc checks the whole tree again.
-const AFTER_THE_BUILD: &[Step] =
-    &[("clippy", built::clippy), ("consumer", built::consumer), ("pages", reference_pages)];
+const AFTER_THE_BUILD: &[Step] = &[
+    ("clippy", built::clippy),
+    ("consumer", built::consumer),
+    ("fuzz", built::fuzz_targets),
+    ("pages", reference_pages),
+];
 
 /// This step and those after it hold cargo's lock on the build directory.
 const FIRST_THAT_COMPILES: &str = "clippy";
@@ -71,7 +87,9 @@ pub fn run(names: &[String]) -> Result<Summary> {
             ),
         }
     }
-    let chosen = STEPS.iter().filter(|(name, _)| names.is_empty() || names.iter().any(|n| n == name));
+    let chosen = STEPS
+        .iter()
+        .filter(|(name, _)| (names.is_empty() && *name != ONLY_IF_NAMED) || names.iter().any(|n| n == name));
     Ok(run_steps(chosen, !names.is_empty()))
 }
 
@@ -139,7 +157,30 @@ fn cargo(arguments: &[&str], environment: &[(&str, &str)]) -> Result<()> {
 }
 
 fn format() -> Result<()> {
-    cargo(&["fmt", "--all", "--check"], &[])
+    cargo(&["fmt", "--all", "--check"], &[])?;
+    let mut files = linters::sources(".rs")?;
+    files.retain(|path| {
+        OUTSIDE_THE_WORKSPACE.iter().any(|folder| path.starts_with(folder)) && path != UNFORMATTED
+    });
+    tools::run(tools::command("rustfmt").args(["--edition=2024", "--check"]).args(files)).map(drop)
+}
+
+/// Compiles and lints them with their own manifest.
+fn fuzz_targets() -> Result<()> {
+    let target = workspace::target_dir().display().to_string();
+    cargo(
+        &[
+            "clippy",
+            "--quiet",
+            "--keep-going",
+            "--manifest-path",
+            "testing/fuzz/Cargo.toml",
+            "--",
+            "-D",
+            "warnings",
+        ],
+        &[("CARGO_TARGET_DIR", target.as_str())],
+    )
 }
 
 /// Compiles a user's program and the public names of every release, outside the workspace. With the workspace's lock file and

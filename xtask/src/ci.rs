@@ -17,8 +17,8 @@ use crate::{bench, check, conformance, dist, interop, python, sim, workspace};
 
 const LOW_PRIORITY: i32 = 10;
 const LOWEST_PRIORITY: i32 = 19;
-/// Seeds of the simulator besides the saved ones. The nightly run tries thousands.
-const FRESH_SEEDS: u64 = 40;
+/// The simulator always gets the seeds below this, and the saved ones. The nightly run tries thousands of new ones.
+const FIXED_SEEDS: u64 = 40;
 
 /// Runs every part, even after a failure. Conformance failures that are listed as known do not count.
 pub fn run() -> Summary {
@@ -39,13 +39,13 @@ pub fn run() -> Summary {
             let suite = suite.get_or_init(Suite::build);
             let core = part("test-core", || suite.run_core());
             set_priority(LOWEST_PRIORITY);
-            [core, part("sim", || sim::run(&sim::Sim::fresh(FRESH_SEEDS)))]
+            [core, part("sim", || sim::run(&sim::Sim::first(FIXED_SEEDS)))]
         });
         let clients = scope.spawn(|| part("interop", || interop::run(&interop::Interop::default())));
         let mut summaries = vec![
             part("conformance", || conformance::run(&Conformance::default())),
             part("conformance-secure", || conformance::run(&Conformance::secure())),
-            part("counts", || bench::counts::run(None, false)),
+            part("counts", || bench::counts::run(None, false, false)),
             clients.join().expect("a part does not panic"),
             part("test-edge", || suite.wait().run_edge()),
             part("test-docs", test::run_documented),
@@ -70,6 +70,7 @@ pub fn run() -> Summary {
 fn download() {
     let _ = python::environment(&[
         conformance::REQUIREMENTS,
+        conformance::PYTEST_REQUIREMENTS,
         interop::CLIENT_REQUIREMENTS,
         interop::MATRIX_REQUIREMENTS,
         check::linters::REQUIREMENTS,

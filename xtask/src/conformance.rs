@@ -1,42 +1,27 @@
 //! `cargo xtask conformance`: runs every scripted conversation against a broker built from this tree, and
 //! writes the results page.
 //!
-//! A Python process (`testing/conformance/run.py`) runs scenarios sequentially. This task owns the broker: it
-//! restarts it on request, reports a scenario that hangs or kills it, and continues on a new broker.
-//! Scenarios mostly wait, so several lanes run in parallel, each with its own process and broker.
+//! The scenarios run under pytest, see `testing/conformance/conftest.py`.
 
-mod outcome;
-mod report;
-mod restart;
-mod runner;
-mod secure;
-
-use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::fs;
+use std::path::PathBuf;
 use std::process::Command;
 use std::time::{Duration, Instant};
-use std::{env, fs, thread};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use clap::Args;
+use serde_json::Value;
 
-use crate::broker::{Program, Setup};
+use crate::broker::Program;
 use crate::summary::Summary;
-use crate::{python, reports, workspace};
-
-use outcome::{Outcome, Scenario, Verdict};
-pub use restart::ask as restart_broker;
+use crate::{process, python, reports, workspace};
 
 pub const REQUIREMENTS: &str = "testing/conformance/requirements.txt";
-const SUITE: &str = "testing/conformance";
-/// The slowest scenarios exhaust an epoch with 32,767 requests, which takes minutes for a debug build on a busy machine.
-const SCENARIO_MAX: Duration = Duration::from_secs(360);
-/// Time limit for the whole run. Scenarios not run by then count as failed.
-const RUN_MAX: Duration = Duration::from_secs(60 * 60);
-/// The number of parallel lanes against Fencepost.
+pub const PYTEST_REQUIREMENTS: &str = "testing/conformance/requirements-pytest.txt";
+/// Ends a run that hangs.
+const RUN_MAX: Duration = Duration::from_hours(1);
+/// Scenarios mostly wait, so this many run at once, each on its own Fencepost.
 const LANES: usize = 4;
-/// The run fails if the broker's resident memory exceeds this.
-const RESIDENT_BYTES_MAX: u64 = 1 << 30;
 
 /// What to run.
 #[derive(Args, Debug, Default)]
@@ -70,131 +55,44 @@ impl Conformance {
 /// Runs the scenarios and returns the summary.
 pub fn run(options: &Conformance) -> Result<Summary> {
     let began = Instant::now();
-    let suite = workspace::root().join(SUITE);
     let executable = match &options.executable {
         Some(path) => workspace::root().join(path),
         None => options.against.prepare()?,
     };
-    let python = python::environment(&[REQUIREMENTS])?;
-    let (name, flags): (_, &[_]) =
-        if options.secure { ("conformance-secure", &["--secure"]) } else { ("conformance", &[]) };
-    let scenarios = list(&python, &suite, flags, &options.names)?;
-    ensure!(!scenarios.is_empty(), "no scenario of that name");
+    let name = if options.secure { "conformance-secure" } else { "conformance" };
+    let is_kafka = options.against == Program::Kafka;
+    let is_whole = options.names.is_empty();
     let scratch = workspace::scratch(name)?;
-    let settings = settings(&suite)?;
+    let verdict = scratch.join("verdict.json");
 
-    let lanes = if options.secure || options.against == Program::Kafka { 1 } else { LANES };
-    let in_lane = |lane: usize| {
-        let scratch = scratch.join(format!("lane-{lane}"));
-        fs::create_dir_all(&scratch)?;
-        let place = runner::Place {
-            python: python.clone(),
-            suite: suite.clone(),
-            flags,
-            environment: Vec::new(),
-            scratch: scratch.clone(),
-            restart_command: restart_command(&scratch)?,
-            scenario_max: |_| SCENARIO_MAX,
-            ends_at: began + RUN_MAX,
-        };
-        let chosen: Vec<&Scenario> = scenarios.iter().skip(lane).step_by(lanes).collect();
-        match options.secure {
-            true => secure::run_lane(place, &executable, &chosen),
-            false => run_lane(place, &executable, &settings, &chosen),
-        }
-    };
-    let mut seen = outcome::Seen::default();
-    thread::scope(|scope| {
-        let running: Vec<_> = (0..lanes).map(|lane| scope.spawn(move || in_lane(lane))).collect();
-        running.into_iter().try_for_each(|lane| {
-            seen.add(lane.join().expect("a lane does not panic")?);
-            anyhow::Ok(())
-        })
-    })?;
-    let verdict = judge(options, &suite, &scenarios, &seen)?;
-    if options.names.is_empty() {
-        let suffix = if options.against == Program::Kafka { "-kafka" } else { "" };
-        let page = report::page(options.secure, &scenarios, &seen, &verdict);
-        println!("{name}: the report: {}", reports::write(&format!("{name}{suffix}"), &page)?.display());
+    let mut pytest = Command::new(python::environment(&[REQUIREMENTS, PYTEST_REQUIREMENTS])?);
+    pytest.current_dir(workspace::root().join("testing/conformance"));
+    pytest.env("PYTHONDONTWRITEBYTECODE", "1").env("CARGO_TARGET_DIR", workspace::target_dir());
+    pytest.args(["-m", "pytest", "--quiet", "test_scenarios.py"]);
+    if !options.secure && !is_kafka {
+        pytest.args(is_whole.then_some("test_runner.py")).arg(format!("--numprocesses={LANES}"));
     }
-    if !options.keep {
-        (0..lanes).try_for_each(|lane| runner::clear(&scratch.join(format!("lane-{lane}"))))?;
+    for (option, path) in [("fencepost", &executable), ("folder", &scratch), ("verdict", &verdict)] {
+        pytest.arg(format!("--{option}={}", path.display()));
     }
-    println!("{name}: every result, and what differed: {}", scratch.join("lane-*/run.log").display());
-    Ok(verdict.summary(name, &seen, began.elapsed()))
-}
+    pytest.args(options.names.iter().map(|name| format!("--name={name}")));
+    pytest.args(is_kafka.then_some("--against=kafka")).args(options.secure.then_some("--secure"));
+    pytest.args(options.keep.then_some("--keep")).args(options.accept.then_some("--accept"));
+    let status = process::run_in_group(&mut pytest, RUN_MAX)?.context("the run did not end")?;
 
-/// Runs some scenarios, one after the other.
-fn run_lane(
-    place: runner::Place,
-    executable: &Path,
-    settings: &[String],
-    scenarios: &[&Scenario],
-) -> Result<outcome::Seen> {
-    let scratch = place.scratch.clone();
-    let mut runner = runner::Runner::new(place);
-    // These scenarios need transactional ids to expire within seconds, which would disturb the others.
-    let (ids, others): (Vec<&Scenario>, Vec<&Scenario>) =
-        scenarios.iter().partition(|s| s.name.starts_with("timeout-id-"));
-    for (pass, chosen) in [("main", others), ("ids", ids)] {
-        let mut settings = settings.to_vec();
-        if pass == "ids" {
-            settings.push("transactional.id.expiration.ms=3000".into());
-            settings.push("transaction.remove.expired.transaction.cleanup.interval.ms=200".into());
-        }
-        let setup = Setup {
-            executable: executable.to_owned(),
-            data: scratch.join(pass),
-            config: None,
-            settings,
-            log: scratch.join("broker.log"),
-        };
-        runner.pass(&setup, chosen.iter().map(|s| s.name.clone()).collect())?;
+    let verdict: Value = serde_json::from_slice(
+        &fs::read(verdict).ok().with_context(|| format!("pytest ended with {status}"))?,
+    )?;
+    let text = |key| verdict[key].as_str().context("an incomplete verdict");
+    let count = |key| verdict[key].as_u64().context("an incomplete verdict");
+    if is_whole {
+        let suffix = if is_kafka { "-kafka" } else { "" };
+        println!(
+            "{name}: the report: {}",
+            reports::write(&format!("{name}{suffix}"), text("page")?)?.display()
+        );
     }
-    Ok(runner.finish())
+    println!("{name}: the brokers' logs are in {}", scratch.display());
+    let line = format!("{name}: {}; {} s", text("line")?, began.elapsed().as_secs());
+    Ok(Summary { line, passed: count("passed")? as usize, failed: count("failed")? as usize })
 }
-
-/// Compares the results with the threshold and the list of known failures.
-fn judge(
-    options: &Conformance,
-    suite: &Path,
-    scenarios: &[Scenario],
-    seen: &outcome::Seen,
-) -> Result<Verdict> {
-    let list = suite.join("known-failures");
-    if options.accept && options.names.is_empty() {
-        fs::write(&list, report::known_failures(&seen.outcomes))?;
-    }
-    let known = fs::read_to_string(&list).unwrap_or_default();
-    let known: Vec<&str> = known.lines().filter(|line| !line.starts_with('#') && !line.is_empty()).collect();
-    let threshold = fs::read_to_string(suite.join("threshold")).context("testing/conformance/threshold")?;
-    let whole = options.names.is_empty();
-    let wanted_percent =
-        if whole { threshold.trim().parse().context("the threshold is a number")? } else { 0.0 };
-    let bytes_max = match options.against {
-        Program::Fencepost => RESIDENT_BYTES_MAX,
-        Program::Kafka => u64::MAX,
-    };
-    Ok(Verdict::new(scenarios, seen, &known, wanted_percent, bytes_max))
-}
-
-fn list(python: &Path, suite: &Path, flags: &[&str], names: &[String]) -> Result<Vec<Scenario>> {
-    let out =
-        Command::new(python).arg(suite.join("run.py")).arg("--list").args(flags).args(names).output()?;
-    ensure!(out.status.success(), "listing the scenarios: {}", String::from_utf8_lossy(&out.stderr));
-    Ok(String::from_utf8(out.stdout)?.lines().filter_map(Scenario::parse).collect())
-}
-
-fn settings(suite: &Path) -> Result<Vec<String>> {
-    let text = fs::read_to_string(suite.join("settings"))?;
-    Ok(text.lines().filter(|l| !l.starts_with('#') && !l.trim().is_empty()).map(str::to_string).collect())
-}
-
-/// The command that scenarios run to restart the broker: a hidden task of this program.
-fn restart_command(scratch: &Path) -> Result<restart::Command> {
-    let program = env::current_exe()?;
-    Ok(restart::Command { program, socket: restart::socket_path(scratch) })
-}
-
-/// Results by name of the scenario.
-pub type Outcomes = BTreeMap<String, Outcome>;

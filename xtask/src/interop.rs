@@ -6,7 +6,6 @@ pub mod parts;
 mod pytest;
 
 use std::path::PathBuf;
-use std::process::Command;
 use std::time::Instant;
 
 use anyhow::{Context, Result};
@@ -15,7 +14,7 @@ use clap::Args;
 use crate::broker::Program;
 use crate::conformance::REQUIREMENTS as SUITE_REQUIREMENTS;
 use crate::summary::Summary;
-use crate::{dist, python, tools, workspace};
+use crate::{dist, python, workspace};
 
 use parts::{PARTS, Part};
 
@@ -82,17 +81,6 @@ pub struct Interop {
 /// An interpreter with the harness, the clients and the suite's packages.
 pub fn interpreter() -> Result<PathBuf> {
     python::environment(&[SUITE_REQUIREMENTS, CLIENT_REQUIREMENTS, MATRIX_REQUIREMENTS])
-}
-
-/// A command that runs one of the programs of `testing/interop/java`, which the harness builds.
-pub fn java_command(program: &str) -> Result<Command> {
-    let build = "from fencepost_harness.programs import maven; print(maven('java'))";
-    let printed = tools::run(tools::command(interpreter()?).args(["-B", "-c", build]))?;
-    // Maven may have printed something before it.
-    let classpath = printed.lines().last().context("no class path")?;
-    let mut command = Command::new("java");
-    command.args(["-cp", classpath, "fencepost.interop.Main", program]);
-    Ok(command)
 }
 
 /// Runs the named parts, one after another.

@@ -1,6 +1,5 @@
 //! The development tasks: `cargo xtask TASK`. Each task ends with a one-line summary.
 
-use std::path::PathBuf;
 use std::process::ExitCode;
 
 use anyhow::Result;
@@ -39,7 +38,7 @@ mod workspace;
 enum Task {
     /// Static checks: formatting, linters, dependencies, layering, documents, generated files.
     Check {
-        /// The steps to run, such as clippy, deny or python; all by default. An unknown name prints the list.
+        /// The steps to run, such as clippy, deny or python; all but api by default. An unknown name prints the list.
         steps: Vec<String>,
     },
     /// The tests of the default members, each in its own process and with a time limit.
@@ -89,14 +88,6 @@ enum Task {
     Nightly(nightly::Nightly),
     /// Coverage-guided fuzzing of the parsers.
     Fuzz(fuzz::Fuzz),
-    /// What conformance scenarios call to have their broker restarted.
-    #[command(hide = true)]
-    RestartBroker {
-        /// Where the owner of the broker listens.
-        socket: PathBuf,
-        /// `kill` or `stop`.
-        how: String,
-    },
 }
 
 fn main() -> Result<ExitCode> {
@@ -126,7 +117,6 @@ fn main() -> Result<ExitCode> {
         Task::Ci => ci::run(),
         Task::Nightly(options) => nightly::run(&options)?,
         Task::Fuzz(options) => fuzz::run(&options)?,
-        Task::RestartBroker { socket, how } => return conformance::restart_broker(&socket, &how),
     };
     Ok(summary.finish())
 }

@@ -89,6 +89,14 @@ const NEEDS: &[Need] = &[
         debian: &["valgrind"],
         ..BY_HAND
     },
+    Need {
+        name: "shellcheck",
+        about: "ShellCheck",
+        probe: "shellcheck --version",
+        version_min: [0, 9],
+        conda: &["shellcheck"],
+        debian: &["shellcheck"],
+    },
     // The interop part unpacks Debian's package where it can.
     Need {
         about: "prometheus and promtool",

@@ -12,11 +12,11 @@ use crate::summary::Summary;
 /// What to run.
 #[derive(Args, Debug, Default)]
 pub struct Sim {
-    /// How many fresh seeds of each scenario; all saved ones run as well. Without --scenario, those with three brokers run
+    /// How many consecutive seeds of each scenario; all saved ones run as well. Without --scenario, those with three brokers run
     /// every hundredth.
     #[arg(long, default_value_t = 200)]
     seeds: u64,
-    /// The first fresh seed.
+    /// The first of these seeds.
     #[arg(long, default_value_t = 0)]
     base: u64,
     /// Run only this seed.
@@ -25,7 +25,7 @@ pub struct Sim {
     /// Run only this scenario.
     #[arg(long)]
     scenario: Option<String>,
-    /// Run each fresh seed once. The second run only shows that the first can be repeated.
+    /// Run each of these seeds once. The second run only shows that the first can be repeated.
     #[arg(long)]
     once: bool,
     /// With --seed: print what happens, line by line.
@@ -55,8 +55,8 @@ pub struct Sim {
 }
 
 impl Sim {
-    /// This many fresh seeds of every scenario, and all saved ones.
-    pub fn fresh(seeds: u64) -> Self {
+    /// The first seeds of every scenario, and all saved ones.
+    pub fn first(seeds: u64) -> Self {
         Sim { seeds, ..Sim::default() }
     }
 }
@@ -115,6 +115,6 @@ mod tests {
     #[test]
     fn the_closing_line() {
         assert_eq!(counts("212 seeds: 210 passed, 2 failed"), Some((210, 2)));
-        assert_eq!(counts("fresh seeds 0 to 199, each twice"), None);
+        assert_eq!(counts("seeds 0 to 199, each twice"), None);
     }
 }

@@ -26,6 +26,7 @@ from fencepost_harness.waiting import WAIT_S, matches
 from .loads import load
 
 BUDGETS = pathlib.Path(__file__).resolve().parents[1] / 'budgets.json'
+SHIPPED_BUDGETS = BUDGETS.with_name('budgets-shipped.json')
 SYNCS = 'syncs'
 SYSTEM_CALLS = 'system calls'
 ALLOCATIONS = 'allocations'
@@ -45,7 +46,9 @@ SYSTEM_CALL = re.compile(r'^SYSCALL\[([\d,]+)\]\( *\d+\) (?:sys_)?(\w*) ?(.*)', 
 WOULD_BLOCK = 'Failure(0xb)'
 # The arguments of the write to an eventfd that wakes a network thread.
 WAKE_UP = re.compile(r'\( \d+, \w+, 8 \)')
-ALLOCATION = re.compile(r'^cfn=.*__rust_(?:alloc|alloc_zeroed|realloc)\b.*\ncalls=(\d+)', re.MULTILINE)
+# Rust's allocator, and the C library's below it. An optimized build inlines the first.
+ALLOCATORS = [re.compile(rf'^cfn={name}\b.*\ncalls=(\d+)', re.MULTILINE)
+              for name in ('.*__rust_(?:alloc|alloc_zeroed|realloc)', '(?:malloc|calloc|realloc|posix_memalign)')]
 FETCHED = 'fetched'
 IDLE = 'idle'
 IDLE_PARTITIONS = 200
@@ -151,7 +154,7 @@ def totals(operation: Operation, trace: str, profile: str) -> collections.Counte
     found = collections.Counter(calls)
     found[SYNCS] = sum(found[name] for name in SYNC_CALLS)
     found[SYSTEM_CALLS] = len(calls)
-    found[ALLOCATIONS] = sum(map(int, ALLOCATION.findall(profile)))
+    found[ALLOCATIONS] = max(sum(map(int, allocator.findall(profile))) for allocator in ALLOCATORS)
     found[INSTRUCTIONS] = int(matches(profile, r'^totals: (\d+)')[1])
     return found
 
@@ -211,16 +214,17 @@ def main() -> int:
     parser.add_argument('--client', type=pathlib.Path, help='the executable that runs `bench load`, if the broker is older')
     parser.add_argument('--scratch', type=pathlib.Path, required=True)
     parser.add_argument('--record', action='store_true')
+    parser.add_argument('--shipped', dest='budgets', action='store_const', const=SHIPPED_BUDGETS, default=BUDGETS)
     options = parser.parse_args()
     options.client = options.client or options.executable
-    budgets: dict[str, Counts] = {} if options.record else json.loads(BUDGETS.read_text())
+    budgets: dict[str, Counts] = {} if options.record else json.loads(options.budgets.read_text())
     found: dict[Operation, Counts] = {}
     with concurrent.futures.ThreadPoolExecutor() as pool:
         for counted in pool.map(lambda durability: count_all(options, durability, budgets), ('fsync', 'page-cache')):
             found |= counted
     if options.record:
         budgets = {operation.name: budget(operation, counts) for operation, counts in found.items()}
-        BUDGETS.write_text(json.dumps(budgets, indent=2) + '\n')
+        options.budgets.write_text(json.dumps(budgets, indent=2) + '\n')
     problems = []
     for operation, counts in found.items():
         limits = budgets.get(operation.name, {})
@@ -230,7 +234,7 @@ def main() -> int:
     for problem in problems:
         print(f'FAIL {problem}')
     if problems:
-        print('If the cost is intended, `cargo xtask bench counts --record` writes new budgets.')
+        print('If the cost is intended, the same command with --record writes new budgets.')
     return int(bool(problems))
 
 

@@ -10,14 +10,16 @@ import time
 from fencepost_harness import paths
 from fencepost_harness.client import check
 from fencepost_harness.cluster import REPLICATED, STATE, Cluster
+from fencepost_harness.lab import NO_DELAY
 from fencepost_harness.process import Node, new_port
 from fencepost_harness.release import Release
 from fencepost_harness.waiting import WAIT_S, equal, until
 
-from . import machine
-from .loads import Brokers, ClientFailed, Loads
-from .results import EARLIER, KAFKA, Sample
-from .rows import BY_NAME, CLUSTER_BROKERS, Row, Setup
+from . import machine, warming
+from .brokers import Brokers
+from .loads import Loads
+from .results import EARLIER, KAFKA, Sample, WarmUp
+from .rows import BULK, BY_NAME, CLUSTER_BROKERS, Row, Setup
 
 # Fencepost's default.
 SEND_BUFFER = 'socket.send.buffer.bytes=-1'
@@ -30,13 +32,14 @@ PROMPT_DELETION = ('log.segment.delete.delay.ms=50', 'log.initial.task.delay.ms=
 # The first releases served transactions in a cluster only with this.
 COORDINATORS = 'fencepost.cluster.coordinators=true'
 IDLE_S = 1
-# The rows that warm Kafka up, each with its share of the time. The back-off hides all else, so that row needs little.
-# Three JVMs share the cores for compiling, so they get twice the time.
-WARM_UPS = {
-    Setup.PAGE_CACHE: {'txn-64': 0.4, 'small': 0.2, 'bulk': 0.05, 'fetch': 0.1, 'java-txn': 0.15, 'txn-1': 0.1},
-    Setup.DEFAULT_BACK_OFF: {'txn-64': 0.2},
-    Setup.CLUSTER: {'txn-64': 1.2, 'replicated-bulk': 0.1, 'replicated-txn': 0.7},
-}
+# Kafka's setting for syncs is changed while it runs.
+KAFKAS_SETUP = {Setup.FSYNC: Setup.PAGE_CACHE, Setup.CLUSTER_FSYNC: Setup.CLUSTER}
+# What a new Kafka runs first, and the share of the bound by which each must end. Many producers reach the compilers' thresholds soonest.
+FIRST_LOADS = {'txn-64': 0.7, 'java-txn': 1}
+# The bounds of that warm-up, as multiples of `kafka_warm_up_s`. The back-off hides all else. Three JVMs share the cores for compiling.
+WARM_UP_FACTORS = {Setup.PAGE_CACHE: 1, Setup.DEFAULT_BACK_OFF: 0.2, Setup.CLUSTER: 2.5}
+# The bound for each row's own load, as a share of that.
+ROW_WARM_UP_SHARE = 0.12
 
 
 class Lab:
@@ -61,7 +64,7 @@ class Lab:
 
     def brokers(self, side: str, row: Row) -> Brokers:
         is_kafka = side == KAFKA
-        setup = Setup.PAGE_CACHE if is_kafka and row.setup is Setup.FSYNC else row.setup
+        setup = KAFKAS_SETUP.get(row.setup, row.setup) if is_kafka else row.setup
         if side in self.running:
             running, brokers, _ = self.running[side]
             if running is not setup or not all(node.alive() for node in brokers.nodes):
@@ -70,12 +73,17 @@ class Lab:
             with contextlib.ExitStack() as stack:
                 brokers = self._start(side, setup, stack)
                 if is_kafka:
-                    self._warm_up(brokers, setup)
+                    self._warm_up(brokers, self.kafka_warm_up_s * WARM_UP_FACTORS[setup])
                 self.running[side] = (setup, brokers, stack.pop_all())
         brokers = self.running[side][1]
         if is_kafka and setup is Setup.PAGE_CACHE:
             set_flush_interval(brokers.nodes[0], 1 if row.setup is Setup.FSYNC else NEVER)
         return brokers
+
+    def warm_kafka(self, row: Row) -> WarmUp:
+        setup, brokers, _ = self.running[KAFKA]
+        bound_s = self.kafka_warm_up_s * WARM_UP_FACTORS[setup] * ROW_WARM_UP_SHARE
+        return warming.warm(self.loads, BULK if row.mode == 'sustained' else row, brokers, bound_s)
 
     def start_up(self, side: str) -> Sample:
         """The time to the first commit on a new directory, and the memory of an idle broker."""
@@ -113,12 +121,12 @@ class Lab:
 
     def _start(self, side: str, setup: Setup, stack: contextlib.ExitStack) -> Brokers:
         folder = self._folder(side, stack)
-        settings = list(PROMPT_DELETION)
+        settings = [*PROMPT_DELETION, NO_DELAY]
         if side != KAFKA:
-            settings.append(f'fencepost.durability={"fsync" if setup is Setup.FSYNC else "page-cache"}')
+            settings.append(f'fencepost.durability={"fsync" if setup.syncs else "page-cache"}')
         elif setup is not Setup.DEFAULT_BACK_OFF:
             settings += [SHORT_BACK_OFF, SEND_BUFFER]
-        if setup is not Setup.CLUSTER:
+        if not setup.is_cluster:
             return Brokers([self._node(side, folder, stack, *settings)], folder)
         if side == EARLIER:
             settings.append(COORDINATORS)
@@ -136,14 +144,10 @@ class Lab:
             if node.log.exists():
                 shutil.copy(node.log, self.folder / f'{side}-{node.id}.log')
 
-    def _warm_up(self, brokers: Brokers, setup: Setup) -> None:
-        print(f'bench: warming Kafka up for {self.kafka_warm_up_s * sum(WARM_UPS[setup].values()):.0f} s', flush=True)
-        for name, share in WARM_UPS[setup].items():
-            try:
-                self.loads.sample(BY_NAME[name], brokers, share * self.kafka_warm_up_s)
-            except ClientFailed as error:
-                # A cold broker can be too slow to finish one operation. A lasting fault fails the rows.
-                print(f'bench: during the warm-up: {error}', flush=True)
+    def _warm_up(self, brokers: Brokers, bound_s: float) -> None:
+        began = time.monotonic()
+        for name, share in FIRST_LOADS.items():
+            warming.warm(self.loads, BY_NAME[name], brokers, began + share * bound_s - time.monotonic())
             brokers.delete_topics()
 
 

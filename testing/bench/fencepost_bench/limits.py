@@ -7,7 +7,7 @@ import time
 from collections.abc import Callable, Iterator
 
 from .results import Sample
-from .rows import Row, Setup
+from .rows import Row
 
 MESSAGE_BYTES = 200
 PAGE_BYTES = 4096
@@ -37,7 +37,7 @@ def operations_per_second(row: Row, limits: Sample, cores: int) -> float:
     work_us = row.replicas * (requests * limits['round_trip_us'] + copy_us)
     # Followers copy at the same time.
     latency_us = work_us * min(row.replicas, 2) / row.replicas
-    if row.setup is Setup.FSYNC:
+    if row.setup.syncs:
         latency_us += requests * limits['sync_us']
     return 1e6 * min(cores / work_us, row.clients * row.depth / latency_us)
 

@@ -1,5 +1,4 @@
-"""The two clients, and the brokers as a client sees them. Each measurement checks the log against what was acknowledged."""
-import contextlib
+"""Puts the load of a row on brokers. Each measurement checks the log against what was acknowledged."""
 import dataclasses
 import json
 import os
@@ -7,28 +6,24 @@ import pathlib
 import queue
 import subprocess
 import threading
-from collections.abc import Iterator
 
-from fencepost_harness.client import TIMEOUT_MS, Client, check
-from fencepost_harness.process import Node
 from fencepost_harness.release import Release
 from fencepost_harness.waiting import WAIT_S, equal, until
 
-from . import machine
+from . import librdkafka, machine, sustained, syncs
+from .brokers import Brokers, ClientFailed
 from .results import Sample
-from .rows import BULK, CLUSTER_BROKERS, Row
+from .rows import BULK, CLUSTER_BROKERS, RECORDS_PER_S, Client, Row
 
-WARM_UP_S = 0.5
-# A bulk row fills memory and disk, so its warm-up is shorter.
-BULK_WARM_UP_S = 0.2
-# The size of the log that the consumers read, far above that of the processor's caches.
-FETCHED_BYTES = 1_000_000_000
-DELETION_S = 3
+WARM_UP_S = 0.2
+# With many producers, the first transactions can take longer than that.
+CROWDED_WARM_UP_S = 0.5
+# The batches that consumers read: 1 GB, which is far above the size of the processor's caches, or 40 million records.
+FILLED_BATCHES = {'fetch': 1_000_000_000 // BULK.operation_bytes, 'share': 80_000}
+FILL_S = 5
+# Ends the sustained write on a very slow disk.
+SUSTAINED_S_MAX = 120
 ERROR_LINES = 3
-
-
-class ClientFailed(Exception):
-    """The client reported an error."""
 
 
 def load(executable: pathlib.Path, bootstrap: str, *arguments: object, limit_s: float = WAIT_S) -> Sample:
@@ -38,60 +33,6 @@ def load(executable: pathlib.Path, bootstrap: str, *arguments: object, limit_s: 
     if done.returncode:
         raise ClientFailed(' '.join(done.stderr.splitlines()[:ERROR_LINES]))
     return {name: value for name, value in json.loads(done.stdout)['data'].items() if value is not None}
-
-
-@dataclasses.dataclass
-class Brokers:
-    """One side of a row. Its data is below `folder`."""
-
-    nodes: list[Node]
-    folder: pathlib.Path
-    topics: set[str] = dataclasses.field(default_factory=set)
-
-    @property
-    def bootstrap(self) -> str:
-        return self.nodes[0].bootstrap
-
-    @property
-    def pids(self) -> list[int]:
-        return [node.child().pid for node in self.nodes]
-
-    def create(self, topic: str, partitions: int) -> None:
-        wanted = {'name': topic, 'num_partitions': partitions, 'replication_factor': len(self.nodes)}
-        with self.nodes[0].connect() as client:
-            check(client.call('CreateTopics', 5, topics=[wanted], timeout_ms=TIMEOUT_MS).topics[0].error_code)
-        self.topics.add(topic)
-
-        # Followers can take a second to start on a new partition, which is longer than the warm-up of a round.
-        def is_written() -> bool:
-            with self._leaders(topic) as leaders:
-                return all(leader.produce(topic, index, b'first') >= 0 for index, leader in enumerate(leaders))
-        until(f'a write to each partition of {topic}', is_written)
-
-    def offsets(self, topic: str) -> int:
-        """The sum of the last stable offsets."""
-        with self._leaders(topic) as leaders:
-            return sum(leader.list_offset(topic, index, committed=True) for index, leader in enumerate(leaders))
-
-    @contextlib.contextmanager
-    def _leaders(self, topic: str) -> Iterator[list[Client]]:
-        with contextlib.ExitStack() as stack:
-            client = stack.enter_context(self.nodes[0].connect())
-            clients = {broker.node_id: stack.enter_context(Client(broker.port)) for broker in client.metadata([]).brokers}
-            states = client.partitions(topic)[topic]
-            assert states and all(state.leader in clients for state in states), states
-            yield [clients[state.leader] for state in states]
-
-    def delete_topics(self) -> None:
-        """Also waits for the files to go, so that the next side does not pay for writing them back."""
-        topics = sorted(self.topics)
-        self.topics.clear()
-        if topics and all(node.alive() for node in self.nodes):
-            with self.nodes[0].connect() as client:
-                client.delete_topics(topics)
-            # If they stay longer, the sync before the next measurement writes them.
-            with contextlib.suppress(AssertionError):
-                until('the files to go', lambda: not any(any(self.folder.glob(f'**/{topic}-*/*.log')) for topic in topics), DELETION_S)
 
 
 class JavaClient:
@@ -110,7 +51,7 @@ class JavaClient:
 
     def measure(self, row: Row, brokers: Brokers, topic: str, warm_up_s: float, seconds: float) -> Sample:
         first = brokers.offsets(topic)
-        print(row.mode, brokers.bootstrap, topic, row.size, warm_up_s, seconds, row.operations_max, file=self.process.stdin, flush=True)
+        print(row.mode, brokers.bootstrap, topic, row.size, warm_up_s, seconds, row.operations_max, RECORDS_PER_S, file=self.process.stdin, flush=True)
         equal(self._line(WAIT_S), 'warm')
         before_s = machine.processor_s(brokers.pids)
         sample: Sample = json.loads(self._line(seconds + WAIT_S))
@@ -139,8 +80,9 @@ class JavaClient:
 class Loads:
     """Puts the load of a row on one side."""
 
-    def __init__(self, executable: pathlib.Path, kafka: Release) -> None:
+    def __init__(self, executable: pathlib.Path, kafka: Release, fill_s: float = FILL_S) -> None:
         self.executable = executable
+        self.fill_s = fill_s
         self.kafka = kafka
         self.java: JavaClient | None = None
         self.topics_made = 0
@@ -151,31 +93,50 @@ class Loads:
 
     def sample(self, row: Row, brokers: Brokers, seconds: float) -> Sample:
         """One measurement. It leaves its topic for the next round, unless that would be large or hold an open transaction."""
-        is_fresh = row.is_java or (row.is_bulk and row.mode == 'produce')
-        if not brokers.topics:
-            self._create_topic(row, brokers, seconds)
-        [topic] = brokers.topics
-        warm_up_s = min(seconds, BULK_WARM_UP_S if row.is_bulk and row.mode == 'produce' else WARM_UP_S)
-        os.sync()
-        machine.reset_peak_memory(brokers.pids)
+        keeps_topic = False
         try:
-            if row.is_java:
-                if not self.java or self.java.process.poll() is not None:
-                    self.java = JavaClient(self.kafka)
-                sample = self.java.measure(row, brokers, topic, warm_up_s, seconds)
-            else:
-                sample = self._prebuilt(row, brokers, topic, warm_up_s, seconds, row.operations_max if row.mode == 'produce' else 0)
-            return sample | {'peak_mib': machine.memory_mib(brokers.pids, 'VmHWM')}
+            topic = self._topic(row, brokers)
+            os.sync()
+            machine.reset_peak_memory(brokers.pids)
+            warm_up_s = CROWDED_WARM_UP_S if row.mode == 'txn' and row.clients > 1 else WARM_UP_S
+            sample = self._run(row, brokers, topic, min(seconds, warm_up_s), seconds)
+            keeps_topic = not row.is_bulk or row.mode == 'fetch'
+            return sample | {'peak_mib': max(machine.memory_mib([pid], 'VmHWM') for pid in brokers.pids)}
         finally:
-            if is_fresh:
+            if not keeps_topic:
                 brokers.delete_topics()
 
-    def _create_topic(self, row: Row, brokers: Brokers, seconds: float) -> None:
-        self.topics_made += 1
-        topic = f'{row.name}.{self.topics_made}'
-        brokers.create(topic, CLUSTER_BROKERS if row.is_java else row.clients)
-        if row.mode == 'fetch':
-            self._prebuilt(BULK, brokers, topic, 0, 2 * seconds, FETCHED_BYTES // BULK.operation_bytes)
+    def count_syncs(self, row: Row, brokers: Brokers, seconds: float) -> float:
+        """The syncs of all brokers for one transaction. Counting slows every system call a little, so it gets a round of its own."""
+        topic = self._topic(row, brokers)
+        first = brokers.offsets(topic)
+        count = syncs.during(brokers.pids, lambda: self._run(row, brokers, topic, min(seconds, WARM_UP_S), seconds))
+        # Each transaction has left a record and a marker, also those outside the measured time.
+        return count / ((brokers.offsets(topic) - first) / 2)
+
+    def _run(self, row: Row, brokers: Brokers, topic: str, warm_up_s: float, seconds: float) -> Sample:
+        if row.is_java:
+            if not self.java or self.java.process.poll() is not None:
+                self.java = JavaClient(self.kafka)
+            return self.java.measure(row, brokers, topic, warm_up_s, seconds)
+        if row.client is Client.LIBRDKAFKA:
+            return librdkafka.measure(row, brokers, topic, warm_up_s, seconds)
+        if row.mode == 'sustained':
+            return sustained.measure(row, brokers, topic, seconds, lambda batches: self._fill(row, brokers, topic, SUSTAINED_S_MAX, batches))
+        return self._prebuilt(row, brokers, topic, warm_up_s, seconds, row.operations_max if row.mode == 'produce' else 0)
+
+    def _topic(self, row: Row, brokers: Brokers) -> str:
+        if not brokers.topics:
+            self.topics_made += 1
+            topic = f'{row.name}.{self.topics_made}'
+            brokers.create(topic, {Client.PREBUILT: row.clients, Client.JAVA: CLUSTER_BROKERS, Client.LIBRDKAFKA: librdkafka.PARTITIONS}[row.client])
+            if row.mode in FILLED_BATCHES:
+                self._fill(row, brokers, topic, self.fill_s, FILLED_BATCHES[row.mode])
+        [topic] = brokers.topics
+        return topic
+
+    def _fill(self, row: Row, brokers: Brokers, topic: str, seconds_max: float, batches: int) -> Sample:
+        return self._prebuilt(dataclasses.replace(row, mode='produce', depth=BULK.depth), brokers, topic, 0, seconds_max, batches)
 
     def _prebuilt(self, row: Row, brokers: Brokers, topic: str, warm_up_s: float, seconds: float, operations_max: int) -> Sample:
         options = [f'--mode={row.mode}', f'--clients={row.clients}', f'--depth={row.depth}', f'--batch={row.batch}', f'--size={row.size}',

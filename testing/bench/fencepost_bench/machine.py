@@ -26,6 +26,17 @@ def processor_s(pids: Iterable[int]) -> float:
     return sum(int(ticks) for pid in pids for ticks in _stat(pid)[OWN_TIMES]) / TICKS_PER_S
 
 
+def compilers_s(pids: Iterable[int]) -> dict[int, float]:
+    """The processor time of each JIT compiler thread of these JVMs."""
+    found = {}
+    for task in (task for pid in pids for task in pathlib.Path(f'/proc/{pid}/task').iterdir()):
+        with contextlib.suppress(OSError):
+            name, _, fields = (task / 'stat').read_text(errors='replace').rpartition(')')
+            if 'CompilerThre' in name:
+                found[int(task.name)] = sum(map(int, fields.split()[OWN_TIMES])) / TICKS_PER_S
+    return found
+
+
 def memory_mib(pids: Iterable[int], field: str) -> float:
     """`field` is VmRSS for the resident memory, or VmHWM for its peak."""
     return sum(int(matches(pathlib.Path(f'/proc/{pid}/status').read_text(), rf'^{field}:\s+(\d+)')[1]) for pid in pids) / 1024

@@ -13,8 +13,9 @@ from fencepost_harness.process import Node
 from fencepost_harness.session import Producer, create_internal_topics
 from fencepost_harness.waiting import equal, until
 
+from .brokers import Brokers, ClientFailed
 from .lab import PROMPT_DELETION, SHORT_BACK_OFF, set_flush_interval
-from .loads import Brokers, ClientFailed, Loads
+from .loads import Loads
 from .rows import BY_NAME
 from .ticker import JAVA, LIBRDKAFKA, Ticker, longest_pause_s
 

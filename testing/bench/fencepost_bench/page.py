@@ -4,10 +4,10 @@ import re
 import statistics
 import textwrap
 
-from . import limits, plot, results
-from .lab import FLUSH, SHORT_BACK_OFF
+from . import limits, plot, results, sustained, warming
+from .lab import FIRST_LOADS, FLUSH, ROW_WARM_UP_SHARE, SHORT_BACK_OFF, WARM_UP_FACTORS
 from .results import FENCEPOST, KAFKA, LIMITS, SAME_FOR_FENCEPOST, START, Results
-from .rows import BY_NAME, ROWS, WRITTEN_BYTES_MAX, Row
+from .rows import AT_FIXED_RATE, AT_FULL_LOAD, BY_NAME, LATENCY_ROUNDS, RECORDS_PER_S, ROWS, WRITTEN_BYTES_MAX, Row, Setup
 
 PAGE = 'docs/performance.md'
 PLOT = 'docs/performance.svg'
@@ -21,11 +21,13 @@ LIMIT_NAMES = {'round_trip_us': 'A round trip over loopback, µs', 'sync_us': 'O
                'socket_mb_s': 'A copy through a loopback socket, MB/s', 'file_mb_s': 'A copy into the page cache, MB/s'}
 START_NAMES = {'port_ms': 'Process start to an open port, ms', 'commit_ms': 'Process start to the first committed transaction, ms',
                'idle_mib': 'Resident memory when idle, MiB'}
+SUSTAINED_NAMES = {'acknowledged_mb_s': 'Written until the last acknowledgement, MB/s', 'megabytes_per_second': 'Written until all is on disk, MB/s',
+                   'max_us': 'The slowest write, ms', 'catch_up_mb_s': 'Read while behind, MB/s', 'catch_up_s': 'Until the consumer has caught up, s',
+                   'seconds': 'Until all is on disk, s'}
 OTHER_COMMANDS = {
     '`fencepost bench load`': 'Any of these loads, on your own cluster',
     '`cargo xtask bench scale`': 'Time and heap for partitions, connections, groups, transactional ids, log size, segments and topics, at growing sizes',
     '`cargo xtask bench security`': 'The cost of TLS and ACLs',
-    '`cargo xtask bench txn`': 'Transactions of librdkafka, read-process-write, and the limit of each client',
     '`cargo xtask bench authorizer`': 'A decision among 100,000 ACLs',
     '`cargo xtask bench compaction`': 'The size of the internal topics after a million commits',
     '`cargo xtask bench metadata`': 'The cost of a million metadata changes',
@@ -56,6 +58,8 @@ def number(value: float | None) -> str:
 
 
 def share_of_limit(found: Results, row: Row) -> str:
+    if row.mode not in ('txn', 'produce', 'fetch'):
+        return MISSING
     reached = results.median(found, row.name, FENCEPOST, 'operations_per_second')
     best = _best_limits(found)
     return f'{reached / limits.operations_per_second(row, best, found["cores"]):.0%}' if reached and best else MISSING
@@ -87,13 +91,17 @@ def text(found: Results) -> str:
         *_warnings(found),
         f"![Each row's rate and processor cost, relative to Kafka]({pathlib.Path(PLOT).name})",
         '## Throughput',
-        paragraph('A rate is in transactions or requests a second, unless it says MB/s. ± is half the range of the rounds. '
+        paragraph('A rate is in transactions or requests a second, unless it has a unit. ± is half the range of the rounds. '
                    f'The last column is Fencepost\'s share of the machine\'s [limit](#the-machines-limits). {_losses(found)}'),
-        table(['Row', 'Load', 'Fencepost', 'Kafka', 'Ratio', 'Of the limit'], [_throughput(found, row) for row in ROWS], text_columns=2),
+        table(['Row', 'Load', 'Fencepost', 'Kafka', 'Ratio', 'Of the limit'], [_throughput(found, row) for row in AT_FULL_LOAD], text_columns=2),
         '## Latency, processor time and memory',
         paragraph("Each cell is Fencepost / Kafka. Latency is that of one operation at full load, so it includes the wait behind the others. Processor time "
-                   'and memory are those of the brokers alone. An operation of `java-bulk` is one record.'),
-        table(['Row', 'Median, ms', '99th percentile, ms', 'Processor time for an operation, µs', 'Peak memory, MiB'], [_cost(found, row) for row in ROWS]),
+                   'is that of all brokers, and memory that of the largest. An operation of `java-bulk` is one record.'),
+        table(['Row', 'Median, ms', '99th percentile, ms', 'Processor time for an operation, µs', 'Peak memory of a broker, MiB'],
+              [[f'`{row.name}`', *_pairs(found, row, 'p50_us', 'p99_us', 'broker_cpu_us', 'peak_mib')] for row in AT_FULL_LOAD]),
+        *_latency(found),
+        *_long_write(found),
+        *_syncs(found),
         '## Start',
         paragraph("Each broker starts on a new directory with its default settings, which for Fencepost include `fsync`. "
                    "Formatting Kafka's directory is not counted."),
@@ -107,7 +115,7 @@ def text(found: Results) -> str:
         '## Method',
         _method(found),
         '## Other measurements',
-        'These commands print their own figures. Each script starts with its usage.',
+        'These commands print their own figures. Each script starts with its usage, and `cargo xtask bench scripts` gives each a short run.',
         table(['Command', 'Measures'], [[command, about] for command, about in OTHER_COMMANDS.items()], text_columns=2),
     ]
     return '\n\n'.join(blocks) + '\n\n'
@@ -120,12 +128,13 @@ def _best_limits(found: Results) -> dict[str, float]:
 
 def _warnings(found: Results) -> list[str]:
     warnings = {'Other work disturbed these measurements, so they allow no verdict': results.disturbed(found),
-                'These measurements are incomplete': results.incomplete(found)}
+                'These measurements are incomplete': results.incomplete(found),
+                "Kafka's warm-up hit its bound in these rows, so a longer one may lower their ratios": results.still_warming(found)}
     return [paragraph(f'**{warning}:** {_listed(names)}.') for warning, names in warnings.items() if names]
 
 
 def _losses(found: Results) -> str:
-    lost = [row.name for row in ROWS if (results.ratio(found, row.name, results.rate(row)) or 1) < 1]
+    lost = [row.name for row in ROWS if (results.lead(found, row) or 1) < 1]
     return f'Kafka is faster in {_listed(lost)}.' if lost else ''
 
 
@@ -136,15 +145,48 @@ def _throughput(found: Results, row: Row) -> list[str]:
             return f'as `{SAME_FOR_FENCEPOST[row.name]}`' if side == FENCEPOST and row.name in SAME_FOR_FENCEPOST else MISSING
         middle = statistics.median(rates)
         spread = f' ±{(max(rates) - min(rates)) / 2 / middle:.0%}' if len(rates) > 1 else ''
-        return f'{number(middle)}{" MB/s" if row.is_bulk else ""}{spread}'
+        return f'{number(middle)}{row.unit}{spread}'
     return [f'`{row.name}`', row.about, *map(cell, SIDES), number(results.ratio(found, row.name, results.rate(row))), share_of_limit(found, row)]
 
 
-def _cost(found: Results, row: Row) -> list[str]:
-    def cell(figure: str, unit: float = 1) -> str:
-        medians = [results.median(found, row.name, side, figure) for side in SIDES]
-        return ' / '.join(number(value and value / unit) for value in medians) if any(medians) else MISSING
-    return [f'`{row.name}`', cell('p50_us', 1000), cell('p99_us', 1000), cell('broker_cpu_us'), cell('peak_mib')]
+def _sides(found: Results, name: str, figure: str) -> list[str]:
+    """Latencies are in milliseconds."""
+    unit = 1000 if figure in ('p50_us', 'p99_us', 'p999_us', 'max_us') else 1
+    return [number(value and value / unit) for value in (results.median(found, name, side, figure) for side in SIDES)]
+
+
+def _pairs(found: Results, row: Row, *figures: str) -> list[str]:
+    return [MISSING if set(cells) == {MISSING} else ' / '.join(cells) for cells in (_sides(found, row.name, figure) for figure in figures)]
+
+
+def _latency(found: Results) -> list[str]:
+    return [
+        '## From producer to consumer',
+        paragraph(f'A Java producer is given {RECORDS_PER_S:,} records a second for {LATENCY_ROUNDS * found["method"]["seconds"]:g} s. Each transaction '
+                  'takes all that are due. The latency of a record runs from when it was due until a Java consumer with `read_committed` has it, so a '
+                  'stall also counts against the records that it holds up. Each cell is Fencepost / Kafka.'),
+        table(['Row', 'Brokers', 'Median, ms', '99th percentile, ms', '99.9th percentile, ms'],
+              [[f'`{row.name}`', row.about, *_pairs(found, row, 'p50_us', 'p99_us', 'p999_us')] for row in AT_FIXED_RATE], text_columns=2),
+    ]
+
+
+def _long_write(found: Results) -> list[str]:
+    gigabytes = sustained.written_bytes(found['method']['seconds']) / 1e9
+    return [
+        '## A long write',
+        paragraph(f'In `sustained`, a topic has {gigabytes * sustained.BACKLOG_SHARE:.2g} GB that are not in the page cache. The producers of `bulk` add '
+                  f'{gigabytes:.2g} GB at full speed, and the file system is then synced. Meanwhile a raw client in Python reads the topic from its start.'),
+        table(['', 'Fencepost', 'Kafka'], [[about, *_sides(found, 'sustained', figure)] for figure, about in SUSTAINED_NAMES.items()]),
+    ]
+
+
+def _syncs(found: Results) -> list[str]:
+    return [
+        '## Syncs',
+        paragraph("`perf` counts the sync calls of all Fencepost brokers in one more round, which includes the producers' start."),
+        table(['Row', 'Brokers', 'Producers', 'Syncs for a transaction'],
+              [[f'`{row.name}`', str(row.replicas), str(row.clients), _sides(found, row.name, 'syncs')[0]] for row in ROWS if row.counts_syncs]),
+    ]
 
 
 def _method(found: Results) -> str:
@@ -153,20 +195,29 @@ def _method(found: Results) -> str:
         f'`cargo xtask bench` measures all of this and writes this page. '
         f'A figure is the median of {method["rounds"]} rounds of {method["seconds"]:g} s, each after '
         f'a short warm-up. A round ends early once it has written {WRITTEN_BYTES_MAX / 1e9:g} GB, '
-        'so the rows without `fsync` measure the page cache, not the disk.',
-        f'Kafka has a 1 GiB heap and runs these loads for {method["kafka_warm_up_s"]:g} s first. Like Fencepost, it leaves the size of send buffers to '
+        'so without `fsync` only `sustained` measures the disk. That row, the latency rows and those of librdkafka have one round.',
+        f"A new Kafka runs {_listed(list(FIRST_LOADS))}, and before each row that row's load, in ever longer slices. It is warm when its processor time "
+        f'for an operation falls by less than {warming.FALL_MIN:.0%} from one to the next, and its JIT compilers take less than '
+        f'{warming.COMPILING_SHARE_MAX:.0%} of that time. The bound is {method["kafka_warm_up_s"]:g} s at first and '
+        f'{method["kafka_warm_up_s"] * ROW_WARM_UP_SHARE:.0f} s for a row, and {WARM_UP_FACTORS[Setup.CLUSTER]:g} times as much for three brokers. '
+        f'{"The top of this page names the rows that" if results.still_warming(found) else "No row"} hit it.',
+        'Kafka has a 1 GiB heap. Like Fencepost, it leaves the size of send buffers to '
         f'the system. It has `{SHORT_BACK_OFF}`. With the default of 20 ms, '
         'a transaction often waits that long for the previous one to complete; `default-txn-1` shows the effect, after a shorter warm-up.',
-        f"The `fsync` rows compare `fencepost.durability=fsync`, a standalone broker's default, with Kafka's `{FLUSH}=1`. All others compare "
+        f"The `fsync-` rows compare `fencepost.durability=fsync`, a standalone broker's default, with Kafka's `{FLUSH}=1`. "
+        'The `replicated-fsync-` rows compare it with a Kafka that does not sync. All others compare '
         "`fencepost.durability=page-cache` with Kafka's default, which does not wait for the disk either.",
-        'Rows without Java use `fencepost bench load`, which sends prebuilt requests and so leaves most of the processors to the broker. '
+        'Rows without Java or librdkafka use `fencepost bench load`, which sends prebuilt requests and so leaves most of the processors to the broker. '
         'Each client has its own '
         f'connection and partition. Producers are idempotent and use `acks=all`. Outside transactions they have {BY_NAME["bulk"].depth} requests in flight. '
         f'A record has {BY_NAME["small"].size} bytes, or 1 KiB in the rows in MB/s. '
         'Transactions use version 2. Consumers read cached data with `read_committed`.',
         'The Java producer writes to three partitions, with `linger.ms=0` for transactions and `batch.size=131072` otherwise.',
-        'With three replicas, each side has three brokers, `min.insync.replicas=2` and one Apache Kafka controller. '
-        'Kafka then warms up for twice as long. Three JVMs on few cores may need more, so read those ratios as upper bounds.',
+        'librdkafka speaks the older transaction protocol. It waits 1 ms between two AddPartitionsToTxn requests, so one producer stays below 1,000 '
+        'transactions a second on any broker. When it sends an offset while the previous transaction is still completing, it backs off.',
+        f'A share consumer has a partition of its own. Each ShareFetch accepts the previous records and acquires {BY_NAME["share-1"].batch} more, '
+        f'of {BY_NAME["share-1"].size} bytes each. A round ends early if a partition is used up.',
+        'With three replicas, each side has three brokers, `min.insync.replicas=2` and one Apache Kafka controller.',
         "After each round, the partitions' end offsets must match what was acknowledged.",
     ]
     return '\n'.join(paragraph(point, '- ') for point in points)

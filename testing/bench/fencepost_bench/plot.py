@@ -3,7 +3,7 @@ import pathlib
 
 from . import results
 from .results import Results
-from .rows import ROWS
+from .rows import AT_FULL_LOAD
 
 BETTER = '#2a7f62'
 WORSE = '#c0452c'
@@ -14,12 +14,12 @@ def draw(found: Results, path: pathlib.Path) -> None:
     import matplotlib
     from matplotlib.figure import Figure
 
-    rates = {row.name: ratio for row in ROWS if (ratio := results.ratio(found, row.name, results.rate(row)))}
+    rates = {row.name: ratio for row in AT_FULL_LOAD if (ratio := results.ratio(found, row.name, results.rate(row)))}
     savings = {name: 1 / ratio for name in rates if (ratio := results.ratio(found, name, 'broker_cpu_us'))}
     panels = {'Rate (Kafka = 1)': rates, 'Operations for each processor second (Kafka = 1)': savings}
     # Text stays text, and the same results give the same file.
     matplotlib.rcParams.update({'svg.fonttype': 'none', 'svg.hashsalt': 'fencepost', 'font.size': 9})
-    figure = Figure(figsize=(9, 4.2), layout='constrained')
+    figure = Figure(figsize=(9, 1 + 0.23 * len(rates)), layout='constrained')
     for axes, (title, ratios) in zip(figure.subplots(1, 2, sharey=True), panels.items(), strict=True):
         axes.barh(list(ratios), [ratio - 1 for ratio in ratios.values()], left=1, color=[BETTER if ratio >= 1 else WORSE for ratio in ratios.values()])
         axes.set_xscale('log', base=2)

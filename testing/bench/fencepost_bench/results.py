@@ -26,12 +26,20 @@ class Method(TypedDict):
     kafka_warm_up_s: float
 
 
+class WarmUp(TypedDict):
+    """How long Kafka ran a row's load beforehand, and whether its cost had stopped falling."""
+
+    seconds: float
+    is_steady: bool
+
+
 class Part(TypedDict):
     """`samples` and `errors` are by side. A side with an error has no samples."""
 
     samples: dict[str, list[Sample]]
     errors: dict[str, str]
     foreign_share: float
+    warm_up: WarmUp | None
 
 
 class Results(TypedDict):
@@ -72,7 +80,18 @@ def ratio(results: Results, part: str, figure: str, to: str = KAFKA) -> float | 
 
 def rate(row: Row) -> str:
     """The figure that says how fast a row is."""
-    return 'megabytes_per_second' if row.is_bulk else 'operations_per_second'
+    return 'megabytes_per_second' if row.is_bulk else {'share': 'records_per_second', 'latency': 'p50_us'}.get(row.mode, 'operations_per_second')
+
+
+def lead(results: Results, row: Row, to: str = KAFKA) -> float | None:
+    """How many times as fast as another side Fencepost is."""
+    found = ratio(results, row.name, rate(row), to)
+    return 1 / found if found and row.mode == 'latency' else found
+
+
+def still_warming(results: Results) -> list[str]:
+    """The rows for which Kafka's warm-up hit its bound."""
+    return [name for name, part in results['parts'].items() if (warm_up := part.get('warm_up')) and not warm_up['is_steady']]
 
 
 def incomplete(results: Results) -> list[str]:

@@ -6,6 +6,9 @@ import enum
 WRITTEN_BYTES_MAX = 2_000_000_000
 FETCH_BYTES = 1 << 20
 CLUSTER_BROKERS = 3
+# The rate of the latency rows, and their length as a multiple of a round's.
+RECORDS_PER_S = 1000
+LATENCY_ROUNDS = 5
 
 
 class Setup(enum.Enum):
@@ -15,11 +18,27 @@ class Setup(enum.Enum):
     FSYNC = enum.auto()
     DEFAULT_BACK_OFF = enum.auto()
     CLUSTER = enum.auto()
+    # Only Fencepost syncs.
+    CLUSTER_FSYNC = enum.auto()
+
+    @property
+    def is_cluster(self) -> bool:
+        return self in (Setup.CLUSTER, Setup.CLUSTER_FSYNC)
+
+    @property
+    def syncs(self) -> bool:
+        return self in (Setup.FSYNC, Setup.CLUSTER_FSYNC)
+
+
+class Client(enum.Enum):
+    PREBUILT = enum.auto()
+    JAVA = enum.auto()
+    LIBRDKAFKA = enum.auto()
 
 
 @dataclasses.dataclass(frozen=True)
 class Row:
-    """`mode` and the numbers after it are the options of `fencepost bench load`. The Java client has modes of the same names."""
+    """`mode` and the numbers after it are the options of `fencepost bench load`. The modes `latency`, `copy` and `sustained` are this package's."""
 
     name: str
     about: str
@@ -29,7 +48,20 @@ class Row:
     depth: int = 1
     batch: int = 1
     size: int = 100
-    is_java: bool = False
+    client: Client = Client.PREBUILT
+
+    @property
+    def is_java(self) -> bool:
+        return self.client is Client.JAVA
+
+    @property
+    def counts_syncs(self) -> bool:
+        return self.setup.syncs and self.mode == 'txn' and self.client is not Client.LIBRDKAFKA
+
+    @property
+    def unit(self) -> str:
+        """What follows its main figure. Operations a second need nothing."""
+        return ' MB/s' if self.is_bulk else {'share': ' records/s', 'latency': ' µs'}.get(self.mode, '')
 
     @property
     def is_bulk(self) -> bool:
@@ -38,7 +70,7 @@ class Row:
 
     @property
     def replicas(self) -> int:
-        return CLUSTER_BROKERS if self.setup is Setup.CLUSTER else 1
+        return CLUSTER_BROKERS if self.setup.is_cluster else 1
 
     @property
     def operation_bytes(self) -> int:
@@ -50,6 +82,7 @@ class Row:
 
 
 BULK = Row('bulk', '2 producers, batches of 128 KiB', Setup.PAGE_CACHE, 'produce', clients=2, depth=5, batch=128, size=1024)
+# Rows that can use the same brokers follow each other.
 ROWS = (
     Row('txn-1', '1 producer, one-record transactions', Setup.PAGE_CACHE, 'txn'),
     Row('txn-64', '64 producers, one-record transactions', Setup.PAGE_CACHE, 'txn', clients=64),
@@ -57,13 +90,28 @@ ROWS = (
     BULK,
     dataclasses.replace(BULK, name='bulk-1m', about='2 producers, batches of 900 KiB', batch=900),
     dataclasses.replace(BULK, name='fetch', about='2 consumers, 1 MiB in each Fetch', mode='fetch', depth=1),
-    Row('java-txn', '1 Java producer, one-record transactions', Setup.PAGE_CACHE, 'txn', is_java=True),
-    Row('java-bulk', '1 Java producer, records of 1 KiB', Setup.PAGE_CACHE, 'produce', size=1024, is_java=True),
+    Row('java-txn', '1 Java producer, one-record transactions', Setup.PAGE_CACHE, 'txn', client=Client.JAVA),
+    Row('java-bulk', '1 Java producer, records of 1 KiB', Setup.PAGE_CACHE, 'produce', size=1024, client=Client.JAVA),
+    Row('latency', 'One node', Setup.PAGE_CACHE, 'latency', client=Client.JAVA),
+    Row('rdkafka-txn', '1 librdkafka producer, one-record transactions', Setup.PAGE_CACHE, 'txn', client=Client.LIBRDKAFKA),
+    Row('rdkafka-copy', 'The same with a consumed offset in each', Setup.PAGE_CACHE, 'copy', client=Client.LIBRDKAFKA),
+    Row('share-1', '1 share consumer', Setup.PAGE_CACHE, 'share', batch=500, size=10),
+    Row('share-16', '16 share consumers', Setup.PAGE_CACHE, 'share', clients=16, batch=500, size=10),
+    dataclasses.replace(BULK, name='sustained', about='`bulk` [to the disk](#a-long-write), beside a consumer', mode='sustained'),
     Row('fsync-txn-1', '`txn-1`, synced to disk', Setup.FSYNC, 'txn'),
     Row('fsync-txn-64', '`txn-64`, synced to disk', Setup.FSYNC, 'txn', clients=64),
     Row('fsync-small', '`small`, synced to disk', Setup.FSYNC, 'produce', clients=16, depth=5),
+    Row('fsync-java-txn', '`java-txn`, synced to disk', Setup.FSYNC, 'txn', client=Client.JAVA),
+    Row('fsync-rdkafka-txn', '`rdkafka-txn`, synced to disk', Setup.FSYNC, 'txn', client=Client.LIBRDKAFKA),
+    Row('fsync-rdkafka-copy', '`rdkafka-copy`, synced to disk', Setup.FSYNC, 'copy', client=Client.LIBRDKAFKA),
     Row('default-txn-1', "`txn-1`, with Kafka's default back-off", Setup.DEFAULT_BACK_OFF, 'txn'),
-    Row('replicated-txn', '`java-txn`, three replicas', Setup.CLUSTER, 'txn', is_java=True),
     dataclasses.replace(BULK, name='replicated-bulk', about='3 producers, batches of 128 KiB, three replicas', setup=Setup.CLUSTER, clients=3),
+    Row('replicated-txn', '`java-txn`, three replicas', Setup.CLUSTER, 'txn', client=Client.JAVA),
+    Row('replicated-latency', 'Three replicas', Setup.CLUSTER, 'latency', client=Client.JAVA),
+    Row('replicated-fsync-1', '`replicated-txn`; only Fencepost syncs', Setup.CLUSTER_FSYNC, 'txn', client=Client.JAVA),
+    Row('replicated-fsync-12', '12 producers as in `txn-64`, three replicas; only Fencepost syncs', Setup.CLUSTER_FSYNC, 'txn', clients=12),
+    Row('replicated-fsync-64', '`txn-64`, three replicas; only Fencepost syncs', Setup.CLUSTER_FSYNC, 'txn', clients=64),
 )
 BY_NAME = {row.name: row for row in ROWS}
+AT_FIXED_RATE = [row for row in ROWS if row.mode == 'latency']
+AT_FULL_LOAD = [row for row in ROWS if row.mode != 'latency']

@@ -1,7 +1,9 @@
 """Measures Fencepost beside Apache Kafka, and writes docs/performance.md. `cargo xtask bench --help` describes the options."""
 import argparse
 import contextlib
+import fnmatch
 import pathlib
+import signal
 import sys
 import time
 import traceback
@@ -10,15 +12,19 @@ from collections.abc import Callable, Iterator
 from fencepost_harness import paths
 from fencepost_harness.release import NEWEST, Release
 
-from . import limits, machine, page, results, terminal
+from . import limits, machine, page, results, syncs, terminal
+from .brokers import Brokers, ClientFailed
 from .lab import Lab
-from .loads import ClientFailed, Loads
+from .loads import Loads
 from .results import EARLIER, FENCEPOST, KAFKA, LIMITS, PARTS, START, Method, Part, Results, Sample
-from .rows import BY_NAME, Row, Setup
+from .rows import BY_NAME, LATENCY_ROUNDS, Client, Row, Setup
 
-FULL = Method(rounds=3, seconds=2.5, kafka_warm_up_s=150)
-QUICK = Method(rounds=1, seconds=2, kafka_warm_up_s=15)
+FULL = Method(rounds=3, seconds=2, kafka_warm_up_s=80)
+QUICK = Method(rounds=1, seconds=1, kafka_warm_up_s=15)
 LIMIT_S = 0.3
+# Filling a topic for consumers takes at most as long as this many rounds.
+FILL_ROUNDS = 2.5
+JAVA_WARM_UP_ROUNDS = 4
 
 
 class Run:
@@ -27,10 +33,11 @@ class Run:
     def __init__(self, lab: Lab, method: Method) -> None:
         self.lab = lab
         self.method = method
-        self.part = Part(samples={}, errors={}, foreign_share=0)
+        self.warm_java_modes: set[str] = set()
+        self.part = Part(samples={}, errors={}, foreign_share=0, warm_up=None)
 
     def measure(self, name: str) -> Part:
-        self.part = Part(samples={}, errors={}, foreign_share=0)
+        self.part = Part(samples={}, errors={}, foreign_share=0, warm_up=None)
         if name == LIMITS:
             self._rounds([FENCEPOST], lambda _: limits.measure(self.lab.folder, LIMIT_S))
         elif name == START:
@@ -46,15 +53,19 @@ class Run:
                 samples[0]['idle_mib'] = self.lab.idle_mib(side)
 
     def _row(self, row: Row) -> None:
-        seconds = self.method['seconds']
+        rounds, seconds = rounds_of(row, self.method)
         brokers = {}
         for side in self.lab.executables:
             # Fencepost has no back-off, so this row would repeat txn-1.
             if side == KAFKA or row.setup is not Setup.DEFAULT_BACK_OFF:
                 with self._guarded(side):
                     brokers[side] = self.lab.brokers(side, row)
+                    if side == KAFKA:
+                        self.part['warm_up'] = self.lab.warm_kafka(row)
+                    elif side == EARLIER and not serves(brokers[side], row):
+                        del brokers[side]
 
-        def sample(side: str) -> Sample:
+        def sample(side: str, seconds: float = seconds) -> Sample:
             try:
                 return self.lab.loads.sample(row, brokers[side], seconds)
             except ClientFailed as error:
@@ -63,24 +74,28 @@ class Run:
                 # The Java client now and then sends EndTxn before its record, and fails.
                 print(f'bench: {row.name}, {side}, once more: {error}', flush=True)
                 return self.lab.loads.sample(row, brokers[side], seconds)
-        if row.is_java and FENCEPOST in brokers:
-            # Warms the client up.
+        if row.is_java and FENCEPOST in brokers and row.mode not in self.warm_java_modes:
+            self.warm_java_modes.add(row.mode)
             with self._guarded(FENCEPOST):
-                sample(FENCEPOST)
-        self._rounds(list(brokers), sample)
+                sample(FENCEPOST, JAVA_WARM_UP_ROUNDS * self.method['seconds'])
+        self._rounds(list(brokers), sample, rounds)
+        if row.counts_syncs and syncs.can_count():
+            for side in self.part['samples'].keys() - {KAFKA}:
+                with self._guarded(side):
+                    self.part['samples'][side][0]['syncs'] = self.lab.loads.count_syncs(row, brokers[side], seconds)
         for side in brokers:
             try:
                 brokers[side].delete_topics()
             except (AssertionError, OSError):
                 traceback.print_exc()
                 self.lab.end(side)
-            if side != KAFKA and row.setup is not Setup.CLUSTER:
+            if side != KAFKA and (not row.setup.is_cluster or side in self.part['errors']):
                 self.lab.end(side)
 
-    def _rounds(self, sides: list[str], sample: Callable[[str], Sample]) -> None:
+    def _rounds(self, sides: list[str], sample: Callable[[str], Sample], rounds: int | None = None) -> None:
         """Each round starts with another side."""
         foreign = machine.ForeignWork()
-        for number in range(self.method['rounds']):
+        for number in range(rounds or self.method['rounds']):
             first = number % max(len(sides), 1)
             for side in sides[first:] + sides[:first]:
                 if side not in self.part['errors']:
@@ -98,13 +113,36 @@ class Run:
             self.part['samples'].pop(side, None)
 
 
+def rounds_of(row: Row, method: Method) -> tuple[int, float]:
+    """Their number and length."""
+    if row.mode == 'latency':
+        # A median of rounds would hide the stalls that the high percentiles are there to show.
+        return 1, LATENCY_ROUNDS * method['seconds']
+    if row.mode == 'sustained' or row.client is Client.LIBRDKAFKA:
+        return 1, method['seconds']
+    return method['rounds'], method['seconds']
+
+
+def serves(brokers: Brokers, row: Row) -> bool:
+    with brokers.nodes[0].connect() as client:
+        return row.mode != 'share' or client.feature('share.version') > 0
+
+
+def matching(pattern: str) -> list[str]:
+    if found := fnmatch.filter(PARTS, pattern):
+        return found
+    raise argparse.ArgumentTypeError(f'no row matches {pattern}; there are {", ".join(PARTS)}')
+
+
 def measure(options: argparse.Namespace, found: Results, saved: pathlib.Path) -> None:
     executables = {FENCEPOST: options.executable, KAFKA: paths.KAFKA}
+    if options.without_kafka:
+        del executables[KAFKA]
     if options.earlier:
         executables[EARLIER] = options.earlier
     with contextlib.ExitStack() as stack:
         kafka = stack.enter_context(contextlib.closing(Release(NEWEST, options.scratch / 'java.log')))
-        loads = stack.enter_context(contextlib.closing(Loads(options.executable, kafka)))
+        loads = stack.enter_context(contextlib.closing(Loads(options.executable, kafka, FILL_ROUNDS * found['method']['seconds'])))
         lab = stack.enter_context(contextlib.closing(Lab(executables, options.scratch, kafka, loads, found['method']['kafka_warm_up_s'])))
         run = Run(lab, found['method'])
         began = time.monotonic()
@@ -123,7 +161,9 @@ def parse() -> argparse.Namespace:
     parser.add_argument('--rounds', type=int)
     parser.add_argument('--seconds', type=float)
     parser.add_argument('--warm-up', type=float)
-    parser.add_argument('--only', action='append', choices=PARTS)
+    parser.add_argument('--only', action='extend', type=matching)
+    parser.add_argument('--without-kafka', action='store_true')
+    parser.add_argument('--print', action='store_true', help='leave the page and its results alone')
     parser.add_argument('--quick', action='store_true')
     parser.add_argument('--render', action='store_true')
     options = parser.parse_args()
@@ -135,13 +175,17 @@ def parse() -> argparse.Namespace:
 
 def main() -> int:
     options = parse()
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
     usual = QUICK if options.quick else FULL
     method = Method(rounds=options.rounds or usual['rounds'], seconds=options.seconds or usual['seconds'],
                     kafka_warm_up_s=options.warm_up or usual['kafka_warm_up_s'])
     # Results of different methods are never mixed.
     saved = options.results / '{rounds}x{seconds:g}s-after-{kafka_warm_up_s:g}s.json'.format(**method)
     found = Results(machine=options.machine, cores=machine.cores(), kafka_version=NEWEST, method=method, parts={})
-    if (options.only or options.render) and saved.exists():
+    only_prints = options.print or options.without_kafka
+    if only_prints:
+        saved = options.results / 'printed.json'
+    elif (options.only or options.render) and saved.exists():
         found = results.read(saved)
     if not options.render:
         measure(options, found, saved)
@@ -151,16 +195,18 @@ def main() -> int:
     print(f'\n{terminal.table(found)}\n\nbench: the results are in {saved}')
     incomplete = results.incomplete(found)
     disturbed = results.disturbed(found)
-    if incomplete:
+    failed = [name for name in incomplete if name in (options.only or PARTS)]
+    if warming := results.still_warming(found):
+        print(f"bench: Kafka's warm-up hit its bound, which --warm-up raises, in {','.join(warming)}")
+    if incomplete and not only_prints:
         print(f'bench: missing or failed; measure them with --only {",".join(incomplete)}')
     if disturbed:
         print(f'bench: NO VERDICT: the machine was too busy; measure again with --only {",".join(disturbed)}')
-    if options.render or not (options.quick or incomplete or disturbed):
+    if options.render or not (only_prints or options.quick or incomplete or disturbed):
         page.write(found, paths.ROOT)
         print(f"bench: {page.PAGE}, {page.PLOT} and the README's figures are written")
-    elif not options.quick:
+    elif not (only_prints or options.quick):
         print(f'bench: {page.PAGE} is unchanged; --render writes it all the same')
-    failed = [name for name in incomplete if name in found['parts']]
     return int(bool(failed) and not options.render)
 
 

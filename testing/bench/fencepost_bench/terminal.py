@@ -1,15 +1,17 @@
 """The results as a developer sees them, with the earlier build."""
 from . import results
 from .page import number, share_of_limit
-from .results import EARLIER, FENCEPOST, KAFKA, Results
+from .results import EARLIER, FENCEPOST, KAFKA, START, Results
 from .rows import BY_NAME, ROWS
+
+DETAILS = {'latency': ['p99_us', 'p999_us'], 'sustained': ['acknowledged_mb_s', 'catch_up_mb_s', 'catch_up_s']}
 
 
 def progress(found: Results, name: str) -> str:
     part = found['parts'][name]
     words = [name]
     for side, samples in part['samples'].items():
-        figures = [results.rate(BY_NAME[name])] if name in BY_NAME else list(samples[0])
+        figures = [results.rate(BY_NAME[name]), *DETAILS.get(BY_NAME[name].mode, [])] if name in BY_NAME else list(samples[0])
         words += [f'{side} {figure} {" ".join(map(number, results.values(found, name, side, figure)))}' for figure in figures]
     words += [f'{side} FAILED: {error}' for side, error in part['errors'].items()]
     if name in results.disturbed(found):
@@ -21,17 +23,30 @@ def table(found: Results) -> str:
     has_earlier = any(EARLIER in part['samples'] for part in found['parts'].values())
     others = [KAFKA, EARLIER] if has_earlier else [KAFKA]
     sides = [FENCEPOST, *others]
-    figures = {'CPU us': 'broker_cpu_us', 'p99 us': 'p99_us', 'peak MiB': 'peak_mib'}
+    figures = {'CPU us': 'broker_cpu_us', 'p99 us': 'p99_us', 'peak MiB': 'peak_mib', 'syncs': 'syncs'}
     lines = [['row', *sides, *(f'x {side}' for side in others), 'of limit', *figures, 'load CPU us', 'other work']]
     for row in ROWS:
         if row.name in found['parts']:
             rate = results.rate(row)
-            lines.append([f'{row.name}, {"MB/s" if row.is_bulk else "1/s"}',
+            lines.append([f'{row.name},{row.unit or " 1/s"}',
                           *(number(results.median(found, row.name, side, rate)) for side in sides),
-                          *(number(results.ratio(found, row.name, rate, side)) for side in others),
+                          *(number(results.lead(found, row, side)) for side in others),
                           share_of_limit(found, row),
                           *(' / '.join(number(results.median(found, row.name, side, figure)) for side in sides) for figure in figures.values()),
                           number(results.median(found, row.name, FENCEPOST, 'own_cpu_us')),
                           f'{found["parts"][row.name]["foreign_share"]:.0%}'])
     widths = [max(map(len, column)) for column in zip(*lines, strict=True)]
-    return '\n'.join('  '.join([line[0].ljust(widths[0]), *map(str.rjust, line[1:], widths[1:])]) for line in lines)
+    text = '\n'.join('  '.join([line[0].ljust(widths[0]), *map(str.rjust, line[1:], widths[1:])]) for line in lines)
+    return f'{text}\n\nSlower than the earlier build: {", ".join(slower(found)) or "no row"}' if has_earlier else text
+
+
+def slower(found: Results) -> list[str]:
+    leads = {(START, 'commit_ms'): 1 / (results.ratio(found, START, 'commit_ms', EARLIER) or 1)}
+    leads |= {(row.name, results.rate(row)): results.lead(found, row, EARLIER) or 1 for row in ROWS}
+    words = []
+    for (name, figure), lead in leads.items():
+        if lead < 1:
+            ours, theirs = (results.values(found, name, side, figure) for side in (FENCEPOST, EARLIER))
+            overlap = max(ours) >= min(theirs) and max(theirs) >= min(ours)
+            words.append(f'{name} ({lead:.2f}{", but the rounds overlap" if overlap else ""})')
+    return words

@@ -1,5 +1,6 @@
 """One broker as a child process: Fencepost, or Apache Kafka behind the same command line (kafka.sh)."""
 import importlib
+import os
 import pathlib
 import random
 import re
@@ -25,9 +26,15 @@ AnyNode = TypeVar('AnyNode', bound='Node')
 _taken_ports: set[int] = set()
 
 
+def allowed_ports(usual: range) -> range:
+    """FENCEPOST_TEST_PORTS=FIRST-LAST keeps a run apart from others on the machine."""
+    first, _, last = os.environ.get('FENCEPOST_TEST_PORTS', '').partition('-')
+    return range(int(first), int(last) + 1) if first else usual
+
+
 def free_port() -> int:
     """An unused port."""
-    for port in random.sample(PORTS, 100):
+    for port in random.choices(allowed_ports(PORTS), k=100):
         with socket.socket() as one:
             try:
                 one.bind(('127.0.0.1', port))
@@ -39,10 +46,11 @@ def free_port() -> int:
 
 def new_port() -> int:
     """An unused port that this function has not returned before."""
-    while (port := free_port()) in _taken_ports:
-        pass
-    _taken_ports.add(port)
-    return port
+    for _ in range(1000):
+        if (port := free_port()) not in _taken_ports:
+            _taken_ports.add(port)
+            return port
+    raise AssertionError('no new port')
 
 
 class NotStarted(Exception):

@@ -1,4 +1,4 @@
-//! `fencepost-sim`: runs fresh seeds and all saved ones, or traces a single seed.
+//! `fencepost-sim`: runs consecutive seeds and all saved ones, or traces a single seed.
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -16,10 +16,10 @@ use fencepost_sim::trace::Trace;
 /// The simulator: the engine on a simulated disk, network and clock.
 #[derive(Parser, Clone, Debug)]
 struct Options {
-    /// How many fresh seeds of each scenario. Without --scenario, those with three brokers run a part of them.
+    /// How many consecutive seeds of each scenario. Without --scenario, those with three brokers run a part of them.
     #[arg(long, default_value_t = 200)]
     seeds: u64,
-    /// The first fresh seed.
+    /// The first of these seeds.
     #[arg(long, default_value_t = 0)]
     base: u64,
     /// Run only this seed.
@@ -28,7 +28,7 @@ struct Options {
     /// Run only this scenario.
     #[arg(long)]
     scenario: Option<String>,
-    /// Run each fresh seed once. The second run only shows that the first can be repeated.
+    /// Run each of these seeds once. The second run only shows that the first can be repeated.
     #[arg(long)]
     once: bool,
     /// With --seed: print what happens, line by line, and what the engine logs.
@@ -95,14 +95,14 @@ fn run(options: &Options) -> Result<ExitCode, String> {
     }
     let seeds = options.base..options.base + options.seeds;
     let times = if options.once { "once" } else { "twice" };
-    println!("fresh seeds {} to {}, each {times}", seeds.start, seeds.end.saturating_sub(1));
+    println!("seeds {} to {}, each {times}", seeds.start, seeds.end.saturating_sub(1));
     let step = |scenario: Scenario| if options.scenario.is_some() { 1 } else { scenario.seed_step() };
-    let fresh = scenarios
+    let consecutive = scenarios
         .iter()
         .flat_map(|&scenario| seeds.clone().step_by(step(scenario)).map(move |seed| Run { scenario, seed }));
     let saved = runner::saved(Path::new(SAVED))?;
     let runs: Vec<Run> =
-        fresh.chain(saved.into_iter().filter(|run| scenarios.contains(&run.scenario))).collect();
+        consecutive.chain(saved.into_iter().filter(|run| scenarios.contains(&run.scenario))).collect();
     RUNS.store(runs.len(), Ordering::Relaxed);
     play_all(&runs, if options.once { Run::passes_once } else { Run::passes });
     Ok(summarise(options))

@@ -1,26 +1,28 @@
 //! `cargo xtask bench counts`: holds the cost of an operation to its budget, see `testing/bench/fencepost_bench/counts.py`.
 
-use std::fs;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
 
-use super::module;
+use super::{existing, module};
 use crate::summary::Summary;
 use crate::{dist, interop, process, tools, workspace};
 
 /// Ends a run that hangs.
 const RUN_MAX: Duration = Duration::from_mins(15);
 
-/// Counts, and with `records` writes new budgets. They hold for the build of `cargo xtask ci`.
-pub fn run(executable: Option<&Path>, records: bool) -> Result<Summary> {
+/// Counts, and with `records` writes new budgets. The shipped build and that of `cargo xtask ci` each have their own.
+pub fn run(executable: Option<&Path>, records: bool, is_shipped: bool) -> Result<Summary> {
     tools::run(Command::new("valgrind").arg("--version")).context("the counts need valgrind")?;
-    workspace::build_quickly();
     let executable = match executable {
-        Some(path) => fs::canonicalize(path).with_context(|| path.display().to_string())?,
-        None => dist::as_for_tests("fencepost")?,
+        Some(path) => existing(path)?,
+        None if is_shipped => dist::shipped()?,
+        None => {
+            workspace::build_quickly();
+            dist::as_for_tests("fencepost")?
+        }
     };
     let python = interop::interpreter()?;
     let mut tests = module(&python, "pytest");
@@ -29,10 +31,10 @@ pub fn run(executable: Option<&Path>, records: bool) -> Result<Summary> {
     let mut command = module(&python, "fencepost_bench.counts");
     command.arg("--executable").arg(executable);
     command.arg("--scratch").arg(workspace::scratch("bench-counts")?);
-    command.args(records.then_some("--record"));
+    command.args(records.then_some("--record")).args(is_shipped.then_some("--shipped"));
     let status = process::run_in_group(&mut command, RUN_MAX)?.context("the run did not end")?;
     let outcome = match (status.success(), records) {
-        (true, true) => "testing/bench/budgets.json is written",
+        (true, true) => "the budgets in testing/bench are written",
         (true, false) => "every operation is within its budget",
         (false, _) => "failed, see above",
     };

@@ -1,11 +1,12 @@
-//! The steps `clippy` and `consumer` as `cargo xtask ci` runs them: on the build of the tests, without compiling the tree again.
+//! The steps `clippy`, `consumer` and `fuzz` as `cargo xtask ci` runs them: on the build of the tests, without compiling the tree again.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
 
 use anyhow::Result;
 use serde_json::Value;
 
-use super::none;
+use super::{linters, none};
 use crate::{tools, workspace};
 
 /// `xtask/rustc-for-ci.sh` has run clippy on every target, and cargo repeats what it said.
@@ -25,6 +26,34 @@ pub fn consumer() -> Result<()> {
     tools::run(&mut rustc).map(drop)
 }
 
+/// Compiles and lints each target against the libraries that its manifest names.
+pub fn fuzz_targets() -> Result<()> {
+    let messages = messages()?;
+    let manifest = fs::read_to_string(workspace::root().join("testing/fuzz/Cargo.toml"))?.replace('-', "_");
+    let dependencies = libraries(&messages, |name| manifest.contains(&format!("\n{name} = ")));
+    let scratch = workspace::scratch("fuzz-targets")?;
+    let lint = |file: &str, arguments: &[&str]| {
+        let mut clippy = tools::command("clippy-driver");
+        clippy.args(["--edition=2024", "--emit=metadata", "-Dwarnings", file]).args(arguments);
+        clippy.env("CLIPPY_CONF_DIR", workspace::root().join("testing/fuzz"));
+        clippy
+            .arg("--out-dir")
+            .arg(&scratch)
+            .arg("-L")
+            .arg(&scratch)
+            .arg("-L")
+            .arg(workspace::target_dir().join("debug/deps"));
+        tools::run(clippy.args(dependencies.iter().map(|(name, file)| format!("--extern={name}={file}"))))
+    };
+    lint("testing/lint/libfuzzer_sys.rs", &["--crate-type=lib"])?;
+    lint("testing/fuzz/src/lib.rs", &["--crate-type=lib", "--crate-name=fencepost_fuzz"])?;
+    let targets =
+        linters::sources(".rs")?.into_iter().filter(|path| path.starts_with("testing/fuzz/fuzz_targets/"));
+    let errors =
+        targets.filter_map(|path| lint(&path, &["--extern=libfuzzer_sys", "--extern=fencepost_fuzz"]).err());
+    none(&errors.map(|error| format!("{error:#}")).collect::<Vec<_>>())
+}
+
 fn messages() -> Result<Vec<Value>> {
     let mut cargo = workspace::cargo();
     let printed =
@@ -39,15 +68,19 @@ fn warnings(messages: &[Value]) -> Vec<String> {
     texts.into_iter().map(String::from).collect()
 }
 
-/// One file for each name. A library that a build script uses is built a second time, perhaps with fewer features.
 fn our_libraries(messages: &[Value]) -> BTreeMap<&str, &str> {
+    libraries(messages, |name| name.starts_with("fencepost_"))
+}
+
+/// One file for each name, of the newest version. A library that a build script uses is built a second time, perhaps with fewer features.
+fn libraries(messages: &[Value], is_wanted: impl Fn(&str) -> bool) -> BTreeMap<&str, &str> {
     let mut artifacts: Vec<&Value> = messages.iter().collect();
-    artifacts.sort_by_key(|it| it["features"].as_array().map(Vec::len));
+    artifacts.sort_by_key(|it| (it["package_id"].as_str(), it["features"].as_array().map(Vec::len)));
     let files = artifacts
         .into_iter()
         .filter_map(|it| Some((it["target"]["name"].as_str()?, it["filenames"][0].as_str()?)));
     let mut libraries = BTreeMap::new();
-    libraries.extend(files.filter(|(name, file)| name.starts_with("fencepost_") && file.ends_with(".rlib")));
+    libraries.extend(files.filter(|(name, file)| is_wanted(name) && file.ends_with(".rlib")));
     libraries
 }
 

@@ -1,9 +1,10 @@
-//! Linters for the documents, and for the Python, Go, Java and JavaScript code in `testing` and `examples`.
+//! Linters for the documents, and for the Python, Go, Java, JavaScript and shell code.
 //! Their settings are in `testing/lint` and `testing/ruff.toml`.
 
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, ensure};
+use regex::Regex;
 
 use crate::tools::{command, installed, npm, run, rust};
 use crate::{interop, python, workspace};
@@ -14,16 +15,27 @@ const CHECKSTYLE: &str = "10.26.1";
 const LYCHEE: &str = "0.23.0";
 const OXLINT: &str = "1.99.0";
 
-/// Runs ruff on all Python, and mypy on the files that `testing/mypy.ini` lists.
+/// Runs ruff on all Python, and mypy on all that `testing/mypy.ini` does not exclude.
 pub fn python() -> Result<()> {
     // mypy needs the packages that the typed code imports.
     let python = python::environment(&[REQUIREMENTS, interop::CLIENT_REQUIREMENTS])?;
     let ruff = ["-m", "ruff", "check", "--no-cache", "--output-format=concise"];
     run(command(&python).args(ruff).arg("testing"))?;
-    run(command(&python).args(ruff).args(["--config", "testing/ruff.toml", "examples"]))?;
+    let others = sources(".py")?.into_iter().filter(|path| !path.starts_with("testing/"));
+    run(command(&python).args(ruff).args(["--config", "testing/ruff.toml"]).args(others))?;
     let mut mypy = command(&python);
     mypy.args(["-m", "mypy", "--config-file", "testing/mypy.ini", "--cache-dir"]);
     run(mypy.arg(workspace::target_dir().join("xtask/mypy"))).map(drop)
+}
+
+/// Runs ShellCheck on every file that has the name or the first line of a shell script.
+pub fn shell() -> Result<()> {
+    let interpreter = Regex::new(r"^#!.*\b(ba|da)?sh\b")?;
+    let mut files = workspace::files()?;
+    files.retain(|file| {
+        file.path.ends_with(".sh") || file.text.as_ref().is_some_and(|text| interpreter.is_match(text))
+    });
+    run(command("shellcheck").arg("--format=gcc").args(files.iter().map(|file| &file.path))).map(drop)
 }
 
 /// Runs gofmt and go vet, which come with Go.
@@ -78,7 +90,8 @@ pub fn links(root: &Path, pages: &[String]) -> Result<()> {
     run(lychee.current_dir(root).args(pages)).map(drop)
 }
 
-fn sources(extension: &str) -> Result<Vec<String>> {
+/// The paths of all our files with this extension.
+pub fn sources(extension: &str) -> Result<Vec<String>> {
     Ok(workspace::files()?
         .into_iter()
         .map(|file| file.path)

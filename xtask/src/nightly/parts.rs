@@ -31,10 +31,11 @@ const LISTED: &[Part] = &[
     interop("admin-commands", 15),
     task(
         "check",
-        "check clippy consumer docs",
+        "check clippy consumer fuzz docs",
         30,
-        "Rustdoc, and clippy and a user's program in builds of their own",
+        "Rustdoc, and clippy, a user's program and the fuzz targets in builds of their own",
     ),
+    task("api", "check api", 60, "The public interface of the crates against the last release"),
     task("book", "book", 20, "The documentation site and its links"),
     interop("tools-full", 15),
     interop("examples-full", 15),
@@ -114,10 +115,16 @@ const LISTED: &[Part] = &[
         .scaled("--cases", 2_000)
         .alone(),
     // The benchmarks publish their figures, so the effort does not shrink them.
-    task("bench", "bench", 60, "The table of docs/performance.md, against Kafka").alone(),
+    task("bench", "bench", 90, "The table of docs/performance.md, against Kafka").alone(),
     task("bench-start", "bench start", 45, "Start time and memory, against Kafka").alone().within("bench"),
-    // The table has the same loads against a tuned Kafka, except those of librdkafka, whose own timers set their rate.
     task("bench-txn", "bench txn", 90, "Transactions per second, against Kafka").alone().within("bench"),
+    task(
+        "bench-counts",
+        "bench counts --shipped",
+        60,
+        "Instructions and calls of the shipped build, against their budgets",
+    ),
+    task("bench-scripts", "bench scripts", 60, "A short run of each script in testing/bench"),
     task("bench-failover", "bench failover", 45, "Pauses when a broker fails, against Kafka").alone(),
     task("bench-security", "bench security", 45, "The cost of TLS and ACLs, against Kafka").alone(),
     task("bench-compaction", "bench compaction", 45, "Disk use after a million commits").alone(),
@@ -235,8 +242,8 @@ mod tests {
             assert!(part.is_quick || is_nightly("interop", &part.name), "{}", part.name);
         }
         for bench in crate::bench::Name::value_variants() {
-            // The first is part of CI, and the second rewrites a source file.
-            let is_apart = matches!(bench, crate::bench::Name::Counts | crate::bench::Name::Layout);
+            // It rewrites a source file.
+            let is_apart = matches!(bench, crate::bench::Name::Layout);
             assert!(
                 is_apart || is_nightly("bench", bench.to_possible_value().unwrap().get_name()),
                 "{bench:?}"

@@ -10,8 +10,8 @@ import org.apache.kafka.common.serialization.ByteArraySerializer;
 /**
  * The Java client of the table. One process serves all measurements, so that it stays warm.
  *
- * <p>For each input line {@code txn|produce BOOTSTRAP TOPIC VALUE_BYTES WARM_UP_S SECONDS OPERATIONS_MAX} it prints {@code warm} after the warm-up,
- * and then the figures as JSON. An exception ends the measurement with a line that starts with {@code failed}.
+ * <p>For each input line {@code txn|produce|latency BOOTSTRAP TOPIC VALUE_BYTES WARM_UP_S SECONDS OPERATIONS_MAX RATE} it prints {@code warm} after
+ * the warm-up, and then the figures as JSON. Only {@code latency} keeps to the rate. An exception prints a line that starts with {@code failed}.
  */
 final class JavaLoad {
     private static final int LATENCIES_MAX = 2_000_000;
@@ -45,12 +45,16 @@ final class JavaLoad {
     }
 
     private static void measure(String[] words) throws Exception {
-        boolean transacts = words[0].equals("txn");
+        boolean transacts = !words[0].equals("produce");
         Map<String, Object> settings = new HashMap<>(Map.of("bootstrap.servers", words[1]));
         settings.putAll(transacts ? Map.of("transactional.id", words[2], "linger.ms", 0) : Map.of("batch.size", 131_072));
         try (var producer = new KafkaProducer<>(settings, new ByteArraySerializer(), new ByteArraySerializer())) {
             if (transacts) {
                 producer.initTransactions();
+            }
+            if (words[0].equals("latency")) {
+                EndToEnd.measure(producer, words);
+                return;
             }
             JavaLoad load = new JavaLoad(producer, words[2], Integer.parseInt(words[3]), transacts);
             int operationsMax = Math.min(Integer.parseInt(words[6]), LATENCIES_MAX);
@@ -58,7 +62,7 @@ final class JavaLoad {
             System.out.println("warm");
             long began = System.nanoTime();
             int operations = load.run(Double.parseDouble(words[5]), operationsMax);
-            System.out.println(load.figures(operations, System.nanoTime() - began));
+            System.out.println(figures(operations, System.nanoTime() - began, load.offsets, transacts ? load.nanos : null));
         }
     }
 
@@ -89,11 +93,13 @@ final class JavaLoad {
         return done;
     }
 
-    private String figures(int operations, long elapsedNanos) {
+    /** {@code nanos} has the latency of each operation, or is null. */
+    static String figures(int operations, long elapsedNanos, long offsets, long[] nanos) {
         String figures = "{\"operations\": " + operations + ", \"seconds\": " + elapsedNanos / 1e9 + ", \"offsets\": " + offsets;
-        if (transacts) {
+        if (nanos != null) {
             Arrays.sort(nanos, 0, operations);
             figures += ", \"p50_us\": " + nanos[operations / 2] / 1e3 + ", \"p99_us\": " + nanos[operations - 1 - operations / 100] / 1e3;
+            figures += ", \"p999_us\": " + nanos[operations - 1 - operations / 1000] / 1e3;
         }
         return figures + "}";
     }
