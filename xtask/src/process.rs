@@ -5,7 +5,7 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Result, bail};
 
 /// A child that is killed when it is dropped.
 pub struct Guarded(pub Child);
@@ -33,13 +33,6 @@ pub fn wait(child: &mut Guarded, limit: Duration) -> Result<ExitStatus> {
     }
 }
 
-/// Runs a command with inherited output and returns whether it succeeded.
-pub fn succeeds(command: &mut Command, limit: Duration) -> Result<bool> {
-    let spawned = command.stdin(Stdio::null()).spawn();
-    let mut child = Guarded(spawned.with_context(|| format!("starting {:?}", command.get_program()))?);
-    Ok(wait(&mut child, limit)?.success())
-}
-
 /// Runs a command and then kills every process that it left behind. Returns `None` if the time limit ran out.
 pub fn run_in_group(command: &mut Command, limit: Duration) -> Result<Option<ExitStatus>> {
     // The leader kills its own new group when its stdin closes, which also happens if this process is interrupted.
@@ -53,19 +46,6 @@ pub fn run_in_group(command: &mut Command, limit: Duration) -> Result<Option<Exi
     Ok(status?)
 }
 
-/// Runs a command and returns its stdout. If the command fails, the error contains that output.
-pub fn output(command: &mut Command, limit: Duration) -> Result<String> {
-    let mut child = Guarded(command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn()?);
-    let mut stdout = child.0.stdout.take().expect("stdout is piped");
-    let reader = thread::spawn(move || std::io::read_to_string(&mut stdout));
-    let status = wait(&mut child, limit)?;
-    let text = reader.join().expect("reading does not panic")?;
-    if !status.success() {
-        bail!("{}", text.trim_end());
-    }
-    Ok(text)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -74,17 +54,6 @@ mod tests {
         let mut command = Command::new("sh");
         command.args(["-c", script]);
         command
-    }
-
-    // Success, failure (with its output) and a timeout are distinguished.
-    #[test]
-    fn the_three_ends_of_a_child() {
-        let limit = Duration::from_secs(20);
-        assert_eq!(output(&mut shell("echo a"), limit).unwrap(), "a\n");
-        assert_eq!(output(&mut shell("echo b; exit 3"), limit).unwrap_err().to_string(), "b");
-        let late = output(&mut shell("exec sleep 30"), Duration::from_millis(20)).unwrap_err();
-        assert_eq!(late.to_string(), "no end within 0 s");
-        assert!(!succeeds(&mut shell("exit 1"), limit).unwrap());
     }
 
     // The pipe closes only when the grandchild is gone. If it survived, it would print.
