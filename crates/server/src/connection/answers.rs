@@ -121,7 +121,7 @@ mod tests {
     use crate::clock::Clock;
     use crate::connection::load::{Held, PROGRESS_WITHIN};
     use crate::connection::shortcut::Shortcut;
-    use crate::threads::syncers::with_response_turn;
+    use crate::threads::response_turns::with_response_turns;
 
     /// A test connection served by [`write_answers`].
     struct Answering {
@@ -190,7 +190,7 @@ mod tests {
             for bytes in [3, 40 << 20, 5] {
                 // Lets the writer fall asleep, and the runtime learn that the socket is writable.
                 tokio::time::sleep(Duration::from_millis(1)).await;
-                with_response_turn(|| connection.answer(held(bytes)));
+                with_response_turns(1, || connection.answer(held(bytes)));
                 let held_bytes = connection.all.bytes();
                 assert_eq!(held_bytes, if bytes < 10 { 0 } else { bytes }, "the writer has not run");
                 let mut received = vec![0; 4 + bytes];
@@ -198,7 +198,7 @@ mod tests {
                 assert!(received == [&(bytes as u32).to_be_bytes()[..], &vec![7; bytes]].concat());
             }
             let [mut first, mut second] = [(); 2].map(|()| connection.outbox.reserve(false, None));
-            with_response_turn(|| second.fill(Outcome::Frame(held(2))));
+            with_response_turns(1, || second.fill(Outcome::Frame(held(2))));
             first.fill(Outcome::Frame(held(1)));
             let mut received = [0; 11];
             connection.client.read_exact(&mut received).await.unwrap();

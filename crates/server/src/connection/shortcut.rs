@@ -1,7 +1,7 @@
-//! Lets a sync thread send a response itself.
+//! Lets the thread that makes a response send it.
 //!
-//! Waking the connection's task takes about as long as handling the request did, and a producer that waits for each response pays
-//! that twice for a transaction. Only one response of a round goes this way, so the next sync does not wait for many sockets.
+//! Waking the connection's task takes about as long as handling the request did. A transaction would pay that after each sync, and
+//! for each follower at each step.
 
 use std::io::IoSlice;
 use std::sync::{Arc, Weak};
@@ -10,7 +10,10 @@ use fencepost_broker::{Chunk, Frame};
 use tokio::net::tcp::OwnedWriteHalf;
 
 use super::transport::{Writing, send};
-use crate::threads::syncers::take_response_turn;
+use crate::threads::response_turns::take_response_turn;
+
+/// A response in more pieces than this, its length included, is left to the writer.
+const SLICES_MAX: usize = 16;
 
 /// Another way to a connection's socket. It does not keep the socket open.
 pub(crate) struct Shortcut(Weak<OwnedWriteHalf>);
@@ -24,12 +27,17 @@ impl Shortcut {
     /// Sends what the socket takes of `frame` and its length, without waiting, and returns how much. The connection's writer must be
     /// idle. It sends the rest, and meets any error again.
     pub(super) fn try_send(&self, frame: &Frame) -> usize {
-        let [Chunk::Held(bytes)] = frame.chunks() else { return 0 };
+        let length = (frame.bytes() as u32).to_be_bytes();
+        let mut slices = [IoSlice::new(&length); SLICES_MAX];
+        let Some(slices) = slices.get_mut(..=frame.chunks().len()) else { return 0 };
+        for (slice, chunk) in slices[1..].iter_mut().zip(frame.chunks()) {
+            let Chunk::Held(bytes) = chunk else { return 0 };
+            *slice = IoSlice::new(bytes);
+        }
         if frame.is_last() || !take_response_turn() {
             return 0;
         }
         let Some(socket) = self.0.upgrade() else { return 0 };
-        let length = (bytes.len() as u32).to_be_bytes();
-        send((*socket).as_ref(), &[IoSlice::new(&length), IoSlice::new(bytes)], false).unwrap_or(0)
+        send((*socket).as_ref(), slices, false).unwrap_or(0)
     }
 }

@@ -12,7 +12,8 @@ use fencepost_types::Nanos;
 use tokio::sync::Notify;
 
 use super::disk_threads::DiskThreads;
-use super::syncers::{Syncers, with_response_turn};
+use super::response_turns::{AFTER_SYNC, with_response_turns};
+use super::syncers::Syncers;
 use super::timer::{Timer, run_timer};
 use super::workers::{Does, Workers};
 use crate::clock::Clock;
@@ -225,7 +226,7 @@ impl SyncWork {
                 let begun = Instant::now();
                 let synced = round.run();
                 edge.meters.iter().for_each(|meters| meters.sync_times.record_time(begun.elapsed()));
-                with_response_turn(|| broker.end_sync(clock.now(), round, synced));
+                with_response_turns(AFTER_SYNC, || broker.end_sync(clock.now(), round, synced));
             }
         });
         true

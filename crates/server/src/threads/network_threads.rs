@@ -4,6 +4,8 @@ use std::cell::Cell;
 
 use tokio::runtime::{Handle, RuntimeFlavor};
 
+use super::response_turns::{AFTER_FRAME, with_response_turns};
+
 thread_local! {
     static IS_HANDLING: Cell<bool> = const { Cell::new(false) };
 }
@@ -11,7 +13,7 @@ thread_local! {
 /// Runs a request's handler on a thread of the runtime.
 pub(crate) fn handling(handler: impl FnOnce()) {
     IS_HANDLING.set(true);
-    handler();
+    with_response_turns(AFTER_FRAME, handler);
     IS_HANDLING.set(false);
 }
 

@@ -1,6 +1,5 @@
 //! The pool of sync threads. It grows while all are busy, so that the syncs of many logs and disks overlap.
 
-use std::cell::Cell;
 use std::io;
 use std::sync::MutexGuard;
 use std::thread::{self, JoinHandle, Thread};
@@ -88,22 +87,6 @@ impl Syncers {
     fn lock(&self) -> MutexGuard<'_, Pool> {
         self.pool.lock()
     }
-}
-
-thread_local! {
-    static HAS_RESPONSE_TURN: Cell<bool> = const { Cell::new(false) };
-}
-
-/// Runs the end of a round, during which this thread may send one response itself.
-pub(crate) fn with_response_turn(end: impl FnOnce()) {
-    HAS_RESPONSE_TURN.set(true);
-    end();
-    HAS_RESPONSE_TURN.set(false);
-}
-
-/// True once within [`with_response_turn`].
-pub(crate) fn take_response_turn() -> bool {
-    HAS_RESPONSE_TURN.replace(false)
 }
 
 #[cfg(test)]
