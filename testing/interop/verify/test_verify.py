@@ -134,3 +134,8 @@ def test_aborted_input_shows_in_the_last_values(lab):
 def test_no_output_cannot_be_judged(lab):
     [run] = verify(lab, python(lab, 'silent'), code=5)
     assert 'no output' in run['reason']
+
+
+def test_a_timeout_that_did_not_happen_has_not_passed(lab):
+    exempt = '-Xfencepost.transaction.never.expire.prefixes=*'
+    assert missed(verify(lab, python(lab, ''), '--fault=timeout', '--fault=kill-after:EndTxn', exempt)) == {'timeout'}

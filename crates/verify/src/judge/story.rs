@@ -124,6 +124,7 @@ fn miss(fault: Fault) -> &'static str {
         Fault::AbortedInput => {
             "it reads with read_uncommitted, but these aborted records do not show in its output"
         }
+        Fault::Timeout => "no transaction was open that could time out",
         _ => "the request that it waits for did not come",
     }
 }

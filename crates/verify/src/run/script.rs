@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use fencepost_client::protocol::ApiKey;
+use fencepost_client::requests::Identity;
 use rustix::process::Signal;
 
 pub(crate) use super::stage::Setting;
@@ -197,10 +198,7 @@ impl<'a> Script<'a> {
             Fault::LateResponse => self.at(Trap(After(ApiKey::EndTxn), Hold), |script| {
                 script.stage.within(LULL, |_| false).map(drop)
             }),
-            Fault::Timeout => self.at(Trap(Before(ApiKey::EndTxn), Hold), |script| {
-                let timeout = script.stage.shared.lock().habits.transaction_timeout;
-                Ok(script.stage.topics.broker.advance(timeout + SECOND)?)
-            }),
+            Fault::Timeout => self.at(Trap(Before(ApiKey::EndTxn), Hold), Self::time_out),
             Fault::Zombie => self.at(Trap(FirstWrite, Freeze), |script| {
                 script.replace(script.stage.supervisor.instances[FIRST].name)
             }),
@@ -250,6 +248,21 @@ impl<'a> Script<'a> {
     fn disarm(&mut self) -> bool {
         self.stage.evidence.is_hit = self.stage.shared.lock().trap.take().is_none();
         self.stage.evidence.is_hit
+    }
+
+    /// An empty transaction, or one that is exempt, does not time out.
+    fn time_out(&mut self) -> Step {
+        let open_before = self.open_transactions()?;
+        let timeout = self.stage.shared.lock().habits.transaction_timeout;
+        self.stage.topics.broker.advance(timeout + SECOND)?;
+        let open = self.open_transactions()?;
+        self.stage.evidence.is_hit = open_before.iter().any(|producer| !open.contains(producer));
+        Ok(())
+    }
+
+    fn open_transactions(&mut self) -> Result<Vec<Identity>, Error> {
+        let ids: Vec<_> = self.stage.shared.lock().owners.keys().cloned().collect();
+        ids.iter().filter_map(|id| self.stage.topics.open_transaction(id).transpose()).collect()
     }
 
     fn kill(&mut self) -> Step {
