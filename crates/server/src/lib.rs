@@ -43,6 +43,7 @@ mod listeners;
 mod metrics;
 mod monitoring;
 mod network;
+mod response_turns;
 mod threads;
 mod tls;
 

@@ -121,7 +121,7 @@ mod tests {
     use crate::clock::Clock;
     use crate::connection::load::{Held, PROGRESS_WITHIN};
     use crate::connection::shortcut::Shortcut;
-    use crate::threads::response_turns::with_response_turns;
+    use crate::response_turns::with_response_turns;
 
     /// A test connection served by [`write_answers`].
     struct Answering {

@@ -10,7 +10,7 @@ use fencepost_broker::{Chunk, Frame};
 use tokio::net::tcp::OwnedWriteHalf;
 
 use super::transport::{Writing, send};
-use crate::threads::response_turns::take_response_turn;
+use crate::response_turns::take_response_turn;
 
 /// A response in more pieces than this, its length included, is left to the writer.
 const SLICES_MAX: usize = 16;

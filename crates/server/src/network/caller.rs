@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::PeerNetwork;
 use crate::clock::Clock;
-use crate::threads::response_turns::{AFTER_FRAME, with_response_turns};
+use crate::response_turns::{AFTER_FRAME, with_response_turns};
 
 /// A connection without calls is closed after this time, and its thread ends. Kafka closes its side after ten minutes.
 const IDLE_MAX: Duration = Duration::from_secs(120);

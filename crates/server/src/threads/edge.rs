@@ -12,7 +12,6 @@ use fencepost_types::Nanos;
 use tokio::sync::Notify;
 
 use super::disk_threads::DiskThreads;
-use super::response_turns::{AFTER_SYNC, with_response_turns};
 use super::syncers::Syncers;
 use super::timer::{Timer, run_timer};
 use super::workers::{Does, Workers};
@@ -20,6 +19,7 @@ use crate::clock::Clock;
 use crate::harness::Hooks;
 use crate::monitoring::health::{Health, Phase, Pulse};
 use crate::monitoring::meters::Meters;
+use crate::response_turns::{AFTER_SYNC, with_response_turns};
 
 /// Random bytes are read from the system in pieces of this size.
 const RANDOM_POOL_BYTES: usize = 512;

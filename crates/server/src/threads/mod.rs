@@ -4,7 +4,6 @@ pub(crate) mod disk_threads;
 pub(crate) mod edge;
 mod memory;
 pub(crate) mod network_threads;
-pub(crate) mod response_turns;
 mod syncers;
 mod timer;
 pub(crate) mod workers;

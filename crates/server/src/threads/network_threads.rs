@@ -4,7 +4,7 @@ use std::cell::Cell;
 
 use tokio::runtime::{Handle, RuntimeFlavor};
 
-use super::response_turns::{AFTER_FRAME, with_response_turns};
+use crate::response_turns::{AFTER_FRAME, with_response_turns};
 
 thread_local! {
     static IS_HANDLING: Cell<bool> = const { Cell::new(false) };
