@@ -45,7 +45,7 @@ pub(super) const KEYS: &[Key] = &[
     key("fencepost.hanging.transactions", String, Some("report"), OneOf(HangingMode::NAMES), ClusterWide,
         "What is done about an open transaction that no coordinator will end: off nothing, report an event and a metric, heal also a marker if the outcome is proven.").used(),
     key("fencepost.journal.bytes", Long, Some("16777216"), Between(0, 1 << 30), ReadOnly,
-        "Size that the journal of each log directory grows to, on a standalone node with fsync. With 0 there is none, and each log is synced by itself.").used(),
+        "Size that the journal of each log directory grows to, with fsync. With 0 there is none, and each log is synced by itself.").used(),
     key("fencepost.liveness.stall.ms", Long, Some("60000"), AtLeast(1), ReadOnly,
         "Time that a thread may spend in one step, such as an fsync, before /livez fails and systemd's watchdog gets no more pings.").used(),
     key("fencepost.login.timeout.ms", Long, Some("10000"), AtLeast(1), ClusterWide,

@@ -49,6 +49,10 @@ impl Disk for ReservingDisk {
     }
 
     fn create(&self, path: &str) -> DiskResult<Arc<dyn DiskFile>> {
+        // Only a journal token is created with this ending. Its log works without one, and asks again at every append.
+        if path.ends_with(".deleted") {
+            return self.0.disk.create(path);
+        }
         Ok(self.file(path, self.0.with_loan(|| self.0.disk.create(path))?))
     }
 
