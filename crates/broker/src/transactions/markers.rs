@@ -89,14 +89,14 @@ pub(super) fn after_load(cx: &mut Cx, cell: &Arc<TransactionCell>) {
     let sender = Arc::clone(cell);
     cell.replica.wait(cx, cell.replica.log_end_offset(), cell.tenure, move |cx, acknowledged| {
         if acknowledged.is_ok() {
-            resume(cx, sender, owed);
+            resume(cx, sender, owed, RETRY_MS_MIN);
         }
     });
 }
 
 /// A predecessor that has not followed yet may have completed a transaction, and be elected again. It would then send no marker
 /// to fence this one. Below version 2 nothing else keeps that from ending the next transaction, so it waits for the followers.
-fn resume(cx: &mut Cx, cell: Arc<TransactionCell>, mut owed: Vec<MarkersOwed>) {
+fn resume(cx: &mut Cx, cell: Arc<TransactionCell>, mut owed: Vec<MarkersOwed>, retry_ms: i64) {
     let is_aligned = cell.replica.with(|state| state.has_aligned_followers()) == Ok(true);
     for owed in owed.extract_if(.., |it| is_aligned || it.transaction_version == TransactionVersion::V2) {
         let latest = cell.read(|shard| shard.markers_owed_by(&owed.transactional_id));
@@ -105,7 +105,13 @@ fn resume(cx: &mut Cx, cell: Arc<TransactionCell>, mut owed: Vec<MarkersOwed>) {
         }
     }
     if !owed.is_empty() && cell.coordinator_epoch().is_ok() {
-        cx.after(Lane::Prompt, RETRY_MS_MIN, move |cx| resume(cx, cell, owed));
+        if retry_ms == RETRY_MS_MAX
+            && let Some(allowed) = cell.host.marker_failures.allow(cx.now.mono)
+        {
+            let (partition, suppressed) = (&cell.replica.name, allowed.suppressed);
+            tracing::warn!(%partition, suppressed, "markers wait for the followers of a new coordinator");
+        }
+        cx.after(Lane::Prompt, retry_ms, move |cx| resume(cx, cell, owed, RETRY_MS_MAX.min(2 * retry_ms)));
     }
 }
 
