@@ -200,7 +200,11 @@ impl Presence {
 
     /// What this broker knows of the instance that has `producer`. Those that it has fenced do not count.
     pub(crate) fn of(&self, id: &str, producer: Producer) -> Seen {
-        Seen::from_sightings(&self.sightings(id, producer))
+        let mut all = self.sightings(id, producer);
+        if let Some(last) = Sighting::last_own(&all).filter(|it| it.closed.is_some()) {
+            all.extend(self.sightings(&spares::spares_of(last.client), producer));
+        }
+        Seen::from_sightings(&all)
     }
 
     /// When each id was last looked up, over a connection that was still open after `since`.

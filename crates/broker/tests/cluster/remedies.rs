@@ -283,3 +283,17 @@ fn the_connections_of_other_programs_are_no_spares() {
     committed_values(&busy, "t", 0);
     assert_eq!(state_after(&world, 1_300, "x"), "CompleteAbort");
 }
+
+#[test]
+fn a_spare_from_before_the_setting_counts() {
+    let (cluster, coordinator, leader) = spread();
+    cluster.set_config(BROKERS, "", ABORT, "");
+    cluster.advance_ms(2_000);
+    [coordinator, leader].iter().for_each(Client::hang_up);
+    let spare = cluster.client(2);
+    spare.call(0, &ApiVersionsRequest::default());
+    cluster.set_config(BROKERS, "", ABORT, "x");
+    assert_eq!(state_later(&cluster, "x"), "Ongoing");
+    spare.hang_up();
+    assert_eq!(state_later(&cluster, "x"), "CompleteAbort");
+}

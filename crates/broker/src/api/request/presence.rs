@@ -54,10 +54,8 @@ impl Connection {
 
     /// Notes that the client is known, and could send any request from now on.
     pub(in crate::api) fn note_handshake(&self, node: &Node, cx: &Cx, header: &RequestHeader) {
-        if !node.cluster.remedies().abort_on_disconnect.as_slice().is_empty() {
-            let client =
-                Client::new(header.client_id.as_deref().unwrap_or(""), self.peer, self.principal().as_str());
-            node.presence.add_spare(cx.now.mono, self.id, &self.uses, &client);
-        }
+        let client =
+            Client::new(header.client_id.as_deref().unwrap_or(""), self.peer, self.principal().as_str());
+        node.presence.add_spare(cx.now.mono, self.id, &self.uses, &client);
     }
 }
