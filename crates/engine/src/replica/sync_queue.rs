@@ -28,6 +28,8 @@ pub(super) struct Waiting {
     /// For the next commit of the journal.
     pub(super) for_commit: Vec<Arc<Replica>>,
     pub(super) is_committing: bool,
+    /// For how many more commits the journal counts as crowded.
+    pub(super) crowded_commits: u8,
     /// The replica whose append has found the journal's maintenance due.
     pub(super) for_maintenance: Option<Arc<Replica>>,
 }

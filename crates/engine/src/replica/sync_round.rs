@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 
+use fencepost_coordinator::ordering::LogKind;
 use fencepost_storage::{FlushTicket, Journal, Shortage, StorageError};
 use fencepost_types::TopicPartition;
 
@@ -13,6 +14,11 @@ use super::sync::SYNC_RETRY_MS;
 use super::sync_queue::REPLICA_ROUNDS_MAX;
 use crate::kernel::Cx;
 use crate::kernel::deadlines::Lane;
+
+/// A commit for this many logs shows concurrent writers. A lone transaction on one partition has two at most.
+const CROWD_MIN: usize = 3;
+/// For how many commits that is remembered.
+const CROWDED_COMMITS: u8 = 16;
 
 impl Directory {
     pub(super) fn queue_replica(&self, cx: &Cx, replica: &Arc<Replica>) {
@@ -103,6 +109,14 @@ impl SyncRound {
         &self.replica.name
     }
 
+    /// Whether more appends are likely to join it if the threads that are ready run first. Each of a cluster's fetchers brings
+    /// only a few, and a fast disk would sync them one by one.
+    pub fn may_gather(&self) -> bool {
+        let is_crowded =
+            matches!(self.job, Job::Commit) && self.directory().syncs.waiting.lock().crowded_commits > 0;
+        is_crowded && self.replica.log_kind() == LogKind::Replicated
+    }
+
     fn directory(&self) -> &Directory {
         &self.replica.set.directories[self.directory]
     }
@@ -155,6 +169,11 @@ impl SyncRound {
         let mut waiting = self.directory().syncs.waiting.lock();
         assert!(waiting.is_committing, "no second commit began during this one");
         let waited = std::mem::take(&mut waiting.for_commit);
+        waiting.crowded_commits = if waited.len() >= CROWD_MIN {
+            CROWDED_COMMITS
+        } else {
+            waiting.crowded_commits.saturating_sub(1)
+        };
         drop(waiting);
         waited.iter().for_each(|replica| replica.end_commit(cx));
         // Until the responses are out, new appends gather for the next commit and wake no other thread.

@@ -223,6 +223,10 @@ impl SyncWork {
             }
             let round = if let Some(hooks) = &edge.hooks { hooks.sync(round) } else { Some(round) };
             if let Some(round) = round {
+                if round.may_gather() {
+                    // Unlike a pause, this takes no time while a core is free.
+                    std::thread::yield_now();
+                }
                 let begun = Instant::now();
                 let synced = round.run();
                 edge.meters.iter().for_each(|meters| meters.sync_times.record_time(begun.elapsed()));
