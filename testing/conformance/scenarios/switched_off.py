@@ -1,36 +1,39 @@
-"""Share groups and streams groups where their features are switched off: shown in ApiVersions, and refused in each request.
-
-Kafka's answers are those of a node that was formatted with `--feature share.version=0 --feature streams.version=0`.
-"""
+"""Share groups and streams groups where their features are switched off: shown in ApiVersions, and refused in each request."""
+import contextlib
 import struct
 
 from _groups import poll
+from _share import Queue
 from cluster_apis import ask, compact, refusal
-from scenario import Skip, scenario
+from scenario import scenario
 
-TOPIC_ID = bytes(range(1, 17))
 GROUP, MEMBER = compact(b'g'), compact(b'm')
-ONE_TOPIC_ID = b'\2' + TOPIC_ID
 
 
+@contextlib.contextmanager
 def switched_off(run, feature):
-    """Skips where the feature has a level."""
-    if run.p.features().get(feature):
-        raise Skip(feature + ' is on')
+    level = run.p.features().get(feature, 0)
+    set_level(run, feature, 0)
+    try:
+        yield
+    finally:
+        set_level(run, feature, level)
 
 
-def in_topics(answer, has_throttle):
-    """The first partition's error of an answer by topics."""
-    throttle = [answer.take('i')] if has_throttle else []
-    topics = answer.take('B') - 1
-    answer.data = answer.data[16:]
-    partitions = answer.take('B') - 1
-    return throttle + [topics, partitions, answer.take('i'), answer.error(), answer.text(), answer.rest()]
+def set_level(run, feature, level):
+    update = b'\2' + compact(feature.encode()) + struct.pack('>hb', level, 1 if level else 2) + b'\0'
+    answer = ask(run, 57, 2, struct.pack('>i', 5000) + update + b'\0\0')
+    assert (answer.take('i'), answer.error()) == (0, 'NONE')
+    poll(run.p.features, lambda levels: levels.get(feature, 0) == level)
 
 
 @scenario('admin-switched-off-share-groups', 'requests for share groups where share.version is 0')
 def share_groups(run):
-    switched_off(run, 'share.version')
+    with switched_off(run, 'share.version'):
+        share_requests(run)
+
+
+def share_requests(run):
     body = GROUP + MEMBER + struct.pack('>i', 0) + b'\0\0\0'
     run.note('heartbeat', refusal(ask(run, 76, 1, body)))
     answer = ask(run, 77, 1, b'\3' + GROUP + compact(b'h') + b'\0\0')
@@ -49,38 +52,24 @@ def share_groups(run):
     run.note('delete offsets', refusal(ask(run, 92, 0, body)))
 
 
-@scenario('admin-switched-off-share-state', "requests for the state of share groups, which are a broker's, where share.version is 0")
+@scenario('admin-switched-off-share-state', 'share.version 0 ends the share sessions, and the share coordinator goes on serving')
 def share_state(run):
-    switched_off(run, 'share.version')
-    batches = b'\1'
-    partition = {
-        83: lambda v: struct.pack('>iiq', 0, 1, 0),
-        84: lambda v: struct.pack('>ii', 0, 1),
-        85: lambda v: struct.pack('>iiiq', 0, 1, 1, 0) + (struct.pack('>i', 0) if v else b'') + batches,
-        86: lambda v: struct.pack('>i', 0),
-        87: lambda v: struct.pack('>ii', 0, 1),
-    }
-    for api_key, fields in partition.items():
-        for version in (0, 1) if api_key in (85, 87) else (0,):
-            body = GROUP + ONE_TOPIC_ID + b'\2' + fields(version) + b'\0' + b'\0' + b'\0'
-            run.attempt('api %d v%d' % (api_key, version), lambda: in_topics(ask(run, api_key, version, body), False))
+    queue = Queue(run)
+    queue.load()
+    consumer = queue.consumer()
+    consumer.peeks('a session')
+    with switched_off(run, 'share.version'):
+        run.note('initialize', queue.state('InitializeShareGroupState', state_epoch=9)['error_code'])
+        run.note('write', queue.write(state_epoch=9, start_offset=1))
+        for api in ('ReadShareGroupState', 'ReadShareGroupStateSummary', 'DeleteShareGroupState'):
+            queue.note(api, queue.state(api))
+    consumer.peeks('the session afterwards')
 
 
 @scenario('admin-switched-off-streams-groups', 'requests for streams groups where streams.version is 0')
 def streams_groups(run):
-    level = run.p.features().get('streams.version', 0)
-    set_streams_version(run, 0)
-    try:
+    with switched_off(run, 'streams.version'):
         streams_requests(run)
-    finally:
-        set_streams_version(run, level)
-
-
-def set_streams_version(run, level):
-    update = b'\2' + compact(b'streams.version') + struct.pack('>hb', level, 1 if level else 2) + b'\0'
-    answer = ask(run, 57, 2, struct.pack('>i', 5000) + update + b'\0\0')
-    assert (answer.take('i'), answer.error()) == (0, 'NONE')
-    poll(run.p.features, lambda levels: levels.get('streams.version', 0) == level)
 
 
 def streams_requests(run):
