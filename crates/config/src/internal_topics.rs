@@ -7,12 +7,13 @@ use alloc::collections::BTreeMap;
 use alloc::string::{String, ToString};
 
 use crate::broker::BrokerConfig;
+use crate::share::ShareConfig;
 
 /// Holds committed offsets and groups.
 pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
 /// Holds the state of transactions.
 pub const TRANSACTION_STATE_TOPIC: &str = "__transaction_state";
-/// Holds the state of share groups; never created here.
+/// Holds the state of share partitions.
 pub const SHARE_STATE_TOPIC: &str = "__share_group_state";
 
 /// Whether a topic holds the log of a coordinator. Clients may not write to it or grow it.
@@ -59,6 +60,22 @@ pub fn transaction_state_topic(config: &BrokerConfig) -> InternalTopic {
             ("min.insync.replicas", config.transaction_state_log_min_isr.to_string()),
             ("segment.bytes", config.transaction_state_log_segment_bytes.to_string()),
             ("unclean.leader.election.enable", "false".to_string()),
+        ]),
+    }
+}
+
+/// The topic of share partitions. Updates build on each other, so only the coordinator may remove any.
+pub fn share_state_topic(config: &ShareConfig) -> InternalTopic {
+    InternalTopic {
+        name: SHARE_STATE_TOPIC,
+        partitions: config.state_topic_num_partitions,
+        replication_factor: config.state_topic_replication_factor,
+        configs: settings([
+            ("cleanup.policy", "delete".to_string()),
+            ("compression.type", "producer".to_string()),
+            ("min.insync.replicas", config.state_topic_min_isr.to_string()),
+            ("retention.ms", "-1".to_string()),
+            ("segment.bytes", config.state_topic_segment_bytes.to_string()),
         ]),
     }
 }

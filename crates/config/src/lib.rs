@@ -32,6 +32,7 @@ mod redact;
 mod remedies;
 mod resolve;
 mod scrub;
+mod share;
 mod statics;
 mod topic;
 mod typed;
@@ -43,9 +44,9 @@ pub use documentation::render_configuration_page;
 pub use environment::{CLUSTER_ID, key_of_variable, variable_of_key};
 pub use internal_topics::{
     InternalTopic, OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC, is_internal, offsets_topic,
-    transaction_state_topic,
+    share_state_topic, transaction_state_topic,
 };
-pub use keys::{Durability, split_listener_key};
+pub use keys::{Durability, OffsetReset, split_listener_key};
 pub use memory_limits::MemoryLimits;
 pub use overrides::{ConfigResource, ConfigValues, Configs, ResourceType};
 pub use placeholder::Placeholder;
@@ -54,6 +55,7 @@ pub use redact::{is_stray_line, redact};
 pub use remedies::{Prefixes, RemedyConfig};
 pub use resolve::{ConfigSource, ConfigView, SourcedValue, in_force};
 pub use scrub::ScrubConfig;
+pub use share::{ShareConfig, ShareGroupSettings};
 pub use statics::cluster::ControllerAddress;
 pub use statics::directories::check_cordoned;
 pub use statics::listeners::{ListenerAddress, SecurityProtocol};

@@ -11,6 +11,8 @@ pub struct MemoryLimits {
     pub groups_bytes: Option<i64>,
     /// The value of [`Self::TRANSACTIONAL_IDS_KEY`].
     pub transactional_ids_bytes: Option<i64>,
+    /// The value of [`Self::SHARE_STATE_KEY`].
+    pub share_state_bytes: Option<i64>,
 }
 
 impl MemoryLimits {
@@ -18,6 +20,8 @@ impl MemoryLimits {
     pub const GROUPS_KEY: &str = "fencepost.groups.max.bytes";
     /// The key for transactional ids, with their open transactions.
     pub const TRANSACTIONAL_IDS_KEY: &str = "fencepost.transactional.ids.max.bytes";
+    /// The key for the stored state of share partitions.
+    pub const SHARE_STATE_KEY: &str = "fencepost.share.state.max.bytes";
 
     /// The limits in force.
     pub fn resolve(view: ConfigView<'_>) -> Self {
@@ -25,6 +29,7 @@ impl MemoryLimits {
         Self {
             groups_bytes: read(Self::GROUPS_KEY),
             transactional_ids_bytes: read(Self::TRANSACTIONAL_IDS_KEY),
+            share_state_bytes: read(Self::SHARE_STATE_KEY),
         }
     }
 }

@@ -3,6 +3,7 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use crate::internal_topics::SHARE_STATE_TOPIC;
 use crate::keys::{CleanupChoice, CompressionChoice, Key, Scope, TimestampChoice, Value};
 use crate::overrides::Configs;
 use crate::resolve::ConfigView;
@@ -45,8 +46,20 @@ typed_config! {
 
 impl TopicConfig {
     /// The effective settings of `topic`: its overrides, falling back to the broker's values.
+    ///
+    /// Differs from Kafka: no setting, such as the broker's `log.retention.bytes`, removes records from `__share_group_state`.
+    /// A share partition that loses its snapshot stops for good.
     pub fn resolve(view: ConfigView<'_>, topic: &str) -> Self {
-        Self::read(|key| usable(key, view.topic_value(topic, key)))
+        let config = Self::read(|key| usable(key, view.topic_value(topic, key)));
+        if topic != SHARE_STATE_TOPIC {
+            return config;
+        }
+        Self {
+            cleanup_policy: [CleanupChoice::Delete].into(),
+            retention_bytes: -1,
+            retention_ms: -1,
+            ..config
+        }
     }
 
     /// Whether old values of a key are removed.

@@ -172,6 +172,13 @@ pub fn check_group_config(
         if key.name == "streams.assignor.name" && value.as_text() != Some(STREAMS_ASSIGNOR) {
             return Err(ConfigFault::new(code, format!("{} must be {STREAMS_ASSIGNOR}.", key.name)));
         }
+        let is_reserved = value.as_text().is_some_and(|name| name.starts_with("__"));
+        if key.name == "errors.deadletterqueue.topic.name" && is_reserved {
+            return Err(ConfigFault::new(
+                code,
+                format!("{}: DLQ topic name must not start with '__'", key.name),
+            ));
+        }
         numbers.extend(value.as_number().map(|number| (key.name, number)));
     }
     for (name, number) in numbers {
@@ -187,7 +194,7 @@ pub fn check_group_config(
 
 /// The broker's bounds for a group key. For `consumer.session.timeout.ms` they are
 /// `group.consumer.min.session.timeout.ms` and `group.consumer.max.session.timeout.ms`.
-fn group_limits(name: &str, view: ConfigView<'_>) -> Option<(i64, i64)> {
+pub(crate) fn group_limits(name: &str, view: ConfigView<'_>) -> Option<(i64, i64)> {
     let (protocol, rest) = name.split_once('.')?;
     // The bound of `streams.num.standby.replicas` is `group.streams.max.standby.replicas`.
     let rest = rest.strip_prefix("num.").unwrap_or(rest);

@@ -38,7 +38,7 @@ pub struct ServeArguments {
     /// The address of the first listener [default: listeners of the configuration, or 127.0.0.1:9092]; port 0 picks a free one.
     #[arg(long, value_name = "HOST:PORT")]
     listen: Option<String>,
-    /// Stop if the cluster has enabled share groups, which this broker does not serve.
+    /// Has no effect: the broker serves every feature that it registers with.
     #[arg(long)]
     refuse_unserved_features: bool,
     /// The format of log lines: text, logfmt or json.

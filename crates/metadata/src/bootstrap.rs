@@ -10,8 +10,8 @@ use alloc::vec::Vec;
 use fencepost_security::sasl::NewUser;
 
 use crate::features::{
-    self, ELIGIBLE_LEADER_REPLICAS_VERSION, Features, GROUP_VERSION, KRAFT_VERSION, METADATA_VERSION,
-    STREAMS_VERSION, TRANSACTION_VERSION,
+    self, ELIGIBLE_LEADER_REPLICAS_VERSION, Features, GROUP_VERSION, KRAFT_VERSION, LevelRange,
+    METADATA_VERSION, SHARE_VERSION, STREAMS_VERSION, TRANSACTION_VERSION,
 };
 use crate::image::{Image, ScramCredential, ScramMechanism};
 use crate::level::MetadataVersion;
@@ -42,9 +42,10 @@ pub fn levels(
     ] {
         levels.entry(name.into()).or_insert(if version.0 >= since { level } else { 0 });
     }
-    // Kafka enables it from 4.2-IV1 on, but it depends on no metadata version. So it is off only if an older one is asked for.
-    let is_older = is_chosen && version.0 < 29;
-    levels.entry(STREAMS_VERSION.into()).or_insert((!is_older).into());
+    // These depend on no metadata version, so a level is left out only if an older release is asked for.
+    let has = |since| i16::from(!is_chosen || version.0 >= since);
+    levels.entry(SHARE_VERSION.into()).or_insert(has(28) + has(31));
+    levels.entry(STREAMS_VERSION.into()).or_insert(has(29));
     for (name, needs) in [
         (KRAFT_VERSION, MetadataVersion(21)),
         (ELIGIBLE_LEADER_REPLICAS_VERSION, MetadataVersion::ELIGIBLE_LEADER_REPLICAS),
@@ -60,12 +61,8 @@ fn level_of(text: &str) -> Result<(String, i16), String> {
     let (name, level) =
         text.split_once('=').ok_or_else(|| format!("{text} is not of the form NAME=LEVEL"))?;
     let (name, level) = (name.trim(), level.trim().parse().ok());
-    let is_unserved = features::unserved().any(|known| known == name);
-    let (min, max) = match features::supported(name) {
-        Some(range) => (range.min, range.max),
-        None if is_unserved => (0, 0),
-        None => return Err(format!("there is no feature {name}")),
-    };
+    let LevelRange { min, max } =
+        features::supported(name).ok_or_else(|| format!("there is no feature {name}"))?;
     let level = level.filter(|level| (min..=max).contains(level));
     Ok((name.into(), level.ok_or_else(|| format!("the level of {name} must be from {min} to {max}"))?))
 }
@@ -127,6 +124,8 @@ mod tests {
         );
         let streams = |release| levels(Some(release), &[], false).unwrap()[STREAMS_VERSION];
         assert_eq!(["4.1", "4.2-IV0", "4.2"].map(streams), [0, 0, 1]);
+        let share = |release| levels(Some(release), &[], false).unwrap()[SHARE_VERSION];
+        assert_eq!(["4.1", "4.2-IV0", "4.3", "4.4"].map(share), [0, 1, 1, 2]);
         let of = |release, feature: &str| {
             let levels = levels(Some(release), &[feature.into()], true).ok()?;
             Some(
@@ -138,7 +137,7 @@ mod tests {
         assert_eq!(of("4.0-IV1", "share.version=0"), Some([23, 1, 1, 0]));
         assert_eq!(of("4.0.1", "transaction.version=1"), Some([25, 1, 1, 1]));
         assert_eq!(of("4", "share.version=0"), None);
-        for feature in ["kraft.version=1", "share.version=1", "metadata.version=20", "x=0", "group.version"] {
+        for feature in ["kraft.version=1", "share.version=3", "metadata.version=20", "x=0", "group.version"] {
             assert_eq!(of("3.8", feature), None, "{feature}");
         }
     }

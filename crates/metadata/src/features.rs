@@ -28,7 +28,7 @@ const fn range(min: i16, max: i16) -> LevelRange {
     LevelRange { min, max }
 }
 
-/// The features of [`served`] other than `streams.version`, sorted by name.
+/// The features of [`served`] other than `share.version` and `streams.version`, sorted by name.
 pub static SUPPORTED: [(&str, LevelRange); 5] = [
     (ELIGIBLE_LEADER_REPLICAS_VERSION, range(0, 1)),
     (GROUP_VERSION, range(0, 1)),
@@ -37,12 +37,11 @@ pub static SUPPORTED: [(&str, LevelRange); 5] = [
     (TRANSACTION_VERSION, range(0, 2)),
 ];
 
-/// The features that a registration claims in addition to [`SUPPORTED`]. Of these, only those of [`unserved`] are not
-/// served (cluster §2.2).
+/// The features that a registration claims in addition to [`SUPPORTED`]. Despite the name, both are served.
 pub static CLAIMED_UNSERVED: [(&str, LevelRange); 2] =
     [(SHARE_VERSION, range(0, 2)), (STREAMS_VERSION, range(0, 1))];
 
-/// The levels of [`bootstrap_levels`] other than `streams.version`.
+/// The levels of [`bootstrap_levels`] other than `share.version` and `streams.version`.
 pub static BOOTSTRAP: [(&str, i16); 3] =
     [(METADATA_VERSION, MetadataVersion::BOOTSTRAP.0), (GROUP_VERSION, 1), (TRANSACTION_VERSION, 2)];
 
@@ -51,14 +50,12 @@ pub const BOOTSTRAP_KRAFT_VERSION: i16 = 1;
 
 /// The features that ApiVersions lists, sorted by name. An operator can finalize these levels.
 pub fn served() -> Vec<(&'static str, LevelRange)> {
-    let streams = CLAIMED_UNSERVED.iter().filter(|(name, _)| *name == STREAMS_VERSION);
-    let mut served: Vec<_> = SUPPORTED.iter().chain(streams).copied().collect();
+    let mut served: Vec<_> = SUPPORTED.iter().chain(&CLAIMED_UNSERVED).copied().collect();
     served.sort();
     served
 }
 
-/// The features that are claimed only so that we can run on a log in which they are finalized. Groups of these types are
-/// refused, and nothing else depends on them.
+/// The features that are claimed only so that we can run on a log in which they are finalized. There is none.
 pub fn unserved() -> impl Iterator<Item = &'static str> {
     CLAIMED_UNSERVED.iter().map(|(name, _)| *name).filter(|name| supported(name).is_none())
 }
@@ -66,7 +63,7 @@ pub fn unserved() -> impl Iterator<Item = &'static str> {
 /// The levels that a new log is bootstrapped with, `metadata.version` first (cluster §23). `kraft.version` 1 is set by
 /// control records.
 pub fn bootstrap_levels() -> impl Iterator<Item = (&'static str, i16)> {
-    BOOTSTRAP.into_iter().chain([(STREAMS_VERSION, 1)])
+    BOOTSTRAP.into_iter().chain([(SHARE_VERSION, 2), (STREAMS_VERSION, 1)])
 }
 
 /// The range of a feature that we serve.

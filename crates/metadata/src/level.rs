@@ -15,7 +15,7 @@ impl MetadataVersion {
     pub const DELEGATION_TOKENS: Self = Self(14);
     /// 4.0-IV1: partitions name eligible leader replicas.
     pub const ELIGIBLE_LEADER_REPLICAS: Self = Self(23);
-    /// 4.1-IV1: the level of a new Fencepost node, so that any Kafka controller from 4.1 on can read its log.
+    /// 4.1-IV1: the level of a new Fencepost node, so that any Kafka controller from 4.1 on can read its records.
     pub const BOOTSTRAP: Self = Self(27);
     /// 4.3-IV0: registrations name cordoned directories.
     pub const CORDONED_DIRECTORIES: Self = Self(30);

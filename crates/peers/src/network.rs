@@ -72,6 +72,15 @@ impl Channel {
     pub const WATCH: Self = Self::Fetcher(u16::MAX - 3);
     /// Questions that only Fencepost can answer.
     pub const INQUIRIES: Self = Self::SideFetcher(u16::MAX - 1);
+    /// A share partition's dead letters.
+    pub const DEAD_LETTERS: Self = Self::SideFetcher(u16::MAX - 2);
+    /// Requests to share coordinators. A response waits for its slowest log, so there are several.
+    pub const SHARE_STATE: [Self; 4] = [
+        Self::SideFetcher(u16::MAX - 16),
+        Self::SideFetcher(u16::MAX - 17),
+        Self::SideFetcher(u16::MAX - 18),
+        Self::SideFetcher(u16::MAX - 19),
+    ];
 
     /// Whether its peers are controllers. That decides the security protocol.
     pub fn is_to_controller(self) -> bool {
@@ -92,6 +101,8 @@ impl Channel {
             Self::MENDING => format!("broker-{node}-mender"),
             Self::WATCH => format!("broker-{node}-watcher"),
             Self::LAG => format!("broker-{node}-lag-reporter"),
+            Self::DEAD_LETTERS => format!("broker-{node}-dead-letters"),
+            _ if Self::SHARE_STATE.contains(&self) => format!("Persister-client-{node}"),
             Self::Fetcher(stripe) | Self::SideFetcher(stripe) => format!("broker-{node}-fetcher-{stripe}"),
             Self::Markers => format!("broker-{node}-txn-marker-sender"),
             Self::Verification => format!("AddPartitionsManager-client-{node}"),

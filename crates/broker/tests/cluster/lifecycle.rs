@@ -216,17 +216,14 @@ fn a_recovering_broker_reports_nothing_and_stays_fenced() {
     assert_eq!(cluster.values("t", 0), ["a"]);
 }
 
-/// The claims are those of cluster §2.2, and the two that are not served can be refused.
+/// The claims are those of cluster §2.2, and all of them are served.
 ///
 /// Covers: cluster/F13
 #[test]
 fn features_are_claimed_as_documented() {
     let cluster = Cluster::at_levels(1, &[], &["metadata.version=33", "share.version=1"]);
     cluster.launch_with(1, |settings| settings.refuses_unserved_features = true).unwrap();
-    exits_with(&cluster, "share.version=1");
-    assert_eq!(cluster.broker_epoch(1), -1, "no registration is left behind");
-
-    cluster.start(1);
+    cluster.run_until(|| cluster.is_ready(1));
     let features = cluster.seen::<BrokerRegistrationRequest>().pop().unwrap().request.features;
     let claims: Vec<_> =
         features.iter().map(|it| (&*it.name, it.min_supported_version, it.max_supported_version)).collect();

@@ -66,6 +66,8 @@ pub(super) const KEYS: &[Key] = &[
         "Rate at which a background check reads all logs to find damaged batches. With 0 there is no such check.").used(),
     key("fencepost.scrub.interval.ms", Long, Some("30000"), Between(1, 1 << 40), ReadOnly,
         "Pause after the background check has read all logs. Nine times the duration of that pass is added, up to a day.").used(),
+    key("fencepost.share.state.max.bytes", Long, None, AtLeast(1), ClusterWide,
+        "Memory for the share coordinators of this broker; beyond it new share partitions are refused. By default an eighth of what the process may use.").used(),
     key("fencepost.shutdown.timeout.ms", Long, Some("25000"), AtLeast(1), ReadOnly,
         "Time for a clean shutdown after SIGTERM or SIGINT; then the process exits, and the next start runs recovery. A controlled shutdown may take half of it.").used(),
     key("fencepost.stray.retention.ms", Long, Some("86400000"), Between(-1, 1 << 40), ReadOnly,

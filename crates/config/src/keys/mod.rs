@@ -15,6 +15,7 @@ mod client_metrics;
 mod fencepost;
 mod from_value;
 mod group;
+mod offset_reset;
 mod prefixed;
 mod rule;
 mod synonyms;
@@ -29,6 +30,7 @@ pub use choices::{
     GroupProtocol, HangingMode, TimestampChoice,
 };
 pub(crate) use from_value::FromValue;
+pub use offset_reset::OffsetReset;
 pub use prefixed::{broker_key, listener_key, split_listener_key};
 pub use rule::{Rule, connection_limits};
 pub use synonyms::{Synonym, group_synonym, topic_synonyms};

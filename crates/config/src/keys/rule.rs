@@ -113,7 +113,7 @@ impl Rule {
                 matches!(items.as_slice(), [all] if all == "*") || items.iter().all(|item| is_replica(item))
             }
             (Self::ConnectionLimits, Value::Text(text)) => connection_limits(text).is_some(),
-            (Self::OffsetReset, Value::Text(text)) => is_offset_reset(text),
+            (Self::OffsetReset, Value::Text(text)) => super::offset_reset::OffsetReset::parse(text).is_some(),
             (
                 Self::AtLeast(_)
                 | Self::Between(..)
@@ -168,15 +168,4 @@ fn is_replica(item: &str) -> bool {
         let is_number = |text: &str| !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit());
         is_number(partition) && is_number(broker)
     })
-}
-
-/// Whether the text has one of the three forms. A duration is only checked for valid characters, not parsed.
-fn is_offset_reset(text: &str) -> bool {
-    let Some(duration) = text.strip_prefix("by_duration:") else {
-        return text == "latest" || text == "earliest";
-    };
-    let Some(parts) = duration.strip_prefix('P') else { return false };
-    parts.bytes().any(|b| b.is_ascii_digit())
-        && parts.bytes().last().is_some_and(|b| b"DHMS".contains(&b))
-        && parts.bytes().all(|b| b.is_ascii_digit() || b"DTHMS.".contains(&b))
 }

@@ -21,7 +21,7 @@ pub(super) const KEYS: &[Key] = &[
     key("delete.retention.ms", Long, Some("86400000"), AtLeast(0), Resource,
         "How long tombstones and markers stay after compaction.").used(),
     key("errors.deadletterqueue.group.enable", Boolean, Some("false"), Any, Resource,
-        "Whether share groups may use this topic as a dead letter queue."),
+        "Whether share groups may use this topic as a dead letter queue.").used(),
     key("file.delete.delay.ms", Long, Some("60000"), AtLeast(0), Resource,
         "Delay before a deleted segment is unlinked.").used(),
     key("flush.messages", Long, Some("9223372036854775807"), AtLeast(1), Resource,

@@ -48,9 +48,7 @@ fn kafkas_sample_file_starts_a_broker() {
         .filter(|line| line.contains("ignored"))
         .filter_map(|line| line.rsplit(": ").next())
         .collect();
-    let expected = "num.io.threads, num.network.threads, \
-                    share.coordinator.state.topic.min.isr, share.coordinator.state.topic.replication.factor";
-    assert_eq!(ignored, [expected]);
+    assert_eq!(ignored, ["num.io.threads, num.network.threads"]);
     assert!(directory.path().join("kraft-combined-logs/meta.properties").exists());
 }
 

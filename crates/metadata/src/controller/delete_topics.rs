@@ -7,8 +7,8 @@ use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
+use fencepost_config::is_internal;
 use fencepost_config::keys::{Scope, Value};
-use fencepost_config::{OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
 use fencepost_coordinator::Refusal;
 use fencepost_records::persisted::remove_topic_record::RemoveTopicRecord;
 use fencepost_types::{ErrorCode, Uuid};
@@ -89,7 +89,7 @@ impl Controller {
                 Ok(topic) => {
                     let result = if times[&topic.id] > 1 {
                         Err(DeleteTopicRefusal::Duplicate)
-                    } else if matches!(&*topic.name, OFFSETS_TOPIC | TRANSACTION_STATE_TOPIC) {
+                    } else if is_internal(&topic.name) {
                         Err(DeleteTopicRefusal::Internal)
                     } else {
                         Ok(())

@@ -177,7 +177,8 @@ impl Controller {
             return Err(FeatureFault::Negative);
         }
         let current = self.image().feature_level(feature);
-        let supported = self.range_of(feature, current)?;
+        let supported =
+            features::supported(feature).ok_or(FeatureFault::UnknownFeature { node_id: self.node_id })?;
         if !(supported.min..=supported.max).contains(&level) {
             return Err(FeatureFault::UnsupportedLevel { node_id: self.node_id, supported });
         }
@@ -211,17 +212,6 @@ impl Controller {
         }
         records.push(FeatureLevelRecord { name: feature.to_string(), feature_level: level }.into());
         Ok(records)
-    }
-
-    /// The levels that a feature can be set to. A feature that we do not implement may only keep or lower its
-    /// finalized level.
-    fn range_of(&self, feature: &str, current: i16) -> Result<LevelRange, FeatureFault> {
-        let unserved = features::unserved().any(|name| name == feature);
-        match features::supported(feature) {
-            Some(range) => Ok(range),
-            None if unserved => Ok(LevelRange { min: 0, max: current }),
-            None => Err(FeatureFault::UnknownFeature { node_id: self.node_id }),
-        }
     }
 
     /// The records that make the effective `min.insync.replicas` cluster-wide and remove per-broker values,

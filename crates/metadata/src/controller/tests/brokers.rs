@@ -20,7 +20,13 @@ fn bootstrap_finalizes_the_levels() {
         image.features.iter().map(|(name, level)| (name.as_str(), *level)).collect();
     assert_eq!(
         levels,
-        [("group.version", 1), ("metadata.version", 27), ("streams.version", 1), ("transaction.version", 2)]
+        [
+            ("group.version", 1),
+            ("metadata.version", 27),
+            ("share.version", 2),
+            ("streams.version", 1),
+            ("transaction.version", 2)
+        ]
     );
     assert_eq!(image.transaction_version(), TransactionVersion::V2);
     assert_eq!(image.finalized_features().get(features::KRAFT_VERSION), Some(&1));

@@ -35,12 +35,13 @@ const PORT: u16 = 9093;
 /// `metadata.max.idle.interval.ms`.
 const NO_OP_INTERVAL_MS: i64 = 500;
 /// The prefixes of the cluster's settings that the controller gets too.
-const SHARED_SETTINGS: [&str; 8] = [
+const SHARED_SETTINGS: [&str; 9] = [
     "allow.everyone.",
     "authorizer.",
     "broker.session.",
     "delegation.token.",
     "delete.topic.",
+    "group.share.",
     "num.partitions",
     "super.users",
     "unclean.",
@@ -130,19 +131,10 @@ impl Quorum {
             ("controller.listener.names", "CONTROLLER"),
         ]);
         let world = Rc::new(World::bare(TestDisk::new(), &settings, START.wall));
-        let mut features: Vec<String> = levels.iter().map(|level| level.to_string()).collect();
-        // Our format tool refuses share groups, which Kafka's enables.
-        let share = features.extract_if(.., |level| level.starts_with("share.version=")).last();
+        let features: Vec<String> = levels.iter().map(|level| level.to_string()).collect();
         let format = Format { cluster_id: Some(CLUSTER_ID.to_owned()), features, ..Format::default() };
         let disk: Arc<dyn Disk> = Arc::new(world.disk.clone());
         format.run(&disk, &world.settings, START.wall, &|| world.edge.random()).unwrap();
-        if let Some((name, level)) = share.as_ref().and_then(|share| share.split_once('=')) {
-            let mut levels = fencepost_metadata::bootstrap::levels(None, &format.features, true).unwrap();
-            levels.insert(name.to_owned(), level.parse().unwrap());
-            let batches = SnapshotWriter::new(Image::with_features(&levels), START.wall);
-            let bytes: Vec<u8> = batches.flat_map(|batch| batch.bytes().to_vec()).collect();
-            world.disk.put("bootstrap.checkpoint", &bytes);
-        }
         let mut quorum = Self {
             changes: 0,
             world,
