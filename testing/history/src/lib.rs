@@ -27,6 +27,7 @@ mod progress;
 mod records;
 mod remedies;
 mod sentences;
+pub mod share;
 mod visibility;
 
 pub use anomaly::{Anomaly, Kind};

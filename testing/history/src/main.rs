@@ -4,23 +4,25 @@
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use fencepost_history::{Entry, judge_with_visibility, parse};
+use fencepost_history::share::{self, ShareEntry};
+use fencepost_history::{Entry, judge_with_visibility};
 
 /// One mistake of a broker can cause thousands of anomalies.
 const SHOWN_MAX: usize = 20;
 const USAGE: &str = "usage: fencepost-history FILE... [--visible-within-ms N]";
 
 fn main() -> ExitCode {
-    let (history, within_ms) = match arguments().and_then(|(paths, ms)| Ok((read(paths)?, ms))) {
+    let ((history, shared), within_ms) = match arguments().and_then(|(paths, ms)| Ok((read(paths)?, ms))) {
         Ok(read) => read,
         Err(sentence) => {
             eprintln!("fencepost-history: {sentence}");
             return ExitCode::from(2);
         }
     };
-    let anomalies = judge_with_visibility(&history, within_ms);
+    let mut anomalies = judge_with_visibility(&history, within_ms);
+    anomalies.extend(share::judge(&history, &shared));
     anomalies.iter().take(SHOWN_MAX).for_each(|anomaly| println!("{anomaly}"));
-    println!("{} entries, {} anomalies", history.len(), anomalies.len());
+    println!("{} entries, {} anomalies", history.len() + shared.len(), anomalies.len());
     ExitCode::from(u8::from(!anomalies.is_empty()))
 }
 
@@ -38,15 +40,17 @@ fn arguments() -> Result<(Vec<PathBuf>, u64), String> {
     Ok((paths, within_ms))
 }
 
-fn read(paths: Vec<PathBuf>) -> Result<Vec<Entry>, String> {
+fn read(paths: Vec<PathBuf>) -> Result<(Vec<Entry>, Vec<ShareEntry>), String> {
     if paths.is_empty() || paths.iter().any(|path| path.to_string_lossy().starts_with('-')) {
         return Err(USAGE.to_owned());
     }
-    let mut history = Vec::new();
+    let (mut history, mut shared) = (Vec::new(), Vec::new());
     for path in paths {
         let text = std::fs::read_to_string(&path).map_err(|error| error.to_string());
-        history
-            .extend(text.and_then(|text| parse(&text)).map_err(|why| format!("{}: {why}", path.display()))?);
+        let (entries, share_entries) =
+            text.and_then(|text| share::parse(&text)).map_err(|why| format!("{}: {why}", path.display()))?;
+        history.extend(entries);
+        shared.extend(share_entries);
     }
-    Ok(history)
+    Ok((history, shared))
 }

@@ -1,6 +1,7 @@
 //! A bad history of each kind, beside a good one that is nearly the same.
 
 mod script;
+mod share;
 
 use std::process::Command;
 
