@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use fencepost_types::{Offset, TopicPartition};
 
 use crate::state::offsets::PartitionOffsets;
-use crate::{GroupId, GroupRecord, GroupShard, ListedGroup};
+use crate::{GroupId, GroupRecord, GroupRefusal, GroupShard, ListedGroup};
 
 impl GroupShard {
     /// Keeps what `record` is about to change.
@@ -13,9 +13,9 @@ impl GroupShard {
         let id = record.group();
         if let GroupRecord::OffsetCommit { topic, partition, .. } = record {
             let name = TopicPartition { topic: topic.clone(), partition: *partition };
-            let before = self.durable.offsets.get(id, &name).cloned();
+            let before = self.durable().offsets.get(id, &name).cloned();
             self.held_back.offsets.insert(end_offset, &(id.clone(), name), before);
-            if self.durable.groups.contains_key(id) || self.streams.contains_key(id) {
+            if self.groups.contains(id) {
                 return;
             }
         }
@@ -29,7 +29,7 @@ impl GroupShard {
     pub(crate) fn shown_offsets(&self, group: &GroupId, name: &TopicPartition) -> Option<&PartitionOffsets> {
         match self.held_back.offsets.get(&(group.clone(), name.clone())) {
             Some(before) => before.as_ref(),
-            None => self.durable.offsets.get(group, name),
+            None => self.durable().offsets.get(group, name),
         }
     }
 
@@ -37,22 +37,29 @@ impl GroupShard {
     pub(crate) fn all_shown_offsets(&self, group: &GroupId) -> Vec<(&TopicPartition, &PartitionOffsets)> {
         let changed = self.held_back.offsets.keys().filter(|(id, _)| id == group).map(|(_, name)| name);
         let mut names: Vec<_> =
-            self.durable.offsets.of_group(group).map(|(name, _)| name).chain(changed).collect();
+            self.durable().offsets.of_group(group).map(|(name, _)| name).chain(changed).collect();
         names.sort();
         names.dedup();
         names.into_iter().filter_map(|name| Some((name, self.shown_offsets(group, name)?))).collect()
     }
 
+    /// The acknowledged state of a group whose newest is `state`. Errors: no group of this type is acknowledged yet.
+    pub(crate) fn shown_state(
+        &self,
+        id: &GroupId,
+        group_type: &str,
+        state: &'static str,
+    ) -> Result<&'static str, GroupRefusal> {
+        match self.held_back.groups.get(id) {
+            None => Ok(state),
+            Some(Some(before)) if before.group_type == group_type => Ok(before.state),
+            Some(_) => Err(GroupRefusal::GroupIdNotFound { group: id.clone() }),
+        }
+    }
+
     /// The acknowledged listings of all groups, by id.
     pub(crate) fn shown_groups(&self) -> impl Iterator<Item = ListedGroup> {
-        let mut ids: Vec<_> = self
-            .durable
-            .groups
-            .keys()
-            .chain(self.streams.keys())
-            .chain(self.unserved_ids())
-            .chain(self.held_back.groups.keys())
-            .collect();
+        let mut ids: Vec<_> = self.groups.ids().chain(self.held_back.groups.keys()).collect();
         ids.sort();
         ids.dedup();
         ids.into_iter()

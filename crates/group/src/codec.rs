@@ -1,6 +1,7 @@
 //! Records of `__consumer_offsets`, byte for byte as Kafka writes them (storage-formats §13).
 
 mod consumer;
+mod share;
 mod streams;
 
 use alloc::string::ToString;
@@ -16,7 +17,6 @@ use fencepost_records::persisted::{
 use fencepost_types::wire::{DecodeError, Decoded, Reader, Writer};
 use fencepost_types::{KeptBytes, LeaderEpoch, Millis, Offset, PartitionIndex, TopicName};
 
-use crate::state::unserved_group;
 use crate::{
     ClassicMemberMetadata, ClassicMetadata, CommittedOffset, ConsumerGroupEpoch, GroupRecord, ResolvedRegex,
     TargetAssignmentEpoch,
@@ -172,7 +172,7 @@ fn decode_unserved(
     key: &mut Reader,
     value: Option<&Bytes>,
 ) -> Decoded<Option<GroupRecord>> {
-    let is_per_member = streams::is_per_member(record_type).or(unserved_group::is_per_member(record_type));
+    let is_per_member = streams::is_per_member(record_type).or(share::is_per_member(record_type));
     let Some(is_per_member) = is_per_member else { return Ok(None) };
     let group = key.string(false)?.into();
     let member = if is_per_member { Some(key.string(false)?.into()) } else { None };
@@ -200,6 +200,11 @@ fn versioned<T>(
         return Ok(None);
     }
     read(&mut reader, version).map(|value| Some(Some(value)))
+}
+
+/// `None` for a tombstone, and `Some(None)` for a value that cannot be read.
+fn read<T>(value: Option<&Bytes>, decode: fn(&mut Reader, i16) -> Decoded<T>) -> Option<Option<T>> {
+    value.map(|value| versioned(Some(value), 0, decode).ok().flatten().flatten())
 }
 
 fn encode_offset(value: &CommittedOffset) -> Bytes {

@@ -178,6 +178,37 @@ impl StreamsGroupConfig {
     }
 }
 
+/// The settings of a coordinator's share groups. They have the same three timings as consumer groups.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub struct ShareGroupsConfig {
+    /// `group.share.max.size`: the most members of one group.
+    pub max_size: usize,
+    /// `group.share.initialize.retry.interval.ms`: an initialization without an outcome is repeated after this time.
+    pub initialize_retry_interval_ms: i32,
+    /// The timings of a group that has none of its own.
+    pub defaults: ConsumerGroupConfig,
+    /// Group settings (resource type 32) by group.
+    pub by_group: BTreeMap<GroupId, ConsumerGroupConfig>,
+}
+
+impl Default for ShareGroupsConfig {
+    fn default() -> Self {
+        Self {
+            max_size: 200,
+            initialize_retry_interval_ms: 30_000,
+            defaults: ConsumerGroupConfig::default(),
+            by_group: BTreeMap::new(),
+        }
+    }
+}
+
+impl ShareGroupsConfig {
+    pub(crate) fn group(&self, group: &str) -> &ConsumerGroupConfig {
+        self.by_group.get(group).unwrap_or(&self.defaults)
+    }
+}
+
 /// How the coordinator spreads partitions over the members of a consumer group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Assignor {

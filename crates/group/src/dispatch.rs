@@ -45,11 +45,11 @@ impl Shard for GroupShard {
     }
 
     fn replay(&mut self, at: LogPosition, record: &GroupRecord) {
-        self.replay_record(at, record);
+        self.groups.replay(at, record);
     }
 
     fn replay_marker(&mut self, at: LogPosition, result: TransactionResult) {
-        self.durable.replay_marker(at, result);
+        self.groups.replay_marker(at, result);
     }
 
     fn hold_back(&mut self, end_offset: Offset, record: &GroupRecord) {
@@ -61,7 +61,7 @@ impl Shard for GroupShard {
     }
 
     fn absorb(&mut self, now: Now, soft: Soft) {
-        self.volatile.absorb(now, soft, &self.durable, &self.config);
+        self.volatile.absorb(now, soft, self.groups.durable(), &self.config);
     }
 
     fn next_deadline(&self) -> Option<Deadline> {
@@ -73,14 +73,11 @@ impl Shard for GroupShard {
     }
 
     fn check(&self) {
-        self.durable.check();
-        self.volatile.check(&self.durable);
-        for (id, group) in &self.streams {
-            group.check(id);
-            if !self.durable.groups.contains_key(id) {
-                self.volatile.check_streams(id, group);
-            }
-        }
+        self.durable().check();
+        self.volatile.check(self.groups.durable());
+        self.groups.streams().iter().for_each(|(id, group)| group.check(id));
+        self.groups.served_streams().for_each(|(id, group)| self.volatile.check_streams(id, group));
+        self.groups.served_shares().for_each(|(id, group)| self.volatile.check_share(id, group));
     }
 }
 
@@ -103,10 +100,10 @@ impl GroupShard {
             }
             Found::Nothing => self.new_classic_group(now, &request.group).join(token, request),
             Found::Classic(group) => self.draft(now, group).join(token, request),
-            Found::Streams(group) if group.members.is_empty() => {
-                self.join_in_place_of(now, token, self.streams_tombstones(&request.group), request)
+            Found::Streams(group) if group.roster.members.is_empty() => {
+                self.join_in_place_of(now, token, self.groups.vacate(&request.group), request)
             }
-            Found::Streams(_) | Found::Unserved(_) => {
+            Found::Streams(_) | Found::Share(_) => {
                 let reply = JoinReply::error(ErrorCode::InconsistentGroupProtocol, "".into());
                 Ok(Decision::answer(token, Reply::Join(reply)))
             }
@@ -128,7 +125,7 @@ impl GroupShard {
             return Err(GroupRefusal::InvalidGroupId);
         }
         match self.find(&request.group) {
-            Found::Nothing | Found::Streams(_) | Found::Unserved(_) => {
+            Found::Nothing | Found::Streams(_) | Found::Share(_) => {
                 Err(GroupRefusal::UnknownMemberId { member_id: request.member_id.clone() })
             }
             Found::Classic(group) => self.draft(now, group).sync(token, request),
@@ -141,7 +138,7 @@ impl GroupShard {
             return Err(GroupRefusal::InvalidGroupId);
         }
         match self.find(&request.group) {
-            Found::Nothing | Found::Streams(_) | Found::Unserved(_) => {
+            Found::Nothing | Found::Streams(_) | Found::Share(_) => {
                 Err(GroupRefusal::UnknownMemberId { member_id: request.member_id.clone() })
             }
             Found::Classic(group) => heartbeat(now, token, &group, request),
@@ -154,7 +151,7 @@ impl GroupShard {
             return Err(GroupRefusal::InvalidGroupId);
         }
         match self.find(&request.group) {
-            Found::Nothing | Found::Streams(_) | Found::Unserved(_) => {
+            Found::Nothing | Found::Streams(_) | Found::Share(_) => {
                 Ok(Decision::answer(token, Reply::Leave(leave_unknown_group(request))))
             }
             Found::Classic(group) => Ok(self.draft(now, group).leave(token, request)),
@@ -177,9 +174,9 @@ impl GroupShard {
     fn start(&self, now: Now, token: Token) -> GroupDecision {
         let mut decision = Decision::answer(token, Reply::Done);
         decision.soft.push(Soft::Loaded);
-        decision.soft.extend(self.unserved_sessions(now));
+        decision.soft.extend(self.share_sessions(now));
         decision.soft.extend(self.streams_sessions(now));
-        for (id, group) in &self.durable.groups {
+        for (id, group) in &self.durable().groups {
             if let Group::Classic(metadata) = group
                 && metadata.members.len() > self.config.max_size
             {
@@ -194,7 +191,8 @@ impl GroupShard {
 
     fn timer_is_due(&self, now: Now, token: Token, timer: &Timer) -> GroupDecision {
         match self.find(&timer.group) {
-            Found::Nothing | Found::Unserved(_) => forget(timer, token),
+            Found::Nothing => forget(timer, token),
+            Found::Share(group) => self.share_timer_is_due(now, token, group, timer),
             Found::Streams(group) => self.streams_timer_is_due(now, token, group, timer),
             Found::Consumer(group) => self.consumer_timer_is_due(now, token, group, timer),
             Found::Classic(group) => {

@@ -1,9 +1,9 @@
 //! The group coordinator: membership, partition assignment and committed offsets.
 //!
-//! One [`GroupShard`] is one partition of `__consumer_offsets`. It supports three membership protocols: the classic one
+//! One [`GroupShard`] is one partition of `__consumer_offsets`. It supports four membership protocols: the classic one
 //! (members join, one of them assigns, all sync), the consumer protocol of KIP-848 (the coordinator assigns partitions)
-//! and, through a [`FullShard`], that of Kafka Streams (KIP-1071, the coordinator assigns tasks). It also stores
-//! committed offsets, including transactional ones.
+//! and, through a [`FullShard`], those of Kafka Streams (KIP-1071, the coordinator assigns tasks) and of share groups
+//! (KIP-932, members share partitions). It also stores committed offsets, including transactional ones.
 //!
 //! ```text
 //!  request ──► decide ──► records ──► log ──► replay ──► Durable   offsets, pending offsets, generations, epochs
@@ -22,6 +22,8 @@
 //! - G7: no group takes the id of a share or streams group until all of that group's records have tombstones.
 //! - G8: an active task has at most one owner, and a process has a task at most once, including while it is pending
 //!   revocation.
+//! - G9: a share group lists a topic from before a share coordinator may have its state, until that state or the topic is
+//!   deleted. Only initialized partitions are assigned, and only an administrator initializes one again.
 //!
 //! Differs from Kafka: an offset applies only to the topic id it was committed for, even if a request names the topic.
 //! An all-topics fetch with `require_stable` includes partitions that have only a pending offset. Regular expressions
@@ -41,15 +43,19 @@ mod config;
 mod consumer;
 mod dispatch;
 mod endpoints;
+mod full_shard;
 mod memory;
 mod offsets;
 mod partitioning;
 mod record;
 mod refusal;
-mod replay;
 mod reply;
 mod request;
+mod roster;
+mod roster_draft;
 mod shard;
+mod share;
+mod share_record;
 mod state;
 mod streams;
 mod streams_record;
@@ -57,16 +63,17 @@ mod task;
 mod timers;
 mod topics;
 mod topology;
-mod unserved;
 
 use alloc::sync::Arc;
 
 pub use config::{
-    Assignor, ConsumerGroupConfig, GroupConfig, MigrationPolicy, StreamsConfig, StreamsGroupConfig,
+    Assignor, ConsumerGroupConfig, GroupConfig, MigrationPolicy, ShareGroupsConfig, StreamsConfig,
+    StreamsGroupConfig,
 };
 pub use endpoints::{EndpointList, EndpointPartitions};
 pub use fencepost_re2::{Alphabet, NamePattern};
 pub use fencepost_types::{SharedMap, SharedSet};
+pub use full_shard::{FullReply, FullRequest, FullShard, FullSoft};
 pub use memory::Growth;
 pub use offsets::txn::Membership;
 pub use partitioning::{StatusCode, StreamsStatus};
@@ -87,17 +94,22 @@ pub use request::{
     PartitionOffset, Request, SyncGroup, TopicOffsets, TopicPartitions, TopicsDeleted, TxnOffsetCommit,
 };
 pub use shard::GroupShard;
+pub use share::messages::{
+    ChangeShareState, DescribedShareGroup, ShareGroupDescribe, ShareGroupHeartbeat, ShareHeartbeatReply,
+    ShareRefusal, ShareStateChange, ShareStateDone, ShareStateWork, ShareTopicsDeleted, TopicIdPartition,
+};
+pub use share_record::{ShareAssignment, ShareMemberMetadata};
 pub use state::classic_group::{ClassicGroup, ClassicMember, ClassicState, InitialRebalance};
 pub use state::consumer_group::{ConsumerGroup, ConsumerGroupState, ConsumerMember};
 pub use state::durable::{Durable, Group};
 pub use state::offsets::{LoggedOffset, Offsets, PartitionOffsets};
+pub use state::share_group::ShareGroup;
 pub use state::soft::{Expiry, Soft};
 pub use state::streams_group::StreamsGroup;
 pub use streams::messages::{
     DescribedStreamsGroup, DescribedStreamsMember, OwnedTasks, StreamsGroupDescribe, StreamsGroupHeartbeat,
     StreamsHeartbeatReply, StreamsRefusal,
 };
-pub use streams::shard::{FullReply, FullRequest, FullShard, FullSoft};
 pub use streams_record::{StreamsMemberMetadata, UserEndpoint};
 pub use task::{SubtopologyId, Task, TaskId, TaskOffsets, TaskRole, Tasks};
 pub use timers::{Timer, TimerKind};

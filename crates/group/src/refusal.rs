@@ -84,7 +84,8 @@ pub enum GroupRefusal {
         /// The parser's error message.
         why: Arc<str>,
     },
-    /// A member of a consumer group commits with a version that has no member epoch, or a share group cannot be deleted here.
+    /// A member of a consumer group commits with a version that has no member epoch, or DeleteGroups meets a share
+    /// group that needs a [`crate::ChangeShareState`].
     UnsupportedVersion,
 }
 

@@ -1,7 +1,6 @@
 //! The group coordinator of one partition of `__consumer_offsets`.
 
 use alloc::borrow::Cow;
-use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 
 use fencepost_coordinator::Unacknowledged;
@@ -11,22 +10,22 @@ use crate::classic::draft::Draft;
 use crate::state::classic_group::ClassicGroup;
 use crate::state::consumer_group::ConsumerGroup;
 use crate::state::durable::{Durable, Group};
+use crate::state::groups::Groups;
 use crate::state::offsets::PartitionOffsets;
+use crate::state::share_group::ShareGroup;
 use crate::state::soft::Volatile;
 use crate::state::streams_group::StreamsGroup;
-use crate::state::unserved_group::UnservedGroup;
-use crate::{ClassicMetadata, GroupConfig, GroupId, GroupRecord, ListedGroup, StreamsConfig};
+use crate::{
+    ClassicMetadata, GroupConfig, GroupId, GroupRecord, ListedGroup, ShareGroupsConfig, StreamsConfig,
+};
 
 /// The groups of one partition of `__consumer_offsets`. See the crate documentation.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct GroupShard {
     pub(crate) config: Arc<GroupConfig>,
     pub(crate) streams_config: Arc<StreamsConfig>,
-    pub(crate) durable: Durable,
-    /// The streams groups. Like `durable`, they change by replay alone.
-    pub(crate) streams: BTreeMap<GroupId, StreamsGroup>,
-    /// The same for share groups.
-    pub(crate) unserved: BTreeMap<GroupId, UnservedGroup>,
+    pub(crate) share_config: Arc<ShareGroupsConfig>,
+    pub(crate) groups: Groups,
     pub(crate) volatile: Volatile,
     pub(crate) held_back: HeldBack,
 }
@@ -58,7 +57,7 @@ pub(crate) enum Found<'a> {
     /// A streams group.
     Streams(&'a StreamsGroup),
     /// A share group.
-    Unserved(&'a UnservedGroup),
+    Share(&'a ShareGroup),
 }
 
 impl GroupShard {
@@ -67,9 +66,8 @@ impl GroupShard {
         Self {
             config,
             streams_config: Arc::default(),
-            durable: Durable::default(),
-            streams: BTreeMap::new(),
-            unserved: BTreeMap::new(),
+            share_config: Arc::default(),
+            groups: Groups::default(),
             volatile: Volatile::default(),
             held_back: HeldBack::default(),
         }
@@ -82,19 +80,19 @@ impl GroupShard {
 
     /// The durable state, for comparison with another replay of the log.
     pub fn durable(&self) -> &Durable {
-        &self.durable
+        self.groups.durable()
     }
 
     /// Every classic and consumer group, by name.
     pub fn groups(&self) -> impl Iterator<Item = &GroupId> {
-        self.durable.groups.keys()
+        self.durable().groups.keys()
     }
 
     pub(crate) fn find(&self, id: &GroupId) -> Found<'_> {
-        match self.durable.groups.get(id) {
-            None => match self.streams.get(id) {
+        match self.durable().groups.get(id) {
+            None => match self.groups.streams().get(id) {
                 Some(group) => Found::Streams(group),
-                None => self.unserved.get(id).map_or(Found::Nothing, Found::Unserved),
+                None => self.groups.shares().get(id).map_or(Found::Nothing, Found::Share),
             },
             Some(Group::Consumer(group)) => Found::Consumer(group),
             Some(Group::Classic(metadata)) => Found::Classic(match self.volatile.classic.get(id) {

@@ -4,30 +4,36 @@ use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::sync::Arc;
 
+use crate::roster::{FIRST_EPOCH, Protocol, RosterRecord};
 use crate::task::{EpochTasks, Tasks};
 use crate::topology::Topology;
-use crate::{InstanceId, MemberId, MemberState, TargetAssignmentEpoch};
+use crate::{InstanceId, MemberState};
 
 /// The validated topology epoch of a group whose topics are not ready.
 pub const NOT_VALIDATED: i32 = -1;
-/// The epoch of a new group, before its first change.
-pub const FIRST_EPOCH: i32 = 1;
 
-/// A record of a streams group; `None` as its value is a tombstone.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub enum StreamsRecord {
-    /// Type 17.
-    Epoch(Option<StreamsGroupEpoch>),
-    /// Type 19.
-    Member(MemberId, Option<Arc<StreamsMemberMetadata>>),
-    /// Type 20.
-    TargetEpoch(Option<TargetAssignmentEpoch>),
-    /// Type 21.
-    Target(MemberId, Option<Arc<Tasks>>),
-    /// Type 22.
-    Current(MemberId, Option<Arc<CurrentTasks>>),
-    /// Type 23. A topology that cannot be read is `Some(None)`.
-    Topology(Option<Option<Arc<Topology>>>),
+/// Streams groups, as a [`Protocol`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Streams;
+
+/// A record of a streams group.
+pub type StreamsRecord = RosterRecord<Streams>;
+
+impl Protocol for Streams {
+    type Epoch = StreamsGroupEpoch;
+    type Metadata = StreamsMemberMetadata;
+    type Target = Tasks;
+    type Current = CurrentTasks;
+    /// `None` for a topology that cannot be read.
+    type Workload = Option<Arc<Topology>>;
+
+    fn epoch_of(recorded: &StreamsGroupEpoch) -> i32 {
+        recorded.epoch
+    }
+
+    fn at_epoch(recorded: StreamsGroupEpoch, epoch: i32) -> StreamsGroupEpoch {
+        StreamsGroupEpoch { epoch, ..recorded }
+    }
 }
 
 /// The epoch of a streams group, and what the group looked like at that epoch.

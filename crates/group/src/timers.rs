@@ -18,9 +18,10 @@ pub struct Timer {
 /// The timeout that a timer represents.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum TimerKind {
-    /// A classic group, or a streams group that was empty, has waited long enough for its members to join.
+    /// A classic group, or a streams group that was empty, has waited long enough for its members to join. A share group
+    /// may try again to initialize its partitions.
     Join,
-    /// A classic group has waited long enough for its members to sync.
+    /// A classic group has waited long enough for its members to sync, or a share group for the share coordinators.
     Sync,
     /// A member has been silent for too long.
     Session(MemberId),

@@ -4,7 +4,7 @@ use alloc::sync::Arc;
 use core::fmt;
 use core::hash::{Hash, Hasher};
 
-use fencepost_types::{SharedMap, TopicName, Uuid};
+use fencepost_types::{PartitionIndex, SharedMap, TopicName, Uuid};
 
 /// The existing topics at one metadata version.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -21,6 +21,12 @@ pub struct TopicFacts {
     pub id: Uuid,
     /// How many partitions it has.
     pub partition_count: i32,
+}
+
+impl TopicFacts {
+    pub(crate) fn partitions(self) -> impl Iterator<Item = PartitionIndex> {
+        (0..self.partition_count).map(PartitionIndex)
+    }
 }
 
 impl Topics {
@@ -65,6 +71,11 @@ impl Topics {
     /// The name of the topic with this id.
     pub fn name(&self, id: Uuid) -> Option<&TopicName> {
         self.by_id.get(&id)
+    }
+
+    pub(crate) fn by_id(&self, id: Uuid) -> Option<(&TopicName, TopicFacts)> {
+        let name = self.name(id)?;
+        Some((name, self.get(name)?))
     }
 
     /// Whether an offset committed for topic `id` is valid. A zero id always is: such an offset was written by an older

@@ -38,16 +38,18 @@ impl GroupShard {
                 return Err(GroupRefusal::NonEmptyGroup);
             }
             Found::Consumer(group) if !group.members.is_empty() => return Err(GroupRefusal::NonEmptyGroup),
-            Found::Streams(group) if !group.members.is_empty() => return Err(GroupRefusal::NonEmptyGroup),
+            Found::Streams(group) if !group.roster.members.is_empty() => {
+                return Err(GroupRefusal::NonEmptyGroup);
+            }
             Found::Streams(_) => {}
             Found::Classic(_) => {
                 group_tombstones.push(GroupRecord::GroupMetadata { group: id.clone(), value: None });
             }
             Found::Consumer(group) => group_tombstones.extend(group.tombstones(id)),
-            Found::Unserved(group) => group_tombstones.extend(self.delete_unserved(id, group)?),
+            Found::Share(group) => group_tombstones.extend(self.share_tombstones(id, group)?),
         }
         // An earlier release may have let another group take the id of a streams group. Both go.
-        group_tombstones.extend(self.streams_tombstones(id));
+        group_tombstones.extend(self.groups.vacate(id));
         decision.records.extend(self.all_tombstones(id));
         decision.records.append(&mut group_tombstones);
         decision.soft.push(Soft::Forget(id.clone()));

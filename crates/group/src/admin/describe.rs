@@ -25,7 +25,7 @@ impl GroupShard {
                 DescribedGroup { state: before.state, ..described(&group) }
             }
             (Found::Classic(_), Some(None))
-            | (Found::Nothing | Found::Consumer(_) | Found::Streams(_) | Found::Unserved(_), _) => {
+            | (Found::Nothing | Found::Consumer(_) | Found::Streams(_) | Found::Share(_), _) => {
                 dead(id, request.api_version)
             }
         };

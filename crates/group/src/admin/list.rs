@@ -30,7 +30,12 @@ impl GroupShard {
     pub(crate) fn listed(&self, id: &GroupId) -> Option<ListedGroup> {
         match self.find(id) {
             Found::Nothing => None,
-            Found::Unserved(group) => Some(self.listed_unserved(id, group)),
+            Found::Share(group) => Some(ListedGroup {
+                group: id.clone(),
+                protocol_type: Arc::from("share"),
+                state: group.state(),
+                group_type: "share",
+            }),
             Found::Streams(group) => Some(ListedGroup {
                 group: id.clone(),
                 protocol_type: Arc::from("streams"),

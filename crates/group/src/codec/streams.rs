@@ -15,9 +15,10 @@ use fencepost_records::persisted::{
 use fencepost_types::Millis;
 use fencepost_types::wire::{Decoded, Reader};
 
-use crate::codec::{prefixed, versioned};
+use crate::codec::{prefixed, read};
+use crate::roster::NO_TARGET;
 use crate::streams_record::{
-    CurrentTasks, FIRST_EPOCH, StreamsGroupEpoch, StreamsMemberMetadata, StreamsRecord, UserEndpoint,
+    CurrentTasks, StreamsGroupEpoch, StreamsMemberMetadata, StreamsRecord, UserEndpoint,
 };
 use crate::task::TaskRole::{Active, Standby, Warmup};
 use crate::task::{EpochTasks, TaskRole, Tasks};
@@ -49,7 +50,7 @@ impl StreamsRecord {
             Self::TargetEpoch(value) => (TARGET_EPOCH, None, value.map(encode_target_epoch)),
             Self::Target(member, value) => (TARGET, Some(member), value.as_deref().map(encode_target)),
             Self::Current(member, value) => (CURRENT, Some(member), value.as_deref().map(encode_current)),
-            Self::Topology(value) => (TOPOLOGY, None, value.iter().flatten().next().map(|it| it.encode())),
+            Self::Workload(value) => (TOPOLOGY, None, value.iter().flatten().next().map(|it| it.encode())),
         };
         GroupRecord::Unserved { group: group.clone(), record_type, member: member.cloned(), value }
     }
@@ -64,20 +65,14 @@ impl StreamsRecord {
             EPOCH => Self::Epoch(read(value, decode_epoch).map(Option::unwrap_or_default)),
             MEMBER => Self::Member(member?, read(value, decode_member).map(Option::unwrap_or_default)),
             TARGET_EPOCH => {
-                let blank = TargetAssignmentEpoch { epoch: FIRST_EPOCH, timestamp: Millis(0) };
-                Self::TargetEpoch(read(value, decode_target_epoch).map(|value| value.unwrap_or(blank)))
+                Self::TargetEpoch(read(value, decode_target_epoch).map(|value| value.unwrap_or(NO_TARGET)))
             }
             TARGET => Self::Target(member?, read(value, decode_target).map(Option::unwrap_or_default)),
             CURRENT => Self::Current(member?, read(value, decode_current).map(Option::unwrap_or_default)),
-            TOPOLOGY => Self::Topology(read(value, decode_topology)),
+            TOPOLOGY => Self::Workload(read(value, decode_topology)),
             _ => return None,
         })
     }
-}
-
-/// `None` for a tombstone, and `Some(None)` for a value that cannot be read.
-fn read<T>(value: Option<&Bytes>, decode: fn(&mut Reader, i16) -> Decoded<T>) -> Option<Option<T>> {
-    value.map(|value| versioned(Some(value), 0, decode).ok().flatten().flatten())
 }
 
 fn encode_epoch(value: &StreamsGroupEpoch) -> Bytes {

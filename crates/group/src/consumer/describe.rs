@@ -24,11 +24,7 @@ impl GroupShard {
             Found::Consumer(group) if self.held_back.groups.get(id) != Some(&None) => {
                 self.described(id, group, &request.topics)
             }
-            Found::Nothing
-            | Found::Classic(_)
-            | Found::Consumer(_)
-            | Found::Streams(_)
-            | Found::Unserved(_) => {
+            Found::Nothing | Found::Classic(_) | Found::Consumer(_) | Found::Streams(_) | Found::Share(_) => {
                 let message = GroupRefusal::GroupIdNotFound { group: id.clone() }.message();
                 DescribedConsumerGroup::error(id.clone(), ErrorCode::GroupIdNotFound, message)
             }

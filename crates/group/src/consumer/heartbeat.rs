@@ -179,10 +179,10 @@ impl GroupShard {
             Found::Consumer(group) => Ok(ConsumerDraft::new(now, &self.config, id, Cow::Borrowed(group))),
             Found::Nothing if is_joining => Ok(ConsumerDraft::new(now, &self.config, id, Cow::default())),
             // An earlier release may have let a classic group take the id of a share or streams group.
-            Found::Classic(group) if is_joining && !self.is_streams_or_share(&id) => {
+            Found::Classic(group) if is_joining && !self.groups.is_streams_or_share(&id) => {
                 self.upgrade(now, group, &request.topics)
             }
-            Found::Nothing | Found::Classic(_) | Found::Streams(_) | Found::Unserved(_) => {
+            Found::Nothing | Found::Classic(_) | Found::Streams(_) | Found::Share(_) => {
                 Err(GroupRefusal::GroupIdNotFound { group: id })
             }
         }

@@ -3,11 +3,13 @@
 
 use alloc::sync::Arc;
 
+use crate::share_record::{ShareRecord, ShareTopic};
 use crate::state::classic_group::{ClassicGroup, protocol_bytes};
 use crate::state::streams_memory::StreamsMemory;
 use crate::streams_record::StreamsRecord;
 use crate::{
-    ClassicMetadata, CommittedOffset, ConsumerMemberMetadata, GroupRecord, StreamsMemberMetadata, Subtopology,
+    Assignment, ClassicMetadata, CommittedOffset, ConsumerMemberMetadata, GroupRecord, StreamsMemberMetadata,
+    Subtopology,
 };
 
 /// A group's entries in the shard's maps, and the first node of each of its own.
@@ -58,12 +60,7 @@ pub(super) fn record_bytes(record: &GroupRecord) -> Option<(RecordKey, usize)> {
         }
         GroupRecord::TargetAssignmentMetadata { value, .. } => (6, None, value.map(|_| 0)),
         GroupRecord::TargetAssignmentMember { member, value, .. } => {
-            let topics = value.as_ref().map(|target| target.values());
-            (
-                7,
-                Some(member),
-                topics.map(|all| all.map(|it| TOPIC_BYTES + it.len() * TARGET_PARTITION_BYTES).sum()),
-            )
+            (7, Some(member), value.as_ref().map(assignment))
         }
         GroupRecord::CurrentAssignment { member, value, .. } => {
             let topics = value.as_ref().map(|it| it.assigned.values().chain(it.pending_revocation.values()));
@@ -77,8 +74,10 @@ pub(super) fn record_bytes(record: &GroupRecord) -> Option<(RecordKey, usize)> {
             (16, Some(regex), value.as_ref().map(|it| texts(&it.topics)))
         }
         GroupRecord::Unserved { record_type, member, value, .. } => {
-            let decoded = || StreamsRecord::decode(*record_type, member.as_ref(), value.as_ref());
-            let bytes = value.as_ref().map(|value| value.len() + decoded().map_or(0, streams_record));
+            let streams = StreamsRecord::decode(*record_type, member.as_ref(), value.as_ref());
+            let share = ShareRecord::decode(*record_type, member.as_ref(), value.as_ref());
+            let decoded = streams.map_or(0, streams_record) + share.map_or(0, share_record);
+            let bytes = value.as_ref().map(|value| value.len() + decoded);
             (*record_type, member.as_ref(), bytes)
         }
     };
@@ -135,10 +134,30 @@ fn streams_record(record: StreamsRecord) -> usize {
         StreamsRecord::Member(_, member) => member.as_deref().map_or(0, stream_thread),
         StreamsRecord::Target(_, tasks) => tasks.map_or(0, |tasks| tasks.len() * TASK_BYTES),
         StreamsRecord::Current(_, tasks) => tasks.map_or(0, |tasks| tasks.held().count() * HELD_TASK_BYTES),
-        StreamsRecord::Topology(topology) => {
+        StreamsRecord::Workload(topology) => {
             topology.flatten().map_or(0, |it| it.subtopologies.iter().map(subtopology).sum())
         }
     }
+}
+
+/// The same for a share group.
+fn share_record(record: ShareRecord) -> usize {
+    let topic = |it: &ShareTopic| {
+        2 * TOPIC_BYTES + (it.initializing.len() + it.initialized.len()) * TARGET_PARTITION_BYTES
+    };
+    match record {
+        ShareRecord::Epoch(_) | ShareRecord::TargetEpoch(_) => 0,
+        ShareRecord::Member(_, member) => {
+            member.map_or(0, |it| RECORD_BYTES + it.subscribed_topic_names.len() * TEXT_BYTES)
+        }
+        ShareRecord::Target(_, target) => target.as_deref().map_or(0, assignment),
+        ShareRecord::Current(_, current) => current.map_or(0, |it| assignment(&it.assigned)),
+        ShareRecord::Workload(listed) => RECORD_BYTES + listed.map_or(0, |it| it.values().map(topic).sum()),
+    }
+}
+
+fn assignment(topics: &Assignment) -> usize {
+    topics.values().map(|it| TOPIC_BYTES + it.len() * TARGET_PARTITION_BYTES).sum()
 }
 
 fn stream_thread(member: &StreamsMemberMetadata) -> usize {

@@ -109,10 +109,10 @@ impl Ledger {
         result: TransactionResult,
     ) {
         let held = |shard: &GroupShard, id: &GroupId, name: &TopicPartition| {
-            let offsets = shard.durable.offsets.get(id, name);
+            let offsets = shard.durable().offsets.get(id, name);
             slot_bytes(id, name, offsets, None) + slot_bytes(id, name, offsets, Some(at.producer_id))
         };
-        let staged = shard.durable.offsets.pending_of(at.producer_id);
+        let staged = shard.durable().offsets.pending_of(at.producer_id);
         let staged: Vec<_> =
             staged.map(|(id, name, _)| (id.clone(), name.clone(), held(shard, id, name))).collect();
         shard.replay_marker(at, result);
@@ -154,7 +154,7 @@ impl Ledger {
         });
         self.total_bytes -= account.bytes(id);
         change(account);
-        if account.offset_bytes + account.soft_bytes > 0 || exists(shard, id) {
+        if account.offset_bytes + account.soft_bytes > 0 || shard.groups.contains(id) {
             self.total_bytes += account.bytes(id);
         } else {
             self.accounts.remove(id);
@@ -165,17 +165,13 @@ impl Ledger {
     pub(crate) fn check(&self, shard: &GroupShard) {
         for (id, account) in &self.accounts {
             let offsets =
-                shard.durable.offsets.of_group(id).map(|(name, all)| partition_bytes(id, name, all));
+                shard.durable().offsets.of_group(id).map(|(name, all)| partition_bytes(id, name, all));
             assert_eq!(account.offset_bytes, offsets.sum(), "the offsets of {id} are miscounted");
             assert_eq!(account.soft_bytes, soft_bytes(shard, id), "the soft state of {id} is miscounted");
         }
         shard.volatile.classic.values().for_each(|group| group.check_member_bytes());
         assert_eq!(self.total_bytes, self.accounts.iter().map(|(id, account)| account.bytes(id)).sum());
     }
-}
-
-fn exists(shard: &GroupShard, id: &GroupId) -> bool {
-    shard.durable.groups.contains_key(id) || shard.is_streams_or_share(id)
 }
 
 fn soft_bytes(shard: &GroupShard, id: &GroupId) -> usize {
@@ -187,7 +183,7 @@ fn soft_bytes(shard: &GroupShard, id: &GroupId) -> usize {
 fn offset_change(shard: &GroupShard, record: &GroupRecord, producer: Option<ProducerId>) -> (usize, usize) {
     let GroupRecord::OffsetCommit { group, topic, partition, value } = record else { return (0, 0) };
     let name = TopicPartition { topic: topic.clone(), partition: *partition };
-    let offsets = shard.durable.offsets.get(group, &name);
+    let offsets = shard.durable().offsets.get(group, &name);
     match value {
         Some(value) => (
             slot_bytes(group, &name, offsets, producer),

@@ -55,7 +55,7 @@ impl GroupShard {
                 let has_member_epochs = request.api_version >= GROUP_ID_NOT_FOUND_FROM;
                 group.validate_commit(committer, &request.topics, has_member_epochs)?;
             }
-            Found::Unserved(_) => return Err(GroupRefusal::GroupIdNotFound { group: request.group.clone() }),
+            Found::Share(_) => return Err(GroupRefusal::GroupIdNotFound { group: request.group.clone() }),
         }
         let kept = request.retention_ms != DEFAULT_RETENTION;
         let expire_timestamp = kept.then(|| now.wall.plus(request.retention_ms));

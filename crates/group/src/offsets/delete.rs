@@ -59,9 +59,7 @@ impl GroupShard {
     /// empty.
     fn subscribed(&self, group: &GroupId) -> Result<Subscribed, GroupRefusal> {
         match self.find(group) {
-            Found::Nothing | Found::Unserved(_) => {
-                Err(GroupRefusal::GroupIdNotFound { group: group.clone() })
-            }
+            Found::Nothing | Found::Share(_) => Err(GroupRefusal::GroupIdNotFound { group: group.clone() }),
             Found::Classic(group) if group.state != ClassicState::Empty && !group.is_consumers() => {
                 Err(GroupRefusal::NonEmptyGroup)
             }
@@ -86,19 +84,19 @@ impl GroupShard {
             .partitions
             .iter()
             .map(|partition| TopicPartition { topic: topic.topic.clone(), partition: *partition });
-        keys.filter(|key| self.durable.offsets.get(group, key).is_some())
+        keys.filter(|key| self.durable().offsets.get(group, key).is_some())
     }
 
     /// The tombstones of all offsets of a group.
     pub(crate) fn all_tombstones(&self, group: &GroupId) -> Vec<GroupRecord> {
-        self.durable.offsets.of_group(group).map(|(key, _)| tombstone(group, key)).collect()
+        self.durable().offsets.of_group(group).map(|(key, _)| tombstone(group, key)).collect()
     }
 
     /// Performs one bounded step of deleting the offsets of deleted topics from all groups.
     pub(crate) fn topics_deleted(&self, token: Token, request: &TopicsDeleted) -> Decided {
         let mut records = Vec::new();
         let mut bytes = 0;
-        for (group, key, offsets) in self.durable.offsets.after(request.after.as_ref()) {
+        for (group, key, offsets) in self.durable().offsets.after(request.after.as_ref()) {
             if !is_gone(request, key, offsets) {
                 continue;
             }

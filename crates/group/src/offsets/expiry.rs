@@ -44,8 +44,8 @@ impl GroupShard {
         let mut after = self.volatile.expiry.after.clone();
         let mut bytes = 0;
         let range = (from, Bound::Unbounded);
-        let others = self.durable.groups.range::<GroupId, _>(range.clone()).map(|(id, _)| id);
-        let streams = self.streams.range::<GroupId, _>(range).map(|(id, _)| id);
+        let others = self.durable().groups.range::<GroupId, _>(range.clone()).map(|(id, _)| id);
+        let streams = self.groups.streams().range::<GroupId, _>(range).map(|(id, _)| id);
         let groups: BTreeSet<&GroupId> =
             others.take(GROUPS_PER_STEP_MAX + 1).chain(streams.take(GROUPS_PER_STEP_MAX + 1)).collect();
         for (looked_at, id) in groups.into_iter().enumerate() {
@@ -71,7 +71,7 @@ impl GroupShard {
         let group = self.find(id);
         let age_from = age_from(&group);
         let subscribed = match &group {
-            Found::Nothing | Found::Unserved(_) => return true,
+            Found::Nothing | Found::Share(_) => return true,
             Found::Classic(group) => group.subscribed_topics(),
             Found::Streams(group) => Some(group.subscribed_topics().map(|it| String::from(&**it)).collect()),
             Found::Consumer(group) => {
@@ -81,7 +81,7 @@ impl GroupShard {
         };
         let is_read = |topic: &str| subscribed.as_ref().is_none_or(|topics| topics.contains(topic));
         let mut is_kept = false;
-        for (key, offsets) in self.durable.offsets.of_group(id) {
+        for (key, offsets) in self.durable().offsets.of_group(id) {
             if !is_read(&key.topic) && self.is_expired(now, &age_from, offsets) {
                 if *bytes >= STEP_BYTES {
                     return false;
@@ -125,21 +125,19 @@ impl GroupShard {
             Found::Consumer(group) if group.members.is_empty() => {
                 decision.records.extend(group.tombstones(id))
             }
-            Found::Streams(group) if group.members.is_empty() => {}
-            Found::Nothing
-            | Found::Classic(_)
-            | Found::Consumer(_)
-            | Found::Streams(_)
-            | Found::Unserved(_) => return,
+            Found::Streams(group) if group.roster.members.is_empty() => {}
+            Found::Nothing | Found::Classic(_) | Found::Consumer(_) | Found::Streams(_) | Found::Share(_) => {
+                return;
+            }
         }
-        decision.records.extend(self.streams_tombstones(id));
+        decision.records.extend(self.groups.vacate(id));
         decision.soft.push(Soft::Forget(id.clone()));
     }
 }
 
 fn age_from(group: &Found<'_>) -> AgeFrom {
     match group {
-        Found::Nothing | Found::Unserved(_) => AgeFrom::Never,
+        Found::Nothing | Found::Share(_) => AgeFrom::Never,
         Found::Consumer(_) | Found::Streams(_) => AgeFrom::Commit,
         Found::Classic(group) => age_from_classic(group),
     }

@@ -18,7 +18,7 @@ impl GroupShard {
     /// an error.
     pub(crate) fn offset_fetch(&self, token: Token, request: &OffsetFetch) -> Decided {
         match self.find(&request.group) {
-            Found::Nothing | Found::Classic(_) | Found::Unserved(_) => {}
+            Found::Nothing | Found::Classic(_) | Found::Share(_) => {}
             Found::Streams(group) => group.validate_fetch(request)?,
             Found::Consumer(group) => {
                 fencing::validate_fetch(group, request.member_id.as_ref(), request.member_epoch)?;

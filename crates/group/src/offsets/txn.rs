@@ -32,7 +32,7 @@ impl GroupShard {
     pub fn membership(&self, group: &GroupId, committer: &Committer) -> Option<Membership> {
         let Committer { member_id, instance_id, .. } = committer;
         let (generation, at, rival) = match self.find(group) {
-            Found::Nothing | Found::Unserved(_) => return None,
+            Found::Nothing | Found::Share(_) => return None,
             Found::Classic(group) => {
                 let holder = instance_id.as_ref().and_then(|id| group.static_members.get(id));
                 let rival = holder.filter(|id| *id != member_id).and_then(|id| group.members.get(id));
@@ -44,8 +44,12 @@ impl GroupShard {
                 (epoch, group.target_timestamp, None)
             }
             Found::Streams(group) => {
-                let epoch = group.members.get(member_id).map(|it| it.current.member_epoch);
-                (epoch.unwrap_or_else(|| group.epoch().epoch), group.target_epoch().timestamp, None)
+                let epoch = group.roster.members.get(member_id).map(|it| it.current.member_epoch);
+                (
+                    epoch.unwrap_or_else(|| group.roster.epoch().epoch),
+                    group.roster.target_epoch().timestamp,
+                    None,
+                )
             }
         };
         Some(Membership { generation, rebalanced_at: Some(at).filter(|at| at.0 > 0), rival })
@@ -57,7 +61,7 @@ impl GroupShard {
             return Err(GroupRefusal::InvalidGroupId);
         }
         // Kafka sends this error in every version.
-        if self.is_share_group(&request.group) {
+        if self.groups.is_share_group(&request.group) {
             return Err(GroupRefusal::GroupIdNotFound { group: request.group.clone() });
         }
         self.validate_txn_commit(request).map_err(|refusal| for_version(refusal, request))?;
@@ -73,7 +77,7 @@ impl GroupShard {
     fn validate_txn_commit(&self, request: &TxnOffsetCommit) -> Result<(), GroupRefusal> {
         match self.find(&request.group) {
             Found::Nothing if request.committer.generation < 0 => Ok(()),
-            Found::Nothing | Found::Unserved(_) => {
+            Found::Nothing | Found::Share(_) => {
                 Err(GroupRefusal::GroupIdNotFound { group: request.group.clone() })
             }
             Found::Classic(group) => validate_classic(&group, &request.committer),

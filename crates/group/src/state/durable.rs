@@ -32,6 +32,10 @@ impl Durable {
     pub fn replay(&mut self, at: LogPosition, record: &GroupRecord) {
         match record {
             GroupRecord::OffsetCommit { group, topic, partition, value } => {
+                // A consumer may commit offsets without ever joining.
+                if value.is_some() && !self.groups.contains_key(group) {
+                    self.groups.insert(group.clone(), Group::Classic(ClassicMetadata::default()));
+                }
                 self.replay_offset(at, group, topic, *partition, value.as_ref());
             }
             GroupRecord::GroupMetadata { group, value: Some(metadata) } => {
@@ -80,8 +84,8 @@ impl Durable {
         }
     }
 
-    /// Applies an offset record, creating the group if necessary: a consumer may commit offsets without ever joining.
-    fn replay_offset(
+    /// Applies an offset record, without creating its group.
+    pub(crate) fn replay_offset(
         &mut self,
         at: LogPosition,
         group: &GroupId,
@@ -91,9 +95,6 @@ impl Durable {
     ) {
         let partition = TopicPartition { topic: topic.clone(), partition };
         let Some(value) = value else { return self.offsets.delete(group, &partition) };
-        if !self.groups.contains_key(group) {
-            self.groups.insert(group.clone(), Group::Classic(ClassicMetadata::default()));
-        }
         let logged = LoggedOffset { value: value.clone(), record_offset: at.offset };
         if at.is_transactional {
             self.offsets.pend(at.producer_id, group, &partition, logged);

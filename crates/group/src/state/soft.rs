@@ -9,6 +9,7 @@ use fencepost_types::{Deadline, Nanos, Now};
 use crate::state::classic_group::ClassicGroup;
 use crate::state::consumer_group::ConsumerGroup;
 use crate::state::durable::{Durable, Group};
+use crate::state::share_group::{ShareGroup, ShareMemory};
 use crate::state::streams_group::StreamsGroup;
 use crate::state::streams_memory::StreamsMemory;
 use crate::timers::{Timer, TimerKind, Timers};
@@ -23,10 +24,12 @@ pub struct Volatile {
     pub classic: BTreeMap<GroupId, ClassicGroup>,
     /// The topics as they were last seen.
     pub topics: Option<Arc<Topics>>,
-    /// The topic metadata version that each consumer group was last checked against.
+    /// The topic metadata version that each consumer or share group was last checked against.
     pub seen: BTreeMap<GroupId, i64>,
     /// The streams groups that have had a heartbeat since the load.
     pub streams: BTreeMap<GroupId, StreamsMemory>,
+    /// The share groups that have had a request since the load.
+    pub shares: BTreeMap<GroupId, ShareMemory>,
     /// The running timers.
     pub timers: Timers,
     /// The schedule and position of the offset expiration sweep.
@@ -76,6 +79,7 @@ impl Volatile {
                 self.classic.remove(&group);
                 self.seen.remove(&group);
                 self.streams.remove(&group);
+                self.shares.remove(&group);
                 self.timers.disarm_group(&group);
             }
             Soft::Topics(group, topics) => {
@@ -89,6 +93,11 @@ impl Volatile {
                     && let Some(memory) = self.streams.get_mut(&timer.group)
                 {
                     memory.end_session(member_id);
+                }
+                if timer.kind == TimerKind::Sync
+                    && let Some(memory) = self.shares.get_mut(&timer.group)
+                {
+                    memory.under_way = None;
                 }
             }
             Soft::Expiry(expiry) => self.expiry = expiry,
@@ -170,7 +179,7 @@ impl Volatile {
     /// Once loaded, every member of a streams group has a session timer, and one for its pending revocation.
     pub fn check_streams(&self, id: &GroupId, group: &StreamsGroup) {
         let is_armed = |kind: TimerKind| !self.is_loaded || self.timers.due_at(&kind.of(id)).is_some();
-        for (member_id, member) in group.members.iter() {
+        for (member_id, member) in group.roster.members.iter() {
             assert!(is_armed(TimerKind::Session(member_id.clone())), "{member_id} has no session timer");
             let is_timed = is_armed(TimerKind::Revocation(member_id.clone()));
             assert!(is_timed || member.current.pending_revocation.is_empty(), "{member_id} of {id}");
@@ -183,10 +192,19 @@ impl Volatile {
         }
         for member_id in memory.members.keys() {
             assert!(
-                group.members.contains_key(member_id),
+                group.roster.members.contains_key(member_id),
                 "{member_id} is remembered after it has left {id}"
             );
         }
+    }
+
+    /// Once loaded, every member of a share group has a session timer. Work that is under way has a timer too.
+    pub fn check_share(&self, id: &GroupId, group: &ShareGroup) {
+        for timer in group.roster.sessions(id).filter(|_| self.is_loaded) {
+            assert!(self.timers.due_at(&timer).is_some(), "{timer:?} is not armed");
+        }
+        let is_busy = self.shares.get(id).is_some_and(|memory| memory.under_way.is_some());
+        assert_eq!(is_busy, self.timers.due_at(&TimerKind::Sync.of(id)).is_some(), "the work of {id}");
     }
 
     /// Once loaded, every member of a consumer group has a session timer.

@@ -15,18 +15,13 @@ use crate::{GroupId, GroupRefusal, GroupShard};
 impl GroupShard {
     /// Describes a streams group.
     pub(crate) fn streams_describe(&self, id: &GroupId) -> Result<DescribedStreamsGroup, StreamsRefusal> {
-        let acknowledged = self.held_back.groups.get(id);
         match self.find(id) {
             _ if id.is_empty() => Err(GroupRefusal::InvalidGroupId.into()),
-            Found::Streams(group) => match acknowledged {
-                None => Ok(self.described_streams(id, group, group.state())),
-                Some(Some(before)) if before.group_type == "streams" => {
-                    Ok(self.described_streams(id, group, before.state))
-                }
-                Some(_) => Err(GroupRefusal::GroupIdNotFound { group: id.clone() }.into()),
-            },
+            Found::Streams(group) => {
+                Ok(self.described_streams(id, group, self.shown_state(id, "streams", group.state())?))
+            }
             Found::Nothing => Err(GroupRefusal::GroupIdNotFound { group: id.clone() }.into()),
-            Found::Classic(_) | Found::Consumer(_) | Found::Unserved(_) => Err(StreamsRefusal::OtherType),
+            Found::Classic(_) | Found::Consumer(_) | Found::Share(_) => Err(StreamsRefusal::OtherType),
         }
     }
 
@@ -37,7 +32,7 @@ impl GroupShard {
         state: &'static str,
     ) -> DescribedStreamsGroup {
         let memory = self.volatile.streams.get(id).cloned().unwrap_or_default();
-        let members = group.members.iter().map(|(member_id, member)| {
+        let members = group.roster.members.iter().map(|(member_id, member)| {
             let reported = memory.members.get(member_id).cloned().unwrap_or_default();
             DescribedStreamsMember {
                 member_id: member_id.clone(),
@@ -46,7 +41,7 @@ impl GroupShard {
                 task_offsets: reported.task_offsets,
                 task_end_offsets: reported.task_end_offsets,
                 assignment: member.current.assigned.keys().cloned().collect(),
-                target_assignment: group.targets.get(member_id).cloned().unwrap_or_default(),
+                target_assignment: group.roster.targets.get(member_id).cloned().unwrap_or_default(),
             }
         });
         let mut topology = group.topology().map(|stored| Topology::clone(&stored.stated)).unwrap_or_default();
@@ -56,8 +51,8 @@ impl GroupShard {
         }
         DescribedStreamsGroup {
             state,
-            group_epoch: group.epoch().epoch,
-            assignment_epoch: group.target_epoch().epoch,
+            group_epoch: group.roster.epoch().epoch,
+            assignment_epoch: group.roster.target_epoch().epoch,
             assignor: STICKY,
             topology,
             members: members.collect(),

@@ -26,9 +26,9 @@ impl GroupShard {
     /// Starts the timers of the members in the log.
     pub(crate) fn streams_sessions(&self, now: Now) -> Vec<Soft> {
         let mut soft = Vec::new();
-        for (id, group) in self.streams.iter().filter(|(id, _)| !self.durable.groups.contains_key(*id)) {
+        for (id, group) in self.groups.served_streams() {
             let mut draft = self.streams_draft(now, id, group);
-            for (member_id, member) in group.members.iter() {
+            for (member_id, member) in group.roster.members.iter() {
                 draft.arm(TimerKind::Session(member_id.clone()), draft.config.session_timeout_ms);
                 if !member.current.pending_revocation.is_empty() {
                     draft.arm(TimerKind::Revocation(member_id.clone()), member.metadata.rebalance_timeout_ms);
@@ -50,7 +50,7 @@ impl GroupShard {
         let mut draft = self.streams_draft(now, &timer.group, group);
         match &timer.kind {
             TimerKind::Session(member) | TimerKind::Revocation(member)
-                if group.members.contains_key(member) =>
+                if group.roster.members.contains_key(member) =>
             {
                 draft.take_out(member);
             }

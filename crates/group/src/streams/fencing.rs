@@ -20,7 +20,7 @@ impl StreamsGroup {
     ) -> Result<(), GroupRefusal> {
         let found = committer.generation;
         // An administrator may commit while the group is empty.
-        if found < 0 && self.members.is_empty() {
+        if found < 0 && self.roster.members.is_empty() {
             return Ok(());
         }
         let current = self.current_of(&committer.member_id)?;
@@ -46,7 +46,7 @@ impl StreamsGroup {
     }
 
     fn current_of(&self, member_id: &MemberId) -> Result<&CurrentTasks, GroupRefusal> {
-        let member = self.members.get(member_id);
+        let member = self.roster.members.get(member_id);
         Ok(&member.ok_or_else(|| GroupRefusal::UnknownMemberId { member_id: member_id.clone() })?.current)
     }
 

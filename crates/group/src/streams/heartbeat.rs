@@ -32,7 +32,7 @@ impl GroupShard {
         now: Now,
         request: &StreamsGroupHeartbeat,
     ) -> Result<(StreamsDraft<'_>, StreamsHeartbeatReply), StreamsRefusal> {
-        let stored = self.streams.get(&request.group).and_then(StreamsGroup::topology);
+        let stored = self.groups.streams().get(&request.group).and_then(StreamsGroup::topology);
         validate(request, stored.map(|stored| &*stored.stated))?;
         let mut draft = self.draft_for(now, request)?;
         if request.member_epoch == JOIN_EPOCH {
@@ -64,15 +64,17 @@ impl GroupShard {
             Found::Nothing if is_joining => Ok(self.streams_draft(now, id, &StreamsGroup::default())),
             Found::Nothing => Err(StreamsRefusal::NotFound),
             Found::Classic(group)
-                if is_joining && group.state == ClassicState::Empty && !self.unserved.contains_key(id) =>
+                if is_joining
+                    && group.state == ClassicState::Empty
+                    && !self.groups.shares().contains_key(id) =>
             {
                 let mut draft = self.streams_draft(now, id, &StreamsGroup::default());
                 draft.records.push(GroupRecord::GroupMetadata { group: id.clone(), value: None });
-                draft.records.extend(self.streams_tombstones(id));
+                draft.records.extend(self.groups.vacate(id));
                 draft.soft.push(Soft::Forget(id.clone()));
                 Ok(draft)
             }
-            Found::Classic(_) | Found::Consumer(_) | Found::Unserved(_) => Err(StreamsRefusal::OtherType),
+            Found::Classic(_) | Found::Consumer(_) | Found::Share(_) => Err(StreamsRefusal::OtherType),
         }
     }
 }
@@ -104,10 +106,10 @@ impl StreamsDraft<'_> {
         if request.member_epoch != JOIN_EPOCH {
             self.validate_epoch(request)?;
         }
-        if self.group.members.is_empty() {
+        if self.group.roster.members.is_empty() {
             is_delayed = self.begin();
         }
-        let before = self.group.members.get(member_id).cloned().unwrap_or_default();
+        let before = self.group.roster.members.get(member_id).cloned().unwrap_or_default();
         let is_first_since_load =
             request.member_epoch != JOIN_EPOCH && !self.memory.members.contains_key(member_id);
         let has_changed = self.describe_member(request);
@@ -118,11 +120,12 @@ impl StreamsDraft<'_> {
         self.note_shutdown(request);
         self.follow_changes(has_changed, &topology, &checked);
         let delay = self.assign_unless_delayed(is_delayed, &checked.layout);
-        let has_moved = before.metadata.process_id != self.group.members[member_id].metadata.process_id;
+        let has_moved =
+            before.metadata.process_id != self.group.roster.members[member_id].metadata.process_id;
         self.reconcile(member_id, request.owned.reported(), has_moved);
         self.arm(TimerKind::Session(member_id.clone()), self.config.session_timeout_ms);
 
-        let after = self.group.members[member_id].clone();
+        let after = self.group.roster.members[member_id].clone();
         let has_new_entry = changes_endpoints(&before, &after);
         // A static member that returns has its old entry under a new member id.
         if has_new_entry || request.member_epoch == JOIN_EPOCH {
@@ -169,7 +172,7 @@ impl StreamsDraft<'_> {
             (Some(stored), _) => Ok(stored),
             (None, Some(stated)) => {
                 self.memory.checked = None;
-                self.push(StreamsRecord::Topology(Some(Some(Arc::clone(stated)))));
+                self.push(StreamsRecord::Workload(Some(Some(Arc::clone(stated)))));
                 Ok(Arc::clone(stated))
             }
             // The stored topology cannot be read. This makes the member join again, with its own.
@@ -206,7 +209,7 @@ impl StreamsDraft<'_> {
 
     /// Bumps the group epoch once if the member, the topics or the settings have changed.
     fn follow_changes(&mut self, has_member_changed: bool, topology: &Topology, checked: &Checked) {
-        let recorded = self.group.epoch();
+        let recorded = self.group.roster.epoch();
         let found = StreamsGroupEpoch {
             metadata_hash: checked.metadata_hash,
             validated_topology_epoch: if checked.layout.status.is_none() {
@@ -228,7 +231,7 @@ impl StreamsDraft<'_> {
             "initial rebalance delay"
         } else if !self.needs_assignment() {
             return None;
-        } else if self.group.target_epoch().is_recent(self.now, self.config.assignment_interval_ms) {
+        } else if self.group.roster.target_epoch().is_recent(self.now, self.config.assignment_interval_ms) {
             "assignment interval"
         } else {
             self.assign(layout);
@@ -268,7 +271,7 @@ impl StreamsDraft<'_> {
         delay: Option<StreamsStatus>,
         layout: &Layout,
     ) -> Vec<StreamsStatus> {
-        let metadata = &self.group.members[&request.member_id].metadata;
+        let metadata = &self.group.roster.members[&request.member_id].metadata;
         let mut statuses = Vec::new();
         if metadata.topology_epoch < topology.epoch {
             statuses.push(StatusCode::StaleTopology.with(format!(

@@ -4,25 +4,23 @@
 
 use alloc::sync::Arc;
 
-use fencepost_types::Millis;
-
 use crate::consumer::heartbeat::{JOIN_EPOCH, LEAVE_STATIC_EPOCH};
 use crate::streams::draft::StreamsDraft;
 use crate::streams::messages::StreamsGroupHeartbeat;
 use crate::streams_record::{CurrentTasks, StreamsGroupEpoch, StreamsMemberMetadata, StreamsRecord};
 use crate::timers::TimerKind;
-use crate::{GroupRefusal, MemberId, TargetAssignmentEpoch};
+use crate::{GroupRefusal, MemberId};
 
 impl StreamsDraft<'_> {
     /// Lets a member join, or a static member take its instance's place.
     pub fn admit(&mut self, request: &StreamsGroupHeartbeat, max_size: usize) -> Result<(), GroupRefusal> {
         let member_id = &request.member_id;
-        let is_known = self.group.members.contains_key(member_id);
+        let is_known = self.group.roster.members.contains_key(member_id);
         let holder = request.instance_id.as_ref().and_then(|id| self.group.static_members.get(id)).cloned();
         match holder {
-            None if is_known || self.group.members.len() < max_size => Ok(()),
+            None if is_known || self.group.roster.members.len() < max_size => Ok(()),
             None => Err(GroupRefusal::GroupMaxSizeReached),
-            Some(holder) if self.group.members[&holder].current.member_epoch != LEAVE_STATIC_EPOCH => {
+            Some(holder) if self.group.roster.members[&holder].current.member_epoch != LEAVE_STATIC_EPOCH => {
                 Err(GroupRefusal::UnreleasedInstanceId { holder })
             }
             Some(holder) if is_known && holder != *member_id => {
@@ -39,7 +37,7 @@ impl StreamsDraft<'_> {
     pub fn identify(&self, request: &StreamsGroupHeartbeat) -> Result<(), GroupRefusal> {
         let member_id = request.member_id.clone();
         match request.instance_id.as_ref().map(|id| self.group.static_members.get(id)) {
-            None if self.group.members.contains_key(&member_id) => Ok(()),
+            None if self.group.roster.members.contains_key(&member_id) => Ok(()),
             Some(Some(holder)) if *holder == member_id => Ok(()),
             Some(Some(_)) => Err(GroupRefusal::FencedInstanceId { member_id }),
             Some(None) | None => Err(GroupRefusal::UnknownMemberId { member_id }),
@@ -49,7 +47,7 @@ impl StreamsDraft<'_> {
     /// Checks a member's epoch. The previous one is accepted if the member reports only tasks that are assigned to it,
     /// because the response with the new one may have been lost.
     pub fn validate_epoch(&self, request: &StreamsGroupHeartbeat) -> Result<(), GroupRefusal> {
-        let current = &self.group.members[&request.member_id].current;
+        let current = &self.group.roster.members[&request.member_id].current;
         let expected = current.member_epoch;
         let found = request.member_epoch;
         let is_within = || {
@@ -65,7 +63,8 @@ impl StreamsDraft<'_> {
     /// Logs the member's metadata after this request, and returns whether a new assignment is needed. A static member
     /// needs one only for what an assignor can see.
     pub fn describe_member(&mut self, request: &StreamsGroupHeartbeat) -> bool {
-        let before = self.group.members.get(&request.member_id).map(|member| Arc::clone(&member.metadata));
+        let before =
+            self.group.roster.members.get(&request.member_id).map(|member| Arc::clone(&member.metadata));
         let after = described(before.as_deref(), request);
         if before.as_deref() == Some(&after) {
             return false;
@@ -83,7 +82,7 @@ impl StreamsDraft<'_> {
     /// Lets a static member leave temporarily. It keeps its assigned tasks until its session expires, and releases those
     /// pending revocation.
     pub fn leave_for_a_while(&mut self, member_id: &MemberId) {
-        let before = &self.group.members[member_id].current;
+        let before = &self.group.roster.members[member_id].current;
         let current = CurrentTasks {
             member_epoch: LEAVE_STATIC_EPOCH,
             previous_member_epoch: before.previous_member_epoch,
@@ -95,21 +94,16 @@ impl StreamsDraft<'_> {
         self.disarm(TimerKind::Revocation(member_id.clone()));
     }
 
-    /// Removes a member and bumps the group epoch. A group that becomes empty needs no new assignment.
+    /// Removes a member and bumps the group epoch.
     pub fn take_out(&mut self, member_id: &MemberId) {
         self.forget_member(member_id);
-        self.bump_epoch(StreamsGroupEpoch::clone(&self.group.epoch()));
-        if self.group.members.is_empty() {
-            let epoch = TargetAssignmentEpoch { epoch: self.group.epoch().epoch, timestamp: Millis(0) };
-            self.push(StreamsRecord::TargetEpoch(Some(epoch)));
-            self.disarm(TimerKind::Join);
-        }
+        self.bump_after_removal(StreamsGroupEpoch::clone(&self.group.roster.epoch()));
     }
 
     /// Moves a static member's metadata and tasks to its new member id, at the join epoch.
     fn replace_static(&mut self, old_id: &MemberId, new_id: &MemberId) {
-        let old = self.group.members[old_id].clone();
-        let target = self.group.targets.get(old_id).cloned().unwrap_or_default();
+        let old = self.group.roster.members[old_id].clone();
+        let target = self.group.roster.targets.get(old_id).cloned().unwrap_or_default();
         self.forget_member(old_id);
         let joined = CurrentTasks { assigned: old.current.assigned.clone(), ..CurrentTasks::default() };
         self.push(StreamsRecord::Member(new_id.clone(), Some(old.metadata)));
@@ -118,11 +112,8 @@ impl StreamsDraft<'_> {
     }
 
     fn forget_member(&mut self, member_id: &MemberId) {
-        self.push(StreamsRecord::Current(member_id.clone(), None));
-        self.push(StreamsRecord::Target(member_id.clone(), None));
-        self.push(StreamsRecord::Member(member_id.clone(), None));
+        self.remove_member(member_id);
         self.memory.end_session(member_id);
-        self.disarm(TimerKind::Session(member_id.clone()));
         self.disarm(TimerKind::Revocation(member_id.clone()));
     }
 }

@@ -10,5 +10,4 @@ pub mod membership;
 pub mod messages;
 pub mod reconcile;
 pub mod report;
-pub mod shard;
 pub mod validate;

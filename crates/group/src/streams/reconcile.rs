@@ -28,14 +28,14 @@ struct Step<'a> {
 impl StreamsDraft<'_> {
     /// Moves a member one step toward its target. It must revoke tasks within its rebalance timeout.
     pub fn reconcile(&mut self, member_id: &MemberId, owned: Option<&Tasks>, has_moved: bool) {
-        let member = &self.group.members[member_id];
+        let member = &self.group.roster.members[member_id];
         let no_tasks = Tasks::new();
         let step = Step {
             group: &self.group,
             member_id,
             current: &member.current,
-            target: self.group.targets.get(member_id).map_or(&no_tasks, |target| target),
-            target_epoch: self.group.target_epoch().epoch,
+            target: self.group.roster.targets.get(member_id).map_or(&no_tasks, |target| target),
+            target_epoch: self.group.roster.target_epoch().epoch,
             owned,
             has_moved,
         };

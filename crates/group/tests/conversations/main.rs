@@ -3,6 +3,7 @@
 mod properties;
 mod reconciliation;
 mod script;
+mod share;
 mod streams;
 mod transcripts;
 mod unserved;

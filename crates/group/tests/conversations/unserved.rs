@@ -5,11 +5,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use fencepost_coordinator::{LogPosition, Record, Refusal, Shard, Token};
 use fencepost_group::*;
+use fencepost_records::persisted::share_group_state_partition_metadata_value::InitializedTopics;
 use fencepost_records::persisted::streams_group_current_member_assignment_value::ActiveTasks;
 use fencepost_records::persisted::streams_group_topology_value::Subtopologies;
 use fencepost_records::persisted::{
-    StreamsGroupCurrentMemberAssignmentValue, StreamsGroupMetadataValue,
-    StreamsGroupTargetAssignmentMetadataValue, StreamsGroupTopologyValue,
+    ShareGroupStatePartitionMetadataValue, StreamsGroupCurrentMemberAssignmentValue,
+    StreamsGroupMetadataValue, StreamsGroupTargetAssignmentMetadataValue, StreamsGroupTopologyValue,
 };
 use fencepost_types::wire::Writer;
 use fencepost_types::{
@@ -281,7 +282,7 @@ fn any_record_holds_the_id_until_its_tombstone() {
             assert_eq!(coordinator.join_as_consumer(), ErrorCode::GroupIdNotFound, "type {record_type}");
             let listed = if record_type <= 15 { "share/share/Empty" } else { "streams/streams/Empty" };
             assert_eq!(coordinator.list(&[]), listed);
-            assert!(record_type > 15 || coordinator.written.is_empty(), "a share group does not expire");
+            assert!(record_type > 15 || !coordinator.written.contains(&-11), "a share group does not expire");
             log.push(tombstone(record_type));
             assert_eq!(Coordinator::load(&log).join_as_consumer(), ErrorCode::None, "type {record_type}");
         }
@@ -324,16 +325,19 @@ fn a_share_group_refuses_members_and_offsets() {
         assert_eq!(codes, [ErrorCode::GroupIdNotFound; 8]);
         assert_eq!(coordinator.fetch(Some("m"), 3), Ok(-1));
     }
-    assert_eq!(coordinator.written, []);
+    assert_eq!(coordinator.written, [-14, -13, -10, 11, 12]);
     assert_eq!(coordinator.delete(), ErrorCode::None);
-    assert_eq!(coordinator.written, [-14, -13, -12, -10, -15, -11]);
+    assert_eq!(coordinator.written[5..], [-12, -15, -11]);
     assert_eq!(coordinator.join_as_consumer(), ErrorCode::None);
 }
 
 /// Its state in `__share_group_state` would be left behind.
 #[test]
-fn a_share_group_that_has_read_a_topic_is_not_deleted() {
-    let mut coordinator = Coordinator::load(&[opaque(11), record(15, |w| w.slice(&[1, 2, 0, 0]))]);
+fn a_share_group_that_has_read_a_topic_is_not_deleted_in_one_step() {
+    let topic = InitializedTopics { topic_id: TOPIC_ID, topic_name: "t".into(), partitions: vec![0] };
+    let listed =
+        ShareGroupStatePartitionMetadataValue { initialized_topics: vec![topic], ..Default::default() };
+    let mut coordinator = Coordinator::load(&[opaque(11), record(15, |w| listed.encode(w, 0))]);
     assert_eq!(coordinator.delete(), ErrorCode::UnsupportedVersion);
     assert_eq!(coordinator.written, []);
 }

@@ -69,6 +69,9 @@ pub struct Coordinator {
     topics_version: i64,
     /// How much of the log `written` has returned.
     seen: usize,
+    tokens_issued: u64,
+    /// How many requests have had no reply.
+    pub parked: usize,
 }
 
 impl Coordinator {
@@ -91,6 +94,8 @@ impl Coordinator {
             topics: BTreeMap::new(),
             topics_version: 0,
             seen: 0,
+            tokens_issued: 0,
+            parked: 0,
         };
         topics.iter().for_each(|(name, partitions)| this.set_topic(name, *partitions));
         this.wait(0);
@@ -128,6 +133,7 @@ impl Coordinator {
     /// Loses everything but the log.
     pub fn restart(&mut self) {
         self.shard = self.replayed(self.log.iter());
+        self.parked = 0;
         self.wait(0);
     }
 
@@ -156,15 +162,19 @@ impl Coordinator {
         }
     }
 
-    fn decide(&mut self, request: &FullRequest) -> Result<FullReply, ErrorCode> {
-        let mut decision =
-            self.shard.decide(self.now, Token(1), request).map_err(|refusal| refusal.code())?;
+    pub fn decide(&mut self, request: &FullRequest) -> Result<FullReply, ErrorCode> {
+        self.tokens_issued += 1;
+        let mut decision = self
+            .shard
+            .decide(self.now, Token(self.tokens_issued), request)
+            .map_err(|refusal| refusal.code())?;
         for record in decision.records {
             self.shard.replay(LogPosition::plain(Offset(self.log.len() as i64)), &record);
             self.log.push(record);
         }
         decision.soft.into_iter().for_each(|soft| self.shard.absorb(self.now, soft));
         self.shard.check();
+        self.parked = self.parked + 1 - decision.replies.len();
         Ok(decision.replies.pop().map_or(FullReply::Group(Reply::Done), |(_, reply)| reply))
     }
 
@@ -207,9 +217,15 @@ impl Coordinator {
     ) -> Result<StreamsHeartbeatReply, StreamsRefusal> {
         let mut request = self.request(member, epoch);
         change(&mut request);
-        let reply = self.decide(&FullRequest::StreamsHeartbeat(Box::new(request)));
-        let Ok(FullReply::StreamsHeartbeat(reply)) = reply else { panic!("{reply:?}") };
-        *reply
+        let copying = FullRequest::StreamsHeartbeat(Box::new(request.clone()));
+        let copied = self.shard.decide(self.now, Token(0), &copying).unwrap().replies.remove(0).1;
+        let FullReply::StreamsHeartbeat(copied) = copied else { panic!("{copied:?}") };
+        // The variant that the broker sends is the one that takes effect. It only lacks the copy of the endpoints.
+        let mut expected = copied.clone();
+        expected.iter_mut().for_each(|reply| reply.endpoints = None);
+        let reply = self.decide(&FullRequest::StreamsHeartbeatShared(Box::new(request)));
+        assert_eq!(reply, Ok(FullReply::StreamsHeartbeat(expected)));
+        *copied
     }
 
     /// The error of [`Self::send`].

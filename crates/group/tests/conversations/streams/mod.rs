@@ -1,6 +1,6 @@
 //! Streams groups. The trap numbers are those of the specification.
 
-mod coordinator;
+pub mod coordinator;
 mod members;
 mod offsets;
 mod random;

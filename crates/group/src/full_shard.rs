@@ -1,4 +1,4 @@
-//! The shard that a broker hosts: a [`GroupShard`] that takes the requests of streams groups too.
+//! The shard that a broker hosts: a [`GroupShard`] that takes the requests of streams and share groups too.
 //!
 //! [`Request`], [`Reply`] and [`Soft`] are exhaustive and public, so they are wrapped here and not extended.
 
@@ -11,8 +11,14 @@ use core::ops::Deref;
 use fencepost_coordinator::{Decision, LogPosition, Shard, Token};
 use fencepost_types::{Deadline, Now, Offset, TransactionResult};
 
-use crate::config::StreamsConfig;
+use crate::config::{ShareGroupsConfig, StreamsConfig};
 use crate::memory::{Growth, Ledger, classic_bytes, streams_bytes};
+use crate::share::draft::Drafting;
+use crate::share::messages::{
+    ChangeShareState, DescribedShareGroup, ShareGroupDescribe, ShareGroupHeartbeat, ShareHeartbeatReply,
+    ShareRefusal, ShareStateDone, ShareStateWork, ShareTopicsDeleted,
+};
+use crate::state::share_group::{ShareGroup, ShareMemory};
 use crate::state::streams_group::StreamsGroup;
 use crate::state::streams_memory::StreamsMemory;
 use crate::streams::messages::{
@@ -41,6 +47,17 @@ pub enum FullRequest {
     /// [`Self::StreamsHeartbeat`], whose reply has only [`StreamsHeartbeatReply::shared_endpoints`]. A copy of that list costs
     /// as much as the group has tasks.
     StreamsHeartbeatShared(Box<StreamsGroupHeartbeat>),
+    /// A member of a share group joins, renews its session, or leaves.
+    ShareHeartbeat(ShareGroupHeartbeat),
+    /// A share group is described.
+    ShareDescribe(ShareGroupDescribe),
+    /// A share group's offsets are altered or deleted. If the request has to wait for other work, its reply is
+    /// [`Reply::Done`], and it must be submitted again.
+    ChangeShareState(ChangeShareState),
+    /// The share coordinators have done their part of a heartbeat or a change.
+    ShareStateDone(ShareStateDone),
+    /// One step of removing deleted topics from the share groups.
+    ShareTopicsDeleted(ShareTopicsDeleted),
 }
 
 /// The reply to the [`FullRequest`] of the same name.
@@ -53,6 +70,16 @@ pub enum FullReply {
     StreamsHeartbeat(Box<Result<StreamsHeartbeatReply, StreamsRefusal>>),
     /// To StreamsGroupDescribe.
     StreamsDescribe(Box<Result<DescribedStreamsGroup, StreamsRefusal>>),
+    /// To ShareGroupHeartbeat.
+    ShareHeartbeat(Box<Result<ShareHeartbeatReply, ShareRefusal>>),
+    /// To ShareGroupDescribe.
+    ShareDescribe(Box<Result<DescribedShareGroup, ShareRefusal>>),
+    /// What the share coordinators have to do for the change.
+    ChangeShareState(Box<Result<ShareStateWork, ShareRefusal>>),
+    /// Whether the outcome has been logged.
+    ShareStateDone(Result<(), ShareRefusal>),
+    /// The group after which the next step goes on; `None` at the end.
+    ShareTopicsDeleted(Option<GroupId>),
 }
 
 /// A change of a [`FullShard`]'s soft state.
@@ -63,6 +90,7 @@ pub struct FullSoft(Change);
 enum Change {
     Group(Soft),
     Streams(GroupId, Box<StreamsMemory>),
+    Share(GroupId, Box<ShareMemory>),
 }
 
 type FullDecision = Decision<GroupRecord, FullSoft, FullReply>;
@@ -75,7 +103,10 @@ impl FullRequest {
             Self::StreamsHeartbeat(request) | Self::StreamsHeartbeatShared(request) => {
                 Some(&mut request.topics)
             }
-            Self::StreamsDescribe(_) => None,
+            Self::ShareHeartbeat(request) => Some(&mut request.topics),
+            Self::ChangeShareState(request) => Some(&mut request.topics),
+            Self::ShareTopicsDeleted(request) => Some(&mut request.topics),
+            Self::StreamsDescribe(_) | Self::ShareDescribe(_) | Self::ShareStateDone(_) => None,
         }
     }
 }
@@ -92,9 +123,19 @@ impl FullShard {
         self.0.streams_config = streams_config;
     }
 
+    /// The same for the settings of share groups.
+    pub fn configure_share_groups(&mut self, config: Arc<ShareGroupsConfig>) {
+        self.0.share_config = config;
+    }
+
     /// The durable state of the streams groups, for comparison with another replay of the log.
     pub fn streams_groups(&self) -> &BTreeMap<GroupId, StreamsGroup> {
-        &self.0.streams
+        self.0.groups.streams()
+    }
+
+    /// The same for the share groups.
+    pub fn share_groups(&self) -> &BTreeMap<GroupId, ShareGroup> {
+        self.0.groups.shares()
     }
 
     /// About how much memory the groups take, with their members and offsets.
@@ -107,7 +148,7 @@ impl FullShard {
         let soft_bytes = decision.soft.iter().rev().find_map(|soft| match &soft.0 {
             Change::Group(Soft::PutClassic(group)) => Some(classic_bytes(group)),
             Change::Group(Soft::Forget(_)) => Some(0),
-            Change::Group(_) => None,
+            Change::Group(_) | Change::Share(..) => None,
             Change::Streams(_, memory) => Some(streams_bytes(memory)),
         });
         let producer = decision.transactional.map(|(producer_id, _)| producer_id);
@@ -165,6 +206,34 @@ impl Shard for FullShard {
                 let described = self.0.streams_describe(&request.group);
                 Ok(Decision::answer(token, FullReply::StreamsDescribe(Box::new(described))))
             }
+            FullRequest::ShareHeartbeat(request) => {
+                let (mut decision, reply) = split(self.0.share_heartbeat(now, token, request));
+                decision.replies.push((token, FullReply::ShareHeartbeat(Box::new(reply))));
+                Ok(decision)
+            }
+            FullRequest::ShareDescribe(request) => {
+                let described = self.0.share_describe(now, &request.0);
+                Ok(Decision::answer(token, FullReply::ShareDescribe(Box::new(described))))
+            }
+            FullRequest::ChangeShareState(request) => {
+                let (mut decision, work) = split(self.0.change_share_state(now, token, request));
+                let reply = work.transpose().map(|work| (token, FullReply::ChangeShareState(Box::new(work))));
+                decision.replies.extend(reply);
+                Ok(decision)
+            }
+            FullRequest::ShareStateDone(request) => {
+                let (mut decision, waiting) = split(self.0.share_state_done(now, request));
+                decision
+                    .replies
+                    .extend(waiting.iter().flatten().map(|it| (*it, FullReply::Group(Reply::Done))));
+                decision.replies.push((token, FullReply::ShareStateDone(waiting.map(drop))));
+                Ok(decision)
+            }
+            FullRequest::ShareTopicsDeleted(request) => {
+                let record = self.0.share_topics_deleted(request);
+                let reply = FullReply::ShareTopicsDeleted(record.as_ref().map(|it| it.group().clone()));
+                Ok(Decision::write(record.into_iter().collect(), token, reply))
+            }
         }
     }
 
@@ -191,6 +260,9 @@ impl Shard for FullShard {
                 self.0.volatile.streams.insert(group.clone(), *memory);
                 self.1.count_soft(&self.0, &group);
             }
+            Change::Share(group, memory) => {
+                self.0.volatile.shares.insert(group, *memory);
+            }
         }
     }
 
@@ -209,6 +281,19 @@ impl Shard for FullShard {
     fn check(&self) {
         self.0.check();
         self.1.check(&self.0);
+    }
+}
+
+/// The decision of a share group's draft, still without replies, and the draft's result.
+fn split<T>(drafted: Drafting<'_, T>) -> (FullDecision, Result<T, ShareRefusal>) {
+    match drafted {
+        Err(refusal) => (Decision::nothing(), Err(refusal)),
+        Ok((draft, reply)) => {
+            // The memory comes first, so that the deletion of the group drops it.
+            let mut soft = Vec::from([FullSoft(Change::Share(draft.id, Box::new(draft.memory)))]);
+            soft.extend(wrapped(draft.soft));
+            (Decision { records: draft.records, soft, ..Decision::nothing() }, Ok(reply))
+        }
     }
 }
 
