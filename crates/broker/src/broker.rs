@@ -101,7 +101,10 @@ impl Broker {
     /// Reports that a connection is closed, so that its Fetch stops waiting.
     pub fn disconnect(&self, now: Now, connection: &Connection) {
         self.node.presence.close(now, connection.id, &connection.uses);
-        self.kernel.enter(now, |cx| connection.close(cx));
+        self.kernel.enter(now, |cx| {
+            connection.close(cx);
+            self.node.share_leader.disconnect(cx, connection.id);
+        });
     }
 
     /// Counts a new connection toward the `connection_creation_rate` of its address.
@@ -286,6 +289,8 @@ impl Drop for Broker {
             self.node.transactions.host.producer_ids.clear();
             self.node.outboxes.markers.clear();
             self.node.outboxes.verifications.clear();
+            self.node.persister.clear();
+            self.node.share_leader.clear();
             self.node.hanging.clear();
             self.node.departures.clear();
             self.node.trailing_markers.clear();

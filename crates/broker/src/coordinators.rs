@@ -14,8 +14,8 @@ pub(crate) trait CoordinatorHost: ShardHost {
     /// See [`Self::replayable`].
     type Replayable: PartialEq + Debug;
 
-    /// What its topic is created with.
-    fn internal_topic(config: &BrokerConfig) -> InternalTopic;
+    /// The topic that a standalone node creates at startup; `None` if that waits for its first use.
+    fn internal_topic(config: &BrokerConfig) -> Option<InternalTopic>;
 
     /// A shard that has replayed nothing.
     fn empty_shard(&self) -> Self::Shard;
@@ -27,7 +27,7 @@ pub(crate) trait CoordinatorHost: ShardHost {
 /// The shards of one coordinator, whatever their type.
 pub(crate) trait Coordinator: Applier {
     /// See [`CoordinatorHost::internal_topic`].
-    fn internal_topic(&self, config: &BrokerConfig) -> InternalTopic;
+    fn internal_topic(&self, config: &BrokerConfig) -> Option<InternalTopic>;
 
     /// Fails the requests that wait for other clients.
     fn release_parked(&self, cx: &mut Cx);
@@ -46,7 +46,7 @@ impl<H: CoordinatorHost> Coordinator for Shards<H>
 where
     Self: Applier,
 {
-    fn internal_topic(&self, config: &BrokerConfig) -> InternalTopic {
+    fn internal_topic(&self, config: &BrokerConfig) -> Option<InternalTopic> {
         H::internal_topic(config)
     }
 
@@ -75,5 +75,23 @@ where
                 Err(code) => assert_ne!(code, ErrorCode::CorruptMessage, "the log of {name} cannot be read"),
             }
         }
+    }
+}
+
+/// What the clients of a group or share coordinator get for an error of its log.
+///
+/// Source: Kafka GroupCoordinatorService's mapping of append errors (coordinator §11.2).
+#[expect(clippy::wildcard_enum_match_arm, reason = "there are too many error codes to list")]
+pub(crate) fn append_error(code: ErrorCode) -> ErrorCode {
+    match code {
+        ErrorCode::UnknownTopicOrPartition
+        | ErrorCode::NotEnoughReplicas
+        | ErrorCode::NotEnoughReplicasAfterAppend
+        | ErrorCode::RequestTimedOut => ErrorCode::CoordinatorNotAvailable,
+        ErrorCode::NotLeaderOrFollower | ErrorCode::KafkaStorageError => ErrorCode::NotCoordinator,
+        ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge | ErrorCode::InvalidFetchSize => {
+            ErrorCode::UnknownServerError
+        }
+        code => code,
     }
 }

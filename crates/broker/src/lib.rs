@@ -11,6 +11,7 @@
 //! remedies/          aborts for producers that are gone; offsets past markers
 //! transactions/      the transaction coordinator's host, markers, producer ids
 //! groups/            the group coordinator's host
+//! share/             share partitions; the share coordinator's host, and its client
 //! coordinators.rs    what startup, shutdown and the checks ask of every coordinator
 //! directories/       the log directories at startup, and in the metadata
 //! replication/       the followers' fetchers, and the leaders' ISR changes
@@ -54,6 +55,7 @@ mod quotas;
 mod remedies;
 mod replication;
 mod settings;
+mod share;
 mod start_error;
 #[cfg(test)]
 mod testing;
@@ -91,6 +93,7 @@ pub use observe::cluster_lag::{ClusterLag, LagGroups, PeerCalls};
 pub use observe::lag::{GroupLag, LagLimits, LagReport, PartitionLag, RecordsLeft};
 pub use observe::readings::Standing;
 pub use observe::recovery::Recovered;
+pub use observe::share::{ShareCensus, SharePartitionCensus};
 pub use observe::verify::KnownWindows;
 pub use probe::{RequestProbe, TxnProbe};
 pub use quotas::{QuotaKind, QuotaReport, QuotaUsage};

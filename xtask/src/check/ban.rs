@@ -137,7 +137,8 @@ fn crate_root(file: &SourceFile, text: &str, ring: Ring, found: &mut Vec<String>
 }
 
 /// Crates whose types live as long as the broker, in their folders.
-const STATE_CRATES: [&str; 6] = ["config", "coordinator", "group", "metadata", "partition", "transaction"];
+const STATE_CRATES: [&str; 7] =
+    ["config", "coordinator", "group", "metadata", "partition", "share", "transaction"];
 
 fn is_state(path: &str) -> bool {
     STATE_CRATES.iter().any(|name| path.starts_with(&format!("crates/{name}/src/")))

@@ -12,6 +12,7 @@ pub(crate) mod produce;
 pub(crate) mod request;
 mod response;
 mod security;
+mod share_fetch;
 mod topics;
 mod transactions;
 
@@ -19,6 +20,7 @@ use std::sync::Arc;
 
 use fencepost_engine::{Cx, LogLimit, LogStarts, Replica, Replicas};
 use fencepost_metadata::image::Topic;
+use fencepost_peers::Network;
 use fencepost_types::{ErrorCode, PartitionIndex, TopicPartition, Uuid};
 
 use crate::cluster::controller::ControllerClient;
@@ -36,6 +38,8 @@ use crate::remedies::trailing_markers::TrailingMarkers;
 use crate::replication::alter_partition::AlterPartitions;
 use crate::replication::fetcher::Fetchers;
 use crate::replication::mending::Mender;
+use crate::share::leader::ShareLeader;
+use crate::share::state::{Persister, ShareCoordinator};
 use crate::transactions::TransactionCoordinator;
 use crate::transactions::local_markers::LocalMarkers;
 use crate::transactions::remote::Outboxes;
@@ -51,6 +55,7 @@ use request::versions::ServedVersions;
 pub(crate) struct Node {
     pub(crate) cluster: Arc<ClusterView>,
     pub(crate) controller: ControllerClient,
+    pub(crate) network: Arc<dyn Network>,
     /// `None` without an authorizer.
     pub(crate) authorization: Option<Arc<Authorization>>,
     pub(crate) replicas: Arc<Replicas>,
@@ -64,6 +69,11 @@ pub(crate) struct Node {
     pub(crate) groups: Arc<GroupCoordinator>,
     /// The internal topics of streams groups that this broker has asked the controller for.
     pub(crate) streams_topics: Creations,
+    /// For requests that another broker sends to a share coordinator.
+    pub(crate) share_state: Arc<ShareCoordinator>,
+    /// For this broker's own, wherever the coordinator is.
+    pub(crate) persister: Arc<Persister>,
+    pub(crate) share_leader: Arc<ShareLeader>,
     /// For requests that a client sends to its transaction coordinator.
     pub(crate) transactions: Arc<TransactionCoordinator>,
     /// For requests that a client sends to a partition leader, which need not be its coordinator.

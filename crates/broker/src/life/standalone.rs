@@ -15,6 +15,7 @@ use crate::api::Node;
 use crate::broker::Broker;
 use crate::cluster::controller::asks::{Bootstrap, CreateTopics};
 use crate::cluster::controller::host::ControllerHost;
+use crate::cluster::controller::internal_topics;
 use crate::cluster::membership::sentences;
 use crate::cluster::metadata_log::MetadataLog;
 use crate::directories::startup;
@@ -124,17 +125,11 @@ impl Broker {
 
     fn create_internal_topics(&self, image: &Image, clock: &dyn Fn() -> Now) -> Result<(), StartError> {
         let config = self.node.cluster.config();
-        let wanted = self.node.coordinators.iter().map(|coordinator| coordinator.internal_topic(&config));
+        let wanted =
+            self.node.coordinators.iter().filter_map(|coordinator| coordinator.internal_topic(&config));
         let topics: Vec<NewTopic> = wanted
             .filter(|topic| image.topic_by_name(topic.name).is_none())
-            .map(|topic| NewTopic {
-                name: topic.name.to_owned(),
-                id: Uuid::from_random(self.kernel.edge.random()),
-                num_partitions: topic.partitions,
-                replication_factor: topic.replication_factor,
-                assignments: Vec::new(),
-                configs: topic.configs.into_iter().map(|(key, value)| (key, Some(value))).collect(),
-            })
+            .map(|topic| internal_topics::new_topic(topic, self.kernel.edge.random()))
             .collect();
         if topics.is_empty() {
             return Ok(());

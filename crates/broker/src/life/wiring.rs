@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use fencepost_config::{OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
+use fencepost_config::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC};
 use fencepost_engine::{Cleaner, CleanerPace, Copies, Cx, LogLimit, LogStarts, Replica, Replicas, Shards};
 use fencepost_peers::{ControllerLink, Network};
 use fencepost_protocol::ApiKey;
@@ -38,6 +38,8 @@ use crate::replication::alter_partition::AlterPartitions;
 use crate::replication::fetcher::Fetchers;
 use crate::replication::mending::Mender;
 use crate::settings::BrokerSettings;
+use crate::share::leader::ShareLeader;
+use crate::share::state::{Persister, ShareStateHost};
 use crate::transactions::TransactionHost;
 use crate::transactions::local_markers::LocalMarkers;
 use crate::transactions::remote::Outboxes;
@@ -101,6 +103,7 @@ impl Broker {
         ];
         appliers.extend(coordinators.iter().map(|coordinator| coordinator.clone() as Arc<dyn Applier>));
         appliers.extend([
+            self.node.share_leader.clone(),
             self.node.hanging.applier(&self.kernel),
             self.source.snapshots(),
             self.node.quotas.clone(),
@@ -110,6 +113,7 @@ impl Broker {
             appliers.push(forwarder.clone());
             appliers.push(self.node.outboxes.markers.clone());
             appliers.push(self.node.outboxes.verifications.clone());
+            appliers.push(self.node.persister.applier());
         }
         appliers.extend(self.peer_watch.clone().map(|watch| watch as Arc<dyn Applier>));
         appliers
@@ -131,7 +135,13 @@ fn node(
         ControllerSite::Embedded(own) => ControllerClient::Embedded(own.clone()),
         ControllerSite::Remote(_) => ControllerClient::Remote(Forwarder::new(link.clone())),
     };
+    let log_starts = LogStarts::new(replicas.clone());
+    let share_host = ShareStateHost::new(cluster.clone(), replicas.clone(), log_starts.clone());
+    let share_state = Shards::new(SHARE_STATE_TOPIC, share_host);
+    let persister = Persister::new(share_state.clone(), controller.clone(), network.clone());
     let groups = Shards::new(OFFSETS_TOPIC, GroupHost::new(cluster.clone(), replicas.clone()));
+    let share_leader =
+        ShareLeader::new(cluster.clone(), replicas.clone(), persister.clone(), network.clone(), link.clone());
     let marker_versions = versions.advertised_range(ApiKey::WriteTxnMarkers);
     let markers = LocalMarkers::new(marker_versions, replicas.clone(), groups.clone());
     let leaders = Leaders::new(cluster.clone(), network.clone(), markers.clone(), decorate);
@@ -149,12 +159,11 @@ fn node(
     let peers = Link { cluster: cluster.clone(), network: network.clone() };
     let presence: Arc<Presence> = Arc::default();
     let audit: Arc<Audit> = Arc::default();
-    let log_starts = LogStarts::new(replicas.clone());
     let mender = Mender::new(cluster.clone(), network.clone());
-    let fetchers = Fetchers::new(cluster.clone(), replicas.clone(), network, log_starts.clone());
+    let fetchers = Fetchers::new(cluster.clone(), replicas.clone(), network.clone(), log_starts.clone());
     Arc::new(Node {
         // Markers need the group shards.
-        coordinators: vec![groups.clone(), transactions.clone()],
+        coordinators: vec![groups.clone(), transactions.clone(), share_state.clone()],
         hanging,
         outboxes: Outboxes { markers: marker_outbox, verifications: coordinators.outbox.clone() },
         txn_peers: coordinators,
@@ -179,7 +188,11 @@ fn node(
         cluster,
         replicas,
         controller,
+        network,
         groups,
+        share_state,
+        persister,
+        share_leader,
         transactions,
         markers,
         versions,

@@ -198,8 +198,8 @@ impl Applier for TransactionCoordinator {
 impl CoordinatorHost for TransactionHost {
     type Replayable = Vec<(TransactionalId, TxnMetadata)>;
 
-    fn internal_topic(config: &BrokerConfig) -> InternalTopic {
-        transaction_state_topic(config)
+    fn internal_topic(config: &BrokerConfig) -> Option<InternalTopic> {
+        Some(transaction_state_topic(config))
     }
 
     fn empty_shard(&self) -> TransactionShard {

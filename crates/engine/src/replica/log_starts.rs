@@ -182,6 +182,13 @@ impl Replica {
         })?
     }
 
+    /// Makes the log durable up to its high watermark, which under the page cache rule takes a sync. Call it from a chore.
+    ///
+    /// Errors: the disk fails.
+    pub fn sync_acknowledged(self: &Arc<Self>, cx: &mut Cx) -> Result<(), StorageError> {
+        self.sync_to_log_start(cx, self.high_watermark())
+    }
+
     /// Syncs a log that starts above its durable end, which only the page cache rule allows. A power loss could otherwise leave
     /// it ending below its checkpointed start, and recovery would take that for damage.
     fn sync_to_log_start(self: &Arc<Self>, cx: &mut Cx, start: Offset) -> Result<(), StorageError> {

@@ -90,7 +90,7 @@ impl Log {
     /// A leader with room refuses nothing, so its follower must keep a share for the transactions that end on this broker.
     fn topic_priority(&self) -> WritePriority {
         match &*self.partition.topic {
-            "__transaction_state" | "__consumer_offsets" => WritePriority::Upkeep,
+            "__transaction_state" | "__consumer_offsets" | "__share_group_state" => WritePriority::Upkeep,
             _ => WritePriority::Bulk,
         }
     }

@@ -1,11 +1,10 @@
-//! FindCoordinator: which broker coordinates a group or a transactional id. That is the leader of its partition.
+//! FindCoordinator: which broker coordinates a group, a transactional id or a share partition. That is the leader of its partition.
 
-use fencepost_config::SHARE_STATE_TOPIC;
 use fencepost_engine::{Cx, ShardHost, Shards};
-use fencepost_metadata::features::SHARE_VERSION;
 use fencepost_protocol::messages::find_coordinator_response::Coordinators;
 use fencepost_protocol::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
-use fencepost_types::{BrokerId, ErrorCode, TopicPartition, partition_for};
+use fencepost_share::SharePartitionKey;
+use fencepost_types::{BrokerId, ErrorCode, TopicPartition};
 
 use crate::api::request::exchange::Exchange;
 use crate::api::request::rights::{CLUSTER, Operation, Right, Rights};
@@ -15,7 +14,6 @@ use crate::api::{Node, forward};
 
 const KEY_TYPE_GROUP: i8 = 0;
 const KEY_TYPE_TRANSACTION: i8 = 1;
-/// The state of share groups, which only Apache Kafka brokers serve.
 const KEY_TYPE_SHARE: i8 = 2;
 /// From this version on brokers look up share coordinators (KIP-932).
 const KEY_TYPE_SHARE_FROM: i16 = 6;
@@ -78,7 +76,7 @@ fn find(
         KEY_TYPE_TRANSACTION => rights
             .require(Right::TransactionalId(Operation::Describe), &key)
             .and_then(|()| coordinator_of(node, cx, &node.transactions, &key)),
-        KEY_TYPE_SHARE if exchange.version() >= KEY_TYPE_SHARE_FROM => share_coordinator_of(node, &key),
+        KEY_TYPE_SHARE if exchange.version() >= KEY_TYPE_SHARE_FROM => share_coordinator_of(node, cx, &key),
         _ => Err(ErrorCode::InvalidRequest),
     };
     let address = |id| {
@@ -110,18 +108,11 @@ fn find(
     }
 }
 
-/// An Apache Kafka broker asks any live broker for this. The key is `group:topic id:partition`.
-fn share_coordinator_of(node: &Node, key: &str) -> Result<BrokerId, ErrorCode> {
-    let image = node.cluster.image();
-    if image.feature_level(SHARE_VERSION) == 0 || key.split(':').count() < 3 {
-        return Err(ErrorCode::InvalidRequest);
-    }
-    let topic = image.topic_by_name(SHARE_STATE_TOPIC).filter(|topic| !topic.partitions.is_empty());
-    let leader = topic.and_then(|topic| {
-        let partition = partition_for(key, topic.partitions.len() as i32);
-        node.cluster.leader_of(&TopicPartition { topic: topic.name.clone(), partition })
-    });
-    leader.filter(|leader| *leader != node.cluster.node_id).ok_or(ErrorCode::CoordinatorNotAvailable)
+/// The first lookup has the topic created, also on a standalone node.
+fn share_coordinator_of(node: &Node, cx: &mut Cx, key: &str) -> Result<BrokerId, ErrorCode> {
+    let key = SharePartitionKey::parse(key).ok_or(ErrorCode::InvalidRequest)?.to_string();
+    let name = node.share_state.partition_for(&key).inspect_err(|_| node.persister.create_topic(cx))?;
+    serving_leader(node, &node.share_state, &name)
 }
 
 /// The first lookup in a cluster has the coordinator's topic created.
@@ -134,10 +125,18 @@ fn coordinator_of<H: ShardHost>(
     let name = shards
         .partition_for(key)
         .inspect_err(|_| forward::topics::create(node, cx, None, &[&shards.topic]))?;
+    serving_leader(node, shards, &name)
+}
+
+fn serving_leader<H: ShardHost>(
+    node: &Node,
+    shards: &Shards<H>,
+    name: &TopicPartition,
+) -> Result<BrokerId, ErrorCode> {
     // The metadata also names this broker as the leader of a log that is damaged or refused, and so has no shard.
     let has_shard = shards.cell_at(name.partition).is_ok_and(|cell| !cell.replica.is_offline());
     let serves = |leader: &BrokerId| *leader != node.cluster.node_id || has_shard;
-    node.cluster.leader_of(&name).filter(serves).ok_or(ErrorCode::CoordinatorNotAvailable)
+    node.cluster.leader_of(name).filter(serves).ok_or(ErrorCode::CoordinatorNotAvailable)
 }
 
 #[cfg(test)]

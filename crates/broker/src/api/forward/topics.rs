@@ -5,10 +5,11 @@
 use fencepost_config::{OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC, offsets_topic, transaction_state_topic};
 use fencepost_engine::Cx;
 use fencepost_protocol::messages::CreateTopicsRequest;
-use fencepost_protocol::messages::create_topics_request::{Configs, Topics};
+use fencepost_protocol::messages::create_topics_request::Topics;
 
 use crate::api::Node;
 use crate::api::request::exchange::Exchange;
+use crate::cluster::controller::internal_topics;
 use crate::cluster::view::ClusterView;
 
 /// Begins to create the topics `names`, with the rights of `client` or else of the broker. Does nothing on a standalone node.
@@ -35,12 +36,5 @@ fn topic(cluster: &ClusterView, name: &str) -> Topics {
             return Topics { num_partitions: count("num.partitions"), replication_factor, ..named };
         }
     };
-    let configs =
-        internal.configs.into_iter().map(|(name, value)| Configs { name, value: Some(value) }).collect();
-    Topics {
-        num_partitions: internal.partitions,
-        replication_factor: internal.replication_factor,
-        configs,
-        ..named
-    }
+    internal_topics::request_row(internal)
 }

@@ -4,6 +4,7 @@ pub(crate) mod asks;
 pub(crate) mod embedded;
 pub(crate) mod forwarder;
 pub(crate) mod host;
+pub(crate) mod internal_topics;
 pub(crate) mod link;
 
 use std::sync::Arc;

@@ -60,9 +60,11 @@ pub(crate) fn metadata(node: &Arc<Node>, cx: &mut Cx, exchange: Exchange, reques
     let may_create = request.allow_auto_topic_creation && node.cluster.config().auto_create_topics_enable;
     let missing = if may_create { missing(&node.cluster.image(), &rights, &wanted) } else { Vec::new() };
     let to_create = missing.iter().filter(|(_, code)| *code == ErrorCode::UnknownTopicOrPartition);
-    // Only a broker with a share coordinator knows the settings of that topic.
-    let names: Vec<&str> =
-        to_create.map(|(name, _)| name.as_str()).filter(|name| *name != SHARE_STATE_TOPIC).collect();
+    let mut names: Vec<&str> = to_create.map(|(name, _)| name.as_str()).collect();
+    if let Some(at) = names.iter().position(|name| *name == SHARE_STATE_TOPIC) {
+        names.remove(at);
+        node.persister.create_topic(cx);
+    }
     let mut topics = Vec::new();
     if node.controller.embedded().is_some() {
         topics.extend(names.iter().map(|name| auto_created(cx, (*name).to_owned())));

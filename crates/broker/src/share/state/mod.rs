@@ -1,0 +1,15 @@
+//! The durable state of share partitions.
+//!
+//! ```text
+//! partition leader, group coordinator ─► persister ─► host ─► shard         on this broker
+//!                                            └──────► outbox ─► wire        on another, Java or Fencepost
+//! ```
+
+mod host;
+mod outbox;
+mod persister;
+mod topic;
+mod wire;
+
+pub(crate) use host::{ShareCoordinator, ShareStateHost, submit};
+pub(crate) use persister::Persister;
