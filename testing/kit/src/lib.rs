@@ -38,6 +38,9 @@ mod effort;
 pub mod requests;
 mod rng;
 #[cfg(feature = "wire")]
+pub mod share_groups;
+pub mod share_state;
+#[cfg(feature = "wire")]
 mod wire;
 #[cfg(feature = "world")]
 mod world;
@@ -53,4 +56,4 @@ pub use wire::{PATIENCE, SocketClient, decode_response};
 #[cfg(feature = "world")]
 pub use world::cluster::{CLIENTS, CLUSTER_ID, CONTROLLERS, Cluster, Jitter, Line, QUORUM, Seen, Verdict};
 #[cfg(feature = "world")]
-pub use world::{Call, Client, OutcomeSlot, Producer, World, listener, with_sasl};
+pub use world::{Call, Client, OutcomeSlot, Producer, ShareConsumer, World, listener, with_sasl};

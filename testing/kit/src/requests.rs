@@ -3,10 +3,11 @@
 use bytes::Bytes;
 use fencepost_protocol::messages::{
     AddPartitionsToTxnRequest, AlterClientQuotasRequest, CreateTopicsRequest, FetchRequest,
-    InitProducerIdRequest, ListOffsetsRequest, OffsetCommitRequest, ProduceRequest,
-    StreamsGroupHeartbeatRequest, WriteTxnMarkersRequest, add_partitions_to_txn_request,
-    alter_client_quotas_request, create_topics_request, fetch_request, list_offsets_request,
-    offset_commit_request, produce_request, streams_group_heartbeat_request, write_txn_markers_request,
+    FindCoordinatorRequest, IncrementalAlterConfigsRequest, InitProducerIdRequest, ListOffsetsRequest,
+    OffsetCommitRequest, ProduceRequest, StreamsGroupHeartbeatRequest, WriteTxnMarkersRequest,
+    add_partitions_to_txn_request, alter_client_quotas_request, create_topics_request, fetch_request,
+    incremental_alter_configs_request, list_offsets_request, offset_commit_request, produce_request,
+    streams_group_heartbeat_request, write_txn_markers_request,
 };
 
 #[cfg(feature = "world")]
@@ -223,4 +224,30 @@ pub fn join_streams_group(
         process_id: Some(member_id.into()),
         ..Default::default()
     }
+}
+
+/// Looks up the coordinator of a share partition, in version 6. The first lookup has `__share_group_state` created.
+pub fn find_share_coordinator(
+    group_id: &str,
+    topic_id: fencepost_types::Uuid,
+    partition: i32,
+) -> FindCoordinatorRequest {
+    let coordinator_keys = vec![format!("{group_id}:{topic_id}:{partition}")];
+    FindCoordinatorRequest { key_type: 2, coordinator_keys, ..Default::default() }
+}
+
+/// Sets keys of a group.
+pub fn set_group_configs(group_id: &str, configs: &[(&str, &str)]) -> IncrementalAlterConfigsRequest {
+    use incremental_alter_configs_request::{Configs, Resources};
+    let set = |(name, value): &(&str, &str)| Configs {
+        name: name.to_string(),
+        value: Some(value.to_string()),
+        ..Default::default()
+    };
+    let group = Resources {
+        resource_type: 32,
+        resource_name: group_id.to_owned(),
+        configs: configs.iter().map(set).collect(),
+    };
+    IncrementalAlterConfigsRequest { resources: vec![group], validate_only: false }
 }

@@ -4,6 +4,7 @@ mod client;
 pub(crate) mod cluster;
 mod producer;
 pub(crate) mod queries;
+mod share_consumer;
 
 use std::cell::{Cell, RefCell};
 use std::rc::{Rc, Weak};
@@ -25,6 +26,7 @@ use fencepost_types::{Millis, Nanos, Now, TopicPartition, Uuid};
 use crate::{Faults, Rng, TestDisk, TestEdge, requests};
 pub use client::{Call, Client, OutcomeSlot};
 pub use producer::Producer;
+pub use share_consumer::ShareConsumer;
 
 /// The initial time of every test.
 const START: Now = Now { wall: Millis(1_700_000_000_000), mono: Nanos(1_000_000_000) };

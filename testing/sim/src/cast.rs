@@ -2,6 +2,7 @@
 //!
 //! A scenario chooses their habits. A habit that is off draws no random number, so adding one leaves the saved seeds as they are.
 
+pub(crate) mod borrower;
 pub(crate) mod ending;
 pub(crate) mod hoarder;
 pub(crate) mod inspector;

@@ -26,6 +26,8 @@ pub(crate) use stalls::{delay_loads, pause_brokers};
 use watch::Watch;
 
 pub(crate) const BROKERS: [i32; 3] = [1, 2, 3];
+/// The topic that share consumers read. Their requests name it only by its id.
+pub(crate) const QUEUE: &str = "queue";
 /// A phase of a run that takes more simulated time than this counts as hung.
 const PHASE_MS_MAX: i64 = 120_000;
 /// How long the faults last.
@@ -116,6 +118,8 @@ impl ClusterWorld {
         if chosen.iter().any(|(key, _)| key.starts_with("group.streams.")) {
             levels.push("streams.version=1");
         }
+        let shares = chosen.iter().any(|(key, _)| key.starts_with("group.share."));
+        levels.push(if shares { "share.version=2" } else { "share.version=0" });
         let cluster = Cluster::at_levels(BROKERS.len() as i32, &settings, &levels);
         let jitter = Jitter {
             rng: Rng::new(rng.bits() ^ trace.notebook().cut.timing),
@@ -301,11 +305,14 @@ fn addressed(api_key: ApiKey, frame: &Bytes) -> Option<TopicPartition> {
         RequestBody::WriteTxnMarkers(it) => {
             (&*it.markers[0].topics[0].name, it.markers[0].topics[0].partition_indexes[0])
         }
+        RequestBody::ShareFetch(it) => (QUEUE, it.topics[0].partitions[0].partition_index),
+        RequestBody::ShareAcknowledge(it) => (QUEUE, it.topics[0].partitions[0].partition_index),
         RequestBody::ConsumerGroupHeartbeat(_)
         | RequestBody::Heartbeat(_)
         | RequestBody::JoinGroup(_)
         | RequestBody::LeaveGroup(_)
         | RequestBody::OffsetFetch(_)
+        | RequestBody::ShareGroupHeartbeat(_)
         | RequestBody::StreamsGroupHeartbeat(_)
         | RequestBody::SyncGroup(_)
         | RequestBody::TxnOffsetCommit(_) => (OFFSETS_TOPIC, 0),

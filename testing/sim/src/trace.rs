@@ -96,6 +96,13 @@ impl Trace {
         self.notebook.history.borrow_mut().push(entry);
     }
 
+    /// Prints a line of the story.
+    pub(crate) fn tell(&self, line: &dyn std::fmt::Display) {
+        if self.prints || self.tells_story {
+            println!("{line}");
+        }
+    }
+
     /// Adds a line with its time in nanoseconds.
     pub fn line(&mut self, at: u64, text: &str) {
         if self.prints || (self.tells_story && text.starts_with(FAULT)) {

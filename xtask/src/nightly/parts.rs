@@ -98,6 +98,8 @@ const LISTED: &[Part] = &[
         "The remedies on three brokers",
     )
     .scaled("--seeds", 500),
+    task("sim-cluster-share", "sim --once --scenario cluster-share", 300, "Share groups on three brokers")
+        .scaled("--seeds", 500),
     task(
         "sim-cluster-swarm",
         "sim --once --scenario cluster-swarm",

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use fencepost_client::requests::code;
+use fencepost_history::share::{self, ShareEntry, ShareEvent};
 use fencepost_history::{Event, Kind, Outcome, Remedies, judge_with_remedies};
 use fencepost_kit::{Rng, requests};
 use fencepost_protocol::messages::create_topics_request::Configs;
@@ -40,6 +41,8 @@ pub(crate) struct Stage {
     /// The transactional ids in use.
     pub(super) transactional_ids: RefCell<BTreeSet<String>>,
     pub(crate) remedies: RefCell<Remedies>,
+    /// What the share consumers saw.
+    shared: RefCell<Vec<ShareEntry>>,
     at_work: RefCell<BTreeSet<String>>,
     deadline_ms: Cell<Option<u64>>,
 }
@@ -69,6 +72,7 @@ impl Stage {
             producer_ids,
             transactional_ids,
             remedies: RefCell::default(),
+            shared: RefCell::default(),
             at_work,
             deadline_ms,
         })
@@ -176,6 +180,20 @@ impl Stage {
 
     pub(super) fn record_fatal(&self, client: &str, request: &str, code: ErrorCode) {
         self.handle.record(client, Event::Fatal { request: request.to_owned(), code: code.to_string() });
+    }
+
+    pub(crate) fn record_share(&self, client: &str, event: ShareEvent) {
+        let entry = ShareEntry::new(self.handle.elapsed_us(), client, event);
+        self.handle.with_trace(|trace| trace.tell(&entry));
+        self.shared.borrow_mut().push(entry);
+    }
+
+    /// Panics with the first anomaly of the share consumers.
+    pub(crate) fn judge_shares(&self) {
+        let anomalies = share::judge(&self.handle.notebook().history.borrow(), &self.shared.borrow());
+        if let Some(first) = anomalies.first() {
+            panic!("{first}");
+        }
     }
 
     /// Starts the time for recovery, unless it has started.

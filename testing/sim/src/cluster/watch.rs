@@ -38,7 +38,7 @@ struct Sight {
 }
 
 impl Watch {
-    pub(super) fn add(&mut self, cluster: &Cluster, topic: &str, is_compared: bool) {
+    pub(crate) fn add(&mut self, cluster: &Cluster, topic: &str, is_compared: bool) {
         for index in cluster.image().topic_by_name(topic).expect("it was created").partitions.keys() {
             self.0.insert(TopicPartition::new(topic, index.0), History { is_compared, ..History::default() });
         }

@@ -104,7 +104,7 @@ pub(super) fn settings(seed: u64, rng: &mut Rng, chosen: &[Setting]) -> BrokerSe
     BrokerSettings::new(statics, "/simulated".to_owned())
 }
 
-fn habits(rng: &mut Rng, number: u64) -> Habits {
+pub(super) fn habits(rng: &mut Rng, number: u64) -> Habits {
     let dialect = rng.pick(&[Dialect::V2, Dialect::V2, Dialect::V1]);
     let plain =
         Habits::new("teller", number, ACCOUNTS, dialect, rng.range(3, 16), rng.pick(&[300, 900, 2_000]));

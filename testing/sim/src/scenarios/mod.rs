@@ -5,6 +5,7 @@ mod extras;
 pub mod hanging;
 mod remedies;
 pub mod replication;
+mod share;
 pub mod swarm;
 
 pub use crate::trace::Summary;
@@ -31,11 +32,15 @@ pub enum Scenario {
     Remedies,
     /// The same on three brokers.
     ClusterRemedies,
+    /// Share groups that consume transactions.
+    Share,
+    /// The same on three brokers.
+    ClusterShare,
 }
 
 impl Scenario {
     /// All scenarios that must pass.
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 10] = [
         Self::Bank,
         Self::Hanging,
         Self::Replication,
@@ -44,6 +49,8 @@ impl Scenario {
         Self::ClusterSwarm,
         Self::Remedies,
         Self::ClusterRemedies,
+        Self::Share,
+        Self::ClusterShare,
     ];
 
     /// Its name on the command line.
@@ -58,6 +65,8 @@ impl Scenario {
             Self::Canary => "canary",
             Self::Remedies => "remedies",
             Self::ClusterRemedies => "cluster-remedies",
+            Self::Share => "share",
+            Self::ClusterShare => "cluster-share",
         }
     }
 
@@ -65,8 +74,12 @@ impl Scenario {
     pub fn seed_step(self) -> usize {
         match self {
             Self::Bank | Self::Hanging | Self::Swarm | Self::Canary => 1,
-            Self::Replication | Self::ClusterBank | Self::ClusterSwarm | Self::ClusterRemedies => 100,
-            Self::Remedies => 10,
+            Self::Replication
+            | Self::ClusterBank
+            | Self::ClusterSwarm
+            | Self::ClusterRemedies
+            | Self::ClusterShare => 100,
+            Self::Remedies | Self::Share => 10,
         }
     }
 
@@ -87,6 +100,8 @@ impl Scenario {
             Self::Canary => swarm::run(seed, trace, true),
             Self::Remedies => remedies::run(seed, trace),
             Self::ClusterRemedies => remedies::run_in_cluster(seed, trace),
+            Self::Share => share::run(seed, trace),
+            Self::ClusterShare => share::run_in_cluster(seed, trace),
         }
     }
 }
