@@ -15,6 +15,7 @@ fn options(words: &[String]) -> DumpOptions {
             "--verify-index-only" => options.verify_index_only = true,
             "--transaction-log-decoder" => options.decoder = Some(Decoder::TransactionLog),
             "--offsets-decoder" => options.decoder = Some(Decoder::Offsets),
+            "--share-group-state-decoder" => options.decoder = Some(Decoder::ShareGroupState),
             "--cluster-metadata-decoder" => options.decoder = Some(Decoder::ClusterMetadata),
             other => panic!("{other}"),
         }
@@ -22,7 +23,7 @@ fn options(words: &[String]) -> DumpOptions {
     options
 }
 
-/// Batches, records, indexes, sanity checks, snapshots, transaction indexes, both coordinators' topics, the metadata log, a
+/// Batches, records, indexes, sanity checks, snapshots, transaction indexes, the coordinators' topics, the metadata log, a
 /// metadata snapshot, and five kinds of damage.
 /// Covers: golden/dump
 #[test]
@@ -30,7 +31,7 @@ fn the_text_is_that_of_kafkas_tool() {
     let expect = std::fs::read_to_string(testdata().join("kafka/expect.json")).unwrap();
     let expect: serde_json::Value = serde_json::from_str(&expect).unwrap();
     let expect = expect.as_array().unwrap();
-    assert_eq!(expect.len(), 19);
+    assert_eq!(expect.len(), 21);
     for case in expect {
         let strings = |name: &str| -> Vec<String> {
             let list = case[name].as_array().unwrap();
