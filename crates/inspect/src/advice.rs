@@ -142,7 +142,8 @@ impl Inspector {
         }
         // The committed offsets are read before the last stable offsets, so a correct group never seems to be ahead.
         let groups = self.groups(&[], WAITING_GROUPS_MAX).await?;
-        for group in &groups.groups {
+        // A share group can start beyond the last stable offset under either isolation level.
+        for group in groups.groups.iter().filter(|it| !it.is_share_group()) {
             let past = group.offsets.iter().filter(|it| {
                 it.last_stable_offset.is_some()
                     && it.committed_offset > it.last_stable_offset

@@ -63,9 +63,13 @@ fn group(url: &Url, group: &Group) -> Markup {
         .iter()
         .filter(|it| url.matches(&it.topic) && (is_behind(it) || !url.is("behind")))
         .collect();
-    let columns = "Partition|#Committed|#Last stable offset|#High watermark|#Lag to high watermark|#Lag to stable offset|Note|Staged offsets";
+    let columns = if group.is_share_group() {
+        "Partition|#Start offset|#Last stable offset|#High watermark|#Lag to high watermark|#Lag to stable offset|Note"
+    } else {
+        "Partition|#Committed|#Last stable offset|#High watermark|#Lag to high watermark|#Lag to stable offset|Note|Staged offsets"
+    };
     let offsets = Table::new("Offsets", columns, "No offset was found.").show(url, &shown, |it| {
-        vec![
+        let mut cells = vec![
             partition_link(&it.topic, it.partition),
             number(it.committed_offset),
             number(it.last_stable_offset),
@@ -73,8 +77,9 @@ fn group(url: &Url, group: &Group) -> Markup {
             number(it.lag_to_high_watermark),
             number(it.lag_to_last_stable_offset),
             or_dash(it.note.as_deref().map(name)),
-            staged(it),
-        ]
+        ];
+        cells.extend((!group.is_share_group()).then(|| staged(it)));
+        cells
     });
     let members =
         Table::new("Members", "Member|Instance id|Client|Partitions", "No member was found.").second();

@@ -6,6 +6,7 @@ use fencepost_client::ClientError;
 use fencepost_client::requests::code;
 use fencepost_types::{ErrorCode, Offset, TopicPartition};
 
+use super::share;
 use super::unread::{self, Counts, Unread};
 use crate::error::Omissions;
 use crate::inspector::Inspector;
@@ -38,17 +39,25 @@ impl Inspector {
         leaders.retain(|partition, _| starts.contains_key(partition));
         let ends = self.ends(&leaders, omissions).await;
         let mut counts = Counts::new();
-        for row in groups.iter().flat_map(|it| &it.offsets) {
+        for row in groups.iter().filter(|it| !it.is_share_group()).flat_map(|it| &it.offsets) {
             let Some((ends, committed)) = ends.get(&key(row)).zip(row.committed_offset) else { continue };
             let first = committed.max(starts[&key(row)].0);
             counts.insert((key(row), first), Unread::new(first, ends.last_stable_offset));
         }
         let bytes = if groups.len() == 1 { WINDOW_BYTES_MAX } else { LISTING_BYTES_MAX };
         unread::count(&self.after(omissions).cluster, &mut counts, bytes).await;
+        let [share_ids, _] = share::split_ids(groups);
+        let isolations = self.after(omissions).share_isolations(&share_ids).await;
         for group in groups {
+            let is_share_group = group.is_share_group();
             for row in &mut group.offsets {
                 let Some(ends) = ends.get(&key(row)) else { continue };
-                fill(row, starts[&key(row)].0.max(0), ends, &counts);
+                let log_start = starts[&key(row)].0.max(0);
+                if is_share_group {
+                    share::fill(row, log_start, ends, isolations.get(&group.group_id).copied());
+                } else {
+                    fill(row, log_start, ends, &counts);
+                }
             }
             if group.members.is_empty() {
                 note_unlisted(&mut group.offsets, &starts, &ends);

@@ -3,6 +3,7 @@
 mod lag;
 mod members;
 mod offsets;
+mod share;
 mod tasks;
 mod unread;
 mod waiting;

@@ -8,6 +8,7 @@ use fencepost_client::{ClientError, Coordinator, Target, by_topic};
 use fencepost_types::{ErrorCode, TopicName, TopicPartition, partition_for};
 use futures_util::future::join_all;
 
+use super::share::split_ids;
 use crate::error::Omissions;
 use crate::inspector::{Inspector, known};
 use crate::limits::COMMAND_ID_BYTES_MAX;
@@ -47,7 +48,8 @@ impl Inspector {
         groups: &mut [Group],
         omissions: &mut Omissions,
     ) -> Result<(), ClientError> {
-        let ids: Vec<String> = groups.iter().map(|it| it.group_id.clone()).collect();
+        let [share_ids, ids] = split_ids(groups);
+        let mut shared = self.share_progress(&share_ids, omissions).await;
         let mut committed = self.group_offsets(&ids, Wanted::All, omissions).await?;
         let ids: Vec<String> = committed.keys().cloned().collect();
         let mut unstable = self.group_offsets(&ids, Wanted::Unstable, omissions).await?;
@@ -56,6 +58,11 @@ impl Inspector {
             let mut rows = Rows::new();
             for (partition, offset) in committed.remove(&group.group_id).unwrap_or_default() {
                 row(&mut rows, partition).committed_offset = Some(offset);
+            }
+            for it in shared.remove(&group.group_id).unwrap_or_default() {
+                let row = row(&mut rows, it.partition);
+                row.committed_offset = it.start_offset;
+                row.lag_to_high_watermark = it.lag;
             }
             for (partition, _) in unstable.remove(&group.group_id).unwrap_or_default() {
                 row(&mut rows, partition).unstable = true;
@@ -68,7 +75,7 @@ impl Inspector {
             for member in &group.members {
                 let id = SharedId::from(member.member_id.clone());
                 for partition in &member.assignment {
-                    row(&mut rows, partition.key()).member_id = Some(id.clone());
+                    row(&mut rows, partition.key()).member_id = (!group.is_share_group()).then(|| id.clone());
                 }
             }
             group.offsets = rows.into_values().collect();
@@ -107,7 +114,7 @@ impl Inspector {
         for (id, result) in results {
             match result {
                 Ok(of_group) => drop(offsets.insert(id, of_group)),
-                // It was deleted meanwhile, or is a share group.
+                // It was deleted meanwhile.
                 Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => {}
                 Err(error) => omissions.failed(format!("group {id}"), &error),
             }

@@ -3,9 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use fencepost_client::ClientError;
+use fencepost_client::consumer::Isolation;
 use fencepost_types::{TopicPartition, partition_for};
 
 use super::offsets::{OFFSETS_TOPIC, Wanted};
+use super::share::split_ids;
 use crate::error::Omissions;
 use crate::inspector::Inspector;
 use crate::limits::WAITING_GROUPS_MAX;
@@ -30,7 +32,7 @@ impl Inspector {
         let has_offsets_topic = held.iter().any(|it| it.topic == OFFSETS_TOPIC);
         let mut rows = BTreeMap::new();
         rows.extend(held.iter_mut().map(|it| (it.holder.key(), it)));
-        let mut ids = self.searched_groups(omissions).await?;
+        let [share_ids, mut ids] = self.searched_groups(omissions).await?;
         let partitions = keys(&rows);
         let wanted = if partitions.len() * ids.len() <= NAMED_ROWS_MAX {
             Wanted::Of(&partitions)
@@ -46,6 +48,7 @@ impl Inspector {
                 }
             }
         }
+        self.add_waiting_share_groups(&mut rows, share_ids, omissions).await;
         if has_offsets_topic && let Some(count) = self.offsets_partition_count().await? {
             let home = |id: &str| TopicPartition::new(OFFSETS_TOPIC, partition_for(id, count).0);
             ids.retain(|id| rows.contains_key(&home(id)));
@@ -61,6 +64,30 @@ impl Inspector {
         Ok(())
     }
 
+    /// A read_committed share group waits wherever its start offset is. One whose settings are hidden is judged like a
+    /// consumer group.
+    async fn add_waiting_share_groups(
+        &self,
+        rows: &mut BTreeMap<TopicPartition, &mut HeldPartition>,
+        mut ids: Vec<String>,
+        omissions: &mut Omissions,
+    ) {
+        let isolations = self.after(omissions).share_isolations(&ids).await;
+        ids.retain(|id| isolations.get(id) != Some(&Isolation::ReadUncommitted));
+        for (group_id, partitions) in self.share_progress(&ids, omissions).await {
+            let reads_committed = isolations.contains_key(&group_id);
+            let group_id = SharedId::from(group_id);
+            for it in partitions {
+                if let Some(row) = rows.get_mut(&it.partition)
+                    && (reads_committed || it.start_offset <= Some(row.last_stable_offset))
+                {
+                    row.waiting_groups
+                        .push(WaitingGroup { group_id: group_id.clone(), committed_offset: it.start_offset });
+                }
+            }
+        }
+    }
+
     /// The groups among those that pass `is_candidate` for which an open transaction has staged an offset of one of the sorted
     /// `partitions`.
     pub(crate) async fn unstable_groups(
@@ -69,7 +96,7 @@ impl Inspector {
         is_candidate: impl Fn(&str) -> bool,
         omissions: &mut Omissions,
     ) -> Result<Vec<String>, ClientError> {
-        let mut ids = self.searched_groups(omissions).await?;
+        let [_, mut ids] = self.searched_groups(omissions).await?;
         ids.retain(|id| is_candidate(id));
         let wanted = match partitions.len() * ids.len() {
             0..=NAMED_ROWS_MAX => Wanted::UnstableOf(partitions),
@@ -80,17 +107,18 @@ impl Inspector {
         Ok(unstable.into_keys().collect())
     }
 
-    async fn searched_groups(&self, omissions: &mut Omissions) -> Result<Vec<String>, ClientError> {
-        let mut ids: Vec<String> = self.listed_groups(omissions).await?.into_keys().collect();
-        if ids.len() > WAITING_GROUPS_MAX {
+    /// The ids of the share groups, and those of the others.
+    async fn searched_groups(&self, omissions: &mut Omissions) -> Result<[Vec<String>; 2], ClientError> {
+        let mut groups: Vec<_> = self.listed_groups(omissions).await?.into_values().collect();
+        if groups.len() > WAITING_GROUPS_MAX {
             omissions.add(
                 "waiting groups".into(),
                 format!("only {WAITING_GROUPS_MAX} groups were searched"),
                 None,
             );
-            ids.truncate(WAITING_GROUPS_MAX);
+            groups.truncate(WAITING_GROUPS_MAX);
         }
-        Ok(ids)
+        Ok(split_ids(&groups))
     }
 }
 

@@ -88,7 +88,7 @@ crate::view! {
         pub topic: String,
         /// The partition's index.
         pub partition: i32,
-        /// The offset that the group reads next.
+        /// The offset that the group reads next. For a share group, the start offset: all below it is finished.
         pub committed_offset: Option<i64>,
         /// Where a read_committed reader stops.
         pub last_stable_offset: Option<i64>,
@@ -100,7 +100,7 @@ crate::view! {
         pub lag_to_last_stable_offset: Option<i64>,
         /// The lag in words where the number misleads, such as `1 left: marker only`.
         pub note: Option<String>,
-        /// The member that owns the partition.
+        /// The member that owns the partition. In a share group, none does.
         pub member_id: Option<SharedId>,
         /// Whether an open transaction has staged an offset. A consumer cannot start here until it ends.
         pub unstable: bool,
