@@ -20,7 +20,7 @@ use crate::options::{Format, Options};
 use crate::output::{Printer, wrap};
 use crate::plan::{DryRun, Plan};
 use crate::settings::{Settings, TIMEOUT_DEFAULT};
-use crate::spec::{Declaration, Spec};
+use crate::spec::{Declaration, Spec, Table};
 use crate::terminal;
 
 /// The surroundings of one run of a command.
@@ -129,6 +129,11 @@ impl Session {
     /// with its own exit code.
     pub fn print(&self, view: &(impl Serialize + ?Sized)) -> Result<(), Failure> {
         self.printer.borrow_mut().view(serde_json::to_string(view))
+    }
+
+    /// Replaces the tables that the command's spec declares.
+    pub(crate) fn set_tables(&self, tables: &'static [Table]) {
+        self.printer.borrow_mut().set_tables(tables);
     }
 
     /// Shows the columns of `-o wide` in a table.

@@ -83,9 +83,11 @@ pub(super) struct SetFeature {
 }
 
 impl Command for SetFeature {
-    const SPEC: Spec = change::spec("cluster set-feature", "Raise or lower the level of a feature").examples(
-        &[("Switch to the transaction protocol of KIP-890", "cluster set-feature transaction.version 2")],
-    );
+    const SPEC: Spec =
+        change::spec("cluster set-feature", "Raise or lower the level of a feature").examples(&[
+            ("Switch to the transaction protocol of KIP-890", "cluster set-feature transaction.version 2"),
+            ("Turn on share groups, with dead letters", "cluster set-feature share.version 2"),
+        ]);
 
     async fn run(&self, session: &Session) -> Result<(), Failure> {
         let Self { feature, level } = self;

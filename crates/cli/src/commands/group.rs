@@ -1,5 +1,7 @@
 //! `fencepost group`.
 
+pub(super) mod share;
+
 use std::path::PathBuf;
 
 use clap::{ArgGroup, Args};
@@ -82,6 +84,9 @@ impl Command for Describe {
         if let Some(note) = view.groups.iter().find_map(Group::lag_note).filter(|_| !is_explained) {
             session.note(format!("note: the total lag is {note}"));
         }
+        if let Some(group) = view.groups.iter().find(|it| it.is_share_group()) {
+            return share::hint_at_transactions(session, group).await;
+        }
         let is_past_stable = |it: &GroupOffset| {
             it.last_stable_offset < it.committed_offset && it.committed_offset <= it.high_watermark
         };
@@ -139,6 +144,9 @@ async fn show(session: &Session, ids: &[String]) -> Result<Groups, Failure> {
     let progress = session.progress("Reading offsets", None);
     let view = inspector.groups(ids, usize::MAX).await?;
     drop(progress);
+    if !ids.is_empty() && view.groups.iter().any(Group::is_share_group) {
+        session.set_tables(share::TABLES);
+    }
     session.print(&view)?;
     session.require_complete(&view.omissions).map(|()| view)
 }
@@ -167,22 +175,35 @@ pub(super) struct Seek {
     /// Print the new offsets as lines for --from-file. Nothing changes unless --yes is given.
     #[arg(long)]
     export: bool,
+    /// If the group does not exist, create it as a share group.
+    #[arg(long)]
+    share: bool,
 }
 
 impl Command for Seek {
-    const SPEC: Spec = change::spec("group seek", "Move a group's committed offsets")
-        .aliases(&["reset-offsets", "reset"])
-        .examples(&[
-            ("Read the last two hours again", "group seek billing --to @2h"),
-            ("Skip one record", "group seek billing orders/0 --shift-by 1"),
-            ("Save the offsets", "group seek billing --shift-by 0 --export > offsets.csv"),
-            ("Restore them", "group seek billing --from-file offsets.csv"),
-        ]);
+    const SPEC: Spec =
+        change::spec("group seek", "Move a group's committed offsets, or a share group's start offsets")
+            .aliases(&["reset-offsets", "reset"])
+            .examples(&[
+                ("Read the last two hours again", "group seek billing --to @2h"),
+                ("Skip one record", "group seek billing orders/0 --shift-by 1"),
+                ("Save the offsets", "group seek billing --shift-by 0 --export > offsets.csv"),
+                ("Restore them", "group seek billing --from-file offsets.csv"),
+                ("Start a new share group at the beginning", "group seek workers jobs --share --to earliest"),
+            ]);
 
     async fn run(&self, session: &Session) -> Result<(), Failure> {
         let group = self.idle_group(session).await?;
+        let is_share_group = group.as_ref().map_or(self.share, Group::is_share_group);
+        if self.share && !is_share_group {
+            return Err(Failure::usage(format!("{} exists, and is not a share group", self.group))
+                .hint("a group keeps its type; --to-group copies its offsets to a new one"));
+        }
         let old = committed(group.as_slice());
-        let new = self.new_offsets(session, &old).await?;
+        let new = self.new_offsets(session, group.as_ref(), &old).await?;
+        if let Some(group) = group.as_ref().filter(|_| is_share_group && self.shift_by.is_some()) {
+            share::warn_of_finished(session, group, &new);
+        }
         if self.export {
             let lines = new
                 .iter()
@@ -203,8 +224,9 @@ impl Command for Seek {
             format!("from {from} to {to}")
         };
         let plan = Plan::dangerous(format!(
-            "Move the offsets of {} {}{time}: {}. Its consumers will skip records or read them again.",
-            if group.is_some() { "group" } else { "the new group" },
+            "Move the offsets of {}{} {}{time}: {}. Its consumers will skip records or read them again.",
+            if group.is_some() { "" } else { "the new " },
+            if is_share_group { "share group" } else { "group" },
             self.group,
             listed(new.keys().map(|partition| format!(
                 "{} {}",
@@ -212,23 +234,14 @@ impl Command for Seek {
                 movement(partition)
             )))
         ));
-        let (target, request) = (Target::Group(self.group.clone()), self.request(&new));
-        let sent = change::send(session, plan, &target, &request, |it| {
-            misrouted(it.topics.iter().flat_map(|topic| &topic.partitions).map(|it| it.error_code))
-        });
-        let Some(response) = sent.await? else { return Ok(()) };
-        let all = response
-            .topics
-            .iter()
-            .flat_map(|topic| topic.partitions.iter().map(|it| (topic.name.as_str(), it)));
-        let outcomes = all.map(|(topic, it)| {
-            let partition = TopicPartition::new(topic, it.partition_index);
-            Outcome::new(
-                &positions::name(&partition),
-                &format!("moved {}", movement(&partition)),
-                it.error_code,
-                None,
-            )
+        let codes = if is_share_group {
+            share::alter_offsets(session, plan, &self.group, &new).await?
+        } else {
+            self.commit(session, plan, &new).await?
+        };
+        let Some(codes) = codes else { return Ok(()) };
+        let outcomes = codes.iter().map(|(partition, code)| {
+            Outcome::new(&positions::name(partition), &format!("moved {}", movement(partition)), *code, None)
         });
         let outcomes: Vec<_> = outcomes.collect();
         if self.export { change::check_all(&outcomes) } else { change::report(session, outcomes) }
@@ -290,13 +303,28 @@ impl Seek {
     }
 
     /// An offset outside the log becomes the nearer end, as in kafka-consumer-groups.
-    async fn new_offsets(&self, session: &Session, old: &Offsets) -> Result<Offsets, Failure> {
+    async fn new_offsets(
+        &self,
+        session: &Session,
+        group: Option<&Group>,
+        old: &Offsets,
+    ) -> Result<Offsets, Failure> {
         let cluster = session.cluster().await?;
         let selected = positions::select(session, &self.partitions).await?;
         let given = self.listed_offsets(session, &selected).await?;
         let partitions = match &given {
             Some(offsets) => positions::existing(session, offsets).await?,
-            None if selected.is_empty() => old.keys().cloned().collect(),
+            None if selected.is_empty() => {
+                match group.filter(|it| it.is_share_group() && self.to.is_some()) {
+                    // Its partitions count before they have a start offset.
+                    Some(group) => group
+                        .offsets
+                        .iter()
+                        .map(|it| TopicPartition::new(it.topic.as_str(), it.partition))
+                        .collect(),
+                    None => old.keys().cloned().collect(),
+                }
+            }
             None => selected,
         };
         if partitions.is_empty() {
@@ -333,6 +361,28 @@ impl Seek {
             new.insert(partition, offset);
         }
         Ok(new)
+    }
+
+    /// Returns the error code of each partition; `None` in a dry run.
+    async fn commit(
+        &self,
+        session: &Session,
+        plan: Plan,
+        offsets: &Offsets,
+    ) -> Result<Option<Vec<(TopicPartition, i16)>>, Failure> {
+        let (target, request) = (Target::Group(self.group.clone()), self.request(offsets));
+        let sent = change::send(session, plan, &target, &request, |it| {
+            misrouted(it.topics.iter().flat_map(|topic| &topic.partitions).map(|it| it.error_code))
+        });
+        let Some(response) = sent.await? else { return Ok(None) };
+        let codes = response.topics.iter().flat_map(|topic| {
+            let name = topic.name.as_str();
+            topic
+                .partitions
+                .iter()
+                .map(move |it| (TopicPartition::new(name, it.partition_index), it.error_code))
+        });
+        Ok(Some(codes.collect()))
     }
 
     fn request(&self, offsets: &Offsets) -> OffsetCommitRequest {
@@ -408,7 +458,8 @@ pub(super) struct DeleteOffsets {
     /// The group id.
     #[arg(add = complete::groups())]
     group: String,
-    /// Whole topics, or some of their partitions. No member may subscribe to them.
+    /// Whole topics, or some of their partitions. No member may subscribe to them. A share group takes only whole
+    /// topics, and must have no members.
     #[arg(required = true, value_name = "TOPIC[/0,1]", add = complete::topics())]
     partitions: Vec<Selector>,
 }
@@ -422,6 +473,9 @@ impl Command for DeleteOffsets {
 
     async fn run(&self, session: &Session) -> Result<(), Failure> {
         let partitions = positions::select(session, &self.partitions).await?;
+        if share::exists(&session.cluster().await?, &self.group).await? {
+            return share::delete_offsets(session, &self.group, &partitions).await;
+        }
         let partition = |partition_index| offset_delete_request::Partitions { partition_index };
         let topics = by_topic(&partitions).map(|(name, indexes)| offset_delete_request::Topics {
             name,

@@ -25,6 +25,7 @@ static PAGES: &[(&str, &str)] = &[
     ("guarantees", GUARANTEES),
     ("cli", CLI),
     ("console", CONSOLE),
+    ("share-groups", page!("share-groups")),
     ("runbook", RUNBOOK),
     ("remedies", page!("remedies")),
     ("advice", ADVICE),

@@ -11,7 +11,7 @@ use fencepost_client::protocol::messages::{
 };
 use fencepost_client::types::{ErrorCode, TopicPartition};
 use fencepost_client::{Cluster, Target, by_topic};
-use fencepost_config::{OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
+use fencepost_config::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC};
 use fencepost_inspect::view::{Omission, TopicListing, TopicReport};
 
 use super::change::{self, Outcome, listed, misrouted};
@@ -221,8 +221,10 @@ impl Command for Delete {
 
     async fn run(&self, session: &Session) -> Result<(), Failure> {
         // Kafka's controllers would allow it (docs/design/coordinator.md).
-        if let Some(name) =
-            self.topics.iter().find(|name| [OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC].contains(&name.as_str()))
+        if let Some(name) = self
+            .topics
+            .iter()
+            .find(|name| [OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC, SHARE_STATE_TOPIC].contains(&name.as_str()))
         {
             return Err(Failure::usage(format!(
                 "{name} is internal; without it, its coordinators would lose their state"

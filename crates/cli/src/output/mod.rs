@@ -17,7 +17,7 @@ use yaml_serde::Value;
 
 use crate::failure::{Exit, Failure};
 use crate::options::{Format, Options};
-use crate::spec::Spec;
+use crate::spec::{Spec, Table};
 use crate::terminal;
 use table::Layout;
 
@@ -49,6 +49,10 @@ impl Printer {
             has_written: false,
             failure: None,
         }
+    }
+
+    pub(crate) fn set_tables(&mut self, tables: &'static [Table]) {
+        self.text.spec.tables = tables;
     }
 
     pub(crate) fn widen(&mut self) {

@@ -22,6 +22,7 @@ mod repair;
 mod replicas;
 mod saved;
 mod schemas;
+mod share;
 mod spellings;
 mod support;
 mod terminal;

@@ -7,12 +7,12 @@ use fencepost_client::protocol::messages::{
     describe_quorum_request,
 };
 use fencepost_client::{Cluster, Target};
-use fencepost_config::{OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
+use fencepost_config::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC};
 use fencepost_inspect::view::{ConfigResource, Scope};
 use fencepost_inspect::{Inspector, text};
 use futures_util::future::join_all;
 
-use super::{Finding, settings, transactions};
+use super::{Finding, settings, share, transactions};
 use crate::commands::change::{self, listed};
 use crate::commands::health::{self, PROBE_TIME_MAX};
 use crate::prelude::*;
@@ -56,6 +56,10 @@ pub(super) async fn check(
         findings.push(or_skipped("readiness", readiness(cluster).await));
         findings.push(or_skipped("hanging", hanging(&inspector).await));
         findings.extend(transactions::applications(&inspector).await);
+        match share::check(&inspector).await {
+            Ok(found) => findings.extend(found),
+            Err(error) => findings.push(Finding::skipped(share::SHARE_GROUPS, error.to_string())),
+        }
     } else {
         findings.extend(
             ["readiness", "hanging", transactions::APPLICATIONS]
@@ -108,19 +112,20 @@ async fn configuration(inspector: &Inspector, broker: i32, brokers: usize) -> Ve
 
 /// For a broker that does not coordinate. It passes the other checks, because it lists no group or transaction.
 async fn refused_coordinators(cluster: &Cluster, broker: i32) -> Finding {
-    let topics =
-        match cluster.metadata(Some(&[OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC].map(str::to_owned))).await {
-            Ok(metadata) => metadata.topics,
-            Err(error) => return Finding::skipped("coordinators", format!("broker {broker}: {error}")),
-        };
+    let names = [OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC, SHARE_STATE_TOPIC].map(str::to_owned);
+    let topics = match cluster.metadata(Some(&names)).await {
+        Ok(metadata) => metadata.topics,
+        Err(error) => return Finding::skipped("coordinators", format!("broker {broker}: {error}")),
+    };
     let led = topics.iter().flat_map(|topic| &topic.partitions).filter(|it| it.leader_id == broker).count();
     let text = format!(
         "broker {broker} does not coordinate, and leads {led} partitions of the coordinators' topics"
     );
-    let remedy = format!("keep both topics on Java brokers, or set {COORDINATORS}=true");
+    let remedy = format!("keep these topics on Java brokers, or set {COORDINATORS}=true");
     Finding::ok("coordinators", text)
         .warn_if(
-            topics.iter().any(|topic| topic.partitions.is_empty()),
+            // Most clusters never create the topic of share groups.
+            topics.iter().any(|it| it.partitions.is_empty() && it.name.as_deref() != Some(SHARE_STATE_TOPIC)),
             &format!("it may get some when they are created; {remedy}"),
         )
         .fail_if(led > 0, &format!("their groups and transactions stand still; {remedy}"))

@@ -5,6 +5,7 @@
 mod cluster;
 mod machine;
 mod settings;
+mod share;
 mod transactions;
 
 use std::path::PathBuf;
@@ -21,7 +22,7 @@ const FREE_BYTES_MIN: u64 = 1 << 30;
 
 fencepost_inspect::view! {
     struct Finding {
-        /// `connection`, `advertised`, `readiness`, `partitions`, `transactions`, `applications`, `clock`, `disk`, `settings`, `hanging`, `fsync` or `files`.
+        /// `connection`, `advertised`, `readiness`, `partitions`, `transactions`, `applications`, `share-groups`, `clock`, `disk`, `settings`, `hanging`, `fsync` or `files`.
         check: &'static str,
         /// `ok`, `warning`, `failed`, or `skipped` if it could not be checked.
         status: &'static str,

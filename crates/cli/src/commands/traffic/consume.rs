@@ -2,18 +2,21 @@
 
 use std::num::NonZeroU64;
 use std::ops::ControlFlow;
+use std::pin::pin;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use clap::Args;
 use fencepost_client::committed::Classified;
 use fencepost_client::consumer::{Isolation, LATEST};
 use fencepost_client::types::TopicPartition;
-use fencepost_inspect::decoding::Decoder;
+use fencepost_inspect::decoding::{Decoder, Registry};
 
 use super::interruption;
 use super::member::Member;
 use super::printing::{Appearance, Consumed, Printer};
 use super::reader::{Offsets, Start, name, offsets};
+use super::share::{Extent, ShareConsumer, Sharing};
 use super::subscription::{Source, Subscription};
 use crate::decoding::Decoding;
 use crate::prelude::*;
@@ -25,6 +28,8 @@ const GRACE: Duration = Duration::from_secs(5);
 pub(crate) struct Consume {
     #[command(flatten)]
     source: Source,
+    #[command(flatten)]
+    sharing: Sharing,
     /// Stop after this many records.
     #[arg(long, short = 'c', visible_short_alias = 'n', aliases = ["max-messages", "num"], value_name = "N")]
     count: Option<NonZeroU64>,
@@ -45,12 +50,17 @@ impl Command for Consume {
             ("Follow from the last ten records of each partition", r"consume orders --offset -10 -f '%p:%o %k=%s\n'"),
             ("Decode Avro or Protobuf", "consume orders -e --schema-registry http://localhost:8081"),
             ("Go on where the group has stopped, in all matching topics", "consume -g audit --regex 'orders-.*'"),
+            ("Take ten records from a queue", "consume jobs --share-group workers -c 10"),
             ("Print from the first record of one day to the first of the next", "consume orders --from 2026-03-01 --until 2026-03-02"),
         ])
         .prints::<Vec<Consumed>>(&[Table::new("", "+topic partition offset +timestamp_ms TXN_STATUS=status producer_id EPOCH=producer_epoch key value +headers")])
         .threaded();
 
     async fn run(&self, session: &Session) -> Result<(), Failure> {
+        self.sharing.validate()?;
+        if let Some(id) = &self.sharing.share_group {
+            return self.print_shared(session, id).await;
+        }
         let source = self.source.with_properties(session)?;
         let mut member = match &source.group {
             Some(id) => Some(Member::new(session, id).await?),
@@ -58,13 +68,7 @@ impl Command for Consume {
         };
         // After Ctrl-C, a JSON document must be closed and a group must be left.
         let must_finish = session.format() == Format::Json || member.is_some();
-        let (interrupted, overdue) = (interruption(must_finish)?, interruption(must_finish)?);
-        // This task does not see the signal while it is blocked on a full pipe.
-        tokio::spawn(async {
-            overdue.await;
-            tokio::time::sleep(GRACE).await;
-            std::process::exit(1);
-        });
+        let interrupted = interruption_with_grace(must_finish)?;
         let done = tokio::select! {
             () = interrupted => Ok(()),
             done = self.print_all(session, &source, member.as_mut()) => done,
@@ -76,13 +80,8 @@ impl Command for Consume {
 }
 
 impl Consume {
-    async fn print_all(
-        &self,
-        session: &Session,
-        source: &Source,
-        member: Option<&mut Member>,
-    ) -> Result<(), Failure> {
-        let has_rows = session.is_format_given() || source.show_markers || source.show_aborted;
+    fn printer<'a>(&self, session: &'a Session) -> Result<(Printer<'a>, Option<Arc<dyn Registry>>), Failure> {
+        let has_rows = session.is_format_given() || self.source.show_markers || self.source.show_aborted;
         let mut printer = Printer::new(session, &self.appearance, has_rows)?;
         let mut registry = self.decoding.registry(session)?;
         if !self.decoding.no_decode {
@@ -94,6 +93,30 @@ impl Consume {
             session
                 .note("note: decoding through the file's schema.registry.url; --no-decode keeps the bytes");
         }
+        Ok((printer, registry))
+    }
+
+    async fn print_shared(&self, session: &Session, group_id: &str) -> Result<(), Failure> {
+        let (printer, registry) = self.printer(session)?;
+        let partitions = self.source.of_share_group(session, group_id).await?;
+        let extent =
+            Extent { count: self.count.map(u64::from), idle: self.idle, follows: self.source.follows() };
+        let outcome = self.sharing.outcome();
+        let joining = ShareConsumer::join(session, group_id, &partitions, extent, outcome, printer, registry);
+        let mut interrupted = pin!(interruption_with_grace(true)?);
+        tokio::select! {
+            () = &mut interrupted => Ok(()),
+            consumer = joining => consumer?.run(interrupted).await,
+        }
+    }
+
+    async fn print_all(
+        &self,
+        session: &Session,
+        source: &Source,
+        member: Option<&mut Member>,
+    ) -> Result<(), Failure> {
+        let (mut printer, registry) = self.printer(session)?;
         let mut subscription = Subscription::open(session, source, member).await?;
         let held_back = held_back(session, source, &subscription.reader.ends).await?;
         let (total, follows) = (subscription.reader.offsets_left(), source.follows());
@@ -140,9 +163,7 @@ impl Consume {
             subscription.renew(session, round).await?;
         }
         drop(progress);
-        if printer.undecoded > 1 {
-            session.warn(format!("{} keys or values were printed without decoding", printer.undecoded));
-        }
+        printer.warn_of_undecoded();
         // What was asked for is printed, so a failure beyond it does not count.
         if left > 0
             && let Ok(Some(note)) = source.missed_by_until(session, &subscription.reader.ends).await
@@ -162,6 +183,18 @@ impl Consume {
             Some(_) | None => Ok(()),
         }
     }
+}
+
+/// Like [`interruption`], but ends the process if the command outlasts the signal by [`GRACE`].
+fn interruption_with_grace(is_wanted: bool) -> Result<impl Future<Output = ()>, Failure> {
+    let (interrupted, overdue) = (interruption(is_wanted)?, interruption(is_wanted)?);
+    // The command does not see the signal while it is blocked on a full pipe.
+    tokio::spawn(async {
+        overdue.await;
+        tokio::time::sleep(GRACE).await;
+        std::process::exit(1);
+    });
+    Ok(interrupted)
 }
 
 /// A note if `-e` will stop before the high watermark because of an open transaction.

@@ -25,6 +25,7 @@ use super::assignor::{Assignor, Subscriber};
 use super::properties;
 use super::reader::Offsets;
 use crate::commands::change::misrouted;
+use crate::commands::group::share;
 use crate::prelude::*;
 
 const PROTOCOL_TYPE: &str = "consumer";
@@ -154,6 +155,11 @@ impl Member {
                  group.max.session.timeout.ms",
                 self.session_timeout_ms
             )));
+        }
+        if last == ErrorCode::InconsistentGroupProtocol
+            && share::exists(&self.cluster, &self.group_id).await?
+        {
+            return Err(failure.hint("it is a share group; --share-group joins it"));
         }
         Err(failure)
     }

@@ -25,6 +25,7 @@ pub(super) mod produce;
 mod properties;
 mod reader;
 pub(super) mod saved;
+mod share;
 pub(crate) mod spellings;
 mod stdin;
 mod subscription;

@@ -1,4 +1,4 @@
-//! The format strings of `consume -f`: kcat's, with three more fields; and the layouts of other tools as such strings.
+//! The format strings of `consume -f`: kcat's, with four more fields; and the layouts of other tools as such strings.
 
 use std::io::{self, Write};
 
@@ -16,7 +16,7 @@ use crate::prelude::*;
 
 type Field = fn(&mut Line, &TopicPartition, &Classified) -> io::Result<()>;
 
-const FIELDS: [(u8, Field); 13] = [
+const FIELDS: [(u8, Field); 14] = [
     (b't', |line, place, _| line.data(Some(place.topic.as_bytes()))),
     (b'p', |line, place, _| line.number(place.partition.0.into())),
     (b'o', |line, _, it| line.number(it.offset.0)),
@@ -30,6 +30,7 @@ const FIELDS: [(u8, Field); 13] = [
     (b'x', |line, _, it| line.bytes.write_all(it.status.name().as_bytes())),
     (b'i', |line, _, it| line.number(it.batch.producer_id.0)),
     (b'e', |line, _, it| line.number(it.batch.producer_epoch.0.into())),
+    (b'c', |line, _, _| line.number(line.delivery_count.unwrap_or(-1).into())),
 ];
 
 /// The fields of rpk that kcat lacks, with ours for each.
@@ -55,10 +56,11 @@ enum Piece {
 
 impl Pattern {
     /// What [`Self::of_console_consumer`] and its caller read.
-    pub(super) const PROPERTIES: [&str; 10] = [
+    pub(super) const PROPERTIES: [&str; 11] = [
         "print.timestamp",
         "print.partition",
         "print.offset",
+        "print.delivery",
         "print.headers",
         "print.key",
         "print.value",
@@ -79,7 +81,7 @@ impl Pattern {
                     is_of_rpk |= ours.is_some();
                     is_unlike_rpk |= UNLIKE_RPK.contains(&letter) || bytes.clone().next() == Some(b'{');
                     field(ours.unwrap_or(letter))
-                        .ok_or("% must be followed by one of t p o T k s K S R h x i e v V d %")?
+                        .ok_or("% must be followed by one of t p o T k s K S R h x i e c v V d %")?
                 }
                 b'\\' => {
                     Piece::Text(vec![unescape(&mut bytes).ok_or(r"the escapes are \n \r \t \\ and \xNN")?])
@@ -115,6 +117,7 @@ impl Pattern {
             ("print.timestamp", "", Some(Piece::Timestamp)),
             ("print.partition", "Partition:", field(b'p')),
             ("print.offset", "Offset:", field(b'o')),
+            ("print.delivery", "Delivery:", field(b'c')),
             ("print.headers", "", Some(Piece::Headers { separator: text("headers.separator", ",") })),
             ("print.key", "", field(b'k')),
             ("print.value", "", field(b's')),
@@ -169,6 +172,8 @@ pub(super) struct Line {
     pub(super) null: Vec<u8>,
     /// The JSON that stands for the key and for the value.
     pub(super) decoded: [Option<String>; 2],
+    /// Only a share group counts deliveries.
+    pub(super) delivery_count: Option<i16>,
 }
 
 impl Line {

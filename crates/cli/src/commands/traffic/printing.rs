@@ -26,7 +26,8 @@ const PARTS: [&str; 2] = ["key", "value"];
 #[derive(Args)]
 pub(super) struct Appearance {
     /// Print each record as in kcat: %t topic, %p partition, %o offset, %T timestamp, %k key, %s value, %K and %S their
-    /// lengths, %R the value's length in 4 bytes, %h headers; also %x status, %i producer id, %e epoch [default: %s\n].
+    /// lengths, %R the value's length in 4 bytes, %h headers; also %x status, %i producer id, %e epoch, %c delivery
+    /// count in a share group [default: %s\n].
     #[arg(long, short = 'f', value_name = "TEXT", value_parser = Pattern::parse)]
     format_string: Option<Pattern>,
     /// Print the key and this text before each value.
@@ -123,7 +124,7 @@ pub(super) struct Printer<'a> {
     pub(super) uses_schemas: [bool; 2],
     warned_of: BTreeSet<String>,
     /// The keys and values that should have been decoded, and were printed as they are stored.
-    pub(super) undecoded: u64,
+    undecoded: u64,
 }
 
 impl<'a> Printer<'a> {
@@ -180,6 +181,17 @@ impl<'a> Printer<'a> {
             }
         }
         Ok(())
+    }
+
+    /// That of the next record.
+    pub(super) fn set_delivery_count(&mut self, count: i16) {
+        self.line.delivery_count = Some(count);
+    }
+
+    pub(super) fn warn_of_undecoded(&self) {
+        if self.undecoded > 1 {
+            self.session.warn(format!("{} keys or values were printed without decoding", self.undecoded));
+        }
     }
 
     pub(super) fn shows_status(&self) -> bool {

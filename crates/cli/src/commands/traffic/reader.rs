@@ -262,7 +262,7 @@ impl Reader {
                 continue;
             }
             let end = if self.follows { Offset(i64::MAX) } else { self.ends[&partition] };
-            let decoder = self.decoder(&answer, from.0..end.0).await?;
+            let decoder = decoder(self.registry.as_deref(), &answer, from.0..end.0).await?;
             let mut flow = ControlFlow::Continue(());
             let next = classify(&answer, from, &mut |record| {
                 if record.offset >= end {
@@ -292,19 +292,23 @@ impl Reader {
         }
         Ok(())
     }
+}
 
-    async fn decoder(&self, answer: &Partitions, offsets: std::ops::Range<i64>) -> Result<Decoder, Failure> {
-        let Some(registry) = &self.registry else { return Ok(Decoder::default()) };
-        let decoder = Decoder::load(&**registry, answer, offsets, usize::MAX).await;
-        match decoder.outage() {
-            Some(why) => Err(Failure::local(why).hint("--no-decode prints the records as they are stored")),
-            None => Ok(decoder),
-        }
+pub(super) async fn decoder(
+    registry: Option<&dyn Registry>,
+    answer: &Partitions,
+    offsets: std::ops::Range<i64>,
+) -> Result<Decoder, Failure> {
+    let Some(registry) = registry else { return Ok(Decoder::default()) };
+    let decoder = Decoder::load(registry, answer, offsets, usize::MAX).await;
+    match decoder.outage() {
+        Some(why) => Err(Failure::local(why).hint("--no-decode prints the records as they are stored")),
+        None => Ok(decoder),
     }
 }
 
 /// Where the first batch begins that cannot be read.
-fn end_of_intact(answer: &Partitions, from: Offset) -> Offset {
+pub(super) fn end_of_intact(answer: &Partitions, from: Offset) -> Offset {
     let mut next = from;
     for batch in Batches::new(answer.records.clone().unwrap_or_default().into_bytes()).map_while(Result::ok) {
         let alone = Partitions { records: Some(batch.bytes().clone().into()), ..Partitions::default() };
@@ -316,7 +320,7 @@ fn end_of_intact(answer: &Partitions, from: Offset) -> Offset {
     next
 }
 
-fn damaged(partition: &TopicPartition, offset: Offset, why: &BatchError) -> Failure {
+pub(super) fn damaged(partition: &TopicPartition, offset: Offset, why: &BatchError) -> Failure {
     Failure::damaged(format!("cannot read the batch at offset {offset} of {}: {why}", name(partition)))
 }
 

@@ -120,6 +120,39 @@ impl Source {
         Ok(source)
     }
 
+    /// The sorted partitions of the topics that a member of this share group subscribes to. Refuses the options that the
+    /// group decides for all its members.
+    pub(super) async fn of_share_group(
+        &self,
+        session: &Session,
+        id: &str,
+    ) -> Result<Vec<TopicPartition>, Failure> {
+        let id = shell_quote(id);
+        if self.offset.is_given || self.from_beginning {
+            return Err(Failure::usage("the members of a share group cannot choose where they start")
+                .hint(format!("`fencepost group seek {id} TOPIC --share --to earliest` moves the group")));
+        }
+        if self.isolation.is_given {
+            return Err(Failure::usage("the members of a share group cannot choose their isolation level")
+                .hint(format!(
+                    "`fencepost config set --group {id} share.isolation.level=LEVEL` sets the group's"
+                )));
+        }
+        if self.places.iter().any(|it| it.partition.is_some()) {
+            return Err(Failure::usage("a group assigns the partitions")
+                .hint("with --share-group, name whole topics"));
+        }
+        for (key, instead) in [
+            ("isolation.level", "the group's share.isolation.level applies"),
+            ("auto.offset.reset", "the group's share.auto.offset.reset applies"),
+            ("enable.auto.commit", "only --release gives the records back"),
+            ("interceptor.classes", "the records are printed as they are"),
+        ] {
+            properties::warn_if_set(session, key, instead)?;
+        }
+        self.partitions(session).await
+    }
+
     pub(super) fn isolation(&self) -> Isolation {
         self.isolation.value
     }

@@ -15,12 +15,14 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::{CLIENTS_MAX, IN_FLIGHT_BYTES_MAX, Measured, Meter, RECORD_OVERHEAD_BYTES, TOPIC, rounded};
+use crate::commands::traffic::share::random_id;
 use crate::commands::traffic::{Place, interruption};
 use crate::prelude::*;
 
 mod client;
 mod frame;
 mod line;
+mod share;
 mod window;
 
 use client::Client;
@@ -41,6 +43,8 @@ enum Mode {
     Fetch,
     /// A Fetch in a session of all the partitions of one leader, which have nothing new.
     Idle,
+    /// A ShareFetch that accepts the records of the one before, in a new share group. The run ends early if a partition is used up.
+    Share,
 }
 
 fencepost_inspect::view! {
@@ -65,12 +69,14 @@ fencepost_inspect::view! {
         broker_cpu_us: Option<f64>,
         /// That of this command, on Linux.
         own_cpu_us: Option<f64>,
+        /// Records per second. With `--mode share`, the offsets whose accept was confirmed.
+        records_per_second: f64,
     }
 }
 
 #[derive(Args)]
 pub(crate) struct Load {
-    /// The topic. Except for `--mode fetch`, it is created if it is missing.
+    /// The topic. Except for `--mode fetch` and `share`, it is created if it is missing.
     #[arg(value_name = "TOPIC[/PARTITION]", default_value = TOPIC, value_parser = Place::parse, add = complete::topics())]
     place: Place,
     /// What one operation is.
@@ -85,6 +91,9 @@ pub(crate) struct Load {
     /// The records of a batch.
     #[arg(long, value_name = "N", default_value = "1", value_parser = value_parser!(u32).range(1..))]
     batch: u32,
+    /// The records that a client of `--mode share` asks for at once. The broker rounds up to whole batches.
+    #[arg(long, value_name = "N", default_value = "500", value_parser = value_parser!(i32).range(1..))]
+    max_records: i32,
     /// The bytes of a value, which consists of random capital letters.
     #[arg(long, short = 's', value_name = "BYTES", default_value = "100", value_parser = parse::small_size)]
     size: u32,
@@ -111,10 +120,11 @@ impl Command for Load {
             ("Commit one-record transactions from 64 producers", "bench load --mode txn -c 64"),
             ("Write batches of 128 KiB, five at a time", "bench load -c 2 --depth 5 --batch 128 -s 1024 -d 3s"),
             ("Read them again and again", "bench load --mode fetch -c 2"),
+            ("Accept each of them once", "bench load --mode share -c 8"),
         ])
         .prints::<Loaded>(&[Table::new(
             "",
-            "seconds operations records operations_per_second megabytes_per_second p50_us p99_us max_us broker_cpu_us own_cpu_us",
+            "seconds operations records operations_per_second megabytes_per_second p50_us p99_us max_us broker_cpu_us own_cpu_us records_per_second",
         )])
         .changes()
         .threaded();
@@ -127,10 +137,14 @@ impl Command for Load {
         }
         let partitions = self.topic(session, &cluster).await?;
         let mut ends = offsets(&cluster, &partitions, LATEST).await?;
+        let share_group = format!("{TOPIC}-{}", random_id()?);
         let mut clients = Vec::new();
         for number in 0..self.clients as usize {
             let partition = &partitions[number % partitions.len()];
-            clients.push(Client::open(self, &cluster, number, partition, &ends).await?);
+            clients.push(Client::open(self, &cluster, number, partition, &ends, &share_group).await?);
+        }
+        if self.mode == Mode::Share {
+            share::create_group(&cluster, &share_group, &partitions).await?;
         }
         let interrupted = interruption(true)?;
         let window = Arc::new(Window::new(self.operations));
@@ -139,6 +153,9 @@ impl Command for Load {
         let loaded = self.measure(session, &window, start, interrupted).await;
         // Each client finishes its operations, so no transaction is left open.
         let outcomes = timeout(session.timeout(), running.join_all()).await;
+        if self.mode == Mode::Share {
+            share::delete_group(session, &cluster, &share_group).await;
+        }
         for outcome in outcomes.map_err(|_| Failure::unreachable("the last requests got no response"))? {
             let (partition, written) = outcome?;
             ends.entry(partition).and_modify(|end| end.0 += written);
@@ -178,6 +195,9 @@ impl Load {
                 format!("Write random records to `{topic}` for up to {time:?}. They stay there.")
             }
             Mode::Fetch => format!("Read `{topic}` for up to {time:?}."),
+            Mode::Share => {
+                format!("Read `{topic}` for up to {time:?} in a new share group, and delete that.")
+            }
             Mode::Idle => format!("Create `{topic}` if it is missing, and poll it for up to {time:?}."),
         };
         if self.writes() && topic != TOPIC { Plan::dangerous(effect) } else { Plan::new(effect) }
@@ -191,7 +211,7 @@ impl Load {
             let code = error.and_then(|error| error.code());
             matches!(code, Some(ErrorCode::UnknownTopicOrPartition | ErrorCode::LeaderNotAvailable))
         };
-        if self.mode != Mode::Fetch && is_missing().await {
+        if !matches!(self.mode, Mode::Fetch | Mode::Share) && is_missing().await {
             let topic = create_topics_request::Topics {
                 name: name.clone(),
                 num_partitions: self.partitions.unwrap_or(self.clients.cast_signed()),
@@ -252,10 +272,16 @@ impl Load {
             p50_us,
             p99_us,
             max_us,
+            records_per_second,
             ..
         } = window.finish();
         if operations == 0 {
-            return Err(Failure::found("no operation ended in the measured time").hint("raise --duration"));
+            let hint = if self.mode == Mode::Share {
+                "write more records first, lower --warm-up or raise --duration"
+            } else {
+                "raise --duration"
+            };
+            return Err(Failure::found("no operation ended in the measured time").hint(hint));
         }
         let each_us = |used: f64| rounded(used * 1e6 / operations as f64);
         let broker_used = self.broker_seconds()? - broker_before?;
@@ -268,6 +294,7 @@ impl Load {
             p50_us,
             p99_us,
             max_us,
+            records_per_second,
             broker_cpu_us: (!self.pid.is_empty()).then(|| each_us(broker_used)),
             own_cpu_us: processor_seconds("self")
                 .zip(own_before)

@@ -16,14 +16,15 @@ use fencepost_client::{ClientError, Cluster, Target};
 
 use super::frame::ProduceFrame;
 use super::line::Line;
+use super::share::ShareReader;
 use super::window::Window;
 use super::{Load, Mode, offsets};
 use crate::commands::traffic::bench::{TOPIC, TRANSACTION_TIMEOUT_MS, letters};
 use crate::prelude::*;
 
 const PRODUCE_TIMEOUT_MS: i32 = 30_000;
-const FETCH_BYTES: i32 = 1 << 20;
-const FETCH_WAIT_MS: i32 = 100;
+pub(super) const FETCH_BYTES: i32 = 1 << 20;
+pub(super) const FETCH_WAIT_MS: i32 = 100;
 /// The pause before asking again while the previous transaction completes. A longer one would be measured in place of the broker.
 const RETRY_PAUSE: Duration = Duration::from_micros(200);
 
@@ -44,6 +45,7 @@ enum Work {
         coordinator: Option<Line>,
     },
     Fetch(Range<Offset>),
+    Share(ShareReader),
     Idle {
         session_id: i32,
     },
@@ -63,6 +65,7 @@ impl Client {
         number: usize,
         partition: &TopicPartition,
         ends: &BTreeMap<TopicPartition, Offset>,
+        share_group: &str,
     ) -> Result<Self, Failure> {
         let mut leader = Line::open(cluster, &Target::Leader(partition.clone())).await?;
         let work = match load.mode {
@@ -89,14 +92,10 @@ impl Client {
                 }
                 Work::Txn { writer: Writer::new(load, &producer, partition, &leader)?, coordinator }
             }
-            Mode::Fetch => {
-                let start = offsets(cluster, std::slice::from_ref(partition), EARLIEST).await?[partition];
-                if start >= ends[partition] {
-                    return Err(
-                        Failure::found(format!("{partition} is empty")).hint("--mode produce fills it")
-                    );
-                }
-                Work::Fetch(start..ends[partition])
+            Mode::Fetch => Work::Fetch(readable(cluster, partition, ends[partition]).await?),
+            Mode::Share => {
+                let end = readable(cluster, partition, ends[partition]).await?.end;
+                Work::Share(ShareReader::new(cluster, share_group, partition, end, load.max_records).await?)
             }
             Mode::Idle => Work::Idle { session_id: open_session(cluster, &mut leader, ends).await? },
         };
@@ -104,16 +103,27 @@ impl Client {
     }
 
     /// Returns its partition, and the number of records and markers that it has added there.
-    pub(super) async fn run(mut self, window: Arc<Window>) -> Result<(TopicPartition, i64), ClientError> {
-        let leader = &mut self.leader;
-        let written = match self.work {
-            Work::Produce { writer, depth } => writer.produce(leader, depth, &window).await,
-            Work::Txn { writer, coordinator } => writer.transact(leader, coordinator, &window).await,
-            Work::Fetch(range) => fetch(leader, &self.partition, range, &window).await.map(|()| 0),
-            Work::Idle { session_id } => poll(leader, session_id, &window).await.map(|()| 0),
-        };
+    pub(super) async fn run(mut self, window: Arc<Window>) -> Result<(TopicPartition, i64), Failure> {
+        let written = self.work.run(&mut self.leader, &self.partition, &window).await;
         window.close();
         Ok((self.partition, written?))
+    }
+}
+
+impl Work {
+    async fn run(
+        self,
+        leader: &mut Line,
+        partition: &TopicPartition,
+        window: &Window,
+    ) -> Result<i64, Failure> {
+        Ok(match self {
+            Self::Produce { writer, depth } => writer.produce(leader, depth, window).await?,
+            Self::Txn { writer, coordinator } => writer.transact(leader, coordinator, window).await?,
+            Self::Fetch(range) => fetch(leader, partition, range, window).await.map(|()| 0)?,
+            Self::Share(reader) => reader.run(leader, partition, window).await.map(|()| 0)?,
+            Self::Idle { session_id } => poll(leader, session_id, window).await.map(|()| 0)?,
+        })
     }
 }
 
@@ -210,6 +220,19 @@ async fn is_accepted(api_key: ApiKey, code: ErrorCode) -> Result<bool, ClientErr
         return Ok(false);
     }
     ClientError::check(api_key, code).map(|()| true)
+}
+
+/// The offsets of a partition that ends at `end`; at least one.
+async fn readable(
+    cluster: &Cluster,
+    partition: &TopicPartition,
+    end: Offset,
+) -> Result<Range<Offset>, Failure> {
+    let start = offsets(cluster, std::slice::from_ref(partition), EARLIEST).await?[partition];
+    if start >= end {
+        return Err(Failure::found(format!("{partition} is empty")).hint("--mode produce fills it"));
+    }
+    Ok(start..end)
 }
 
 async fn fetch(

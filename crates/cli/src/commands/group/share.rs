@@ -1,0 +1,163 @@
+//! What `fencepost group` does differently for a share group. Source: KIP-932.
+
+use fencepost_client::protocol::messages::{
+    AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest, ShareGroupDescribeRequest,
+    alter_share_group_offsets_request, delete_share_group_offsets_request,
+};
+use fencepost_client::types::{ErrorCode, TopicPartition};
+use fencepost_client::{Cluster, ErrorKind, Target, by_topic};
+use fencepost_inspect::Inspector;
+use fencepost_inspect::view::{ConfigResource, Group};
+
+use crate::commands::change::{self, Outcome, listed, misrouted};
+use crate::commands::positions::{self, Offsets, Selector};
+use crate::prelude::*;
+
+pub(in crate::commands) const ISOLATION_LEVEL: &str = "share.isolation.level";
+
+/// Those of `group describe`.
+pub(super) const TABLES: &[Table] = &[
+    Table::new(
+        "groups.offsets",
+        "topic partition START=committed_offset LSO=last_stable_offset HW=high_watermark \
+         LAG-TO-LSO=lag_to_last_stable_offset LAG-TO-HW=lag_to_high_watermark note",
+    ),
+    Table::new("groups.members", "member_id client_id client_host assignment"),
+    super::GROUPS,
+];
+
+/// Whether `id` is a share group that the user may describe.
+pub(in crate::commands) async fn exists(cluster: &Cluster, id: &str) -> Result<bool, Failure> {
+    let request = ShareGroupDescribeRequest { group_ids: vec![id.to_owned()], ..Default::default() };
+    let target = Target::Group(id.to_owned());
+    match cluster
+        .call_checked(&target, &request, |it| misrouted(it.groups.iter().map(|it| it.error_code)))
+        .await
+    {
+        // A hidden topic hides only the members.
+        Ok(response) => Ok(response
+            .groups
+            .iter()
+            .any(|it| [0, ErrorCode::TopicAuthorizationFailed.code()].contains(&it.error_code))),
+        Err(error) if error.kind() == ErrorKind::Unsupported => Ok(false),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// A setting of a group in lower case, if the user may describe it.
+pub(in crate::commands) async fn setting(inspector: &Inspector, id: &str, key: &str) -> Option<String> {
+    let configs = inspector.configs(&ConfigResource::Group(id.to_owned())).await.ok()?.configs;
+    Some(configs.into_iter().find(|it| it.name == key)?.value?.trim().to_lowercase())
+}
+
+/// Fails unless the code of a request that would create the share group `id` is 0.
+pub(in crate::commands) fn check(id: &str, code: i16, message: Option<&str>) -> Result<(), Failure> {
+    change::check(&format!("share group `{id}`"), code, message).map_err(|failure| {
+        if code == ErrorCode::UnsupportedVersion.code() {
+            failure
+                .hint("share groups are off; `fencepost cluster set-feature share.version 1` turns them on")
+        } else if code == ErrorCode::GroupIdNotFound.code() {
+            failure.hint("a group of another type has this id; `fencepost group list` shows the types")
+        } else {
+            failure
+        }
+    })
+}
+
+/// Says what an open transaction in its partitions means for the group.
+pub(super) async fn hint_at_transactions(session: &Session, group: &Group) -> Result<(), Failure> {
+    let Some(held) = group.offsets.iter().find(|it| it.last_stable_offset < it.high_watermark) else {
+        return Ok(());
+    };
+    let inspector = session.inspector().await?;
+    if setting(&inspector, &group.group_id, ISOLATION_LEVEL).await.as_deref() == Some("read_uncommitted") {
+        session.hint(format!(
+            "the group does not wait for open transactions, so it can get aborted records; set its {ISOLATION_LEVEL}=read_committed"
+        ));
+    } else {
+        let command = inspector.command(&["txn", "who-holds", &held.topic]);
+        session.hint(format!("an open transaction holds back read_committed share groups; see `{command}`"));
+    }
+    Ok(())
+}
+
+/// A stored start offset trails the acknowledgements, so it need not be the next record.
+pub(super) fn warn_of_finished(session: &Session, group: &Group, shifted: &Offsets) {
+    let trailing = group.offsets.iter().filter_map(|it| {
+        let partition = TopicPartition::new(it.topic.as_str(), it.partition);
+        let has_finished = it.high_watermark? - it.committed_offset? > it.lag_to_high_watermark?;
+        (has_finished && shifted.contains_key(&partition)).then(|| positions::name(&partition))
+    });
+    let names = listed(trailing);
+    if !names.is_empty() {
+        session.warn(format!(
+            "--shift-by counts from the start offset, and the group has finished records beyond that in {names}"
+        ));
+    }
+}
+
+pub(in crate::commands) fn alter_request(id: &str, offsets: &Offsets) -> AlterShareGroupOffsetsRequest {
+    let offsets = Vec::from_iter(offsets);
+    let topics = offsets.chunk_by(|a, b| a.0.topic == b.0.topic).map(|of_topic| {
+        let partitions = of_topic.iter().map(|(it, offset)| alter_share_group_offsets_request::Partitions {
+            partition_index: it.partition.0,
+            start_offset: **offset,
+        });
+        alter_share_group_offsets_request::Topics {
+            topic_name: of_topic[0].0.topic.to_string(),
+            partitions: partitions.collect(),
+        }
+    });
+    AlterShareGroupOffsetsRequest { group_id: id.to_owned(), topics: topics.collect() }
+}
+
+/// Returns the error code of each partition; `None` in a dry run.
+pub(super) async fn alter_offsets(
+    session: &Session,
+    plan: Plan,
+    id: &str,
+    offsets: &Offsets,
+) -> Result<Option<Vec<(TopicPartition, i16)>>, Failure> {
+    let (target, request) = (Target::Group(id.to_owned()), alter_request(id, offsets));
+    let sent = change::send(session, plan, &target, &request, |it| misrouted([it.error_code].into_iter()));
+    let Some(response) = sent.await? else { return Ok(None) };
+    check(id, response.error_code, response.error_message.as_deref())?;
+    let codes = response.responses.iter().flat_map(|topic| {
+        let name = topic.topic_name.as_str();
+        topic.partitions.iter().map(move |it| (TopicPartition::new(name, it.partition_index), it.error_code))
+    });
+    Ok(Some(codes.collect()))
+}
+
+/// `partitions` are sorted.
+pub(super) async fn delete_offsets(
+    session: &Session,
+    id: &str,
+    partitions: &[TopicPartition],
+) -> Result<(), Failure> {
+    let names: Vec<String> = by_topic(partitions).map(|(name, _)| name).collect();
+    let whole: Vec<_> = names.iter().map(|name| Selector::new(name, None)).collect();
+    if positions::select(session, &whole).await? != partitions {
+        return Err(Failure::usage("a share group's offsets can be deleted only for whole topics")
+            .hint("name the topic alone; `fencepost group seek` moves single partitions"));
+    }
+    let plan = Plan::dangerous(format!(
+        "Delete the offsets of share group {id} in {}. It will start again where its share.auto.offset.reset says.",
+        listed(&names)
+    ));
+    let topics =
+        names.into_iter().map(|topic_name| delete_share_group_offsets_request::Topics { topic_name });
+    let request = DeleteShareGroupOffsetsRequest { group_id: id.to_owned(), topics: topics.collect() };
+    let target = Target::Group(id.to_owned());
+    let sent = change::send(session, plan, &target, &request, |it| misrouted([it.error_code].into_iter()));
+    let Some(response) = sent.await? else { return Ok(()) };
+    if response.error_code != 0 {
+        return change::report(
+            session,
+            vec![Outcome::new(id, "", response.error_code, response.error_message)],
+        );
+    }
+    let topics = response.responses.into_iter();
+    let outcomes = topics.map(|it| Outcome::new(&it.topic_name, "deleted", it.error_code, it.error_message));
+    change::report(session, outcomes.collect())
+}
