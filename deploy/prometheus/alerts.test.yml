@@ -318,3 +318,17 @@ tests:
       - expr: count by (instance) (ALERTS{alertname="FencepostApplicationSuspect",alertstate="firing"})
         eval_time: 30m
         exp_samples: [{labels: '{instance="bad"}', value: 1}]
+
+  - name: FencepostDeadLettersStuck ignores a short outage of the dead-letter topic
+    interval: 1m
+    input_series:
+      - series: fencepost_share_dead_letters_stuck_partitions{instance="bad"}
+        values: 1 1 1
+      - series: fencepost_share_dead_letters_stuck_partitions{instance="good"}
+        values: 1 0 1
+    alert_rule_test:
+      - {alertname: FencepostDeadLettersStuck, eval_time: 1m, exp_alerts: []}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="FencepostDeadLettersStuck",alertstate="firing"})
+        eval_time: 2m
+        exp_samples: [{labels: '{instance="bad"}', value: 1}]

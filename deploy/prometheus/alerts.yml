@@ -229,9 +229,19 @@ groups:
         expr: |
           fencepost_txn_coordinator_partitions{state="refused"} > 0
           or kafka_server_group_coordinator_metrics_num_partitions{state="refused"} > 0
+          or kafka_server_share_coordinator_metrics_num_partitions{state="refused"} > 0
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "This broker leads partitions of a coordinator's topic, and does not serve them"
           description: Their groups and transactional ids get COORDINATOR_NOT_AVAILABLE.
           runbook_url: https://github.com/fencepost/fencepost/blob/main/docs/runbook.md#refused-coordinator
+
+      - alert: FencepostDeadLettersStuck
+        expr: fencepost_share_dead_letters_stuck_partitions > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} share partitions cannot write their dead letters"
+          description: Their groups soon get no new records there. Run `fencepost doctor`.
+          runbook_url: https://github.com/fencepost/fencepost/blob/main/docs/runbook.md#stuck-dead-letters

@@ -166,7 +166,7 @@ impl Query<'_> {
         (!partitions.is_empty()).then(|| GroupLag { group: group.to_owned(), partitions })
     }
 
-    fn partition(&mut self, (name, committed, pending): Row) -> PartitionLag {
+    pub(super) fn partition(&mut self, (name, committed, pending): Row) -> PartitionLag {
         let found = self.in_sync_replica(&name).and_then(|replica| Ok((standing(&replica)?, replica)));
         let records = match (&found, committed) {
             (Err(code), _) => RecordsLeft::Unreadable(*code),

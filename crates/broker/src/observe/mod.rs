@@ -7,4 +7,5 @@ pub(crate) mod lag;
 pub(crate) mod readings;
 pub(crate) mod recovery;
 mod report;
+pub(crate) mod share;
 pub(crate) mod verify;

@@ -10,6 +10,7 @@ mod process;
 mod quorum;
 mod requests;
 mod scrape;
+mod share;
 mod text;
 mod transactions;
 
@@ -23,11 +24,12 @@ use text::{Kind, Series};
 /// The format of the page.
 pub(crate) const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-static SECTIONS: [(&str, &[Metric]); 11] = [
+static SECTIONS: [(&str, &[Metric]); 12] = [
     ("Transactions", transactions::TRANSACTIONS),
     ("Producers", transactions::PRODUCERS),
     ("Coordinators", transactions::COORDINATORS),
     ("Partitions and groups", partitions::PARTITIONS),
+    ("Share groups", share::SHARE_GROUPS),
     ("Topics", partitions::TOPICS),
     ("Replication and storage", partitions::REPLICATION),
     ("The metadata log", quorum::QUORUM),

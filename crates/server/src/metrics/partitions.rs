@@ -2,7 +2,7 @@
 
 use std::ops::Add;
 
-use fencepost_broker::{Flow, PartitionCensus, PartitionLag, RecordsLeft, Standing};
+use fencepost_broker::{ClusterLag, Flow, PartitionCensus, PartitionLag, RecordsLeft, Standing};
 
 use super::scrape::{Metric, Scrape, metrics, seconds};
 use super::text::Series;
@@ -59,10 +59,10 @@ pub(super) const PARTITIONS: &[Metric] = metrics! {
         });
     Gauge fencepost_group_lag_truncated {}
         "1 if the groups have more offsets than one scrape reads."
-        => |it, out| out.one(!it.lag.report.is_complete);
+        => |it, out| out.one(!it.lag.report.is_complete || !it.share_lag.report.is_complete);
     Gauge fencepost_group_lag_incomplete {}
-        "1 if some lag of this broker's groups is absent, because a coordinator or a leader cannot tell. /lag says which."
-        => |it, out| out.one(!it.lag.missing.is_empty());
+        "1 if some lag of this broker's groups is absent, because a coordinator or a leader cannot tell. /lag says which, except for share groups."
+        => |it, out| out.one(!it.lag.missing.is_empty() || !it.share_lag.missing.is_empty());
 };
 
 pub(super) const TOPICS: &[Metric] = metrics! {
@@ -283,15 +283,25 @@ fn traffic(scrape: &Scrape<'_>, out: &mut Series<'_>, flow: Flow) {
     scrape.census.topics.iter().for_each(|topic| out.put(&[&topic.name], topic.traffic.get(flow)));
 }
 
-/// A topic's sum is left out if one of its parts is unknown.
 fn lags(
     scrape: &Scrape<'_>,
     out: &mut Series<'_>,
     to: Option<&str>,
     value: fn(&PartitionLag) -> Option<i64>,
 ) {
+    lags_in(scrape, &scrape.lag, out, to, value);
+}
+
+/// A topic's sum is left out if one of its parts is unknown.
+pub(super) fn lags_in(
+    scrape: &Scrape<'_>,
+    lag: &ClusterLag,
+    out: &mut Series<'_>,
+    to: Option<&str>,
+    value: fn(&PartitionLag) -> Option<i64>,
+) {
     let is_per_partition = scrape.census.is_per_partition;
-    for group in &scrape.lag.report.groups {
+    for group in &lag.report.groups {
         let rows: Vec<_> = group
             .partitions
             .iter()

@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use fencepost_broker::advice::Finding;
 use fencepost_broker::{
-    Broker, Census, ClusterLag, LagGroups, LagLimits, Lock, QuotaKind, QuotaReport, TopicCensus,
+    Broker, Census, ClusterLag, LagGroups, LagLimits, Lock, QuotaKind, QuotaReport, ShareCensus, TopicCensus,
 };
 use fencepost_types::Now;
 use tokio::runtime::Handle;
@@ -69,6 +69,13 @@ impl Metrics {
         broker.advice(self.clock.now(), &calls)
     }
 
+    /// Blocks while other brokers are asked.
+    fn share_lag(&self, broker: &Broker) -> ClusterLag {
+        let network = self.listeners.outgoing.as_ref();
+        let calls = |calls| network.map(|network| network.call_all(calls, LAG_CALL_MS)).unwrap_or_default();
+        broker.share_lag(LAG_LIMITS.rows, &calls)
+    }
+
     /// `None` if the broker is gone. Blocks while other brokers are asked.
     pub(crate) fn lag(&self, groups: LagGroups<'_>, limits: LagLimits) -> Option<ClusterLag> {
         let network = self.listeners.outgoing.as_ref();
@@ -93,6 +100,8 @@ pub(super) struct Scrape<'a> {
     pub(super) now: Now,
     pub(super) census: Census,
     pub(super) lag: ClusterLag,
+    pub(super) share: ShareCensus,
+    pub(super) share_lag: ClusterLag,
     pub(super) tables: Tables,
     pub(super) quotas: Vec<(QuotaKind, QuotaReport)>,
 }
@@ -106,7 +115,8 @@ impl<'a> Scrape<'a> {
         let tables = meters.events.read(&|name| topic(&census, name).is_some());
         let quotas = QuotaKind::ALL.into_iter().map(|kind| (kind, broker.quota_report(now, kind))).collect();
         let lag = server.lag(LagGroups::Own, LAG_LIMITS)?;
-        Some(Self { lag, server, broker, meters, now, census, tables, quotas })
+        let (share, share_lag) = (broker.share_census(now), server.share_lag(&broker));
+        Some(Self { lag, share, share_lag, server, broker, meters, now, census, tables, quotas })
     }
 
     pub(super) fn topic(&self, name: &str) -> Option<&TopicCensus> {

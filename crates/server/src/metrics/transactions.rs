@@ -204,7 +204,7 @@ fn loads_ms(scrape: &Scrape<'_>, topic: &str) -> (i64, f64) {
     (loads.clone().max().unwrap_or(0), loads.clone().sum::<i64>() as f64 / loads.count().max(1) as f64)
 }
 
-fn shards(counts: ShardCounts, out: &mut Series<'_>) {
+pub(super) fn shards(counts: ShardCounts, out: &mut Series<'_>) {
     for (state, count) in [
         ("loading", counts.loading),
         ("active", counts.serving),

@@ -2,6 +2,7 @@
 //! this broker's own principal, in a fixed number of rounds.
 
 mod offsets;
+mod share;
 mod standings;
 
 use std::collections::BTreeSet;

@@ -2,6 +2,7 @@
 
 mod clients;
 mod logs;
+mod share;
 mod transactions;
 mod watch;
 
@@ -60,8 +61,11 @@ fn every_metric_moves() {
             moved
         })
     };
-    let scenes: Vec<_> =
-        [transactions::SCENES, logs::SCENES, clients::SCENES].into_iter().flatten().map(play).collect();
+    let scenes: Vec<_> = [transactions::SCENES, logs::SCENES, clients::SCENES, share::SCENES]
+        .into_iter()
+        .flatten()
+        .map(play)
+        .collect();
     let results: Vec<_> = scenes.into_iter().map(|scene| scene.join()).collect();
     let moved: Moved = results.into_iter().flat_map(Result::unwrap).collect();
     let page = fencepost_server::metrics_page();
