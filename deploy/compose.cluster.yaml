@@ -21,7 +21,6 @@ x-controller-environment: &controller-environment
 x-controller: &controller
   image: apache/kafka:4.4.0
   working_dir: /var/lib/kafka/data
-  # The image's own start script would enable share groups, which Fencepost does not serve.
   command:
     - sh
     - -ec
@@ -36,8 +35,7 @@ x-controller: &controller
       min.insync.replicas=$$KAFKA_MIN_INSYNC_REPLICAS
       log.dirs=$$PWD/metadata
       END
-      /opt/kafka/bin/kafka-storage.sh format --config controller.properties --cluster-id "$$CLUSTER_ID" --ignore-formatted \
-        --feature share.version=0
+      /opt/kafka/bin/kafka-storage.sh format --config controller.properties --cluster-id "$$CLUSTER_ID" --ignore-formatted
       exec /opt/kafka/bin/kafka-server-start.sh controller.properties
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]

@@ -180,7 +180,7 @@ impl Controller {
         Ok(meta)
     }
 
-    /// The feature levels of the release, without share groups, and the first users.
+    /// The feature levels of the release, and the first users.
     fn first_image(&self, settings: &Settings, kafka: &Kafka) -> Result<Image, Failure> {
         let (major, minor) = kafka.release.min(jars::RELEASE);
         let is_chosen = self.feature.iter().any(|it| it.starts_with(features::METADATA_VERSION));
