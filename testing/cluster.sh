@@ -35,9 +35,8 @@ format() {
     "$fencepost" format --config "$node/server.properties" --cluster-id "$id" >> "$node/server.log"
     node=$dir/controller-$n
     configure "$node" controller "100$n" CONTROLLER $((port + 2 + n))
-    # Fencepost does not serve share groups.
     "$kafka" tool storage format --config "$node/server.properties" --cluster-id "$id" --initial-controllers "${voters#,}" \
-      --feature share.version=0 >> "$node/server.log"
+      >> "$node/server.log"
   done
   echo "$id" > "$dir/cluster.id"
 }

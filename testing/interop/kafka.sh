@@ -124,6 +124,11 @@ class_of() {
     transactions) class=TransactionsCommand ;;
     consumer-groups) class=consumer.group.ConsumerGroupCommand ;;
     streams-groups) class=streams.StreamsGroupCommand ;;
+    share-groups) class=consumer.group.ShareGroupCommand ;;
+    groups) class=GroupsCommand ;;
+    console-share-consumer) class=consumer.ConsoleShareConsumer ;;
+    verifiable-share-consumer) class=VerifiableShareConsumer ;;
+    share-consumer-perf-test) class=ShareConsumerPerformance ;;
     console-consumer) class=consumer.ConsoleConsumer ;;
     console-producer) class=ConsoleProducer ;;
     configs) class=ConfigCommand ;;

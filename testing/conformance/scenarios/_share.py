@@ -212,6 +212,10 @@ class Consumer(ShareSession):
         """A fetch that expects no records."""
         self.takes(label, *acknowledgements, max_wait_ms=SHORT_MS, **fields)
 
+    def fails(self, label: str, **fields: Any) -> None:
+        """Fetches until a partition has an error. A broker may keep that back until the wait ends, and a slow load brings it later."""
+        self.run.note(label, poll(lambda: brief(self.fetch(max_wait_ms=3 * SHORT_MS, **fields)), lambda said: said and not said.endswith('NONE')))
+
     def answers(self, label: str, *acknowledgements: Acknowledgement, **fields: Any) -> None:
         self.run.note(label, brief(self.acknowledge(*acknowledgements, **fields)))
 

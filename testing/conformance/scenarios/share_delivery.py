@@ -87,11 +87,11 @@ def _(r):
 def _(r):
     q = Queue(r, start=None)
     q.produce(1)
-    q.consumer('a').takes('no state')
-    q.consumer('b').takes('an unknown partition', partitions=(7,))
+    q.consumer('a').fails('no state')
+    q.consumer('b').fails('an unknown partition', partitions=(7,))
     c = q.consumer('c')
     c.topic_id = UNKNOWN_ID
-    c.takes('an unknown topic')
+    c.fails('an unknown topic')
     c.answers('acknowledging there', (0, 0, ACCEPT))
     d = q.consumer('d')
     d.peeks('no partitions', partitions=())
@@ -241,7 +241,7 @@ def _(r):
         delete_records(r, q.topic, 2)
         q.join()
         a = q.consumer()
-        a.takes(f'{policy}, old records')
+        (a.takes if policy == 'earliest' else a.fails)(f'{policy}, old records')
         q.produce(2)
         a.takes(f'{policy}, young records')
     a.answers('release', (4, 5, RELEASE))
@@ -269,7 +269,7 @@ def _(r):
     a.takes('fetch')
     q.state('ReadShareGroupState', leader_epoch=9)
     a.answers('accept', (0, 1, ACCEPT))
-    a.takes('fetch again')
+    a.fails('fetch again')
     q.note('stored', q.stored())
 
 

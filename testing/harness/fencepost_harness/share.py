@@ -45,7 +45,7 @@ class ShareSession:
         return self.receive('ShareFetch')
 
     def begin_fetch(self, *acknowledgements: Acknowledgement, **fields: Any) -> None:
-        limits = {'max_wait_ms': LONG_MS, 'min_bytes': 1, 'max_bytes': 1 << 20, 'max_records': 500, 'batch_size': 500}
+        limits: Struct = {'max_wait_ms': LONG_MS, 'min_bytes': 1, 'max_bytes': 1 << 20, 'max_records': 500, 'batch_size': 500}
         self._send('ShareFetch', acknowledgements, **(limits | fields))
 
     def acknowledge(self, *acknowledgements: Acknowledgement, **fields: Any) -> Struct:

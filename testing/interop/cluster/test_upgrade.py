@@ -4,7 +4,7 @@ import subprocess
 
 from fencepost_harness.cluster import FIRST_CONTROLLER
 from fencepost_harness.process import Node
-from fencepost_harness.release import OLDEST
+from fencepost_harness.release import NEWEST, OLDEST
 from fencepost_harness.waiting import WAIT_S, equal, matches, until
 
 import kprobe as k
@@ -22,7 +22,8 @@ def standalone(broker):
 
 def lacking(cluster):
     """The options of `fencepost format` that leave out what the cluster's release of Kafka does not have."""
-    return ['--feature', 'streams.version=0'] if cluster.kafka.version == OLDEST else []
+    share = [] if cluster.kafka.version == NEWEST else ['--feature', 'share.version=0']
+    return share + (['--feature', 'streams.version=0'] if cluster.kafka.version == OLDEST else [])
 
 
 def begin(broker):

@@ -1,0 +1,1 @@
+"""Share groups (KIP-932) with real clients, and beside Apache Kafka."""
