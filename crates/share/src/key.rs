@@ -52,6 +52,7 @@ mod tests {
     }
 
     /// A key is split from its end.
+    /// Covers: share-groups trap 17
     #[test]
     fn a_group_id_may_contain_colons() {
         let key = SharePartitionKey::new("a:b:", Uuid::from_u128(9), PartitionIndex(3));

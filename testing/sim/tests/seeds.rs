@@ -69,6 +69,20 @@ fn commits_on_three_brokers_are_visible() {
     assert!(committed > 0);
 }
 
+/// Share groups finish every record once, through crashes, aborted transactions and expired locks.
+#[test]
+fn share_groups_finish_every_record() {
+    let (mut again, mut aborted, mut accidents) = (0, 0, 0);
+    for seed in 0..3 {
+        let trace = Trace::new(false);
+        let notebook = trace.notebook();
+        accidents += Scenario::Share.run(seed, trace).accidents;
+        again += notebook.count("borrower: gets a record again");
+        aborted += notebook.count("observer: drops an aborted record");
+    }
+    assert!(again > 0 && aborted > 0 && accidents > 3, "{again}, {aborted}, {accidents}");
+}
+
 /// Every saved seed can be read.
 #[test]
 fn saved_seeds_can_be_read() {

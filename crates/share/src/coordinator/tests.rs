@@ -104,6 +104,7 @@ fn write_in(state_epoch: i32, leader_epoch: i32) -> Operation {
 }
 
 /// The write for an expired lock arrives after the next holder's accept.
+/// Covers: share-groups trap 3
 #[test]
 fn a_late_release_does_not_undo_an_accept() {
     let mut it = Coordinator::new();

@@ -26,6 +26,7 @@ const KEY_BYTES_MAX: usize = 16 << 20;
 const KEY_BYTES: usize = 256;
 /// A response takes no further state once it has this many batches. The caller asks again for the rest.
 const RESPONSE_BATCHES_MAX: usize = 1 << 20;
+const ASK_AGAIN: Outcome = Err(AskError::Failed(ErrorCode::CoordinatorLoadInProgress));
 
 /// A topic id, a partition, and what is asked or answered for it.
 type Row<T> = (Uuid, i32, T);
@@ -97,13 +98,12 @@ fn carry_out(
     node: &Node,
     cx: &mut Cx,
     group_id: &str,
-    mut rows: Vec<Row<Option<Operation>>>,
+    rows: Vec<Row<Option<Operation>>>,
     then: impl FnOnce(&mut Cx, Vec<Row<Outcome>>) + Send + 'static,
 ) {
     let mut duplicates = Duplicates::new();
-    rows.retain(|(topic_id, partition, _)| duplicates.allow((*topic_id, *partition)));
     let group_id: Arc<str> = group_id.into();
-    let gather = Gather::new(cx, rows.len(), then);
+    let gather = Gather::new(cx, rows.len(), |cx, outcomes| then(cx, one_for_each_partition(outcomes)));
     let batches = Arc::new(AtomicUsize::new(0));
     for (at, (topic_id, partition, operation)) in rows.into_iter().enumerate() {
         let (gather, batches) = (Arc::clone(&gather), Arc::clone(&batches));
@@ -111,17 +111,26 @@ fn carry_out(
             if let Ok(Reply::State(state)) = &outcome
                 && batches.fetch_add(state.batches.len(), Ordering::Relaxed) >= RESPONSE_BATCHES_MAX
             {
-                outcome = Err(AskError::Failed(ErrorCode::CoordinatorLoadInProgress));
+                outcome = ASK_AGAIN;
             }
             gather.put(cx, at, (topic_id, partition, outcome));
         };
         let key = SharePartitionKey::new(Arc::clone(&group_id), topic_id, PartitionIndex(partition));
         match operation {
+            // Each read copies the state.
+            Some(Operation::Read(_)) if !duplicates.allow((topic_id, partition)) => put(cx, ASK_AGAIN),
             // The sender's other share partitions wait behind this request, so it must not wait for a silent follower.
             Some(operation) => submit(&node.share_state, cx, Purpose::RespondInBatch, key, operation, put),
             None => put(cx, Err(AskError::Refused(Refusal::InvalidBatch))),
         }
     }
+}
+
+/// A Java leader sends several writes of a partition in one request, and takes one row as the result of all. So an error wins.
+fn one_for_each_partition(mut outcomes: Vec<Row<Outcome>>) -> Vec<Row<Outcome>> {
+    outcomes.sort_by_key(|(topic_id, partition, outcome)| (*topic_id, *partition, outcome.is_ok()));
+    outcomes.dedup_by_key(|(topic_id, partition, _)| (*topic_id, *partition));
+    outcomes
 }
 
 fn write_of(row: &messages::write_share_group_state_request::Partitions) -> Option<StateWrite> {
