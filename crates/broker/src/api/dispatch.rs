@@ -26,6 +26,7 @@ use super::request::row::{Advertised, Gate, Row};
 use super::request::weight;
 use super::response::error_response::refuse;
 use super::security::{acls, quotas, sasl, scram, tokens};
+use super::share_fetch;
 use super::topics::{self, placement, records};
 use super::transactions::{self, add_partitions, offset_commit, write_markers};
 use super::{Node, forward};
@@ -232,6 +233,8 @@ apis! {
     OffsetForLeaderEpoch: All, Light, asks [Topic(Describe), Cluster(ClusterAction)]
         => records::offset_for_leader_epoch;
     DeleteRecords: All, Light, asks [Topic(Delete)] => records::delete_records;
+    ShareFetch: All, Light, asks [Group(Read), Topic(Read)] => share_fetch::share_fetch;
+    ShareAcknowledge: All, Light, asks [Group(Read), Topic(Read)] => share_fetch::share_acknowledge;
 
     // Transactions
     InitProducerId: All, Light,
@@ -268,6 +271,12 @@ apis! {
         => groups::streams::heartbeat;
     StreamsGroupDescribe: All, Heavy, asks [Group(Describe), Topic(Describe)]
         => groups::streams_describe::describe;
+    ShareGroupHeartbeat: All, Light, asks [Group(Read), Topic(Describe)] => groups::share::heartbeat;
+    ShareGroupDescribe: All, Heavy, asks [Group(Describe), Topic(Describe)] => groups::share::describe;
+    DescribeShareGroupOffsets: All, Heavy, asks [Group(Describe), Topic(Describe)]
+        => groups::share_lag::describe_offsets;
+    AlterShareGroupOffsets: All, Light, asks [Group(Read), Topic(Read)] => groups::share_offsets::alter;
+    DeleteShareGroupOffsets: All, Light, asks [Group(Delete), Topic(Read)] => groups::share_offsets::delete;
     DescribeGroups: All, Heavy, asks [Group(Describe)] => groups::admin::describe_groups;
     ListGroups: All, Heavy, asks [Cluster(Describe), Group(Describe)] => groups::admin::list_groups;
     DeleteGroups: All, Light, asks [Group(Delete)] => groups::admin::delete_groups;
@@ -330,13 +339,6 @@ apis! {
         => tokens::describe;
 
     // Features that are off. They are advertised because tools infer the Kafka release from the list, and always refused.
-    ShareGroupHeartbeat: All, Light, public => switched_off::reject;
-    ShareGroupDescribe: All, Light, public => switched_off::reject;
-    ShareFetch: All, Light, public => switched_off::reject;
-    ShareAcknowledge: All, Light, public => switched_off::reject;
-    DescribeShareGroupOffsets: All, Light, public => switched_off::reject;
-    AlterShareGroupOffsets: All, Light, public => switched_off::reject;
-    DeleteShareGroupOffsets: All, Light, public => switched_off::reject;
     InitializeShareGroupState: All, Light, needs [Cluster(ClusterAction)] => share_state::initialize;
     ReadShareGroupState: All, Light, needs [Cluster(ClusterAction)] => share_state::read;
     WriteShareGroupState: All, Light, needs [Cluster(ClusterAction)] => share_state::write;

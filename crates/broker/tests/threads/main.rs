@@ -9,4 +9,5 @@ mod durability;
 mod kernel;
 mod logs;
 mod schedules;
+mod share_leader;
 mod sharing;

@@ -1,0 +1,111 @@
+//! Share partitions whose leader, share coordinator and dead letters are on different brokers.
+
+use std::rc::Rc;
+
+use fencepost_config::SHARE_STATE_TOPIC;
+use fencepost_kit::requests::set_group_configs;
+use fencepost_kit::share_state::initialize;
+use fencepost_kit::{Cluster, QUORUM, ShareConsumer};
+use fencepost_protocol::messages::{ShareFetchRequest, share_fetch_request};
+use fencepost_types::{ErrorCode, Uuid};
+
+const ACCEPT: i8 = ShareConsumer::ACCEPT;
+const NOT_LEADER: i16 = ErrorCode::NotLeaderOrFollower.code();
+
+/// Broker 1 leads `t`, which has three records, broker 2 follows, and broker 3 has the state.
+fn queue() -> (Rc<Cluster>, Uuid, [ShareConsumer; 2]) {
+    let cluster = Cluster::new(3);
+    cluster.create_topic(SHARE_STATE_TOPIC, &[&[3]], &[]);
+    let topic = cluster.create_topic("t", &[&[1, 2], &[1, 2]], &[]);
+    cluster.advance_ms(1_000);
+    cluster.client(3).call(0, &initialize("g", topic));
+    assert_eq!(cluster.produce("t", 0, -1, &["a", "b", "c"]), 0);
+    let members = [1, 2].map(|id| ShareConsumer::new(cluster.client(id), "a", topic));
+    (cluster, topic, members)
+}
+
+/// Covers: share-groups trap 18
+#[test]
+fn a_new_leader_has_the_answers_and_no_locks() {
+    let (cluster, _, [old, new]) = queue();
+    assert_eq!(old.fetch(), [(0, 2, 1)]);
+    assert_eq!([old.acknowledge(1, 1, ACCEPT), old.acknowledge(2, 2, ShareConsumer::RELEASE)], [0, 0]);
+    assert_eq!(old.fetch(), [(2, 2, 2)]);
+    let poll = old.poll();
+    cluster.move_leader("t", 0, 2);
+    cluster.advance_ms(1_000);
+    let response = poll.response();
+    let row = &response.responses[0].partitions[0];
+    assert_eq!(
+        (row.error_code, row.current_leader.leader_id, response.node_endpoints[0].node_id),
+        (NOT_LEADER, 2, 2)
+    );
+    assert_eq!(old.acknowledge(0, 0, ACCEPT), NOT_LEADER);
+    assert_eq!(new.fetch(), [(0, 0, 1), (2, 2, 2)]);
+}
+
+#[test]
+fn a_deposed_leader_delivers_nothing_that_its_successor_has_finished() {
+    let (cluster, _, [old, new]) = queue();
+    old.fetch();
+    old.acknowledge(0, 2, ShareConsumer::RELEASE);
+    cluster.cut(1, QUORUM);
+    cluster.run_until(|| cluster.leader("t", 0) == 2);
+    cluster.advance_ms(1_000);
+    assert_eq!((new.fetch(), new.acknowledge(0, 2, ACCEPT)), (vec![(0, 2, 2)], 0));
+    assert_eq!(old.client.call(2, &old.request()).responses[0].partitions[0].error_code, NOT_LEADER);
+}
+
+/// Covers: share-groups trap 16
+#[test]
+fn fetches_wait_for_a_share_coordinator_and_accepts_fail() {
+    let (cluster, _, [member, _]) = queue();
+    cluster.cut(1, 3);
+    assert_eq!(member.fetch(), []);
+    let poll = member.poll();
+    cluster.advance_ms(30_000);
+    cluster.heal();
+    cluster.run_until(|| poll.is_done());
+    assert_eq!(ShareConsumer::acquired(&poll.response()), [(0, 2, 1)]);
+    cluster.kill(3);
+    assert_eq!(member.acknowledge(0, 2, ACCEPT), ErrorCode::CoordinatorNotAvailable.code());
+    cluster.start(3);
+    cluster.advance_ms(30_000);
+    assert_eq!(member.fetch(), [(0, 2, 2)]);
+}
+
+#[test]
+fn partitions_with_a_backlog_take_turns() {
+    let (cluster, topic, [member, _]) = queue();
+    let mut second = initialize("g", topic);
+    second.topics[0].partitions[0].partition = 1;
+    cluster.client(3).call(0, &second);
+    cluster.produce("t", 1, -1, &["a", "b", "c"]);
+    let served = [(); 5].map(|()| {
+        let mut request = ShareFetchRequest { max_records: 1, share_acquire_mode: 1, ..member.request() };
+        request.topics[0]
+            .partitions
+            .push(share_fetch_request::Partitions { partition_index: 1, ..Default::default() });
+        cluster.advance_ms(100);
+        member.client.call(2, &request).responses[0].partitions[0].partition_index
+    });
+    assert_eq!(served[1..], [1, 0, 1, 0]);
+}
+
+#[test]
+fn dead_letters_reach_another_broker_once_it_is_back() {
+    let (cluster, _, [member, _]) = queue();
+    cluster.create_topic("dlq.t", &[&[2]], &[("errors.deadletterqueue.group.enable", "true")]);
+    let settings = [
+        ("errors.deadletterqueue.topic.name", "dlq.t"),
+        ("errors.deadletterqueue.copy.record.enable", "true"),
+    ];
+    cluster.client(1).call(1, &set_group_configs("g", &settings));
+    member.fetch();
+    cluster.stop(2);
+    assert_eq!(member.acknowledge(1, 2, ShareConsumer::REJECT), 0);
+    cluster.advance_ms(5_000);
+    cluster.start(2);
+    cluster.advance_ms(5_000);
+    assert_eq!(cluster.values("dlq.t", 0), ["b", "c"]);
+}
