@@ -2,12 +2,13 @@
 
 use fencepost_engine::asks;
 use fencepost_group::{
-    ConsumerGroupDescribe, ConsumerGroupHeartbeat, ConsumerHeartbeatReply, DeleteGroups, DescribeGroups,
-    DescribedConsumerGroup, DescribedGroup, DescribedStreamsGroup, FullReply, FullRequest, GroupId,
-    Heartbeat, JoinGroup, JoinReply, LeaveGroup, LeaveReply, ListGroups, ListedGroup, OffsetCommit,
-    OffsetDelete, OffsetFetch, Reply, Request, StreamsGroupDescribe, StreamsGroupHeartbeat,
-    StreamsHeartbeatReply, StreamsRefusal, SyncGroup, SyncReply, TopicErrors, TopicFetched, TopicsDeleted,
-    TxnOffsetCommit,
+    ChangeShareState, ConsumerGroupDescribe, ConsumerGroupHeartbeat, ConsumerHeartbeatReply, DeleteGroups,
+    DescribeGroups, DescribedConsumerGroup, DescribedGroup, DescribedShareGroup, DescribedStreamsGroup,
+    FullReply, FullRequest, GroupId, Heartbeat, JoinGroup, JoinReply, LeaveGroup, LeaveReply, ListGroups,
+    ListedGroup, OffsetCommit, OffsetDelete, OffsetFetch, Reply, Request, ShareGroupDescribe,
+    ShareGroupHeartbeat, ShareHeartbeatReply, ShareRefusal, ShareStateDone, ShareStateWork,
+    ShareTopicsDeleted, StreamsGroupDescribe, StreamsGroupHeartbeat, StreamsHeartbeatReply, StreamsRefusal,
+    SyncGroup, SyncReply, TopicErrors, TopicFetched, TopicsDeleted, TxnOffsetCommit,
 };
 use fencepost_types::{ErrorCode, TopicPartition};
 
@@ -75,6 +76,28 @@ asks! {
     StreamsGroupDescribe => Result<DescribedStreamsGroup, StreamsRefusal> {
         |ask| FullRequest::StreamsDescribe(ask),
         FullReply::StreamsDescribe(reply) => *reply,
+    }
+    ShareGroupHeartbeat => Result<ShareHeartbeatReply, ShareRefusal> {
+        |ask| FullRequest::ShareHeartbeat(ask),
+        FullReply::ShareHeartbeat(reply) => *reply,
+    }
+    ShareGroupDescribe => Result<DescribedShareGroup, ShareRefusal> {
+        |ask| FullRequest::ShareDescribe(ask),
+        FullReply::ShareDescribe(reply) => *reply,
+    }
+    // `None` means that it has waited for other work, and must be asked again.
+    ChangeShareState => Result<Option<ShareStateWork>, ShareRefusal> {
+        |ask| FullRequest::ChangeShareState(ask),
+        FullReply::ChangeShareState(reply) => (*reply).map(Some),
+        FullReply::Group(Reply::Done) => Ok(None),
+    }
+    ShareStateDone => Result<(), ShareRefusal> {
+        |ask| FullRequest::ShareStateDone(ask),
+        FullReply::ShareStateDone(reply) => reply,
+    }
+    ShareTopicsDeleted => Option<GroupId> {
+        |ask| FullRequest::ShareTopicsDeleted(ask),
+        FullReply::ShareTopicsDeleted(reply) => reply,
     }
     TopicsDeleted => Option<(GroupId, TopicPartition)> {
         |ask| FullRequest::Group(Request::TopicsDeleted(ask)),

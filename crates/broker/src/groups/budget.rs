@@ -2,7 +2,9 @@
 
 use fencepost_coordinator::Decision;
 use fencepost_engine::Cx;
-use fencepost_group::{FullReply, FullRequest, FullShard, FullSoft, GroupId, GroupRecord, Request};
+use fencepost_group::{
+    FullReply, FullRequest, FullShard, FullSoft, GroupId, GroupRecord, Request, ShareStateChange,
+};
 use fencepost_types::ErrorCode;
 
 use super::GroupHost;
@@ -36,6 +38,13 @@ impl<'a> Applicant<'a> {
         let heartbeat = |group, epoch: i32| member(group, epoch > 0).filter(|_| epoch >= 0);
         if let FullRequest::StreamsHeartbeat(it) | FullRequest::StreamsHeartbeatShared(it) = request {
             return heartbeat(&it.group, it.member_epoch);
+        }
+        if let FullRequest::ShareHeartbeat(it) = request {
+            return heartbeat(&it.group, it.member_epoch);
+        }
+        if let FullRequest::ChangeShareState(it) = request {
+            return member(&it.group, false)
+                .filter(|_| matches!(it.change, ShareStateChange::AlterOffsets(_)));
         }
         let FullRequest::Group(request) = request else { return None };
         let too_large = ErrorCode::InvalidCommitOffsetSize;

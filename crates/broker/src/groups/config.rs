@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use fencepost_config::keys::{AssignorChoice, GroupMigration, Scope, Value};
-use fencepost_config::{BrokerConfig, ResourceType};
+use fencepost_config::{BrokerConfig, ResourceType, ShareConfig, ShareGroupSettings};
 use fencepost_group::{
-    Assignor, ConsumerGroupConfig, GroupConfig, MigrationPolicy, StreamsConfig, StreamsGroupConfig,
+    Assignor, ConsumerGroupConfig, FullShard, GroupConfig, MigrationPolicy, ShareGroupsConfig, StreamsConfig,
+    StreamsGroupConfig,
 };
 
 use crate::cluster::view::ClusterView;
@@ -15,6 +16,34 @@ use crate::cluster::view::ClusterView;
 const MINUTE_MS: i64 = 60_000;
 /// How long a new member may wait in its first JoinGroup before it is removed.
 const NEW_MEMBER_JOIN_TIMEOUT_MS: i32 = 300_000;
+
+/// All settings of a group shard.
+pub(super) struct ShardConfig {
+    groups: Arc<GroupConfig>,
+    streams: Arc<StreamsConfig>,
+    shares: Arc<ShareGroupsConfig>,
+}
+
+impl ShardConfig {
+    pub(super) fn current(cluster: &ClusterView) -> Self {
+        Self {
+            groups: group_config(cluster),
+            streams: streams_config(cluster),
+            shares: share_config(cluster),
+        }
+    }
+
+    pub(super) fn empty_shard(&self) -> FullShard {
+        let mut shard = FullShard::new(Arc::clone(&self.groups), Arc::clone(&self.streams));
+        self.apply_to(&mut shard);
+        shard
+    }
+
+    pub(super) fn apply_to(&self, shard: &mut FullShard) {
+        shard.configure(Arc::clone(&self.groups), Arc::clone(&self.streams));
+        shard.configure_share_groups(Arc::clone(&self.shares));
+    }
+}
 
 /// The current settings of the group coordinator.
 pub(crate) fn group_config(cluster: &ClusterView) -> Arc<GroupConfig> {
@@ -109,6 +138,27 @@ fn streams_group_config(value: impl Fn(&str) -> Option<Value>) -> StreamsGroupCo
         config.rack_aware_assignment_tags = tags;
     }
     config
+}
+
+fn share_config(cluster: &ClusterView) -> Arc<ShareGroupsConfig> {
+    let statics = cluster.statics();
+    let image = cluster.image();
+    let view = cluster.config_view(&statics, &image);
+    let timings = |group: &str| {
+        let ShareGroupSettings { session_timeout_ms, heartbeat_interval_ms, assignment_interval_ms, .. } =
+            ShareGroupSettings::resolve(view, group);
+        ConsumerGroupConfig { session_timeout_ms, heartbeat_interval_ms, assignment_interval_ms }
+    };
+    let of_broker = ShareConfig::resolve(view);
+    let mut config = ShareGroupsConfig::default();
+    config.max_size = of_broker.max_size as usize;
+    // With less, an initialization could be given up before its record is even acknowledged.
+    config.initialize_retry_interval_ms =
+        of_broker.initialize_retry_interval_ms.max(cluster.config().offsets_commit_timeout_ms);
+    config.defaults = timings("");
+    let groups = image.configs().of_kind(ResourceType::GROUP).map(|(resource, _)| resource.name.as_str());
+    config.by_group = groups.map(|group| (group.into(), timings(group))).collect();
+    Arc::new(config)
 }
 
 fn assignor(choice: AssignorChoice) -> Assignor {

@@ -4,26 +4,27 @@ mod asks;
 pub(crate) mod budget;
 pub(crate) mod config;
 pub(crate) mod creations;
+pub(crate) mod share_work;
 
 use std::cell::LazyCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use fencepost_config::{BrokerConfig, InternalTopic, MemoryLimits, ResourceType, offsets_topic};
-use fencepost_engine::{Cx, Replicas, ShardCell, ShardHost, ShardLog, Shards};
+use fencepost_engine::{Cx, LogLimit, Replicas, ShardCell, ShardHost, ShardLog, Shards};
 use fencepost_group::{
     ClassicMetadata, Durable, FullReply, FullRequest, FullShard, Group, GroupId, GroupRecord, GroupRefusal,
-    Reply, StreamsGroup, TopicsDeleted,
+    Reply, ShareGroup, ShareTopicsDeleted, StreamsGroup, TopicsDeleted,
 };
 use fencepost_storage::{StorageError, WritePriority};
 use fencepost_types::{ErrorCode, Sequence};
 
 use crate::cluster::appliers::{Applier, Change, ChangedConfigs};
 use crate::cluster::view::ClusterView;
-use crate::coordinators::CoordinatorHost;
+use crate::coordinators::{CoordinatorHost, append_error};
 use crate::memory_budget::MemoryBudget;
 use budget::{Applicant, GroupDecision};
-use config::{group_config, streams_config};
+use config::ShardConfig;
 
 /// All group shards of this broker.
 pub(crate) type GroupCoordinator = Shards<GroupHost>;
@@ -35,23 +36,30 @@ pub(crate) struct GroupHost {
     pub(crate) cluster: Arc<ClusterView>,
     pub(crate) replicas: Arc<Replicas>,
     pub(crate) memory: MemoryBudget,
+    /// Limits the log lines about share partitions that were not initialized.
+    share_failures: LogLimit,
 }
 
 impl GroupHost {
     pub(crate) fn new(cluster: Arc<ClusterView>, replicas: Arc<Replicas>) -> Self {
-        Self { cluster, replicas, memory: MemoryBudget::new(MemoryLimits::GROUPS_KEY) }
+        Self {
+            cluster,
+            replicas,
+            memory: MemoryBudget::new(MemoryLimits::GROUPS_KEY),
+            share_failures: LogLimit::default(),
+        }
     }
 }
 
 impl CoordinatorHost for GroupHost {
-    type Replayable = (Durable, BTreeMap<GroupId, StreamsGroup>);
+    type Replayable = (Durable, BTreeMap<GroupId, StreamsGroup>, BTreeMap<GroupId, ShareGroup>);
 
-    fn internal_topic(config: &BrokerConfig) -> InternalTopic {
-        offsets_topic(config)
+    fn internal_topic(config: &BrokerConfig) -> Option<InternalTopic> {
+        Some(offsets_topic(config))
     }
 
     fn empty_shard(&self) -> FullShard {
-        FullShard::new(group_config(&self.cluster), streams_config(&self.cluster))
+        ShardConfig::current(&self.cluster).empty_shard()
     }
 
     /// As in Kafka, a group created only by offset commits stays in memory after its last offset is deleted, but a load of the
@@ -61,7 +69,7 @@ impl CoordinatorHost for GroupHost {
         let Durable { groups, offsets } = &mut durable;
         let was_written = |group: &Group| *group != Group::Classic(ClassicMetadata::default());
         groups.retain(|id, group| was_written(group) || offsets.of_group(id).next().is_some());
-        (durable, shard.streams_groups().clone())
+        (durable, shard.streams_groups().clone(), shard.share_groups().clone())
     }
 }
 
@@ -71,20 +79,8 @@ impl ShardLog for GroupHost {
     // Kafka writes 0 in plain and transactional batches alike (storage-formats §13, storage-formats trap 17).
     const BASE_SEQUENCE: Sequence = Sequence(0);
 
-    /// Source: Kafka GroupCoordinatorService's mapping of append errors (coordinator §11.2).
-    #[expect(clippy::wildcard_enum_match_arm, reason = "there are too many error codes to list")]
     fn append_error(code: ErrorCode) -> ErrorCode {
-        match code {
-            ErrorCode::UnknownTopicOrPartition
-            | ErrorCode::NotEnoughReplicas
-            | ErrorCode::NotEnoughReplicasAfterAppend
-            | ErrorCode::RequestTimedOut => ErrorCode::CoordinatorNotAvailable,
-            ErrorCode::NotLeaderOrFollower | ErrorCode::KafkaStorageError => ErrorCode::NotCoordinator,
-            ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge | ErrorCode::InvalidFetchSize => {
-                ErrorCode::UnknownServerError
-            }
-            code => code,
-        }
+        append_error(code)
     }
 }
 
@@ -117,6 +113,8 @@ impl ShardHost for GroupHost {
                 ErrorCode::None | ErrorCode::MemberIdRequired | ErrorCode::RebalanceInProgress
             ),
             Ok(FullReply::StreamsHeartbeat(reply)) => reply.is_err(),
+            Ok(FullReply::ShareHeartbeat(reply)) => reply.is_err(),
+            Ok(FullReply::ChangeShareState(_)) => true,
             Ok(reply) => matches!(reply, FullReply::Group(Reply::Delete(_) | Reply::OffsetDelete(_))),
         }
     }
@@ -128,7 +126,7 @@ impl ShardHost for GroupHost {
         cx.push(move |cx| {
             if cell.host.may_fail_over() {
                 let cluster = &cell.host.cluster;
-                cell.configure(|shard| shard.configure(group_config(cluster), streams_config(cluster)));
+                cell.configure(|shard| ShardConfig::current(cluster).apply_to(shard));
             }
             delete_stale_offsets(cx, cell, TopicsDeleted::default());
         });
@@ -161,10 +159,8 @@ impl ShardHost for GroupHost {
 
 impl Applier for GroupCoordinator {
     fn apply(&self, cx: &mut Cx, change: &Change) -> Result<(), StorageError> {
-        let config = LazyCell::new(|| group_config(&self.host.cluster));
-        let streams = LazyCell::new(|| streams_config(&self.host.cluster));
-        let new_shard = || FullShard::new(Arc::clone(&config), Arc::clone(&streams));
-        change.move_shards(cx, self, &self.host.replicas, new_shard);
+        let config = LazyCell::new(|| ShardConfig::current(&self.host.cluster));
+        change.move_shards(cx, self, &self.host.replicas, || config.empty_shard());
         if !change.delta.topics_deleted.is_empty() {
             for cell in self.all() {
                 let names = change.delta.topics_deleted.iter().map(|topic| topic.name.clone()).collect();
@@ -177,10 +173,9 @@ impl Applier for GroupCoordinator {
 
     fn configure(&self, changed: ChangedConfigs) {
         if changed.touches(ResourceType::GROUP) {
-            let config = group_config(&self.host.cluster);
-            let streams = streams_config(&self.host.cluster);
+            let config = ShardConfig::current(&self.host.cluster);
             for cell in self.all() {
-                cell.configure(|shard| shard.configure(Arc::clone(&config), Arc::clone(&streams)));
+                cell.configure(|shard| config.apply_to(shard));
             }
         }
     }
@@ -195,13 +190,29 @@ impl Applier for GroupCoordinator {
 fn delete_stale_offsets(cx: &mut Cx, cell: Arc<GroupCell>, ask: TopicsDeleted) {
     let names = ask.names.clone();
     Arc::clone(&cell).call(cx, ask, move |cx, reply| match reply {
-        Ok(None) => {}
+        Ok(None) => forget_deleted_topics(cx, cell, None),
         Ok(after) => {
             delete_stale_offsets(cx, cell, TopicsDeleted { names, after, ..TopicsDeleted::default() })
         }
         Err(error) => {
             let partition = &cell.replica.name;
             tracing::warn!(%partition, code = %error.code(), "the search for stale offsets has failed");
+        }
+    });
+}
+
+/// The same for the lists of the share groups behind `after`, a group at a time.
+fn forget_deleted_topics(cx: &mut Cx, cell: Arc<GroupCell>, after: Option<GroupId>) {
+    if cell.read(|shard| shard.share_groups().is_empty()) {
+        return;
+    }
+    let ask = ShareTopicsDeleted::new(after, cell.host.cluster.topic_facts());
+    Arc::clone(&cell).call(cx, ask, move |cx, reply| match reply {
+        Ok(None) => {}
+        Ok(after) => cx.push(move |cx| forget_deleted_topics(cx, cell, after)),
+        Err(error) => {
+            let partition = &cell.replica.name;
+            tracing::warn!(%partition, code = %error.code(), "share groups still list deleted topics");
         }
     });
 }

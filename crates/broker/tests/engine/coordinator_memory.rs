@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use fencepost_kit::requests::{commit_offset, committed_values, init, join_streams_group};
-use fencepost_kit::{Client, Producer, World};
+use fencepost_kit::{Client, Producer, World, share_groups};
 use fencepost_protocol::messages::*;
 use fencepost_types::ErrorCode;
 
@@ -105,6 +105,27 @@ fn stream(client: &Client, group: &str, source: &str, subtopologies: usize) -> i
     client.call(1, &request).error_code
 }
 
+/// The topics do not exist, so that the share coordinator, which has its own budget, keeps nothing.
+fn share(client: &Client, group: &str, member: &str, topics: usize) -> i16 {
+    let subscribed_topic_names = Some((0..topics).map(|it| it.to_string()).collect());
+    client
+        .call(
+            1,
+            &ShareGroupHeartbeatRequest { subscribed_topic_names, ..share_groups::join(group, member, "") },
+        )
+        .error_code
+}
+
+/// They never expire.
+fn delete_share_groups(client: &Client) {
+    let listed =
+        client.call(5, &ListGroupsRequest { types_filter: vec!["share".into()], ..Default::default() });
+    client.call(
+        2,
+        &DeleteGroupsRequest { groups_names: listed.groups.into_iter().map(|it| it.group_id).collect() },
+    );
+}
+
 fn commit(client: &Client, group: &str, partitions: impl Iterator<Item = i32>, metadata_bytes: usize) -> i16 {
     let mut request = commit_offset(group, 1);
     let committed_metadata = Some("m".repeat(metadata_bytes));
@@ -125,7 +146,7 @@ fn stage(client: &Client, producer: &Producer, group: &str) -> i16 {
 fn everything_that_a_group_keeps_is_counted() {
     type Fill = fn(&Client, usize) -> i16;
     let (member, offset) = (ErrorCode::GroupMaxSizeReached, ErrorCode::InvalidCommitOffsetSize);
-    let cases: [(&str, ErrorCode, Fill); 16] = [
+    let cases: [(&str, ErrorCode, Fill); 19] = [
         ("small groups", member, |it, n| join_and_sync(it, &join(&n.to_string(), 1, 1), 1)),
         ("group ids", member, |it, n| join_and_sync(it, &join(&long(n), 1, 1), 1)),
         ("metadata", member, |it, n| join_and_sync(it, &join(&n.to_string(), 2, 50_000), 1)),
@@ -147,6 +168,11 @@ fn everything_that_a_group_keeps_is_counted() {
         ("assigned partitions", member, |it, n| subscribe(it, &n.to_string(), "m".into(), 0)),
         ("topologies", member, |it, n| stream(it, &n.to_string(), "missing", 100)),
         ("tasks", member, |it, n| stream(it, &n.to_string(), "t", 1)),
+        ("share groups", member, |it, n| share(it, &format!("q{n}"), "m", 1)),
+        ("share members", member, |it, n| share(it, "q0", &n.to_string(), 100)),
+        ("share groups without members", member, |it, n| {
+            it.call(0, &share_groups::alter_offset(&format!("q{n}"), "missing", 0)).error_code
+        }),
         ("simple groups", offset, |it, n| commit(it, &n.to_string(), 0..1, 0)),
         ("offsets", offset, |it, n| commit(it, &n.to_string(), 0..PARTITIONS, 0)),
         ("offset metadata", offset, |it, n| commit(it, &n.to_string(), 0..10, 4_000)),
@@ -170,6 +196,7 @@ fn everything_that_a_group_keeps_is_counted() {
         };
         let full = heap_of_broker();
         expire_everything(&world);
+        delete_share_groups(&world.client());
         assert_eq!(world.broker().group_memory().bytes, 0, "{what}");
         let heap = usize::try_from(full - heap_of_broker()).unwrap_or(0);
         assert!(heap <= counted.bytes, "{what}: {heap} bytes, {counted:?}");

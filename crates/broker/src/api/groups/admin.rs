@@ -15,12 +15,14 @@ use fencepost_protocol::messages::{
 };
 use fencepost_types::ErrorCode;
 
+use super::share::worker_for;
 use super::take_denied;
 use crate::api::Node;
 use crate::api::request::exchange::Exchange;
 use crate::api::request::rights::{CLUSTER, OPERATIONS_UNKNOWN, Operation, Right};
 use crate::api::response::duplicates::limit_duplicates;
 use crate::api::response::response_size::ResponseSize;
+use crate::groups::share_work::first_error;
 
 /// Describes each requested group through its shard, in request order. As in Kafka, denied groups come first.
 pub(crate) fn describe_groups(
@@ -155,15 +157,32 @@ pub(crate) fn delete_groups(node: &Node, cx: &mut Cx, exchange: Exchange, reques
     });
     for (at, id) in names.into_iter().enumerate() {
         let gather = Arc::clone(&gather);
-        let ask = group::DeleteGroups { groups: vec![id.as_str().into()] };
-        let group_id = id.clone();
-        node.groups.call(cx, &group_id, ask, move |cx, reply| {
-            let code = match reply {
-                Ok(rows) => rows.first().map_or(ErrorCode::None, |(_, code)| *code),
-                Err(error) => error.code(),
-            };
-            let row = Results { group_id: id, error_code: code.code(), ..Default::default() };
-            gather.put(cx, at, row);
+        delete_group(node, cx, id.as_str().into(), move |cx, code| {
+            gather.put(cx, at, Results { group_id: id, error_code: code.code(), ..Default::default() });
         });
     }
+}
+
+fn delete_group(
+    node: &Node,
+    cx: &mut Cx,
+    id: group::GroupId,
+    then: impl FnOnce(&mut Cx, ErrorCode) + Send + 'static,
+) {
+    let worker = match worker_for(node, &id) {
+        Ok(worker) => worker,
+        Err(code) => return then(cx, code),
+    };
+    Arc::clone(&worker.cell).call(cx, group::DeleteGroups { groups: vec![id.clone()] }, move |cx, reply| {
+        match reply.map(|rows| rows.first().map_or(ErrorCode::None, |(_, code)| *code)) {
+            // A share group, whose state the share coordinators have to delete first.
+            Ok(ErrorCode::UnsupportedVersion) => {
+                let topics = worker.cell.host.cluster.topic_facts();
+                let ask = group::ChangeShareState::new(id, group::ShareStateChange::DeleteGroup, topics);
+                worker.change(cx, ask, move |cx, outcome| then(cx, first_error(outcome)));
+            }
+            Ok(code) => then(cx, code),
+            Err(error) => then(cx, error.code()),
+        }
+    });
 }

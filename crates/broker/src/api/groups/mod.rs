@@ -3,9 +3,13 @@
 pub(crate) mod admin;
 pub(crate) mod classic;
 pub(crate) mod consumer;
+mod high_watermarks;
 pub(crate) mod offset_fetch;
 pub(crate) mod offset_places;
 pub(crate) mod offsets;
+pub(crate) mod share;
+pub(crate) mod share_lag;
+pub(crate) mod share_offsets;
 pub(crate) mod share_state;
 pub(crate) mod streams;
 pub(crate) mod streams_describe;

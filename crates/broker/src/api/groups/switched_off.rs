@@ -1,7 +1,7 @@
-//! APIs that are advertised but rejected: those of share groups, as in Kafka with `share.version` 0, and the one that
-//! stores a streams group's topology description, as in Kafka without a plug-in for it.
+//! The API that stores a streams group's topology description. It is advertised but rejected, as in Kafka without a plug-in
+//! for it.
 //!
-//! Source: KIP-932, KIP-1331; the responses are those of Kafka 4.4.0.
+//! Source: KIP-1331; the response is that of Kafka 4.4.0.
 
 use fencepost_engine::Cx;
 use fencepost_protocol::RequestBody;

@@ -2,6 +2,7 @@
 
 use std::cell::Cell;
 
+use fencepost_kit::share_groups;
 use fencepost_protocol::messages::*;
 use fencepost_protocol::{ApiKey, Request, encode_request};
 
@@ -366,10 +367,22 @@ fn of_cluster() -> Vec<Hostile> {
     ]
 }
 
-/// Requests for APIs that are advertised but not used here.
-fn of_the_unused() -> Vec<Hostile> {
-    macro_rules! alone {
-        ($($kind:ident),*) => { [$(hostile("", |_| $kind::default())),*] };
+/// Requests about share groups.
+fn of_share_groups() -> Vec<Hostile> {
+    macro_rules! session {
+        ($kind:ident, $module:ident) => {
+            hostile("a partition", |n| {
+                let rows = (0..n as i32).map(|index| some!($module::Partitions { partition_index: index }));
+                let topic = some!($module::Topics { partitions: rows.collect() });
+                let epoch = i32::from($kind::API_KEY == ApiKey::ShareAcknowledge);
+                some!($kind {
+                    group_id: Some(s("q")),
+                    member_id: Some("m".into()),
+                    share_session_epoch: epoch,
+                    topics: vec![topic]
+                })
+            })
+        };
     }
     macro_rules! state {
         ($kind:ident, $module:ident) => {
@@ -379,18 +392,45 @@ fn of_the_unused() -> Vec<Hostile> {
             })
         };
     }
-    let mut all = vec![
-        hostile("a group", |n| some!(ShareGroupDescribeRequest { group_ids: times(s("g"), n) })),
-        hostile("a group", |n| {
-            some!(DescribeShareGroupOffsetsRequest { groups: times(Default::default(), n) })
+    vec![
+        hostile("a topic", |n| ShareGroupHeartbeatRequest {
+            subscribed_topic_names: Some(times(s("t"), n)),
+            ..share_groups::join(&s("q"), "m", "t")
         }),
+        hostile("a group", |n| some!(ShareGroupDescribeRequest { group_ids: times(s("q"), n) })),
+        hostile("a group", |n| DescribeShareGroupOffsetsRequest {
+            groups: times(share_groups::describe_offsets(&s("q"), None).groups.remove(0), n),
+        }),
+        hostile("a partition", |n| {
+            let mut request = share_groups::describe_offsets(&s("q"), Some(&s("t")));
+            request.groups[0].topics.as_mut().unwrap()[0].partitions = times(0, n);
+            request
+        }),
+        hostile("a partition", |n| {
+            let mut request = share_groups::alter_offset(&s("idle"), &s("t"), 0);
+            request.topics[0].partitions = times(Default::default(), n);
+            request
+        }),
+        hostile("a topic", |n| DeleteShareGroupOffsetsRequest {
+            group_id: s("idle"),
+            topics: times(Default::default(), n),
+        }),
+        session!(ShareFetchRequest, share_fetch_request),
+        session!(ShareAcknowledgeRequest, share_acknowledge_request),
         state!(InitializeShareGroupStateRequest, initialize_share_group_state_request),
         state!(ReadShareGroupStateRequest, read_share_group_state_request),
         state!(WriteShareGroupStateRequest, write_share_group_state_request),
         state!(DeleteShareGroupStateRequest, delete_share_group_state_request),
         state!(ReadShareGroupStateSummaryRequest, read_share_group_state_summary_request),
-    ];
-    all.extend(alone!(
+    ]
+}
+
+/// Requests for APIs that are advertised but not used here.
+fn of_the_unused() -> Vec<Hostile> {
+    macro_rules! alone {
+        ($($kind:ident),*) => { vec![$(hostile("", |_| $kind::default())),*] };
+    }
+    alone!(
         CreateDelegationTokenRequest,
         RenewDelegationTokenRequest,
         ExpireDelegationTokenRequest,
@@ -399,19 +439,13 @@ fn of_the_unused() -> Vec<Hostile> {
         UnregisterControllerRequest,
         AddRaftVoterRequest,
         RemoveRaftVoterRequest,
-        ShareGroupHeartbeatRequest,
-        ShareFetchRequest,
-        ShareAcknowledgeRequest,
-        AlterShareGroupOffsetsRequest,
-        DeleteShareGroupOffsetsRequest,
         StreamsGroupTopologyDescriptionUpdateRequest
-    ));
-    all
+    )
 }
 
 /// One for each API at least.
 pub fn all() -> Vec<Hostile> {
-    [of_topics(), of_groups(), of_transactions(), of_cluster(), of_the_unused()]
+    [of_topics(), of_groups(), of_transactions(), of_cluster(), of_share_groups(), of_the_unused()]
         .into_iter()
         .flatten()
         .collect()

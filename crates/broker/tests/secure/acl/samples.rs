@@ -1,7 +1,7 @@
 //! Requests of every API, and the things that they refer to. The encoder omits the fields that a version lacks.
 
 use bytes::Bytes;
-use fencepost_kit::{Producer, batch, requests};
+use fencepost_kit::{Producer, batch, requests, share_groups};
 use fencepost_protocol::messages::*;
 use fencepost_protocol::{ApiKey, RequestBody};
 use fencepost_security::acl::Operation;
@@ -21,11 +21,13 @@ pub struct Scene {
     pub world: Rc<World>,
     topic_id: Uuid,
     producer: Producer,
+    share_consumer: Client,
 }
 
 pub fn empty_world() -> Rc<World> {
     secured(&[
         ("auto.create.topics.enable", "true"),
+        ("share.coordinator.state.topic.num.partitions", "1"),
         ("unstable.api.versions.enable", "true"),
         ("transaction.two.phase.commit.enable", "true"),
         ("delegation.token.secret.key", "a key for tests"),
@@ -42,6 +44,7 @@ impl Scene {
         let scene = Self {
             topic_id: world.create_topic(NAME, 1),
             producer: Producer::start(world.client(), NAME),
+            share_consumer: world.client(),
             world,
         };
         scene.producer.produce(12, NAME, 0, &["v"]);
@@ -49,6 +52,7 @@ impl Scene {
         assert_eq!(scene.world.client().call(1, &join()).error_code, 0);
         assert_eq!(scene.world.client().call(1, &join_streams_group()).error_code, 0);
         assert_eq!(user(&scene.world, NAME).call(2, &CreateDelegationTokenRequest::default()).error_code, 0);
+        scene.add_share_group();
         // One event names the group, and one is about the topic alone.
         let mut stale = scene.producer.offset_request(NAME, NAME, 1);
         stale.member_id = "gone".to_owned();
@@ -56,6 +60,18 @@ impl Scene {
         let marker = requests::marker((9_999, 0), false, 0, &[(NAME, 0)]);
         scene.world.client().call(1, &requests::write_markers(vec![marker]));
         scene
+    }
+
+    /// A member with an assignment, and two share sessions.
+    fn add_share_group(&self) {
+        self.world.client().call(6, &requests::find_share_coordinator("queue", self.topic_id, 0));
+        self.world.client().call(0, &share_groups::alter_offset("queue", NAME, 0));
+        assert_eq!(self.world.client().call(1, &share_groups::join("queue", "m", NAME)).error_code, 0);
+        for member in ["a", "b"] {
+            let open =
+                some!(ShareFetchRequest { group_id: Some("queue".into()), member_id: Some(member.into()) });
+            assert_eq!(self.share_consumer.call(1, &open).error_code, 0);
+        }
     }
 
     fn commit(&self) -> OffsetCommitRequest {
@@ -219,15 +235,29 @@ impl Scene {
                 owner_principal_type: Some("User".into()), owner_principal_name: Some(name()),
             })],
             DescribeDelegationToken => list![DescribeDelegationTokenRequest { owners: None }],
+            ShareGroupHeartbeat => list![share_groups::join("queue", "m", NAME)],
+            ShareGroupDescribe => list![some!(ShareGroupDescribeRequest { group_ids: vec!["queue".into()] })],
+            ShareFetch => list![some!(ShareFetchRequest {
+                group_id: Some("queue".into()), member_id: Some("m".into()),
+                topics: vec![share_fetch_request::Topics { topic_id, partitions: one() }],
+            })],
+            // The first request with the group's right closes that member's session.
+            ShareAcknowledge => ["a", "b"].map(|member| some!(ShareAcknowledgeRequest {
+                group_id: Some("queue".into()), member_id: Some(member.into()), share_session_epoch: -1,
+                topics: vec![share_acknowledge_request::Topics { topic_id, partitions: vec![some!(share_acknowledge_request::Partitions {
+                    acknowledgement_batches: vec![some!(share_acknowledge_request::AcknowledgementBatches { acknowledge_types: vec![1] })],
+                })] }],
+            }).into()).into(),
+            DescribeShareGroupOffsets => [None, Some(NAME)].map(|it| share_groups::describe_offsets("queue", it).into()).into(),
+            AlterShareGroupOffsets => list![share_groups::alter_offset("idle", NAME, 0)],
+            DeleteShareGroupOffsets => list![share_groups::delete_offsets("idle", NAME)],
             InitializeShareGroupState => share_state!(InitializeShareGroupStateRequest, initialize_share_group_state_request),
             ReadShareGroupState => share_state!(ReadShareGroupStateRequest, read_share_group_state_request),
             WriteShareGroupState => share_state!(WriteShareGroupStateRequest, write_share_group_state_request),
             DeleteShareGroupState => share_state!(DeleteShareGroupStateRequest, delete_share_group_state_request),
             ReadShareGroupStateSummary => share_state!(ReadShareGroupStateSummaryRequest, read_share_group_state_summary_request),
             ApiVersions | GetTelemetrySubscriptions | SaslHandshake | SaslAuthenticate | RenewDelegationToken
-            | ExpireDelegationToken | ShareGroupHeartbeat | ShareGroupDescribe | ShareFetch | ShareAcknowledge
-            | DescribeShareGroupOffsets | AlterShareGroupOffsets | DeleteShareGroupOffsets
-            | StreamsGroupTopologyDescriptionUpdate | AlterPartition | Envelope | FetchSnapshot
+            | ExpireDelegationToken | StreamsGroupTopologyDescriptionUpdate | AlterPartition | Envelope | FetchSnapshot
             | BrokerRegistration | BrokerHeartbeat | AllocateProducerIds | AssignReplicasToDirs => Vec::new(),
         }
     }
