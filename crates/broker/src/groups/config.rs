@@ -46,7 +46,7 @@ impl ShardConfig {
 }
 
 /// The current settings of the group coordinator.
-pub(crate) fn group_config(cluster: &ClusterView) -> Arc<GroupConfig> {
+fn group_config(cluster: &ClusterView) -> Arc<GroupConfig> {
     let config = cluster.config();
     let assignors = config.group_consumer_assignors.iter();
     Arc::new(GroupConfig {
@@ -106,7 +106,7 @@ fn consumer_configs(cluster: &ClusterView, config: &BrokerConfig) -> BTreeMap<Ar
 }
 
 /// The current settings of streams groups.
-pub(crate) fn streams_config(cluster: &ClusterView) -> Arc<StreamsConfig> {
+fn streams_config(cluster: &ClusterView) -> Arc<StreamsConfig> {
     let statics = cluster.statics();
     let image = cluster.image();
     let view = cluster.config_view(&statics, &image);

@@ -2,6 +2,7 @@
 //!
 //! Source: KIP-1043, Kafka GroupMetadataManager.describeGroups.
 
+use alloc::format;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
@@ -11,7 +12,7 @@ use fencepost_types::{ErrorCode, KeptBytes};
 use crate::classic::draft::Decided;
 use crate::shard::Found;
 use crate::state::classic_group::{ClassicGroup, ClassicState};
-use crate::{DescribeGroups, DescribedGroup, DescribedMember, GroupId, GroupRefusal, GroupShard, Reply};
+use crate::{DescribeGroups, DescribedGroup, DescribedMember, GroupId, GroupShard, Reply};
 
 /// From this version on an unknown group is an error and not just dead (KIP-1043).
 const UNKNOWN_IS_ERROR_FROM: i16 = 6;
@@ -24,9 +25,11 @@ impl GroupShard {
             (Found::Classic(group), Some(Some(before))) => {
                 DescribedGroup { state: before.state, ..described(&group) }
             }
-            (Found::Classic(_), Some(None))
-            | (Found::Nothing | Found::Consumer(_) | Found::Streams(_) | Found::Share(_), _) => {
-                dead(id, request.api_version)
+            (Found::Classic(_), Some(None)) | (Found::Nothing, _) => {
+                dead(id, request.api_version, "not found")
+            }
+            (Found::Consumer(_) | Found::Streams(_) | Found::Share(_), _) => {
+                dead(id, request.api_version, "is not a classic group")
             }
         };
         Ok(Decision::answer(token, Reply::Describe(request.groups.iter().map(describe).collect())))
@@ -34,12 +37,12 @@ impl GroupShard {
 }
 
 /// The description of an unknown group.
-fn dead(id: &GroupId, api_version: i16) -> DescribedGroup {
+fn dead(id: &GroupId, api_version: i16, why: &str) -> DescribedGroup {
     let is_error = api_version >= UNKNOWN_IS_ERROR_FROM;
     DescribedGroup {
         group: id.clone(),
         error: if is_error { ErrorCode::GroupIdNotFound } else { ErrorCode::None },
-        error_message: GroupRefusal::GroupIdNotFound { group: id.clone() }.message().filter(|_| is_error),
+        error_message: is_error.then(|| format!("Group {id} {why}.")),
         state: "Dead",
         protocol_type: Arc::from(""),
         protocol: Arc::from(""),

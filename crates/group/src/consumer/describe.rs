@@ -3,6 +3,7 @@
 //! Source: KIP-848, Kafka GroupMetadataManager.consumerGroupDescribe.
 
 use alloc::collections::BTreeMap;
+use alloc::format;
 use alloc::vec::Vec;
 
 use fencepost_coordinator::{Decision, Token};
@@ -24,7 +25,11 @@ impl GroupShard {
             Found::Consumer(group) if self.held_back.groups.get(id) != Some(&None) => {
                 self.described(id, group, &request.topics)
             }
-            Found::Nothing | Found::Classic(_) | Found::Consumer(_) | Found::Streams(_) | Found::Share(_) => {
+            Found::Classic(_) | Found::Streams(_) | Found::Share(_) => {
+                let message = format!("Group {id} is not a consumer group.");
+                DescribedConsumerGroup::error(id.clone(), ErrorCode::GroupIdNotFound, Some(message))
+            }
+            Found::Nothing | Found::Consumer(_) => {
                 let message = GroupRefusal::GroupIdNotFound { group: id.clone() }.message();
                 DescribedConsumerGroup::error(id.clone(), ErrorCode::GroupIdNotFound, message)
             }

@@ -15,6 +15,7 @@ use super::share::{fault_of, require_feature, worker_for};
 use crate::api::Node;
 use crate::api::request::exchange::Exchange;
 use crate::api::request::rights::{Operation, Right, Rights};
+use crate::api::response::duplicates::Duplicates;
 use crate::api::response::error_response::refuse;
 use crate::api::response::fault::{Fault, MessageBudget};
 use crate::groups::share_work::ShareWorker;
@@ -77,7 +78,14 @@ pub(crate) fn alter(node: &Node, cx: &mut Cx, exchange: Exchange, request: Alter
 }
 
 /// Deletes a group's state of whole topics. As in Kafka, the topics that fail come first.
-pub(crate) fn delete(node: &Node, cx: &mut Cx, exchange: Exchange, request: DeleteShareGroupOffsetsRequest) {
+pub(crate) fn delete(
+    node: &Node,
+    cx: &mut Cx,
+    exchange: Exchange,
+    mut request: DeleteShareGroupOffsetsRequest,
+) {
+    let mut duplicates = Duplicates::new();
+    request.topics.retain(|topic| duplicates.allow(topic.topic_name.clone()));
     let rights = node.rights(cx, &exchange);
     let worker = match admit(node, &rights, Operation::Delete, &request.group_id) {
         Ok(worker) => worker,

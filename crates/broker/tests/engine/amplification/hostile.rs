@@ -415,6 +415,10 @@ fn of_share_groups() -> Vec<Hostile> {
             group_id: s("idle"),
             topics: times(Default::default(), n),
         }),
+        hostile("a distinct topic", |n| {
+            let topic = |it| delete_share_group_offsets_request::Topics { topic_name: format!("{it:04x}") };
+            DeleteShareGroupOffsetsRequest { group_id: s("idle"), topics: (0..n).map(topic).collect() }
+        }),
         session!(ShareFetchRequest, share_fetch_request),
         session!(ShareAcknowledgeRequest, share_acknowledge_request),
         state!(InitializeShareGroupStateRequest, initialize_share_group_state_request),

@@ -103,3 +103,17 @@ fn a_silent_member_is_removed_and_its_group_stays() {
     it.wait(30 * 86_400_000);
     assert_eq!(it.share_group().unwrap().state, "Empty");
 }
+
+/// Kafka's admin client shows these messages.
+#[test]
+fn describing_it_as_another_type_says_so() {
+    let mut it = stable();
+    let classic =
+        it.ask(Request::DescribeGroups(DescribeGroups { api_version: 6, groups: vec!["g".into()] }));
+    let Ok(Reply::Describe(rows)) = classic else { panic!("{classic:?}") };
+    assert_eq!(rows[0].error_message.as_deref(), Some("Group g is not a classic group."));
+    let request = ConsumerGroupDescribe { groups: vec!["g".into()], topics: it.topics() };
+    let consumer = it.ask(Request::ConsumerGroupDescribe(request));
+    let Ok(Reply::ConsumerDescribe(rows)) = consumer else { panic!("{consumer:?}") };
+    assert_eq!(rows[0].error_message.as_deref(), Some("Group g is not a consumer group."));
+}
