@@ -7,6 +7,7 @@ use fencepost_coordinator::Record;
 use fencepost_group::GroupRecord;
 use fencepost_metadata::VersionedRecord;
 use fencepost_records::persisted::{ConsumerProtocolAssignment, ConsumerProtocolSubscription};
+use fencepost_share::coordinator::ShareRecord;
 use fencepost_transaction::TransactionRecord;
 use fencepost_types::wire::{DecodeError, Reader};
 use libfuzzer_sys::fuzz_target;
@@ -30,6 +31,7 @@ fuzz_target!(|input: &[u8]| {
     let tombstone_or_value = Some(&value).filter(|value| !value.is_empty());
     round_trip::<TransactionRecord>(&key, tombstone_or_value);
     round_trip::<GroupRecord>(&key, tombstone_or_value);
+    round_trip::<ShareRecord>(&key, tombstone_or_value);
     round_trip::<VersionedRecord>(&key, tombstone_or_value);
     let mut reader = Reader::new(value.clone());
     let Ok(version) = reader.i16() else { return };

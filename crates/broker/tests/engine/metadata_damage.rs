@@ -141,7 +141,8 @@ fn a_torn_tail_after_a_crash_is_cut() {
     let sector = (content.len() + 100).next_multiple_of(512) - content.len();
     with_hole[sector..sector + 512].fill(0);
     let mut without_start = next.clone();
-    without_start[..512 - content.len() % 512].fill(0);
+    // The batch begins with zeros, so losing only a few bytes before a sector's end would leave it whole.
+    without_start[..sector].fill(0);
     let mut without_end = next.clone();
     without_end[700..].fill(0);
     let torn =
