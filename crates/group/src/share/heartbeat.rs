@@ -193,7 +193,7 @@ impl ShareDraft<'_> {
     }
 
     /// Gives the member its target in one step, since partitions are shared and nothing has to be revoked. It loses a topic that
-    /// it has left even while the next target is not due.
+    /// it has left, or that is deleted, even while the next target is not due.
     ///
     /// Differs from Kafka 4.4, which does not repeat the assignment after a lost response.
     fn reconcile(&mut self, request: &ShareGroupHeartbeat, has_resubscribed: bool) -> ShareHeartbeatReply {
@@ -203,7 +203,7 @@ impl ShareDraft<'_> {
         let before = member.current;
         let mut after = Arc::clone(&before);
         let is_behind = before.member_epoch != member_epoch;
-        if is_behind || has_resubscribed {
+        if is_behind || has_resubscribed || before.assigned.keys().any(|id| !request.topics.has(*id)) {
             let mut assigned =
                 Arc::unwrap_or_clone(self.group.roster.targets.get(member_id).cloned().unwrap_or_default());
             let names = &member.metadata.subscribed_topic_names;

@@ -87,6 +87,8 @@ fn changes_within_the_interval_share_one_assignment() {
     assert_eq!(told(it.subscribe("b", 4, "missing")), (4, Some(0)));
     it.wait(INTERVAL_MS);
     assert_eq!(it.renew("c", 4).map(told), Ok((6, Some(1))));
+    it.set_topic("t", 0);
+    assert_eq!(it.renew("c", 6).map(told), Ok((6, Some(0))));
 }
 
 /// A load starts the sessions again, and needs no new epoch.
