@@ -31,7 +31,7 @@ fn bootstrap_finalizes_the_levels() {
     assert_eq!(image.transaction_version(), TransactionVersion::V2);
     assert_eq!(image.finalized_features().get(features::KRAFT_VERSION), Some(&1));
     let names: Vec<&str> = node.log.iter().map(|(_, value)| record_of(value).record.type_name()).collect();
-    assert_eq!(names, [&["BeginTransaction"][..], &["FeatureLevel"; 4], &["EndTransaction"]].concat());
+    assert_eq!(names, [&["BeginTransaction"][..], &["FeatureLevel"; 5], &["EndTransaction"]].concat());
     assert_eq!(node.ask(&Request::Bootstrap), Err(ControllerRefusal::AlreadyBootstrapped));
 }
 
