@@ -19,11 +19,8 @@ WORK = CACHE / 'kafka-tests'
 FIRST_PORT = 26000
 # Streams' tests are a part of their own, which the nightly run may start beside the other.
 FIRST_STREAMS_PORT = 28000
-CLASS_S = 1800
-STREAMS_CLASS_S = 3600
+CLASS_S = 3600
 PORTS_PER_JOB = 100
-# Reasons of listed failures for which the runner does not wait long.
-HOPELESS = 'documented: no share groups'
 # It compares the list of all topics, and a standalone node has `__transaction_state` from the start. So its one broker joins a controller.
 JOINING = 'org.apache.kafka.tools.ResetIntegrationWithSslTest'
 # One short test of each of Kafka's two kits. The classes that they load are archived, so that later JVMs start faster.
@@ -102,7 +99,6 @@ class Adapter:
         out = logs / 'results.tsv'
         slot = self.slots.get()
         port = (FIRST_STREAMS_PORT if shape is STREAMS else FIRST_PORT) + slot * PORTS_PER_JOB
-        limit_s = STREAMS_CLASS_S if shape is STREAMS else CLASS_S
         if shape is STREAMS:
             options = [*STREAMS_JAVA, *options]
         with tempfile.TemporaryDirectory(dir=self.logs) as scratch, open(logs / 'jvm.log', 'wb') as said:
@@ -113,9 +109,9 @@ class Adapter:
             # Some tests write files relative to the working directory.
             with subprocess.Popen(command, cwd=scratch, env=self.environment, stdin=subprocess.DEVNULL, stdout=said, stderr=subprocess.STDOUT) as jvm:
                 try:
-                    jvm.wait(limit_s)
+                    jvm.wait(CLASS_S)
                 except subprocess.TimeoutExpired:
-                    print('%s: no end within %d s' % (title, limit_s), flush=True)
+                    print('%s: no end within %d s' % (title, CLASS_S), flush=True)
                     jvm.terminate()  # its shutdown hooks end the brokers
         self.slots.put(slot)
         return read(out) if out.exists() else {}
@@ -124,9 +120,7 @@ class Adapter:
         """Runs a class and retries each unexpected failure. Returns the results, the tests that should pass, and the retried methods."""
         own = {test: outcome for test, outcome in listed.items() if test.type == name and re.search(methods, test.method)}
         wanted = {test for test, outcome in own.items() if outcome.verdict == 'pass'}
-        hopeless = {test.method for test, outcome in own.items() if outcome.reason.startswith(HOPELESS)} - {test.method for test in wanted}
-        options = ['-XX:SharedArchiveFile=%s' % (WORK / shape.name / 'classes.jsa'), '-Dhopeless=%s' % ','.join(hopeless),
-                   '-Dfencepost.joins=%s' % (name == JOINING)]
+        options = ['-XX:SharedArchiveFile=%s' % (WORK / shape.name / 'classes.jsa'), '-Dfencepost.joins=%s' % (name == JOINING)]
         results = self.launch(shape, name, options, [methods, name])
         # A broker refuses to start in a cluster whose format is too old.
         refused = {test for test, outcome in own.items() if outcome.reason.startswith('needs an older format') and test in results and

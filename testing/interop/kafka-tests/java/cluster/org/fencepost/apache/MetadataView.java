@@ -31,6 +31,7 @@ final class MetadataView {
         return switch (name) {
             case "getAllTopics" -> metadata.topicMetadata().stream().map(TopicMetadata::topic).collect(Collectors.toSet());
             case "hasAliveBroker" -> metadata.brokersById().containsKey(args[0]);
+            case "getAliveBrokerNodes" -> metadata.brokers().stream().toList();
             case "getTopicId" -> topic(metadata, args[0]).map(TopicMetadata::topicId).orElse(Uuid.ZERO_UUID);
             case "numPartitions" -> topic(metadata, args[0]).map(found -> found.partitionMetadata().size());
             case "contains" -> (args[0] instanceof TopicPartition tp ? partition(metadata, tp.topic(), tp.partition()) : topic(metadata, args[0])).isPresent();

@@ -10,8 +10,7 @@ public final class Excluded implements ExecutionCondition {
     /** Patterns of `Class.method`, with the reason. */
     private static final Map<String, String> REASONS = Map.of(
         ".*\\.testAdminClientHandlingBadIPWithoutTimeout", "connects to an address outside this machine",
-        "KafkaStreamsTelemetryIntegrationTest\\.shouldPush.*", "reads the fields of a Java plugin in the broker",
-        "AuthorizerIntegrationTest\\..*Share(?!GroupState).*", "no share groups: UNSUPPORTED_VERSION would count as authorized");
+        "KafkaStreamsTelemetryIntegrationTest\\.shouldPush.*", "reads the fields of a Java plugin in the broker");
 
     @Override
     public ConditionEvaluationResult evaluateExecutionCondition(ExtensionContext context) {
