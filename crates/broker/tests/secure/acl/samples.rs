@@ -238,7 +238,7 @@ impl Scene {
             ShareGroupHeartbeat => list![share_groups::join("queue", "m", NAME)],
             ShareGroupDescribe => list![some!(ShareGroupDescribeRequest { group_ids: vec!["queue".into()] })],
             ShareFetch => list![some!(ShareFetchRequest {
-                group_id: Some("queue".into()), member_id: Some("m".into()),
+                group_id: Some("queue".into()), member_id: Some("m".into()), max_records: 1, max_bytes: 1,
                 topics: vec![share_fetch_request::Topics { topic_id, partitions: one() }],
             })],
             // The first request with the group's right closes that member's session.
