@@ -30,6 +30,8 @@ use window::Window;
 
 /// A broker remembers this many batches of an idempotent producer.
 const DEPTH_MAX: i64 = 5;
+const FETCH_BYTES: i32 = 1 << 20;
+const FETCH_WAIT_MS: i32 = 100;
 /// The pause between looks at a topic that is being created, or at the end of a log that lacks its last marker.
 const POLL: Duration = Duration::from_millis(20);
 

@@ -18,13 +18,11 @@ use super::frame::ProduceFrame;
 use super::line::Line;
 use super::share::ShareReader;
 use super::window::Window;
-use super::{Load, Mode, offsets};
+use super::{FETCH_BYTES, FETCH_WAIT_MS, Load, Mode, offsets};
 use crate::commands::traffic::bench::{TOPIC, TRANSACTION_TIMEOUT_MS, letters};
 use crate::prelude::*;
 
 const PRODUCE_TIMEOUT_MS: i32 = 30_000;
-pub(super) const FETCH_BYTES: i32 = 1 << 20;
-pub(super) const FETCH_WAIT_MS: i32 = 100;
 /// The pause before asking again while the previous transaction completes. A longer one would be measured in place of the broker.
 const RETRY_PAUSE: Duration = Duration::from_micros(200);
 

@@ -14,10 +14,9 @@ use fencepost_client::requests::code;
 use fencepost_client::types::{Offset, TopicPartition};
 use fencepost_client::{ClientError, Cluster, Target};
 
-use super::client::{FETCH_BYTES, FETCH_WAIT_MS};
 use super::line::Line;
-use super::offsets;
 use super::window::Window;
+use super::{FETCH_BYTES, FETCH_WAIT_MS, offsets};
 use crate::commands::change::misrouted;
 use crate::commands::group::share::{alter_request, check};
 use crate::commands::traffic::share::acknowledgements::AcknowledgeType;
