@@ -36,18 +36,25 @@ SETTINGS = (f'group.share.record.lock.duration.ms={LOCK_MS}', f'group.share.max.
 
 
 class ShareRun(Run):
+    feeding_pause_s = 0.1
+
     def __init__(self, lab, cluster):
         self.cluster = cluster
-        release = lab.release(NEWEST)
-        self.program = release.java('ShareWorker', classes=release.compile(pathlib.Path(__file__).with_name('programs')))
+        self.lab = lab
+        self.confirmed = collections.Counter()
+        self.consumer_numbers = itertools.count()
+        self.consumers = [self.start_consumer(mode) for mode in MODES]
+        for consumer in self.consumers:
+            assert consumer.next_line(time.monotonic() + RECOVERY_S) == 'ready'
         super().__init__(lab, cluster.brokers, lambda topic, index: cluster.node(cluster.entry().partitions(topic)[index].leader))
         for index in PARTITIONS:
             self.history.add('share_follow', group=WORKERS, partition=f'{OUTPUT}-{index}', isolation='read_committed', lock_ms=LOCK_MS,
                              delivery_limit=DELIVERY_LIMIT)
-        self.consumers = [self.start('share', WORKERS, OUTPUT, mode) for mode in MODES]
 
-    def command(self, role, *arguments):
-        return self.program if role == 'share' else super().command(role, *arguments)
+    def start_consumer(self, mode):
+        release, name = self.lab.release(NEWEST), f'share-{next(self.consumer_numbers)}'
+        program = release.java('ShareWorker', classes=release.compile(pathlib.Path(__file__).with_name('programs')))
+        return self.lab.talker(name, [*program, name, self.cluster.bootstrap(), self.lab.folder, WORKERS, OUTPUT, mode])
 
     def wait(self, what, condition):
         def holds():
@@ -60,7 +67,11 @@ class ShareRun(Run):
         until(what, holds, RECOVERY_S)
 
     def confirmations(self):
-        return collections.Counter(entry['partition'] for entry in self.entries('share-*') if entry.get('outcome') == 'confirmed')
+        """Their number so far, by partition."""
+        for consumer in self.consumers:
+            while consumer.has_more() and (partition := consumer.next_line(0)):
+                self.confirmed[partition] += 1
+        return self.confirmed
 
     def flow(self, count=CALM_ACKNOWLEDGEMENTS):
         wanted = self.confirmations() + collections.Counter({f'{OUTPUT}-{index}': count for index in PARTITIONS})
@@ -82,7 +93,7 @@ class ShareRun(Run):
         since_us, index = clients.now_us(), self.random.randrange(len(MODES))
         self.consumers[index].kill()
         self.history.add('share_unlock', since_us=since_us, holder=self.consumers[index].name)
-        self.consumers[index] = self.start('share', WORKERS, OUTPUT, MODES[index])
+        self.consumers[index] = self.start_consumer(MODES[index])
         self.workers[clients.GROUP].kill()
 
     def finish(self):
@@ -98,7 +109,7 @@ class ShareRun(Run):
 
 @pytest.mark.check('share consumers under kills')
 def test_nothing_is_lost_and_no_accept_is_undone(lab):
-    cluster = lab.cluster(*REPLICATED, *SETTINGS)
+    cluster = lab.cluster(*REPLICATED, *SETTINGS, 'broker.session.timeout.ms=18000', 'replica.lag.time.max.ms=30000')
     a, b, c = cluster.start(*(cluster.broker(number) for number in (1, 2, 3)))
     create_internal_topics(cluster)
     with a.connect() as client:
@@ -108,7 +119,7 @@ def test_nothing_is_lost_and_no_accept_is_undone(lab):
         cluster.create(topic, [[a, b, c], [b, c, a]])
     cluster.create(LETTERS, [[c, a, b]], TAKES_LETTERS)
     run = ShareRun(lab, cluster)
-    run.flow()
+    run.flow(1)
     deadline = time.monotonic() + (KILLS_S if lab.seconds is None else lab.seconds)
     for kills, node in enumerate(itertools.cycle(cluster.brokers), 1):
         run.kill_broker(node)

@@ -17,7 +17,10 @@ import org.apache.kafka.clients.consumer.KafkaShareConsumer;
 import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.serialization.StringDeserializer;
 
-/** A share consumer that writes what it sees as a history, until it is killed: NAME BOOTSTRAP FOLDER GROUP TOPIC MODE. Any exception ends it. */
+/**
+ * A share consumer that writes what it sees as a history, until it is killed: NAME BOOTSTRAP FOLDER GROUP TOPIC MODE.
+ * It prints the partition of each confirmed acknowledgement. Any exception ends it.
+ */
 final class ShareWorker {
     private static final ObjectMapper JSON = new ObjectMapper();
     /** Other workers fetch meanwhile, and most kills find records held. */
@@ -43,6 +46,7 @@ final class ShareWorker {
 
     public static void main(String[] arguments) throws Exception {
         ShareWorker worker = new ShareWorker(arguments);
+        System.out.println("ready");
         while (true) {
             worker.work();
         }
@@ -64,6 +68,9 @@ final class ShareWorker {
             TopicPartition partition = result.getKey().topicPartition();
             List<Long> offsets = records.records(partition).stream().map(ConsumerRecord::offset).toList();
             note("share_acked", partition, Map.of("offsets", offsets, "outcome", result.getValue().isEmpty() ? "confirmed" : "unknown"));
+            if (result.getValue().isEmpty()) {
+                System.out.println(partition);
+            }
         }
     }
 
