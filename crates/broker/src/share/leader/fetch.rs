@@ -278,6 +278,10 @@ impl Job {
             if demand.is_met() || (next, reads) == (Next::DiskThread, Reads::Cached) {
                 break;
             }
+            // Kafka answers with the first partition that has loaded. Here several loads can end in one sync.
+            if demand.has_records() && part.seen == Offer::Loading {
+                continue;
+            }
             let Some(hosted) = part.hosted.clone() else { continue };
             let wanted;
             (part.seen, wanted) = if confirmations < CONFIRMATIONS_MAX {

@@ -183,3 +183,18 @@ fn compacted_offsets_are_passed() {
         (0..6).flat_map(|_| member.fetch()).flat_map(|(first, last, _)| first..=last).collect();
     assert_eq!(offsets, [1, 3, 4, 5]);
 }
+
+#[test]
+fn a_fetch_that_waits_for_loads_delivers_from_one_partition() {
+    let queue = Queue::new();
+    let topic_id = queue.world.create_topic("u", 1);
+    queue.world.client().call(0, &share_state::initialize("g", topic_id));
+    let member = queue.member("a");
+    for expected in [1, 2] {
+        let records = ["t", "u"].map(|topic| (topic, 0, plain_batch(queue.world.now().wall, &["x"])));
+        queue.world.client().call(9, &produce(None, -1, records.into()));
+        let mut request = member.request();
+        request.topics.push(share_fetch_request::Topics { topic_id, partitions: vec![Default::default()] });
+        assert_eq!(ShareConsumer::acquired(&member.client.call(2, &request)).len(), expected);
+    }
+}
