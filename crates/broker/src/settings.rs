@@ -14,7 +14,7 @@ pub struct BrokerSettings {
     pub node_id: BrokerId,
     /// The id for a new data directory, which an existing one must have. `None` for any.
     pub cluster_id: Option<String>,
-    /// Whether to stop if the cluster has finalized a feature that is claimed but not served (cluster §2.2).
+    /// Has no effect: the broker serves every feature that it registers with.
     pub refuses_unserved_features: bool,
     /// The validated static configuration.
     pub statics: StaticConfig,

@@ -16,7 +16,6 @@ use crate::api::request::rights::configured_authorizer;
 use crate::api::request::versions::ServedVersions;
 use crate::broker::{Broker, ControllerSite};
 use crate::cluster::appliers::Publisher;
-use crate::cluster::membership::sentences;
 use crate::cluster::metadata_log::{CheckedLog, FORMAT_ADVICE, MetadataLog, format};
 use crate::cluster::observer::RemoteQuorum;
 use crate::cluster::view::ClusterView;
@@ -112,12 +111,6 @@ impl Broker {
     ) -> Result<Arc<Self>, StartError> {
         let Parts { settings, cluster, replicas, publisher, .. } = &parts;
         let first_image = checked.first_image(&settings.statics, &|| kernel.edge.random())?;
-        if settings.refuses_unserved_features
-            && let Some(features) =
-                sentences::unserved_features(first_image.as_ref().unwrap_or(checked.image()))
-        {
-            return Err(StartError::Setting(sentences::unserved(&features)));
-        }
         kernel.enter(clock(), |cx| startup::take_over(cx, replicas))?;
         let (is_suspect, is_broker) = (checked.is_suspect(), !settings.is_controller_only);
         let journal_bytes = cluster.config().journal_bytes.unsigned_abs();

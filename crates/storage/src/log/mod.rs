@@ -59,8 +59,8 @@ pub use cleaner::{Cleanable, CleanerConfig, Cleaning, CleaningReport, CleaningSt
 pub use count::Counted;
 pub use future::{FutureLog, FuturePiece};
 pub use inspect::{Inspection, LogFault, inspect_log};
-pub use patch::Patch;
 pub use listing::BatchListing;
+pub use patch::Patch;
 pub use position::LogPosition;
 pub use recovery::{Cut, Recovery, RecoveryReport};
 pub use retire::{RetentionReason, Retired};

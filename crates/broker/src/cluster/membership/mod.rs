@@ -45,7 +45,6 @@ pub(crate) trait Member: Send + Sync {
 /// This broker's place in the cluster.
 pub(crate) struct Membership {
     pub(crate) requests: Requests,
-    refuses_unserved_features: bool,
     /// `fencepost.cluster.fast.restart`.
     restarts_fast: bool,
     /// Whether the durability is `fsync`.
@@ -109,7 +108,6 @@ impl Membership {
         };
         Arc::new(Self {
             requests,
-            refuses_unserved_features: settings.refuses_unserved_features,
             restarts_fast,
             syncs: settings.durability == Durability::Fsync,
             member: OnceLock::new(),
@@ -310,23 +308,13 @@ impl SessionKeeper for Membership {
         if self.member.get().is_none() {
             return true;
         }
-        let unserved = sentences::unserved_features(image);
-        let is_refused = unserved.is_some() && self.refuses_unserved_features;
-        let is_admitted = self.update(cx, |state| {
+        self.update(cx, |state| {
             if image.offset() > state.newest.offset() {
-                let before = sentences::unserved_features(&state.newest);
                 state.newest = Arc::clone(image);
                 self.follow_registration(state, image);
-                if let Some(features) = unserved.filter(|now| !is_refused && before.as_ref() != Some(now)) {
-                    tracing::warn!("the cluster has finalized {features}; groups of these types fail on partitions that this broker leads");
-                }
             }
-            !is_refused && state.lifecycle.loaded(self.sighting(image)) && state.is_open && self.may_apply(state, image)
-        });
-        if is_refused {
-            cx.push(move |cx| self.exit(cx, Rejection::UnservedFeatures));
-        }
-        is_admitted
+            state.lifecycle.loaded(self.sighting(image)) && state.is_open && self.may_apply(state, image)
+        })
     }
 
     fn applied(self: Arc<Self>, cx: &mut Cx, image: &Image) {

@@ -28,7 +28,7 @@ pub(crate) fn of(
             "another broker with node.id={id} is running{at} (DUPLICATE_BROKER_REGISTRATION); stop it, or give this one its own id"
         ),
         Rejection::IncompatibleVersions => incompatible(image),
-        Rejection::UnservedFeatures => unserved(&unserved_features(image).unwrap_or_default()),
+        Rejection::UnservedFeatures => incompatible(image),
         Rejection::InvalidDirectories => {
             "the controller refuses a directory.id in meta.properties (INVALID_REGISTRATION); if the \
              directory was copied from another broker, remove that line, and it gets an id of its own"
@@ -55,22 +55,6 @@ pub(crate) fn of(
             "no controller could be told of a failed log directory within log.dir.failure.timeout.ms{why}"
         ),
     }
-}
-
-/// The finalized levels of the features that are claimed but not served, if there are any (cluster §2.2).
-pub(crate) fn unserved_features(image: &Image) -> Option<String> {
-    let levels = features::unserved().map(|name| (name, image.feature_level(name)));
-    let finalized: Vec<String> =
-        levels.filter(|(_, level)| *level > 0).map(|(name, level)| format!("{name}={level}")).collect();
-    (!finalized.is_empty()).then(|| finalized.join(" and "))
-}
-
-/// For `--refuse-unserved-features`.
-pub(crate) fn unserved(features: &str) -> String {
-    format!(
-        "the cluster has finalized {features}, which this broker does not serve; disable that with kafka-features, or start without \
-         --refuse-unserved-features"
-    )
 }
 
 /// Lists the finalized levels, and names the one that is not claimed.
