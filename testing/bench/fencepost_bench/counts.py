@@ -92,7 +92,7 @@ class Counted:
     def start(self, *more_options: str) -> None:
         options = ['--tool=callgrind', '--instr-atstart=no', '--trace-syscalls=yes', '--compress-strings=no', '--dump-line=no', '--read-inline-info=no',
                    f'--log-file={self.folder}/trace', f'--callgrind-out-file={self.folder}/profile', f'--vgdb-prefix={self.folder}/vgdb']
-        self.node.command = ['valgrind', *options, *more_options, *self.node.command]
+        self.node.launcher = ['valgrind', *options, *more_options]
         # The log has a limit of lines per second, so its cost would depend on the speed of the machine.
         self.node.spawn(env=os.environ | {'FENCEPOST_LOG': 'warn', 'TOKIO_WORKER_THREADS': '2'})
         self.node.wait_for_ready_line()

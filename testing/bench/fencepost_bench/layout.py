@@ -1,13 +1,19 @@
-"""Writes crates/fencepost/hot-functions.txt: the functions that the operations of counts.py run. `cargo xtask bench layout` runs it."""
+"""Writes crates/fencepost/hot-functions.txt: the functions that counts.py's operations and a replicated transaction run.
+
+`cargo xtask bench layout` runs it.
+"""
 import argparse
 import collections
+import contextlib
 import pathlib
 import re
 from collections.abc import Iterator
 
+from fencepost_harness.cluster import REPLICATED, Cluster
 from fencepost_harness.paths import ROOT
+from fencepost_harness.release import NEWEST, Release
 
-from .counts import OPERATIONS, SHORT, under_callgrind
+from .counts import OPERATIONS, SHORT, Counted, Operation, under_callgrind
 
 LIST = ROOT / 'crates/fencepost/hot-functions.txt'
 HEADING = '# Written by `cargo xtask bench layout`. build.rs has the linker keep these functions together.\n'
@@ -15,6 +21,8 @@ HEADING = '# Written by `cargo xtask bench layout`. build.rs has the linker keep
 INSTRUCTIONS_MIN = 2
 # Longer runs than for the counts, so that timers and the like weigh less.
 LENGTH_FACTOR = 10
+# With this many producers, one broker is leader, follower and coordinator, for itself and for others.
+IN_CLUSTER = Operation('one-record transaction, three replicas', 'fsync', 'txn --mode=txn --clients=12', 60)
 # Of a name in Rust's v0 mangling: a crate's hash, a reference to an earlier byte, and the number of an impl block. They change with
 # the compiler, the version and unrelated edits.
 VOLATILE = re.compile(r'(?:Cs[0-9A-Za-z]{8,11}_|B[0-9A-Za-z]{0,2}_|(?<=[MX])s[0-9A-Za-z]{0,2}_)+')
@@ -45,14 +53,27 @@ def hot_functions(executable: pathlib.Path, scratch: pathlib.Path) -> Iterator[l
     """Those of each operation."""
     for durability in ('page-cache', 'fsync'):
         with under_callgrind(executable, executable, scratch / durability, durability, '--demangle=no') as broker:
-            for operation in (operation for operation in OPERATIONS if operation.durability == durability):
-                more = operation.more * LENGTH_FACTOR
-                runs = []
-                # The first run creates the topic.
-                for operations in (SHORT, SHORT, SHORT + more):
-                    broker.run(operation, operations)
-                    runs.append(own_instructions(broker.profile()))
-                yield sorted(name for name, count in (runs[2] - runs[1]).items() if count >= INSTRUCTIONS_MIN * more)
+            yield from (hot_in(broker, operation) for operation in OPERATIONS if operation.durability == durability)
+    with contextlib.closing(Release(NEWEST, scratch / 'java.log')) as kafka, \
+            contextlib.closing(Cluster(kafka, executable, scratch / 'cluster', REPLICATED)) as cluster:
+        cluster.start_quorum(1)
+        settings = f'fencepost.durability={IN_CLUSTER.durability}', 'default.replication.factor=3'
+        first, *others = (cluster.broker(number, *settings) for number in (1, 2, 3))
+        broker = Counted(first, executable, scratch)
+        cluster.start(*others)
+        broker.start('--demangle=no')
+        cluster.start(first)
+        yield hot_in(broker, IN_CLUSTER)
+
+
+def hot_in(broker: Counted, operation: Operation) -> list[str]:
+    more = operation.more * LENGTH_FACTOR
+    runs = []
+    # The first run creates the topic.
+    for operations in (SHORT, SHORT, SHORT + more):
+        broker.run(operation, operations)
+        runs.append(own_instructions(broker.profile()))
+    return sorted(name for name, count in (runs[2] - runs[1]).items() if count >= INSTRUCTIONS_MIN * more)
 
 
 def main() -> None:
