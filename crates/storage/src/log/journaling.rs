@@ -58,15 +58,15 @@ impl Journaling {
             awaited: VecDeque::new(),
         }
     }
-
-    /// The journal and the group that a sync of the log must include, unless that is durable.
-    pub(super) fn owed(&self) -> Option<(Arc<Journal>, u64)> {
-        let group = self.member.newest;
-        (!self.journal.is_durable(group)).then(|| (Arc::clone(&self.journal), group))
-    }
 }
 
 impl Log {
+    /// The journal and the group that a sync of the log must include, unless that is durable.
+    pub(super) fn owed_commit(&self) -> Option<(Arc<Journal>, u64)> {
+        let Journaling { journal, member, .. } = self.journaling.as_ref()?;
+        (!journal.is_durable(member.newest)).then(|| (Arc::clone(journal), member.newest))
+    }
+
     /// From now on, small appends are durable once `journal` has committed them.
     pub(crate) fn use_journal(&mut self, journal: Arc<Journal>) {
         self.journaling = Some(Journaling::new(journal, None, self.log_end_offset));

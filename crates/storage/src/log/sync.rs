@@ -5,7 +5,6 @@ use std::sync::Arc;
 use fencepost_types::Offset;
 
 use super::Log;
-use super::journaling::Journaling;
 use crate::disk::{Disk, DiskErrorKind, DiskFile, DiskResult};
 use crate::journal::Journal;
 
@@ -220,7 +219,7 @@ impl Log {
         Some(FlushTicket {
             disk: self.disk.clone(),
             steps,
-            journal: self.journaling.as_ref().and_then(Journaling::owed),
+            journal: self.owed_commit(),
             end_offset,
             end_position,
             owed_end: self.sync.done + self.sync.owed.len() as u64,
