@@ -10,15 +10,12 @@ READY_S = 600
 # No Java broker may lose its session with a controller on a busy machine.
 LONG_SESSION = 'broker.session.timeout.ms=60000'
 BROKERS = 3
-# Fencepost does not serve share groups.
-FEATURES = ('--feature', 'share.version=0')
 
 
 @contextlib.contextmanager
 def one(lab: Lab, **settings: str) -> Iterator[int]:
     """Runs a new broker with these settings (`_` stands for a dot) and yields its port."""
-    given = [f'{key.replace("_", ".")}={value}' for key, value in settings.items()]
-    with lab.broker(*([LONG_SESSION] if lab.is_kafka else []), *given, start=False) as node:
+    with lab.broker(*([LONG_SESSION] if lab.is_kafka else []), *_dotted(settings), start=False) as node:
         node.spawn(cwd=lab.folder)
         node.wait_for_ready_line(READY_S)
         yield node.port
@@ -27,9 +24,9 @@ def one(lab: Lab, **settings: str) -> Iterator[int]:
 
 
 @contextlib.contextmanager
-def three(lab: Lab) -> Iterator[str]:
+def three(lab: Lab, **settings: str) -> Iterator[str]:
     """Runs three new brokers under one of Apache Kafka's controllers, and yields their addresses."""
-    cluster = lab.cluster(*REPLICATED, NO_DELAY, LONG_SESSION, brisk=False, format_options=FEATURES)
+    cluster = lab.cluster(*REPLICATED, NO_DELAY, LONG_SESSION, *_dotted(settings), brisk=False)
     cluster.start(*(cluster.broker(node_id) for node_id in range(1, BROKERS + 1)))
     cluster.kafka.close()
     yield cluster.bootstrap()
@@ -38,3 +35,7 @@ def three(lab: Lab) -> Iterator[str]:
     lab.end_clusters()
     for broker in cluster.brokers:
         shutil.rmtree(broker.data)
+
+
+def _dotted(settings: dict[str, str]) -> list[str]:
+    return [f'{key.replace("_", ".")}={value}' for key, value in settings.items()]

@@ -58,7 +58,7 @@ def section(suites):
         "librdkafka tests except the manual ones. sarama's tests connect through `toxiproxy.py`, a small replacement for",
         'toxiproxy. librdkafka runs in full mode with its test timeouts tripled.', '',
         "A fourth suite, `%s`, runs franz-go's tests with `KGO_TEST_RF=3` on three brokers under a controller of Apache Kafka 4.4.0." % CLUSTER,
-        'It leaves out the tests of share groups. On Fencepost, %d pass.' % len(kept(CLUSTER, 'fencepost')), '',
+        'On Fencepost, %d pass.' % len(kept(CLUSTER, 'fencepost')), '',
         'Differences:' if told else 'There is no difference.', '', *told, *([''] if told else []),
         'Tests excluded on both brokers, with what they require:', '', *neither, '', END])
 

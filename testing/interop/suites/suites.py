@@ -7,7 +7,7 @@ import subprocess
 
 from fencepost_harness.paths import CACHE, KAFKA
 
-from . import brokers, report, sources
+from . import brokers, sources
 from .toxiproxy import Toxiproxy
 
 # Time limits for franz-go's whole parallel run and for a single test.
@@ -82,8 +82,7 @@ class FranzGo(Suite):
 
     def process(self, names, log, limit):
         """One process on a new broker."""
-        settings = self.settings if self.lab.is_kafka else {}
-        with brokers.one(self.lab, **settings) as port:
+        with brokers.one(self.lab, **self.settings) as port:
             return self.process_on('127.0.0.1:%d' % port, 1, names, log, limit)
 
     def process_on(self, seeds: str, replicas: int, names: list[str], log: str, limit: int) -> dict[str, str]:
@@ -97,13 +96,9 @@ class FranzGo(Suite):
 class FranzGoCluster(FranzGo):
     """The same tests on three brokers, with three replicas of every topic."""
 
-    def known(self) -> list[str]:
-        """Leaves out the tests of share groups, which the cluster has turned off."""
-        return [name for name in super().known() if not report.reason(self.name, name)]
-
     def process(self, names: list[str], log: str, limit: int) -> dict[str, str]:
         """One process on a new cluster."""
-        with brokers.three(self.lab) as seeds:
+        with brokers.three(self.lab, **self.settings) as seeds:
             return self.process_on(seeds, brokers.BROKERS, names, log, limit)
 
 
@@ -213,13 +208,10 @@ class Librdkafka(Suite):
 
     def process(self, number, scenario, environment):
         """Runs the tests of one number. No result counts as a failure."""
-        # If Fencepost lacks the feature, run only this number's tests that need no broker.
-        local = not self.lab.is_kafka and any(
-            (report.reason(self.name, name) or '').startswith('share groups') for name in self.tests() if name.startswith(number))
-        command = ['./test-runner', '-p1', '-s', scenario, *(['-l'] if local else [])]
+        command = ['./test-runner', '-p1', '-s', scenario]
         said = output(command, self.folder / 'tests', self.log('%s.%s' % (number, scenario)), LIBRDKAFKA_S, TESTS=number, **environment)
         names = [name for name, where in self.tests().items() if name.startswith(number) and scenario in where]
-        results = dict.fromkeys(names, 'skip' if local else 'fail')
+        results = dict.fromkeys(names, 'fail')
         for found in C_RESULT.findall(COLOUR.sub('', said)):
             name, word = found[:2] if found[0] else found[2:]
             if name in results:
