@@ -63,6 +63,7 @@ impl ShareWorker {
         then: impl FnOnce(&mut Cx, Outcome) + Send + 'static,
     ) {
         let Self { cell, persister } = self;
+        let owner = (Arc::clone(&cell.replica), cell.tenure);
         let starts =
             work.initialize.iter().map(|(partition, start_offset)| (*partition, Some(*start_offset)));
         let steps: Vec<_> = starts.chain(work.delete.iter().map(|partition| (*partition, None))).collect();
@@ -82,8 +83,10 @@ impl ShareWorker {
                 gather.put(cx, at, (partition, result.err().unwrap_or(ErrorCode::None)));
             };
             match start_offset {
-                Some(start_offset) => persister.initialize(cx, key, state_epoch, start_offset, put),
-                None => persister.delete(cx, key, put),
+                Some(start_offset) => {
+                    persister.initialize(cx, owner.clone(), key, state_epoch, start_offset, put)
+                }
+                None => persister.delete(cx, owner.clone(), key, put),
             }
         }
     }

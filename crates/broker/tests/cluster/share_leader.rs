@@ -109,3 +109,12 @@ fn dead_letters_reach_another_broker_once_it_is_back() {
     cluster.advance_ms(5_000);
     assert_eq!(cluster.values("dlq.t", 0), ["b", "c"]);
 }
+
+#[test]
+fn fewer_than_min_bytes_are_confirmed_after_the_wait() {
+    let (_cluster, _, [member, _]) = queue();
+    member.fetch();
+    member.acknowledge(0, 2, ShareConsumer::RELEASE);
+    let request = ShareFetchRequest { min_bytes: 10_000, max_wait_ms: 2_000, ..member.request() };
+    assert_eq!(ShareConsumer::acquired(&member.client.call(2, &request)), [(0, 2, 2)]);
+}

@@ -142,3 +142,18 @@ fn a_missing_row_is_no_success() {
     cluster.intercept::<InitializeShareGroupStateRequest>(|_| Verdict::Respond(Default::default()));
     assert_eq!(code(&cluster, &alter(&cluster, "g", 1)), NOT_AVAILABLE);
 }
+
+#[test]
+fn a_deposed_group_coordinator_stops_retrying() {
+    let (cluster, topic) = with_shards(&[&[1]], &[]);
+    cluster.intercept::<InitializeShareGroupStateRequest>(|_| Verdict::Lose);
+    let call = alter(&cluster, "g", 1);
+    cluster.advance_ms(100);
+    assert_eq!(cluster.reassign(OFFSETS_TOPIC, 0, &[2]), 0);
+    cluster.run_until(|| cluster.leader(OFFSETS_TOPIC, 0) == 2);
+    cluster.advance_ms(100);
+    cluster.heal();
+    assert_ne!(code(&cluster, &call), 0);
+    assert_eq!(cluster.seen::<InitializeShareGroupStateRequest>().len(), 1);
+    assert_eq!(stored(&cluster, 1, topic).0, ErrorCode::InvalidRequest.code());
+}

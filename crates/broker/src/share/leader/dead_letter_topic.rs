@@ -55,7 +55,9 @@ impl DeadLetterTopics {
         }
         let partition = PartitionIndex(source.0 % found.partitions.len().max(1) as i32);
         let limits = self.cluster.topic_config(topic);
-        let batch_bytes_max = limits.max_message_bytes.min(limits.segment_bytes).max(0) as usize;
+        let bytes_max = limits.max_message_bytes.min(limits.segment_bytes).max(0) as usize;
+        // The topic's codec can make a batch larger.
+        let batch_bytes_max = bytes_max.saturating_sub(bytes_max / 64 + 64);
         Ok(Some(Target { name: TopicPartition { topic: found.name.clone(), partition }, batch_bytes_max }))
     }
 

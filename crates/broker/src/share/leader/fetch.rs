@@ -21,10 +21,10 @@ use fencepost_types::{ErrorCode, Nanos, Offset};
 
 use super::ShareLeader;
 use super::group::Group;
-use super::partition::{HostedPartition, Offer, Waiter};
+use super::partition::{HostedPartition, Offer, SLOW_CONFIRMATION_MS, Waiter};
 use super::reading::{self, Reads};
 
-/// A shorter wait is extended to this for the share coordinator, so that a fetch without a wait can get records too.
+/// How far a wait is extended at most for the share coordinator, so that a fetch without a wait can get records too.
 const COORDINATOR_WAIT_MS: i64 = 1_000;
 /// The longest wait after a partition has failed. Clients fetch again at once, which would repeat a failing load without a pause.
 const FAILED_WAIT_MS_MAX: i64 = 500;
@@ -169,13 +169,7 @@ impl ShareFetch {
         let FetchPlan { parts, demand, .. } = &job.plan;
         let has_moved = |part: &FetchPart| matches!(part.result, Err(ErrorCode::NotLeaderOrFollower));
         let is_hopeless = parts.iter().any(has_moved) || parts.iter().all(|it| it.hosted.is_none());
-        let needs_coordinator =
-            parts.iter().any(|it| matches!(it.seen, Offer::Loading | Offer::Unconfirmed { .. }));
-        let until = job.began.plus_ms(if is_late && needs_coordinator {
-            COORDINATOR_WAIT_MS
-        } else {
-            job.plan.max_wait_ms
-        });
+        let until = job.wait_end(is_late);
         match next {
             Next::DiskThread if reads == Reads::Cached => self.run_on_disk_thread(cx, job),
             _ if demand.has_records() || is_hopeless || job.late_passes > LATE_PASSES_MAX => {
@@ -252,6 +246,22 @@ impl FetchWait for ShareFetch {
 }
 
 impl Job {
+    /// When to look again at the latest. If that has passed, the fetch ends.
+    fn wait_end(&self, is_late: bool) -> Nanos {
+        let has_seen = |offer| self.plan.parts.iter().any(|part| part.seen == offer);
+        let holds_others = has_seen(Offer::Unconfirmed { is_slow: false });
+        let wait_ms = if is_late && (holds_others || has_seen(Offer::Unconfirmed { is_slow: true })) {
+            // Below `min_bytes`, the confirmation is asked for only when the wait is over.
+            self.plan.max_wait_ms.max(0) + COORDINATOR_WAIT_MS
+        } else if is_late && has_seen(Offer::Loading) {
+            COORDINATOR_WAIT_MS
+        } else {
+            self.plan.max_wait_ms
+        };
+        let end = self.began.plus_ms(wait_ms);
+        if holds_others { end.min(self.now.plus_ms(SLOW_CONFIRMATION_MS)) } else { end }
+    }
+
     /// Whether the logs have `min_bytes` from their first free offsets on, or a partition has an error.
     fn has_enough_bytes(&mut self, cx: &mut Cx) -> bool {
         if self.plan.bytes_min <= 1 || self.plan.demand.has_records() {

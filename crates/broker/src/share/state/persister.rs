@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use fencepost_coordinator::ordering::Purpose;
-use fencepost_engine::{Cx, Lane, LogLimit};
+use fencepost_engine::{Cx, Lane, LogLimit, Replica, Tenure};
 use fencepost_peers::Network;
 use fencepost_share::coordinator::{Operation, Reply};
 use fencepost_share::{SharePartitionKey, StateEpoch, StateSummary, StateWrite, StoredState};
@@ -23,6 +23,11 @@ const RETRY_FOR_MS: i64 = 15_000;
 /// The pause after the first attempt. It doubles each time.
 const BACKOFF_MS_MIN: i64 = 5;
 const BACKOFF_MS_MAX: i64 = 250;
+/// How long the followers get to confirm an [`Owner`].
+const CONFIRM_MS: i64 = 5_000;
+
+/// The log of the group coordinator that asks, and its tenure. A retry after that could undo its successor's work.
+type Owner = (Arc<Replica>, Tenure);
 
 /// The five operations may be called under a lock, and are not ordered among each other. `then` runs once, without a lock.
 ///
@@ -38,6 +43,7 @@ pub(crate) struct Persister {
 /// An operation with its retries.
 struct Call {
     persister: Arc<Persister>,
+    owner: Option<Owner>,
     key: SharePartitionKey,
     operation: Operation,
     deadline: Nanos,
@@ -60,12 +66,13 @@ impl Persister {
     pub(crate) fn initialize(
         self: &Arc<Self>,
         cx: &mut Cx,
+        owner: Owner,
         key: SharePartitionKey,
         state_epoch: StateEpoch,
         start_offset: Offset,
         then: impl FnOnce(&mut Cx, Result<(), ErrorCode>) + Send + 'static,
     ) {
-        self.call(cx, key, Operation::Initialize(state_epoch, start_offset), done, then);
+        self.call(cx, Some(owner), key, Operation::Initialize(state_epoch, start_offset), done, then);
     }
 
     /// See [`Operation::Read`].
@@ -77,7 +84,7 @@ impl Persister {
         then: impl FnOnce(&mut Cx, Result<StoredState, ErrorCode>) + Send + 'static,
     ) {
         let state = |reply| if let Reply::State(state) = reply { Some(state) } else { None };
-        self.call(cx, key, Operation::Read(leader_epoch), state, then);
+        self.call(cx, None, key, Operation::Read(leader_epoch), state, then);
     }
 
     /// See [`Operation::Write`].
@@ -88,7 +95,7 @@ impl Persister {
         write: StateWrite,
         then: impl FnOnce(&mut Cx, Result<(), ErrorCode>) + Send + 'static,
     ) {
-        self.call(cx, key, Operation::Write(write), done, then);
+        self.call(cx, None, key, Operation::Write(write), done, then);
     }
 
     /// See [`Operation::ReadSummary`].
@@ -99,17 +106,18 @@ impl Persister {
         then: impl FnOnce(&mut Cx, Result<StateSummary, ErrorCode>) + Send + 'static,
     ) {
         let summary = |reply| if let Reply::Summary(summary) = reply { Some(summary) } else { None };
-        self.call(cx, key, Operation::ReadSummary, summary, then);
+        self.call(cx, None, key, Operation::ReadSummary, summary, then);
     }
 
     /// See [`Operation::Delete`].
     pub(crate) fn delete(
         self: &Arc<Self>,
         cx: &mut Cx,
+        owner: Owner,
         key: SharePartitionKey,
         then: impl FnOnce(&mut Cx, Result<(), ErrorCode>) + Send + 'static,
     ) {
-        self.call(cx, key, Operation::Delete, done, then);
+        self.call(cx, Some(owner), key, Operation::Delete, done, then);
     }
 
     /// Begins to create `__share_group_state`, with the broker's own rights.
@@ -130,6 +138,7 @@ impl Persister {
     fn call<T: 'static>(
         self: &Arc<Self>,
         cx: &mut Cx,
+        owner: Option<Owner>,
         key: SharePartitionKey,
         operation: Operation,
         unwrap: fn(Reply) -> Option<T>,
@@ -137,6 +146,7 @@ impl Persister {
     ) {
         let call = Call {
             persister: Arc::clone(self),
+            owner,
             key,
             operation,
             deadline: cx.now.mono.plus_ms(RETRY_FOR_MS),
@@ -190,7 +200,15 @@ impl Call {
             return self.give_up(cx, code);
         }
         self.backoff_ms = BACKOFF_MS_MAX.min(pause_ms * 2);
-        cx.after(Lane::Prompt, pause_ms, move |cx| self.attempt(cx));
+        cx.after(Lane::Prompt, pause_ms, move |cx| self.retry(cx));
+    }
+
+    fn retry(self, cx: &mut Cx) {
+        let Some((replica, tenure)) = self.owner.clone() else { return self.attempt(cx) };
+        replica.confirm_leadership(cx, tenure, CONFIRM_MS, move |cx, confirmed| match confirmed {
+            Ok(()) => self.attempt(cx),
+            Err(code) => self.give_up(cx, code),
+        });
     }
 
     /// `code` is about the brokers, and would mislead a client.

@@ -85,3 +85,18 @@ fn switching_the_feature_off_ends_all_sessions() {
     assert_eq!(acquired(&poll), []);
     assert_eq!(member.poll().response().error_code, ErrorCode::UnsupportedVersion.code());
 }
+
+#[test]
+fn a_state_that_is_created_again_in_the_same_epoch_is_seen() {
+    use delete_share_group_state_request::Topics;
+    let queue = Queue::new();
+    queue.write(&["x"; 3]);
+    let [old, new] = ["a", "b"].map(|id| queue.member(id));
+    old.fetch();
+    old.acknowledge(0, 2, ACCEPT);
+    let topics = vec![Topics { topic_id: queue.topic, partitions: vec![Default::default()] }];
+    queue.world.client().call(0, &DeleteShareGroupStateRequest { group_id: "g".to_owned(), topics });
+    queue.reset(1, 0);
+    new.client.call(2, &new.request());
+    assert_eq!(new.fetch(), [(0, 2, 1)]);
+}

@@ -50,7 +50,9 @@ impl HostedPartition {
                 partition.fail_letters(cx, &why);
             }
         };
-        cx.push(|cx| cx.billed_to(None, |cx| cx.work(OWNER, Span::Short, send)));
+        // A copy needs its whole batch decompressed.
+        let span = if self.group.settings.load().copies_dead_records { Span::Long } else { Span::Short };
+        cx.push(move |cx| cx.billed_to(None, |cx| cx.work(OWNER, span, send)));
     }
 
     fn send_letters(self: &Arc<Self>, cx: &mut Cx, due: Vec<DeadLetters>) -> Result<(), Box<dyn Error>> {

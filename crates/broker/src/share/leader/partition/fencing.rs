@@ -8,12 +8,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 
 use fencepost_engine::Cx;
+use fencepost_share::{RecordState, StoredState};
 use fencepost_types::{ErrorCode, Nanos, Offset};
 
 use super::{HostedPartition, Phase, State, is_fenced};
 
 /// A confirmation that takes longer does not hold up a fetch's other partitions.
-const SLOW_MS: i64 = 250;
+pub(crate) const SLOW_CONFIRMATION_MS: i64 = 250;
 
 #[derive(Default)]
 pub(super) struct Confirmation {
@@ -31,7 +32,7 @@ impl Confirmation {
 
     /// Notes that a fetch needs one, and returns whether it is overdue.
     pub(super) fn note_need(&mut self, now: Nanos) -> bool {
-        now > self.awaited_since.get_or_insert(now).plus_ms(SLOW_MS)
+        now >= self.awaited_since.get_or_insert(now).plus_ms(SLOW_CONFIRMATION_MS)
     }
 }
 
@@ -56,11 +57,13 @@ impl HostedPartition {
         }
         let (partition, state_epoch, tickets_end) =
             (Arc::clone(self), records.state_epoch(), self.tickets_end());
+        // All of this is stored, as no write is due. A group that is deleted and created again can repeat its state epoch.
+        let finished = records.start_offset().plus(records.count(RecordState::is_finished));
         self.leader.persister.read(cx, self.key.clone(), self.leader_epoch, move |cx, stored| {
             partition.update(cx, |cx, state| {
                 state.confirmation.is_reading = false;
                 match stored {
-                    Ok(it) if it.state_epoch == state_epoch && it.start_offset >= Offset(0) => {
+                    Ok(it) if it.state_epoch == state_epoch && progress(&it) >= finished => {
                         state.confirmation.note_success(tickets_end);
                     }
                     Err(code) if !is_fenced(code) => partition.pause(cx, state, code),
@@ -69,4 +72,10 @@ impl HostedPartition {
             });
         });
     }
+}
+
+/// The start offset plus the finished offsets above it.
+fn progress(stored: &StoredState) -> Offset {
+    let finished = stored.batches.iter().filter(|batch| batch.state.is_finished());
+    stored.start_offset.plus(finished.map(|batch| batch.last_offset.0 - batch.first_offset.0 + 1).sum())
 }

@@ -18,6 +18,7 @@ use fencepost_types::{ErrorCode, LeaderEpoch, Nanos, Offset, TopicPartition};
 use super::ShareLeader;
 use super::group::Group;
 use fencing::Confirmation;
+pub(super) use fencing::SLOW_CONFIRMATION_MS;
 use waiters::Waiters;
 pub(super) use waiters::{Offer, Waiter};
 
