@@ -402,9 +402,9 @@ impl Drop for Arriving {
     }
 }
 
-/// Whether a request is a Fetch.
+/// Whether a request is a Fetch or a ShareFetch.
 pub(crate) fn is_fetch(frame: &Bytes) -> bool {
-    frame.first_chunk::<2>().is_some_and(|key| i16::from_be_bytes(*key) == ApiKey::Fetch.code())
+    [ApiKey::Fetch, ApiKey::ShareFetch].iter().any(|key| frame.starts_with(&key.code().to_be_bytes()))
 }
 
 fn held_bytes(outcome: &Outcome) -> usize {
