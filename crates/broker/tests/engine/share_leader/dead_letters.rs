@@ -22,9 +22,9 @@ fn letters(queue: &Queue, topic: &str) -> Vec<String> {
 fn a_letter_waits_for_a_topic_that_takes_it() {
     let queue = Queue::with(
         &[("errors.deadletterqueue.topic.name.prefix", "dead-")],
-        &[("errors.deadletterqueue.topic.name", "dead-t")],
+        &[("group:errors.deadletterqueue.topic.name", "dead-t")],
     );
-    let enabled = [("errors.deadletterqueue.group.enable", "true")];
+    let enabled = of_scope("topic:", &[("topic:errors.deadletterqueue.group.enable", "true")]);
     queue.write(&["x"]);
     let member = queue.member("a");
     member.fetch();
@@ -37,7 +37,7 @@ fn a_letter_waits_for_a_topic_that_takes_it() {
         [("dlq.t", &enabled[..], 0), ("dead-plain", &[], 0), ("dead-t", &enabled, 1)]
     {
         queue.world.create_topic_with(topic, 1, configs);
-        queue.configure(&[("errors.deadletterqueue.topic.name", topic)]);
+        queue.configure(&[("group:errors.deadletterqueue.topic.name", topic)]);
         queue.pass_ms(3_000);
         assert_eq!(letters(&queue, topic), vec!["t 0 0 g 1 Offset rejected by client."; count]);
     }
@@ -48,10 +48,10 @@ fn a_letter_waits_for_a_topic_that_takes_it() {
 #[test]
 fn markers_and_aborted_records_get_no_letter() {
     let group = [
-        ("errors.deadletterqueue.topic.name", "dlq.t"),
-        ("errors.deadletterqueue.copy.record.enable", "true"),
-        ("share.isolation.level", "read_committed"),
-        ("share.delivery.count.limit", "2"),
+        ("group:errors.deadletterqueue.topic.name", "dlq.t"),
+        ("group:errors.deadletterqueue.copy.record.enable", "true"),
+        ("group:share.isolation.level", "read_committed"),
+        ("group:share.delivery.count.limit", "2"),
     ];
     let queue = Queue::with(&[("errors.deadletterqueue.auto.create.topics.enable", "true")], &group);
     let (member, producer) = (queue.member("a"), Producer::start(queue.world.client(), "x"));
@@ -72,8 +72,8 @@ fn letters_fit_their_topic() {
     let queue = Queue::with(
         &[],
         &[
-            ("errors.deadletterqueue.topic.name", "dlq.t"),
-            ("errors.deadletterqueue.copy.record.enable", "true"),
+            ("group:errors.deadletterqueue.topic.name", "dlq.t"),
+            ("group:errors.deadletterqueue.copy.record.enable", "true"),
         ],
     );
     queue.world.create_topic_with(

@@ -25,7 +25,7 @@ fn deliveries_and_accepts_wait_for_the_disk() {
 #[test]
 fn the_first_start_offset_is_stored_at_once() {
     for (policy, first) in [("latest", 2), ("earliest", 0), ("by_duration:PT1S", 1)] {
-        let queue = Queue::with(&[], &[("share.auto.offset.reset", policy)]);
+        let queue = Queue::with(&[], &[("group:share.auto.offset.reset", policy)]);
         queue.reset(2, -1);
         queue.write(&["old"]);
         queue.pass_ms(2_000);
@@ -42,7 +42,7 @@ fn the_first_start_offset_is_stored_at_once() {
 /// A client would otherwise repeat the load without a pause.
 #[test]
 fn a_failed_load_is_reported_after_a_wait() {
-    let queue = Queue::with(&[], &[("share.auto.offset.reset", "by_duration:PT1S")]);
+    let queue = Queue::with(&[], &[("group:share.auto.offset.reset", "by_duration:PT1S")]);
     queue.reset(2, -1);
     let poll = queue.member("a").poll();
     queue.pass_ms(499);
@@ -61,9 +61,9 @@ fn locks_expire_until_the_limit_frees_the_window() {
         ("group.share.partition.max.record.locks", "100"),
     ];
     let group = [
-        ("share.record.lock.duration.ms", "15000"),
-        ("share.delivery.count.limit", "2"),
-        ("share.partition.max.record.locks", "100"),
+        ("group:share.record.lock.duration.ms", "15000"),
+        ("group:share.delivery.count.limit", "2"),
+        ("group:share.partition.max.record.locks", "100"),
     ];
     for queue in [Queue::with(&broker, &[]), Queue::with(&[], &group)] {
         queue.write(&["x"; 100]);
@@ -95,7 +95,7 @@ fn a_renewal_outlasts_the_first_alarm() {
     assert_eq!(a.acknowledge(0, 0, ShareConsumer::RENEW), 0);
     queue.pass_ms(20_000);
     assert_eq!(b.fetch(), []);
-    queue.configure(&[("share.renew.acknowledge.enable", "false")]);
+    queue.configure(&[("group:share.renew.acknowledge.enable", "false")]);
     assert_eq!(a.acknowledge(0, 0, ShareConsumer::RENEW), ErrorCode::InvalidRecordState.code());
     queue.pass_ms(10_000);
     assert_eq!(b.fetch(), [(0, 0, 2)]);

@@ -16,6 +16,11 @@ const ACCEPT: i8 = ShareConsumer::ACCEPT;
 const RELEASE: i8 = ShareConsumer::RELEASE;
 const REJECT: i8 = ShareConsumer::REJECT;
 
+/// Settings that are named as in a `Keys:` line.
+fn of_scope<'a>(scope: &str, settings: &[(&'a str, &'a str)]) -> Vec<(&'a str, &'a str)> {
+    settings.iter().map(|(key, value)| (key.strip_prefix(scope).unwrap(), *value)).collect()
+}
+
 /// The topic `t`, which the group `g` reads from offset 0.
 struct Queue {
     world: Rc<World>,
@@ -37,7 +42,7 @@ impl Queue {
     }
 
     fn configure(&self, group: &[(&str, &str)]) {
-        let response = self.world.client().call(1, &set_group_configs("g", group));
+        let response = self.world.client().call(1, &set_group_configs("g", &of_scope("group:", group)));
         assert_eq!(response.responses[0].error_code, 0, "{response:?}");
     }
 

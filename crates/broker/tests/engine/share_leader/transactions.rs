@@ -3,7 +3,7 @@
 use super::*;
 
 fn committed_only() -> (Queue, Producer) {
-    let queue = Queue::with(&[], &[("share.isolation.level", "read_committed")]);
+    let queue = Queue::with(&[], &[("group:share.isolation.level", "read_committed")]);
     let producer = Producer::start(queue.world.client(), "x");
     (queue, producer)
 }
@@ -21,7 +21,7 @@ fn aborted_records_are_filtered_at_every_delivery() {
     producer.produce(12, "t", 0, &["undecided"]);
     assert_eq!(member.fetch(), [(0, 9, 1)]);
     member.acknowledge(0, 9, RELEASE);
-    queue.configure(&[("share.isolation.level", "read_committed")]);
+    queue.configure(&[("group:share.isolation.level", "read_committed")]);
     assert_eq!(member.fetch(), [(0, 2, 2), (5, 8, 2)]);
     let poll = member.poll();
     producer.end(5, false);
