@@ -18,7 +18,6 @@ public final class Main {
                 case "fill" -> System.out.println(Crash.fill(options));
                 case "work" -> System.out.println(Crash.work(options));
                 case "verify" -> System.out.println(Crash.verify(options));
-                case "transactions" -> System.out.println(Transactions.run(options));
                 case "late-commit" -> System.out.println(LateCommit.run(options));
                 case "held-commit" -> System.out.println(HeldCommit.run(options));
                 case "overtaking-commit" -> System.out.println(OvertakingCommit.run(options));
