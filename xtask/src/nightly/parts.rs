@@ -69,6 +69,8 @@ const LISTED: &[Part] = &[
     interop("swap", 30).scaled("--swaps", 40),
     interop("late-commit", 30),
     interop("streams", 60).scaled("--rounds", 10),
+    interop("share", 45),
+    interop("share-kills", 30).scaled("--seconds", 600),
     interop("matrix", 45),
     interop("cluster-full", 90).scaled("--rounds", 50),
     interop("exactly-once-measured", 45).alone(),

@@ -62,7 +62,7 @@ fn every_code_that_the_broker_returns_has_a_fix() {
         "UnsupportedForMessageFormat",
     ];
     let crates =
-        "broker config engine group metadata partition records security storage transaction".split(' ');
+        "broker config engine group metadata partition records security share storage transaction".split(' ');
     let code: String = crates.map(|name| source(&Path::new("..").join(name).join("src"))).collect();
     let words =
         code.split("ErrorCode::").filter_map(|rest| rest.split(|it: char| !it.is_alphanumeric()).next());
