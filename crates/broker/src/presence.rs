@@ -198,13 +198,10 @@ impl Presence {
         }
     }
 
-    /// What this broker knows of the instance that has `producer`. Those that it has fenced do not count.
+    /// What this broker knows of the instance that has `producer`. Those that it has fenced do not count. Nor do spares,
+    /// which may be another program's: they stop an abort, but must not hide a warning.
     pub(crate) fn of(&self, id: &str, producer: Producer) -> Seen {
-        let mut all = self.sightings(id, producer);
-        if let Some(last) = Sighting::last_own(&all).filter(|it| it.closed.is_some()) {
-            all.extend(self.sightings(&spares::spares_of(last.client), producer));
-        }
-        Seen::from_sightings(&all)
+        Seen::from_sightings(&self.sightings(id, producer))
     }
 
     /// When each id was last looked up, over a connection that was still open after `since`.
