@@ -1,5 +1,6 @@
 //! Brokers in a cluster, on the kit's deterministic network.
 
+mod abandoned_writes;
 mod advice;
 mod availability;
 mod coordinators;

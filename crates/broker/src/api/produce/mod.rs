@@ -215,10 +215,12 @@ impl ProduceJob {
             let step = Step::Produce(part.replica.name.clone(), sequence);
             peers.is_doubtful(self.exchange.connection.id, producer, &step)
         };
+        // A refused retry counts for the order too: its client may give the sequence to other records after an abort.
+        let is_abandoned = || part.guard.is_some() && self.acks != 0 && self.exchange.connection.is_closed();
+        let is_doubtful =
+            version < IMPLICIT_ADD_FROM && (part.transactional.is_some_and(is_doubtful) || is_abandoned());
         let (reason, code) = match verdict {
-            Ok(()) if version < IMPLICIT_ADD_FROM && part.transactional.is_some_and(is_doubtful) => {
-                (Some("doubtful"), ErrorCode::ConcurrentTransactions)
-            }
+            Ok(()) if is_doubtful => (Some("doubtful"), ErrorCode::ConcurrentTransactions),
             Ok(()) => return self.ready.push_back(part),
             // The coordinator reports its own refusals.
             Err(code) => ((code == ErrorCode::TransactionAbortable).then_some("not_in_transaction"), code),

@@ -304,6 +304,10 @@ impl Connection {
         !order.is_closed
     }
 
+    pub(in crate::api) fn is_closed(&self) -> bool {
+        self.order.lock().is_closed
+    }
+
     /// Ends the wait of the connection's Fetch.
     pub(crate) fn close(&self, cx: &mut Cx) {
         self.notes.close();
