@@ -204,7 +204,7 @@ def cut_power_of_broker(trial, victim):
     committed = trial.ends()
     victim.cut_power(trial.random)
     if any(victim.log_end(*place) < committed[place] for place in KEPT):
-        trial.count('broker that lacked committed records after a power cut')
+        trial.count('broker whose segments lacked committed records after a power cut')
 
 
 def cut_power(trial, victim, *_):
