@@ -83,7 +83,7 @@ impl Target<'_> {
         let Snapshot { summary: stored, batches: stored_batches, .. } = &state.current;
         require(write.leader_epoch >= state.fence, Refusal::FencedLeaderEpoch)?;
         require(write.state_epoch >= stored.state_epoch, Refusal::FencedStateEpoch)?;
-        // Differs from Kafka, which stores it. Its leader then loads a lock that nobody holds and that never expires.
+        // Differs from Kafka, which stores it. Its leader then loads a lock with no holder and no timer.
         require(write.batches.iter().all(|it| it.state != RecordState::Acquired), Refusal::InvalidBatch)?;
         require(write.batches.len() <= BATCHES_MAX, Refusal::TooManyBatches)?;
 

@@ -129,7 +129,7 @@ impl SharePartition {
         self.rules = rules;
     }
 
-    /// Forgets what the log no longer has, whoever holds it.
+    /// Drops the offsets below the log start, including acquired ones.
     pub fn follow_log_start(&mut self, log_start_offset: Offset) {
         if log_start_offset > self.window.start {
             self.window.drop_below(log_start_offset);

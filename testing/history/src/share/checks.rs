@@ -31,7 +31,7 @@ pub(super) fn check(facts: &Facts, queue: &Queue, found: &mut Vec<Anomaly>) {
         for (offset, _) in write.offsets.range(deleted_below..) {
             let mut loans = queue.loans.get(offset).into_iter().flatten();
             if !loans.any(|loan| loan.may_be_finished() || loan.delivery_count >= queue.delivery_limit) {
-                report(*offset, write.value, (Kind::Skipped, "is lost: nobody has accepted or rejected it"));
+                report(*offset, write.value, (Kind::Skipped, "is lost: it was never accepted or rejected"));
             }
         }
     }

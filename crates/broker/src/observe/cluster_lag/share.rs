@@ -1,4 +1,4 @@
-//! The lag of share groups. It comes from their stored state, because a leader unloads a group that nobody reads for.
+//! The lag of share groups. It comes from their stored state, because a leader unloads a group without sessions.
 
 use std::collections::BTreeSet;
 

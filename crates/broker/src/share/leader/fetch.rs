@@ -157,7 +157,7 @@ impl ShareFetch {
     }
 
     fn run(self: Arc<Self>, cx: &mut Cx, mut job: Job, reads: Reads) {
-        // During a shutdown nobody could acknowledge a delivery.
+        // A stopping broker reads no more requests, so a delivery could not be acknowledged.
         if self.is_cancelled.load(SeqCst) || job.plan.member.has_ended() || cx.kernel.health.is_stopping() {
             return self.finish(cx, job);
         }

@@ -101,7 +101,7 @@ fn a_renewal_outlasts_the_first_alarm() {
     assert_eq!(b.fetch(), [(0, 0, 2)]);
 }
 
-/// One that wants more bytes holds up nobody.
+/// A fetch that waits for more bytes does not delay other fetches.
 #[test]
 fn waiting_fetches_are_served_in_turn() {
     let queue = Queue::new();
