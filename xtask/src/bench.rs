@@ -3,7 +3,6 @@
 //! This builds the broker as it is shipped. The Python package `testing/bench/fencepost_bench` measures.
 
 pub mod counts;
-mod layout;
 pub mod machine;
 mod table;
 
@@ -74,7 +73,8 @@ pub enum Name {
     Scripts,
     /// Syncs, system calls, allocations and instructions for each operation, against their budgets. Part of `ci`.
     Counts,
-    /// Finds the functions that those operations run, and writes the list that the linker keeps together.
+    /// Does nothing. Scripts may still call it.
+    #[value(hide = true)]
     Layout,
 }
 
@@ -96,7 +96,10 @@ pub fn run(options: &Bench) -> Result<Summary> {
         Some(Name::Security) => package("scripts", &["--only=security"])?,
         Some(Name::Scale) => package("scripts", &["--only=scale"])?,
         Some(Name::Scripts) => package("scripts", &[])?,
-        Some(Name::Layout) => return layout::run(executable),
+        Some(Name::Layout) => {
+            let line = "layout: the build has no list of functions to renew".to_owned();
+            return Ok(Summary { line, passed: 0, failed: 0 });
+        }
         Some(Name::Counts) => return counts::run(executable, options.record, options.shipped),
     };
     if matches!(options.name, Some(Name::Authorizer | Name::Compaction | Name::Metadata)) {

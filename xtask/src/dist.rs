@@ -1,6 +1,5 @@
 //! `cargo xtask dist`: builds the release binary, a single static file that needs only Linux.
 
-mod hot_functions;
 mod pgo;
 
 use std::io::{BufRead, BufReader};
@@ -32,9 +31,9 @@ pub struct Dist {
     /// Optimize with the profile of a training run, into target/dist/pgo. It takes two builds, and Java.
     #[arg(long)]
     pgo: bool,
-    /// Fail if crates/fencepost/hot-functions.txt is stale.
-    #[arg(long, conflicts_with = "pgo")]
-    check_layout: bool,
+    /// Has no effect. Scripts may still pass it.
+    #[arg(long = "check-layout", hide = true)]
+    _check_layout: bool,
 }
 
 /// Builds the binary, checks that it is static, and starts it once.
@@ -46,11 +45,8 @@ pub fn run(options: &Dist) -> Result<Summary> {
     let file = ElfFile64::<Endianness>::parse(&*content)?;
     ensure!(file.section_by_name(".eh_frame").is_some(), "a panic could not print a backtrace");
     let megabytes = content.len() as f64 / 1e6;
-    let mut line =
+    let line =
         format!("dist: {} is statically linked: {megabytes:.1} MB; it starts and answers", binary.display());
-    if options.check_layout {
-        line += &format!("; {}", hot_functions::check(&file)?);
-    }
     Ok(Summary { line, passed: 1, failed: 0 })
 }
 
@@ -83,17 +79,12 @@ fn guided() -> Result<PathBuf> {
 
 /// Selects only the broker's package, so that no feature for tests is shipped.
 fn compile(more_flags: &[String]) -> Result<PathBuf> {
-    let (host, output) = (host()?, workspace::target_dir().join("dist"));
-    fs::create_dir_all(&output)?;
+    let host = host()?;
     let mut flags: Vec<&str> = linux_flags(&host);
     flags.extend(more_flags.iter().map(String::as_str));
     let mut command = workspace::cargo();
-    command.args(["rustc", "--quiet", "--locked", "--profile", "dist", "--target", &host]);
-    command.args(["--package", "fencepost", "--bin", "fencepost", "--"]);
-    if more_flags.is_empty() {
-        command.arg(format!("-Clinker={}", workspace::root().join("xtask/link-twice.sh").display()));
-        command.env("UNORDERED", output.join("fencepost.unordered"));
-    }
+    command.args(["build", "--quiet", "--locked", "--profile", "dist", "--target", &host]);
+    command.args(["--package", "fencepost", "--bin", "fencepost"]);
     command.env("CARGO_ENCODED_RUSTFLAGS", flags.join("\x1f"));
     ensure!(command.status()?.success(), "the build failed; its linker needs the static C library (libc.a)");
     Ok(workspace::target_dir().join(host).join("dist/fencepost"))

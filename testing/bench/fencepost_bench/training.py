@@ -18,6 +18,7 @@ LOADS = {
     'one --mode=txn': 2000,
     'many --mode=txn --clients=64 --partitions=8': 10_000,
     'small --clients=8 --depth=5': 20_000,
+    'small --mode=share --clients=8 --max-records=10': 1000,
     'bulk --clients=2 --depth=5 --batch=128 --size=1024': 500,
     'bulk --mode=fetch --clients=2': 1000,
     'many --mode=fetch': 200,

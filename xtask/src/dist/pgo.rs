@@ -14,7 +14,7 @@ const TRAINING_MAX: Duration = Duration::from_mins(20);
 pub(super) fn flags() -> Result<Vec<String>> {
     let profdata = profdata()?;
     let instrumented = compile(&["-Cprofile-generate".to_owned()])?;
-    let profile = workspace::target_dir().join("dist/fencepost.profdata");
+    let profile = instrumented.with_extension("profdata");
     derive(&instrumented, &profile, || {
         let raw = train(&instrumented)?;
         tools::run(tools::command(profdata).args(["merge", "-o"]).arg(&profile).arg(raw)).map(drop)

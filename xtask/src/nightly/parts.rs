@@ -57,7 +57,7 @@ const LISTED: &[Part] = &[
     interop("hanging", 25).scaled("--rounds", 100).alone(),
     interop("dev", 20).alone(),
     task("macos", "cross macos", 30, "`cargo check` for macOS"),
-    task("dist", "dist --check-layout", 90, "The shipped executable, and its list of hot functions"),
+    task("dist", "dist", 90, "The shipped executable"),
     task("package", "package", 120, "Every package, built and run outside the checkout"),
     task("arm64", "cross arm64", 150, "Linux on arm64: the conversations under qemu-user"),
     interop("restarts", 30).scaled("--rounds", 30),
@@ -246,7 +246,7 @@ mod tests {
             assert!(part.is_quick || is_nightly("interop", &part.name), "{}", part.name);
         }
         for bench in crate::bench::Name::value_variants() {
-            // It rewrites a source file.
+            // It does nothing.
             let is_apart = matches!(bench, crate::bench::Name::Layout);
             assert!(
                 is_apart || is_nightly("bench", bench.to_possible_value().unwrap().get_name()),
