@@ -27,10 +27,11 @@ pub(crate) fn advance(broker: &Broker, clock: &HeldClock<'_>, faults: &Faults, s
     broker.clock_jumped();
 }
 
-/// Runs deadlines and syncs until none is due. That ends, because the time is fixed and no request comes in.
+/// Runs deadlines and syncs until none is due. That ends, because the time is fixed and no request comes in. Logs
+/// stay dirty while a fault holds their journal's commit back.
 pub(crate) fn settle(broker: &Broker, clock: &HeldClock<'_>, faults: &Faults) {
     let now = clock.now();
-    while broker.has_dirty() || broker.next_deadline().is_some_and(|at| at <= now.mono) {
+    while broker.can_begin_sync() || broker.next_deadline().is_some_and(|at| at <= now.mono) {
         broker.tick(now);
         if let Some(round) = broker.begin_sync().and_then(|round| faults.admit_sync(round)) {
             broker.finish_sync(round, || now);

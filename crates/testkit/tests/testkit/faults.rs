@@ -3,8 +3,9 @@
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
+use fencepost_client::protocol::messages::{DescribeProducersRequest, describe_producers_request};
 use fencepost_client::types::{ErrorCode, Millis, TransactionResult::Commit};
-use fencepost_kit::{PATIENCE, requests, single_batch};
+use fencepost_kit::{PATIENCE, batch, requests, single_batch};
 use fencepost_testkit::{Coordinator, Error, Fault, TestBroker};
 
 use crate::{NOTHING, begin, broker, commit, settle, socket, state, visible};
@@ -174,6 +175,27 @@ fn a_decision_in_the_journal_is_paused_and_survives_the_crash() {
     assert!(client.is_closed() && bystander.is_closed());
     broker.restart().unwrap();
     assert_eq!([visible(&broker, 0), visible(&broker, 1)], [["a", "b"], ["a", "b"]]);
+}
+
+/// The journal's commit is held back, so the write stays unsynced however much time passes.
+#[test]
+fn time_passes_while_a_write_waits_for_a_paused_journal() {
+    let data = tempfile::tempdir().unwrap();
+    let broker = TestBroker::builder().data(data.path()).journal().topic("t", 1).start().unwrap();
+    let mut client = socket(&broker);
+    assert_eq!(client.write("t", 0, single_batch(Millis(-1), None, b"x")), 0);
+    broker.inject(Fault::PauseCoordinator(Coordinator::Transaction)).unwrap();
+    client.send(9, &requests::produce(None, 0, vec![("t", 0, batch((7, 0), 0, false, Millis(-1), &["x"]))]));
+    let topics = vec![describe_producers_request::Topics { name: "t".into(), partition_indexes: vec![0] }];
+    let (describe, mut observer, begun) =
+        (DescribeProducersRequest { topics, ..Default::default() }, socket(&broker), Instant::now());
+    while observer.call(0, &describe).topics[0].partitions[0].active_producers.is_empty() {
+        assert!(begun.elapsed() < PATIENCE);
+    }
+    broker.advance(Duration::from_secs(5)).unwrap();
+    assert_eq!(visible(&broker, 0), ["x"]);
+    broker.clear_faults().unwrap();
+    assert_eq!(visible(&broker, 0), ["x", "x"]);
 }
 
 /// Only the n-th write of the chosen topic fails, and it leaves nothing behind.
