@@ -64,7 +64,8 @@ impl Runtime {
 
     pub(super) fn run(self, caller: Caller, waiting: mpsc::Receiver<Call>) {
         if let Some(runtime) = &self.0 {
-            runtime.block_on(caller.run(waiting));
+            // As a task it runs right after the link's. The runtime polls the sockets again before it returns to its main future.
+            drop(runtime.block_on(runtime.spawn(caller.run(waiting))));
         }
     }
 }
