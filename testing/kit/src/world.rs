@@ -87,7 +87,12 @@ impl World {
 
     /// [`Self::with`] on a copy of a disk.
     pub fn on(disk: &TestDisk, settings: &[(&str, &str)]) -> Rc<Self> {
-        Self::with_durability(Durability::Fsync, disk, settings)
+        let is_cached = settings.contains(&("fencepost.durability", "page-cache"));
+        Self::with_durability(
+            if is_cached { Durability::PageCache } else { Durability::Fsync },
+            disk,
+            settings,
+        )
     }
 
     /// A running broker on an empty disk, with `page-cache` durability.
