@@ -87,6 +87,24 @@ impl StoredState {
     pub fn new(state_epoch: StateEpoch, start_offset: Offset, batches: Vec<StateBatch>) -> Self {
         Self { state_epoch, start_offset, batches }
     }
+
+    /// The number of finished offsets at or above the start offset.
+    pub fn complete_count(&self) -> i64 {
+        let finished = self.batches.iter().filter(|batch| batch.state.is_finished());
+        finished.map(|batch| batch.last_offset.0 - batch.first_offset.0 + 1).sum()
+    }
+
+    /// What is left if the log has lost its records from `end` on, or `None` if no batch names one of them. A start offset alone
+    /// shows no loss, because an operator can set any.
+    pub fn truncated(&self, end: Offset) -> Option<Self> {
+        self.batches.last().filter(|last| last.last_offset >= end)?;
+        let kept = self.batches.iter().filter(|batch| batch.first_offset < end);
+        let batches =
+            kept.map(|batch| StateBatch { last_offset: batch.last_offset.min(end.plus(-1)), ..*batch });
+        // An initialization with the same epoch and start offset would pass for a retry.
+        let state_epoch = StateEpoch(self.state_epoch.0.saturating_add((self.start_offset <= end).into()));
+        Some(Self::new(state_epoch, self.start_offset.min(end), batches.collect()))
+    }
 }
 
 /// A change that a leader stores. Writes may be repeated, and may arrive in any order.

@@ -118,3 +118,32 @@ fn fewer_than_min_bytes_are_confirmed_after_the_wait() {
     let request = ShareFetchRequest { min_bytes: 10_000, max_wait_ms: 2_000, ..member.request() };
     assert_eq!(ShareConsumer::acquired(&member.client.call(2, &request)), [(0, 2, 2)]);
 }
+
+/// Offsets 3 and 4 are accepted, lost, and used again before the group returns.
+///
+/// Covers: share-groups trap 1
+#[test]
+fn records_that_replace_lost_ones_are_delivered() {
+    for (accepted, left) in [(&[0, 1, 2][..], &[][..]), (&[0, 2], &[1]), (&[1], &[0, 2])] {
+        let (cluster, topic, [old, _]) = queue();
+        cluster.stop(2);
+        cluster.produce("t", 0, -1, &["lost"; 2]);
+        assert_eq!(old.fetch(), [(0, 4, 1)]);
+        for &offset in accepted.iter().chain(&[3, 4]) {
+            assert_eq!(old.acknowledge(offset, offset, ACCEPT), 0);
+        }
+        cluster.stop(1);
+        cluster.start(2);
+        assert_eq!((cluster.elect_unclean("t", 0), cluster.produce("t", 0, -1, &["new"; 3])), (0, 0));
+        // The second member finds the partition unloaded, and has it loaded again in the same tenure.
+        for expected in [[left, &[3, 4, 5]].concat(), Vec::new()] {
+            let member = ShareConsumer::new(cluster.client(2), "b", topic);
+            let offsets: Vec<_> =
+                member.fetch().into_iter().flat_map(|(first, last, _)| first..=last).collect();
+            assert_eq!(offsets, expected);
+            assert!(offsets.into_iter().all(|offset| member.acknowledge(offset, offset, ACCEPT) == 0));
+            member.client.evict();
+            cluster.advance_ms(100);
+        }
+    }
+}

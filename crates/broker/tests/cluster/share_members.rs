@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use fencepost_config::{OFFSETS_TOPIC, SHARE_STATE_TOPIC};
 use fencepost_kit::share_groups::{alter_offset, describe_offsets, join, starts_and_lags};
-use fencepost_kit::{Cluster, batch, requests};
+use fencepost_kit::{Cluster, ShareConsumer, batch, requests};
 use fencepost_protocol::messages::*;
 use fencepost_types::ErrorCode;
 
@@ -67,4 +67,19 @@ fn the_next_coordinator_finishes_an_initialization() {
     cluster.pause(1);
     cluster.run_until(|| cluster.is_fenced(1));
     assert_eq!([1_000, 1_000].map(|wait_ms| beat_after(&cluster, wait_ms, 3)), [(3, 0), (4, 1)]);
+}
+
+/// The leader hears of neither the deletion nor the new group, whose state epoch is the same.
+#[test]
+fn a_session_that_outlives_its_group_does_not_move_the_next() {
+    let cluster = apart(&[]);
+    let topic = cluster.create_topic("u", &[&[3]], &[]);
+    cluster.produce("u", 0, -1, &["a", "b", "c"]);
+    cluster.client(1).call(0, &alter_offset("g", "u", 0));
+    let [old, new] = ["a", "b"].map(|id| ShareConsumer::new(cluster.client(3), id, topic));
+    assert_eq!((old.fetch(), old.acknowledge(0, 1, ShareConsumer::ACCEPT)), (vec![(0, 2, 1)], 0));
+    cluster.client(1).call(2, &DeleteGroupsRequest { groups_names: vec!["g".into()] });
+    cluster.client(1).call(0, &alter_offset("g", "u", 0));
+    assert_eq!(old.acknowledge(2, 2, ShareConsumer::ACCEPT), ErrorCode::NotLeaderOrFollower.code());
+    assert_eq!(new.fetch(), [(0, 2, 1)]);
 }

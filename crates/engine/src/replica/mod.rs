@@ -93,6 +93,7 @@ pub struct ReplicaState {
     /// The current settings.
     pub config: ReplicaConfig,
     role: Role,
+    tenure_start: Offset,
     leading: Leading,
     waits: Waits,
     fetches: FetchWatches,
@@ -151,6 +152,7 @@ impl Replica {
         let name = log.partition().clone();
         let state = ReplicaState {
             role: Role::first(&log, is_leader),
+            tenure_start: log.log_end_offset(),
             checkpointed_log_start: log.log_start_offset(),
             log,
             leader_epoch,

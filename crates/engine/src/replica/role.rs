@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use fencepost_partition::{Isr, PartitionState};
 use fencepost_storage::Log;
-use fencepost_types::{ErrorCode, LeaderEpoch};
+use fencepost_types::{ErrorCode, LeaderEpoch, Offset};
 
 use super::{Replica, ReplicaState};
 use crate::kernel::Cx;
@@ -75,6 +75,7 @@ impl Replica {
             state.fetches.wake_all(cx);
             let Role::Follower { last } = state.role else { return self.review(cx, state) };
             state.role = Role::Leader(Tenure(last.0 + 1));
+            state.tenure_start = state.log.log_end_offset();
             state.leading.contacts.since = cx.now.mono;
             // A predecessor with a full disk would have left the ISR.
             state.next_handover.take_if(|_| partition.isr.len() == partition.replicas.len());
@@ -151,6 +152,11 @@ impl ReplicaState {
         self.role.tenure()
     }
 
+    /// Where the log ended when the latest tenure began.
+    pub fn tenure_start(&self) -> Offset {
+        self.tenure_start
+    }
+
     pub(super) fn take_offline(&mut self, cx: &mut Cx, code: ErrorCode) {
         self.role = Role::Offline(code);
         self.fetches.note_offline(code);
@@ -168,6 +174,7 @@ impl ReplicaState {
 
     fn end_waits(&mut self, cx: &mut Cx, code: ErrorCode) {
         self.waits.fail(cx, code);
+        self.sync.wake_flushes(cx);
         self.leading.contacts.fail(cx, code);
         self.leading.end(cx);
         self.fetches.wake_all(cx);

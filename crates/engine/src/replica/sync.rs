@@ -8,13 +8,13 @@ use std::sync::Arc;
 
 use fencepost_coordinator::ordering::LogKind;
 use fencepost_storage::{FlushScope, FlushTicket};
-use fencepost_types::Offset;
+use fencepost_types::{ErrorCode, Offset};
 
 use super::config::HighWatermarkRule;
 use super::directory::Directory;
 use super::{Replica, ReplicaState};
-use crate::kernel::Cx;
 use crate::kernel::deadlines::Lane;
+use crate::kernel::{Cx, Task};
 
 /// Longest an append that no request waits for may stay unsynced, or hidden from parked followers.
 const UNHURRIED_SYNC_MS: i64 = 5;
@@ -38,6 +38,14 @@ pub(super) struct SyncState {
     pub(super) is_flush_due: bool,
     /// The offset up to which retention continues after the next round.
     pub(super) retention_end: Option<Offset>,
+    /// The calls of [`Replica::when_flushed`] that look again after the next round.
+    flushes: Vec<Task>,
+}
+
+impl SyncState {
+    pub(super) fn wake_flushes(&mut self, cx: &mut Cx) {
+        self.flushes.drain(..).for_each(|task| cx.push_boxed(task));
+    }
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -138,6 +146,25 @@ impl Replica {
         self.visit(|state| self.queue(cx, state));
     }
 
+    /// Calls `then` once the acknowledged records below `end` are on this broker's disk. Only the page cache rule needs a sync
+    /// for that. Errors: this replica is not the leader.
+    pub fn when_flushed(
+        self: &Arc<Self>,
+        cx: &mut Cx,
+        end: Offset,
+        then: impl FnOnce(&mut Cx, Result<(), ErrorCode>) + Send + 'static,
+    ) {
+        let state = &mut *self.state.lock();
+        let (end, result) = (end.min(state.log.high_watermark()), state.tenure().map(drop));
+        if result.is_err() || end <= state.log.durable_end() {
+            return cx.push(move |cx| then(cx, result));
+        }
+        let replica = Arc::clone(self);
+        state.sync.flushes.push(Box::new(move |cx| replica.when_flushed(cx, end, then)));
+        state.sync.is_flush_due = true;
+        self.queue(cx, state);
+    }
+
     /// Begins the sync and the replication that an unhurried append has deferred, if there is one.
     pub(crate) fn queue_owed_sync(self: &Arc<Self>, cx: &mut Cx) {
         self.visit(|state| {
@@ -208,6 +235,7 @@ impl Replica {
             self.advance_own_end(cx, &mut state, durable_end);
         }
         state.following.wake(cx);
+        state.sync.wake_flushes(cx);
         if let Some(end) = state.sync.retention_end.take() {
             let replica = Arc::clone(self);
             cx.after(Lane::Chores, 0, move |cx| replica.run_retention(cx, end));
@@ -235,6 +263,7 @@ impl Replica {
             let durable_end = state.log.mark_committed();
             self.advance_own_end(cx, state, durable_end);
             state.following.wake(cx);
+            state.sync.wake_flushes(cx);
             if durable_end < state.log.log_end_offset() && state.log.is_journaled() {
                 self.queue(cx, state);
             }

@@ -32,6 +32,7 @@ use crate::cluster::view::ClusterView;
 use crate::memory_budget::MemoryBudget;
 use dead_letter_topic::DeadLetterTopics;
 pub(crate) use fetch::{Delivery, FetchPart, FetchPlan, Member, ShareFetch};
+use partition::Loads;
 pub(crate) use partition::PartitionReading;
 pub(crate) use sessions::SessionRequest;
 use sessions::Table;
@@ -42,6 +43,7 @@ pub(crate) struct ShareLeader {
     persister: Arc<Persister>,
     dead_letter_topics: DeadLetterTopics,
     table: Lock<Table>,
+    loads: Lock<Loads>,
     /// Whether a session was ever opened. Until then the end of a connection does not lock the table.
     is_used: AtomicBool,
     /// The `share.version` that the groups' settings reflect.
@@ -90,6 +92,7 @@ impl ShareLeader {
             cluster,
             persister,
             table: Lock::default(),
+            loads: Lock::default(),
             is_used: AtomicBool::new(false),
             level: AtomicUsize::new(0),
             budget: MemoryBudget::new(MemoryLimits::SHARE_STATE_KEY),
@@ -153,6 +156,7 @@ impl Applier for ShareLeader {
 
     /// A share partition notices its new settings and the end of its tenure itself.
     fn activate(self: Arc<Self>, cx: &mut Cx) {
+        self.loads.lock().forget_ended_tenures();
         self.partitions().iter().for_each(|partition| partition.refresh(cx));
     }
 }

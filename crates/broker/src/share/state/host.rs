@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use fencepost_config::{BrokerConfig, InternalTopic, MemoryLimits, ShareConfig};
 use fencepost_coordinator::Decision;
@@ -41,6 +41,8 @@ pub(crate) struct ShareStateHost {
     replicas: Arc<Replicas>,
     log_starts: Arc<LogStarts>,
     has_chores: AtomicBool,
+    /// How many deletions its shards have been asked for.
+    pub(super) deletions: AtomicU64,
 }
 
 /// Has the shard of `key` carry out `operation`. `then` also gets the errors of [`Shards::cell_for`], and may run at once.
@@ -69,7 +71,15 @@ impl ShareStateHost {
     ) -> Self {
         let config = ShareConfig::resolve(cluster.config_view(&cluster.statics(), &cluster.image()));
         let memory = MemoryBudget::new(MemoryLimits::SHARE_STATE_KEY);
-        Self { cluster, config, memory, replicas, log_starts, has_chores: AtomicBool::new(false) }
+        Self {
+            cluster,
+            config,
+            memory,
+            replicas,
+            log_starts,
+            has_chores: AtomicBool::new(false),
+            deletions: AtomicU64::new(0),
+        }
     }
 
     /// Whether this broker's metadata has the data partition of `key`.
@@ -142,8 +152,11 @@ impl ShardHost for ShareStateHost {
     }
 
     fn refresh(&self, request: &mut Request) {
-        if let Request::Partition { key, exists, .. } = request {
+        if let Request::Partition { key, exists, operation } = request {
             *exists = self.knows(key);
+            if *operation == Operation::Delete {
+                self.deletions.fetch_add(1, Ordering::SeqCst);
+            }
         }
     }
 

@@ -3,6 +3,7 @@
 //! Source: Kafka DefaultStatePersister, PersisterStateManager.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::SeqCst;
 
 use fencepost_coordinator::ordering::Purpose;
 use fencepost_engine::{Cx, Lane, LogLimit, Replica, Tenure};
@@ -25,8 +26,15 @@ const BACKOFF_MS_MIN: i64 = 5;
 const BACKOFF_MS_MAX: i64 = 250;
 /// How long the followers get to confirm an [`Owner`].
 const CONFIRM_MS: i64 = 5_000;
+/// The length of an [`Era`] in a cluster.
+const ERA_MS: i64 = 250;
 
-/// The log of the group coordinator that asks, and its tenure. A retry after that could undo its successor's work.
+/// A period in which no group is both deleted and created again. A standalone node begins one at each deletion. In a cluster a
+/// leader does not hear of those, so its eras follow the clock, and each deletion outlasts one.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Era(u64);
+
+/// The log of the group coordinator or the leader that asks, and its tenure. A retry after that could undo its successor's work.
 type Owner = (Arc<Replica>, Tenure);
 
 /// The five operations may be called under a lock, and are not ordered among each other. `then` runs once, without a lock.
@@ -117,7 +125,22 @@ impl Persister {
         key: SharePartitionKey,
         then: impl FnOnce(&mut Cx, Result<(), ErrorCode>) + Send + 'static,
     ) {
-        self.call(cx, Some(owner), key, Operation::Delete, done, then);
+        let is_standalone = self.local.host.cluster.is_standalone();
+        self.call(cx, Some(owner), key, Operation::Delete, done, move |cx, result| {
+            if is_standalone {
+                return then(cx, result);
+            }
+            cx.after(Lane::Prompt, ERA_MS, move |cx| then(cx, result));
+        });
+    }
+
+    /// The current era.
+    pub(crate) fn era(&self, cx: &Cx) -> Era {
+        let host = &self.local.host;
+        Era(match host.cluster.is_standalone() {
+            true => host.deletions.load(SeqCst),
+            false => cx.now.mono.0 / Nanos(0).plus_ms(ERA_MS).0,
+        })
     }
 
     /// Begins to create `__share_group_state`, with the broker's own rights.

@@ -198,3 +198,28 @@ fn a_fetch_that_waits_for_loads_delivers_from_one_partition() {
         assert_eq!(ShareConsumer::acquired(&member.client.call(2, &request)).len(), expected);
     }
 }
+
+/// The kernel may write the state's log back before the topic's.
+///
+/// Covers: share-groups trap 1
+#[test]
+fn no_state_is_stored_for_records_in_the_page_cache() {
+    use fencepost_storage::Disk;
+    for (seed, start_offset) in (0..8).zip([0, -1].into_iter().cycle()) {
+        let queue = Queue::with(&[("fencepost.durability", "page-cache")], &[]);
+        queue.reset(2, start_offset);
+        queue.world.stop_and_start();
+        queue.write(&["x"; 3]);
+        let member = queue.member("a");
+        for (first, last, _) in member.fetch() {
+            assert_eq!(member.acknowledge(first, last, ACCEPT), 0);
+        }
+        queue.world.disk.open("__share_group_state-0/00000000000000000000.log").unwrap().sync().unwrap();
+        queue.world.kill();
+        queue.world.disk.crash(seed);
+        queue.world.start();
+        queue.world.settle();
+        queue.write(&["new"]);
+        assert_eq!(queue.member("b").fetch(), [(3, 3, 1)], "seed {seed}");
+    }
+}

@@ -100,3 +100,20 @@ fn a_state_that_is_created_again_in_the_same_epoch_is_seen() {
     new.client.call(2, &new.request());
     assert_eq!(new.fetch(), [(0, 2, 1)]);
 }
+
+#[test]
+fn a_session_that_outlives_its_group_writes_nothing_into_the_next() {
+    use delete_share_group_state_request::Topics;
+    for (start_offset, expected) in [(0, (0, 3, 1)), (3, (3, 3, 1))] {
+        let queue = Queue::new();
+        queue.write(&["x"; 4]);
+        let [old, new] = ["a", "b"].map(|id| queue.member(id));
+        old.fetch();
+        old.acknowledge(0, 1, ACCEPT);
+        let topics = vec![Topics { topic_id: queue.topic, partitions: vec![Default::default()] }];
+        queue.world.client().call(0, &DeleteShareGroupStateRequest { group_id: "g".to_owned(), topics });
+        queue.reset(1, start_offset);
+        assert_eq!(old.acknowledge(2, 3, ACCEPT), ErrorCode::NotLeaderOrFollower.code());
+        assert_eq!(new.fetch(), [expected]);
+    }
+}

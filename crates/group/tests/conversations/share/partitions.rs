@@ -49,6 +49,8 @@ fn the_outcome_of_a_superseded_attempt_does_not_count() {
 }
 
 /// A crash in the middle of an alteration leaves it so. Another initialization would lose the group's position.
+///
+/// Covers: share-groups trap 8
 #[test]
 fn a_partition_in_both_lists_is_not_initialized_again() {
     let mut it = emptied();

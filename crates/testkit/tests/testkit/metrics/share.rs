@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use fencepost_client::protocol::messages::{
-    AlterShareGroupOffsetsRequest, ShareFetchRequest, alter_share_group_offsets_request as alter,
+    AlterShareGroupOffsetsRequest, DeleteRecordsRequest, ShareFetchRequest,
+    alter_share_group_offsets_request as alter, delete_records_request as delete,
     share_fetch_request as fetch,
 };
 use fencepost_client::types::Millis;
@@ -75,4 +76,17 @@ fn queue(moved: &mut Moved) {
          fencepost_share_dead_letters_total 1
          fencepost_share_dead_letters_stuck_partitions 0",
     );
+
+    client.call(1, &requests::set_group_configs("g", &[(DEAD_LETTER_TOPIC, "no-prefix")]));
+    client.call(2, &request(2, 100, Vec::new()));
+    let rejects =
+        fetch::AcknowledgementBatches { first_offset: 3, last_offset: 7, acknowledge_types: vec![3] };
+    client.call(2, &request(3, 0, vec![rejects]));
+    let partitions = vec![delete::Partitions { partition_index: 0, offset: 5 }];
+    let topics = vec![delete::Topics { name: "t".into(), partitions }];
+    client.call(2, &DeleteRecordsRequest { topics, timeout_ms: 30_000 });
+    watch.broker.advance(Duration::from_secs(31)).unwrap();
+    let log = watch.broker.log();
+    let dropped = log.iter().filter(|line| line.message.starts_with("dead letters are dropped"));
+    assert_eq!(Vec::from_iter(dropped.map(|line| line.field("offsets"))), [Some("2")]);
 }

@@ -55,9 +55,19 @@ impl HostedPartition {
         cx.push(move |cx| cx.billed_to(None, |cx| cx.work(OWNER, span, send)));
     }
 
+    /// Logs the letters below `end`. The limit on warnings does not apply, since their own retries use it up.
+    pub(super) fn report_dropped_letters(&self, due: &[DeadLetters], end: Offset, why: &str) {
+        let offsets: i64 = due.iter().map(|it| it.offsets.end.min(end).0 - it.offsets.start.min(end).0).sum();
+        if offsets > 0 {
+            let group = fencepost_events::clip(&self.group.id);
+            tracing::warn!(group, partition = %self.replica.name, offsets, "dead letters are dropped: {why}");
+        }
+    }
+
     fn send_letters(self: &Arc<Self>, cx: &mut Cx, due: Vec<DeadLetters>) -> Result<(), Box<dyn Error>> {
         let (settings, topics) = (self.group.settings.load_full(), &self.leader.dead_letter_topics);
         if !settings.rules.has_dead_letters {
+            self.report_dropped_letters(&due, Offset(i64::MAX), "they are switched off");
             self.end_letters(cx, &due, Offset(i64::MAX), 0);
             return Ok(());
         }

@@ -47,10 +47,17 @@ impl HostedPartition {
     }
 
     fn read_state(self: &Arc<Self>, cx: &mut Cx, first: FirstFetch) {
-        let (partition, tickets_end) = (Arc::clone(self), self.tickets_end());
+        let (partition, tickets_end, era) =
+            (Arc::clone(self), self.tickets_end(), self.leader.persister.era(cx));
         self.leader.persister.read(cx, self.key.clone(), self.leader_epoch, move |cx, stored| match stored {
             Ok(stored) => {
-                partition.state.lock().confirmation.note_success(tickets_end);
+                if let Some(kept) = partition.truncated(&stored) {
+                    return Arc::clone(&partition).replace_state(cx, kept, move |cx, result| match result {
+                        Ok(()) => partition.read_state(cx, first),
+                        Err(code) => partition.retry_load(cx, code, first),
+                    });
+                }
+                partition.state.lock().confirmation.note_load(tickets_end, era, &stored);
                 partition.choose_start(cx, stored, first);
             }
             // The group coordinator has not initialized it.
@@ -97,11 +104,6 @@ impl HostedPartition {
     }
 
     fn end_load(self: &Arc<Self>, cx: &mut Cx, stored: &StoredState, reset_offset: Offset) {
-        let stored_end = stored.batches.last().map_or(stored.start_offset, |last| last.last_offset.next());
-        if stored_end > self.replica.log_end_offset() {
-            let why = format!("it skips new records below offset {stored_end}, unless its offsets are reset");
-            self.warn(cx, "a share partition is ahead of its log", &why);
-        }
         self.update(cx, |cx, state| {
             if matches!(state.phase, Phase::Loading) {
                 let rules = self.group.settings.load().rules;

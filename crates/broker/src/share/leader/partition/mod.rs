@@ -4,7 +4,9 @@
 mod dead_letters;
 mod fencing;
 mod loading;
+mod truncation;
 mod waiters;
+mod writing;
 
 use std::ops::Range;
 use std::sync::atomic::AtomicBool;
@@ -19,6 +21,7 @@ use super::ShareLeader;
 use super::group::Group;
 use fencing::Confirmation;
 pub(super) use fencing::SLOW_CONFIRMATION_MS;
+pub(super) use truncation::Loads;
 use waiters::Waiters;
 pub(super) use waiters::{Offer, Waiter};
 
@@ -207,6 +210,13 @@ impl HostedPartition {
                 state.readable_end = readable.end.max(readable.start);
                 if let Phase::Loaded(records) = &mut state.phase {
                     records.configure(settings.rules);
+                    if readable.start > records.start_offset() {
+                        self.report_dropped_letters(
+                            &records.dead_letters(),
+                            readable.start,
+                            "their records are deleted",
+                        );
+                    }
                     records.follow_log_start(readable.start);
                 }
             }
@@ -226,40 +236,6 @@ impl HostedPartition {
         if bytes != state.budgeted_bytes {
             self.leader.budget.resize(std::mem::replace(&mut state.budgeted_bytes, bytes), bytes);
         }
-    }
-
-    fn write(self: &Arc<Self>, cx: &mut Cx, state: &mut State) {
-        let records = state.phase.records().ok().filter(|_| !state.is_pausing);
-        let Some(write) = records.and_then(SharePartition::begin_write) else { return };
-        let tickets_end = self.tickets_end();
-        let (partition, answers) = (Arc::clone(self), std::mem::take(&mut state.unsent));
-        self.leader.persister.write(cx, self.key.clone(), write, move |cx, result| {
-            let result = partition.update(cx, |cx, state| {
-                partition
-                    .end_write(cx, state, result)
-                    .inspect(|()| state.confirmation.note_success(tickets_end))
-            });
-            answers.into_iter().for_each(|then| cx.push(move |cx| then(cx, result)));
-        });
-    }
-
-    /// Returns the answer to the write's acknowledgements.
-    fn end_write(
-        self: &Arc<Self>,
-        cx: &mut Cx,
-        state: &mut State,
-        result: Result<(), ErrorCode>,
-    ) -> Result<(), ErrorCode> {
-        if let Phase::Loaded(records) = &mut state.phase {
-            records.end_write(result.is_ok());
-        }
-        let Err(code) = result else { return Ok(()) };
-        if is_fenced(code) {
-            self.unload(cx, state, ErrorCode::NotLeaderOrFollower);
-            return Err(ErrorCode::NotLeaderOrFollower);
-        }
-        self.pause(cx, state, code);
-        Err(ErrorCode::CoordinatorNotAvailable)
     }
 
     fn pause(self: &Arc<Self>, cx: &Cx, state: &mut State, code: ErrorCode) {
