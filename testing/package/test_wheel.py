@@ -28,6 +28,14 @@ def test_each_test_has_an_empty_broker(fencepost_broker):
         fencepost_broker.run('topic', 'describe', 'orders')
 
 
+@pytest.mark.parametrize(('name', 'value'), [('SECURITY_PROTOCOL', 'SASL_SSL'), ('CONTEXT', 'production'), ('OUTPUT', 'json')])
+def test_the_users_client_settings_are_ignored(monkeypatch, name, value):
+    monkeypatch.setenv(f'FENCEPOST_{name}', value)
+    with fencepost.dev('--topic', 'orders:1') as broker:
+        broker.run('produce', 'orders', 'tea')
+        assert broker.run('consume', 'orders', '--exit') == 'tea\n'
+
+
 def test_the_broker_ends_with_its_block():
     with fencepost.dev() as broker:
         assert importlib.metadata.version('fencepost') in broker.run('version')

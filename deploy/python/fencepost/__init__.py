@@ -12,6 +12,8 @@ from collections.abc import Iterator
 __all__ = ['Broker', 'FencepostError', 'dev', 'executable']
 
 _STOP_S = 30
+# Other variables with this prefix set up the client for the user's own cluster and terminal.
+_INHERITED = {'FENCEPOST_LOG', 'FENCEPOST_LOG_FORMAT', 'FENCEPOST_KAFKA', 'FENCEPOST_MIRROR', 'FENCEPOST_CACHE'}
 
 
 class FencepostError(Exception):
@@ -27,8 +29,7 @@ class Broker:
 
     def run(self, *arguments: str, timeout_s: float = 60) -> str:
         """Runs a command against this broker, such as `run('fault', 'advance', '15m')`, and returns its stdout."""
-        environment = os.environ | {'FENCEPOST_BROKERS': self.bootstrap, 'FENCEPOST_ADMIN': self.admin}
-        environment.pop('FENCEPOST_CONTEXT', None)
+        environment = _environment() | {'FENCEPOST_BROKERS': self.bootstrap, 'FENCEPOST_ADMIN': self.admin}
         done = subprocess.run([executable(), *arguments], env=environment, stdin=subprocess.DEVNULL, capture_output=True,
                               encoding='utf-8', errors='replace', timeout=timeout_s)
         if done.returncode:
@@ -40,7 +41,7 @@ class Broker:
 def dev(*options: str, timeout_s: float = 120) -> Iterator[Broker]:
     """A broker on free ports, with these options of `fencepost dev`. It logs to stderr, and ends with the block or this process."""
     command = [str(executable()), 'dev', '--port=0', '--exit-with-stdin', '--output=json', *options]
-    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
+    with subprocess.Popen(command, env=_environment(), stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
         try:
             yield _wait_until_ready(process, timeout_s)
         finally:
@@ -59,6 +60,10 @@ def executable() -> pathlib.Path:
         if path.is_file():
             return path.resolve()
     raise FencepostError('the executable is missing; install the wheel again')
+
+
+def _environment() -> dict[str, str]:
+    return {name: value for name, value in os.environ.items() if name in _INHERITED or not name.startswith('FENCEPOST_')}
 
 
 def _wait_until_ready(process: subprocess.Popen[bytes], timeout_s: float) -> Broker:
