@@ -16,7 +16,7 @@ use clap::{Args, ValueEnum};
 
 use crate::broker::Program;
 use crate::summary::Summary;
-use crate::{dist, interop, process, tools, workspace};
+use crate::{dist, interop, prerequisites, process, tools, workspace};
 
 /// Ends a run that hangs.
 const RUN_MAX: Duration = Duration::from_hours(3);
@@ -108,6 +108,11 @@ pub fn run(options: &Bench) -> Result<Summary> {
         command.args(options.runs.map(|rounds| format!("--rounds={rounds}")));
         if options.table.render {
             return finish(&mut command);
+        }
+        if matches!(options.name, None | Some(Name::Start | Name::Txn))
+            && let Err(error) = prerequisites::install_program("perf", &["linux-perf"])
+        {
+            println!("bench: syncs will not be counted: {error:#}");
         }
         command.arg("--executable").arg(executable.map_or_else(dist::shipped, existing)?);
         if options.name != Some(Name::Scale) {
