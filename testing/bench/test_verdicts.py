@@ -1,9 +1,10 @@
 """What the benchmarks make of their measurements. `cargo xtask bench counts` runs these tests."""
 import collections
 import platform
+from unittest import mock
 
 import pytest
-from fencepost_bench import counts, failover_page, in_memory, limits, page, results, sustained, terminal, ticker, warming
+from fencepost_bench import counts, failover_page, in_memory, limits, memory, page, results, sustained, table, terminal, ticker, warming
 from fencepost_bench.rows import BY_NAME, ROWS
 
 LIMITS = {'round_trip_us': 10, 'sync_us': 240, 'socket_mb_s': 4000, 'file_mb_s': 2000}
@@ -57,9 +58,48 @@ def warmed(slices, bound_s):
 
 
 def test_kafka_is_warm_when_its_cost_is_level_and_its_compilers_rest():
-    slices = [(900, 0.5), (900, 0.5), (500, 0.05), (495, 0.05)]
-    assert warmed(slices, 60) == {'seconds': 4, 'is_steady': True}
-    assert warmed(slices, 3) == {'seconds': 3, 'is_steady': False}
+    slices = [(900, 0.5), (900, 0.5), (500, 0.05), (495, 0.05), (510, 0.05)]
+    assert warmed(slices, 60) == {'seconds': 5, 'is_steady': True}
+    assert warmed(slices, 4) == {'seconds': 4, 'is_steady': False}
+    assert not warming.is_steady([warming.Slice(900, 0.5)] * 3)
+
+
+@pytest.mark.parametrize('costs', [(500, 900), (900, 500, 700), (500, 700, 400), (500, 490, 480)])
+def test_one_rise_or_a_slow_fall_is_not_warm(costs):
+    assert not warming.is_steady([warming.Slice(cost, 0) for cost in costs])
+
+
+@pytest.mark.parametrize('name', ['latency', 'rdkafka-copy', 'sustained'])
+def test_each_side_goes_first_once(name):
+    lab = mock.Mock(executables=dict.fromkeys('abc'), brokers=lambda side, _: mock.Mock(side=side))
+    table.Run(lab, table.FULL).measure(name)
+    assert ''.join(call.args[1].side for call in lab.loads.sample.call_args_list) == 'abcbcacab'
+
+
+def test_a_stall_in_one_round_shows_in_the_tails(found):
+    found['parts']['latency'] = part(fencepost=[{'p50_us': 1000 * ms, 'p99_us': 2000 * ms, 'p999_us': 3000 * ms} for ms in (1, 20, 2)])
+    assert '| 2.0 / – | 4.0 / – | 40 / – | 6.0 / – | 60 / – |' in page.text(found)
+
+
+def test_the_page_says_when_the_consumer_caught_up_only_after_the_write(found):
+    assert 'only after' not in page.text(found)
+    found['parts']['sustained'] = part(fencepost=[{'caught_up_late': late} for late in (1, 0, 1)], kafka=[{'caught_up_late': 0}])
+    text = ' '.join(page.text(found).split())
+    assert 'With Fencepost, the consumer caught up only after the write had ended in 2 of 3 rounds.' in text and 'With Kafka, the' not in text
+
+
+@pytest.mark.parametrize(('controller', 'limit', 'usage', 'unlimited'), [
+    ('', 'memory.max', 'memory.current', 'max'), ('memory', 'memory.limit_in_bytes', 'memory.usage_in_bytes', 2 ** 63)])
+def test_the_limit_of_an_outer_cgroup_caps_the_touched_memory(tmp_path, controller, limit, usage, unlimited):
+    def write(folder, files):
+        (tmp_path / folder).mkdir(parents=True, exist_ok=True)
+        for name, content in files.items():
+            (tmp_path / folder / name).write_text(f'{content}\n')
+    write('proc/self', {'../meminfo': 'MemFree: 1 kB\nMemAvailable: 8 kB', 'cgroup': f'1:cpu:/\n0:{controller}:/outer/own'})
+    write(f'sys/fs/cgroup/{controller}/outer/own', {limit: unlimited, usage: 1, 'memory.stat': 'inactive_file 0'})
+    assert memory.available_bytes(tmp_path) == 8192
+    write(f'sys/fs/cgroup/{controller}/outer', {limit: 5000, usage: 3000, 'memory.stat': 'inactive_file 100'})
+    assert memory.available_bytes(tmp_path) == 2100
 
 
 def test_the_page_says_where_the_warm_up_hit_its_bound(found):

@@ -37,9 +37,12 @@ KAFKAS_SETUP = {Setup.FSYNC: Setup.PAGE_CACHE, Setup.CLUSTER_FSYNC: Setup.CLUSTE
 # What a new Kafka runs first, and the share of the bound by which each must end. Many producers reach the compilers' thresholds soonest.
 FIRST_LOADS = {'txn-64': 0.7, 'java-txn': 1}
 # The bounds of that warm-up, as multiples of `kafka_warm_up_s`. The back-off hides all else. Three JVMs share the cores for compiling.
-WARM_UP_FACTORS = {Setup.PAGE_CACHE: 1, Setup.DEFAULT_BACK_OFF: 0.2, Setup.CLUSTER: 2.5}
+WARM_UP_FACTORS = {Setup.PAGE_CACHE: 1, Setup.DEFAULT_BACK_OFF: 0.5, Setup.CLUSTER: 2.5}
 # The bound for each row's own load, as a share of that.
-ROW_WARM_UP_SHARE = 0.12
+ROW_WARM_UP_SHARE = 0.15
+# These rows run code that no earlier row has run, or run it too seldom to reach the compilers' thresholds soon.
+SLOW_ROW_SHARES = {'fetch': 0.3, 'latency': 0.25, 'rdkafka-txn': 0.3, 'share-1': 0.75, 'share-16': 0.4, 'fsync-txn-64': 0.3, 'default-txn-1': 0.4,
+                   'replicated-latency': 0.2}
 
 
 class Lab:
@@ -82,7 +85,7 @@ class Lab:
 
     def warm_kafka(self, row: Row) -> WarmUp:
         setup, brokers, _ = self.running[KAFKA]
-        bound_s = self.kafka_warm_up_s * WARM_UP_FACTORS[setup] * ROW_WARM_UP_SHARE
+        bound_s = self.kafka_warm_up_s * WARM_UP_FACTORS[setup] * SLOW_ROW_SHARES.get(row.name, ROW_WARM_UP_SHARE)
         return warming.warm(self.loads, BULK if row.mode == 'sustained' else row, brokers, bound_s)
 
     def start_up(self, side: str) -> Sample:

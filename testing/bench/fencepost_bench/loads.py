@@ -10,10 +10,10 @@ import threading
 from fencepost_harness.release import Release
 from fencepost_harness.waiting import WAIT_S, equal, until
 
-from . import librdkafka, machine, sustained, syncs
+from . import librdkafka, machine, memory, sustained, syncs
 from .brokers import Brokers, ClientFailed
 from .results import Sample
-from .rows import BULK, CLUSTER_BROKERS, RECORDS_PER_S, Client, Row
+from .rows import BULK, CLUSTER_BROKERS, RECORDS_PER_S, WRITTEN_BYTES_MAX, Client, Row
 
 WARM_UP_S = 0.2
 # With many producers, the first transactions can take longer than that.
@@ -23,6 +23,8 @@ FILLED_BATCHES = {'fetch': 1_000_000_000 // BULK.operation_bytes, 'share': 80_00
 FILL_S = 5
 # Ends the sustained write on a very slow disk.
 SUSTAINED_S_MAX = 120
+# So a very short round needs less memory.
+WRITTEN_BYTES_PER_S_MAX = 5_000_000_000
 ERROR_LINES = 3
 
 
@@ -91,12 +93,14 @@ class Loads:
         if self.java:
             self.java.close()
 
-    def sample(self, row: Row, brokers: Brokers, seconds: float) -> Sample:
+    def sample(self, row: Row, brokers: Brokers, seconds: float, is_warm_up: bool = False) -> Sample:
         """One measurement. It leaves its topic for the next round, unless that would be large or hold an open transaction."""
         keeps_topic = False
         try:
             topic = self._topic(row, brokers)
             os.sync()
+            if row.is_bulk and row.mode == 'produce' and not is_warm_up:
+                memory.touch(min(WRITTEN_BYTES_MAX, WRITTEN_BYTES_PER_S_MAX * seconds))
             machine.reset_peak_memory(brokers.pids)
             warm_up_s = CROWDED_WARM_UP_S if row.mode == 'txn' and row.clients > 1 else WARM_UP_S
             sample = self._run(row, brokers, topic, min(seconds, warm_up_s), seconds)

@@ -4,8 +4,8 @@ import re
 import statistics
 import textwrap
 
-from . import limits, plot, results, sustained, warming
-from .lab import FIRST_LOADS, FLUSH, ROW_WARM_UP_SHARE, SHORT_BACK_OFF, WARM_UP_FACTORS
+from . import limits, memory, plot, results, sustained, warming
+from .lab import FIRST_LOADS, FLUSH, ROW_WARM_UP_SHARE, SHORT_BACK_OFF, SLOW_ROW_SHARES, WARM_UP_FACTORS
 from .results import FENCEPOST, KAFKA, LIMITS, SAME_FOR_FENCEPOST, START, Results
 from .rows import AT_FIXED_RATE, AT_FULL_LOAD, BY_NAME, LATENCY_ROUNDS, RECORDS_PER_S, ROWS, WRITTEN_BYTES_MAX, Row, Setup
 
@@ -22,8 +22,8 @@ LIMIT_NAMES = {'round_trip_us': 'A round trip over loopback, µs', 'sync_us': 'O
 START_NAMES = {'port_ms': 'Process start to an open port, ms', 'commit_ms': 'Process start to the first committed transaction, ms',
                'idle_mib': 'Resident memory when idle, MiB'}
 SUSTAINED_NAMES = {'acknowledged_mb_s': 'Written until the last acknowledgement, MB/s', 'megabytes_per_second': 'Written until all is on disk, MB/s',
-                   'max_us': 'The slowest write, ms', 'catch_up_mb_s': 'Read while behind, MB/s', 'catch_up_s': 'Until the consumer has caught up, s',
-                   'seconds': 'Until all is on disk, s'}
+                   'max_us': "A round's slowest write, ms", 'catch_up_mb_s': 'Read while behind, MB/s',
+                   'catch_up_s': 'Until the consumer has caught up, s', 'seconds': 'Until all is on disk, s'}
 OTHER_COMMANDS = {
     '`fencepost bench load`': 'Any of these loads, on your own cluster',
     '`cargo xtask bench scale`': 'Time and heap for partitions, connections, groups, transactional ids, log size, segments and topics, at growing sizes',
@@ -96,7 +96,8 @@ def text(found: Results) -> str:
         table(['Row', 'Load', 'Fencepost', 'Kafka', 'Ratio', 'Of the limit'], [_throughput(found, row) for row in AT_FULL_LOAD], text_columns=2),
         '## Latency, processor time and memory',
         paragraph("Each cell is Fencepost / Kafka. Latency is that of one operation at full load, so it includes the wait behind the others. Processor time "
-                   'is that of all brokers, and memory that of the largest. An operation of `java-bulk` is one record.'),
+                   'is that of all brokers, and memory that of the largest. An operation of `java-bulk` is one record. '
+                   'In a round of fewer than 100 operations, the 99th percentile is the slowest one.'),
         table(['Row', 'Median, ms', '99th percentile, ms', 'Processor time for an operation, µs', 'Peak memory of a broker, MiB'],
               [[f'`{row.name}`', *_pairs(found, row, 'p50_us', 'p99_us', 'broker_cpu_us', 'peak_mib')] for row in AT_FULL_LOAD]),
         *_latency(found),
@@ -160,23 +161,32 @@ def _pairs(found: Results, row: Row, *figures: str) -> list[str]:
 
 
 def _latency(found: Results) -> list[str]:
+    def tail(row: Row, figure: str) -> list[str]:
+        worst = (max(results.values(found, row.name, side, figure), default=None) for side in SIDES)
+        return [*_pairs(found, row, figure), ' / '.join(number(value and value / 1000) for value in worst)]
     return [
         '## From producer to consumer',
-        paragraph(f'A Java producer is given {RECORDS_PER_S:,} records a second for {LATENCY_ROUNDS * found["method"]["seconds"]:g} s. Each transaction '
-                  'takes all that are due. The latency of a record runs from when it was due until a Java consumer with `read_committed` has it, so a '
-                  'stall also counts against the records that it holds up. Each cell is Fencepost / Kafka.'),
-        table(['Row', 'Brokers', 'Median, ms', '99th percentile, ms', '99.9th percentile, ms'],
-              [[f'`{row.name}`', row.about, *_pairs(found, row, 'p50_us', 'p99_us', 'p999_us')] for row in AT_FIXED_RATE], text_columns=2),
+        paragraph(f'A Java producer is given {RECORDS_PER_S:,} records a second for {LATENCY_ROUNDS * found["method"]["seconds"]:g} s in each round. '
+                  'Each transaction takes all that are due. '
+                  'The latency of a record runs from when it was due until a Java consumer with `read_committed` has it, so a '
+                  'stall also counts against the records that it holds up. The median of the rounds hides a rare stall, so each tail also has its '
+                  'worst round, which the percentile of all records together cannot exceed. Each cell is Fencepost / Kafka.'),
+        table(['Row', 'Brokers', 'Median, ms', '99th percentile, ms', 'In the worst round', '99.9th percentile, ms', 'In the worst round'],
+              [[f'`{row.name}`', row.about, *_pairs(found, row, 'p50_us'), *tail(row, 'p99_us'), *tail(row, 'p999_us')] for row in AT_FIXED_RATE],
+              text_columns=2),
     ]
 
 
 def _long_write(found: Results) -> list[str]:
     gigabytes = sustained.written_bytes(found['method']['seconds']) / 1e9
+    late = {side: results.values(found, 'sustained', side, 'caught_up_late') for side in SIDES}
     return [
         '## A long write',
         paragraph(f'In `sustained`, a topic has {gigabytes * sustained.BACKLOG_SHARE:.2g} GB that are not in the page cache. The producers of `bulk` add '
                   f'{gigabytes:.2g} GB at full speed, and the file system is then synced. Meanwhile a raw client in Python reads the topic from its start.'),
         table(['', 'Fencepost', 'Kafka'], [[about, *_sides(found, 'sustained', figure)] for figure, about in SUSTAINED_NAMES.items()]),
+        *(f'With {side.title()}, the consumer caught up only after the write had ended in {sum(rounds):.0f} of {len(rounds)} rounds.'
+          for side, rounds in late.items() if any(rounds)),
     ]
 
 
@@ -195,11 +205,15 @@ def _method(found: Results) -> str:
         f'`cargo xtask bench` measures all of this and writes this page. '
         f'A figure is the median of {method["rounds"]} rounds of {method["seconds"]:g} s, each after '
         f'a short warm-up. A round ends early once it has written {WRITTEN_BYTES_MAX / 1e9:g} GB, '
-        'so without `fsync` only `sustained` measures the disk. That row, the latency rows and those of librdkafka have one round.',
-        f"A new Kafka runs {_listed(list(FIRST_LOADS))}, and before each row that row's load, in ever longer slices. It is warm when its processor time "
-        f'for an operation falls by less than {warming.FALL_MIN:.0%} from one to the next, and its JIT compilers take less than '
+        'so without `fsync` only `sustained` measures the disk. Each round starts with another side.',
+        'A virtual machine may hand free memory back to its host, and the next write to it is slow. So before each measured bulk write of either side, '
+        f'{memory.MARGIN:g} times the memory that it can fill is touched and freed, if that much is available.',
+        f"A new Kafka runs {_listed(list(FIRST_LOADS))}, and before each row that row's load, in ever longer slices. It is warm when "
+        f'{warming.LEVEL_SLICES} successive slices bring its processor time for an operation less than {warming.FALL_MIN:.0%} below the earlier minimum, '
+        'and its JIT compilers take less than '
         f'{warming.COMPILING_SHARE_MAX:.0%} of that time. The bound is {method["kafka_warm_up_s"]:g} s at first and '
-        f'{method["kafka_warm_up_s"] * ROW_WARM_UP_SHARE:.0f} s for a row, and {WARM_UP_FACTORS[Setup.CLUSTER]:g} times as much for three brokers. '
+        f'{method["kafka_warm_up_s"] * ROW_WARM_UP_SHARE:.0f} s for a row, or up to {method["kafka_warm_up_s"] * max(SLOW_ROW_SHARES.values()):.0f} s '
+        f'for one that warms slowly. Three brokers get {WARM_UP_FACTORS[Setup.CLUSTER]:g} times as much. '
         f'{"The top of this page names the rows that" if results.still_warming(found) else "No row"} hit it.',
         'Kafka has a 1 GiB heap. Like Fencepost, it leaves the size of send buffers to '
         f'the system. It has `{SHORT_BACK_OFF}`. With the default of 20 ms, '

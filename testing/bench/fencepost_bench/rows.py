@@ -6,9 +6,9 @@ import enum
 WRITTEN_BYTES_MAX = 2_000_000_000
 FETCH_BYTES = 1 << 20
 CLUSTER_BROKERS = 3
-# The rate of the latency rows, and their length as a multiple of a round's.
+# The rate of the latency rows, and the length of their rounds as a multiple of the usual one.
 RECORDS_PER_S = 1000
-LATENCY_ROUNDS = 5
+LATENCY_ROUNDS = 2
 
 
 class Setup(enum.Enum):

@@ -8,13 +8,14 @@ from collections.abc import Callable, Iterator
 from fencepost_harness.client import SIZE, Client, check
 from fencepost_harness.waiting import WAIT_S, background, equal
 
+from . import memory
 from .brokers import Brokers
 from .results import Sample
 from .rows import FETCH_BYTES, Row
 
-BYTES_MAX = 6_000_000_000
+BYTES_MAX = 3_000_000_000
 # Shorter rounds write less.
-BYTES_PER_ROUND_S = 3_000_000_000
+BYTES_PER_ROUND_S = 2_000_000_000
 BACKLOG_SHARE = 1 / 3
 FETCH_WAIT_MS = 100
 # A batch's base offset, length and last offset delta. The length counts from its own end.
@@ -35,6 +36,8 @@ def measure(row: Row, brokers: Brokers, topic: str, round_s: float, write: Calla
     batches = written_bytes(round_s) / row.operation_bytes
     write(1 + int(batches * BACKLOG_SHARE))
     _evict(brokers, topic)
+    # The consumer brings the backlog into the page cache again.
+    memory.touch(written_bytes(round_s) * (1 + BACKLOG_SHARE))
     began = time.monotonic()
 
     def write_and_sync() -> Sample:
@@ -46,10 +49,11 @@ def measure(row: Row, brokers: Brokers, topic: str, round_s: float, write: Calla
                          'megabytes_per_second': sample['megabytes_per_second'] * sample['seconds'] / seconds}
     writing = background(write_and_sync)
     try:
-        caught_up, read_bytes = _follow(brokers, topic, row.clients, writing.done)
+        caught_up, read_bytes, all_bytes = _follow(brokers, topic, row.clients, writing.done)
     finally:
         sample = writing.result()
-    return sample | {'catch_up_s': caught_up - began, 'catch_up_mb_s': read_bytes / 1e6 / (caught_up - began)}
+    return sample | {'catch_up_s': caught_up - began, 'catch_up_mb_s': read_bytes / 1e6 / (caught_up - began),
+                     'caught_up_late': float(read_bytes == all_bytes)}
 
 
 def _evict(brokers: Brokers, topic: str) -> None:
@@ -62,8 +66,8 @@ def _evict(brokers: Brokers, topic: str) -> None:
             os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
 
 
-def _follow(brokers: Brokers, topic: str, partitions: int, is_written: Callable[[], bool]) -> tuple[float, int]:
-    """Reads every batch. Returns when it first was at the end of all partitions, and the bytes that it had read by then."""
+def _follow(brokers: Brokers, topic: str, partitions: int, is_written: Callable[[], bool]) -> tuple[float, int, int]:
+    """Reads every batch. Returns when it first was at the end of all partitions, the bytes that it had read by then, and all bytes."""
     positions = [0] * partitions
     read_bytes = 0
     caught_up = None
@@ -83,7 +87,7 @@ def _follow(brokers: Brokers, topic: str, partitions: int, is_written: Callable[
             if is_at_end:
                 caught_up = caught_up or (time.monotonic(), read_bytes)
                 if is_last:
-                    return caught_up
+                    return *caught_up, read_bytes
             else:
                 assert time.monotonic() - advanced < WAIT_S, f'the consumer is stuck at {positions}'
 

@@ -17,7 +17,7 @@ from .brokers import Brokers, ClientFailed
 from .lab import Lab
 from .loads import Loads
 from .results import EARLIER, FENCEPOST, KAFKA, LIMITS, PARTS, START, Method, Part, Results, Sample
-from .rows import BY_NAME, LATENCY_ROUNDS, Client, Row, Setup
+from .rows import BY_NAME, LATENCY_ROUNDS, Row, Setup
 
 FULL = Method(rounds=3, seconds=2, kafka_warm_up_s=80)
 QUICK = Method(rounds=1, seconds=1, kafka_warm_up_s=15)
@@ -53,7 +53,7 @@ class Run:
                 samples[0]['idle_mib'] = self.lab.idle_mib(side)
 
     def _row(self, row: Row) -> None:
-        rounds, seconds = rounds_of(row, self.method)
+        seconds = self.method['seconds'] * (LATENCY_ROUNDS if row.mode == 'latency' else 1)
         brokers = {}
         for side in self.lab.executables:
             # Fencepost has no back-off, so this row would repeat txn-1.
@@ -65,20 +65,20 @@ class Run:
                     elif side == EARLIER and not serves(brokers[side], row):
                         del brokers[side]
 
-        def sample(side: str, seconds: float = seconds) -> Sample:
+        def sample(side: str, seconds: float = seconds, is_warm_up: bool = False) -> Sample:
             try:
-                return self.lab.loads.sample(row, brokers[side], seconds)
+                return self.lab.loads.sample(row, brokers[side], seconds, is_warm_up)
             except ClientFailed as error:
                 if not row.is_java or 'TimeoutException' in str(error):
                     raise
                 # The Java client now and then sends EndTxn before its record, and fails.
                 print(f'bench: {row.name}, {side}, once more: {error}', flush=True)
-                return self.lab.loads.sample(row, brokers[side], seconds)
+                return self.lab.loads.sample(row, brokers[side], seconds, is_warm_up)
         if row.is_java and FENCEPOST in brokers and row.mode not in self.warm_java_modes:
             self.warm_java_modes.add(row.mode)
             with self._guarded(FENCEPOST):
-                sample(FENCEPOST, JAVA_WARM_UP_ROUNDS * self.method['seconds'])
-        self._rounds(list(brokers), sample, rounds)
+                sample(FENCEPOST, JAVA_WARM_UP_ROUNDS * self.method['seconds'], is_warm_up=True)
+        self._rounds(list(brokers), sample)
         if row.counts_syncs and syncs.can_count():
             for side in self.part['samples'].keys() - {KAFKA}:
                 with self._guarded(side):
@@ -92,10 +92,10 @@ class Run:
             if side != KAFKA and (not row.setup.is_cluster or side in self.part['errors']):
                 self.lab.end(side)
 
-    def _rounds(self, sides: list[str], sample: Callable[[str], Sample], rounds: int | None = None) -> None:
+    def _rounds(self, sides: list[str], sample: Callable[[str], Sample]) -> None:
         """Each round starts with another side."""
         foreign = machine.ForeignWork()
-        for number in range(rounds or self.method['rounds']):
+        for number in range(self.method['rounds']):
             first = number % max(len(sides), 1)
             for side in sides[first:] + sides[:first]:
                 if side not in self.part['errors']:
@@ -111,16 +111,6 @@ class Run:
             traceback.print_exc()
             self.part['errors'][side] = f'{type(error).__name__}: {error}'
             self.part['samples'].pop(side, None)
-
-
-def rounds_of(row: Row, method: Method) -> tuple[int, float]:
-    """Their number and length."""
-    if row.mode == 'latency':
-        # A median of rounds would hide the stalls that the high percentiles are there to show.
-        return 1, LATENCY_ROUNDS * method['seconds']
-    if row.mode == 'sustained' or row.client is Client.LIBRDKAFKA:
-        return 1, method['seconds']
-    return method['rounds'], method['seconds']
 
 
 def serves(brokers: Brokers, row: Row) -> bool:

@@ -4,7 +4,7 @@ from .page import number, share_of_limit
 from .results import EARLIER, FENCEPOST, KAFKA, START, Results
 from .rows import BY_NAME, ROWS
 
-DETAILS = {'latency': ['p99_us', 'p999_us'], 'sustained': ['acknowledged_mb_s', 'catch_up_mb_s', 'catch_up_s']}
+DETAILS = {'latency': ['p99_us', 'p999_us'], 'sustained': ['acknowledged_mb_s', 'catch_up_mb_s', 'catch_up_s', 'caught_up_late']}
 
 
 def progress(found: Results, name: str) -> str:

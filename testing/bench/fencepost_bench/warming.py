@@ -14,7 +14,10 @@ from .rows import Row
 FIRST_SLICE_S = 1
 # Later slices take this share of the time so far, so that a slow fall still shows between two of them.
 SLICE_SHARE = 0.25
+# A new minimum is at least this share below the old one.
 FALL_MIN = 0.03
+# The successive slices without one. A single slice may have risen by chance.
+LEVEL_SLICES = 2
 # While the compilers have a backlog, the cost can stay level for long and fall afterwards.
 COMPILING_SHARE_MAX = 0.1
 COMPILER_NICENESS = -10
@@ -29,10 +32,10 @@ class Slice(NamedTuple):
 
 
 def is_steady(slices: Sequence[Slice]) -> bool:
-    if len(slices) < 2:
+    if len(slices) <= LEVEL_SLICES:
         return False
-    before, last = slices[-2:]
-    return last.cost_us > before.cost_us * (1 - FALL_MIN) and last.compiling_share < COMPILING_SHARE_MAX
+    costs = [one.cost_us for one in slices]
+    return min(costs[-LEVEL_SLICES:]) > min(costs[:-LEVEL_SLICES]) * (1 - FALL_MIN) and slices[-1].compiling_share < COMPILING_SHARE_MAX
 
 
 def until_steady(run: Callable[[float], Slice], bound_s: float, clock: Callable[[], float] = time.monotonic) -> WarmUp:
@@ -56,7 +59,7 @@ def warm(loads: Loads, row: Row, brokers: Brokers, bound_s: float) -> WarmUp:
         before_s = machine.processor_s(brokers.pids)
         compilers = machine.compilers_s(brokers.pids)
         with _preferred(list(compilers)):
-            cost_us = loads.sample(row, brokers, seconds)['broker_cpu_us']
+            cost_us = loads.sample(row, brokers, seconds, is_warm_up=True)['broker_cpu_us']
         compiling_s = sum(used_s - compilers.get(thread, 0) for thread, used_s in machine.compilers_s(brokers.pids).items())
         share = compiling_s / (machine.processor_s(brokers.pids) - before_s or 1)
         print(f'bench: warming Kafka up with {row.name}: {cost_us:,.1f} µs for an operation, {share:.0%} compiling', flush=True)
