@@ -120,7 +120,8 @@ impl Control {
             return Err(Error::Invalid("pause-coordinator needs fencepost.durability=fsync".into()));
         }
         self.operate(|running| {
-            time::settle(&running.broker, &self.0.clock.hold(), &running.faults);
+            let clock = self.0.clock.hold();
+            time::settle(&running.broker, &clock, &running.faults);
             running.faults.inject(fault)
         })
     }
@@ -146,7 +147,11 @@ impl Control {
     /// Errors: there is no such partition, or the transaction coordinator is paused.
     pub fn hang_partition(&self, topic: &str, partition: i32) -> Result<HangingTransaction, Error> {
         self.operate(|Running { broker, faults, hangs }| {
-            if faults.list().contains(&Fault::PauseCoordinator(Coordinator::Transaction)) {
+            if faults
+                .list()
+                .iter()
+                .any(|fault| faults.holds_syncs_of(fault, Coordinator::Transaction.topic()))
+            {
                 return Err(Error::Invalid(
                     "no transaction can begin while its coordinator is paused".into(),
                 ));

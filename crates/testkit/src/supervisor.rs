@@ -164,7 +164,9 @@ impl Supervisor {
             && let Some(running) = &*self.control.0.running.lock()
         {
             // With a journal, the decision would have shared the sync of its markers.
-            time::settle(&running.broker, &self.control.0.clock.hold(), faults);
+            let clock = self.control.0.clock.hold();
+            faults.clear(&running.broker, clock.now(), Some("pause-coordinator"));
+            time::settle(&running.broker, &clock, faults);
         }
         self.end();
         if faults.crash.get().is_none() {

@@ -100,10 +100,15 @@ impl Faults {
         self.state.lock().hanging_producer_id = producer_id;
     }
 
+    /// With a journal, the pause of either coordinator holds every log.
+    pub(crate) fn holds_syncs_of(&self, fault: &Fault, topic: &str) -> bool {
+        matches!(fault, Fault::PauseCoordinator(of) if self.has_journal || of.topic() == topic)
+    }
+
     /// Returns the round, unless it could make the records of a paused coordinator durable.
     pub(crate) fn admit_sync(&self, round: SyncRound) -> Option<SyncRound> {
         let (mut state, topic) = (self.state.lock(), &*round.partition().topic);
-        if state.hit(&|fault| matches!(fault, Fault::PauseCoordinator(of) if self.has_journal || of.topic() == topic)).is_none() {
+        if state.hit(&|fault| self.holds_syncs_of(fault, topic)).is_none() {
             return Some(round);
         }
         state.syncs.push(round);

@@ -198,6 +198,14 @@ fn time_passes_while_a_write_waits_for_a_paused_journal() {
     assert_eq!(visible(&broker, 0), ["x", "x"]);
 }
 
+#[test]
+fn no_partition_is_hung_beside_a_paused_journal() {
+    let data = tempfile::tempdir().unwrap();
+    let broker = TestBroker::builder().data(data.path()).journal().topic("t", 1).start().unwrap();
+    broker.inject(Fault::PauseCoordinator(Coordinator::Group)).unwrap();
+    assert!(matches!(broker.hang_partition("t", 0), Err(Error::Invalid(_))));
+}
+
 /// Only the n-th write of the chosen topic fails, and it leaves nothing behind.
 #[test]
 fn the_nth_write_fails() {
