@@ -98,12 +98,20 @@ impl StoredState {
     /// shows no loss, because an operator can set any.
     pub fn truncated(&self, end: Offset) -> Option<Self> {
         self.batches.last().filter(|last| last.last_offset >= end)?;
-        let kept = self.batches.iter().filter(|batch| batch.first_offset < end);
-        let batches =
-            kept.map(|batch| StateBatch { last_offset: batch.last_offset.min(end.plus(-1)), ..*batch });
+        let mut kept = Self::new(self.state_epoch, self.start_offset.min(end), Vec::new());
+        for batch in self.batches.iter().filter(|batch| batch.first_offset < end) {
+            let last_offset = batch.last_offset.min(end.plus(-1));
+            if batch.state.is_finished() && batch.first_offset == kept.start_offset {
+                kept.start_offset = last_offset.next();
+            } else {
+                kept.batches.push(StateBatch { last_offset, ..*batch });
+            }
+        }
         // An initialization with the same epoch and start offset would pass for a retry.
-        let state_epoch = StateEpoch(self.state_epoch.0.saturating_add((self.start_offset <= end).into()));
-        Some(Self::new(state_epoch, self.start_offset.min(end), batches.collect()))
+        if kept.start_offset == self.start_offset {
+            kept.state_epoch.0 = kept.state_epoch.0.saturating_add(1);
+        }
+        Some(kept)
     }
 }
 

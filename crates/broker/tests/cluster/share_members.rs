@@ -72,14 +72,25 @@ fn the_next_coordinator_finishes_an_initialization() {
 /// The leader hears of neither the deletion nor the new group, whose state epoch is the same.
 #[test]
 fn a_session_that_outlives_its_group_does_not_move_the_next() {
-    let cluster = apart(&[]);
-    let topic = cluster.create_topic("u", &[&[3]], &[]);
-    cluster.produce("u", 0, -1, &["a", "b", "c"]);
-    cluster.client(1).call(0, &alter_offset("g", "u", 0));
-    let [old, new] = ["a", "b"].map(|id| ShareConsumer::new(cluster.client(3), id, topic));
-    assert_eq!((old.fetch(), old.acknowledge(0, 1, ShareConsumer::ACCEPT)), (vec![(0, 2, 1)], 0));
-    cluster.client(1).call(2, &DeleteGroupsRequest { groups_names: vec!["g".into()] });
-    cluster.client(1).call(0, &alter_offset("g", "u", 0));
-    assert_eq!(old.acknowledge(2, 2, ShareConsumer::ACCEPT), ErrorCode::NotLeaderOrFollower.code());
-    assert_eq!(new.fetch(), [(0, 2, 1)]);
+    for is_retried in [false, true] {
+        let cluster = apart(&[]);
+        let topic = cluster.create_topic("u", &[&[3]], &[]);
+        cluster.produce("u", 0, -1, &["a", "b", "c"]);
+        cluster.client(1).call(0, &alter_offset("g", "u", 0));
+        let [old, new] = ["a", "b"].map(|id| ShareConsumer::new(cluster.client(3), id, topic));
+        assert_eq!((old.fetch(), old.acknowledge(0, 1, ShareConsumer::ACCEPT)), (vec![(0, 2, 1)], 0));
+        let accept = || old.client.send(2, &old.acknowledgement(2, 2, ShareConsumer::ACCEPT));
+        cluster.cut(3, 2);
+        let early = is_retried.then(accept);
+        cluster.client(1).call(2, &DeleteGroupsRequest { groups_names: vec!["g".into()] });
+        cluster.client(1).call(0, &alter_offset("g", "u", 0));
+        cluster.heal();
+        let call = early.unwrap_or_else(accept);
+        cluster.run_until(|| call.is_done());
+        assert_eq!(
+            call.response().responses[0].partitions[0].error_code,
+            ErrorCode::NotLeaderOrFollower.code()
+        );
+        assert_eq!(new.fetch(), [(0, 2, 1)]);
+    }
 }

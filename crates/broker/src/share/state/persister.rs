@@ -20,7 +20,7 @@ use crate::cluster::appliers::Applier;
 use crate::cluster::controller::ControllerClient;
 
 /// No attempt begins later than this after the call. It outlasts a failover, and ends before a client's request does.
-const RETRY_FOR_MS: i64 = 15_000;
+pub(crate) const RETRY_FOR_MS: i64 = 15_000;
 /// The pause after the first attempt. It doubles each time.
 const BACKOFF_MS_MIN: i64 = 5;
 const BACKOFF_MS_MAX: i64 = 250;
@@ -34,8 +34,20 @@ const ERA_MS: i64 = 250;
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Era(u64);
 
+impl Era {
+    /// The error of a write whose next retry would fall into another era.
+    pub(crate) const IS_OVER: ErrorCode = ErrorCode::RequestTimedOut;
+}
+
 /// The log of the group coordinator or the leader that asks, and its tenure. A retry after that could undo its successor's work.
 type Owner = (Arc<Replica>, Tenure);
+
+/// When an operation may be sent again, up to its deadline.
+enum Retries {
+    Always,
+    WhileLeading(Owner),
+    In(Era),
+}
 
 /// The five operations may be called under a lock, and are not ordered among each other. `then` runs once, without a lock.
 ///
@@ -51,7 +63,7 @@ pub(crate) struct Persister {
 /// An operation with its retries.
 struct Call {
     persister: Arc<Persister>,
-    owner: Option<Owner>,
+    retries: Retries,
     key: SharePartitionKey,
     operation: Operation,
     deadline: Nanos,
@@ -80,7 +92,14 @@ impl Persister {
         start_offset: Offset,
         then: impl FnOnce(&mut Cx, Result<(), ErrorCode>) + Send + 'static,
     ) {
-        self.call(cx, Some(owner), key, Operation::Initialize(state_epoch, start_offset), done, then);
+        self.call(
+            cx,
+            Retries::WhileLeading(owner),
+            key,
+            Operation::Initialize(state_epoch, start_offset),
+            done,
+            then,
+        );
     }
 
     /// See [`Operation::Read`].
@@ -92,18 +111,19 @@ impl Persister {
         then: impl FnOnce(&mut Cx, Result<StoredState, ErrorCode>) + Send + 'static,
     ) {
         let state = |reply| if let Reply::State(state) = reply { Some(state) } else { None };
-        self.call(cx, None, key, Operation::Read(leader_epoch), state, then);
+        self.call(cx, Retries::Always, key, Operation::Read(leader_epoch), state, then);
     }
 
-    /// See [`Operation::Write`].
+    /// See [`Operation::Write`]. With an `era`, it is retried only while that lasts.
     pub(crate) fn write(
         self: &Arc<Self>,
         cx: &mut Cx,
         key: SharePartitionKey,
         write: StateWrite,
+        era: Option<Era>,
         then: impl FnOnce(&mut Cx, Result<(), ErrorCode>) + Send + 'static,
     ) {
-        self.call(cx, None, key, Operation::Write(write), done, then);
+        self.call(cx, era.map_or(Retries::Always, Retries::In), key, Operation::Write(write), done, then);
     }
 
     /// See [`Operation::ReadSummary`].
@@ -114,7 +134,7 @@ impl Persister {
         then: impl FnOnce(&mut Cx, Result<StateSummary, ErrorCode>) + Send + 'static,
     ) {
         let summary = |reply| if let Reply::Summary(summary) = reply { Some(summary) } else { None };
-        self.call(cx, None, key, Operation::ReadSummary, summary, then);
+        self.call(cx, Retries::Always, key, Operation::ReadSummary, summary, then);
     }
 
     /// See [`Operation::Delete`].
@@ -126,7 +146,7 @@ impl Persister {
         then: impl FnOnce(&mut Cx, Result<(), ErrorCode>) + Send + 'static,
     ) {
         let is_standalone = self.local.host.cluster.is_standalone();
-        self.call(cx, Some(owner), key, Operation::Delete, done, move |cx, result| {
+        self.call(cx, Retries::WhileLeading(owner), key, Operation::Delete, done, move |cx, result| {
             if is_standalone {
                 return then(cx, result);
             }
@@ -161,7 +181,7 @@ impl Persister {
     fn call<T: 'static>(
         self: &Arc<Self>,
         cx: &mut Cx,
-        owner: Option<Owner>,
+        retries: Retries,
         key: SharePartitionKey,
         operation: Operation,
         unwrap: fn(Reply) -> Option<T>,
@@ -169,7 +189,7 @@ impl Persister {
     ) {
         let call = Call {
             persister: Arc::clone(self),
-            owner,
+            retries,
             key,
             operation,
             deadline: cx.now.mono.plus_ms(RETRY_FOR_MS),
@@ -227,7 +247,11 @@ impl Call {
     }
 
     fn retry(self, cx: &mut Cx) {
-        let Some((replica, tenure)) = self.owner.clone() else { return self.attempt(cx) };
+        let (replica, tenure) = match &self.retries {
+            Retries::In(era) if *era != self.persister.era(cx) => return (self.then)(cx, Err(Era::IS_OVER)),
+            Retries::Always | Retries::In(_) => return self.attempt(cx),
+            Retries::WhileLeading(owner) => owner.clone(),
+        };
         replica.confirm_leadership(cx, tenure, CONFIRM_MS, move |cx, confirmed| match confirmed {
             Ok(()) => self.attempt(cx),
             Err(code) => self.give_up(cx, code),

@@ -104,6 +104,13 @@ impl HostedPartition {
     }
 
     fn end_load(self: &Arc<Self>, cx: &mut Cx, stored: &StoredState, reset_offset: Offset) {
+        if stored.start_offset > self.replica.log_end_offset() {
+            let why = format!(
+                "it skips new records below offset {}, unless its offsets are reset",
+                stored.start_offset
+            );
+            self.warn(cx, "a share partition is ahead of its log", &why);
+        }
         self.update(cx, |cx, state| {
             if matches!(state.phase, Phase::Loading) {
                 let rules = self.group.settings.load().rules;

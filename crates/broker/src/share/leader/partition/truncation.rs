@@ -81,7 +81,7 @@ impl HostedPartition {
             (Arc::clone(&self.leader.persister), (Arc::clone(&self.replica), self.tenure));
         persister.initialize(cx, owner, self.key.clone(), state_epoch, start_offset, move |cx, result| {
             match result {
-                Ok(()) => self.leader.persister.write(cx, self.key.clone(), write, then),
+                Ok(()) => self.leader.persister.write(cx, self.key.clone(), write, None, then),
                 Err(code) => then(cx, Err(code)),
             }
         });

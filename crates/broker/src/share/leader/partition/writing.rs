@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use fencepost_engine::Cx;
 use fencepost_share::{SharePartition, StateWrite};
-use fencepost_types::{ErrorCode, Offset};
+use fencepost_types::{ErrorCode, Nanos, Offset};
 
 use super::{HostedPartition, OnStored, Phase, State, is_fenced};
+use crate::share::state::{Era, RETRY_FOR_MS};
 
 impl HostedPartition {
     pub(super) fn write(self: &Arc<Self>, cx: &mut Cx, state: &mut State) {
@@ -23,22 +24,28 @@ impl HostedPartition {
             });
             answers.into_iter().for_each(|then| cx.push(move |cx| then(cx, result)));
         });
-        let partition = Arc::clone(self);
+        let (partition, deadline) = (Arc::clone(self), cx.now.mono.plus_ms(RETRY_FOR_MS));
         if !self.leader.cluster.is_standalone() {
-            return cx.push(move |cx| partition.send(cx, write, then));
+            return cx.push(move |cx| partition.send(cx, write, deadline, then));
         }
         // Without replicas, a power loss could keep the state and take its records, whose offsets are then used again.
         let end = write.batches.last().map_or(write.start_offset, |last| last.last_offset.next());
         self.replica.when_flushed(cx, end, move |cx, flushed| match flushed {
-            Ok(()) => partition.send(cx, write, then),
+            Ok(()) => partition.send(cx, write, deadline, then),
             Err(code) => then(cx, Err(code)),
         });
     }
 
-    fn send(self: Arc<Self>, cx: &mut Cx, write: StateWrite, then: OnStored) {
-        Arc::clone(&self).when_current(cx, move |cx, checked| match checked {
-            Ok(()) => self.leader.persister.write(cx, self.key.clone(), write, then),
-            Err(code) => then(cx, Err(code)),
+    fn send(self: Arc<Self>, cx: &mut Cx, write: StateWrite, deadline: Nanos, then: OnStored) {
+        let (persister, era) = (Arc::clone(&self.leader.persister), self.leader.persister.era(cx));
+        Arc::clone(&self).when_current(cx, move |cx, checked| {
+            if checked.is_err() {
+                return then(cx, checked);
+            }
+            persister.write(cx, self.key.clone(), write.clone(), Some(era), move |cx, result| match result {
+                Err(Era::IS_OVER) if cx.now.mono < deadline => self.send(cx, write, deadline, then),
+                Ok(()) | Err(_) => then(cx, result),
+            });
         });
     }
 
