@@ -18,6 +18,7 @@ CODECS = ["none", "gzip", "snappy", "lz4", "zstd"]
 SETTINGS = {
     "offsets.topic.num.partitions": "1",
     "transaction.state.log.num.partitions": "1",
+    "share.coordinator.state.topic.num.partitions": "1",
     "log.retention.ms": "-1",
     "offsets.retention.minutes": str(NEVER_MS),
     "transaction.max.timeout.ms": str(NEVER_MS),
@@ -44,6 +45,7 @@ def fill(broker: Broker, has_security: bool) -> None:
             broker.call(f"produce orders/0 {end}-{version} --transactional-id done-{version} --transaction-version {version} --end {end}")
     fill_compacted(broker)
     fill_groups(broker)
+    fill_share_group(broker)
     if has_security:
         broker.call("user set till --password example -y")
         broker.call("acl create --principal till --operation read --topic orders -y")
@@ -83,6 +85,15 @@ def fill_groups(broker: Broker) -> None:
     broker.raw("SyncGroup@3", "group:classic", group_id="classic", generation_id=joined["generation_id"], assignments=assignments, **member)
     heartbeat = {"member_id": "member-1", "rebalance_timeout_ms": 600_000, "subscribed_topic_names": ["orders"], "topic_partitions": []}
     broker.raw("ConsumerGroupHeartbeat@1", "group:modern", group_id="modern", **heartbeat)
+
+
+def fill_share_group(broker: Broker) -> None:
+    """The first record is accepted, and the second released."""
+    broker.call("topic create jobs")
+    broker.call("produce jobs a b c")
+    broker.call("group seek workers jobs --share --to earliest -y")
+    broker.call("consume jobs --share-group workers -c 1")
+    broker.call("consume jobs --share-group workers -c 1 --release")
 
 
 def write(broker: Broker, identity: dict[str, Any], sequence: int, value: str) -> int:
@@ -125,6 +136,8 @@ def contents(broker: Broker, has_security: bool) -> dict[str, Any]:
             "members": [only(it, "member_id assignment") for it in group["members"]],
             "offsets": [only(it, "topic partition committed_offset unstable") for it in group["offsets"]],
         }
+    if "jobs" in found["topics"]:
+        found["lag of workers"] = [it["lag"] for it in broker.call("group describe workers")["groups"][0]["offsets"]]
     if has_security:
         found["users"] = [only(it, "user mechanism iterations") for it in broker.call("user list")]
         found["acls"] = [only(it, "principal host permission operation resource_type pattern resource_name") for it in broker.call("acl list")]
@@ -190,6 +203,9 @@ def go_on(broker: Broker, expected: dict[str, Any]) -> None:
         > identity["producer_id"],
     }
     compare({"committed values": ["before", "committed", "open", "behind", "later"], "staged offset": 5, "a new producer id": True}, outcome)
+    if "jobs" in expected["topics"]:
+        jobs = [(it["value"], it["delivery_count"]) for it in broker.call("consume jobs --share-group workers -c 2")]
+        compare({"jobs": [("b", 2), ("c", 1)]}, {"jobs": jobs})
 
 
 def compare(expected: dict[str, Any], found: dict[str, Any]) -> None:
