@@ -1,7 +1,13 @@
 //! What to tell the broker about the offsets that one fetch has acquired in a partition.
 
-use fencepost_client::protocol::messages::share_acknowledge_request::AcknowledgementBatches;
+use std::collections::BTreeMap;
+
+use fencepost_client::protocol::messages::share_acknowledge_request::{AcknowledgementBatches, Partitions};
 use fencepost_client::protocol::messages::share_fetch_response::AcquiredRecords;
+use fencepost_client::types::Uuid;
+
+/// By topic id.
+pub(super) type Acknowledgements = BTreeMap<Uuid, Vec<Partitions>>;
 
 /// Source: Kafka AcknowledgeType.
 #[derive(Clone, Copy)]
@@ -9,7 +15,9 @@ pub(in crate::commands::traffic) enum AcknowledgeType {
     /// There is no record at this offset, or only a marker.
     Gap = 0,
     Accept = 1,
+    Release = 2,
     Reject = 3,
+    Renew = 4,
 }
 
 /// `None` if the offset is not among the ascending ranges. The fetched batches also hold records of other members.

@@ -12,17 +12,17 @@ use fencepost_inspect::Inspector;
 use fencepost_inspect::decoding::Registry;
 
 use super::acknowledgements::AcknowledgeType;
-use super::leaders::{Fetched, Leaders};
+use super::leaders::Leaders;
 use super::member::ShareMember;
 use super::output::Output;
+use super::pace::FETCH_RECORDS_FIRST;
+use super::session::{Fetched, ShareSession};
 use crate::commands::change::listed;
 use crate::commands::group::share::{ISOLATION_LEVEL, exists, setting};
 use crate::commands::traffic::printing::Printer;
 use crate::commands::traffic::reader::{Offsets, name, offsets};
 use crate::prelude::*;
 
-/// `max.poll.records` of Java's consumer.
-const FETCH_RECORDS_MAX: u64 = 500;
 /// How long the leaders together may hold a round in which none has records.
 const IDLE_WAIT_MS: i32 = 200;
 /// The pause after such a round, in case no broker has held it.
@@ -52,6 +52,8 @@ pub(in crate::commands::traffic) struct ShareConsumer<'a> {
 /// What one fetch from each leader has brought.
 struct Round {
     has_moved: bool,
+    /// What to wait if it has not.
+    pause: Duration,
     error: Option<ClientError>,
 }
 
@@ -91,6 +93,7 @@ impl<'a> ShareConsumer<'a> {
             reads_committed,
             warns_of_aborted: level.is_some() && !reads_committed,
             records_left: extent.count.unwrap_or(u64::MAX),
+            fetch_size: FETCH_RECORDS_FIRST,
         };
         let topics: Vec<String> = by_topic(partitions).map(|(name, _)| name).collect();
         let member = ShareMember::new(cluster.clone(), group_id, topics.clone())?;
@@ -148,7 +151,7 @@ impl<'a> ShareConsumer<'a> {
                 }
             }
             if is_idle {
-                tokio::time::sleep(IDLE_PAUSE).await;
+                tokio::time::sleep(round.pause).await;
             }
         }
     }
@@ -156,20 +159,37 @@ impl<'a> ShareConsumer<'a> {
     /// The leaders are asked one by one, so that together they lend no more records than are to be printed.
     async fn round(&mut self, is_idle: bool) -> Result<Round, Failure> {
         let wait_ms = if is_idle { IDLE_WAIT_MS / self.leaders.sessions.len().max(1) as i32 } else { 0 };
-        let mut round = Round { has_moved: false, error: None };
-        for leader in self.leaders.sessions.values_mut() {
-            let wanted @ 1.. = self.output.records_left.min(FETCH_RECORDS_MAX) else { break };
-            let fetched = leader.fetch(wanted as i32, wait_ms).await.unwrap_or_else(|error| {
+        let mut round = Round { has_moved: false, pause: IDLE_PAUSE, error: None };
+        for leader in self.leaders.sessions.values() {
+            let wanted @ 1.. = self.output.records_left.min(self.output.fetch_size) else { break };
+            let mut share = leader.session().await;
+            // After the process was suspended, this may run before the task that renews.
+            share.renew_if_due().await;
+            require_locks(&share)?;
+            let had_records = !share.held.is_empty();
+            let fetched = share.fetch(wanted as i32, wait_ms).await.unwrap_or_else(|error| {
                 round.error = Some(error);
                 Vec::new()
             });
-            self.output.deliver(leader, &fetched).await?;
+            if had_records {
+                require_locks(&share)?;
+            }
+            drop(share);
+            let has_given_back = self.output.deliver(leader, &fetched).await?;
             for Fetched { partition, answer, .. } in &fetched {
+                // Under `by_duration`, no record is young enough yet. The leader searches at each fetch, and does not wait.
+                if code(answer.error_code) == ErrorCode::OffsetNotAvailable {
+                    self.ends.remove(partition);
+                    round.pause = Duration::from_millis(IDLE_WAIT_MS as u64);
+                    continue;
+                }
                 round.error =
                     round.error.or(ClientError::check(ApiKey::ShareFetch, code(answer.error_code)).err());
                 let Some(last) = answer.acquired_records.last() else { continue };
                 round.has_moved = true;
-                if self.ends.get(partition).is_some_and(|end| last.last_offset >= end.0 - 1) {
+                if !has_given_back
+                    && self.ends.get(partition).is_some_and(|end| last.last_offset >= end.0 - 1)
+                {
                     self.ends.remove(partition);
                 }
             }
@@ -217,6 +237,15 @@ impl<'a> ShareConsumer<'a> {
         ))
         .hint("`fencepost group describe` shows what is left for the group"))
     }
+}
+
+/// Only `--release` holds records between fetches.
+fn require_locks(share: &ShareSession) -> Result<(), Failure> {
+    if share.has_lost_records() {
+        return Err(Failure::found("cannot keep the printed records locked; reading on would use up their deliveries")
+            .hint("--release needs share.renew.acknowledge.enable=true and a leader that stays; -e or -c ends sooner"));
+    }
+    Ok(())
 }
 
 fn may_pass(error: &ClientError) -> bool {

@@ -2,9 +2,12 @@
 
 pub(super) mod acknowledgements;
 mod consumer;
+mod held;
 mod leaders;
 mod member;
 mod output;
+mod pace;
+mod session;
 
 use std::time::Duration;
 

@@ -1,22 +1,24 @@
 //! Prints acquired records, and acknowledges those that have reached stdout.
 
-use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Instant;
 
 use fencepost_client::committed::{Status, classify};
 use fencepost_client::protocol::messages::{fetch_response, share_acknowledge_request};
-use fencepost_client::types::{Offset, Uuid};
+use fencepost_client::types::Offset;
 use fencepost_inspect::decoding::Registry;
 
-use super::acknowledgements::{AcknowledgeType, batches, delivery_count};
-use super::leaders::{Fetched, ShareSession};
+use super::acknowledgements::{AcknowledgeType, Acknowledgements, batches, delivery_count};
+use super::held::Held;
+use super::leaders::Leader;
+use super::pace::next_size;
+use super::session::Fetched;
 use crate::commands::group::share::ISOLATION_LEVEL;
 use crate::commands::traffic::printing::Printer;
 use crate::commands::traffic::reader::{damaged, decoder, end_of_intact};
 use crate::prelude::*;
-
-type Acknowledgements = BTreeMap<Uuid, Vec<share_acknowledge_request::Partitions>>;
 
 pub(super) struct Output<'a> {
     pub(super) session: &'a Session,
@@ -28,32 +30,47 @@ pub(super) struct Output<'a> {
     /// Whether the next transactional record brings a warning that it may be aborted.
     pub(super) warns_of_aborted: bool,
     pub(super) records_left: u64,
+    /// The most records that the next fetch should take.
+    pub(super) fetch_size: u64,
 }
 
 impl Output<'_> {
-    pub(super) async fn deliver(
-        &mut self,
-        leader: &mut ShareSession,
-        fetched: &[Fetched],
-    ) -> Result<(), Failure> {
+    /// Returns whether it gave records back unprinted, because their locks could not be renewed.
+    pub(super) async fn deliver(&mut self, leader: &Leader, fetched: &[Fetched]) -> Result<bool, Failure> {
+        let acquired = fetched.iter().flat_map(|it| &it.answer.acquired_records);
+        let Some(deliveries) = acquired.map(|it| it.delivery_count).max() else { return Ok(false) };
+        // Any later delivery may be a record's last, and printing it twice is better than never.
+        let may_give_back = self.outcome.is_some() && deliveries == 1;
+        let is_losing_locks = Arc::clone(&leader.session().await.is_losing_locks);
+        let is_late = || may_give_back && is_losing_locks.load(Relaxed);
+        let (began, left_before) = (Instant::now(), self.records_left);
         let (mut acknowledgements, mut printed) = (Acknowledgements::new(), Ok(()));
         for it in fetched {
-            if printed.is_ok() && self.records_left > 0 {
-                printed = self.print(it, &mut acknowledgements).await;
+            if printed.is_ok() && self.records_left > 0 && !is_late() {
+                printed = self.print(it, &mut acknowledgements, &is_late).await;
             }
         }
-        if !acknowledgements.is_empty()
-            && let Err(error) = leader.acknowledge(acknowledgements).await
-        {
+        let took = began.elapsed();
+        let mut share = leader.session().await;
+        self.fetch_size =
+            next_size(self.fetch_size, left_before - self.records_left, took, share.lock_duration);
+        if let Err(error) = share.acknowledge(acknowledgements).await {
             self.session.warn(format!("printed records may be delivered again: {error}"));
         }
-        printed
+        let gives_back = is_late() && !share.held.is_empty();
+        if gives_back {
+            share.release().await;
+        } else if self.outcome.is_some() {
+            share.held = Held::default();
+        }
+        printed.map(|()| gives_back)
     }
 
     async fn print(
         &mut self,
         fetched: &Fetched,
         acknowledgements: &mut Acknowledgements,
+        is_late: &impl Fn() -> bool,
     ) -> Result<(), Failure> {
         let Fetched { topic_id, partition, answer } = fetched;
         let acquired = &answer.acquired_records;
@@ -80,7 +97,7 @@ impl Output<'_> {
             self.printer.set_delivery_count(count);
             written = self.printer.print(partition, record, &decoder);
             self.records_left -= 1;
-            if written.is_err() || self.records_left == 0 {
+            if written.is_err() || self.records_left == 0 || is_late() {
                 ControlFlow::Break(())
             } else {
                 ControlFlow::Continue(())
