@@ -2,6 +2,7 @@
 
 pub(super) mod share;
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use clap::{ArgGroup, Args};
@@ -37,8 +38,16 @@ impl Command for List {
 
     async fn run(&self, session: &Session) -> Result<(), Failure> {
         let view = show(session, &[]).await?;
-        let noted: Vec<_> =
-            view.groups.iter().filter(|it| it.lag_note().is_some()).map(|it| &it.group_id).collect();
+        let disabled = listed(view.groups.iter().filter(|it| it.is_disabled()).map(|it| &it.group_id));
+        if !disabled.is_empty() {
+            session.note(format!("note: the lag of {disabled} is unknown, because {}", share::OFF));
+        }
+        let noted: Vec<_> = view
+            .groups
+            .iter()
+            .filter(|it| !it.is_disabled() && it.lag_note().is_some())
+            .map(|it| &it.group_id)
+            .collect();
         if let Some(first) = noted.first() {
             let command = session.inspector().await?.command_on(&["group", "describe"], first, &[]);
             session.note(format!(
@@ -78,6 +87,7 @@ impl Command for Describe {
 
     async fn run(&self, session: &Session) -> Result<(), Failure> {
         let view = show(session, std::slice::from_ref(&self.group)).await?;
+        share::require_enabled(&view.groups)?;
         let offsets = || view.groups.iter().flat_map(|group| &group.offsets);
         // The note of an only row is also that of the total.
         let is_explained = offsets().count() == 1 && offsets().all(|it| it.lag_to_high_watermark.is_some());
@@ -202,7 +212,7 @@ impl Command for Seek {
         let old = committed(group.as_slice());
         let new = self.new_offsets(session, group.as_ref(), &old).await?;
         if let Some(group) = group.as_ref().filter(|_| is_share_group && self.shift_by.is_some()) {
-            share::warn_of_finished(session, group, &new);
+            share::warn_of_finished(session, group, &new, "--shift-by counts from");
         }
         if self.export {
             let lines = new
@@ -212,6 +222,9 @@ impl Command for Seek {
         }
         if self.only_exports(session) {
             return Ok(());
+        }
+        if is_share_group {
+            share::warn_of_unnamed(session, group.as_ref(), &new).await?;
         }
         let time = if let Some(Position::TimeMs(ms)) = self.to {
             format!(" to {}", text::timestamp(ms))
@@ -265,12 +278,13 @@ impl Seek {
         session: &Session,
         selected: &[TopicPartition],
     ) -> Result<Option<Offsets>, Failure> {
-        let mut offsets = match (&self.from_file, &self.to_group) {
-            (Some(path), _) => lists::offsets(path, Some(&self.group))?,
+        let (mut offsets, source) = match (&self.from_file, &self.to_group) {
+            (Some(path), _) => (lists::offsets(path, Some(&self.group))?, None),
             (None, Some(other)) => {
                 let view = session.inspector().await?.groups(std::slice::from_ref(other), 1).await?;
                 session.require_complete(&view.omissions)?;
-                committed(&view.groups)
+                share::require_enabled(&view.groups)?;
+                (committed(&view.groups), view.groups.into_iter().find(Group::is_share_group))
             }
             (None, None) => return Ok(None),
         };
@@ -281,6 +295,9 @@ impl Seek {
         let unlisted = listed(selected.iter().filter(|it| !offsets.contains_key(it)).map(positions::name));
         if !unlisted.is_empty() {
             session.warn(format!("not moved, because there is no offset to take: {unlisted}"));
+        }
+        if let Some(source) = source {
+            share::warn_of_finished(session, &source, &offsets, "--to-group copies");
         }
         Ok(Some(offsets))
     }
@@ -294,6 +311,7 @@ impl Seek {
             }
             view => view?,
         };
+        share::require_enabled(&view.groups)?;
         view.omissions.iter().for_each(|omission| session.warn(omission));
         if !self.only_exports(session) && view.groups.iter().any(|group| !group.members.is_empty()) {
             return Err(Failure::refused(&self.group, ErrorCode::NonEmptyGroup, None)
@@ -418,9 +436,16 @@ impl Command for Delete {
     async fn run(&self, session: &Session) -> Result<(), Failure> {
         let cluster = session.cluster().await?;
         let request = |id: &String| DeleteGroupsRequest { groups_names: vec![id.clone()] };
+        let mut settings = BTreeSet::new();
+        for id in &self.groups {
+            // It only words the question. The deletion reports a coordinator's failure.
+            let is_share_group = share::exists(&cluster, id).await.unwrap_or(false);
+            settings.insert(if is_share_group { "share.auto.offset.reset" } else { "auto.offset.reset" });
+        }
         let mut plan = Plan::dangerous(format!(
-            "Delete {}, with all committed offsets. Consumers will start again where auto.offset.reset says.",
-            self.groups.join(", ")
+            "Delete {}, with all committed offsets. Consumers will start again where {} says.",
+            self.groups.join(", "),
+            Vec::from_iter(settings).join(" or ")
         ));
         for id in &self.groups {
             plan.add(&cluster, &Target::Group(id.clone()), &request(id)).await?;

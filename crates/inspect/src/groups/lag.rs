@@ -18,6 +18,7 @@ use crate::view::{Group, GroupOffset, Scope};
 const LISTING_BYTES_MAX: usize = 2 << 20;
 /// Marks the note about partitions that have no row.
 const UNLISTED: &str = "with records and no commit";
+const UNKNOWN_LAG: i64 = -1;
 
 impl Inspector {
     pub(super) async fn add_lag(
@@ -49,6 +50,10 @@ impl Inspector {
         let [share_ids, _] = share::split_ids(groups);
         let isolations = self.after(omissions).share_isolations(&share_ids).await;
         for group in groups {
+            if group.is_disabled() {
+                (group.lag_to_last_stable_offset, group.lag_to_high_watermark) = (UNKNOWN_LAG, UNKNOWN_LAG);
+                continue;
+            }
             let is_share_group = group.is_share_group();
             for row in &mut group.offsets {
                 let Some(ends) = ends.get(&key(row)) else { continue };
@@ -75,6 +80,9 @@ impl Inspector {
 impl Group {
     /// Why its total lag is not the number of records that it has left to read. It completes "the total is".
     pub fn lag_note(&self) -> Option<String> {
+        if self.is_disabled() {
+            return Some("unknown: share groups are off at share.version 0".to_owned());
+        }
         if self.offsets.iter().any(|it| it.note.as_ref().is_some_and(|note| note.contains(UNLISTED))) {
             return Some(format!("partial: it leaves out the partitions {UNLISTED}"));
         }

@@ -7,8 +7,10 @@ use fencepost_client::protocol::messages::{
     StreamsGroupDescribeRequest, StreamsGroupDescribeResponse, streams_group_describe_response,
 };
 use fencepost_records::persisted::ConsumerProtocolAssignment;
+use fencepost_types::ErrorCode;
 use fencepost_types::wire::{Decoded, Reader};
 
+use super::share::DISABLED;
 use crate::error::Omissions;
 use crate::inspector::Inspector;
 use crate::view::{Group, Member, Partition};
@@ -38,6 +40,11 @@ impl Inspector {
         for group in groups {
             match described.remove(&group.group_id) {
                 Some(Ok(description)) => (group.state, group.assignor, group.members) = description,
+                Some(Err(error))
+                    if group.is_share_group() && error.code() == Some(ErrorCode::UnsupportedVersion) =>
+                {
+                    group.state = DISABLED.to_owned();
+                }
                 Some(Err(error)) => omissions.failed(format!("group {}", group.group_id), &error),
                 None => {}
             }

@@ -19,6 +19,8 @@ use crate::view::{Group, GroupOffset};
 
 const GROUP_RESOURCE: i8 = 32;
 const ISOLATION_LEVEL: &str = "share.isolation.level";
+/// The state of a share group at `share.version` 0, where brokers list it but do not describe it.
+pub(super) const DISABLED: &str = "Disabled";
 
 /// A share partition as its coordinator has stored it.
 pub(super) struct Progress {
@@ -33,6 +35,11 @@ impl Group {
     /// Whether it is a share group. Its `committed_offset`s are then start offsets.
     pub fn is_share_group(&self) -> bool {
         self.group_type == "share"
+    }
+
+    /// Whether it is a share group in a cluster whose `share.version` is 0. Its offsets and its lag are then unknown.
+    pub fn is_disabled(&self) -> bool {
+        self.state == DISABLED
     }
 }
 
@@ -67,10 +74,14 @@ impl Inspector {
         let mut found = BTreeMap::new();
         for (id, topics) in cluster.to_coordinators(Coordinator::Group, ids, build, split).await {
             let mut fail = |error: &ClientError| {
-                // The group or the topic was deleted meanwhile.
+                // The group or the topic was deleted meanwhile, or share groups are off.
                 if !matches!(
                     error.code(),
-                    Some(ErrorCode::GroupIdNotFound | ErrorCode::UnknownTopicOrPartition)
+                    Some(
+                        ErrorCode::GroupIdNotFound
+                            | ErrorCode::UnknownTopicOrPartition
+                            | ErrorCode::UnsupportedVersion
+                    )
                 ) {
                     omissions.failed(format!("group {id}"), error);
                 }

@@ -24,13 +24,13 @@ crate::view! {
         pub coordinator: i32,
         /// `classic`, `consumer`, `streams` or `share`.
         pub group_type: String,
-        /// Kafka's name of the state.
+        /// Kafka's name of the state, or `Disabled` for a share group at `share.version` 0.
         pub state: String,
         /// The assignor, or the protocol of a classic group.
         pub assignor: String,
-        /// The sum over `offsets`.
+        /// The sum over `offsets`; -1 if the group is `Disabled`.
         pub lag_to_high_watermark: i64,
-        /// The sum over `offsets`.
+        /// The sum over `offsets`; -1 if the group is `Disabled`.
         pub lag_to_last_stable_offset: i64,
         /// By member id.
         pub members: Vec<Member>,

@@ -1,8 +1,10 @@
 //! What `fencepost group` does differently for a share group. Source: KIP-932.
 
+use std::collections::BTreeSet;
+
 use fencepost_client::protocol::messages::{
-    AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest, ShareGroupDescribeRequest,
-    alter_share_group_offsets_request, delete_share_group_offsets_request,
+    AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest, ListGroupsRequest,
+    ShareGroupDescribeRequest, alter_share_group_offsets_request, delete_share_group_offsets_request,
 };
 use fencepost_client::types::{ErrorCode, TopicPartition};
 use fencepost_client::{Cluster, ErrorKind, Target, by_topic};
@@ -14,6 +16,8 @@ use crate::commands::positions::{self, Offsets, Selector};
 use crate::prelude::*;
 
 pub(in crate::commands) const ISOLATION_LEVEL: &str = "share.isolation.level";
+pub(super) const OFF: &str =
+    "share groups are off; `fencepost cluster set-feature share.version 1` turns them on";
 
 /// Those of `group describe`.
 pub(super) const TABLES: &[Table] = &[
@@ -34,6 +38,14 @@ pub(in crate::commands) async fn exists(cluster: &Cluster, id: &str) -> Result<b
         .call_checked(&target, &request, |it| misrouted(it.groups.iter().map(|it| it.error_code)))
         .await
     {
+        // While share groups are off, they are only listed.
+        Ok(response)
+            if response.groups.iter().any(|it| it.error_code == ErrorCode::UnsupportedVersion.code()) =>
+        {
+            let all =
+                cluster.call_checked(&target, &ListGroupsRequest::default(), |it| it.error_code).await?;
+            Ok(all.groups.iter().any(|it| it.group_id == id && it.group_type.eq_ignore_ascii_case("share")))
+        }
         // A hidden topic hides only the members.
         Ok(response) => Ok(response
             .groups
@@ -54,14 +66,19 @@ pub(in crate::commands) async fn setting(inspector: &Inspector, id: &str, key: &
 pub(in crate::commands) fn check(id: &str, code: i16, message: Option<&str>) -> Result<(), Failure> {
     change::check(&format!("share group `{id}`"), code, message).map_err(|failure| {
         if code == ErrorCode::UnsupportedVersion.code() {
-            failure
-                .hint("share groups are off; `fencepost cluster set-feature share.version 1` turns them on")
+            failure.hint(OFF)
         } else if code == ErrorCode::GroupIdNotFound.code() {
             failure.hint("a group of another type has this id; `fencepost group list` shows the types")
         } else {
             failure
         }
     })
+}
+
+/// Fails if one of the groups has unknown offsets, because share groups are off.
+pub(super) fn require_enabled(groups: &[Group]) -> Result<(), Failure> {
+    let mut disabled = groups.iter().filter(|it| it.is_disabled());
+    disabled.try_for_each(|it| check(&it.group_id, ErrorCode::UnsupportedVersion.code(), None))
 }
 
 /// Says what an open transaction in its partitions means for the group.
@@ -82,18 +99,38 @@ pub(super) async fn hint_at_transactions(session: &Session, group: &Group) -> Re
 }
 
 /// A stored start offset trails the acknowledgements, so it need not be the next record.
-pub(super) fn warn_of_finished(session: &Session, group: &Group, shifted: &Offsets) {
+pub(super) fn warn_of_finished(session: &Session, group: &Group, moved: &Offsets, usage: &str) {
     let trailing = group.offsets.iter().filter_map(|it| {
         let partition = TopicPartition::new(it.topic.as_str(), it.partition);
         let has_finished = it.high_watermark? - it.committed_offset? > it.lag_to_high_watermark?;
-        (has_finished && shifted.contains_key(&partition)).then(|| positions::name(&partition))
+        (has_finished && moved.contains_key(&partition)).then(|| positions::name(&partition))
     });
     let names = listed(trailing);
     if !names.is_empty() {
         session.warn(format!(
-            "--shift-by counts from the start offset, and the group has finished records beyond that in {names}"
+            "{usage} the start offset, and {} has finished records beyond that in {names}",
+            group.group_id
         ));
     }
+}
+
+/// In a topic that a group already has, the coordinator takes other partitions for added ones, and starts them at 0.
+pub(super) async fn warn_of_unnamed(
+    session: &Session,
+    group: Option<&Group>,
+    moved: &Offsets,
+) -> Result<(), Failure> {
+    let rows = group.iter().flat_map(|it| &it.offsets);
+    let known: BTreeSet<_> = rows.map(|it| TopicPartition::new(it.topic.as_str(), it.partition)).collect();
+    let new: Vec<_> = moved.keys().filter(|it| !known.contains(*it)).cloned().collect();
+    let topics: Vec<_> = by_topic(&new).map(|(name, _)| Selector::new(&name, None)).collect();
+    let all = positions::select(session, &topics).await?;
+    let names =
+        listed(all.iter().filter(|it| !moved.contains_key(*it) && !known.contains(*it)).map(positions::name));
+    if !names.is_empty() {
+        session.warn(format!("{names} will start at offset 0, whatever share.auto.offset.reset says; move the whole topic first"));
+    }
+    Ok(())
 }
 
 pub(in crate::commands) fn alter_request(id: &str, offsets: &Offsets) -> AlterShareGroupOffsetsRequest {
@@ -151,6 +188,9 @@ pub(super) async fn delete_offsets(
     let target = Target::Group(id.to_owned());
     let sent = change::send(session, plan, &target, &request, |it| misrouted([it.error_code].into_iter()));
     let Some(response) = sent.await? else { return Ok(()) };
+    if response.error_code == ErrorCode::UnsupportedVersion.code() {
+        return check(id, response.error_code, None);
+    }
     if response.error_code != 0 {
         return change::report(
             session,
