@@ -8,6 +8,7 @@ mod settings;
 mod share;
 mod transactions;
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use clap::Args;
@@ -117,11 +118,17 @@ impl Command for Doctor {
         findings.extend(of_others.filter(|finding| finding.check != "files"));
         drop(progress);
         session.print(&findings)?;
+        let (mut hinted, mut named) = (BTreeSet::new(), BTreeSet::new());
         for Finding { check, advice, .. } in &findings {
-            advice.iter().for_each(|advice| session.hint(format!("{check}: {advice}")));
+            if let Some(advice) = advice
+                && hinted.insert((check, advice))
+            {
+                session.hint(format!("{check}: {advice}"));
+            }
         }
         connected?;
-        match listed(findings.iter().filter(|it| it.status == "failed").map(|it| it.check)).as_str() {
+        let failed = findings.iter().filter(|it| it.status == "failed" && named.insert(it.check));
+        match listed(failed.map(|it| it.check)).as_str() {
             "" => Ok(()),
             failed => Err(Failure::found(format!("these checks failed: {failed}"))
                 .hint("`fencepost help cli` explains each check")),

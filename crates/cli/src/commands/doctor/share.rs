@@ -1,5 +1,6 @@
 //! Whether share groups can store their state and write their dead letters.
 
+use fencepost_client::types::ErrorCode;
 use fencepost_config::SHARE_STATE_TOPIC;
 use fencepost_inspect::view::{ConfigResource, Configs};
 use fencepost_inspect::{InspectError, Inspector};
@@ -75,6 +76,10 @@ async fn dead_letters(
             !is_on(broker, "errors.deadletterqueue.auto.create.topics.enable"),
             &format!("create {topic} with {ENABLE}=true"),
         ),
+        Err(error) if error.code() == Some(ErrorCode::InvalidTopicException) => {
+            finding(", which is not a valid name")
+                .fail_if(true, "name the topic with up to 249 ASCII letters, digits, `.`, `_` and `-`")
+        }
         Err(error) => return Err(error),
     }))
 }
