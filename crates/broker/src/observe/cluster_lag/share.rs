@@ -16,7 +16,7 @@ impl Broker {
         let mut rows = Vec::new();
         for cell in node.share_state.all() {
             cell.read(|shard| {
-                let started = shard.summaries().filter(|(_, it)| it.start_offset != Offset::NONE);
+                let started = shard.summaries().filter(|(_, it)| it.start_offset >= Offset(0));
                 let found = started.filter_map(|(key, it)| {
                     let name = TopicPartition::new(image.topic_name(key.topic_id)?, key.partition.0);
                     let finished = it.start_offset.0.saturating_add(it.delivery_complete_count.max(0).into());
