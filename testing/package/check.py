@@ -138,7 +138,8 @@ def container(tree, path, config, service):
 
 def under_testcontainers(tree, path, config, module):
     root = Root(tree, path, config['User'], variables(config, module), config['Volumes'], read_only=False)
-    script = f'#!/bin/bash\nexport KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://localhost:9092,BROKER://broker:9093\n{module["script"]} \n'
+    listeners = 'PLAINTEXT://localhost:9092,BROKER://broker:9093' + module.get('after_listeners', '')
+    script = f'#!/bin/bash\nexport KAFKA_ADVERTISED_LISTENERS={listeners}\n{module["script"]} \n'
     wait = f'while [ ! -f {module["path"]} ]; do sleep 0.1; done'
     probes = [config['Healthcheck']['Test'][1:], module.get('probe', ['/bin/sh', '-c', 'fencepost health'])]
     assert not any(map(root.succeeds, probes))

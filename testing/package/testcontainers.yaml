@@ -54,6 +54,14 @@ dotnet:
     /etc/confluent/docker/run
   line: '[KafkaServer id=1] started'
 
+dotnet-apache:
+  environment: *kraft
+  command: [/bin/sh, -c, '{wait}; {path}']
+  path: /testcontainers.sh
+  after_listeners: ','
+  script: exec /etc/kafka/docker/run
+  line: Transitioning from RECOVERY to RUNNING
+
 rust:
   environment: *kraft
   command: [bash, -c, '{wait}; chmod 755 {path} && {path}']

@@ -129,7 +129,11 @@ impl<'a> Script<'a> {
             }
             ["export", ref assignments @ ..] => {
                 for (name, value) in assignments.iter().filter_map(|word| word.split_once('=')) {
-                    let value = words::expand(value, self.variables).ok_or_else(|| no_shell(name))?;
+                    let mut value = words::expand(value, self.variables).ok_or_else(|| no_shell(name))?;
+                    // The module for .NET appends a comma and its further listeners, even if there are none.
+                    if name == "KAFKA_ADVERTISED_LISTENERS" && value.ends_with(',') {
+                        value.pop();
+                    }
                     self.variables.insert(name.to_owned(), value);
                 }
             }

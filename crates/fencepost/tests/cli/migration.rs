@@ -145,6 +145,8 @@ fn the_start_scripts_of_testcontainers_work() {
                      export KAFKA_ZOOKEEPER_CONNECT='localhost:2181'\nexport KAFKA_BROKER_RACK=$(hostname)";
     for (shell, steps, awaited_line) in [
         ("", "/etc/kafka/docker/run ".to_owned(), "Transitioning from RECOVERY to RUNNING"),
+        // The module for .NET ends the list with a comma.
+        ("", format!("{export},\nexec /etc/kafka/docker/run"), "Transitioning from RECOVERY to RUNNING"),
         ("sh", format!("{kraft}\n{launch}"), "Kafka Server started"),
         ("bash", format!("{zookeeper}\n{launch}"), "[KafkaServer id=1] started"),
     ] {
