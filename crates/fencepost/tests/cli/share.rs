@@ -1,7 +1,9 @@
 //! The commands on share groups.
 
-use std::io::{BufRead, BufReader};
-use std::process::{Command, Stdio};
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::TcpStream;
+use std::process::{Child, ChildStdout, Command, Stdio};
+use std::time::{Duration, Instant};
 
 use fencepost_testkit::TestBroker;
 use serde_json::{Value, json};
@@ -11,7 +13,12 @@ use crate::support::{Broker, Ran, column};
 
 /// The share group `g` is at the start of the topic `t`, which holds `records`.
 fn queue(records: &str) -> Broker {
-    let broker = Broker(TestBroker::builder().topic("t", 1).topic("wide", 2).start().unwrap());
+    let builder = TestBroker::builder()
+        .set("fencepost.metrics.listener", "127.0.0.1:0")
+        .set("group.share.min.record.lock.duration.ms", "1000")
+        .set("group.share.max.record.lock.duration.ms", "300000")
+        .set("group.share.record.lock.duration.ms", "300000");
+    let broker = Broker(builder.topic("t", 1).topic("wide", 2).start().unwrap());
     broker.ok(&format!("produce t {records}"));
     broker.ok("group seek g t --share --to earliest -y");
     broker
@@ -25,6 +32,173 @@ fn take(broker: &Broker, options: &str) -> String {
 
 fn described(broker: &Broker) -> Value {
     broker.json("group describe g")["groups"][0].take()
+}
+
+/// A running `consume` of `g`, which prints as [`take`] does.
+struct Member(Child, ChildStdout);
+
+impl Member {
+    fn start(broker: &Broker, options: &str) -> Self {
+        let mut command = broker.command(&format!("consume --share-group g -f %s%c --timeout 2m {options}"));
+        let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
+        let stdout = child.stdout.take().unwrap();
+        Self(child, stdout)
+    }
+
+    fn read(&mut self, bytes: u64) -> String {
+        std::io::read_to_string((&mut self.1).take(bytes)).unwrap()
+    }
+
+    /// The rest of its output.
+    #[track_caller]
+    fn exits_with(mut self, code: i32) -> String {
+        let rest = self.read(u64::MAX);
+        assert_eq!(self.0.wait().unwrap().code(), Some(code));
+        rest
+    }
+}
+
+fn metric(broker: &Broker, prefix: &str) -> Option<i64> {
+    let mut socket = TcpStream::connect(broker.metrics_address().unwrap()).unwrap();
+    socket.write_all(b"GET /metrics HTTP/1.0\r\nHost: localhost\r\n\r\n").unwrap();
+    let page = std::io::read_to_string(socket).unwrap().replace('"', "");
+    Some(page.lines().find(|line| line.starts_with(prefix))?.rsplit(' ').next()?.parse().unwrap())
+}
+
+#[track_caller]
+fn until(mut holds: impl FnMut() -> bool) {
+    let began = Instant::now();
+    while !holds() {
+        assert!(began.elapsed() < Duration::from_secs(60));
+        std::thread::sleep(Duration::from_millis(50));
+    }
+}
+
+/// Moves the clock beyond the five minutes of a lock, with a renewal of the `held` records halfway.
+fn outlast_locks(broker: &Broker, held: i64) {
+    let renewed = || metric(broker, "fencepost_share_acknowledgements_total{ack_type=renew}").unwrap_or(0);
+    // By then no acknowledgement is under way, which the step of the clock could time out.
+    until(|| renewed() > 0);
+    broker.advance(Duration::from_secs(151)).unwrap();
+    // The next one to be counted may have read the clock before it moved.
+    let before = renewed();
+    until(|| renewed() > before + held);
+    broker.advance(Duration::from_secs(151)).unwrap();
+}
+
+/// The marker between the records is finished, so a renewal must leave it out.
+#[test]
+fn a_look_renews_its_locks() {
+    let broker = queue("a --transactional-id x");
+    broker.ok("produce t b");
+    let mut look = Member::start(&broker, "t --release -c 3");
+    assert_eq!(look.read(4), "a1b1");
+    outlast_locks(&broker, 3);
+    broker.ok("produce t c");
+    assert_eq!(look.exits_with(0), "c1");
+    assert_eq!(take(&broker, "-c 3"), "a2b2c2");
+}
+
+#[test]
+fn a_look_keeps_its_records_when_its_assignment_changes() {
+    let broker = queue("a");
+    let mut look = Member::start(&broker, "t --release -c 2");
+    assert_eq!(look.read(2), "a1");
+    broker.ok("topic add-partitions t --total 2 -y");
+    broker.ok("produce t/1 b");
+    assert_eq!(look.exits_with(0), "b1");
+    assert!(["a2b2", "b2a2"].contains(&take(&broker, "-c 2").as_str()));
+}
+
+#[test]
+fn a_look_that_may_not_renew_stops() {
+    let broker = queue("a");
+    broker.ok("config set --group g share.renew.acknowledge.enable=false share.record.lock.duration.ms=1000");
+    let look = broker.run("consume t --share-group g --release -c 2 --timeout 1m");
+    assert_eq!(look.fails(1, "cannot keep the printed records locked").stdout, "a\n");
+}
+
+/// The first fetch is larger than a pipe.
+#[test]
+fn a_blocked_reader_takes_few_records_and_keeps_them() {
+    let broker = queue("a");
+    let large = "x".repeat(200_000);
+    broker.run_with_file("produce t --from-file file", &(format!("{large}\n").repeat(7) + "z\n")).ok();
+    let mut slow = Member::start(&broker, "t -c 9");
+    assert_eq!(slow.read(2), "a1");
+    assert_eq!(take(&broker, "-c 1"), "z1");
+    outlast_locks(&broker, 8);
+    broker.ok("produce t b");
+    assert_eq!(slow.exits_with(0).replace(&large, "x"), "x1".repeat(7) + "b1");
+    assert_eq!(described(&broker)["lag_to_high_watermark"], 0);
+}
+
+#[test]
+fn a_partition_without_a_young_record_has_nothing_yet() {
+    let broker = queue("old");
+    broker.advance(Duration::from_secs(7200)).unwrap();
+    broker.ok("config set --group hour share.auto.offset.reset=by_duration:PT1H");
+    broker.ok("config set --topic wide message.timestamp.type=LogAppendTime");
+    broker.ok("produce wide/0 young");
+    let read = |end| broker.ok(&format!("consume t wide --share-group hour --timeout 1m {end}"));
+    assert_eq!(["-c 1", "-e", "--idle 100ms"].map(read), ["young\n", "", ""]);
+}
+
+#[test]
+fn groups_that_are_turned_off_say_so() {
+    let broker = queue("a --transactional-id x --end open");
+    broker.ok("config set --group g share.isolation.level=read_committed");
+    broker.ok("group seek classic t --to 0 -y");
+    broker.ok("cluster set-feature share.version 0 -y");
+    let held = broker.json("txn who-holds t");
+    assert_eq!(column(&held["partitions"][0]["waiting_groups"], "group_id"), json!(["classic"]));
+    assert_eq!(column(&broker.json("group list")["groups"], "lag_to_high_watermark"), json!([1, -1]));
+    assert!(broker.run("group list").stderr.contains("g is unknown, because share groups are off"));
+    for line in ["describe g", "delete-offsets g t -y", "seek g --to 0 -y", "seek h --to-group g -y"] {
+        broker.run(&format!("group {line}")).fails(4, "share groups are off");
+    }
+    broker.ok("group delete-offsets classic t -y");
+}
+
+#[test]
+fn a_seek_names_the_partitions_that_it_starts_at_zero() {
+    let broker = queue("a");
+    broker.ok("produce wide/1 b");
+    let seek = || broker.run("group seek g wide/0 --to latest -y").stderr;
+    assert!(seek().contains("wide/1 will start at offset 0"));
+    assert_eq!(broker.ok("consume wide --share-group g -c 1 --timeout 1m"), "b\n");
+    assert!(!seek().contains("will start"));
+}
+
+#[test]
+fn a_deletion_names_the_setting_of_the_groups_type() {
+    let broker = queue("a");
+    broker.ok("group seek classic t --to 0 -y");
+    for (id, text) in [("g", "where share.auto.offset.reset"), ("classic", "where auto.offset.reset")] {
+        assert!(broker.json(&format!("group delete {id} --dry-run")).to_string().contains(text));
+    }
+}
+
+#[test]
+fn a_negative_start_offset_has_no_lag() {
+    let broker = queue("a");
+    let topic = json!({"topicName": "t", "partitions": [{"partitionIndex": 0, "startOffset": -5}]});
+    broker.ok(&format!("raw AlterShareGroupOffsets '{}' -y", json!({"groupId": "h", "topics": [topic]})));
+    assert_eq!(broker.json("group list")["total"], 2);
+    let lag = |id| metric(&broker, &format!("fencepost_share_group_lag{{group={id},"));
+    assert_eq!(["g", "h"].map(lag), [Some(1), None]);
+}
+
+#[test]
+fn doctor_fails_once_on_invalid_dead_letter_topics() {
+    let broker = queue("a");
+    broker.ok("group seek h t --share --to 0 -y");
+    for id in ["g", "h"] {
+        broker.ok(&format!("config set --group {id} 'errors.deadletterqueue.topic.name=dlq.a b'"));
+    }
+    let ran = broker.run("doctor").fails(1, "ASCII letters");
+    assert_eq!(ran.stdout.matches("not a valid name").count(), 2);
+    assert_eq!(ran.stderr.matches("share-groups").count(), 2, "one hint and one failure: {ran:?}");
 }
 
 /// The records are one batch, so each response also holds those that were not asked for.
@@ -95,12 +269,14 @@ fn offsets_are_moved_and_deleted() {
 
 /// The marker is finished, and the released record before it is not.
 #[test]
-fn a_shift_warns_of_finished_offsets() {
+fn a_shift_or_a_copy_warns_of_finished_offsets() {
     let broker = queue("a --transactional-id x");
-    let warns = || broker.run("group seek g --shift-by 1 --dry-run").stderr.contains("has finished records");
-    assert!(!warns());
+    let warns =
+        |how| broker.run(&format!("group seek {how} --dry-run")).stderr.contains("has finished records");
+    let seeks = ["g --shift-by 1", "copy --to-group g"];
+    assert_eq!(seeks.map(warns), [false; 2]);
     assert_eq!(take(&broker, "-e --release"), "a1");
-    assert!(warns());
+    assert_eq!(seeks.map(warns), [true; 2]);
 }
 
 #[test]
