@@ -28,22 +28,32 @@ const GIVEN: &str = "FENCEPOST_DIST";
 /// How to build.
 #[derive(Args)]
 pub struct Dist {
-    /// Optimize with the profile of a training run, into target/dist/pgo. It takes two builds, and Java.
+    /// Renew the compiler's profile first. That takes a second build, and Java.
     #[arg(long)]
     pgo: bool,
-    /// Has no effect. Scripts may still pass it.
-    #[arg(long = "check-layout", hide = true)]
-    _check_layout: bool,
+    /// Fail if that profile does not fit the build.
+    #[arg(long, alias = "check-layout")]
+    check_profile: bool,
 }
 
 /// Builds the binary, checks that it is static, and starts it once.
 pub fn run(options: &Dist) -> Result<Summary> {
-    let binary = if options.pgo { guided()? } else { shipped()? };
+    if options.pgo {
+        let _building = workspace::lock("dist")?;
+        pgo::renew()?;
+    }
+    let binary = shipped()?;
     check_portable(&binary)?;
     start_once(&binary)?;
     let content = fs::read(&binary)?;
     let file = ElfFile64::<Endianness>::parse(&*content)?;
     ensure!(file.section_by_name(".eh_frame").is_some(), "a panic could not print a backtrace");
+    if !pgo::is_applied(&file) {
+        let stale =
+            "the profile does not fit this build, which makes it slower; `cargo xtask dist --pgo` renews it";
+        ensure!(!options.check_profile, stale);
+        println!("dist: {stale}");
+    }
     let megabytes = content.len() as f64 / 1e6;
     let line =
         format!("dist: {} is statically linked: {megabytes:.1} MB; it starts and answers", binary.display());
@@ -69,12 +79,7 @@ pub fn shipped() -> Result<PathBuf> {
         return optimized("dist", "fencepost");
     }
     let _building = workspace::lock("dist")?;
-    strip("objcopy", &compile(&[])?, "dist")
-}
-
-fn guided() -> Result<PathBuf> {
-    let _building = workspace::lock("dist")?;
-    strip("objcopy", &compile(&pgo::flags()?)?, "dist/pgo")
+    strip("objcopy", &compile(&pgo::flags()?)?, "dist")
 }
 
 /// Selects only the broker's package, so that no feature for tests is shipped.

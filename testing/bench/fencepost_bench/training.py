@@ -1,4 +1,4 @@
-"""The load from which `cargo xtask dist --pgo` takes its profile. Code that does not run here is optimized for size.
+"""The load from which `cargo xtask dist --pgo` takes its profile. A branch that is never taken here counts as cold.
 
 Each load has a fixed number of operations, so that its weight does not depend on the machine. A process writes its counts only when it exits cleanly.
 """

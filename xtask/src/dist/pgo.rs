@@ -1,29 +1,55 @@
-//! Profile-guided optimization: runs an instrumented build under `testing/bench/fencepost_bench/training.py`.
+//! Profile-guided optimization. The profile is kept in the repository, so that a user's build takes one pass and no Java.
 
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use object::read::elf::ElfFile64;
+use object::{Endianness, Object as _, ObjectSection as _, ObjectSymbol as _};
 
 use super::{about_rustc, compile, derive, host};
 use crate::{interop, prerequisites, process, tools, workspace};
 
+const PROFILE: &str = "xtask/fencepost.profdata.gz";
 const TRAINING_MAX: Duration = Duration::from_mins(20);
 
-/// The compiler's flags for the final build. The profile is renewed whenever the code has changed.
+/// The compiler's flags that apply the profile.
 pub(super) fn flags() -> Result<Vec<String>> {
-    let profdata = profdata()?;
-    let instrumented = compile(&["-Cprofile-generate".to_owned()])?;
-    let profile = instrumented.with_extension("profdata");
-    derive(&instrumented, &profile, || {
-        let raw = train(&instrumented)?;
-        tools::run(tools::command(profdata).args(["merge", "-o"]).arg(&profile).arg(raw)).map(drop)
-    })?;
+    let (packed, directory) = (workspace::root().join(PROFILE), workspace::target_dir().join("xtask"));
+    let profile = directory.join("fencepost.profdata");
+    fs::create_dir_all(directory)?;
+    derive(&packed, &profile, || gzip("-dc", &packed, &profile))?;
     // The second keeps the hot functions together.
     Ok(vec![
         format!("-Cprofile-use={}", profile.display()),
         "-Clink-arg=-Wl,-z,keep-text-section-prefix".to_owned(),
     ])
+}
+
+/// Runs an instrumented build under `testing/bench/fencepost_bench/training.py`, and replaces the profile.
+pub(super) fn renew() -> Result<()> {
+    let profdata = profdata()?;
+    let raw = train(&compile(&["-Cprofile-generate".to_owned()])?)?;
+    let merged = raw.with_extension("profdata");
+    // A sparse profile leaves out the functions that did not run. They would otherwise be optimized for size.
+    tools::run(tools::command(profdata).args(["merge", "--sparse", "-o"]).arg(&merged).arg(raw))?;
+    gzip("-9nc", &merged, &workspace::root().join(PROFILE))
+}
+
+/// Whether the compiler has found the broker in the profile. Its symbols change with each version of Rust or of a crate.
+pub(super) fn is_applied(file: &ElfFile64<Endianness>) -> bool {
+    let Some(hot) = file.section_by_name(".text.hot") else { return false };
+    file.symbols().any(|symbol| {
+        symbol.section_index() == Some(hot.index())
+            && symbol.name().is_ok_and(|name| name.contains("fencepost_broker3api"))
+    })
+}
+
+fn gzip(options: &str, from: &Path, to: &Path) -> Result<()> {
+    let output = tools::command("gzip").arg(options).arg(from).output().context("gzip")?;
+    ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    Ok(fs::write(to, output.stdout)?)
 }
 
 /// Returns the directory with the raw counts.

@@ -57,7 +57,7 @@ const LISTED: &[Part] = &[
     interop("hanging", 25).scaled("--rounds", 100).alone(),
     interop("dev", 20).alone(),
     task("macos", "cross macos", 30, "`cargo check` for macOS"),
-    task("dist", "dist", 90, "The shipped executable"),
+    task("dist", "dist --check-profile", 90, "The shipped executable, and whether its profile fits"),
     task("package", "package", 120, "Every package, built and run outside the checkout"),
     task("arm64", "cross arm64", 150, "Linux on arm64: the conversations under qemu-user"),
     interop("restarts", 30).scaled("--rounds", 30),
