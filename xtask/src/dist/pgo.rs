@@ -20,10 +20,12 @@ pub(super) fn flags() -> Result<Vec<String>> {
     let profile = directory.join("fencepost.profdata");
     fs::create_dir_all(directory)?;
     derive(&packed, &profile, || gzip("-dc", &packed, &profile))?;
-    // The second keeps the hot functions together.
     Ok(vec![
         format!("-Cprofile-use={}", profile.display()),
+        // Keeps the hot functions together.
         "-Clink-arg=-Wl,-z,keep-text-section-prefix".to_owned(),
+        // A function that has changed since is compiled without its counts.
+        "-Cllvm-args=-no-pgo-warn-mismatch".to_owned(),
     ])
 }
 
