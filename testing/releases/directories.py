@@ -137,7 +137,7 @@ def contents(broker: Broker, has_security: bool) -> dict[str, Any]:
             "offsets": [only(it, "topic partition committed_offset unstable") for it in group["offsets"]],
         }
     if "jobs" in found["topics"]:
-        found["lag of workers"] = [it["lag"] for it in broker.call("group describe workers")["groups"][0]["offsets"]]
+        found["lag of workers"] = [it["lag_to_high_watermark"] for it in broker.call("group describe workers")["groups"][0]["offsets"]]
     if has_security:
         found["users"] = [only(it, "user mechanism iterations") for it in broker.call("user list")]
         found["acls"] = [only(it, "principal host permission operation resource_type pattern resource_name") for it in broker.call("acl list")]

@@ -15,3 +15,5 @@ mod release_0_4_0;
 mod release_0_5_0;
 #[path = "../../releases/0.6.0/names.rs"]
 mod release_0_6_0;
+#[path = "../../releases/0.7.0/names.rs"]
+mod release_0_7_0;
