@@ -204,8 +204,8 @@ def go_on(broker: Broker, expected: dict[str, Any]) -> None:
     }
     compare({"committed values": ["before", "committed", "open", "behind", "later"], "staged offset": 5, "a new producer id": True}, outcome)
     if "jobs" in expected["topics"]:
-        jobs = [(it["value"], it["delivery_count"]) for it in broker.call("consume jobs --share-group workers -c 2")]
-        compare({"jobs": [("b", 2), ("c", 1)]}, {"jobs": jobs})
+        jobs = run(broker.client, "consume", "jobs", "--share-group=workers", "-c", "2", "-f", "%s:%c ", "-b", broker.address)
+        compare({"jobs and their deliveries": ["b:2", "c:1"]}, {"jobs and their deliveries": jobs.split()})
 
 
 def compare(expected: dict[str, Any], found: dict[str, Any]) -> None:
