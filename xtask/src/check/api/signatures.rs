@@ -10,6 +10,9 @@ const DEPTH_MAX: usize = 16;
 
 /// The items that both versions of a crate have, with other types. The arguments are rustdoc's JSON.
 pub fn changed(before: &Value, today: &Value) -> Result<Vec<String>> {
+    if is_hidden(&before["index"][before["root"].to_string()]) {
+        return Ok(Vec::new());
+    }
     let [before, today] = [before, today].map(|rustdoc| {
         let mut walk = Walk { rustdoc, types: BTreeMap::new() };
         walk.item(&rustdoc["root"], "", None, 0);
@@ -19,6 +22,10 @@ pub fn changed(before: &Value, today: &Value) -> Result<Vec<String>> {
     let changed =
         before.iter().filter(|(path, types)| today.get(*path).is_some_and(|now| !now.is_superset(types)));
     Ok(changed.map(|(path, _)| format!("the type of {path} has changed")).collect())
+}
+
+fn is_hidden(item: &Value) -> bool {
+    item["attrs"].to_string().contains("doc(hidden)")
 }
 
 struct Walk<'a> {
@@ -36,7 +43,7 @@ impl Walk<'_> {
         };
         let is_public =
             exported_as.is_some() || matches!(item["visibility"].as_str(), Some("public" | "default"));
-        if !is_public || item["attrs"].to_string().contains("doc(hidden)") || depth > DEPTH_MAX {
+        if !is_public || is_hidden(item) || depth > DEPTH_MAX {
             return;
         }
         let path = match exported_as.or(item["name"].as_str()) {
@@ -111,6 +118,13 @@ mod tests {
         pub trait T { fn method(_: TYPE); }
         #[doc(hidden)]
         pub fn hidden(_: TYPE) {}";
+
+    #[test]
+    fn only_a_hidden_crate_may_have_no_public_item() {
+        let [hidden, empty] = ["#[doc(hidden)]", ""]
+            .map(|attribute| json!({"root": 0, "index": {"0": {"attrs": [attribute]}}}));
+        assert!(changed(&hidden, &hidden).unwrap().is_empty() && changed(&empty, &empty).is_err());
+    }
 
     #[test]
     fn only_public_items_with_another_type_are_reported() {
