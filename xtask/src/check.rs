@@ -195,6 +195,8 @@ fn consumer() -> Result<()> {
 }
 
 fn clippy() -> Result<()> {
+    // The workspace turns on all features of the kit. The tests of a single crate may need none.
+    cargo(&["check", "--quiet", "--locked", "--package=fencepost-kit", "--no-default-features"], &[])?;
     cargo(
         &[
             "clippy",

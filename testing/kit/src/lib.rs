@@ -39,6 +39,7 @@ pub mod requests;
 mod rng;
 #[cfg(feature = "wire")]
 pub mod share_groups;
+#[cfg(feature = "wire")]
 pub mod share_state;
 #[cfg(feature = "wire")]
 mod wire;
