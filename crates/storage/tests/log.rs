@@ -11,8 +11,9 @@ use fencepost_records::{
     AppendOrigin, AppendRules, Batch, BatchBuilder, Batches, TimestampType, ValidatedBatch, validate,
 };
 use fencepost_storage::{
-    AppendError, AppendOutcome, CleanupPolicy, Disk, FlushScope, Log, LogConfig, MarkerAppend, MemoryDisk,
-    ReadError, Recovery, RetentionReason, StorageError,
+    AppendError, AppendOutcome, CleanupPolicy, Disk, FetchedBatches, FlushScope, Log, LogConfig, LogRecords,
+    LogSearch, MarkerAppend, MemoryDisk, ReadError, ReadSlice, Recovery, RetentionReason, SearchStep,
+    StorageError,
 };
 use fencepost_types::{
     CoordinatorEpoch, ErrorCode, LeaderEpoch, Millis, Offset, ProducerEpoch, ProducerId, Sequence,
@@ -642,4 +643,49 @@ fn coordinator_batches_have_no_sequences() {
     }
     assert_eq!(kept.log.log_end_offset(), Offset(3));
     assert_eq!(kept.log.producer_states().open_transaction_count(), 1);
+}
+
+/// What a follower gets from `offset` on without a read of the file.
+fn from_memory(log: &Log, offset: i64, bytes_max: usize, end: i64) -> Option<ReadSlice<LogRecords>> {
+    let mut search = LogSearch::new(Offset(offset), bytes_max, Offset(end), true, usize::MAX).for_follower();
+    let Ok(SearchStep::Found(slice)) = search.advance(log) else { return None };
+    assert_eq!(slice, log.find(Offset(offset), bytes_max, Offset(end), true, usize::MAX).unwrap());
+    Some(slice).filter(|slice| slice.records.bytes() > 0)
+}
+
+#[test]
+fn followers_get_small_unreplicated_batches_from_memory() {
+    let log = &mut Kept::new(LogConfig { is_replicated: true, ..LogConfig::default() }).log;
+    let append = |log: &mut Log, bytes| {
+        log.append_as_leader(at(T), &plain(2, T, bytes), EPOCH, None, false).unwrap();
+    };
+    let held = |log: &Log| {
+        let end = log.log_end_offset().0;
+        Vec::from_iter((0..=end).filter(|offset| from_memory(log, *offset, usize::MAX, end).is_some()))
+    };
+    (0..3).for_each(|_| append(log, 30));
+    assert_eq!(held(log), [0, 2, 4]);
+    assert_eq!([from_memory(log, 0, 200, 6), from_memory(log, 0, 9000, 4)], [None, None]);
+    log.update_high_watermark(Offset(2));
+    assert_eq!(held(log), [2, 4]);
+    log.begin_segment(at(T)).unwrap();
+    append(log, 30);
+    assert_eq!(held(log), [6]);
+    append(log, 5000);
+    assert!(held(log).is_empty());
+    (0..100).for_each(|_| append(log, 30));
+    assert!((1..20).contains(&held(log).len()));
+}
+
+#[test]
+fn a_former_leader_forgets_the_batches_that_it_has_truncated() {
+    let config = LogConfig { is_replicated: true, ..LogConfig::default() };
+    let (mut former, mut successor) = (Kept::new(config.clone()), Kept::new(config));
+    former.data(1, 0, 0).unwrap();
+    successor.data(2, 0, 0).unwrap();
+    let end = successor.log.log_end_offset();
+    drop(former.log.truncate_to(Offset(0), at(T)).unwrap());
+    let records = successor.log.read(Offset(0), 9000, end, true).unwrap().records;
+    former.log.append_as_follower(at(T), &FetchedBatches::check(records, EPOCH)).unwrap();
+    assert_eq!(from_memory(&former.log, 0, 9000, end.0), None);
 }

@@ -63,8 +63,8 @@ pub struct FetchPoint {
 
 impl FetchPoint {
     /// What `log` has for this fetch: the distance between two positions in a segment, capped at `bytes_max`. A fetch
-    /// from an older segment completes at once, because a response never spans segments. Positions whose headers are not in
-    /// memory are taken from the index, so the fetch may then complete a little early.
+    /// from an older segment completes at once, because a response never spans segments. Older positions whose headers are not
+    /// in memory are taken from the index, so the fetch may then complete a little early.
     ///
     /// Differs from Kafka: a fetch from above the high watermark or last stable offset, but within the log, waits until
     /// that bound passes it. Kafka responds at once, so the client polls.

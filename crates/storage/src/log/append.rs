@@ -8,7 +8,7 @@ use fencepost_types::{
 };
 
 use super::sync::SyncStep;
-use super::{Log, segment_files};
+use super::{Log, LogPosition, segment_files};
 use crate::disk::reserve::WritePriority;
 use crate::disk::{DiskErrorKind, DiskFile, DiskResult, remove_if_there};
 use crate::error::{AppendError, StorageError};
@@ -195,6 +195,9 @@ impl Log {
             &slices,
             header.is_transactional() || origin == AppendOrigin::Coordinator,
         );
+        if self.config.is_replicated {
+            self.unreplicated.push(&header, &slices);
+        }
         self.note_end();
         self.try_to_write_indexes();
         Ok(Appended {
@@ -345,6 +348,8 @@ impl Log {
     ) -> Option<CompletedTxn> {
         let active = self.segments.last_mut().expect("a batch lies in a segment");
         active.index_batch(batch, self.config.index_interval_bytes);
+        let (offset, segment_base) = (batch.header.base_offset, active.base_offset);
+        self.known_positions.note_append(LogPosition { offset, segment_base, position: batch.position });
         self.rewinding.appended_bytes += batch.header.total_bytes() as u64;
         let completed = self.producers.replay(Some(now), facts);
         if let Some(aborted) = completed.and_then(|completed| self.producers.aborted_txn(&completed)) {

@@ -37,6 +37,7 @@ mod sync;
 mod timestamps;
 mod torn;
 mod truncate;
+mod unreplicated;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -77,6 +78,7 @@ use clean::Replacing;
 use journaling::Journaling;
 use position::KnownPositions;
 use sync::{SyncState, SyncStep};
+use unreplicated::Unreplicated;
 
 pub(crate) use crate::file_name::{EPOCH_FILE, METADATA_FILE};
 pub(crate) use cleaner_entry::CleanerEntries;
@@ -100,6 +102,7 @@ pub struct Log {
     log_end_offset: Offset,
     high_watermark: Offset,
     known_positions: KnownPositions,
+    unreplicated: Unreplicated,
     producers: ProducerStates,
     epochs: LeaderEpochs,
     /// Whether the leader epoch file is out of date.
@@ -155,6 +158,7 @@ impl Log {
             log_end_offset: offset,
             high_watermark: offset,
             known_positions: KnownPositions::default(),
+            unreplicated: Unreplicated::default(),
             producers: ProducerStates::new(offset),
             epochs: LeaderEpochs::default(),
             epochs_changed: false,
@@ -209,6 +213,7 @@ impl Log {
         let bounded = high_watermark.clamp(self.log_start_offset, self.log_end_offset);
         self.high_watermark = bounded.max(self.high_watermark).min(self.log_end_offset);
         self.producers.on_high_watermark(self.high_watermark);
+        self.unreplicated.forget_below(self.high_watermark);
     }
 
     /// Replaces the configuration, effective from the next append.

@@ -1,5 +1,7 @@
 //! Maps offsets to file positions, so that byte counts can be computed without reading records.
 
+use std::collections::VecDeque;
+
 use fencepost_types::Offset;
 
 use super::Log;
@@ -10,6 +12,9 @@ use crate::error::ReadError;
 use crate::index::OffsetEntry;
 use crate::index_block::Lookup;
 use crate::segment::Segment;
+
+/// For how many of the newest batches a log remembers the position.
+const NEWEST_MAX: usize = 32;
 
 /// The physical position of an offset: its segment, and the byte at which its batch starts.
 ///
@@ -25,10 +30,21 @@ pub struct LogPosition {
 }
 
 /// Cached positions that are looked up much more often than they change.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Debug, Default)]
 pub(super) struct KnownPositions {
     high_watermark: Option<LogPosition>,
     last_stable_offset: Option<LogPosition>,
+    /// Fetches wait among these batches. Not every file system can read their headers without waiting.
+    newest: VecDeque<LogPosition>,
+}
+
+impl KnownPositions {
+    pub(super) fn note_append(&mut self, batch: LogPosition) {
+        if self.newest.len() == NEWEST_MAX {
+            self.newest.pop_front();
+        }
+        self.newest.push_back(batch);
+    }
 }
 
 impl Log {
@@ -60,7 +76,7 @@ impl Log {
 
     /// The same with the index entry after `offset`. The high watermark and the last stable offset are cached until they move.
     pub fn position_at_least(&mut self, offset: Offset) -> Result<LogPosition, ReadError> {
-        let KnownPositions { high_watermark, last_stable_offset } = self.known_positions;
+        let KnownPositions { high_watermark, last_stable_offset, .. } = self.known_positions;
         if let Some(known) =
             high_watermark.into_iter().chain(last_stable_offset).find(|it| it.offset == offset)
         {
@@ -87,6 +103,9 @@ impl Log {
         estimate: impl Fn(&Segment) -> u64,
     ) -> Result<(LogPosition, bool), ReadError> {
         self.check_range(offset)?;
+        if let Some(known) = self.known_positions.newest.iter().find(|it| it.offset == offset) {
+            return Ok((*known, true));
+        }
         for segment in self.segments_from(offset).take_while(|_| offset < self.log_end_offset) {
             let at = |position| LogPosition { offset, segment_base: segment.base_offset, position };
             let Lookup { before: entry, between: None, .. } = cached_entries(segment, offset) else {

@@ -32,6 +32,7 @@ pub struct LogSearch {
     offset: Offset,
     limits: Limits,
     skips_emptied: bool,
+    is_for_follower: bool,
     /// The latest read that held only emptied batches.
     emptied: Option<ReadSlice<LogRecords>>,
     skipped_reads: usize,
@@ -89,6 +90,7 @@ impl LogSearch {
             offset,
             limits: Limits { bytes_max, end_bound, min_one_message, held_bytes_max },
             skips_emptied: false,
+            is_for_follower: false,
             emptied: None,
             skipped_reads: 0,
             skipped_bytes: 0,
@@ -102,11 +104,23 @@ impl LogSearch {
         Self { skips_emptied: true, ..self }
     }
 
+    /// Lets it take the newest batches from memory. Other searches show what the file holds.
+    pub fn for_follower(self) -> Self {
+        Self { is_for_follower: true, ..self }
+    }
+
     /// Takes in what was read, and decides how to go on. It reads no file.
     ///
     /// Errors: as [`Log::read`].
     pub fn advance(&mut self, log: &Log) -> Result<SearchStep, ReadError> {
         log.check_range(self.offset)?;
+        let Limits { bytes_max, end_bound, held_bytes_max, .. } = self.limits;
+        if self.is_for_follower
+            && end_bound >= log.log_end_offset
+            && let Some(slice) = log.find_unreplicated(self.offset, bytes_max.min(held_bytes_max))
+        {
+            return Ok(SearchStep::Found(slice));
+        }
         let mut passed = None;
         if let (Some(probe), Some(probed)) = (self.probe.take(), self.probed.take()) {
             // A read that met a truncation may have seen anything, so its errors count only after this check.

@@ -129,6 +129,7 @@ impl Log {
         self.end_replacement()?;
         self.unlimit_checkpoints();
         self.known_positions = KnownPositions::default();
+        self.unreplicated = Default::default();
         self.rewinding.forget_from(first_snapshot);
         let mut retired = Retired::default();
         for segment in self.segments.split_off(first).iter().rev() {

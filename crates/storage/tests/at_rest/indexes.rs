@@ -129,3 +129,19 @@ fn a_cold_index_is_read_only_by_a_thread_that_may_wait() {
     writer.log.truncate_to(Offset(40), at(T)).unwrap();
     assert_eq!(late.finish(&writer.log), Ok(None));
 }
+
+/// Some file systems have no read that does not wait. An estimate would end a Fetch's wait for `min_bytes` too early there.
+#[test]
+fn the_newest_positions_are_exact_without_a_read() {
+    let mut writer = Writer::new(TestDisk::new(), LogConfig::default());
+    for value in ["short", "a longer one, after a truncation"] {
+        let offsets = [(); 20].map(|()| writer.plain(&[("a", Some(value)), ("b", None)]));
+        writer.disk.faults.miss_cache(1);
+        for offset in offsets {
+            let exact = writer.log.offset_position(offset);
+            assert_eq!(writer.log.position_at_most(offset), exact);
+            assert_eq!(writer.log.position_at_least(offset), exact);
+        }
+        writer.log.truncate_to(offsets[15], at(T)).unwrap();
+    }
+}

@@ -252,10 +252,10 @@ impl Reader {
         let bytes_max = (params.bytes_max.max(0) as usize).min(self.limits.bytes_max);
         let at_least_one = !self.has_found_records && params.bytes_max >= 0;
         let search = LogSearch::new(params.offset, bytes_max, end, at_least_one, self.limits.held_bytes_max);
-        let search = if self.reading.follower.is_some() || self.reading.is_debugging {
-            search
-        } else {
-            search.for_consumer()
+        let search = match self.reading.follower {
+            Some(_) => search.for_follower(),
+            None if self.reading.is_debugging => search,
+            None => search.for_consumer(),
         };
         Current { search, found: None, at, end: params.offset, is_counted, idle }
     }
