@@ -1,15 +1,18 @@
 //! The task behind a connection. It writes requests and reads responses at the same time, so that neither end can
 //! block the other with a full socket.
 
+use std::future::poll_fn;
 use std::io;
 use std::sync::atomic::{AtomicI32, Ordering::SeqCst};
 use std::sync::{Arc, OnceLock};
+use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use fencepost_protocol::{ApiKey, RequestHeader, ResponseHeader};
 use fencepost_types::wire::{Reader, Writer};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, ReadHalf, WriteHalf};
+use tokio::sync::mpsc::error::TryRecvError;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
@@ -113,7 +116,7 @@ impl Pipeline {
             // Watching an idle connection shows that the broker has closed it before a request is lost on it.
             let next = tokio::select! {
                 biased;
-                request = in_flight.recv() => request.ok_or_else(|| io::ErrorKind::BrokenPipe.into()),
+                request = next_sent(in_flight) => request.ok_or_else(|| io::ErrorKind::BrokenPipe.into()),
                 read = input.fill_buf() => match read {
                     Ok([]) => Err(io::ErrorKind::UnexpectedEof.into()),
                     Ok(_) => in_flight.try_recv().map_err(|_| io::Error::other("bytes arrived without a request")),
@@ -171,4 +174,14 @@ impl Pipeline {
     fn fail(&self, error: ClientError) {
         self.failure.get_or_init(|| error);
     }
+}
+
+/// Registers no waker, because [`Pipeline::run`] polls the reader after the writer anyway. A task that wakes itself also wakes
+/// another thread.
+async fn next_sent(in_flight: &mut mpsc::Receiver<InFlight>) -> Option<InFlight> {
+    poll_fn(|_| match in_flight.try_recv() {
+        Err(TryRecvError::Empty) => Poll::Pending,
+        next => Poll::Ready(next.ok()),
+    })
+    .await
 }
