@@ -40,7 +40,7 @@ node:
   probe: [/bin/bash, -c, </dev/tcp/localhost/9092]
 
 dotnet:
-  environment:
+  environment: &zookeeper
     <<: *common
     KAFKA_LISTENERS: PLAINTEXT://0.0.0.0:9092,BROKER://0.0.0.0:9093
     KAFKA_LISTENER_SECURITY_PROTOCOL_MAP: BROKER:PLAINTEXT,PLAINTEXT:PLAINTEXT
@@ -61,6 +61,26 @@ dotnet-apache:
   after_listeners: ','
   script: exec /etc/kafka/docker/run
   line: Transitioning from RECOVERY to RUNNING
+
+java:
+  environment:
+    <<: *kraft
+    FENCEPOST_LOG: warn
+  command: [sh, -c, '{wait}; {path}']
+  path: /tmp/testcontainers_start.sh
+  script: /etc/kafka/docker/run
+  line: Transitioning from RECOVERY to RUNNING
+  stream: stdout
+
+java-zookeeper:
+  environment: *zookeeper
+  command: [sh, -c, '{wait}; {path}']
+  path: /tmp/testcontainers_start.sh
+  script: |
+    echo 'clientPort=2181' > /tmp/zookeeper.properties
+    zookeeper-server-start /tmp/zookeeper.properties &
+    /etc/confluent/docker/run
+  line: '[KafkaServer id=1] started'
 
 rust:
   environment: *kraft

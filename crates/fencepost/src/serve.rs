@@ -21,7 +21,8 @@ use crate::properties::Properties;
 const DEFAULT_DATA: &str = "fencepost-data";
 /// The variable by which the entry point says that the broker stands in for a Kafka image.
 pub const IN_IMAGE: &str = "FENCEPOST_IN_IMAGE";
-/// The variable by which it says that Testcontainers has started the broker. The module for Rust reads only stdout.
+/// The variable by which it says that Testcontainers has started the broker. The module for Rust reads only stdout, and
+/// the log may be turned down.
 pub const FROM_START_SCRIPT: &str = "FENCEPOST_FROM_START_SCRIPT";
 
 /// Command-line arguments.
@@ -111,13 +112,15 @@ pub fn run(arguments: &ServeArguments) -> anyhow::Result<()> {
     let settings = read()?;
     let node_id = settings.broker.node_id;
     let say_ready = async |server: &Server| {
+        // Testcontainers' modules each wait for one of these three lines of Kafka.
+        let awaited = format!(
+            "Transitioning from RECOVERY to RUNNING\nKafka Server started\n[KafkaServer id={node_id}] started"
+        );
         if std::env::var_os(IN_IMAGE).is_some() {
-            // Testcontainers' modules each wait for one of these three lines of Kafka.
-            tracing::info!(
-                "for tools that wait for Kafka: Transitioning from RECOVERY to RUNNING; Kafka Server started; [KafkaServer id={node_id}] started"
-            );
+            tracing::info!("for tools that wait for Kafka: {}", awaited.replace('\n', "; "));
         }
-        let for_script = std::env::var_os(FROM_START_SCRIPT).map_or("", |_| "\nKafka Server started");
+        let for_script =
+            std::env::var_os(FROM_START_SCRIPT).map_or_else(String::new, |_| format!("\n{awaited}"));
         lifecycle::say(format!("fencepost ready {}{for_script}", server.address()));
         Ok(())
     };

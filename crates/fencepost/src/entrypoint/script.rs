@@ -143,8 +143,10 @@ impl<'a> Script<'a> {
             ["echo", line, ">" | ">>", path] if is_preparing(path) && line.starts_with("kafka-storage ") => {
                 self.skip_format(&line.split_whitespace().collect::<Vec<_>>())?;
             }
-            ["echo", _, ">" | ">>", ZOOKEEPER_SETTINGS] => {}
-            ["zookeeper-server-start", ZOOKEEPER_SETTINGS] if self.is_nested => {
+            ["echo", _, ">" | ">>", path] if Path::new(path).ends_with(ZOOKEEPER_SETTINGS) => {}
+            ["zookeeper-server-start", path]
+                if self.is_nested && Path::new(path).ends_with(ZOOKEEPER_SETTINGS) =>
+            {
                 self.session.note("skipping ZooKeeper: Fencepost does not need it");
                 self.has_own_zookeeper = true;
             }

@@ -149,6 +149,7 @@ fn the_start_scripts_of_testcontainers_work() {
         ("", format!("{export},\nexec /etc/kafka/docker/run"), "Transitioning from RECOVERY to RUNNING"),
         ("sh", format!("{kraft}\n{launch}"), "Kafka Server started"),
         ("bash", format!("{zookeeper}\n{launch}"), "[KafkaServer id=1] started"),
+        ("", format!("{}\n{launch}", zookeeper.replace(" zookeeper.", " /tmp/zookeeper.")), "id=1] started"),
     ] {
         let directory = tempfile::tempdir().unwrap();
         let script = directory.path().join("start.sh");
