@@ -10,7 +10,7 @@ import pytest
 from confluent_kafka import Producer
 
 
-@pytest.mark.fencepost('--topic', 'orders:3')
+@pytest.mark.fencepost('--topic', 'orders:3', '--transaction-version', 2)
 def test_a_transaction_commits(fencepost_broker):
     producer = Producer({'bootstrap.servers': fencepost_broker.bootstrap, 'transactional.id': 'shop'})
     producer.init_transactions(30)
@@ -28,9 +28,11 @@ def test_each_test_has_an_empty_broker(fencepost_broker):
         fencepost_broker.run('topic', 'describe', 'orders')
 
 
-@pytest.mark.parametrize(('name', 'value'), [('SECURITY_PROTOCOL', 'SASL_SSL'), ('CONTEXT', 'production'), ('OUTPUT', 'json')])
+@pytest.mark.parametrize(('name', 'value'), [
+    ('FENCEPOST_SECURITY_PROTOCOL', 'SASL_SSL'), ('FENCEPOST_CONTEXT', 'production'), ('FENCEPOST_OUTPUT', 'json'),
+    ('KAFKA_COMPRESSION_TYPE', 'none'), ('KAFKA_ADVERTISED_LISTENERS', 'PLAINTEXT://127.0.0.1:1')])
 def test_the_users_client_settings_are_ignored(monkeypatch, name, value):
-    monkeypatch.setenv(f'FENCEPOST_{name}', value)
+    monkeypatch.setenv(name, value)
     with fencepost.dev('--topic', 'orders:1') as broker:
         broker.run('produce', 'orders', 'tea')
         assert broker.run('consume', 'orders', '--exit') == 'tea\n'
@@ -50,6 +52,12 @@ def test_a_failed_start_is_explained(option, capfd):
     assert option[2:14] in capfd.readouterr().err
 
 
+@pytest.mark.fencepost(topic='orders')
+def test_a_keyword_in_the_mark_is_refused(request):
+    with pytest.raises(TypeError, match='keywords topic'):
+        request.getfixturevalue('fencepost_broker')
+
+
 def test_verify_runs():
     options = ['--in=words', '--out=shouts', '--fault=kill-after:EndTxn']
     subprocess.run([f'{sys.prefix}/bin/fencepost', 'verify', *options, '--', sys.executable, 'shout.py'], check=True)
@@ -57,3 +65,9 @@ def test_verify_runs():
 
 def test_it_is_marked_as_typed():
     assert pathlib.Path(fencepost.__file__).with_name('py.typed').exists()
+
+
+def test_it_fits_both_c_libraries_and_has_its_license():
+    wheel = importlib.metadata.distribution('fencepost')
+    assert all(platform in wheel.read_text('WHEEL') for platform in ('manylinux', 'musllinux'))
+    assert 'Apache License' in wheel.read_text('licenses/LICENSE')

@@ -87,21 +87,26 @@ fn deb(scratch: &Path, output: &Path) -> Result<()> {
 
 /// See `deploy/python/link.sh` for how the executable gets in.
 fn wheel(scratch: &Path, executable: &Path, output: &Path) -> Result<()> {
-    let project = scratch.join("python");
-    fs::create_dir_all(project.join("src"))?;
+    let (project, empty) = (scratch.join("deploy/python"), scratch.join("crates/fencepost"));
+    fs::create_dir_all(&project)?;
+    fs::create_dir_all(empty.join("src"))?;
     tools::run(tools::command("cp").args(["-R", "deploy/python/.", "LICENSE"]).arg(&project))?;
     let version = env!("CARGO_PKG_VERSION");
     let manifest =
         format!("[package]\nname = 'fencepost'\nversion = '{version}'\nedition = '2024'\n[workspace]\n");
-    fs::write(project.join("Cargo.toml"), manifest)?;
-    fs::write(project.join("src/main.rs"), "fn main() {}\n")?;
+    fs::write(empty.join("Cargo.toml"), manifest)?;
+    fs::write(empty.join("src/main.rs"), "fn main() {}\n")?;
     let mut maturin = tools::rust("maturin", MATURIN)?;
     maturin.current_dir(&project).env("CARGO_TARGET_DIR", "target").env("FENCEPOST_DIST", executable);
     maturin.env("CARGO_ENCODED_RUSTFLAGS", format!("-Clinker={}", project.join("link.sh").display()));
     tools::run(maturin.args(["build", "--out", "out", "--compatibility", "manylinux2014"]))?;
     let built = fs::read_dir(project.join("out"))?.next().context("maturin wrote no wheel")??;
-    let wheel = output.join(built.file_name());
-    fs::copy(built.path(), &wheel)?;
+    // A static executable runs on Alpine too, but maturin goes by the target's name.
+    let mut retag = tools::command(interpreter()?);
+    retag.args(["-m", "wheel", "tags", &format!("--platform-tag=+musllinux_1_1_{}", std::env::consts::ARCH)]);
+    let name = tools::run(retag.arg(built.path()))?;
+    let wheel = output.join(&name);
+    fs::copy(built.path().with_file_name(name), &wheel)?;
     let mut pip = tools::command(interpreter()?);
     pip.args(["-m", "pip", "download", "pytest", "-r", "examples/python/requirements.txt", "--dest"]);
     tools::run(pip.arg(scratch.join("wheels")))?;

@@ -12,7 +12,8 @@ from collections.abc import Iterator
 __all__ = ['Broker', 'FencepostError', 'dev', 'executable']
 
 _STOP_S = 30
-# Other variables with this prefix set up the client for the user's own cluster and terminal.
+# Such variables are meant for the user's own cluster and terminal. An advertised listener would send a test's records there.
+_WITHHELD = ('FENCEPOST_', 'KAFKA_')
 _INHERITED = {'FENCEPOST_LOG', 'FENCEPOST_LOG_FORMAT', 'FENCEPOST_KAFKA', 'FENCEPOST_MIRROR', 'FENCEPOST_CACHE'}
 
 
@@ -63,7 +64,7 @@ def executable() -> pathlib.Path:
 
 
 def _environment() -> dict[str, str]:
-    return {name: value for name, value in os.environ.items() if name in _INHERITED or not name.startswith('FENCEPOST_')}
+    return {name: value for name, value in os.environ.items() if name in _INHERITED or not name.startswith(_WITHHELD)}
 
 
 def _wait_until_ready(process: subprocess.Popen[bytes], timeout_s: float) -> Broker:

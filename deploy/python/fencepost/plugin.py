@@ -14,5 +14,7 @@ def pytest_configure(config: pytest.Config) -> None:
 def fencepost_broker(request: pytest.FixtureRequest) -> Iterator[Broker]:
     """An empty broker for this test, with the options of its closest `fencepost` mark."""
     mark = request.node.get_closest_marker('fencepost')
-    with dev(*mark.args if mark else ()) as broker:
+    if mark and mark.kwargs:
+        raise TypeError(f"the mark `fencepost` takes options such as ('--topic', 'orders:3'), not the keywords {', '.join(mark.kwargs)}")
+    with dev(*map(str, mark.args if mark else ())) as broker:
         yield broker
