@@ -48,12 +48,7 @@ pub fn run(options: &Dist) -> Result<Summary> {
     let content = fs::read(&binary)?;
     let file = ElfFile64::<Endianness>::parse(&*content)?;
     ensure!(file.section_by_name(".eh_frame").is_some(), "a panic could not print a backtrace");
-    if !pgo::is_applied(&file) {
-        let stale =
-            "the profile does not fit this build, which makes it slower; `cargo xtask dist --pgo` renews it";
-        ensure!(!options.check_profile, stale);
-        println!("dist: {stale}");
-    }
+    ensure!(!options.check_profile || pgo::is_applied(&file), pgo::STALE);
     let megabytes = content.len() as f64 / 1e6;
     let line =
         format!("dist: {} is statically linked: {megabytes:.1} MB; it starts and answers", binary.display());
@@ -79,7 +74,11 @@ pub fn shipped() -> Result<PathBuf> {
         return optimized("dist", "fencepost");
     }
     let _building = workspace::lock("dist")?;
-    strip("objcopy", &compile(&pgo::flags()?)?, "dist")
+    let binary = strip("objcopy", &compile(&pgo::flags()?)?, "dist")?;
+    if !pgo::is_applied(&ElfFile64::parse(&*fs::read(&binary)?)?) {
+        println!("dist: {}", pgo::STALE);
+    }
+    Ok(binary)
 }
 
 /// Selects only the broker's package, so that no feature for tests is shipped.
@@ -88,7 +87,7 @@ fn compile(more_flags: &[String]) -> Result<PathBuf> {
     let mut flags: Vec<&str> = linux_flags(&host);
     flags.extend(more_flags.iter().map(String::as_str));
     let mut command = workspace::cargo();
-    command.args(["build", "--quiet", "--locked", "--profile", "dist", "--target", &host]);
+    command.args(["build", "--locked", "--profile", "dist", "--target", &host]);
     command.args(["--package", "fencepost", "--bin", "fencepost"]);
     command.env("CARGO_ENCODED_RUSTFLAGS", flags.join("\x1f"));
     ensure!(command.status()?.success(), "the build failed; its linker needs the static C library (libc.a)");

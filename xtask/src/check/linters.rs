@@ -30,6 +30,7 @@ pub fn python() -> Result<()> {
 
 /// Runs ShellCheck on every file that has the name or the first line of a shell script.
 pub fn shell() -> Result<()> {
+    crate::prerequisites::install_program("shellcheck", &["shellcheck"])?;
     let interpreter = Regex::new(r"^#!.*\b(ba|da)?sh\b")?;
     let mut files = workspace::files()?;
     files.retain(|file| {

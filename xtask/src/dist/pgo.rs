@@ -12,6 +12,8 @@ use super::{about_rustc, compile, derive, host};
 use crate::{interop, prerequisites, process, tools, workspace};
 
 const PROFILE: &str = "xtask/fencepost.profdata.gz";
+pub(super) const STALE: &str =
+    "the profile does not fit this build, which makes it slower; `cargo xtask dist --pgo` renews it";
 const TRAINING_MAX: Duration = Duration::from_mins(20);
 
 /// The compiler's flags that apply the profile.
