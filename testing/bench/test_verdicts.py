@@ -4,7 +4,7 @@ import platform
 from unittest import mock
 
 import pytest
-from fencepost_bench import counts, failover_page, in_memory, limits, memory, page, results, sustained, table, terminal, ticker, warming
+from fencepost_bench import counts, failover_page, in_memory, limits, machine, memory, page, results, sustained, table, terminal, ticker, warming
 from fencepost_bench.rows import BY_NAME, ROWS
 
 LIMITS = {'round_trip_us': 10, 'sync_us': 240, 'socket_mb_s': 4000, 'file_mb_s': 2000}
@@ -46,6 +46,18 @@ def test_a_busy_machine_and_a_failed_row_are_not_hidden(found):
     assert results.incomplete(found) == ['start', 'fetch']
     text = page.text(found)
     assert 'no verdict:** `small`' in text and 'incomplete:** `start`, `fetch`' in text
+
+
+def test_a_process_that_ends_counts_only_with_its_new_work():
+    before = {1: machine.Ticks(5, 0), 2: machine.Ticks(900, 100)}
+    assert machine.ticks_between(before, {1: machine.Ticks(6, 1020), 3: machine.Ticks(300, 0)}) == 321
+    assert machine.ticks_between(before, {1: machine.Ticks(6, 0)}) == 1
+
+
+def test_a_slower_catch_up_is_named_as_a_loss(found):
+    for side, seconds in (('fencepost', 4), ('kafka', 2)):
+        found['parts']['sustained']['samples'][side][0]['catch_up_s'] = seconds
+    assert 'catches up sooner with Kafka' in ' '.join(page.text(found).split())
 
 
 def warmed(slices, bound_s):

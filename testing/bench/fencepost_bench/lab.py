@@ -39,10 +39,9 @@ FIRST_LOADS = {'txn-64': 0.7, 'java-txn': 1}
 # The bounds of that warm-up, as multiples of `kafka_warm_up_s`. The back-off hides all else. Three JVMs share the cores for compiling.
 WARM_UP_FACTORS = {Setup.PAGE_CACHE: 1, Setup.DEFAULT_BACK_OFF: 0.5, Setup.CLUSTER: 2.5}
 # The bound for each row's own load, as a share of that.
-ROW_WARM_UP_SHARE = 0.15
+ROW_WARM_UP_SHARE = 0.3
 # These rows run code that no earlier row has run, or run it too seldom to reach the compilers' thresholds soon.
-SLOW_ROW_SHARES = {'fetch': 0.3, 'latency': 0.25, 'rdkafka-txn': 0.3, 'share-1': 0.75, 'share-16': 0.4, 'fsync-txn-64': 0.3, 'default-txn-1': 0.4,
-                   'replicated-latency': 0.2}
+SLOW_ROW_SHARES = {'share-1': 0.75, 'share-16': 0.4, 'default-txn-1': 0.4, 'rdkafka-copy': 0.5, 'fsync-rdkafka-copy': 0.5}
 
 
 class Lab:

@@ -4,6 +4,7 @@ import os
 import pathlib
 import time
 from collections.abc import Iterable
+from typing import NamedTuple
 
 from fencepost_harness.waiting import matches
 
@@ -13,7 +14,7 @@ KERNEL_THREAD_FLAG = 0x00200000
 PARENT = 1
 FLAGS = 6
 OWN_TIMES = slice(11, 13)
-TIMES_WITH_CHILDREN = slice(11, 15)
+CHILDRENS_TIMES = slice(13, 15)
 # The position in the first line of /proc/stat.
 STOLEN = 8
 
@@ -47,6 +48,20 @@ def reset_peak_memory(pids: Iterable[int]) -> None:
         pathlib.Path(f'/proc/{pid}/clear_refs').write_text('5')
 
 
+class Ticks(NamedTuple):
+    """The processor time of a process, and of the children that it has waited for."""
+
+    own: int = 0
+    children: int = 0
+
+
+def ticks_between(before: dict[int, Ticks], after: dict[int, Ticks]) -> int:
+    """A process that ends leaves its whole time to its parent, also the part from before."""
+    own = sum(max(0, ticks.own - before.get(pid, Ticks()).own) for pid, ticks in after.items())
+    inherited = sum(ticks.children - before.get(pid, Ticks()).children for pid, ticks in after.items())
+    return own + max(0, inherited - sum(sum(ticks) for pid, ticks in before.items() if pid not in after))
+
+
 class ForeignWork:
     """Watches the processor time of processes that this one has not started, and the time that a hypervisor takes away."""
 
@@ -56,7 +71,7 @@ class ForeignWork:
 
     def share(self) -> float:
         """The part of all processors that they have used so far."""
-        used = sum(max(0, ticks - self.ticks.get(pid, 0)) for pid, ticks in _foreign_ticks().items())
+        used = ticks_between(self.ticks, _foreign_ticks())
         return min(1.0, used / TICKS_PER_S / (time.monotonic() - self.began) / (os.cpu_count() or 1))
 
 
@@ -64,7 +79,7 @@ def _stat(pid: int) -> list[str]:
     return pathlib.Path(f'/proc/{pid}/stat').read_text(errors='replace').rpartition(')')[2].split()
 
 
-def _foreign_ticks() -> dict[int, int]:
+def _foreign_ticks() -> dict[int, Ticks]:
     """By process, with the stolen time under 0. Kernel threads are left out, because they write the brokers' files."""
     stats = {}
     for pid in map(int, filter(str.isdigit, os.listdir('/proc'))):
@@ -74,6 +89,6 @@ def _foreign_ticks() -> dict[int, int]:
     def is_ours(pid: int) -> bool:
         return pid == os.getpid() or (pid in stats and is_ours(int(stats[pid][PARENT])))
     foreign = {pid: stat for pid, stat in stats.items() if not is_ours(pid) and not int(stat[FLAGS]) & KERNEL_THREAD_FLAG}
-    ticks = {pid: sum(map(int, stat[TIMES_WITH_CHILDREN])) for pid, stat in foreign.items()}
-    ticks[0] = int(pathlib.Path('/proc/stat').read_text().split()[STOLEN])
+    ticks = {pid: Ticks(sum(map(int, stat[OWN_TIMES])), sum(map(int, stat[CHILDRENS_TIMES]))) for pid, stat in foreign.items()}
+    ticks[0] = Ticks(int(pathlib.Path('/proc/stat').read_text().split()[STOLEN]))
     return ticks

@@ -72,10 +72,11 @@ def with_figures(readme: str, found: Results) -> str:
     rate = 'operations_per_second'
     figures = paragraph(
         f'On {found["cores"]} cores, beside a warm and tuned Apache Kafka {found["kafka_version"]}: '
-        f'without syncing to disk (`page-cache`), one producer commits {both("txn-1", rate, " transactions a second")}, '
-        f'and 64 producers {both("txn-64", rate)}. '
-        f'With the default, `fsync`, and Kafka syncing too, they reach {both("fsync-txn-1", rate)} and {both("fsync-txn-64", rate)}. '
-        f'The lead is small for large batches: the Java client writes {both("java-bulk", "megabytes_per_second", " MB/s")}. '
+        f'without syncing to disk (`page-cache`), one Java producer commits {both("java-txn", rate, " transactions a second")}, '
+        f'and {both("replicated-txn", rate)} with three replicas. With the default of one node, `fsync`, and Kafka syncing too, it commits '
+        f'{both("fsync-java-txn", rate)}. 64 producers of `fencepost bench load` reach {both("txn-64", rate)} without syncing. '
+        f'The lead is small for librdkafka, at {both("rdkafka-txn", rate)}, and for large batches: '
+        f'the Java client writes {both("java-bulk", "megabytes_per_second", " MB/s")}. '
         'A new broker commits its first transaction after '
         f'{both(START, "commit_ms", " ms")} and idles in {both(START, "idle_mib", " MiB")}. [Performance]({PAGE}) has the method and all rows.')
     changed, count = README_FIGURES.subn(lambda _: f'\n{figures}\n\n', readme)
@@ -136,7 +137,10 @@ def _warnings(found: Results) -> list[str]:
 
 def _losses(found: Results) -> str:
     lost = [row.name for row in ROWS if (results.lead(found, row) or 1) < 1]
-    return f'Kafka is faster in {_listed(lost)}.' if lost else ''
+    sentences = [f'Kafka is faster in {_listed(lost)}.'] if lost else []
+    if (results.ratio(found, 'sustained', 'catch_up_s') or 1) > 1:
+        sentences.append('The consumer of `sustained` catches up sooner with Kafka.')
+    return ' '.join(sentences)
 
 
 def _throughput(found: Results, row: Row) -> list[str]:

@@ -8,7 +8,7 @@ FETCH_BYTES = 1 << 20
 CLUSTER_BROKERS = 3
 # The rate of the latency rows, and the length of their rounds as a multiple of the usual one.
 RECORDS_PER_S = 1000
-LATENCY_ROUNDS = 2
+LATENCY_ROUNDS = 5
 
 
 class Setup(enum.Enum):
