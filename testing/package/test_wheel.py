@@ -30,7 +30,7 @@ def test_each_test_has_an_empty_broker(fencepost_broker):
 
 @pytest.mark.parametrize(('name', 'value'), [
     ('FENCEPOST_SECURITY_PROTOCOL', 'SASL_SSL'), ('FENCEPOST_CONTEXT', 'production'), ('FENCEPOST_OUTPUT', 'json'),
-    ('KAFKA_COMPRESSION_TYPE', 'none'), ('KAFKA_ADVERTISED_LISTENERS', 'PLAINTEXT://127.0.0.1:1')])
+    ('KAFKA_ZOOKEEPER_CONNECT', '127.0.0.1:1'), ('KAFKA_ADVERTISED_LISTENERS', 'PLAINTEXT://127.0.0.1:1')])
 def test_the_users_client_settings_are_ignored(monkeypatch, name, value):
     monkeypatch.setenv(name, value)
     with fencepost.dev('--topic', 'orders:1') as broker:
@@ -53,8 +53,8 @@ def test_a_failed_start_is_explained(option, capfd):
 
 
 @pytest.mark.fencepost(topic='orders')
-def test_a_keyword_in_the_mark_is_refused(request):
-    with pytest.raises(TypeError, match='keywords topic'):
+def test_a_keyword_in_the_mark_gets_a_warning(request):
+    with pytest.warns(UserWarning, match='keywords topic'):
         request.getfixturevalue('fencepost_broker')
 
 

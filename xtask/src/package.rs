@@ -105,6 +105,13 @@ fn wheel(scratch: &Path, executable: &Path, output: &Path) -> Result<()> {
     let mut retag = tools::command(interpreter()?);
     retag.args(["-m", "wheel", "tags", &format!("--platform-tag=+musllinux_1_1_{}", std::env::consts::ARCH)]);
     let name = tools::run(retag.arg(built.path()))?;
+    // Pip refuses `fencepost-*.whl` if that names two versions.
+    for earlier in fs::read_dir(output)? {
+        let earlier = earlier?.path();
+        if earlier.extension().is_some_and(|it| it == "whl") {
+            fs::remove_file(earlier)?;
+        }
+    }
     let wheel = output.join(&name);
     fs::copy(built.path().with_file_name(name), &wheel)?;
     let mut pip = tools::command(interpreter()?);

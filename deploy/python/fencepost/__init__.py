@@ -5,6 +5,7 @@ import importlib.metadata
 import json
 import os
 import pathlib
+import re
 import selectors
 import subprocess
 from collections.abc import Iterator
@@ -13,7 +14,7 @@ __all__ = ['Broker', 'FencepostError', 'dev', 'executable']
 
 _STOP_S = 30
 # Such variables are meant for the user's own cluster and terminal. An advertised listener would send a test's records there.
-_WITHHELD = ('FENCEPOST_', 'KAFKA_')
+_WITHHELD = re.compile('FENCEPOST_|KAFKA_(CFG_)?(ADVERTISED_LISTENERS|ZOOKEEPER_)')
 _INHERITED = {'FENCEPOST_LOG', 'FENCEPOST_LOG_FORMAT', 'FENCEPOST_KAFKA', 'FENCEPOST_MIRROR', 'FENCEPOST_CACHE'}
 
 
@@ -64,7 +65,7 @@ def executable() -> pathlib.Path:
 
 
 def _environment() -> dict[str, str]:
-    return {name: value for name, value in os.environ.items() if name in _INHERITED or not name.startswith(_WITHHELD)}
+    return {name: value for name, value in os.environ.items() if name in _INHERITED or not _WITHHELD.match(name)}
 
 
 def _wait_until_ready(process: subprocess.Popen[bytes], timeout_s: float) -> Broker:

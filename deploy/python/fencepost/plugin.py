@@ -15,6 +15,6 @@ def fencepost_broker(request: pytest.FixtureRequest) -> Iterator[Broker]:
     """An empty broker for this test, with the options of its closest `fencepost` mark."""
     mark = request.node.get_closest_marker('fencepost')
     if mark and mark.kwargs:
-        raise TypeError(f"the mark `fencepost` takes options such as ('--topic', 'orders:3'), not the keywords {', '.join(mark.kwargs)}")
+        request.node.warn(UserWarning(f"the mark `fencepost` ignores the keywords {', '.join(mark.kwargs)}; it takes options such as '--topic=orders:3'"))
     with dev(*map(str, mark.args if mark else ())) as broker:
         yield broker
