@@ -19,7 +19,9 @@ pub fn environment(requirements: &[&str]) -> Result<PathBuf> {
         wanted += &fs::read_to_string(workspace::root().join(file)).with_context(|| (*file).to_string())?;
     }
     let python = directory.join("bin").join("python");
-    let kept = fs::read_to_string(&mark).unwrap_or_default();
+    // The harness is installed as a link, which breaks when the checkout moves.
+    let checkout = format!("{}\n", workspace::root().display());
+    let kept = fs::read_to_string(&mark).ok().filter(|kept| kept.starts_with(&checkout)).unwrap_or(checkout);
     if python.exists() && wanted.lines().all(|line| kept.lines().any(|k| k == line)) {
         return Ok(python);
     }
