@@ -272,6 +272,8 @@ def test_a_full_disk(lab, kind, client):
 @pytest.mark.parametrize(('role', 'kind'), [('leader', 'ext4'), ('follower', 'xfs')])
 def test_a_full_disk_in_a_cluster(lab, role, kind):
     disk = Disk(lab, kind)
+    # Later, the space of the previous topic may still be on its way back.
+    capacity = disk.free_bytes()
     cluster = lab.cluster(*REPLICATED, *BUSY)
     small, b, c = cluster.start(disk.host(cluster.broker(1, f'log.dirs={disk.data}')), cluster.broker(2), cluster.broker(3))
     replicas = [small, b, c] if role == 'leader' else [b, c, small]
@@ -284,7 +286,7 @@ def test_a_full_disk_in_a_cluster(lab, role, kind):
         topic = f'{BULK}-{remedy}'
         cluster.create(topic, [replicas], 'segment.ms=3600000')
         # More than fits, whoever leads meanwhile.
-        write(b, topic, disk.free_bytes() + 40 * MIB)
+        write(b, topic, capacity + 40 * MIB)
         cluster.await_state(topic, isr=[b, c])
         run.await_new_commits()
         if remedy == restarts_before:
