@@ -103,7 +103,7 @@ fn wheel(scratch: &Path, executable: &Path, output: &Path) -> Result<()> {
     let built = fs::read_dir(project.join("out"))?.next().context("maturin wrote no wheel")??;
     // A static executable runs on Alpine too, but maturin goes by the target's name.
     let mut retag = tools::command(interpreter()?);
-    retag.args(["-m", "wheel", "tags", &format!("--platform-tag=+musllinux_1_1_{}", std::env::consts::ARCH)]);
+    retag.args(["-m", "wheel", "tags", &format!("--platform-tag=+musllinux_1_2_{}", std::env::consts::ARCH)]);
     let name = tools::run(retag.arg(built.path()))?;
     // Pip refuses `fencepost-*.whl` if that names two versions.
     for earlier in fs::read_dir(output)? {
