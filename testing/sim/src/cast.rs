@@ -13,6 +13,7 @@ pub(crate) mod producer;
 mod queries;
 pub(crate) mod reader;
 mod records;
+pub(crate) mod resetter;
 pub(crate) mod stage;
 pub(crate) mod teller;
 pub(crate) mod writer;

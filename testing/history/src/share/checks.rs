@@ -22,15 +22,21 @@ pub(super) fn check(facts: &Facts, queue: &Queue, found: &mut Vec<Anomaly>) {
         let wrong = |loan: &Loan| wrong_record(facts, queue, partition.write(loan.value), *offset, loan);
         if let Some((loan, finding)) = loans.iter().find_map(|loan| Some((loan, wrong(loan)?))) {
             report(*offset, loan.value, finding);
-        } else if let Some(finding) = lent_twice(queue, loans) {
+        } else if let Some(finding) = lent_twice(queue, *offset, loans) {
             report(*offset, loans[0].value, finding);
         }
     }
     let deleted_below = partition.deletions.iter().map(|(_, before)| *before).max().unwrap_or(0);
+    let (start_offset, since_us) = queue.setbacks.owed_from();
     for write in partition.writes.iter().filter(|write| is_owed(queue, write)) {
-        for (offset, _) in write.offsets.range(deleted_below..) {
-            let mut loans = queue.loans.get(offset).into_iter().flatten();
-            if !loans.any(|loan| loan.may_be_finished() || loan.delivery_count >= queue.delivery_limit) {
+        for (offset, _) in write.offsets.range(deleted_below.max(start_offset)..) {
+            let is_kept = |at_us| queue.setbacks.lost_us(*offset, at_us).is_none();
+            let mut loans =
+                queue.loans.get(offset).into_iter().flatten().filter(|loan| is_kept(loan.acquired.at_us));
+            let ends = |loan: &Loan| {
+                loan.may_be_finished_since(since_us) || loan.delivery_count >= queue.delivery_limit
+            };
+            if is_kept(write.send.at_us) && !loans.any(ends) {
                 report(*offset, write.value, (Kind::Skipped, "is lost: it was never accepted or rejected"));
             }
         }
@@ -58,13 +64,22 @@ fn wrong_record(
     is_elsewhere.then_some((Kind::ChangedOffset, "was delivered, but it has another offset"))
 }
 
-fn lent_twice(queue: &Queue, loans: &[Loan]) -> Option<Finding> {
-    let finished_us = loans.iter().filter_map(Loan::finished_us).min().unwrap_or(u64::MAX);
-    if loans.iter().any(|loan| loan.asked_us > finished_us) {
+fn lent_twice(queue: &Queue, offset: i64, loans: &[Loan]) -> Option<Finding> {
+    if loans.iter().any(|loan| queue.setbacks.forbids(offset, loan)) {
+        return Some((Kind::Duplicate, "was delivered, but the group was reset to a later offset"));
+    }
+    let repeats = |first: &Loan, second: &Loan| {
+        first.finished_us().is_some_and(|at_us| second.asked_us > at_us)
+            && !queue.setbacks.may_undo(offset, first, second)
+    };
+    if loans.iter().any(|first| loans.iter().any(|second| repeats(first, second))) {
         return Some((Kind::Duplicate, "was delivered again after a confirmed accept or reject"));
     }
     // A response can be late, so the broker may have lent it in either order.
-    let may_follow = |first: &Loan, second: &Loan| queue.held_until_us(first) <= second.acquired.at_us;
+    let may_follow = |first: &Loan, second: &Loan| {
+        queue.held_until_us(first) <= second.acquired.at_us
+            || queue.setbacks.may_unlock(offset, first, second)
+    };
     let mut pairs =
         loans.iter().enumerate().flat_map(|(at, one)| loans[..at].iter().map(move |other| (one, other)));
     let overlaps = pairs.any(|(one, other)| !may_follow(one, other) && !may_follow(other, one));

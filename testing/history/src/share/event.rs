@@ -47,6 +47,12 @@ pub enum ShareEvent {
     /// From `since_us` until now, locks may have ended early: one client's with its session, or all with their leader.
     #[serde(rename = "share_unlock")]
     Unlock { since_us: u64, holder: Option<String> },
+    /// Between `since_us` and now, the group was set to `start_offset`, or deleted and created again there.
+    #[serde(rename = "share_reset")]
+    Reset { group: String, partition: String, since_us: u64, start_offset: i64 },
+    /// The partition has lost its records from `end_offset` on. No request to its old leader is still answered.
+    #[serde(rename = "share_truncation")]
+    Truncation { partition: String, end_offset: i64 },
 }
 
 /// What a consumer says about a record, with Kafka's numbers.
@@ -80,6 +86,16 @@ impl Display for ShareEntry {
             ShareEvent::Acknowledged { partition, offsets, outcome, .. } => {
                 write!(f, "has the outcome {outcome:?} in {partition}:")?;
                 list(f, offsets.iter())
+            }
+            ShareEvent::Reset { group, partition, since_us, start_offset } => {
+                write!(
+                    f,
+                    "has reset {group} to {start_offset} in {partition} since {:.3} ms",
+                    *since_us as f64 / 1e3
+                )
+            }
+            ShareEvent::Truncation { partition, end_offset } => {
+                write!(f, "notes that {partition} has lost its records from {end_offset} on")
             }
             ShareEvent::Unlock { since_us, holder } => {
                 let holder = holder.as_deref().unwrap_or("anybody");

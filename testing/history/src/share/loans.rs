@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::event::{Acknowledgement, ShareEntry, ShareEvent};
+use super::setbacks::Setbacks;
 use crate::{Anomaly, Isolation, Kind, Outcome};
 
 /// One group's work on one partition.
@@ -13,6 +14,7 @@ pub(super) struct Queue<'a> {
     pub(super) delivery_limit: i16,
     /// By offset, oldest first.
     pub(super) loans: BTreeMap<i64, Vec<Loan<'a>>>,
+    pub(super) setbacks: Setbacks,
     lock_us: u64,
     unlocks: Vec<&'a ShareEntry>,
 }
@@ -44,6 +46,9 @@ pub(super) fn queues_of<'a>(shared: &'a [ShareEntry], found: &mut Vec<Anomaly>) 
             found.push(Anomaly::new(Kind::Malformed, format!("{why}\n{entry}"), []));
         }
     }
+    for Queue { loans, setbacks, .. } in queues.values_mut() {
+        loans.values().flatten().for_each(|loan| setbacks.add_loan(loan));
+    }
     queues.into_values().collect()
 }
 
@@ -57,6 +62,7 @@ fn add<'a>(queues: &mut Queues<'a>, entry: &'a ShareEntry) -> Result<(), &'stati
                 isolation: *isolation,
                 delivery_limit: *delivery_limit,
                 loans: BTreeMap::new(),
+                setbacks: Setbacks::default(),
                 lock_us: lock_ms.saturating_mul(1_000),
                 unlocks: Vec::new(),
             };
@@ -87,6 +93,15 @@ fn add<'a>(queues: &mut Queues<'a>, entry: &'a ShareEntry) -> Result<(), &'stati
             for offset in offsets {
                 let answer = queue.loans_of(entry, *offset).flat_map(|loan| &mut loan.answers).next_back();
                 answer.ok_or("it was not acknowledged")?.outcome = Some((entry, *outcome));
+            }
+        }
+        ShareEvent::Reset { group, partition, since_us, start_offset } => {
+            let queue = queues.get_mut(&(&**group, &**partition)).ok_or(NOT_FOLLOWED)?;
+            queue.setbacks.add_reset(*since_us, entry.at_us, *start_offset);
+        }
+        ShareEvent::Truncation { partition, end_offset } => {
+            for queue in queues.values_mut().filter(|queue| queue.partition == partition) {
+                queue.setbacks.add_truncation(entry.at_us, *end_offset);
             }
         }
         ShareEvent::Unlock { .. } => queues.values_mut().for_each(|queue| queue.unlocks.push(entry)),
@@ -133,8 +148,11 @@ impl<'a> Loan<'a> {
         self.final_answers().find_map(Answer::confirmed_us)
     }
 
-    pub(super) fn may_be_finished(&self) -> bool {
-        self.final_answers().any(|answer| !matches!(answer.outcome, Some((_, Outcome::Failed))))
+    pub(super) fn may_be_finished_since(&self, since_us: u64) -> bool {
+        self.final_answers().any(|answer| {
+            !matches!(answer.outcome, Some((_, Outcome::Failed)))
+                && answer.confirmed_us().is_none_or(|at_us| at_us >= since_us)
+        })
     }
 
     pub(super) fn story(&self) -> impl Iterator<Item = &'a ShareEntry> {

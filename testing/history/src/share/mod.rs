@@ -6,10 +6,14 @@
 //! | It was delivered after a confirmed accept or reject, or had two holders at once | `Duplicate` |
 //! | A read_committed group got it from an aborted or open transaction | `AbortedRead` |
 //! | It was never sent, or not to that offset | `Phantom`, `ChangedOffset` |
+//!
+//! After a reset, the records from its offset on are owed again, and earlier ones must not come. A record that the log has lost is
+//! not owed, but the next one at its offset is.
 
 mod checks;
 mod event;
 mod loans;
+mod setbacks;
 
 pub use event::{Acknowledgement, ShareEntry, ShareEvent};
 

@@ -22,7 +22,7 @@ impl Lines {
 
     fn add(self, ms: u64, client: &str, mut fields: Value) -> Self {
         (fields["at_us"], fields["client"]) = (json!(ms * 1_000), json!(client));
-        if fields["op"] != "share_unlock" {
+        if fields["op"] != "share_unlock" && fields["op"] != "share_truncation" {
             (fields["group"], fields["partition"]) = (json!("g"), json!("p"));
         }
         Self(format!("{}{fields}\n", self.0))
@@ -54,6 +54,18 @@ impl Lines {
 
     fn unlock(self, ms: u64, holder: Option<&str>) -> Self {
         self.add(ms, "test", json!({"op": "share_unlock", "since_us": ms * 1_000, "holder": holder}))
+    }
+
+    fn reset(self, ms: u64, start_offset: i64) -> Self {
+        self.add(
+            ms,
+            "test",
+            json!({"op": "share_reset", "since_us": ms * 1_000, "start_offset": start_offset}),
+        )
+    }
+
+    fn truncate(self, ms: u64, end_offset: i64) -> Self {
+        self.add(ms, "test", json!({"op": "share_truncation", "partition": "p", "end_offset": end_offset}))
     }
 
     #[track_caller]
@@ -126,4 +138,23 @@ fn a_wrong_record_or_a_wrong_line() {
     committed().finishes(20, "b").gets_record(19, 20, "b", json!([1, "z", 1])).has(&["not sent"]);
     committed().finishes(20, "b").gets_record(19, 20, "b", json!([1, "x", 1])).has(&["another offset"]);
     held().says(21, "c", "accept", "confirmed").has(&["not acquired", "not acknowledged"]);
+}
+
+#[test]
+fn a_reset_owes_its_records_once_more() {
+    let reset = |start_offset| committed().finishes(20, "b").reset(30, start_offset);
+    reset(0).has(&[LOST]);
+    reset(1).has(&[]);
+    reset(0).finishes(40, "c").has(&[]);
+    reset(0).finishes(40, "c").gets(500, "d").has(&[AGAIN]);
+    // The leader had not noticed the reset when it lent the record to `c`.
+    reset(0).gets(40, "c").finishes(50, "d").has(&[]);
+    reset(1).finishes(40, "c").gets(500, "d").has(&["reset to a later offset"]);
+}
+
+#[test]
+fn a_truncation_excuses_only_the_lost_offsets() {
+    committed().truncate(30, 0).has(&[]);
+    committed().truncate(30, 1).has(&[LOST]);
+    committed().finishes(20, "b").truncate(30, 1).gets(500, "c").has(&[AGAIN]);
 }

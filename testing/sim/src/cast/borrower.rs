@@ -33,6 +33,8 @@ pub(crate) struct Borrower {
     group: &'static str,
     partition: TopicPartition,
     topic_id: Uuid,
+    /// Whether it joins the group. Only a group without members can be reset.
+    is_member: bool,
     client: SimClient,
     rng: Rng,
     /// Each session has its own member id, so that a late request of one cannot acknowledge for the next.
@@ -71,6 +73,7 @@ impl Borrower {
             group,
             partition: TopicPartition::new(QUEUE, partition),
             topic_id: Uuid::ZERO,
+            is_member: true,
             client: stage.client(name, false).with_patience(PATIENCE_MS_MAX),
             rng: stage.handle.fork_rng(),
             sessions: 0,
@@ -78,6 +81,11 @@ impl Borrower {
             alive_us: 0,
             held: Vec::new(),
         }
+    }
+
+    /// Makes it act like a member that has expired, and still has its assignment of this topic.
+    pub(crate) fn without_membership(self, topic_id: Uuid) -> Self {
+        Self { topic_id, is_member: false, ..self }
     }
 
     /// Works until the faults end, and leaves its locks to expire.
@@ -119,6 +127,9 @@ impl Borrower {
 
     /// Sends heartbeats until it has an assignment. The leaders do not ask for one, so it then lets its membership expire.
     async fn join(&mut self) {
+        if !self.is_member {
+            return;
+        }
         let mut request = ShareGroupHeartbeatRequest {
             group_id: self.group.to_owned(),
             member_id: self.name.clone(),

@@ -85,7 +85,7 @@ impl Writer {
         }
     }
 
-    async fn produce_plainly(
+    pub(crate) async fn produce_plainly(
         &mut self,
         to: &TopicPartition,
         values: &[&str],

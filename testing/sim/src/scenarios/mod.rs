@@ -10,6 +10,7 @@ pub mod swarm;
 
 pub use crate::trace::Summary;
 use crate::trace::Trace;
+use share::Resets;
 
 /// A workload and its checks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,11 +37,17 @@ pub enum Scenario {
     Share,
     /// The same on three brokers.
     ClusterShare,
+    /// Share groups that an operator resets, deletes and creates again.
+    ShareResets,
+    /// The same on three brokers.
+    ClusterShareResets,
+    /// A share group whose partitions lose records in unclean elections.
+    ClusterShareLosses,
 }
 
 impl Scenario {
     /// All scenarios that must pass.
-    pub const ALL: [Self; 10] = [
+    pub const ALL: [Self; 13] = [
         Self::Bank,
         Self::Hanging,
         Self::Replication,
@@ -51,6 +58,9 @@ impl Scenario {
         Self::ClusterRemedies,
         Self::Share,
         Self::ClusterShare,
+        Self::ShareResets,
+        Self::ClusterShareResets,
+        Self::ClusterShareLosses,
     ];
 
     /// Its name on the command line.
@@ -67,6 +77,9 @@ impl Scenario {
             Self::ClusterRemedies => "cluster-remedies",
             Self::Share => "share",
             Self::ClusterShare => "cluster-share",
+            Self::ShareResets => "share-resets",
+            Self::ClusterShareResets => "cluster-share-resets",
+            Self::ClusterShareLosses => "cluster-share-losses",
         }
     }
 
@@ -78,8 +91,10 @@ impl Scenario {
             | Self::ClusterBank
             | Self::ClusterSwarm
             | Self::ClusterRemedies
+            | Self::ClusterShareResets
+            | Self::ClusterShareLosses
             | Self::ClusterShare => 100,
-            Self::Remedies | Self::Share => 10,
+            Self::Remedies | Self::Share | Self::ShareResets => 10,
         }
     }
 
@@ -100,8 +115,11 @@ impl Scenario {
             Self::Canary => swarm::run(seed, trace, true),
             Self::Remedies => remedies::run(seed, trace),
             Self::ClusterRemedies => remedies::run_in_cluster(seed, trace),
-            Self::Share => share::run(seed, trace),
-            Self::ClusterShare => share::run_in_cluster(seed, trace),
+            Self::Share => share::run(seed, trace, Resets::Never),
+            Self::ClusterShare => share::run_in_cluster(seed, trace, Resets::Never),
+            Self::ShareResets => share::run(seed, trace, Resets::Often),
+            Self::ClusterShareResets => share::run_in_cluster(seed, trace, Resets::Often),
+            Self::ClusterShareLosses => share::losses::run(seed, trace),
         }
     }
 }

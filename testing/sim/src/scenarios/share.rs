@@ -1,10 +1,12 @@
 //! Share groups that consume the bank's transfers, under its faults. In the end each group must have finished every record, and a
 //! restart must bring none back.
 
+pub(super) mod losses;
+
 use std::rc::Rc;
 
 use fencepost_client::requests::code;
-use fencepost_config::SHARE_STATE_TOPIC;
+use fencepost_config::{OFFSETS_TOPIC, SHARE_STATE_TOPIC};
 use fencepost_history::Isolation;
 use fencepost_history::share::ShareEvent;
 use fencepost_kit::{Rng, requests};
@@ -17,6 +19,7 @@ use crate::cast::borrower::{Borrower, LOCK_MS};
 use crate::cast::ending::finish;
 use crate::cast::producer::Dialect;
 use crate::cast::reader::Bench;
+use crate::cast::resetter::Resetter;
 use crate::cast::stage::{PARTITIONS, Stage};
 use crate::cast::teller::{Habits, teller};
 use crate::cast::writer::Writer;
@@ -33,9 +36,18 @@ const GROUPS: [(&str, Isolation); 2] =
 const DELIVERY_LIMIT: i16 = 25;
 /// How long the faults of a single broker last.
 const FAULTS_MS: u64 = 8_000;
+/// The slowest sync with which all followers stay in sync.
+const SYNC_MS_MAX: u64 = 10;
+
+/// Whether an operator resets and deletes the groups while they work.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Resets {
+    Never,
+    Often,
+}
 
 /// Runs the scenario.
-pub(super) fn run(seed: u64, trace: Trace) -> Summary {
+pub(super) fn run(seed: u64, trace: Trace, resets: Resets) -> Summary {
     let mut rng = Rng::new(seed);
     let chosen = settings(&mut rng);
     let settings = bank::settings(seed, &mut rng, &chosen);
@@ -44,7 +56,8 @@ pub(super) fn run(seed: u64, trace: Trace) -> Summary {
     let world = World::new(rng.bits(), faults, settings, trace);
     let stage = Stage::new(Handle::new(&world));
     create_groups(&stage, rng.pick(&["", "dlq.queue"]));
-    let mut all = cast(&stage, &mut rng, false);
+    let mut all = cast(&stage, &mut rng, false, resets);
+    all.extend(resetters(&stage, resets, true));
     let handle = stage.handle.clone();
     all.push(Box::pin(async move {
         handle.sleep(FAULTS_MS).await;
@@ -61,20 +74,25 @@ pub(super) fn run(seed: u64, trace: Trace) -> Summary {
 }
 
 /// Runs the scenario on three brokers. The partitions and all three coordinators fail over independently.
-pub(super) fn run_in_cluster(seed: u64, trace: Trace) -> Summary {
+pub(super) fn run_in_cluster(seed: u64, trace: Trace, resets: Resets) -> Summary {
     let mut rng = Rng::new(seed);
     let promise = rng.pick(&[Promise::AnyPowerCut, Promise::OnePowerCut, Promise::AnyKill]);
     let world = ClusterWorld::new(rng.fork(), promise, &settings(&mut rng), trace);
     let stage = Stage::new(Handle::Cluster(Rc::clone(&world)));
     let cluster = &world.cluster;
-    world.create_internal_topics();
-    cluster.client(BROKERS[0]).call(6, &requests::find_share_coordinator("any", Uuid::ZERO, 0));
-    cluster.run_until(|| cluster.image().topic_by_name(SHARE_STATE_TOPIC).is_some());
-    world.watch.borrow_mut().add(cluster, SHARE_STATE_TOPIC, false);
+    create_internal_topics(&world);
     create_groups(&stage, "");
-    let mut all = cast(&stage, &mut rng, world.has_late_requests);
-    all.push(Box::pin(disturb(Rc::clone(&world))));
-    run_watched(&stage, all, |all| Extras::of(seed).run_beside(&world, &stage, all));
+    let mut all = cast(&stage, &mut rng, world.has_late_requests, resets);
+    // The protocol cannot fence a request that is on the network for the whole of a deletion, so such runs hold none back.
+    let may_delete = resets == Resets::Often && rng.one_in(2);
+    all.extend(resetters(&stage, resets, may_delete));
+    if may_delete {
+        all.push(Box::pin(move_leaders(Rc::clone(&world), rng.fork())));
+        run_watched(&stage, all, |all| stage.run(all));
+    } else {
+        all.push(Box::pin(disturb(Rc::clone(&world))));
+        run_watched(&stage, all, |all| Extras::of(seed).run_beside(&world, &stage, all));
+    }
     finish(&stage, &Bench::default(), &[], 0);
     drain(&stage, "finisher");
     // A new leader has only what the coordinator has stored.
@@ -89,6 +107,31 @@ pub(super) fn run_in_cluster(seed: u64, trace: Trace) -> Summary {
     drain(&stage, "latecomer");
     cluster.check();
     world.summary(stage.outcomes())
+}
+
+fn create_internal_topics(world: &ClusterWorld) {
+    let cluster = &world.cluster;
+    world.create_internal_topics();
+    cluster.client(BROKERS[0]).call(6, &requests::find_share_coordinator("any", Uuid::ZERO, 0));
+    cluster.run_until(|| cluster.image().topic_by_name(SHARE_STATE_TOPIC).is_some());
+    world.watch.borrow_mut().add(cluster, SHARE_STATE_TOPIC, false);
+}
+
+/// Moves the three roles from broker to broker, in place of all other faults.
+async fn move_leaders(world: Rc<ClusterWorld>, mut rng: Rng) {
+    let cluster = &world.cluster;
+    let end_ms = cluster.elapsed_ms() + FAULTS_MS as i64;
+    cluster.limit_syncs(SYNC_MS_MAX);
+    while cluster.elapsed_ms() < end_ms {
+        world.sleep(rng.below(2_000)).await;
+        let (topic, partition) =
+            rng.pick(&[(QUEUE, 0), (SHARE_STATE_TOPIC, 0), (SHARE_STATE_TOPIC, 1), (OFFSETS_TOPIC, 0)]);
+        let mut replicas = BROKERS;
+        replicas.rotate_left(rng.up_to(2));
+        cluster.reassign(topic, partition, &replicas);
+        cluster.elect_preferred(topic, partition);
+    }
+    world.is_at_peace.set(true);
 }
 
 fn settings(rng: &mut Rng) -> Vec<Setting> {
@@ -146,7 +189,7 @@ fn create_groups(stage: &Rc<Stage>, dead_letter_topic: &str) {
     }
 }
 
-fn cast(stage: &Rc<Stage>, rng: &mut Rng, has_late_requests: bool) -> Vec<Actor> {
+fn cast(stage: &Rc<Stage>, rng: &mut Rng, has_late_requests: bool, resets: Resets) -> Vec<Actor> {
     let mut all = Vec::new();
     for number in 0..rng.range(1, 4) {
         let habits = bank::habits(rng, number);
@@ -164,9 +207,38 @@ fn cast(stage: &Rc<Stage>, rng: &mut Rng, has_late_requests: bool) -> Vec<Actor>
         let name = format!("borrower-{number}");
         // Most compete for one share partition.
         let borrower = Borrower::new(stage, &name, GROUPS[rng.pick(&[0, 0, 1])].0, rng.pick(&[0, 0, 1]));
-        all.extend(stage.cast(&name, borrower.work()));
+        let handle = stage.handle.clone();
+        all.extend(stage.cast(&name, async move {
+            match resets {
+                Resets::Never => borrower.work().await,
+                Resets::Often => borrower.without_membership(queue_id(&handle).await).work().await,
+            }
+        }));
     }
     all
+}
+
+fn resetters(stage: &Rc<Stage>, resets: Resets, may_delete: bool) -> Vec<Actor> {
+    let groups = GROUPS.into_iter().filter(|_| resets == Resets::Often);
+    let cast =
+        |(group, _)| stage.cast(&format!("resetter-{group}"), Resetter::new(stage, group).work(may_delete));
+    groups.filter_map(cast).collect()
+}
+
+/// Waits for a broker that is down.
+async fn queue_id(handle: &Handle) -> Uuid {
+    loop {
+        let id = match handle {
+            Handle::Alone(world) => {
+                world.borrow().broker().and_then(|broker| Some(broker.image().topic_by_name(QUEUE)?.id))
+            }
+            Handle::Cluster(world) => world.cluster.image().topic_by_name(QUEUE).map(|topic| topic.id),
+        };
+        match id {
+            Some(id) => return id,
+            None => handle.sleep(100).await,
+        }
+    }
 }
 
 /// Has each group accept whatever it can get, and judges the history.
