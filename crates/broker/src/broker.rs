@@ -7,6 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use fencepost_config::Durability;
 use fencepost_engine::{Cleaner, EventCount, Kernel, Lane, SyncRound, Task};
+use fencepost_events::ClusterEvent;
 use fencepost_metadata::lifecycle::{BrokerState, Rejection};
 use fencepost_peers::RemoteController;
 use fencepost_security::Principal;
@@ -23,9 +24,9 @@ use crate::api::request::exchange::{Connection, Respond};
 use crate::cluster::appliers::Publisher;
 use crate::cluster::controller::embedded::EmbeddedController;
 use crate::cluster::membership::Membership;
-use crate::cluster::peer_watch::PeerWatch;
 use crate::cluster::session::Lease;
 use crate::cluster::source::MetadataSource;
+use crate::health::clients::Client;
 use crate::probe::{RequestProbe, TxnProbe};
 use crate::quotas::QuotaKind;
 use crate::settings::SocketOptions;
@@ -41,7 +42,6 @@ pub struct Broker {
     pub(crate) cleaner: Arc<Cleaner>,
     pub(crate) membership: Arc<Membership>,
     pub(crate) durability: Durability,
-    pub(crate) peer_watch: Option<Arc<PeerWatch>>,
 }
 
 /// Where the active controller runs.
@@ -98,8 +98,19 @@ impl Broker {
         is_hung
     }
 
+    /// Lets a broker in a cluster end `connection`, so that its client looks for the current leaders. It calls `close` at most
+    /// once, and drops it at [`Self::disconnect`]. `close` must not call the broker.
+    pub fn connect(&self, connection: &Arc<Connection>, close: impl FnOnce() + Send + 'static) {
+        if !self.node.cluster.is_standalone() {
+            let known = Arc::clone(connection);
+            let is_librdkafka = Box::new(move || known.is_librdkafka());
+            self.node.health.clients.add(connection.id, Client { is_librdkafka, close: Box::new(close) });
+        }
+    }
+
     /// Reports that a connection is closed, so that its Fetch stops waiting.
     pub fn disconnect(&self, now: Now, connection: &Connection) {
+        self.node.health.clients.remove(connection.id);
         self.node.presence.close(now, connection.id, &connection.uses);
         self.kernel.enter(now, |cx| {
             connection.close(cx);
@@ -139,6 +150,11 @@ impl Broker {
     /// How often each kind of event has happened since startup.
     pub fn event_counts(&self) -> Vec<EventCount> {
         self.kernel.events.counts()
+    }
+
+    /// How often `event` has happened since startup.
+    pub fn cluster_event_count(&self, event: ClusterEvent) -> u64 {
+        self.node.health.event_count(event)
     }
 
     /// Runs everything that is due at `now`, in both lanes.
@@ -273,7 +289,9 @@ impl Broker {
             Lease::Lapsed => self.node.replicas.all().iter().any(is_followed),
             Lease::Revoked => false,
         };
-        takes_writes && cluster.borrow_image().is_alive(cluster.node_id)
+        takes_writes
+            && !self.node.health.deposition.dismisses_clients()
+            && cluster.borrow_image().is_alive(cluster.node_id)
     }
 }
 

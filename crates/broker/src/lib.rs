@@ -7,6 +7,7 @@
 //! life/  observe/    startup, chores, shutdown; metrics, lag, checks
 //! broker.rs          owns all parts; the edge's entry points
 //! api/               the table of APIs, and their handlers by family
+//! health/            partial failures: dead peers, handovers, slow replicas, stranded clients
 //! hanging/           detection and healing of hanging transactions
 //! remedies/          aborts for producers that are gone; offsets past markers
 //! transactions/      the transaction coordinator's host, markers, producer ids
@@ -45,6 +46,7 @@ mod coordinators;
 mod directories;
 mod groups;
 mod hanging;
+mod health;
 mod life;
 mod memory_budget;
 mod notebook;

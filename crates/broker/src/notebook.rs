@@ -83,6 +83,13 @@ impl ConnectionNotes {
         }
     }
 
+    /// Bindings give their own name, and most put that of librdkafka into it or into the version.
+    pub(crate) fn is_librdkafka(&self) -> bool {
+        self.library
+            .get()
+            .is_some_and(|library| library.contains("rdkafka") || library.starts_with("confluent-kafka-"))
+    }
+
     pub(crate) fn sender(&self, client: impl FnOnce() -> Arc<Client>) -> &Arc<Sender> {
         self.sender.get_or_init(|| Sender::new(client(), self.library.get().map_or("", String::as_str)))
     }

@@ -4,11 +4,13 @@ use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use fencepost_keystore::{Offer, ServerVerifier, parse, read_keystore, read_truststore};
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::sign::SingleCertAndKey;
 use rustls::{ClientConfig, RootCertStore};
+use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, lookup_host};
 use tokio_rustls::TlsConnector;
@@ -16,6 +18,9 @@ use tokio_rustls::TlsConnector;
 use crate::config::{offer, split_address};
 use crate::race::{first_success, no_address, was_reached};
 use crate::{ClientError, Config, TlsConfig};
+
+/// An idle connection carries a packet this often. A firewall that had forgotten it would drop the next request in silence.
+const KEEPALIVE: Duration = Duration::from_secs(5);
 
 /// A byte stream to a broker.
 pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -89,6 +94,9 @@ impl Tcp {
     async fn open(&self, host: &str, address: SocketAddr) -> io::Result<Box<dyn Stream>> {
         let socket = TcpStream::connect(address).await?;
         socket.set_nodelay(true)?;
+        let keepalive = TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE);
+        // The connection works without it, and not every sandbox has these options.
+        let _unsupported = SockRef::from(&socket).set_tcp_keepalive(&keepalive);
         let Some(tls) = &self.0 else { return Ok(Box::new(socket)) };
         let name = ServerName::try_from(host.to_owned()).map_err(|_| invalid_address())?;
         Ok(Box::new(tls.connect(name, socket).await?))

@@ -21,6 +21,7 @@
 extern crate alloc;
 
 mod client;
+mod cluster;
 mod event;
 mod journal;
 mod kind;
@@ -32,6 +33,7 @@ mod table;
 mod value;
 
 pub use client::{Asker, Client, RequestTag, clip};
+pub use cluster::ClusterEvent;
 pub use event::{Event, Subject};
 pub use journal::Journal;
 pub use kind::{Kind, Level};

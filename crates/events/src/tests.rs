@@ -76,6 +76,7 @@ fn incidents_get_more_lines() {
 #[test]
 fn the_reference_is_complete() {
     let names = ErrorCode::ALL.iter().map(|code| code.name()).chain(Kind::ALL.iter().map(|kind| kind.name()));
+    let names = names.chain(crate::ClusterEvent::ALL.iter().map(|event| event.name()));
     assert_eq!(pages().map(|page| page.name).collect::<Vec<_>>(), names.collect::<Vec<_>>());
     for page in pages() {
         assert!(page.meaning().ends_with('.') && !page.meaning().contains(['`', '*']), "{page:?}");

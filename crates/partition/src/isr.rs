@@ -23,6 +23,8 @@ use fencepost_types::{BrokerId, ErrorCode, LeaderEpoch, Nanos, Offset};
 const NO_BROKER_EPOCH: i64 = -1;
 /// The pause after the controller has found a member ineligible, in which this broker's metadata can catch up.
 const INELIGIBLE_BACKOFF_MS: i64 = 100;
+/// Speed is never a reason to have fewer copies than this, whatever `min.insync.replicas` allows.
+const COPIES_WITHOUT_SLOW_MIN: usize = 2;
 
 /// A partition as the metadata describes it to its leader.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -50,6 +52,11 @@ impl PartitionState {
 pub trait Brokers {
     /// `None` if the broker is fenced or not registered.
     fn alive(&self, id: BrokerId) -> Option<AliveBroker>;
+
+    /// Whether the broker keeps storing records far later than others, so that an ISR which can spare it should.
+    fn is_slow(&self, _id: BrokerId) -> bool {
+        false
+    }
 }
 
 /// A broker that is registered and not fenced.
@@ -72,7 +79,7 @@ pub struct LeaderFacts<'a> {
     pub min_isr: usize,
     /// `replica.lag.time.max.ms`.
     pub lag_time_max_ms: i64,
-    /// Consulted only about followers outside the ISR.
+    /// Consulted only about followers outside the ISR, and by [`Isr::shrink_slow`].
     pub brokers: &'a dyn Brokers,
 }
 
@@ -205,6 +212,7 @@ impl Isr {
             !follower.is_in_sync
                 && follower.position.log_end_offset >= high_watermark.max(self.epoch_start_offset)
                 && follower.is_eligible(facts.brokers)
+                && !self.is_kept_out(facts, id)
         });
         may_join && self.propose(facts.now, false, &|follower| follower.is_in_sync || follower.id == id)
     }
@@ -213,6 +221,19 @@ impl Isr {
     pub fn shrink(&mut self, facts: LeaderFacts<'_>) -> bool {
         self.followers.iter().any(|follower| follower.is_in_sync && !follower.is_caught_up(facts))
             && self.propose(facts.now, true, &|follower| follower.is_in_sync && follower.is_caught_up(facts))
+    }
+
+    /// Proposes to remove one [slow](Brokers::is_slow) member, if the members that are ahead of it make a minimum ISR. Returns
+    /// whether it did.
+    pub fn shrink_slow(&mut self, facts: LeaderFacts<'_>) -> bool {
+        let members = || self.followers.iter().filter(|follower| follower.is_in_sync);
+        let slow = members().find(|slow| {
+            let ahead =
+                members().filter(|other| other.position.log_end_offset > slow.position.log_end_offset);
+            1 + ahead.count() >= facts.min_isr.max(COPIES_WITHOUT_SLOW_MIN) && facts.brokers.is_slow(slow.id)
+        });
+        let Some(id) = slow.map(|slow| slow.id) else { return false };
+        self.propose(facts.now, true, &|follower| follower.is_in_sync && follower.id != id)
     }
 
     /// Applies the controller's response to `proposal`. Returns whether the proposal must be sent again.
@@ -261,7 +282,10 @@ impl Isr {
     /// Whether the high watermark waits for `follower`. That includes one which is about to join, and could otherwise never
     /// reach it under load.
     pub fn awaits(&self, facts: LeaderFacts<'_>, follower: &Follower) -> bool {
-        self.is_maximal(follower) || (follower.is_caught_up(facts) && follower.is_eligible(facts.brokers))
+        self.is_maximal(follower)
+            || (follower.is_caught_up(facts)
+                && follower.is_eligible(facts.brokers)
+                && !self.is_kept_out(facts, follower.id))
     }
 
     /// The lowest log start offset among the leader and the followers that are alive; −1 while one of them is unknown.
@@ -318,6 +342,11 @@ impl Isr {
     /// The log end offset when this leader epoch began.
     pub fn epoch_start_offset(&self) -> Offset {
         self.epoch_start_offset
+    }
+
+    /// A slow follower reaches the log end in every pause, and would delay the next write again.
+    fn is_kept_out(&self, facts: LeaderFacts<'_>, id: BrokerId) -> bool {
+        self.size() >= facts.min_isr.max(COPIES_WITHOUT_SLOW_MIN) && facts.brokers.is_slow(id)
     }
 
     fn assign(&mut self, partition: &PartitionState) {

@@ -68,8 +68,10 @@ impl Channel {
     pub const LAG: Self = Self::Fetcher(u16::MAX - 1);
     /// Its reads of other replicas, to restore damaged batches.
     pub const MENDING: Self = Self::Fetcher(u16::MAX - 2);
-    /// An idle connection, for [`Network::watch`].
+    /// For [`Network::watch`].
     pub const WATCH: Self = Self::Fetcher(u16::MAX - 3);
+    /// Questions about a broker's health. They wait behind no others, and a deposed broker still answers them.
+    pub const HEALTH: Self = Self::Fetcher(u16::MAX - 4);
     /// Questions that only Fencepost can answer.
     pub const INQUIRIES: Self = Self::SideFetcher(u16::MAX - 1);
     /// A share partition's dead letters.
@@ -100,6 +102,7 @@ impl Channel {
             Self::INQUIRIES => format!("broker-{node}-inquirer"),
             Self::MENDING => format!("broker-{node}-mender"),
             Self::WATCH => format!("broker-{node}-watcher"),
+            Self::HEALTH => "fencepost-health".to_owned(),
             Self::LAG => format!("broker-{node}-lag-reporter"),
             Self::DEAD_LETTERS => format!("broker-{node}-dead-letters"),
             _ if Self::SHARE_STATE.contains(&self) => format!("Persister-client-{node}"),
@@ -134,7 +137,7 @@ pub trait Network: Send + Sync {
     /// opens a new one.
     fn disconnect(&self, route: &Route);
 
-    /// Keeps a connection open until [`Self::disconnect`]. If one that has worked is closed and the peer then refuses the next,
+    /// Keeps a connection open and in use until [`Self::disconnect`]. If one that has worked is closed and the peer then refuses the next,
     /// calls `on_refusal` and ends. A timeout, a failed lookup or a failed login is no refusal. The default never calls it.
     fn watch(&self, _route: &Route, _on_refusal: Box<dyn FnOnce(Now) + Send>) {}
 }

@@ -11,6 +11,7 @@ use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use fencepost_engine::{Cx, Span};
+use fencepost_peers::Channel;
 use fencepost_protocol::{ApiKey, RequestBody, RequestHeader};
 use fencepost_types::wire::Reader;
 
@@ -42,6 +43,10 @@ pub(crate) fn dispatch(
     respond: Respond,
     probe: Option<Arc<dyn RequestProbe>>,
 ) {
+    if node.health.deposition.dismisses_clients() && !asks_about_health(node, &frame) {
+        connection.close(cx);
+        return respond(Outcome::Close);
+    }
     if let Some(login) = &connection.login
         && !login::admits(login, cx.now.mono, &frame)
     {
@@ -89,6 +94,13 @@ pub(crate) fn dispatch(
             connection.enter_other(cx, |cx| request.start(cx))
         }
     }
+}
+
+/// The client id grants nothing. It only tells `doctor` and other brokers from the clients that must go elsewhere.
+#[cold]
+fn asks_about_health(node: &Node, frame: &Bytes) -> bool {
+    let header = RequestHeader::decode(&mut Reader::new(frame.clone()));
+    header.is_ok_and(|header| header.client_id == Some(Channel::HEALTH.client_id(node.cluster.node_id)))
 }
 
 /// A request between its connection's gate and its handler.
@@ -254,8 +266,9 @@ apis! {
         => transactions::admin::describe_producers;
     DescribeTransactions: All, Heavy, asks [TransactionalId(Describe), Topic(Describe)]
         => transactions::admin::describe_transactions;
-    ListTransactions: All, Heavy,
-        asks [TransactionalId(Describe), Topic(Describe), Topic(Read), Group(Describe), Cluster(ClusterAction)]
+    ListTransactions: All, HeavyIf(weight::lists_transactions),
+        asks [TransactionalId(Describe), Topic(Describe), Topic(Read), Group(Describe), Cluster(ClusterAction),
+            Cluster(Describe)]
         => transactions::admin::list_transactions;
 
     // Groups

@@ -30,6 +30,7 @@ use crate::directories::Directories;
 use crate::groups::GroupCoordinator;
 use crate::groups::creations::Creations;
 use crate::hanging::Detector;
+use crate::health::Health;
 use crate::notebook::Notebook;
 use crate::presence::Presence;
 use crate::quotas::Quotas;
@@ -87,6 +88,7 @@ pub(crate) struct Node {
     pub(crate) audit: Arc<Audit>,
     pub(crate) markers: Arc<LocalMarkers>,
     pub(crate) hanging: Arc<Detector>,
+    pub(crate) health: Arc<Health>,
     pub(crate) fetch_sessions: Arc<FetchSessions>,
     pub(crate) notebook: Arc<Notebook>,
     pub(crate) fetch_waits: fetch::WaitBudget,

@@ -13,7 +13,7 @@ pub(crate) mod membership;
 mod metadata_files;
 pub(crate) mod metadata_log;
 pub(crate) mod observer;
-pub(crate) mod peer_watch;
+pub(crate) mod peer_traffic;
 pub(crate) mod placement;
 pub(crate) mod replicas;
 pub(crate) mod session;

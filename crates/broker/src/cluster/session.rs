@@ -23,6 +23,9 @@ pub(crate) trait SessionKeeper: Send + Sync {
     /// Sends a heartbeat now, or right after the one in flight.
     fn heartbeat_now(self: Arc<Self>, cx: &mut Cx);
 
+    /// See [`Lifecycle::hand_over`].
+    fn hand_over(self: Arc<Self>, cx: &mut Cx);
+
     /// Ends the process with the sentence for `rejection`. The caller must hold no lock.
     fn exit(&self, cx: &Cx, rejection: Rejection);
 }
@@ -41,6 +44,7 @@ pub(crate) enum Lease {
 /// A copy of what the keeper knows.
 pub(crate) struct Session {
     epoch: AtomicI64,
+    heard_at: AtomicU64,
     writes_until: AtomicU64,
     is_image_outdated: AtomicBool,
     keeper: OnceLock<Weak<dyn SessionKeeper>>,
@@ -50,6 +54,7 @@ impl Session {
     pub(super) fn new() -> Self {
         Self {
             epoch: AtomicI64::new(BrokerEpoch::NONE.0),
+            heard_at: AtomicU64::new(0),
             writes_until: AtomicU64::new(u64::MAX),
             is_image_outdated: AtomicBool::new(false),
             keeper: OnceLock::new(),
@@ -69,6 +74,11 @@ impl Session {
         }
     }
 
+    /// See [`Lifecycle::heard_at`].
+    pub(crate) fn heard_at(&self) -> Nanos {
+        Nanos(self.heard_at.load(Ordering::Relaxed))
+    }
+
     pub(super) fn epoch(&self) -> BrokerEpoch {
         BrokerEpoch(self.epoch.load(Ordering::Acquire))
     }
@@ -83,6 +93,7 @@ impl Session {
 
     pub(super) fn show(&self, lifecycle: &Lifecycle) {
         self.epoch.store(lifecycle.epoch().0, Ordering::Release);
+        self.heard_at.store(lifecycle.heard_at().0, Ordering::Relaxed);
         self.writes_until.store(lifecycle.writes_until().0, Ordering::Relaxed);
         self.is_image_outdated.store(lifecycle.is_image_outdated(), Ordering::Relaxed);
     }

@@ -16,6 +16,7 @@ use fencepost_peers::Peer;
 use fencepost_storage::LogDir;
 use fencepost_types::{BrokerId, TopicPartition, Uuid};
 
+use super::peer_traffic::PeerTraffic;
 use super::session::Session;
 use super::throttles::Throttles;
 use crate::access::listeners::{Listener, Listeners};
@@ -31,6 +32,7 @@ pub(crate) struct ClusterView {
     is_standalone: bool,
     inter_broker_listener: String,
     pub(crate) session: Session,
+    pub(crate) traffic: PeerTraffic,
     pub(crate) listeners: Listeners,
     pub(crate) logins: Logins,
     pub(crate) unclean_elections: AtomicU64,
@@ -71,6 +73,7 @@ impl ClusterView {
             is_standalone: settings.statics.is_standalone(),
             inter_broker_listener: settings.statics.inter_broker_listener(),
             session: Session::new(),
+            traffic: PeerTraffic::default(),
             listeners,
             logins,
             unclean_elections: AtomicU64::new(0),
@@ -119,6 +122,13 @@ impl ClusterView {
     pub(crate) fn heartbeat_now(&self, cx: &mut Cx) {
         if let Some(keeper) = self.session.keeper() {
             cx.push(move |cx| keeper.heartbeat_now(cx));
+        }
+    }
+
+    /// Has the controller move this broker's leaderships.
+    pub(crate) fn hand_over(&self, cx: &mut Cx) {
+        if let Some(keeper) = self.session.keeper() {
+            cx.push(move |cx| keeper.hand_over(cx));
         }
     }
 
@@ -198,10 +208,23 @@ impl ClusterView {
 
     /// Whether this broker is in a cluster, and its boolean setting `key` is true.
     pub(crate) fn is_enabled_in_cluster(&self, key: &str) -> bool {
-        let (statics, image) = (self.statics(), self.image());
-        let value =
-            Scope::Broker.find(key).and_then(|key| self.config_view(&statics, &image).broker_value(key));
-        !self.is_standalone && value == Some(Value::Boolean(true))
+        !self.is_standalone && self.value(key) == Some(Value::Boolean(true))
+    }
+
+    /// This broker's numeric setting `key`, if it has a value.
+    pub(crate) fn number(&self, key: &str) -> Option<i64> {
+        if let Some(Value::Number(number)) = self.value(key) { Some(number) } else { None }
+    }
+
+    fn value(&self, key: &str) -> Option<Value> {
+        self.config_view(&self.statics(), &self.image()).broker_value(Scope::Broker.find(key)?)
+    }
+
+    /// The session timeout. Only the controllers' counts, so a broker's file may have a longer heartbeat interval without the
+    /// longer timeout.
+    pub(crate) fn session_ms(&self) -> i64 {
+        let config = self.config();
+        i64::from(config.session_timeout_ms).max(2 * i64::from(config.heartbeat_interval_ms).max(1))
     }
 
     /// For how long a follower's Fetch stands in for a [lapsed lease](super::session::Lease::Lapsed).

@@ -21,7 +21,6 @@ use crate::cluster::controller::ControllerClient;
 use crate::cluster::controller::forwarder::Forwarder;
 use crate::cluster::guard::Guard;
 use crate::cluster::membership::Membership;
-use crate::cluster::peer_watch::PeerWatch;
 use crate::cluster::replicas::ReplicaApplier;
 use crate::cluster::session::Lease;
 use crate::cluster::source::MetadataSource;
@@ -29,6 +28,7 @@ use crate::cluster::view::ClusterView;
 use crate::directories::Directories;
 use crate::groups::GroupHost;
 use crate::hanging::Detector;
+use crate::health::Health;
 use crate::notebook::{Notebook, check_silences};
 use crate::presence::Presence;
 use crate::quotas::Quotas;
@@ -79,7 +79,6 @@ impl Broker {
             membership: Membership::new(cx, cluster.clone(), replicas.clone(), link.clone(), settings),
             publisher: publisher.clone(),
             durability: settings.durability,
-            peer_watch: PeerWatch::new(cluster.clone(), parts.network.clone(), link.clone()),
             node: node(cx, parts, &controller, link, cleaner),
             controller,
             source,
@@ -114,8 +113,8 @@ impl Broker {
             appliers.push(self.node.outboxes.markers.clone());
             appliers.push(self.node.outboxes.verifications.clone());
             appliers.push(self.node.persister.applier());
+            appliers.push(self.node.health.clone());
         }
-        appliers.extend(self.peer_watch.clone().map(|watch| watch as Arc<dyn Applier>));
         appliers
     }
 }
@@ -165,6 +164,7 @@ fn node(
         // Markers need the group shards.
         coordinators: vec![groups.clone(), transactions.clone(), share_state.clone()],
         hanging,
+        health: Health::new(cluster.clone(), replicas.clone(), network.clone(), link.clone()),
         outboxes: Outboxes { markers: marker_outbox, verifications: coordinators.outbox.clone() },
         txn_peers: coordinators,
         departures: Departures::new(cx, &peers, transactions.clone(), presence.clone()),

@@ -126,7 +126,8 @@ fn a_deposed_coordinator_tells_nobody_its_decisions() {
 /// Keys: offsets.commit.timeout.ms
 #[test]
 fn writes_need_the_followers() {
-    let cluster = coordinated(&[("offsets.commit.timeout.ms", "700")]);
+    let cluster =
+        coordinated(&[("offsets.commit.timeout.ms", "700"), ("fencepost.cluster.handover", "false")]);
     let producer = begun(&cluster, "x");
     [2, 3].into_iter().for_each(|id| cluster.cut(1, id));
     let commit = || {

@@ -26,6 +26,7 @@ mod scrubbing;
 mod share_leader;
 mod share_members;
 mod share_state;
+mod sickness;
 mod strays;
 mod streams_groups;
 mod succession;

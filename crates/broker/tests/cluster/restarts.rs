@@ -145,9 +145,10 @@ fn a_java_broker_is_not_fenced() {
 fn a_false_fence_costs_an_election() {
     let cluster = three(&[]);
     cluster.reject(2, 1);
+    cluster.reject(3, 1);
     cluster.run_until(|| cluster.leader("t", 0) == 2);
     assert!(cluster.run_until(|| cluster.isr("t", 0).len() == 3) < 1_000);
-    cluster.settle();
+    cluster.advance_ms(60_000);
     cluster.kill(1);
     assert_eq!(cluster.run_until(|| cluster.is_fenced(1)), 0);
 }

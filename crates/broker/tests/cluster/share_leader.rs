@@ -49,6 +49,7 @@ fn a_deposed_leader_delivers_nothing_that_its_successor_has_finished() {
     let (cluster, _, [old, new]) = queue();
     old.fetch();
     old.acknowledge(0, 2, ShareConsumer::RELEASE);
+    cluster.set_config(4, "", "fencepost.cluster.dismiss.clients", "false");
     cluster.cut(1, QUORUM);
     cluster.run_until(|| cluster.leader("t", 0) == 2);
     cluster.advance_ms(1_000);

@@ -4,8 +4,8 @@ use clap::Args;
 use clap_complete::ArgValueCandidates;
 use fencepost_advice::Mistake;
 use fencepost_client::types::ErrorCode;
-use fencepost_events::Kind;
 use fencepost_events::reference::{self, Page};
+use fencepost_events::{ClusterEvent, Kind, Level};
 
 use super::guides::ADVICE;
 use crate::prelude::*;
@@ -121,14 +121,15 @@ fn unknown(name: &str) -> Failure {
 }
 
 fn explanation(page: Page) -> Explanation {
-    let (code, kind) =
-        (ErrorCode::ALL.iter().find(|code| code.name() == page.name), Kind::from_name(page.name));
+    let code = ErrorCode::ALL.iter().find(|code| code.name() == page.name);
+    let is_of_cluster = ClusterEvent::ALL.iter().any(|event| event.name() == page.name);
+    let level = Kind::from_name(page.name).map(Kind::level).or(is_of_cluster.then_some(Level::Warn));
     let paragraph = |label| page.part(label).map(|text| text.replace('\n', " "));
     Explanation {
         name: page.name.to_owned(),
         kind: if code.is_some() {
             "error"
-        } else if kind.is_some() {
+        } else if level.is_some() {
             "event"
         } else {
             "finding"
@@ -136,7 +137,7 @@ fn explanation(page: Page) -> Explanation {
         .to_owned(),
         code: code.map(|code| code.code()),
         retriable: code.map(|code| code.is_retriable()),
-        level: kind.map(|kind| kind.level().name().to_owned()),
+        level: level.map(|level| level.name().to_owned()),
         meaning: page.meaning().to_owned(),
         cause: paragraph("Cause").or_else(|| paragraph("Note")),
         reasons: page.items("Typical reasons").map(str::to_owned).collect(),

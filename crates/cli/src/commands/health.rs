@@ -123,9 +123,14 @@ pub(super) async fn over_kafka(cluster: &Cluster) -> Result<Readiness, Failure> 
     let metadata = cluster.metadata(None).await?;
     let brokers = join_all(metadata.brokers.iter().map(|broker| loaded(cluster, broker.node_id))).await;
     let mut readiness = Readiness { ok: true, state: "running".to_owned(), ..Readiness::default() };
+    // While all brokers are fenced, Fencepost lists them all, and names none as the controller.
+    let are_unfenced = metadata.controller_id >= 0;
     readiness.require(
         "brokers",
-        &mut brokers.iter().map(Result::is_ok).chain(brokers.is_empty().then_some(false)),
+        &mut brokers
+            .iter()
+            .map(|broker| broker.is_ok() && are_unfenced)
+            .chain(brokers.is_empty().then_some(false)),
     );
     readiness.require("group_coordinator", &mut brokers.iter().flatten().map(|[groups, _]| *groups));
     readiness.require(

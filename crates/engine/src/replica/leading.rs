@@ -14,6 +14,7 @@ use fencepost_storage::{DiskErrorKind, StorageError};
 use fencepost_types::{BrokerId, ErrorCode, Nanos, Offset};
 
 use super::contact::Contacts;
+use super::stragglers::Timings;
 use super::waits::Mark;
 use super::{Replica, ReplicaState};
 use crate::kernel::Cx;
@@ -37,6 +38,7 @@ pub(super) struct Leading {
     /// The end of what is durable on this broker.
     pub(super) own_end: Offset,
     pub(super) contacts: Contacts,
+    pub(super) timings: Timings,
     deadline: Option<(Nanos, DeadlineKey)>,
 }
 
@@ -132,6 +134,11 @@ impl Replica {
         }
         state.credit_idle_followers(cx);
         let facts = self.facts(cx, state);
+        let Leading { isr, own_end, timings, .. } = &mut state.leading;
+        timings.review(cx.now.mono, isr, *own_end, &self.set.stragglers);
+        if self.set.stragglers.has_any() && isr.shrink_slow(facts) {
+            self.propose(cx);
+        }
         let allowed = state.leading.isr.high_watermark(facts, state.leading.own_end);
         if let Some(end) = allowed.filter(|end| *end > state.log.high_watermark()) {
             assert!(end <= state.leading.own_end, "E2: {} acknowledges {end} before its own sync", self.name);

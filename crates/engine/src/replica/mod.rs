@@ -37,6 +37,7 @@ pub(crate) mod role;
 pub(crate) mod scan;
 pub(crate) mod set;
 pub(crate) mod space;
+pub(crate) mod stragglers;
 mod sync;
 mod sync_queue;
 pub(crate) mod sync_round;
@@ -323,6 +324,7 @@ impl Replica {
             self.set.producer_budget.recount(&mut state);
             let state = &mut *state;
             self.prepare_for_truncations(cx, state);
+            state.leading.timings.begin(cx.now.mono, &state.leading.isr, state.log.log_end_offset());
             self.offer_to_followers(cx, state, writer == Writer::UnhurriedBroker);
             self.acknowledge_or_queue(cx, state, writer == Writer::UnhurriedBroker);
         }

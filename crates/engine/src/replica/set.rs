@@ -17,6 +17,7 @@ use super::directory::{Directory, DirectoryWatcher};
 use super::leading::IsrHost;
 use super::open_txns::TxnWatcher;
 use super::producer_budget::ProducerBudget;
+use super::stragglers::Stragglers;
 use super::traffic::Traffic;
 use super::{Replica, ReplicaState};
 use crate::kernel::Cx;
@@ -39,6 +40,8 @@ pub struct Replicas {
     pub(super) directory_watcher: OnceLock<Weak<dyn DirectoryWatcher>>,
     /// The limit on the producer state of all of them.
     pub producer_budget: ProducerBudget,
+    /// The brokers that the leaders among them find slow.
+    pub stragglers: Stragglers,
     /// Which directory the next sync round is looked for in first.
     pub(super) sync_turn: AtomicUsize,
     /// Whether the checkpoint files still have entries of deleted partitions.
@@ -100,6 +103,7 @@ impl Replicas {
             emptied: Lock::default(),
             directory_watcher: OnceLock::new(),
             producer_budget,
+            stragglers: Stragglers::default(),
             sync_turn: AtomicUsize::new(0),
             has_stale_checkpoints: Lock::default(),
             deletions: Lock::default(),
@@ -246,5 +250,9 @@ impl Replicas {
 impl Brokers for Replicas {
     fn alive(&self, id: BrokerId) -> Option<AliveBroker> {
         self.isr_host()?.alive(id)
+    }
+
+    fn is_slow(&self, id: BrokerId) -> bool {
+        self.stragglers.is_slow(id)
     }
 }

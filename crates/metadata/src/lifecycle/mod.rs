@@ -154,6 +154,8 @@ pub struct Lifecycle {
     wish: Wish,
     /// While set, a broker that would serve asks to be fenced.
     is_stalled: bool,
+    /// Whether its next heartbeat does so, once.
+    is_handing_over: bool,
     incarnation_id: Uuid,
     previous_epoch: BrokerEpoch,
     resumption: Resumption,
@@ -188,6 +190,7 @@ impl Lifecycle {
             state: BrokerState::Starting,
             wish: Wish::Fence,
             is_stalled: false,
+            is_handing_over: false,
             incarnation_id,
             previous_epoch,
             resumption: Resumption::None,
@@ -231,6 +234,11 @@ impl Lifecycle {
     /// The error in the controller's last response.
     pub fn refusal(&self) -> Option<ErrorCode> {
         self.refusal
+    }
+
+    /// When the last accepted heartbeat was sent.
+    pub fn heard_at(&self) -> Nanos {
+        self.heard
     }
 
     /// Until when Produce is served: two session timeouts after the last accepted heartbeat (cluster §9.4).
@@ -344,6 +352,14 @@ impl Lifecycle {
         }
     }
 
+    /// Asks to be fenced by one heartbeat, and to be unfenced once it has applied that. This moves every leadership that can move.
+    pub fn hand_over(&mut self) {
+        if self.state == BrokerState::Running {
+            self.is_handing_over = true;
+            self.hurry();
+        }
+    }
+
     /// `count` log directories have failed since startup.
     pub fn directories_failed(&mut self, now: Nanos, count: usize) {
         if count > self.failed_directories && self.epoch != BrokerEpoch::NONE {
@@ -424,7 +440,8 @@ impl Lifecycle {
         }
         if self.in_flight.is_none() && is_due(self.next_request) {
             let Self { epoch, wish, failed_directories, incarnation_id, previous_epoch, .. } = *self;
-            let wish = if wish == Wish::Serve && self.is_stalled { Wish::Fence } else { wish };
+            let wants_fence = core::mem::take(&mut self.is_handing_over) || self.is_stalled;
+            let wish = if wish == Wish::Serve && wants_fence { Wish::Fence } else { wish };
             (self.in_flight, self.next_request) =
                 (Some(InFlight { sent: now, epoch, wish, failed_directories }), None);
             let is_registered = epoch != BrokerEpoch::NONE && self.resumption != Resumption::Due;

@@ -55,6 +55,8 @@ use transport::{Reading, Writing};
 const IDLE: &str = "it was idle";
 /// Close reason: the writer has ended.
 const CUT_OFF: &str = "the response writer closed it";
+/// Close reason: see [`Broker::connect`].
+const DISMISSED: &str = "its client should look for the current leaders";
 
 /// State shared by all connections.
 #[derive(Clone)]
@@ -98,6 +100,7 @@ impl Service {
 /// Why a connection's requests are no longer read.
 enum End {
     Stopped,
+    Dismissed,
     /// The client still gets the responses to its earlier requests; it may have only half-closed.
     Lingering(&'static str),
     Abrupt(&'static str),
@@ -118,6 +121,7 @@ pub(crate) async fn serve(
     let outbox = &outbox.0;
     let mut writer = pin!(write_answers(writing, outbox, patience));
     let has_paused = AtomicBool::new(false);
+    let is_dismissed = dismissal(&service.broker, connection).await;
     let end = {
         let mut stop = service.stop.clone();
         let mut stopped = pin!(stop.begun());
@@ -126,6 +130,9 @@ pub(crate) async fn serve(
         let take_turns = poll_fn(|cx| {
             if stopped.as_mut().poll(cx).is_ready() {
                 return Poll::Ready(End::Stopped);
+            }
+            if is_dismissed.load(Ordering::Acquire) {
+                return Poll::Ready(End::Dismissed);
             }
             loop {
                 outbox.stop_waking();
@@ -153,6 +160,11 @@ pub(crate) async fn serve(
             say_farewell(&mut reading.socket, writer).await;
             STOPPED
         }
+        // A producer without idempotence would repeat what was appended and not acknowledged.
+        End::Dismissed => {
+            say_farewell(&mut reading.socket, async { _ = timeout(LINGER, writer).await }).await;
+            DISMISSED
+        }
         End::Lingering(why) => {
             let _ = timeout(LINGER, writer).await;
             why
@@ -160,6 +172,18 @@ pub(crate) async fn serve(
         End::Abrupt(why) => why,
     };
     tracing::debug!(peer = %connection.peer, reason = why, "connection closed");
+}
+
+/// A flag that the broker sets, waking this task, to end the connection.
+async fn dismissal(broker: &Broker, connection: &Arc<Connection>) -> Arc<AtomicBool> {
+    let (flag, task) =
+        (Arc::new(AtomicBool::new(false)), poll_fn(|cx| Poll::Ready(cx.waker().clone())).await);
+    let is_dismissed = Arc::clone(&flag);
+    broker.connect(connection, move || {
+        flag.store(true, Ordering::Release);
+        task.wake();
+    });
+    is_dismissed
 }
 
 /// Empties the outbox when the connection ends, also when its task is aborted.

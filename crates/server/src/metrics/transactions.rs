@@ -1,5 +1,6 @@
 //! The metrics of transactions, producers and coordinators.
 
+use fencepost_broker::events::ClusterEvent;
 use std::sync::atomic::Ordering::Relaxed;
 
 use fencepost_broker::advice::{Level, Mistake};
@@ -70,7 +71,10 @@ pub(super) const TRANSACTIONS: &[Metric] = metrics! {
         => |it, out| out.one(it.census.transactions.completions_retried);
     Counter fencepost_events_total {event}
         "Events, logged or not."
-        => |it, out| it.broker.event_counts().iter().for_each(|of| out.put(&[of.kind.name()], of.emitted));
+        => |it, out| {
+            it.broker.event_counts().iter().for_each(|of| out.put(&[of.kind.name()], of.emitted));
+            ClusterEvent::ALL.iter().for_each(|event| out.put(&[event.name()], it.broker.cluster_event_count(*event)));
+        };
     Counter fencepost_events_suppressed_total {event}
         "Events that the rate limit kept out of the log."
         => |it, out| it.broker.event_counts().iter().for_each(|of| out.put(&[of.kind.name()], of.suppressed));

@@ -5,6 +5,7 @@ use std::pin::Pin;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use fencepost_client::protocol::messages::ApiVersionsRequest;
 use fencepost_client::{ClientError, Encoded, ErrorKind, Link};
 use fencepost_peers::{Answer, Done, Outgoing, PeerError, Route};
 use tokio::sync::{mpsc, watch};
@@ -21,6 +22,10 @@ const DYING_MAX: Duration = Duration::from_secs(2);
 /// The pause before a watch connects again. It doubles while connections fail or do not last.
 const WATCH_PAUSE_MIN: Duration = Duration::from_millis(5);
 const WATCH_PAUSE_MAX: Duration = Duration::from_secs(1);
+/// A watch sends a request this often, so that no firewall or proxy forgets its connection.
+const WATCH_INTERVAL: Duration = Duration::from_secs(2);
+/// Without a response in this time, it opens another.
+const WATCH_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) enum Purpose {
     /// A request, and its deadline.
@@ -139,7 +144,7 @@ impl Caller {
             match security.connect(self.route.clone()).await {
                 Ok(link) => {
                     let opened_at = Instant::now();
-                    link.closed().await;
+                    keep_in_use(&link).await;
                     if closed_at.is_none() || opened_at.elapsed() >= WATCH_PAUSE_MAX {
                         pause = WATCH_PAUSE_MIN;
                     }
@@ -184,6 +189,16 @@ impl Caller {
         let link = connecting.await;
         self.connecting = None;
         link.map_err(peer_error)
+    }
+}
+
+/// Resolves when the connection has ended, has stopped working, or has a login that is about to expire.
+async fn keep_in_use(link: &Link) {
+    while timeout(WATCH_INTERVAL, link.closed()).await.is_err() && link.is_usable() {
+        let request = Encoded::new(&ApiVersionsRequest::default(), 0);
+        if !matches!(timeout(WATCH_TIMEOUT, link.exchange(request)).await, Ok(Ok(_))) {
+            return;
+        }
     }
 }
 

@@ -3,7 +3,7 @@
 use std::cell::Cell;
 use std::marker::PhantomData;
 use std::rc::Rc;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::task::Waker;
 
 use bytes::Bytes;
@@ -46,6 +46,14 @@ impl<D> Client<D> {
     /// Closes the connection from the broker's side.
     pub fn evict(&self) {
         self.world.broker().disconnect(self.world.now(), &self.connection);
+    }
+
+    /// Lets the broker end the connection, as the server does. The result tells whether it has.
+    pub fn dismissal(&self) -> impl Fn() -> bool + use<D> {
+        let dismissed = Arc::new(OnceLock::new());
+        let seen = Arc::clone(&dismissed);
+        self.world.broker().connect(&self.connection, move || dismissed.set(()).unwrap());
+        move || seen.get().is_some()
     }
 
     /// The world that it is connected to.

@@ -15,7 +15,10 @@ use crate::cluster::incarnation::RESTARTS_FEATURE;
 const LEVEL_0_FROM: i16 = 4;
 
 /// Responds with the advertised versions of every API, and the features.
-pub(crate) fn api_versions(node: &Node, _: &mut Cx, exchange: Exchange, request: ApiVersionsRequest) {
+pub(crate) fn api_versions(node: &Node, cx: &mut Cx, exchange: Exchange, request: ApiVersionsRequest) {
+    if exchange.client_id().strip_prefix("broker-").is_some_and(|rest| rest.ends_with("-watcher")) {
+        node.cluster.traffic.note_watch(cx.now.mono);
+    }
     let response = response(node, &exchange.connection, exchange.version(), &request);
     exchange.respond(response);
 }

@@ -129,6 +129,9 @@ pub(crate) fn fetch(node: &Node, cx: &mut Cx, exchange: Exchange, request: Fetch
     let may_replicate = follower.map(|_| require_replication(&rights));
     let is_privileged =
         may_replicate == Some(Ok(())) && follower.is_some_and(|it| it.registered_epoch.is_some());
+    if is_privileged {
+        node.cluster.traffic.note_fetch(cx.now.mono);
+    }
     let mut reading = Reading::of(node, &request, version, follower);
     // A broker that mends its log needs the right to replicate. Kafka's tools send the same replica id, and need that to consume.
     let is_mending = reading.is_debugging

@@ -297,6 +297,10 @@ impl Connection {
         self.uses.note_closed_by_client();
     }
 
+    pub(crate) fn is_librdkafka(&self) -> bool {
+        self.notes.is_librdkafka()
+    }
+
     /// Notes a waiting Fetch for [`Self::close`]. Returns false if the connection is already closed.
     pub(crate) fn watch_fetch(&self, fetch: Weak<dyn FetchWait>) -> bool {
         let mut order = self.order.lock();

@@ -91,3 +91,9 @@ pub(in crate::api) fn all_offsets(_: &Node, body: &RequestBody) -> bool {
     let is_old = request.groups.is_empty() && request.topics.is_none();
     is_old || request.groups.iter().any(|group| group.topics.is_none())
 }
+
+/// A failover waits for the report on a broker's health, which must not queue behind the listings of clients.
+pub(in crate::api) fn lists_transactions(_: &Node, body: &RequestBody) -> bool {
+    let RequestBody::ListTransactions(request) = body else { return true };
+    request.event_filter.as_ref().is_none_or(|filter| filter.names != [crate::health::report::HEALTH])
+}

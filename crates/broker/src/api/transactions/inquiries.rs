@@ -1,4 +1,4 @@
-//! Replies to the questions of [`crate::remedies::inquiry`].
+//! Replies to the questions of [`crate::remedies::inquiry`] and [`crate::health::report`].
 
 use std::collections::BTreeSet;
 
@@ -10,6 +10,7 @@ use fencepost_types::ErrorCode;
 use crate::api::Node;
 use crate::api::request::exchange::Exchange;
 use crate::api::request::rights::{CLUSTER, Operation, Right};
+use crate::health::report::HEALTH;
 use crate::remedies::departures;
 use crate::remedies::inquiry::{CONNECTIONS, MARKERS};
 use crate::transactions::remote::witness::batches::KEYS_MAX;
@@ -22,10 +23,18 @@ pub(super) fn response(
     request: &ListTransactionsRequest,
 ) -> Option<ListTransactionsResponse> {
     let (subject, questions) = request.event_filter.as_ref()?.names.split_first()?;
-    if subject != CONNECTIONS && subject != MARKERS {
+    if ![CONNECTIONS, MARKERS, HEALTH].contains(&subject.as_str()) {
         return None;
     }
     let (rights, of_brokers) = (node.rights(cx, exchange), Right::Cluster(Operation::ClusterAction));
+    if subject == HEALTH {
+        if !rights.allows(of_brokers, CLUSTER)
+            && let Err(code) = rights.require(Right::Cluster(Operation::Describe), CLUSTER)
+        {
+            return Some(ListTransactionsResponse { error_code: code.code(), ..Default::default() });
+        }
+        return Some(node.health.report(cx.now.mono).into_wire());
+    }
     let mut ids = BTreeSet::new();
     let replies = questions.iter().map(|question| {
         if questions.len() > KEYS_MAX {

@@ -10,7 +10,7 @@ pub(crate) mod sentences;
 
 use std::sync::{Arc, OnceLock, Weak};
 
-use fencepost_config::{BrokerConfig, Durability};
+use fencepost_config::Durability;
 use fencepost_engine::{ConnectionId, Cx, DeadlineKey, Lane, Lock, Replicas, Span};
 use fencepost_metadata::Image;
 use fencepost_metadata::image::BrokerEpoch;
@@ -86,7 +86,7 @@ impl Membership {
         link: Arc<dyn ControllerLink>,
         settings: &BrokerSettings,
     ) -> Arc<Self> {
-        let timing = timing(&cluster.config(), cluster.is_standalone());
+        let timing = timing(&cluster);
         let restarts_fast = cluster.is_enabled_in_cluster("fencepost.cluster.fast.restart");
         let requests = Requests { cluster, replicas, link };
         let lifecycle =
@@ -340,6 +340,10 @@ impl SessionKeeper for Membership {
         });
     }
 
+    fn hand_over(self: Arc<Self>, cx: &mut Cx) {
+        self.update(cx, |state| state.lifecycle.hand_over());
+    }
+
     fn exit(&self, cx: &Cx, mut rejection: Rejection) {
         let trouble = self.member().and_then(|member| member.trouble());
         if rejection == Rejection::NoController && matches!(trouble, Some(Trouble::WrongClusterId)) {
@@ -353,12 +357,11 @@ impl SessionKeeper for Membership {
     }
 }
 
-fn timing(config: &BrokerConfig, is_standalone: bool) -> Timing {
-    let heartbeat_ms = i64::from(config.heartbeat_interval_ms).max(1);
+fn timing(cluster: &ClusterView) -> Timing {
+    let config = cluster.config();
     Timing {
-        heartbeat_ms,
-        // Only the controllers' timeout counts, so a broker's file may have a longer interval without the longer timeout.
-        session_ms: (!is_standalone).then(|| i64::from(config.session_timeout_ms).max(2 * heartbeat_ms)),
+        heartbeat_ms: i64::from(config.heartbeat_interval_ms).max(1),
+        session_ms: (!cluster.is_standalone()).then(|| cluster.session_ms()),
         registration_ms: config.registration_timeout_ms.into(),
         // The other half is for closing the logs.
         shutdown_ms: config.controlled_shutdown_enable.then_some(config.shutdown_timeout_ms / 2),

@@ -11,6 +11,7 @@ use fencepost_protocol::messages::{FetchRequest, fetch_request};
 
 use super::roster::{Key, Line, Pause, Phase, Roster};
 use super::{Assignment, Shared};
+use crate::cluster::peer_traffic::Unanswered;
 
 /// The longest wait of a Fetch while partitions are joining the session.
 const BRIEF_WAIT_MS: i32 = 25;
@@ -26,6 +27,7 @@ pub(super) struct Fetcher {
     /// Held while a response is appended. It is taken after the publisher's lock, and before a replica's.
     pub(super) state: Lock<State>,
     pub(super) outage: Outage,
+    unanswered: Arc<Unanswered>,
     stripe: u16,
     this: Weak<Self>,
 }
@@ -47,6 +49,7 @@ impl Fetcher {
     pub(super) fn new(shared: Arc<Shared>, first: &Assignment) -> Arc<Self> {
         let (leader, stripe) = (first.leader.clone(), first.stripe);
         Arc::new_cyclic(|this| Self {
+            unanswered: shared.cluster.traffic.add_fetcher(leader.id),
             shared,
             leader,
             state: Lock::default(),
@@ -179,7 +182,22 @@ impl Fetcher {
         let (versions, timeout_ms) =
             (FetchRequest::REPLICA_STATE_FROM..=i16::MAX, self.timeout_ms(request.max_wait_ms));
         let then = self.then(move |fetcher, cx, state, response| fetcher.receive(cx, state, line, response));
-        self.shared.network.call(cx, &self.route(line), request, versions, timeout_ms, then);
+        let unanswered = Arc::downgrade(&self.unanswered);
+        self.unanswered.note_request(cx.now.mono);
+        self.shared.network.call(
+            cx,
+            &self.route(line),
+            request,
+            versions,
+            timeout_ms,
+            move |cx, response| {
+                // Before the lock, which an append to a slow disk may hold.
+                if let Some(unanswered) = unanswered.upgrade().filter(|_| response.is_ok()) {
+                    unanswered.note_response();
+                }
+                then(cx, response);
+            },
+        );
     }
 
     /// While the rate is exceeded, pauses the throttled partitions that lag. That includes those which are idle in the

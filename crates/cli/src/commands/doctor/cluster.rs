@@ -12,7 +12,7 @@ use fencepost_inspect::view::{ConfigResource, Scope};
 use fencepost_inspect::{Inspector, text};
 use futures_util::future::join_all;
 
-use super::{Finding, settings, share, transactions};
+use super::{Finding, brokers, settings, share, transactions};
 use crate::commands::change::{self, listed};
 use crate::commands::health::{self, PROBE_TIME_MAX};
 use crate::prelude::*;
@@ -30,7 +30,11 @@ pub(super) async fn check(
 ) -> Result<Option<PathBuf>, Failure> {
     let inspector = session.inspector().await?;
     let cluster = &inspector.cluster().with_timeout(session.timeout().min(PROBE_TIME_MAX));
-    let id = cluster.metadata(Some(&[])).await?.cluster_id.unwrap_or_default();
+    let metadata = cluster.metadata(Some(&[])).await;
+    if metadata.is_err() {
+        findings.extend(brokers::check_bootstrap(cluster).await);
+    }
+    let id = metadata?.cluster_id.unwrap_or_default();
     findings.push(Finding::ok("connection", format!("cluster {id} at {}", session.settings()?.target())));
     let brokers = cluster.brokers().await?;
     let addresses =
@@ -46,6 +50,7 @@ pub(super) async fn check(
             local = local.or_else(|| directories.into_iter().find(|directory| belongs_to(directory, &id)));
         }
     }
+    findings.extend(brokers::check(cluster).await);
     let or_skipped = |check, found: Result<Finding, Failure>| {
         found.unwrap_or_else(|failure| Finding::skipped(check, failure.to_string()))
     };

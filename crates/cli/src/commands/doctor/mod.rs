@@ -2,6 +2,7 @@
 //!
 //! Source: operator §10.
 
+mod brokers;
 mod cluster;
 mod machine;
 mod settings;
@@ -23,7 +24,7 @@ const FREE_BYTES_MIN: u64 = 1 << 30;
 
 fencepost_inspect::view! {
     struct Finding {
-        /// `connection`, `advertised`, `readiness`, `partitions`, `transactions`, `applications`, `share-groups`, `clock`, `disk`, `settings`, `hanging`, `fsync` or `files`.
+        /// `connection`, `advertised`, `brokers`, `readiness`, `partitions`, `transactions`, `applications`, `share-groups`, `clock`, `disk`, `settings`, `hanging`, `fsync` or `files`.
         check: &'static str,
         /// `ok`, `warning`, `failed`, or `skipped` if it could not be checked.
         status: &'static str,

@@ -28,6 +28,8 @@ pub(super) struct Node {
     settings: RefCell<BTreeMap<String, String>>,
     disks: RefCell<Vec<TestDisk>>,
     holds_syncs: Cell<bool>,
+    /// What each sync takes beyond the jitter.
+    sync_delay_ms: Cell<i64>,
     holds_works: Cell<bool>,
     /// The speed of its monotonic clock.
     ns_per_ms: Cell<u64>,
@@ -89,6 +91,7 @@ impl Node {
             is_paused: Cell::new(false),
             settings: RefCell::new(pairs.map(|(key, value)| (key.to_string(), value.to_string())).collect()),
             holds_syncs: Cell::new(false),
+            sync_delay_ms: Cell::new(0),
             holds_works: Cell::new(false),
             ns_per_ms: Cell::new(NS_PER_MS),
             sync: RefCell::new(None),
@@ -250,6 +253,11 @@ impl Cluster {
         self.at(id).holds_syncs.set(holds);
     }
 
+    /// From now on, each sync round of the broker takes `delay_ms` longer.
+    pub fn delay_syncs(&self, id: i32, delay_ms: i64) {
+        self.at(id).sync_delay_ms.set(delay_ms);
+    }
+
     /// While `holds`, the broker's heavy work waits, and so does its log recovery.
     pub fn hold_works(&self, id: i32, holds: bool) {
         self.at(id).holds_works.set(holds);
@@ -320,7 +328,8 @@ impl Cluster {
             Chore::BeginSync => {
                 let Some(round) = world.broker().begin_sync() else { return };
                 let result = (self.draw(|_| 1) == 1).then(|| round.run());
-                let ends_at_ms = self.elapsed_ms() + self.draw(|it| it.sync_ms_max);
+                let ends_at_ms =
+                    self.elapsed_ms() + node.sync_delay_ms.get() + self.draw(|it| it.sync_ms_max);
                 node.sync.replace(Some(RunningSync { round, ends_at_ms, result }));
             }
             Chore::EndSync => node.end_sync(),

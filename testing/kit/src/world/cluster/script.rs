@@ -47,6 +47,10 @@ pub enum Verdict<T> {
 #[derive(Clone, Copy, Default)]
 pub(super) struct Link {
     pub(super) is_cut: bool,
+    /// Whether the connections that are opened in this direction lose every frame.
+    pub(super) is_blocked: bool,
+    /// Whether they are refused.
+    pub(super) is_refused: bool,
     pub(super) is_held: bool,
     pub(super) delay_ms: i64,
 }
@@ -114,6 +118,17 @@ impl Cluster {
     pub fn cut(&self, a: i32, b: i32) {
         self.change_link(a, b, |link| link.is_cut = true);
         self.change_link(b, a, |link| link.is_cut = true);
+    }
+
+    /// Loses every frame of the connections that `from` opens to `to`, as a firewall on one port does. Those of `to` work.
+    pub fn block(&self, from: i32, to: i32) {
+        self.change_link(from, to, |link| link.is_blocked = true);
+    }
+
+    /// Ends the connections that broker `from` opens to `to`, and refuses new ones, as a dead proxy does.
+    pub fn refuse(&self, from: i32, to: i32) {
+        self.change_link(from, to, |link| link.is_refused = true);
+        self.reject(from, to);
     }
 
     /// Cuts a node off from all brokers and controllers. Clients still reach it.

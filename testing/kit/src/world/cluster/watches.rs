@@ -26,10 +26,10 @@ impl Watch {
 impl Cluster {
     /// Closes the connection by which `from` watches `to`, and refuses the next one, as a firewall may.
     pub fn reject(&self, from: i32, to: i32) {
-        let is_cut = self.script.borrow().link(to, from).is_cut;
+        let link = self.script.borrow().link(from, to);
         for watch in self.at(from).outbox.watches.lock().unwrap().values_mut() {
             if watch.to == to && watch.stage == Stage::Open {
-                watch.stage = if is_cut {
+                watch.stage = if link.is_cut || link.is_blocked {
                     Stage::Connecting
                 } else {
                     Stage::Refused { at_ms: self.arrival_ms(to, from) }
@@ -52,7 +52,9 @@ impl Cluster {
         for node in self.nodes.iter().filter(|node| !node.is_paused.get()) {
             for Watch { to, stage, .. } in node.outbox.watches.lock().unwrap().values_mut() {
                 let link = self.script.borrow().link(*to, node.id);
+                let outward = self.script.borrow().link(node.id, *to);
                 match *stage {
+                    Stage::Connecting if outward.is_blocked || outward.is_refused => {}
                     _ if link.is_cut || link.is_held => {}
                     Stage::Connecting if self.find(*to).is_some() && self.is_ready(*to) => {
                         *stage = Stage::Open

@@ -321,13 +321,17 @@ impl Cluster {
     pub(super) fn move_call(&self, position: usize) {
         let wires = &mut *self.wires.borrow_mut();
         let call = &mut wires.calls[position];
-        let is_cut = self.script.borrow().link(call.line.from, call.line.to).is_cut;
+        let link = self.script.borrow().link(call.line.from, call.line.to);
         let mut result = None;
         match &call.stage {
             _ if self.expiry_ms(call).is_some_and(|at_ms| at_ms <= self.elapsed_ms()) => {
                 result = Some(Err(call.deadline.1.clone()));
             }
-            _ if is_cut => call.stage = Stage::Lost,
+            _ if link.is_cut || link.is_blocked => call.stage = Stage::Lost,
+            Stage::Request { .. } if link.is_refused => self.send_back(call, Err(refusal())),
+            Stage::Response { ending: Ok(_), .. } if link.is_refused => {
+                result = Some(Err(PeerError::Disconnected))
+            }
             Stage::Response { ending, .. } => result = Some(ending.clone()),
             _ => self.deliver(call),
         }
@@ -376,7 +380,7 @@ impl Cluster {
             let respond = Box::new(move |outcome| *slot.lock().unwrap() = Some(outcome));
             world.broker().handle(world.now(), connection, call.request.frame.clone(), respond);
         } else {
-            self.send_back(call, Err(PeerError::Unreachable("connection refused".to_owned())));
+            self.send_back(call, Err(refusal()));
         }
     }
 
@@ -411,6 +415,10 @@ impl Cluster {
     pub(super) fn last_call(&self) -> String {
         format!("{:?}", self.wires.borrow().calls.last().map(|call| (call.line, call.request.api_key)))
     }
+}
+
+fn refusal() -> PeerError {
+    PeerError::Unreachable("connection refused".to_owned())
 }
 
 fn accept(node: &Node, line: Line) -> Arc<Connection> {

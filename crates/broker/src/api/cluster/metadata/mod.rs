@@ -189,9 +189,12 @@ fn respond(node: &Node, cx: &Cx, exchange: Exchange, requested: &Requested) {
         }
     };
     let addresses = node.cluster.addresses(image, exchange.listener());
+    if addresses.is_empty() {
+        return exchange.close();
+    }
     exchange.respond(MetadataResponse {
         controller_id: controller_id(&addresses, || cx.random()),
-        brokers: alive_brokers(addresses),
+        brokers: listed_brokers(addresses),
         cluster_id: Some(node.cluster.cluster_id.clone()),
         topics,
         cluster_authorized_operations: requested.cluster_operations,
@@ -239,10 +242,14 @@ fn invalid_row(version: i16, name: Option<String>, topic_id: Uuid) -> Topics {
 }
 
 /// The live brokers, with their addresses on the client's listener (wire-apis trap 33).
-fn alive_brokers(addresses: Vec<BrokerAddress>) -> Vec<Brokers> {
+///
+/// Differs from Kafka if there is none: it then lists the fenced ones. librdkafka forgets every broker that a response lacks, and
+/// may never recover from an empty list.
+fn listed_brokers(addresses: Vec<BrokerAddress>) -> Vec<Brokers> {
+    let are_all_fenced = addresses.iter().all(|address| address.is_fenced);
     addresses
         .into_iter()
-        .filter(|address| !address.is_fenced)
+        .filter(|address| are_all_fenced || !address.is_fenced)
         .map(|address| Brokers {
             node_id: address.id,
             host: address.host,

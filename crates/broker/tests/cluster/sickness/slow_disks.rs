@@ -1,0 +1,82 @@
+//! A replica that stores records far later than the others.
+
+use super::{fences, keep_writing, leaders, problems, three};
+
+const FSYNC: (&str, &str) = ("fencepost.durability", "fsync");
+
+/// It stays out while it is slow, although it reaches the log end in each pause, and returns when it is well.
+#[test]
+fn a_slow_follower_leaves_the_isr() {
+    let cluster = three(&[FSYNC]);
+    cluster.delay_syncs(3, 2_000);
+    assert_eq!(keep_writing(&cluster, 0, 12_000), 0);
+    let partition = cluster.partition("t", 0);
+    for _ in 0..20 {
+        cluster.advance_ms(5_000);
+        assert_eq!(keep_writing(&cluster, 0, 0), 0);
+    }
+    assert_eq!((cluster.isr("t", 0), cluster.partition("t", 0)), (vec![1, 2], partition));
+    assert_eq!(problems(&cluster, 1), ["slow_follower"]);
+    cluster.delay_syncs(3, 0);
+    keep_writing(&cluster, 0, 35_000);
+    assert_eq!((cluster.isr("t", 0), problems(&cluster, 1)), (vec![1, 2, 3], vec![]));
+}
+
+/// Keys: fencepost.cluster.slow.replica.ms
+#[test]
+fn the_setting_says_what_is_slow() {
+    for slow_ms in ["0", "3000"] {
+        let cluster = three(&[FSYNC, ("fencepost.cluster.slow.replica.ms", slow_ms)]);
+        cluster.delay_syncs(3, 2_000);
+        assert_eq!(keep_writing(&cluster, 0, 60_000), 2_000);
+    }
+}
+
+/// Slow writes are better than none.
+#[test]
+fn a_slow_follower_is_kept_or_taken_back_for_the_minimum() {
+    let cluster = three(&[FSYNC]);
+    cluster.create_topic("all", &[&[1, 2, 3]], &[("min.insync.replicas", "3")]);
+    cluster.delay_syncs(3, 800);
+    assert_eq!(keep_writing(&cluster, 0, 20_000), 0);
+    cluster.advance_ms(2_000);
+    assert_eq!((cluster.produce("all", 0, -1, &["a"]), cluster.isr("all", 0)), (0, vec![1, 2, 3]));
+    cluster.kill(2);
+    assert!(cluster.run_until(|| cluster.isr("t", 0) == [1, 3]) < 3_000);
+    assert_eq!(keep_writing(&cluster, 0, 30_000), 800);
+}
+
+/// If both followers are late, the leader's own network may be the cause. Even a minimum of 1 then removes neither.
+#[test]
+fn a_follower_is_slow_only_beside_a_quick_one() {
+    for delays_ms in [[0, 2_000, 2_000], [2_000, 2_000, 2_000], [700, 1_000, 2_000]] {
+        let cluster = three(&[FSYNC]);
+        cluster.set_config(2, "t", "min.insync.replicas", "1");
+        (1..=3).zip(delays_ms).for_each(|(id, delay_ms)| cluster.delay_syncs(id, delay_ms));
+        keep_writing(&cluster, 0, 60_000);
+        assert_eq!(cluster.partition("t", 0).partition_epoch.0, 0, "{delays_ms:?}");
+    }
+}
+
+/// A long pause now and then is no slow disk.
+#[test]
+fn single_stalls_move_nothing() {
+    let cluster = three(&[FSYNC]);
+    for _ in 0..5 {
+        cluster.delay_syncs(3, 8_000);
+        keep_writing(&cluster, 0, 0);
+        cluster.delay_syncs(3, 0);
+        keep_writing(&cluster, 0, 10_000);
+    }
+    assert_eq!(cluster.partition("t", 0).partition_epoch.0, 0);
+}
+
+/// The judge is the sick one. It removes nobody, and its successor removes it.
+#[test]
+fn a_slow_leader_hands_over() {
+    let cluster = three(&[FSYNC]);
+    cluster.delay_syncs(1, 2_000);
+    assert_eq!(keep_writing(&cluster, 0, 30_000), 0);
+    assert_eq!((leaders(&cluster), cluster.isr("t", 0)), ([2, 2, 3], vec![2, 3]));
+    assert_eq!(fences(&cluster), [(1, 1)]);
+}

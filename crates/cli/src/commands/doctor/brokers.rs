@@ -1,0 +1,120 @@
+//! What the brokers of a cluster know about partial failures: lost controllers, broken links and slow replicas.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use fencepost_client::protocol::messages::list_transactions_request::EventFilter;
+use fencepost_client::protocol::messages::{
+    DescribeClusterRequest, ListTransactionsRequest, ListTransactionsResponse,
+};
+use fencepost_client::{ClientError, Cluster, Config, Encoded, Link, Target, requests};
+use futures_util::future::join_all;
+
+use super::Finding;
+
+const CHECK: &str = "brokers";
+/// The only client that a deposed broker still serves.
+const CLIENT_ID: &str = "fencepost-health";
+/// A fenced broker is often down, and must not hold up the other checks for long.
+const TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Asks every registered broker, fenced or not. Java brokers and a lone healthy one add no finding.
+pub(super) async fn check(cluster: &Cluster) -> Vec<Finding> {
+    let request = DescribeClusterRequest { include_fenced_brokers: true, ..Default::default() };
+    let brokers = cluster.call(&Target::Any, &request).await.unwrap_or_default().brokers;
+    let addresses = brokers.iter().map(|broker| {
+        let host = if broker.host.contains(':') { format!("[{}]", broker.host) } else { broker.host.clone() };
+        (format!("broker {}", broker.broker_id), format!("{host}:{}", broker.port))
+    });
+    let mut reports = ask_all(cluster, addresses.collect()).await;
+    let (asked, mut findings) = (reports.len(), Vec::new());
+    for broker in &brokers {
+        let name = format!("broker {}", broker.broker_id);
+        let reported = reports.remove(&name).unwrap_or_default();
+        if broker.is_fenced && reported.is_empty() {
+            let advice = "start it, or look at its machine, its disks and its log";
+            findings.push(Finding::ok(CHECK, format!("{name} is fenced")).warn_if(true, advice));
+        }
+        findings.extend(reported.into_iter().filter(|finding| brokers.len() > 1 || finding.advice.is_some()));
+    }
+    if findings.is_empty() && asked > 1 {
+        findings.push(Finding::ok(
+            CHECK,
+            format!("{asked} brokers report no lost controller, broken link or slow replica"),
+        ));
+    }
+    findings
+}
+
+/// For a cluster that cannot be used: its bootstrap brokers may be deposed.
+pub(super) async fn check_bootstrap(cluster: &Cluster) -> Vec<Finding> {
+    let addresses = cluster
+        .config()
+        .bootstrap
+        .iter()
+        .map(|address| (format!("the broker at {address}"), address.clone()));
+    ask_all(cluster, addresses.collect()).await.into_values().flatten().collect()
+}
+
+/// Takes names and addresses, and returns the findings of those that have a report. Other checks name a broker that is away.
+async fn ask_all(cluster: &Cluster, brokers: Vec<(String, String)>) -> BTreeMap<String, Vec<Finding>> {
+    let responses = join_all(brokers.iter().map(|(_, address)| ask(cluster, address))).await;
+    let reports = brokers.into_iter().zip(responses).filter_map(|((name, _), response)| {
+        let findings = findings_of(&name, response.ok()?)?;
+        Some((name, findings))
+    });
+    reports.collect()
+}
+
+async fn ask(cluster: &Cluster, address: &str) -> Result<ListTransactionsResponse, ClientError> {
+    let timeout = TIMEOUT.min(cluster.timeout());
+    let config = Config {
+        client_id: CLIENT_ID.to_owned(),
+        connect_timeout: timeout,
+        request_timeout: timeout,
+        ..cluster.config().clone()
+    };
+    let request = ListTransactionsRequest {
+        producer_id_filters: vec![-1],
+        event_filter: Some(EventFilter { names: vec!["?health".to_owned()], ..Default::default() }),
+        ..Default::default()
+    };
+    Link::open(&*cluster.connector(), address, &config)
+        .await?
+        .exchange(Encoded::new(&request, 0))
+        .await?
+        .decode()
+}
+
+fn findings_of(broker: &str, response: ListTransactionsResponse) -> Option<Vec<Finding>> {
+    if response.error_code != 0 {
+        return Some(vec![Finding::skipped(
+            CHECK,
+            format!("{broker}: {}", requests::code(response.error_code)),
+        )]);
+    }
+    let rows = response.event_log.filter(|log| !log.events.is_empty())?.events;
+    let problems = rows.into_iter().filter(|row| row.level == "warn");
+    Some(
+        problems
+            .map(|row| {
+                Finding::ok(CHECK, format!("{broker}: {}", row.message)).fail_if(true, advice(&row.name))
+            })
+            .collect(),
+    )
+}
+
+fn advice(problem: &str) -> &'static str {
+    match problem {
+        "deposed" | "no_controller" => {
+            "check that the controllers run, and the network between them and this broker"
+        }
+        "unreachable" | "leader_unreachable" => {
+            "check the firewalls, proxies and certificates of the inter-broker listener"
+        }
+        "slow_follower" | "slow_disk" => {
+            "check the slow broker's disks and network; it is in sync again once it keeps up"
+        }
+        _ => "see the broker's log",
+    }
+}

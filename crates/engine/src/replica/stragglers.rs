@@ -1,0 +1,166 @@
+//! Finds the brokers that keep storing records far later than the other replicas.
+//!
+//! A leader times how long each replica, its own included, takes to store the same append. One is late only if two others in the
+//! ISR were much quicker. So nothing is late when all are slow, and a leader with a bad network blames no follower.
+//!
+//! Differs from Kafka, where a follower may delay every write by up to `replica.lag.time.max.ms`.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+
+use fencepost_partition::Isr;
+use fencepost_types::{BrokerId, Nanos, Offset};
+
+use crate::kernel::lock::Lock;
+
+/// How many other replicas must have been quicker, and by which factor.
+const QUICK_REPLICAS_MIN: usize = 2;
+const LATE_FACTOR: u64 = 4;
+/// A broker is slow once its delays add up to this many times the threshold.
+const SLOW_THRESHOLDS: u64 = 12;
+/// One delay counts for at most this many thresholds, so that a single pause proves nothing.
+const DELAY_THRESHOLDS_MAX: u64 = 4;
+/// Time without a delay takes this part of itself off the sum.
+const FORGIVEN_PART: u64 = 4;
+/// A slow broker is well again after this many thresholds without a delay.
+const RECOVERY_THRESHOLDS: u64 = 60;
+/// Each relapse doubles that time, this many times at most. A broker that stays well for the longest such time starts afresh.
+const RELAPSES_MAX: u32 = 4;
+const NS_PER_MS: u64 = 1_000_000;
+
+/// The appends of one leader that are being timed, at most one for each replica.
+#[derive(Default)]
+pub(super) struct Timings(Vec<Timing>);
+
+struct Timing {
+    /// `None` for the leader.
+    follower: Option<BrokerId>,
+    end_offset: Offset,
+    began: Nanos,
+    /// When enough other replicas had stored it.
+    others_at: Option<Nanos>,
+}
+
+impl Timings {
+    /// The leader has just appended up to `end_offset`.
+    pub(super) fn begin(&mut self, now: Nanos, isr: &Isr, end_offset: Offset) {
+        if isr.followers().len() < QUICK_REPLICAS_MIN {
+            return;
+        }
+        for follower in isr.followers().iter().map(|follower| Some(follower.id)).chain([None]) {
+            if self.0.iter().all(|timing| timing.follower != follower) {
+                self.0.push(Timing { follower, end_offset, began: now, others_at: None });
+            }
+        }
+    }
+
+    /// Ends the timings of the replicas that have stored their append, and reports those that were late.
+    pub(super) fn review(&mut self, now: Nanos, isr: &Isr, own_end: Offset, stragglers: &Stragglers) {
+        self.0.retain_mut(|timing| {
+            let (stored, is_in_sync) = match timing.follower.map(|id| isr.follower(id)) {
+                None => (own_end, true),
+                Some(Some(follower)) => (follower.position.log_end_offset, follower.is_in_sync),
+                Some(None) => return false,
+            };
+            if stored < timing.end_offset {
+                let in_sync = isr.followers().iter().filter(|follower| follower.is_in_sync);
+                let ends = in_sync.map(|follower| follower.position.log_end_offset).chain([own_end]);
+                if ends.filter(|end| *end >= timing.end_offset).count() >= QUICK_REPLICAS_MIN {
+                    timing.others_at.get_or_insert(now);
+                }
+                return true;
+            }
+            let took_ns = |end: Nanos| end.0.saturating_sub(timing.began.0);
+            if timing.others_at.is_some_and(|at| took_ns(now) / LATE_FACTOR >= took_ns(at)) {
+                stragglers.note_delay(now, timing.follower, took_ns(now), is_in_sync);
+            }
+            false
+        });
+    }
+}
+
+/// A broker that is slow.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Straggler {
+    /// Its id; `None` if it is this broker.
+    pub follower: Option<BrokerId>,
+    /// How long it took for its latest late append.
+    pub took_ms: u64,
+}
+
+/// What all leaders of this broker have seen. Its lock is a leaf, and is not taken while all replicas keep up.
+#[derive(Default)]
+pub struct Stragglers {
+    /// The least time that counts as a delay; 0 if none does.
+    threshold_ns: AtomicU64,
+    has_any: AtomicBool,
+    brokers: Lock<BTreeMap<Option<BrokerId>, Delays>>,
+}
+
+#[derive(Default)]
+struct Delays {
+    sum_ns: u64,
+    latest_ns: u64,
+    latest_at: Nanos,
+    is_slow: bool,
+    /// How often it has recovered lately.
+    recoveries: u32,
+}
+
+impl Stragglers {
+    /// Sets the threshold, lets those recover whose time has come, and returns the brokers that are still slow.
+    pub fn review(&self, now: Nanos, threshold_ms: u64) -> Vec<Straggler> {
+        let threshold_ns = threshold_ms.saturating_mul(NS_PER_MS);
+        self.threshold_ns.store(threshold_ns, Relaxed);
+        let (mut brokers, mut slow) = (self.brokers.lock(), Vec::new());
+        brokers.retain(|follower, delays| {
+            let quiet_ns = now.0.saturating_sub(delays.latest_at.0);
+            let is_quiet_for =
+                |doublings: u32| quiet_ns >= threshold_ns.saturating_mul(RECOVERY_THRESHOLDS << doublings);
+            if delays.is_slow && is_quiet_for(delays.recoveries) {
+                (delays.is_slow, delays.sum_ns) = (false, 0);
+                delays.recoveries = RELAPSES_MAX.min(delays.recoveries + 1);
+            }
+            if delays.is_slow {
+                slow.push(Straggler { follower: *follower, took_ms: delays.latest_ns / NS_PER_MS });
+            }
+            !is_quiet_for(RELAPSES_MAX + 1)
+        });
+        self.has_any.store(!slow.is_empty(), Relaxed);
+        slow
+    }
+
+    /// Forgets this broker's own delays, once it has handed over for them.
+    pub fn forget_own(&self) {
+        self.brokers.lock().remove(&None);
+    }
+
+    pub(super) fn has_any(&self) -> bool {
+        self.has_any.load(Relaxed)
+    }
+
+    pub(super) fn is_slow(&self, follower: BrokerId) -> bool {
+        self.has_any() && self.brokers.lock().get(&Some(follower)).is_some_and(|delays| delays.is_slow)
+    }
+
+    /// A replica outside the ISR may just be catching up, so it can only keep a slow broker from recovering.
+    fn note_delay(&self, now: Nanos, follower: Option<BrokerId>, took_ns: u64, is_in_sync: bool) {
+        let threshold_ns = self.threshold_ns.load(Relaxed);
+        if threshold_ns == 0 || took_ns < threshold_ns {
+            return;
+        }
+        let mut brokers = self.brokers.lock();
+        let delays = brokers.entry(follower).or_default();
+        if !is_in_sync && !delays.is_slow {
+            return;
+        }
+        // Many partitions report the same stretch of time, and it counts once.
+        let passed_ns = now.0.saturating_sub(delays.latest_at.0);
+        let counted_ns = took_ns.min(passed_ns).min(threshold_ns.saturating_mul(DELAY_THRESHOLDS_MAX));
+        let forgiven_ns = passed_ns.saturating_sub(took_ns) / FORGIVEN_PART;
+        delays.sum_ns = delays.sum_ns.saturating_sub(forgiven_ns) + counted_ns;
+        (delays.latest_ns, delays.latest_at) = (took_ns, delays.latest_at.max(now));
+        delays.is_slow |= delays.sum_ns >= threshold_ns.saturating_mul(SLOW_THRESHOLDS);
+    }
+}

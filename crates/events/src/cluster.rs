@@ -1,0 +1,34 @@
+//! The events of a broker that acts on a partial failure. They concern no producer, so they are logged and counted, but not kept.
+
+/// What a broker has done about a sick one, or about itself. All have the level `warn`, and their names are stable.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ClusterEvent {
+    /// `broker.peer_fenced`
+    PeerFenced,
+    /// `broker.handover`
+    Handover,
+    /// `broker.deposed`
+    Deposed,
+    /// `replica.slow`
+    ReplicaSlow,
+    /// `clients.disconnected`
+    ClientsDisconnected,
+}
+
+impl ClusterEvent {
+    /// Every one. `event as usize` is its index.
+    pub const ALL: &'static [Self] =
+        &[Self::PeerFenced, Self::Handover, Self::Deposed, Self::ReplicaSlow, Self::ClientsDisconnected];
+
+    /// Its name, such as `broker.deposed`.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::PeerFenced => "broker.peer_fenced",
+            Self::Handover => "broker.handover",
+            Self::Deposed => "broker.deposed",
+            Self::ReplicaSlow => "replica.slow",
+            Self::ClientsDisconnected => "clients.disconnected",
+        }
+    }
+}
