@@ -2,6 +2,7 @@
 
 mod faults;
 mod hung_disks;
+mod sickness;
 mod stalls;
 mod watch;
 
@@ -22,6 +23,7 @@ use crate::describe::body_of;
 use crate::trace::{Summary, Trace};
 pub(crate) use faults::disturb;
 pub(crate) use hung_disks::hang_disks;
+pub(crate) use sickness::{Sickness, sicken_brokers};
 pub(crate) use stalls::{delay_loads, pause_brokers};
 use watch::Watch;
 
@@ -334,6 +336,7 @@ fn settings(rng: &mut Rng, promise: Promise) -> Vec<Setting> {
         ("fencepost.durability", if syncs { "fsync" } else { "page-cache" }),
         // From a copy of the generator, so that saved seeds keep their other settings. The smallest is often full.
         ("fencepost.journal.bytes", rng.clone().fork().pick(&["16384", "65536", "1048576", "1048576", "0"])),
+        ("fencepost.cluster.slow.replica.ms", "50"),
         ("fencepost.hanging.transactions", "heal"),
         ("offsets.topic.num.partitions", "1"),
         ("transaction.state.log.num.partitions", "1"),

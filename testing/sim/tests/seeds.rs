@@ -69,6 +69,14 @@ fn commits_on_three_brokers_are_visible() {
     assert!(committed > 0);
 }
 
+/// The first seeds have one kind of sickness each.
+#[test]
+fn commits_resume_beside_a_sick_broker() {
+    for seed in 0..7 {
+        assert!(Scenario::ClusterSick.run(seed, Trace::new(false)).committed > 0, "seed {seed}");
+    }
+}
+
 /// Share groups finish every record once, through crashes, aborted transactions and expired locks.
 #[test]
 fn share_groups_finish_every_record() {

@@ -100,6 +100,8 @@ const LISTED: &[Part] = &[
         "The remedies on three brokers",
     )
     .scaled("--seeds", 500),
+    task("sim-cluster-sick", "sim --once --scenario cluster-sick", 150, "Progress beside a sick broker")
+        .scaled("--seeds", 500),
     task("sim-cluster-share", "sim --once --scenario cluster-share", 300, "Share groups on three brokers")
         .scaled("--seeds", 500),
     task(

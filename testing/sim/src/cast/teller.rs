@@ -13,7 +13,7 @@ use super::operator::SCRATCH;
 use super::producer::{Dialect, PRODUCE_TIMEOUT_MS, Producer};
 use super::stage::{PARTITIONS, Stage};
 use crate::actors::Actor;
-use crate::client::SimClient;
+use crate::client::{PATIENCE_MS_MAX, SimClient};
 
 /// Maximum attempts of a write before the teller gives up the transaction.
 const WRITE_TRIES_MAX: u64 = 12;
@@ -52,6 +52,8 @@ pub(crate) struct Habits {
     pub(crate) stops_at_peace: bool,
     /// Whether it leaves a last transaction to its timeout.
     pub(crate) vanishes: bool,
+    /// Whether it commits every transaction at once, so that only the brokers decide its pace.
+    pub(crate) is_steady: bool,
 }
 
 /// How a transaction is to end.
@@ -105,13 +107,14 @@ impl Habits {
             scribbles_one_in: 0,
             stops_at_peace: false,
             vanishes: false,
+            is_steady: false,
         }
     }
 }
 
 pub(crate) fn teller(stage: &Rc<Stage>, habits: Habits) -> Option<Actor> {
     let name = habits.name.clone();
-    let teller = Teller {
+    let mut teller = Teller {
         stage: Rc::clone(stage),
         rng: stage.handle.fork_rng(),
         // Below version 2 a late request can affect the next transaction, which is what KIP-890 fixes.
@@ -121,6 +124,9 @@ pub(crate) fn teller(stage: &Rc<Stage>, habits: Habits) -> Option<Actor> {
         has_added: false,
         last_write: None,
     };
+    if teller.habits.is_steady {
+        teller.client = teller.client.with_patience(PATIENCE_MS_MAX);
+    }
     stage.cast(&name, teller.work())
 }
 
@@ -155,6 +161,9 @@ impl Teller {
                 self.end(TransactionResult::Abort).await;
             }
             return self.begin_anew().await;
+        }
+        if self.habits.is_steady {
+            return self.end(TransactionResult::Commit).await;
         }
         self.dawdle().await;
         if self.habits.dialect == Dialect::TwoPhase && self.rng.one_in(6) {

@@ -40,7 +40,7 @@ enum Fault {
     Accident(Accident),
     /// All machines lose their power at once.
     Blackout,
-    /// A peer takes a live broker for dead.
+    /// Its peers take a live broker for dead.
     FalseFence,
     /// A broker is killed and started at once. The last requests of its dead process arrive at the next repair.
     QuickRestart,
@@ -212,7 +212,7 @@ impl Disturber<'_> {
                 BROKERS.into_iter().for_each(|id| self.begin(id, Accident::MachineCrash))
             }
             Fault::Blackout => {}
-            Fault::FalseFence => cluster.reject(id % 3 + 1, id),
+            Fault::FalseFence => BROKERS.into_iter().for_each(|peer| cluster.reject(peer, id)),
             Fault::QuickRestart => self.restart_quickly(id).await,
             Fault::CrashOfEligible => self.crash_eligible(id).await,
             Fault::MoveLeader | Fault::Reassign if cluster.is_quorum_stalled() => {}

@@ -29,7 +29,7 @@ pub(crate) async fn hang_disks(world: Rc<ClusterWorld>, mut rng: Rng) {
         let id = rng.pick(&BROKERS);
         cluster.hold_syncs(id, true);
         world.sleep(rng.below(UNNOTICED_MS_MAX)).await;
-        report(id, &["/test"]);
+        report(id, &["/a"]);
         world.sleep(rng.pick(&[1, 100, NOTICED_MS_MAX])).await;
         cluster.hold_syncs(id, false);
         report(id, &[]);

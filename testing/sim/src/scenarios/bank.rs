@@ -77,7 +77,7 @@ pub fn run_in_cluster(seed: u64, trace: Trace) -> Summary {
     world.summary(stage.outcomes())
 }
 
-fn auditor(stage: &Rc<Stage>, bench: &Bench) -> Option<Actor> {
+pub(super) fn auditor(stage: &Rc<Stage>, bench: &Bench) -> Option<Actor> {
     Follower::new(stage, "auditor", reader::Habits::new(ACCOUNTS, &["teller"])).cast(bench)
 }
 

@@ -10,7 +10,7 @@ use crate::cast::pipeline::{COPIERS, FEEDER, Habits, INPUT, Pipeline, Protocol};
 use crate::cast::producer::Dialect;
 use crate::cast::stage::Stage;
 use crate::cast::writer::Writer;
-use crate::cluster::{ClusterWorld, delay_loads, hang_disks, pause_brokers};
+use crate::cluster::{ClusterWorld, delay_loads, hang_disks, pause_brokers, sicken_brokers};
 
 /// Separates the generator from the scenario's. With this value, the seeds that were saved without extras get none.
 const SALT: u64 = 82 << 32;
@@ -23,6 +23,7 @@ pub(super) struct Extras {
     pauses_brokers: bool,
     delays_loads: bool,
     hangs_disks: bool,
+    sickens_brokers: bool,
     cache_miss_every: usize,
     /// With few other faults, a pause is more likely to meet clients in the middle of their work.
     is_calm: bool,
@@ -42,6 +43,7 @@ impl Extras {
             pauses_brokers: is_calm || rng.one_in(2),
             delays_loads: rng.one_in(2),
             hangs_disks: matches!(seed % 7, 1 | 6),
+            sickens_brokers: matches!(seed % 7, 2 | 5 | 6),
             cache_miss_every: crate::world::cache_miss_every(seed),
             is_calm,
             rng,
@@ -63,6 +65,9 @@ impl Extras {
         }
         if self.hangs_disks {
             actors.extend(stage.cast("hung-disks", hang_disks(Rc::clone(world), self.rng.fork())));
+        }
+        if self.sickens_brokers {
+            actors.extend(stage.cast("sick-brokers", sicken_brokers(Rc::clone(world), self.rng.fork())));
         }
         for disk in crate::cluster::BROKERS.into_iter().flat_map(|id| world.cluster.disks(id)) {
             disk.faults.miss_cache(self.cache_miss_every);

@@ -6,6 +6,7 @@ pub mod hanging;
 mod remedies;
 pub mod replication;
 mod share;
+mod sick;
 pub mod swarm;
 
 pub use crate::trace::Summary;
@@ -43,11 +44,13 @@ pub enum Scenario {
     ClusterShareResets,
     /// A share group whose partitions lose records in unclean elections.
     ClusterShareLosses,
+    /// The bank on three brokers, one of which stays sick.
+    ClusterSick,
 }
 
 impl Scenario {
     /// All scenarios that must pass.
-    pub const ALL: [Self; 13] = [
+    pub const ALL: [Self; 14] = [
         Self::Bank,
         Self::Hanging,
         Self::Replication,
@@ -61,6 +64,7 @@ impl Scenario {
         Self::ShareResets,
         Self::ClusterShareResets,
         Self::ClusterShareLosses,
+        Self::ClusterSick,
     ];
 
     /// Its name on the command line.
@@ -80,6 +84,7 @@ impl Scenario {
             Self::ShareResets => "share-resets",
             Self::ClusterShareResets => "cluster-share-resets",
             Self::ClusterShareLosses => "cluster-share-losses",
+            Self::ClusterSick => "cluster-sick",
         }
     }
 
@@ -90,6 +95,7 @@ impl Scenario {
             Self::Replication
             | Self::ClusterBank
             | Self::ClusterSwarm
+            | Self::ClusterSick
             | Self::ClusterRemedies
             | Self::ClusterShareResets
             | Self::ClusterShareLosses
@@ -120,6 +126,7 @@ impl Scenario {
             Self::ShareResets => share::run(seed, trace, Resets::Often),
             Self::ClusterShareResets => share::run_in_cluster(seed, trace, Resets::Often),
             Self::ClusterShareLosses => share::losses::run(seed, trace),
+            Self::ClusterSick => sick::run(seed, trace),
         }
     }
 }
