@@ -1,6 +1,7 @@
 //! Routes each request and each expired timer to the code for its kind of group.
 
 use alloc::borrow::Cow;
+use alloc::vec::Vec;
 
 use fencepost_coordinator::{Decision, LogPosition, Refusal, Shard, Token};
 use fencepost_types::{Deadline, ErrorCode, Now, Offset, TransactionResult};
@@ -62,6 +63,10 @@ impl Shard for GroupShard {
 
     fn absorb(&mut self, now: Now, soft: Soft) {
         self.volatile.absorb(now, soft, self.groups.durable(), &self.config);
+    }
+
+    fn loaded(&mut self, now: Now) {
+        self.start(now).into_iter().for_each(|soft| self.absorb(now, soft));
     }
 
     fn next_deadline(&self) -> Option<Deadline> {
@@ -160,8 +165,9 @@ impl GroupShard {
     }
 
     fn tick(&self, now: Now, token: Token) -> GroupDecision {
+        // The caller has skipped `Shard::loaded`.
         if !self.volatile.is_loaded {
-            return self.start(now, token);
+            return Decision { soft: self.start(now), ..Decision::answer(token, Reply::Done) };
         }
         match self.volatile.timers.first() {
             Some((at, timer)) if *at <= now.mono => self.timer_is_due(now, token, timer),
@@ -170,12 +176,14 @@ impl GroupShard {
         }
     }
 
-    /// Runs after loading: starts sessions, and rebalances groups that exceed the current size limit.
-    fn start(&self, now: Now, token: Token) -> GroupDecision {
-        let mut decision = Decision::answer(token, Reply::Done);
-        decision.soft.push(Soft::Loaded);
-        decision.soft.extend(self.share_sessions(now));
-        decision.soft.extend(self.streams_sessions(now));
+    /// The changes that follow a load, once: sessions start, and groups that exceed the current size limit rebalance.
+    pub(crate) fn start(&self, now: Now) -> Vec<Soft> {
+        if self.volatile.is_loaded {
+            return Vec::new();
+        }
+        let mut soft = Vec::from([Soft::Loaded]);
+        soft.extend(self.share_sessions(now));
+        soft.extend(self.streams_sessions(now));
         for (id, group) in &self.durable().groups {
             if let Group::Classic(metadata) = group
                 && metadata.members.len() > self.config.max_size
@@ -183,10 +191,10 @@ impl GroupShard {
                 let mut draft =
                     self.draft(now, Cow::Owned(ClassicGroup::from_metadata(id.clone(), metadata)));
                 draft.prepare_rebalance();
-                decision.soft.extend(draft.decide().soft);
+                soft.extend(draft.decide().soft);
             }
         }
-        decision
+        soft
     }
 
     fn timer_is_due(&self, now: Now, token: Token, timer: &Timer) -> GroupDecision {

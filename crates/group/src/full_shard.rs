@@ -267,7 +267,7 @@ impl Shard for FullShard {
     }
 
     fn loaded(&mut self, now: Now) {
-        self.0.loaded(now);
+        wrapped(self.0.start(now)).into_iter().for_each(|soft| self.absorb(now, soft));
     }
 
     fn next_deadline(&self) -> Option<Deadline> {

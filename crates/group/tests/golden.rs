@@ -7,7 +7,7 @@ use bytes::Bytes;
 use fencepost_coordinator::{LogPosition, Record, Shard, Token};
 use fencepost_group::*;
 use fencepost_records::{Batch, Batches, EndTxnMarker};
-use fencepost_types::{ErrorCode, Millis, Nanos, Now, PartitionIndex, Uuid};
+use fencepost_types::{ErrorCode, KeptBytes, Millis, Nanos, Now, PartitionIndex, Uuid};
 
 const LOG: &[u8] = include_bytes!("../testdata/kafka-4.4.0-consumer-offsets.log");
 const OFFSET_FETCH: &str = include_str!("../testdata/kafka-4.4.0-offset-fetch.txt");
@@ -262,4 +262,42 @@ fn no_bytes_make_the_decoder_panic() {
         }
     }
     assert!(GroupRecord::decode(None, None).is_err());
+}
+
+/// A JoinGroup can come before the first tick, which must not put the logged group back.
+#[test]
+fn a_join_directly_after_a_load_outlasts_the_first_tick() {
+    let mut shard = FullShard::new(Arc::default(), Arc::default());
+    let (at, record) = records()
+        .into_iter()
+        .filter_map(|(at, key, value)| Some((at, GroupRecord::decode(key.as_ref(), value.as_ref()).ok()??)))
+        .find(|(_, record)| {
+            matches!(record, GroupRecord::GroupMetadata { value: Some(group), .. } if !group.members.is_empty())
+        })
+        .unwrap();
+    shard.replay(at, &record);
+    shard.loaded(NOW);
+    shard.check();
+    let GroupRecord::GroupMetadata { group, .. } = record else { panic!("that is what was looked for") };
+    let join = JoinGroup {
+        api_version: 3,
+        client: Client { id: "late".into(), host: "/127.0.0.1".into() },
+        fresh_member_suffix: Uuid::from_random(7),
+        group,
+        member_id: "".into(),
+        instance_id: None,
+        session_timeout_ms: 30_000,
+        rebalance_timeout_ms: 30_000,
+        protocol_type: "consumer".into(),
+        protocols: vec![("range".into(), KeptBytes::default())],
+        topics: existing(),
+    };
+    let list = Request::ListGroups(ListGroups { states: Vec::new(), types: Vec::new() });
+    for request in [Request::JoinGroup(join), Request::Tick] {
+        let decision = shard.decide(NOW, Token(2), &FullRequest::Group(request)).unwrap();
+        decision.soft.into_iter().for_each(|soft| shard.absorb(NOW, soft));
+        let Reply::List(groups) = reply(&shard, &list) else { panic!("a list was asked for") };
+        assert_eq!(groups[0].state, "PreparingRebalance");
+    }
+    shard.check();
 }

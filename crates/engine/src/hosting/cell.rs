@@ -15,7 +15,7 @@ use fencepost_coordinator::ordering::{LogKind, Outcome, Purpose, Wait, wait_for}
 use fencepost_coordinator::{Decision, LogPosition, Shard, Token};
 use fencepost_records::Batch;
 use fencepost_storage::{MarkerAppend, WritePriority};
-use fencepost_types::{CoordinatorEpoch, Deadline, ErrorCode, Offset, ProducerEpoch, ProducerId};
+use fencepost_types::{CoordinatorEpoch, ErrorCode, Offset, ProducerEpoch, ProducerId};
 
 use super::arming::Alarm;
 use super::ask::{Ask, AskError, AskResult, OnReply, Submission};
@@ -494,12 +494,7 @@ where
         state.shard.loaded(cx.now);
         self.report_size(&mut state);
         self.arm(cx, &mut state);
-        // The group shard starts its sessions in such a tick, and would forget a JoinGroup that came before it.
-        let starts_with_tick = matches!(state.shard.next_deadline(), Some(Deadline::Mono(at)) if at.0 == 0);
         drop(state);
-        if starts_with_tick {
-            self.tick(cx);
-        }
         H::activated(self, cx);
     }
 
