@@ -9,6 +9,8 @@
 extern crate alloc;
 
 pub mod coordinator;
+#[doc(hidden)]
+pub mod custody;
 mod key;
 mod merge;
 mod partition;

@@ -94,24 +94,44 @@ impl StoredState {
         finished.map(|batch| batch.last_offset.0 - batch.first_offset.0 + 1).sum()
     }
 
+    /// The start offset plus the finished offsets above it.
+    #[doc(hidden)]
+    pub fn progress(&self) -> Offset {
+        Offset(self.start_offset.0.saturating_add(self.complete_count()))
+    }
+
+    /// The same state, starting at its first unfinished offset that the log still has. The stored start offset trails that.
+    #[doc(hidden)]
+    pub fn caught_up(&self, log_start_offset: Offset) -> Self {
+        let mut kept = Self::new(self.state_epoch, self.start_offset.max(log_start_offset), Vec::new());
+        for batch in self.batches.iter().filter(|batch| batch.last_offset >= log_start_offset) {
+            kept.push(StateBatch { first_offset: batch.first_offset.max(log_start_offset), ..*batch });
+        }
+        kept
+    }
+
     /// What is left if the log has lost its records from `end` on, or `None` if no batch names one of them. A start offset alone
     /// shows no loss, because an operator can set any.
     pub fn truncated(&self, end: Offset) -> Option<Self> {
         self.batches.last().filter(|last| last.last_offset >= end)?;
         let mut kept = Self::new(self.state_epoch, self.start_offset.min(end), Vec::new());
         for batch in self.batches.iter().filter(|batch| batch.first_offset < end) {
-            let last_offset = batch.last_offset.min(end.plus(-1));
-            if batch.state.is_finished() && batch.first_offset == kept.start_offset {
-                kept.start_offset = last_offset.next();
-            } else {
-                kept.batches.push(StateBatch { last_offset, ..*batch });
-            }
+            kept.push(StateBatch { last_offset: batch.last_offset.min(end.plus(-1)), ..*batch });
         }
         // An initialization with the same epoch and start offset would pass for a retry.
         if kept.start_offset == self.start_offset {
             kept.state_epoch.0 = kept.state_epoch.0.saturating_add(1);
         }
         Some(kept)
+    }
+
+    /// Appends a batch, or moves the start offset over it.
+    fn push(&mut self, batch: StateBatch) {
+        if batch.state.is_finished() && batch.first_offset == self.start_offset {
+            self.start_offset = batch.last_offset.next();
+        } else {
+            self.batches.push(batch);
+        }
     }
 }
 

@@ -91,6 +91,22 @@ fn share_groups_finish_every_record() {
     assert!(again > 0 && aborted > 0 && accidents > 3, "{again}, {aborted}, {accidents}");
 }
 
+/// A leader whose sessions outlive their group writes nothing into the next group of that name.
+#[test]
+fn share_groups_start_again_after_a_reset() {
+    for seed in 0..3 {
+        Scenario::ShareResets.run(seed, Trace::new(false));
+    }
+}
+
+/// A share group gets the records that take the offsets of lost ones.
+#[test]
+fn share_groups_follow_unclean_elections() {
+    for seed in 0..2 {
+        Scenario::ClusterShareLosses.run(seed, Trace::new(false));
+    }
+}
+
 /// Every saved seed can be read.
 #[test]
 fn saved_seeds_can_be_read() {

@@ -105,6 +105,20 @@ const LISTED: &[Part] = &[
     task("sim-cluster-share", "sim --once --scenario cluster-share", 300, "Share groups on three brokers")
         .scaled("--seeds", 500),
     task(
+        "sim-cluster-share-resets",
+        "sim --once --scenario cluster-share-resets",
+        150,
+        "Share groups that are reset and deleted",
+    )
+    .scaled("--seeds", 250),
+    task(
+        "sim-cluster-share-losses",
+        "sim --once --scenario cluster-share-losses",
+        150,
+        "Share groups under unclean elections",
+    )
+    .scaled("--seeds", 250),
+    task(
         "sim-cluster-swarm",
         "sim --once --scenario cluster-swarm",
         300,

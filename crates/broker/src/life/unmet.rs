@@ -6,7 +6,7 @@ use fencepost_config::StaticConfig;
 use fencepost_events::{Event, Kind};
 
 /// The keys that count replicas, each with what to do if it is above 1.
-const REPLICA_COUNTS: [(&str, &str); 3] = [
+const REPLICA_COUNTS: [(&str, &str); 4] = [
     (
         "default.replication.factor",
         "set it to 1; topics that use the default cannot be created on one broker",
@@ -18,6 +18,10 @@ const REPLICA_COUNTS: [(&str, &str); 3] = [
     (
         "transaction.state.log.min.isr",
         "set it to 1; transactions are recorded with one copy, because there is one broker",
+    ),
+    (
+        "share.coordinator.state.topic.min.isr",
+        "set it to 1; share groups are recorded with one copy, because there is one broker",
     ),
 ];
 

@@ -27,6 +27,8 @@ pub struct ShareCensus {
     pub acknowledged: [u64; 5],
     /// The offsets whose lock has expired.
     pub expired_locks: u64,
+    /// The records that have reached the delivery limit in a group without dead letters.
+    pub dropped_records: u64,
     /// The dead letters that were written.
     pub dead_letters_written: u64,
     /// The attempts to write some that failed.
@@ -62,7 +64,7 @@ impl Broker {
             name: it.name,
             acquired: it.acquired,
             archiving: it.archiving,
-            has_stuck_letters: it.stuck_since.is_some(),
+            has_stuck_letters: it.letter_failure.is_some(),
             is_window_full: it.is_window_full,
         });
         let mut partitions: Vec<_> = partitions.collect();
@@ -75,6 +77,7 @@ impl Broker {
             sessions: leader.sessions,
             acknowledged: leader.acknowledged,
             expired_locks: leader.expired_locks,
+            dropped_records: leader.dropped_records,
             dead_letters_written: leader.dead_letters_written,
             dead_letter_failures: leader.dead_letter_failures,
             partitions,

@@ -32,9 +32,10 @@ impl Broker {
         self.node.cluster.image()
     }
 
-    /// Panics if an invariant of a shard is broken.
+    /// Panics if an invariant of a shard or a share partition is broken.
     pub fn check(&self) {
         self.node.coordinators.iter().for_each(|coordinator| coordinator.check());
+        self.node.share_leader.check();
     }
 
     /// Panics unless the live state of every partition, every coordinator and the metadata is what a replay of its log

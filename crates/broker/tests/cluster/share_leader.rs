@@ -2,11 +2,12 @@
 
 use std::rc::Rc;
 
-use fencepost_config::SHARE_STATE_TOPIC;
+use fencepost_config::{SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC};
 use fencepost_kit::requests::set_group_configs;
+use fencepost_kit::share_groups::{describe_offsets, starts_and_lags};
 use fencepost_kit::share_state::initialize;
-use fencepost_kit::{Cluster, QUORUM, ShareConsumer};
-use fencepost_protocol::messages::{ShareFetchRequest, share_fetch_request};
+use fencepost_kit::{Cluster, Producer, QUORUM, ShareConsumer};
+use fencepost_protocol::messages::{DeleteRecordsRequest, ShareFetchRequest, share_fetch_request};
 use fencepost_types::{ErrorCode, Uuid};
 
 const ACCEPT: i8 = ShareConsumer::ACCEPT;
@@ -146,5 +147,42 @@ fn records_that_replace_lost_ones_are_delivered() {
             member.client.evict();
             cluster.advance_ms(100);
         }
+    }
+}
+
+/// The start offset has jumped over the marker, and a start offset alone would show no loss.
+#[test]
+fn a_loss_is_seen_behind_a_marker_that_was_passed() {
+    let (cluster, topic, [old, _]) = queue();
+    cluster.create_topic(TRANSACTION_STATE_TOPIC, &[&[1]], &[]);
+    cluster.stop(2);
+    let producer = Producer::start(cluster.client(1), "x");
+    producer.produce(12, "t", 0, &["lost"]);
+    assert_eq!((old.fetch(), old.acknowledge(0, 3, ACCEPT)), (vec![(0, 3, 1)], 0));
+    producer.end(5, true);
+    cluster.advance_ms(100);
+    assert_eq!(old.fetch(), []);
+    cluster.advance_ms(100);
+    cluster.stop(1);
+    cluster.start(2);
+    assert_eq!((cluster.elect_unclean("t", 0), cluster.produce("t", 0, -1, &["new"; 3])), (0, 0));
+    assert_eq!(ShareConsumer::new(cluster.client(2), "b", topic).fetch(), [(3, 5, 1)]);
+}
+
+/// The broker that is asked has neither the state nor the leader, and the group is at rest.
+#[test]
+fn the_described_start_offset_is_the_first_unfinished_record() {
+    use fencepost_protocol::messages::delete_records_request::{Partitions, Topics};
+    let (cluster, _, [member, _]) = queue();
+    cluster.produce("t", 0, -1, &["d", "e", "f"]);
+    member.fetch();
+    assert_eq!([3, 0].map(|offset| member.acknowledge(offset, offset, ACCEPT)), [0; 2]);
+    let described = || starts_and_lags(&cluster.client(2).call(1, &describe_offsets("g", Some("t"))));
+    assert_eq!(described(), [(1, 4)]);
+    for (offset, expected) in [(2, (2, 3)), (3, (4, 2)), (6, (6, 0))] {
+        let partitions = vec![Partitions { partition_index: 0, offset }];
+        let topics = vec![Topics { name: "t".to_owned(), partitions }];
+        cluster.client(1).call(2, &DeleteRecordsRequest { topics, timeout_ms: 5_000 });
+        assert_eq!(described(), [expected]);
     }
 }

@@ -34,6 +34,9 @@ pub(super) const SHARE_GROUPS: &[Metric] = metrics! {
     Counter fencepost_share_locks_expired_total {}
         "Offsets whose member did not answer in time."
         => |it, out| out.one(it.share.expired_locks);
+    Counter fencepost_share_records_dropped_total {}
+        "Records given up at the delivery limit, in groups without dead letters."
+        => |it, out| out.one(it.share.dropped_records);
     Gauge fencepost_share_dead_letters_pending {group, topic, partition}
         "Offsets whose dead letter is not written yet."
         => |it, out| partitions(it, out, |it| it.archiving);

@@ -12,7 +12,7 @@ use super::request::{Refusal, Reply, Request};
 use super::state::KeyState;
 use crate::key::SharePartitionKey;
 use crate::merge::is_ascending;
-use crate::stored::{StateBatch, StateSummary};
+use crate::stored::{StateBatch, StateSummary, StoredState};
 
 /// The memory of a key without its group id and its batches, in a tree whose nodes are half full.
 const KEY_BYTES: usize = 2 * size_of::<(SharePartitionKey, KeyState)>() + 32;
@@ -41,6 +41,14 @@ impl ShareShard {
     /// The summary of each key, in order.
     pub fn summaries(&self) -> impl Iterator<Item = (&SharePartitionKey, StateSummary)> {
         self.states().map(|(key, state)| (key, state.summary))
+    }
+
+    /// The same, each with a copy of what a leader would load.
+    #[doc(hidden)]
+    pub fn stored_states(&self) -> impl Iterator<Item = (&SharePartitionKey, StateSummary, StoredState)> {
+        self.states().map(|(key, Snapshot { summary, batches, .. })| {
+            (key, *summary, StoredState::new(summary.state_epoch, summary.start_offset, batches.clone()))
+        })
     }
 
     /// About how much memory it takes.

@@ -97,10 +97,14 @@ impl SharePartition {
             runs,
             |(offsets, _)| offsets.clone(),
             |span, (_, kind)| {
+                // These are markers that were finished without their member.
+                if span.state != RecordState::Acquired {
+                    return;
+                }
                 match kind {
                     AcknowledgeType::Gap => span.change(RecordState::Archived),
                     AcknowledgeType::Accept => span.change(RecordState::Acknowledged),
-                    AcknowledgeType::Release => span.change(rules.released(span.delivery_count)),
+                    AcknowledgeType::Release => span.release(&rules),
                     AcknowledgeType::Reject => span.change(rules.given_up()),
                     AcknowledgeType::Renew => span.lock.iter_mut().for_each(|lock| lock.until = until),
                 }
@@ -109,7 +113,20 @@ impl SharePartition {
             },
         );
         self.window.tidy();
+        if needs_write {
+            self.finish_lone_markers();
+        }
         Ok(needs_write)
+    }
+
+    /// Differs from Kafka, where a marker that its member does not answer for holds the window until its lock expires.
+    fn finish_lone_markers(&mut self) {
+        for span in &mut self.window.spans {
+            if span.state == RecordState::Acquired && self.markers.cover(&span.offsets) {
+                span.lock = None;
+                span.change(RecordState::Archived);
+            }
+        }
     }
 
     fn check_acknowledgement(
@@ -125,7 +142,10 @@ impl SharePartition {
             let is_empty = self.window.spans.is_empty();
             return Err(if is_empty { ErrorCode::InvalidRecordState } else { ErrorCode::InvalidRequest });
         }
-        let is_held = self.window.overlapping(offsets.clone()).all(|span| span.is_held_by(member_id));
+        let is_held = self.window.overlapping(offsets.clone()).all(|span| {
+            let named = span.offsets.start.max(offsets.start)..span.offsets.end.min(offsets.end);
+            span.is_held_by(member_id) || (span.state == RecordState::Archived && self.markers.cover(&named))
+        });
         let is_allowed = kind != AcknowledgeType::Renew || self.rules.allows_renewal;
         if is_held && is_allowed { Ok(()) } else { Err(ErrorCode::InvalidRecordState) }
     }

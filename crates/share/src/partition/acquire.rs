@@ -85,12 +85,14 @@ pub struct LogBatch {
     pub bytes: usize,
     /// False if it is empty, or aborted and the group reads only what is committed.
     pub is_deliverable: bool,
+    /// Whether it is a control batch, which is lent only together with records.
+    pub is_marker: bool,
 }
 
 impl LogBatch {
-    /// A batch with these fields.
+    /// A batch of records with these fields.
     pub fn new(offsets: Range<Offset>, bytes: usize, is_deliverable: bool) -> Self {
-        Self { offsets, bytes, is_deliverable }
+        Self { offsets, bytes, is_deliverable, is_marker: false }
     }
 }
 
@@ -111,6 +113,13 @@ struct Pick {
     offsets: Range<Offset>,
     first_delivery: Range<Offset>,
     delivery_count: i16,
+}
+
+impl Pick {
+    fn has_only_markers(&self, batches: &[LogBatch]) -> bool {
+        let from_first = batches[index_of(batches, self.offsets.start)..].iter();
+        from_first.take_while(|batch| batch.offsets.start < self.offsets.end).all(|batch| batch.is_marker)
+    }
 }
 
 impl SharePartition {
@@ -146,8 +155,14 @@ impl SharePartition {
         batches: &[LogBatch],
     ) -> Acquisition {
         self.window.extend_to(listed.end);
-        let has_skipped = self.skip_undeliverable(&listed, batches);
-        let picks = self.pick(demand, &listed, batches).unwrap_or_default();
+        let mut has_skipped = self.skip_all_but(&listed, batches, |batch| batch.is_deliverable);
+        let mut picks = self.pick(demand, &listed, batches).unwrap_or_default();
+        // Differs from Kafka, which lends markers alone. Clients do not answer such a delivery, so it holds the window.
+        if picks.iter().any(|pick| pick.has_only_markers(batches)) {
+            has_skipped |=
+                self.skip_all_but(&listed, batches, |batch| batch.is_deliverable && !batch.is_marker);
+            picks = self.pick(demand, &listed, batches).unwrap_or_default();
+        }
         let until = now.plus_ms(self.rules.lock_duration_ms.into());
         self.window.edit(
             &picks,
@@ -164,6 +179,7 @@ impl SharePartition {
             return Acquisition { has_skipped, ..Acquisition::default() };
         };
         let sent = index_of(batches, first.offsets.start)..index_of(batches, last.offsets.end.plus(-1)) + 1;
+        self.markers.note(&batches[sent.clone()], self.window.start);
         demand.records_left -= picks.iter().map(|pick| width(&pick.offsets)).sum::<i64>();
         demand.bytes_left =
             demand.bytes_left.saturating_sub(batches[sent.clone()].iter().map(|it| it.bytes).sum());
@@ -178,11 +194,16 @@ impl SharePartition {
         span.is_free() && (span.delivery_count > 0 || span.offsets.start < self.window_end())
     }
 
-    /// Archives the offsets of `listed` that could be acquired but have no deliverable batch. Returns whether there were any.
+    /// Archives the offsets of `listed` that could be acquired but are in no batch that it `keeps`. Returns whether there were any.
     ///
     /// Differs from Kafka: the start offset passes them at once. There, a long aborted transaction fills the window for good.
-    fn skip_undeliverable(&mut self, listed: &Range<Offset>, batches: &[LogBatch]) -> bool {
-        let deliverable = batches.iter().filter(|batch| batch.is_deliverable).map(|batch| &batch.offsets);
+    fn skip_all_but(
+        &mut self,
+        listed: &Range<Offset>,
+        batches: &[LogBatch],
+        keeps: fn(&LogBatch) -> bool,
+    ) -> bool {
+        let deliverable = batches.iter().filter(|batch| keeps(batch)).map(|batch| &batch.offsets);
         let starts = [listed.start].into_iter().chain(deliverable.clone().map(|offsets| offsets.end));
         let ends = deliverable.map(|offsets| offsets.start).chain([listed.end]);
         let holes: Vec<_> =
@@ -193,9 +214,11 @@ impl SharePartition {
             if span.is_free() && (span.delivery_count > 0 || span.offsets.start < start.plus(offsets_max)) {
                 span.change(RecordState::Archived);
                 has_skipped = true;
-                if span.offsets.start == start {
-                    start = span.offsets.end;
-                }
+            }
+            if span.offsets.start == start && span.state == RecordState::Archived && span.lock.is_none() {
+                start = span.offsets.end;
+                let last = start.plus(-1);
+                self.last_passed = Some(StateBatch::new(last, last, span.state, span.delivery_count));
             }
         });
         if start > self.window.start {

@@ -11,6 +11,8 @@
 
 mod acknowledge;
 mod acquire;
+mod check;
+mod markers;
 mod storing;
 #[cfg(test)]
 mod tests;
@@ -21,9 +23,10 @@ use core::ops::Range;
 
 use fencepost_types::{LeaderEpoch, Nanos, Offset};
 
-use crate::stored::{RecordState, StateEpoch, StoredState};
+use crate::stored::{RecordState, StateBatch, StateEpoch, StoredState};
 pub use acknowledge::{AcknowledgeType, Acknowledgements};
 pub use acquire::{AcquireMode, Acquisition, Demand, LogBatch};
+use markers::Markers;
 use window::{Span, Storage, Window, width};
 
 /// The settings of a group that decide about deliveries.
@@ -84,6 +87,9 @@ pub struct SharePartition {
     state_epoch: StateEpoch,
     leader_epoch: LeaderEpoch,
     window: Window,
+    markers: Markers,
+    /// The last offset that the start offset has jumped over because it has nothing to deliver.
+    last_passed: Option<StateBatch>,
     /// Whether a write is due or under way for a reason that no span shows, such as a start offset that has jumped.
     storage: Storage,
     is_writing: bool,
@@ -118,6 +124,8 @@ impl SharePartition {
             state_epoch: stored.state_epoch,
             leader_epoch,
             window,
+            markers: Markers::default(),
+            last_passed: None,
             storage,
             is_writing: false,
             is_ready,
@@ -145,7 +153,7 @@ impl SharePartition {
         {
             expired += width(&span.offsets);
             span.lock = None;
-            span.change(self.rules.released(span.delivery_count));
+            span.release(&self.rules);
         }
         self.window.tidy();
         expired
@@ -219,7 +227,7 @@ impl SharePartition {
 
     /// The memory of its window.
     pub fn heap_bytes(&self) -> usize {
-        self.window.spans.capacity() * size_of::<Span>()
+        self.window.spans.capacity() * size_of::<Span>() + self.markers.heap_bytes()
     }
 
     fn window_end(&self) -> Offset {

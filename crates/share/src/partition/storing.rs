@@ -1,6 +1,9 @@
 //! The writes to the share coordinator. One is under way at a time, and the next carries all changes made meanwhile.
 
 use alloc::vec::Vec;
+use core::ops::Range;
+
+use fencepost_types::Offset;
 
 use super::SharePartition;
 use super::window::Storage;
@@ -37,8 +40,22 @@ impl SharePartition {
             return None;
         }
         self.is_writing = true;
-        let complete_count = i32::try_from(self.count(RecordState::is_finished)).unwrap_or(i32::MAX);
-        Some(StateWrite::new(self.state_epoch, self.leader_epoch, self.window.start, complete_count, batches))
+        // If the log loses records, only a stored range shows that. A start offset alone could be an operator's.
+        let passed = self
+            .last_passed
+            .filter(|passed| batches.is_empty() && passed.last_offset.next() == self.window.start);
+        batches.extend(passed);
+        let start_offset = passed.map_or(self.window.start, |passed| passed.first_offset);
+        let complete_count = self.count(RecordState::is_finished) + i64::from(passed.is_some());
+        let complete_count = i32::try_from(complete_count).unwrap_or(i32::MAX);
+        Some(StateWrite::new(self.state_epoch, self.leader_epoch, start_offset, complete_count, batches))
+    }
+
+    /// The records that the write under way gives up at the delivery limit, without a dead letter.
+    #[doc(hidden)]
+    pub fn being_dropped(&self) -> Vec<Range<Offset>> {
+        let spans = self.window.spans.iter().filter(|span| span.is_dropped && span.storage == Storage::Sent);
+        spans.flat_map(|span| self.markers.around(&span.offsets)).collect()
     }
 
     /// Whether a write is under way.
@@ -53,6 +70,7 @@ impl SharePartition {
         for span in self.window.spans.iter_mut().filter(|span| span.storage == Storage::Sent) {
             span.storage = storage;
             let is_acknowledged = span.lock.is_some() && span.state != RecordState::Acquired;
+            span.is_dropped &= !is_stored && !is_acknowledged;
             if is_acknowledged && is_stored {
                 span.lock = None;
             } else if is_acknowledged {

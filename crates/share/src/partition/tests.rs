@@ -210,3 +210,21 @@ fn a_dead_letter_is_due_once_archiving_is_stored() {
     queue.store();
     assert_eq!((queue.partition.start_offset(), queue.partition.is_idle()), (Offset(3), false));
 }
+
+/// Offset 1 is a marker, and the first write fails.
+#[test]
+fn only_records_count_as_dropped_and_only_once() {
+    let mut queue = Queue::new(&[1, 1, 2]);
+    queue.log[1].is_marker = true;
+    queue.partition.configure(DeliveryRules { delivery_count_limit: 1, ..DeliveryRules::default() });
+    assert_eq!(queue.fetch("a", 9), [(0, 3, 1)]);
+    queue.acknowledge("a", &[(3, 3, Release)]).unwrap();
+    queue.partition.begin_write();
+    queue.partition.end_write(false);
+    queue.acknowledge("a", &[(3, 3, Reject)]).unwrap();
+    queue.pass_ms(30_000);
+    queue.partition.begin_write();
+    assert_eq!(queue.partition.being_dropped(), [Offset(0)..Offset(1), Offset(2)..Offset(3)]);
+    queue.partition.end_write(true);
+    assert_eq!(queue.partition.being_dropped(), []);
+}

@@ -6,6 +6,7 @@ use core::ops::Range;
 
 use fencepost_types::{Nanos, Offset};
 
+use super::DeliveryRules;
 use crate::stored::RecordState;
 
 /// How far a change has come on its way to the share coordinator.
@@ -34,11 +35,19 @@ pub(super) struct Span {
     /// The range in which they were first acquired, or loaded.
     pub(super) first_delivery: Range<Offset>,
     pub(super) is_rejected: bool,
+    /// Whether they have reached the delivery limit without dead letters, and that is not stored yet.
+    pub(super) is_dropped: bool,
 }
 
 impl Span {
     pub(super) fn change(&mut self, state: RecordState) {
         (self.state, self.storage) = (state, Storage::Due);
+    }
+
+    /// Ends a delivery that was neither accepted nor rejected.
+    pub(super) fn release(&mut self, rules: &DeliveryRules) {
+        self.change(rules.released(self.delivery_count));
+        self.is_dropped = self.state == RecordState::Archived;
     }
 
     /// Whether it may be acquired.
@@ -60,12 +69,12 @@ impl Span {
         self.lock.as_ref().filter(|_| self.state == RecordState::Acquired).map(|lock| lock.until)
     }
 
-    fn is_done(&self) -> bool {
+    pub(super) fn is_done(&self) -> bool {
         self.state.is_finished() && self.storage == Storage::Stored
     }
 
     fn is_like(&self, other: &Self) -> bool {
-        let facts = |it: &Self| (it.state, it.delivery_count, it.storage, it.is_rejected);
+        let facts = |it: &Self| (it.state, it.delivery_count, it.storage, it.is_rejected, it.is_dropped);
         facts(self) == facts(other)
             && self.lock == other.lock
             && (self.first_delivery == other.first_delivery || self.is_done() || self.is_new())
@@ -101,6 +110,7 @@ impl Window {
             storage: Storage::Stored,
             first_delivery: Range::default(),
             is_rejected: false,
+            is_dropped: false,
         }))
     }
 

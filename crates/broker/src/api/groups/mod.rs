@@ -3,7 +3,7 @@
 pub(crate) mod admin;
 pub(crate) mod classic;
 pub(crate) mod consumer;
-mod high_watermarks;
+mod log_bounds;
 pub(crate) mod offset_fetch;
 pub(crate) mod offset_places;
 pub(crate) mod offsets;

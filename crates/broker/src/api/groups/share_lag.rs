@@ -1,5 +1,8 @@
 //! DescribeShareGroupOffsets (KIP-932, KIP-1226). The group coordinator knows the partitions, the share coordinators their
-//! start offsets, and the leaders their high watermarks. They are asked in this order.
+//! start offsets, and the leaders the bounds of their logs. They are asked in this order.
+//!
+//! Differs from Kafka, which shows the stored start offset. That trails the last write, and does not follow the log start while the
+//! group is at rest. So where offsets above it are finished, the ranges are read too, to find the first unfinished one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,10 +14,10 @@ use fencepost_protocol::messages::{
     DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse,
     describe_share_group_offsets_request as asked,
 };
-use fencepost_share::{SharePartitionKey, StateSummary};
+use fencepost_share::{SharePartitionKey, StateSummary, StoredState};
 use fencepost_types::{ErrorCode, Offset, PartitionIndex, Uuid};
 
-use super::high_watermarks::{HighWatermarks, high_watermarks};
+use super::log_bounds::{Bound, Bounds, log_bounds};
 use super::share::require_feature;
 use crate::api::Node;
 use crate::api::request::exchange::Exchange;
@@ -29,7 +32,9 @@ const KEY_BYTES_MAX: usize = 16 << 20;
 /// What a key counts beside its group id.
 const KEY_BYTES: usize = 128;
 
-/// The summaries, by the place of their group in the response, topic and partition.
+/// A share partition, with the place of its group in the response.
+type Summarized = (usize, SharePartitionKey, Result<StateSummary, ErrorCode>);
+/// The summaries, by that place, topic and partition.
 type Summaries = BTreeMap<(usize, Uuid, PartitionIndex), Result<StateSummary, ErrorCode>>;
 
 /// Describes the named partitions of each group, or else all that it has. Without state, a partition has −1 and no error.
@@ -113,21 +118,88 @@ fn without_state(partition_index: i32, code: ErrorCode) -> Partitions {
 fn read_summaries(node: &Arc<Node>, cx: &mut Cx, exchange: Exchange, mut groups: Vec<Groups>) {
     let keys = keys_of(node, &mut groups);
     let reader = Arc::clone(node);
-    let gather = Gather::new(cx, keys.len(), move |cx, summaries| {
-        let summaries = Summaries::from_iter(summaries);
-        let has_lag = exchange.version() >= Partitions::LAG_FROM;
-        let counted = summaries.iter().filter(|(_, it)| has_lag && it.ok().and_then(finished).is_some());
-        let partitions = counted.map(|((_, topic_id, index), _)| (*topic_id, *index)).collect();
-        high_watermarks(&reader, cx, partitions, move |ends| {
-            fill_in(&mut groups, &summaries, &ends);
-            exchange.respond(DescribeShareGroupOffsetsResponse { groups, ..Default::default() });
+    let gather = Gather::new(cx, keys.len(), move |cx, rows: Vec<Summarized>| {
+        let started = rows.iter().filter(|(.., summary)| summary.is_ok_and(has_started));
+        let partitions = started.map(|(_, key, _)| (key.topic_id, key.partition)).collect();
+        log_bounds(&Arc::clone(&reader), cx, Bound::LogStart, partitions, move |cx, log_starts| {
+            read_ranges(&reader, cx, exchange, groups, rows, log_starts)
         });
     });
     for (at, (group_at, key)) in keys.into_iter().enumerate() {
         let gather = Arc::clone(&gather);
-        let place = (group_at, key.topic_id, key.partition);
-        node.persister.read_summary(cx, key, move |cx, summary| gather.put(cx, at, (place, summary)));
+        node.persister
+            .read_summary(cx, key.clone(), move |cx, summary| gather.put(cx, at, (group_at, key, summary)));
     }
+}
+
+fn read_ranges(
+    node: &Arc<Node>,
+    cx: &mut Cx,
+    exchange: Exchange,
+    groups: Vec<Groups>,
+    rows: Vec<Summarized>,
+    log_starts: Bounds,
+) {
+    // A leader that has just been silent is not waited for again.
+    let (reader, answering) = (Arc::clone(node), log_starts.keys().copied().collect());
+    let gather = Gather::new(cx, rows.len(), move |cx, summaries| {
+        respond(&reader, cx, exchange, groups, Summaries::from_iter(summaries), answering)
+    });
+    for (at, (group_at, key, summary)) in rows.into_iter().enumerate() {
+        let place = (group_at, key.topic_id, key.partition);
+        let log_start = log_starts.get(&(key.topic_id, key.partition)).copied().unwrap_or(Offset(0));
+        match summary {
+            Ok(summary) if summary.delivery_complete_count > 0 => {
+                let gather = Arc::clone(&gather);
+                // With the stored leader epoch, a read fences nobody.
+                node.persister.read(cx, key, summary.leader_epoch, move |cx, stored| {
+                    gather.put(cx, at, (place, Ok(caught_up(summary, stored.ok(), log_start))))
+                });
+            }
+            Ok(_) | Err(_) => {
+                gather.put(cx, at, (place, summary.map(|summary| caught_up(summary, None, log_start))))
+            }
+        }
+    }
+}
+
+fn respond(
+    node: &Node,
+    cx: &mut Cx,
+    exchange: Exchange,
+    mut groups: Vec<Groups>,
+    summaries: Summaries,
+    partitions: BTreeSet<group::TopicIdPartition>,
+) {
+    let partitions = if exchange.version() >= Partitions::LAG_FROM { partitions } else { BTreeSet::new() };
+    log_bounds(node, cx, Bound::HighWatermark, partitions, move |_, ends| {
+        fill_in(&mut groups, &summaries, &ends);
+        exchange.respond(DescribeShareGroupOffsetsResponse { groups, ..Default::default() });
+    });
+}
+
+/// Moves the start offset to the first unfinished record.
+fn caught_up(mut summary: StateSummary, stored: Option<StoredState>, log_start: Offset) -> StateSummary {
+    if !has_started(summary) {
+        return summary;
+    }
+    // The group may have been reset between the two reads.
+    let stored = stored.filter(|stored| {
+        stored.state_epoch == summary.state_epoch && stored.start_offset >= summary.start_offset
+    });
+    let without_ranges = StoredState::new(summary.state_epoch, summary.start_offset, Vec::new());
+    let state = stored.unwrap_or(without_ranges).caught_up(log_start);
+    if let Some(counted) = finished(summary) {
+        // A Java leader counts aborted offsets for which it stores no range.
+        let count = counted.max(state.progress().0) - state.start_offset.0;
+        summary.delivery_complete_count = i32::try_from(count).unwrap_or(i32::MAX);
+    }
+    summary.start_offset = state.start_offset;
+    summary
+}
+
+fn has_started(summary: StateSummary) -> bool {
+    summary.start_offset >= Offset(0)
 }
 
 /// The keys of the partitions that exist, each with the place of its group.
@@ -160,7 +232,7 @@ fn keys_of(node: &Node, groups: &mut [Groups]) -> Vec<(usize, SharePartitionKey)
 }
 
 /// Differs from Kafka: the lag is never negative, and a partition whose leader does not answer still shows its start offset.
-fn fill_in(groups: &mut [Groups], summaries: &Summaries, ends: &HighWatermarks) {
+fn fill_in(groups: &mut [Groups], summaries: &Summaries, ends: &Bounds) {
     let topics =
         groups.iter_mut().enumerate().flat_map(|(at, it)| it.topics.iter_mut().map(move |it| (at, it)));
     for (at, topic) in topics {

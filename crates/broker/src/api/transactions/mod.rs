@@ -7,6 +7,7 @@ mod event_log;
 mod inquiries;
 mod logged_history;
 pub(crate) mod offset_commit;
+mod stuck_letters;
 pub(crate) mod write_markers;
 
 use std::sync::Arc;

@@ -30,6 +30,7 @@ pub(super) struct DeadLetterTopics {
 /// Where the letters of a share partition go.
 pub(super) struct Target {
     name: TopicPartition,
+    is_compacted: bool,
     pub(super) batch_bytes_max: usize,
 }
 
@@ -58,7 +59,11 @@ impl DeadLetterTopics {
         let bytes_max = limits.max_message_bytes.min(limits.segment_bytes).max(0) as usize;
         // The topic's codec can make a batch larger.
         let batch_bytes_max = bytes_max.saturating_sub(bytes_max / 64 + 64);
-        Ok(Some(Target { name: TopicPartition { topic: found.name.clone(), partition }, batch_bytes_max }))
+        Ok(Some(Target {
+            name: TopicPartition { topic: found.name.clone(), partition },
+            is_compacted: limits.is_compacted(),
+            batch_bytes_max,
+        }))
     }
 
     pub(super) fn create(
@@ -98,13 +103,16 @@ impl DeadLetterTopics {
     pub(super) fn produce(
         &self,
         cx: &mut Cx,
-        Target { name, .. }: Target,
+        Target { name, is_compacted, .. }: Target,
         batch: Batch,
         then: impl FnOnce(&mut Cx, Result<(), String>) + Send + 'static,
     ) {
         let shown = name.clone();
         let then = move |cx: &mut Cx, result: Result<(), ErrorCode>| {
-            then(cx, result.map_err(|code| format!("writing to {shown} gives {code}")));
+            let lacks_key = is_compacted && result == Err(ErrorCode::InvalidRecord);
+            let cause =
+                if lacks_key { ", because the topic is compacted and a letter has no key" } else { "" };
+            then(cx, result.map_err(|code| format!("writing to {shown} gives {code}{cause}")));
         };
         let leader = self.cluster.leader_of(&name);
         if let Some(replica) = self.replicas.get(&name).filter(|_| leader == Some(self.cluster.node_id)) {

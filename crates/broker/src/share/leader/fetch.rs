@@ -15,13 +15,14 @@ use std::sync::{Arc, Weak};
 use fencepost_engine::{
     Available, ConnectionId, Cx, DeadlineKey, FetchPoint, FetchWait, Flow, Lane, Lock, Payer,
 };
+use fencepost_share::custody::SLOW_CONFIRMATION_MS;
 use fencepost_share::{Demand, SessionPartition, StateBatch};
 use fencepost_storage::FilePart;
 use fencepost_types::{ErrorCode, Nanos, Offset};
 
 use super::ShareLeader;
 use super::group::Group;
-use super::partition::{HostedPartition, Offer, SLOW_CONFIRMATION_MS, Waiter};
+use super::partition::{HostedPartition, Offer, Waiter};
 use super::reading::{self, Reads};
 
 /// How far a wait is extended at most for the share coordinator, so that a fetch without a wait can get records too.

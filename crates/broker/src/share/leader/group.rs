@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use fencepost_config::{OffsetReset, ShareGroupSettings};
-use fencepost_engine::FetchIsolation;
+use fencepost_engine::{FetchIsolation, LogLimit};
 use fencepost_metadata::features::SHARE_VERSION;
 use fencepost_share::DeliveryRules;
 
@@ -16,6 +16,8 @@ const DEAD_LETTERS_FROM: i16 = 2;
 pub(super) struct Group {
     pub(super) id: Arc<str>,
     pub(super) settings: ArcSwap<Settings>,
+    /// Each group has its own, so that one which keeps dropping records hides no other.
+    pub(super) drop_warnings: LogLimit,
 }
 
 pub(super) struct Settings {
@@ -28,7 +30,11 @@ pub(super) struct Settings {
 
 impl Group {
     pub(super) fn new(cluster: &ClusterView, id: Arc<str>) -> Arc<Self> {
-        Arc::new(Self { settings: ArcSwap::new(Settings::resolve(cluster, &id)), id })
+        Arc::new(Self {
+            settings: ArcSwap::new(Settings::resolve(cluster, &id)),
+            id,
+            drop_warnings: LogLimit::default(),
+        })
     }
 
     pub(super) fn configure(&self, cluster: &ClusterView) {

@@ -7,7 +7,7 @@
 //!                   └───────► dead_letter_topic.rs
 //! ```
 //!
-//! Locks are taken in the order table, share partition, replica.
+//! Locks are taken in the order table, share partition, loads, replica.
 
 mod dead_letter_topic;
 mod fetch;
@@ -58,6 +58,7 @@ pub(crate) struct ShareLeader {
 struct Counters {
     acknowledged: [AtomicU64; 5],
     expired_locks: AtomicU64,
+    dropped_records: AtomicU64,
     dead_letters_written: AtomicU64,
     dead_letter_failures: AtomicU64,
 }
@@ -69,6 +70,7 @@ pub(crate) struct LeaderReading {
     pub(crate) acknowledged: [u64; 5],
     /// Offsets.
     pub(crate) expired_locks: u64,
+    pub(crate) dropped_records: u64,
     pub(crate) dead_letters_written: u64,
     pub(crate) dead_letter_failures: u64,
     pub(crate) partitions: Vec<PartitionReading>,
@@ -113,10 +115,16 @@ impl ShareLeader {
             sessions,
             acknowledged: self.counters.acknowledged.each_ref().map(|count| count.load(Relaxed)),
             expired_locks: self.counters.expired_locks.load(Relaxed),
+            dropped_records: self.counters.dropped_records.load(Relaxed),
             dead_letters_written: self.counters.dead_letters_written.load(Relaxed),
             dead_letter_failures: self.counters.dead_letter_failures.load(Relaxed),
             partitions: self.partitions().iter().filter_map(|partition| partition.reading()).collect(),
         }
+    }
+
+    /// Panics if an invariant of a share partition is broken.
+    pub(crate) fn check(&self) {
+        self.partitions().iter().for_each(|partition| partition.check());
     }
 
     /// Drops all sessions and share partitions, which refer back to it.

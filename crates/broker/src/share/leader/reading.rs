@@ -118,7 +118,10 @@ fn classify(listing: &BatchListing, mut aborted: Vec<AbortedTxn>) -> Vec<LogBatc
     };
     let batches = listing.headers().map(|header| {
         let is_deliverable = header.record_count != 0 && !is_aborted(header);
-        LogBatch::new(header.base_offset..header.next_offset(), header.total_bytes(), is_deliverable)
+        let mut batch =
+            LogBatch::new(header.base_offset..header.next_offset(), header.total_bytes(), is_deliverable);
+        batch.is_marker = header.is_control();
+        batch
     });
     batches.collect()
 }

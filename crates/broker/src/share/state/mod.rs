@@ -12,4 +12,4 @@ mod topic;
 mod wire;
 
 pub(crate) use host::{ShareCoordinator, ShareStateHost, submit};
-pub(crate) use persister::{Era, Persister, RETRY_FOR_MS};
+pub(crate) use persister::{Persister, RETRY_FOR_MS, WriteError};

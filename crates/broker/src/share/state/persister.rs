@@ -9,13 +9,14 @@ use fencepost_coordinator::ordering::Purpose;
 use fencepost_engine::{Cx, Lane, LogLimit, Replica, Tenure};
 use fencepost_peers::Network;
 use fencepost_share::coordinator::{Operation, Reply};
+use fencepost_share::custody::{ERA_MS, Era};
 use fencepost_share::{SharePartitionKey, StateEpoch, StateSummary, StateWrite, StoredState};
 use fencepost_types::{ErrorCode, LeaderEpoch, Nanos, Offset};
 
 use super::host::{ShareCoordinator, submit};
 use super::outbox::Outbox;
 use super::topic::TopicCreator;
-use super::wire::{Entry, Then};
+use super::wire::Entry;
 use crate::cluster::appliers::Applier;
 use crate::cluster::controller::ControllerClient;
 
@@ -26,17 +27,21 @@ const BACKOFF_MS_MIN: i64 = 5;
 const BACKOFF_MS_MAX: i64 = 250;
 /// How long the followers get to confirm an [`Owner`].
 const CONFIRM_MS: i64 = 5_000;
-/// The length of an [`Era`] in a cluster.
-const ERA_MS: i64 = 250;
 
-/// A period in which no group is both deleted and created again. A standalone node begins one at each deletion. In a cluster a
-/// leader does not hear of those, so its eras follow the clock, and each deletion outlasts one.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Era(u64);
+/// Why an operation has not succeeded. Only the caller of a write needs more than the code.
+pub(crate) enum WriteError {
+    /// Its next retry would fall into another era.
+    EraOver,
+    Failed(ErrorCode),
+}
 
-impl Era {
-    /// The error of a write whose next retry would fall into another era.
-    pub(crate) const IS_OVER: ErrorCode = ErrorCode::RequestTimedOut;
+impl WriteError {
+    pub(crate) fn code(self) -> ErrorCode {
+        match self {
+            Self::EraOver => ErrorCode::CoordinatorNotAvailable,
+            Self::Failed(code) => code,
+        }
+    }
 }
 
 /// The log of the group coordinator or the leader that asks, and its tenure. A retry after that could undo its successor's work.
@@ -68,7 +73,7 @@ struct Call {
     operation: Operation,
     deadline: Nanos,
     backoff_ms: i64,
-    then: Then,
+    then: Box<dyn FnOnce(&mut Cx, Result<Reply, WriteError>) + Send>,
 }
 
 impl Persister {
@@ -121,9 +126,9 @@ impl Persister {
         key: SharePartitionKey,
         write: StateWrite,
         era: Option<Era>,
-        then: impl FnOnce(&mut Cx, Result<(), ErrorCode>) + Send + 'static,
+        then: impl FnOnce(&mut Cx, Result<(), WriteError>) + Send + 'static,
     ) {
-        self.call(cx, era.map_or(Retries::Always, Retries::In), key, Operation::Write(write), done, then);
+        self.begin(cx, era.map_or(Retries::Always, Retries::In), key, Operation::Write(write), done, then);
     }
 
     /// See [`Operation::ReadSummary`].
@@ -157,10 +162,10 @@ impl Persister {
     /// The current era.
     pub(crate) fn era(&self, cx: &Cx) -> Era {
         let host = &self.local.host;
-        Era(match host.cluster.is_standalone() {
-            true => host.deletions.load(SeqCst),
-            false => cx.now.mono.0 / Nanos(0).plus_ms(ERA_MS).0,
-        })
+        match host.cluster.is_standalone() {
+            true => Era::after_deletions(host.deletions.load(SeqCst)),
+            false => Era::at(cx.now.mono),
+        }
     }
 
     /// Begins to create `__share_group_state`, with the broker's own rights.
@@ -187,6 +192,20 @@ impl Persister {
         unwrap: fn(Reply) -> Option<T>,
         then: impl FnOnce(&mut Cx, Result<T, ErrorCode>) + Send + 'static,
     ) {
+        self.begin(cx, retries, key, operation, unwrap, |cx, result| {
+            then(cx, result.map_err(WriteError::code))
+        });
+    }
+
+    fn begin<T: 'static>(
+        self: &Arc<Self>,
+        cx: &mut Cx,
+        retries: Retries,
+        key: SharePartitionKey,
+        operation: Operation,
+        unwrap: fn(Reply) -> Option<T>,
+        then: impl FnOnce(&mut Cx, Result<T, WriteError>) + Send + 'static,
+    ) {
         let call = Call {
             persister: Arc::clone(self),
             retries,
@@ -195,7 +214,12 @@ impl Persister {
             deadline: cx.now.mono.plus_ms(RETRY_FOR_MS),
             backoff_ms: BACKOFF_MS_MIN,
             then: Box::new(move |cx, reply| {
-                then(cx, reply.and_then(|reply| unwrap(reply).ok_or(ErrorCode::UnknownServerError)))
+                then(
+                    cx,
+                    reply.and_then(|reply| {
+                        unwrap(reply).ok_or(WriteError::Failed(ErrorCode::UnknownServerError))
+                    }),
+                )
             }),
         };
         cx.push(move |cx| call.attempt(cx));
@@ -236,7 +260,7 @@ impl Call {
             Err(code @ (ErrorCode::ClusterAuthorizationFailed | ErrorCode::UnknownServerError)) => {
                 return self.give_up(cx, code);
             }
-            result => return (self.then)(cx, result),
+            result => return (self.then)(cx, result.map_err(WriteError::Failed)),
         };
         let pause_ms = self.backoff_ms;
         if cx.now.mono.plus_ms(pause_ms) >= self.deadline || cx.kernel.health.is_stopping() {
@@ -248,7 +272,9 @@ impl Call {
 
     fn retry(self, cx: &mut Cx) {
         let (replica, tenure) = match &self.retries {
-            Retries::In(era) if *era != self.persister.era(cx) => return (self.then)(cx, Err(Era::IS_OVER)),
+            Retries::In(era) if *era != self.persister.era(cx) => {
+                return (self.then)(cx, Err(WriteError::EraOver));
+            }
             Retries::Always | Retries::In(_) => return self.attempt(cx),
             Retries::WhileLeading(owner) => owner.clone(),
         };
@@ -270,7 +296,7 @@ impl Call {
                 "a request to a share coordinator failed"
             );
         }
-        (self.then)(cx, Err(ErrorCode::CoordinatorNotAvailable));
+        (self.then)(cx, Err(WriteError::Failed(ErrorCode::CoordinatorNotAvailable)));
     }
 }
 

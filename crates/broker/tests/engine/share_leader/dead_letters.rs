@@ -55,16 +55,16 @@ fn markers_and_aborted_records_get_no_letter() {
     ];
     let queue = Queue::with(&[("errors.deadletterqueue.auto.create.topics.enable", "true")], &group);
     let (member, producer) = (queue.member("a"), Producer::start(queue.world.client(), "x"));
-    for (value, commits) in [("kept", true), ("aborted", false)] {
+    for (value, commits) in [("aborted", false), ("kept", true)] {
         producer.produce(12, "t", 0, &[value]);
         producer.end(5, commits);
     }
     for count in [1, 2] {
-        assert_eq!(member.fetch(), [(0, 1, count), (3, 3, count)]);
+        assert_eq!(member.fetch(), [(1, 3, count)]);
         queue.pass_ms(30_000);
     }
     queue.pass_ms(1_000);
-    assert_eq!(letters(&queue, "dlq.t"), ["kept t 0 0 g 2 Offset delivery count exceeded the threshold."]);
+    assert_eq!(letters(&queue, "dlq.t"), ["kept t 0 2 g 2 Offset delivery count exceeded the threshold."]);
 }
 
 #[test]

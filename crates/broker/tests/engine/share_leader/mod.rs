@@ -8,7 +8,9 @@ mod transactions;
 use std::rc::Rc;
 
 use fencepost_kit::requests::{self, find_share_coordinator, produce, set_group_configs};
-use fencepost_kit::{Call, Producer, ShareConsumer, World, plain_batch, share_state, values_of};
+use fencepost_kit::{
+    Call, Producer, ShareConsumer, World, plain_batch, share_groups, share_state, values_of,
+};
 use fencepost_protocol::messages::*;
 use fencepost_types::{ErrorCode, Uuid};
 
@@ -61,6 +63,11 @@ impl Queue {
     fn write(&self, values: &[&str]) {
         let request = produce(None, -1, vec![("t", 0, plain_batch(self.world.now().wall, values))]);
         assert_eq!(self.world.client().call(9, &request).responses[0].partition_responses[0].error_code, 0);
+    }
+
+    fn start_and_lag(&self) -> (i64, i64) {
+        let client = self.world.client();
+        share_groups::starts_and_lags(&client.call(1, &share_groups::describe_offsets("g", Some("t"))))[0]
     }
 
     fn pass_ms(&self, span_ms: i64) {

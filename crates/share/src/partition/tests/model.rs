@@ -177,6 +177,7 @@ impl Model {
     }
 
     fn compare(&self) {
+        self.queue.partition.check();
         let window = &self.queue.partition.window;
         let follows = |end, span: &Span| {
             (span.offsets.start == end && end < span.offsets.end).then_some(span.offsets.end)

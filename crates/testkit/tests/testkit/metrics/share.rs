@@ -89,4 +89,11 @@ fn queue(moved: &mut Moved) {
     let log = watch.broker.log();
     let dropped = log.iter().filter(|line| line.message.starts_with("dead letters are dropped"));
     assert_eq!(Vec::from_iter(dropped.map(|line| line.field("offsets"))), [Some("2")]);
+
+    // The third delivery of a record is beyond the new limit, and its lock expires.
+    let settings = [("share.delivery.count.limit", "2"), (DEAD_LETTER_TOPIC, "")];
+    client.call(1, &requests::set_group_configs("g", &settings));
+    client.call(2, &request(4, 1, Vec::new()));
+    watch.broker.advance(Duration::from_secs(31)).unwrap();
+    watch.expect("fencepost_share_records_dropped_total up");
 }

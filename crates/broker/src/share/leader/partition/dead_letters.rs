@@ -40,7 +40,7 @@ impl HostedPartition {
         let (Phase::Loaded(records), false) = (&state.phase, state.is_sending_letters) else { return };
         let due = records.dead_letters();
         if due.is_empty() {
-            state.letters_fail_since = None;
+            state.letter_failure = None;
             return;
         }
         state.is_sending_letters = true;
@@ -164,7 +164,7 @@ impl HostedPartition {
     fn end_letters(self: &Arc<Self>, cx: &mut Cx, due: &[DeadLetters], end: Offset, count: i32) {
         self.leader.counters.dead_letters_written.fetch_add(count as u64, Relaxed);
         self.update(cx, |_, state| {
-            (state.is_sending_letters, state.letters_fail_since) = (false, None);
+            (state.is_sending_letters, state.letter_failure) = (false, None);
             if let Phase::Loaded(records) = &mut state.phase {
                 records.archive(due, end);
             }
@@ -174,7 +174,7 @@ impl HostedPartition {
     fn fail_letters(self: &Arc<Self>, cx: &mut Cx, why: &dyn std::fmt::Display) {
         self.leader.counters.dead_letter_failures.fetch_add(1, Relaxed);
         self.warn(cx, "dead letters cannot be written, and hold their share partition's start offset", why);
-        self.state.lock().letters_fail_since.get_or_insert(cx.now.mono);
+        self.state.lock().letter_failure = Some(why.to_string().into());
         self.update_after(cx, RETRY_MS, |state| state.is_sending_letters = false);
         // A reset of the offsets is one way to be rid of them.
         self.verify(cx);

@@ -4,11 +4,12 @@ use std::sync::Arc;
 
 use fencepost_config::OffsetReset;
 use fencepost_engine::{ConnectionId, Cx, Lane, Replica, Span};
+use fencepost_share::custody::{Call, Custody, is_fenced};
 use fencepost_share::{SharePartition, SharePartitionKey, StoredState};
 use fencepost_storage::TimestampSearch;
 use fencepost_types::{ErrorCode, Millis, Offset};
 
-use super::{HostedPartition, Phase, RETRY_MS, is_fenced};
+use super::{HostedPartition, Phase, RETRY_MS};
 use crate::share::leader::ShareLeader;
 use crate::share::leader::group::Group;
 
@@ -47,24 +48,26 @@ impl HostedPartition {
     }
 
     fn read_state(self: &Arc<Self>, cx: &mut Cx, first: FirstFetch) {
-        let (partition, tickets_end, era) =
-            (Arc::clone(self), self.tickets_end(), self.leader.persister.era(cx));
+        let partition = Arc::clone(self);
+        let call = Custody::default().begin_read(self.tickets_end(), self.leader.persister.era(cx));
         self.leader.persister.read(cx, self.key.clone(), self.leader_epoch, move |cx, stored| match stored {
-            Ok(stored) => {
-                if let Some(kept) = partition.truncated(&stored) {
-                    return Arc::clone(&partition).replace_state(cx, kept, move |cx, result| match result {
-                        Ok(()) => partition.read_state(cx, first),
-                        Err(code) => partition.retry_load(cx, code, first),
-                    });
-                }
-                partition.state.lock().confirmation.note_load(tickets_end, era, &stored);
-                partition.choose_start(cx, stored, first);
-            }
+            Ok(stored) => partition.take_over(cx, call, stored, first),
             // The group coordinator has not initialized it.
             Err(ErrorCode::InvalidRequest) => partition.fail_load(cx, ErrorCode::UnknownServerError),
             Err(code) if is_fenced(code) => partition.fail_load(cx, ErrorCode::NotLeaderOrFollower),
             Err(code) => partition.retry_load(cx, code, first),
         });
+    }
+
+    fn take_over(self: Arc<Self>, cx: &mut Cx, call: Call, stored: StoredState, first: FirstFetch) {
+        match self.take_custody(call, &stored) {
+            Ok(None) => self.choose_start(cx, stored, first),
+            Ok(Some(kept)) => Arc::clone(&self).replace_state(cx, kept, move |cx, result| match result {
+                Ok(()) => self.read_state(cx, first),
+                Err(code) => self.retry_load(cx, code, first),
+            }),
+            Err(code) => self.fail_load(cx, code),
+        }
     }
 
     /// Fetches wait meanwhile, because a coordinator's error in a partition's place makes a Java consumer throw.

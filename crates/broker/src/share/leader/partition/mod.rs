@@ -14,13 +14,12 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Weak};
 
 use fencepost_engine::{Cx, DeadlineKey, FetchIsolation, Lane, Lock, Replica, Tenure};
+use fencepost_share::custody::Custody;
 use fencepost_share::{Acknowledgements, Demand, RecordState, SharePartition, SharePartitionKey};
 use fencepost_types::{ErrorCode, LeaderEpoch, Nanos, Offset, TopicPartition};
 
 use super::ShareLeader;
 use super::group::Group;
-use fencing::Confirmation;
-pub(super) use fencing::SLOW_CONFIRMATION_MS;
 pub(super) use truncation::Loads;
 use waiters::Waiters;
 pub(super) use waiters::{Offer, Waiter};
@@ -56,11 +55,10 @@ struct State {
     waiters: Waiters,
     /// The acknowledgements that the next write carries.
     unsent: Vec<OnStored>,
-    /// Whether the share coordinator has just failed.
-    is_pausing: bool,
-    confirmation: Confirmation,
+    custody: Custody,
     is_sending_letters: bool,
-    letters_fail_since: Option<Nanos>,
+    /// Why the last attempt to write dead letters has failed.
+    letter_failure: Option<Arc<str>>,
     /// At or before the end of the earliest lock.
     alarm: Option<(Nanos, DeadlineKey)>,
     budgeted_bytes: usize,
@@ -82,8 +80,8 @@ pub(crate) struct PartitionReading {
 
     pub(crate) acquired: i64,
     pub(crate) archiving: i64,
-    /// Since when its dead letters fail.
-    pub(crate) stuck_since: Option<Nanos>,
+    /// Why its dead letters are stuck, if they are.
+    pub(crate) letter_failure: Option<Arc<str>>,
     pub(crate) is_window_full: bool,
 }
 
@@ -138,8 +136,8 @@ impl HostedPartition {
             let (Offer::Records { .. }, Phase::Loaded(records)) = (offer, &state.phase) else {
                 return (offer, None);
             };
-            if ticket >= state.confirmation.tickets_end {
-                return (Offer::Unconfirmed { is_slow: state.confirmation.note_need(cx.now.mono) }, None);
+            if !state.custody.may_acquire(ticket) {
+                return (Offer::Unconfirmed { is_slow: state.custody.note_need(cx.now.mono) }, None);
             }
             (offer, records.wanted(demand))
         })
@@ -185,9 +183,17 @@ impl HostedPartition {
             name: self.replica.name.clone(),
             acquired: records.count(|state| state == RecordState::Acquired),
             archiving: records.count(|state| state == RecordState::Archiving),
-            stuck_since: state.letters_fail_since,
+            letter_failure: state.letter_failure.clone(),
             is_window_full: records.is_window_full(),
         })
+    }
+
+    /// Panics if an invariant is broken.
+    pub(super) fn check(&self) {
+        let state = self.state.lock();
+        if let Phase::Loaded(records) = &state.phase {
+            state.custody.check(records, self.tickets_end());
+        }
     }
 
     fn update<T>(self: &Arc<Self>, cx: &mut Cx, act: impl FnOnce(&mut Cx, &mut State) -> T) -> T {
@@ -238,10 +244,15 @@ impl HostedPartition {
         }
     }
 
-    fn pause(self: &Arc<Self>, cx: &Cx, state: &mut State, code: ErrorCode) {
+    /// Unloads it or pauses, after a call to the share coordinator has failed. Returns the code for the members.
+    fn fail_call(self: &Arc<Self>, cx: &mut Cx, state: &mut State, code: ErrorCode) -> ErrorCode {
+        if state.custody.fail(code).is_err() {
+            self.unload(cx, state, ErrorCode::NotLeaderOrFollower);
+            return ErrorCode::NotLeaderOrFollower;
+        }
         self.warn(cx, "a share partition waits for its share coordinator", &code);
-        state.is_pausing = true;
-        self.update_after(cx, RETRY_MS, |state| state.is_pausing = false);
+        self.update_after(cx, RETRY_MS, |state| state.custody.resume());
+        ErrorCode::CoordinatorNotAvailable
     }
 
     /// The alarm is only moved forward, so that a steady flow of acknowledgements costs no timer operations.
@@ -304,9 +315,4 @@ impl Phase {
             Self::Unloaded(code) => Err(*code),
         }
     }
-}
-
-/// Whether the share coordinator says that there is a newer leader, or that the state was reset or deleted.
-fn is_fenced(code: ErrorCode) -> bool {
-    matches!(code, ErrorCode::FencedLeaderEpoch | ErrorCode::FencedStateEpoch | ErrorCode::InvalidRequest)
 }

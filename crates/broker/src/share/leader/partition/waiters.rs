@@ -119,7 +119,7 @@ impl HostedPartition {
         {
             return waiters.call_all(cx);
         }
-        waiters.call_confirmed(cx, state.confirmation.tickets_end);
+        waiters.call_confirmed(cx, state.custody.tickets_end());
         if waiters.turn.is_none() && matches!(offer, Offer::Records { .. }) {
             waiters.call_next(cx, offer);
         }

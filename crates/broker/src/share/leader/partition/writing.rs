@@ -1,25 +1,29 @@
 //! Carries a share partition's changes to its share coordinator, one write at a time.
 
+use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use fencepost_engine::Cx;
 use fencepost_share::{SharePartition, StateWrite};
 use fencepost_types::{ErrorCode, Nanos, Offset};
 
-use super::{HostedPartition, OnStored, Phase, State, is_fenced};
-use crate::share::state::{Era, RETRY_FOR_MS};
+use super::{HostedPartition, OnStored, Phase, State};
+use crate::share::state::{RETRY_FOR_MS, WriteError};
+
+/// The most ranges of dropped records that one line of the log names.
+const LOGGED_RANGES_MAX: usize = 100;
 
 impl HostedPartition {
     pub(super) fn write(self: &Arc<Self>, cx: &mut Cx, state: &mut State) {
-        let records = state.phase.records().ok().filter(|_| !state.is_pausing);
+        let records = state.phase.records().ok().filter(|_| !state.custody.is_pausing());
         let Some(write) = records.and_then(SharePartition::begin_write) else { return };
-        let tickets_end = self.tickets_end();
-        let progress = Offset(write.start_offset.0.saturating_add(write.delivery_complete_count.into()));
+        let call = state.custody.begin_write(self.tickets_end(), self.leader.persister.era(cx), &write);
         let (partition, answers) = (Arc::clone(self), std::mem::take(&mut state.unsent));
         let then: OnStored = Box::new(move |cx, result| {
             let result = partition.update(cx, |cx, state| {
                 partition.end_write(cx, state, result)?;
-                state.confirmation.note_write(tickets_end, progress);
+                state.custody.end_write(call);
                 Ok(())
             });
             answers.into_iter().for_each(|then| cx.push(move |cx| then(cx, result)));
@@ -43,8 +47,8 @@ impl HostedPartition {
                 return then(cx, checked);
             }
             persister.write(cx, self.key.clone(), write.clone(), Some(era), move |cx, result| match result {
-                Err(Era::IS_OVER) if cx.now.mono < deadline => self.send(cx, write, deadline, then),
-                Ok(()) | Err(_) => then(cx, result),
+                Err(WriteError::EraOver) if cx.now.mono < deadline => self.send(cx, write, deadline, then),
+                Ok(()) | Err(_) => then(cx, result.map_err(WriteError::code)),
             });
         });
     }
@@ -57,14 +61,32 @@ impl HostedPartition {
         result: Result<(), ErrorCode>,
     ) -> Result<(), ErrorCode> {
         if let Phase::Loaded(records) = &mut state.phase {
+            if result.is_ok() {
+                self.report_dropped_records(cx, &records.being_dropped());
+            }
             records.end_write(result.is_ok());
         }
-        let Err(code) = result else { return Ok(()) };
-        if is_fenced(code) {
-            self.unload(cx, state, ErrorCode::NotLeaderOrFollower);
-            return Err(ErrorCode::NotLeaderOrFollower);
+        result.map_err(|code| self.fail_call(cx, state, code))
+    }
+
+    fn report_dropped_records(&self, cx: &Cx, dropped: &[Range<Offset>]) {
+        let records: i64 = dropped.iter().map(|offsets| offsets.end.0 - offsets.start.0).sum();
+        if records == 0 {
+            return;
         }
-        self.pause(cx, state, code);
-        Err(ErrorCode::CoordinatorNotAvailable)
+        self.leader.counters.dropped_records.fetch_add(records as u64, Relaxed);
+        let Some(allowed) = self.group.drop_warnings.allow(cx.now.mono) else { return };
+        let ranges = dropped.iter().take(LOGGED_RANGES_MAX).map(|offsets| match offsets.end.plus(-1) {
+            last if last == offsets.start => last.to_string(),
+            last => format!("{}-{last}", offsets.start),
+        });
+        tracing::warn!(
+            group = fencepost_events::clip(&self.group.id),
+            partition = %self.replica.name,
+            offsets = Vec::from_iter(ranges).join(","),
+            records,
+            suppressed = allowed.suppressed,
+            "records are dropped at the delivery limit, because their share group has no dead letters"
+        );
     }
 }
