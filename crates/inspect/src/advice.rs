@@ -89,15 +89,21 @@ impl Inspector {
     /// The replicas of `__transaction_state`; `None` if it does not exist yet. The brokers' settings only say how it would
     /// be created.
     pub async fn transaction_log(&self) -> Result<Option<TransactionLog>> {
-        let metadata = match self.metadata(&Scope::topic(STATE_TOPIC)).await {
+        self.coordinator_log(STATE_TOPIC).await
+    }
+
+    /// The same for any coordinator's topic.
+    #[doc(hidden)]
+    pub async fn coordinator_log(&self, topic: &str) -> Result<Option<TransactionLog>> {
+        let metadata = match self.metadata(&Scope::topic(topic)).await {
             Err(InspectError::NotFound { .. }) => return Ok(None),
             metadata => metadata?,
         };
-        let configs = self.configs(&ConfigResource::Topic(STATE_TOPIC.into())).await?.configs;
+        let configs = self.configs(&ConfigResource::Topic(topic.into())).await?.configs;
         let min_isr = configs.iter().find(|it| it.name == "min.insync.replicas");
         let min_isr = min_isr.and_then(|it| it.value.as_ref()?.parse().ok());
-        let min_isr = min_isr
-            .ok_or_else(|| InspectError::Invalid(format!("{STATE_TOPIC} has no known minimum ISR")))?;
+        let min_isr =
+            min_isr.ok_or_else(|| InspectError::Invalid(format!("{topic} has no known minimum ISR")))?;
         let partitions = metadata.topics.iter().flat_map(|it| &it.partitions);
         let sizes: Vec<_> = partitions
             .map(|it| (it.replica_nodes.len(), if it.leader_id < 0 { 0 } else { it.isr_nodes.len() }))

@@ -104,11 +104,16 @@ impl Printer {
 
     fn check(&mut self, result: io::Result<()>) -> Result<(), Failure> {
         if let Err(error) = result {
-            let exit = if error.kind() == io::ErrorKind::BrokenPipe { Exit::Ok } else { Exit::Problem };
-            self.failure.get_or_insert(Failure::new(exit, &format_args!("cannot write the output: {error}")));
+            self.failure.get_or_insert(write_failure(&error));
         }
         self.failure.clone().map_or(Ok(()), Err)
     }
+}
+
+/// A reader that has closed its pipe is no problem.
+pub(crate) fn write_failure(error: &io::Error) -> Failure {
+    let exit = if error.kind() == io::ErrorKind::BrokenPipe { Exit::Ok } else { Exit::Problem };
+    Failure::new(exit, &format_args!("cannot write the output: {error}"))
 }
 
 fn value(json: serde_json::Result<String>) -> io::Result<Value> {

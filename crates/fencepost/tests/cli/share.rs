@@ -1,7 +1,7 @@
 //! The commands on share groups.
 
 use std::io::{BufRead, BufReader, Read, Write};
-use std::net::TcpStream;
+use std::net::{TcpListener, TcpStream};
 use std::process::{Child, ChildStdout, Command, Stdio};
 use std::time::{Duration, Instant};
 
@@ -218,13 +218,131 @@ fn a_count_takes_no_more_than_it_prints() {
 }
 
 #[test]
-fn a_closed_pipe_accepts_nothing() {
+fn a_closed_pipe_takes_nothing() {
     let broker = queue("a b");
     let (reader, writer) = std::io::pipe().unwrap();
     drop(reader);
     Ran::of(broker.command("consume t --share-group g").stdout(writer)).ok();
     assert_eq!(described(&broker)["state"], "Empty");
-    assert_eq!(take(&broker, "-c 2"), "a2b2");
+    assert_eq!(take(&broker, "-c 2"), "a1b1");
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn an_output_that_cannot_be_written_takes_nothing() {
+    let broker = queue("a");
+    for output in [std::fs::File::create("/dev/full"), std::fs::File::open("/dev/null")] {
+        let ran = Ran::of(broker.command("consume t --share-group g -e").stdout(output.unwrap()));
+        ran.fails(1, "cannot write the output");
+    }
+    assert_eq!(take(&broker, "-e"), "a1");
+}
+
+/// The record is larger than a pipe, whose reader leaves in the middle of it.
+#[test]
+fn a_pipe_that_breaks_accepts_nothing_and_names_a_last_delivery() {
+    let broker = queue("a");
+    broker.ok("config set --group g share.delivery.count.limit=2");
+    take(&broker, "-c 1");
+    broker.run_with_file("produce t --from-file file", &"x".repeat(500_000)).ok();
+    let warned = [(); 2].map(|()| {
+        let mut command = broker.command("consume t --share-group g -c 1 --timeout 1m");
+        let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+        child.stdout.take().unwrap().read_exact(&mut [0]).unwrap();
+        let stderr = String::from_utf8(child.wait_with_output().unwrap().stderr).unwrap();
+        stderr.contains("gives up offset 1 of t/0")
+    });
+    assert_eq!(warned, [false, true]);
+}
+
+/// The option for a schema registry that refuses every request.
+fn refusing_registry() -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let option = format!("--schema-registry http://{}", listener.local_addr().unwrap());
+    std::thread::spawn(move || {
+        for mut socket in listener.incoming().flatten() {
+            BufReader::new(&socket).lines().map_while(Result::ok).find(String::is_empty);
+            let _ = socket.write_all(b"HTTP/1.0 401 Unauthorized\r\nContent-Length: 2\r\n\r\n{}");
+        }
+    });
+    option
+}
+
+/// A value that names schema 1.
+const FRAMED: &str = "\0\0\0\0\x01x";
+
+#[test]
+fn a_registry_that_fails_costs_no_delivery() {
+    let (broker, registry) = (queue("plain"), refusing_registry());
+    broker.run_with_file("produce t --file file", FRAMED).ok();
+    assert_eq!(take(&broker, &format!("-c 1 {registry}")), "plain1");
+    broker.run(&format!("consume t --share-group g -e {registry}")).fails(1, "--no-decode");
+    assert_eq!(take(&broker, "-e"), format!("{FRAMED}1"));
+}
+
+/// Another member holds the first record, so a look at the start offset does not show the one that comes.
+#[test]
+fn a_last_delivery_is_printed_without_its_schema() {
+    let (broker, registry) = (queue("a"), refusing_registry());
+    broker.ok("config set --group g share.delivery.count.limit=2");
+    take(&broker, "-c 1");
+    broker.run_with_file("produce t --from-file file", &"x".repeat(500_000)).ok();
+    let mut blocked = Member::start(&broker, "t -c 1");
+    blocked.read(1);
+    broker.run_with_file("produce t --file file", FRAMED).ok();
+    let line = format!("consume t --share-group g -c 1 -f %s --timeout 1m {registry}");
+    assert_eq!([(); 2].map(|()| broker.run(&line).fails(1, "--no-decode").stdout), ["", FRAMED]);
+    blocked.exits_with(0);
+}
+
+#[test]
+fn a_record_that_is_dropped_is_counted_and_logged() {
+    let broker = queue("a b c");
+    broker.ok("config set --group g share.delivery.count.limit=2");
+    take(&broker, "-c 1 --reject");
+    let look = || broker.run("consume t --share-group g -c 2 --release --timeout 1m").stderr;
+    let warned = [look(), look()].map(|stderr| stderr.contains("gives up offsets 1 to 2 of t/0"));
+    assert_eq!((metric(&broker, "fencepost_share_records_dropped_total"), warned), (Some(2), [false, true]));
+    let log = broker.log();
+    let line = log.iter().find(|line| line.message.contains("dropped at the delivery limit")).unwrap();
+    assert_eq!(["group", "partition", "offsets"].map(|name| line.field(name).unwrap()), ["g", "t-0", "1-2"]);
+}
+
+#[test]
+fn a_group_at_rest_starts_at_its_first_unfinished_record() {
+    let broker = queue("a b c d e");
+    assert_eq!(take(&broker, "-c 2"), "a1b1");
+    assert_eq!(broker.ok("group seek g --shift-by 0 --export"), "t,0,2\n");
+    assert!(!broker.run("group seek g --shift-by 1 -y").stderr.contains("warning"));
+    assert_eq!(take(&broker, "-c 1"), "d1");
+}
+
+#[test]
+fn deleted_records_are_no_lag() {
+    let broker = queue("a b c d e");
+    take(&broker, "-c 1");
+    broker.ok("topic delete-records t --before latest -y");
+    assert_eq!(metric(&broker, "fencepost_share_group_lag{"), Some(0));
+    assert_eq!(described(&broker)["lag_to_high_watermark"], 0);
+}
+
+/// With copies the settings are right, and only the broker knows that this record has no key.
+#[test]
+fn doctor_fails_while_dead_letters_are_stuck() {
+    let broker = queue("a");
+    broker.ok("topic create dlq.t -c cleanup.policy=compact -c errors.deadletterqueue.group.enable=true");
+    broker.ok("config set --group g errors.deadletterqueue.topic.name=dlq.t");
+    broker.run("doctor").fails(1, "cleanup.policy=delete");
+    broker.ok("config set --group g errors.deadletterqueue.copy.record.enable=true");
+    broker.ok("doctor");
+    take(&broker, "-c 1 --reject");
+    let stuck = || metric(&broker, "fencepost_share_dead_letters_stuck_partitions");
+    until(|| stuck() == Some(1));
+    let found = broker.run("doctor").fails(1, "share-groups").stdout;
+    assert!(found.contains("g has dead letters stuck in t/0") && found.contains("has no key"), "{found}");
+    broker.ok("config set --topic dlq.t cleanup.policy=delete -y");
+    until(|| stuck() == Some(0));
+    assert!(broker.ok("doctor").contains("__share_group_state has replication factor 1"));
 }
 
 #[test]

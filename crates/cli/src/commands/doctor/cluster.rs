@@ -57,6 +57,7 @@ pub(super) async fn check(
     findings.push(or_skipped("clock", clock(cluster).await));
     findings.push(or_skipped("partitions", partitions(&inspector).await));
     findings.push(transactions::log(&inspector).await);
+    findings.extend(share::state_topic(&inspector, size).await);
     if is_whole {
         findings.push(or_skipped("readiness", readiness(cluster).await));
         findings.push(or_skipped("hanging", hanging(&inspector).await));

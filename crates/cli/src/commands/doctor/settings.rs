@@ -36,6 +36,11 @@ const WARNINGS: &[(&str, &str, &str)] = &[
         "transaction.state.log.replication.factor",
         "the transaction log cannot meet its minimum",
     ),
+    (
+        "share.coordinator.state.topic.min.isr",
+        "share.coordinator.state.topic.replication.factor",
+        "the topic of share groups cannot meet its minimum",
+    ),
     ("min.insync.replicas", "default.replication.factor", "new topics cannot meet their minimum"),
     (
         "transaction.max.timeout.ms",

@@ -1,6 +1,10 @@
 //! Whether share groups can store their state and write their dead letters.
 
-use fencepost_client::types::ErrorCode;
+use fencepost_advice::{Level, TransactionLog};
+use fencepost_client::protocol::messages::ListTransactionsRequest;
+use fencepost_client::protocol::messages::list_transactions_request::EventFilter;
+use fencepost_client::protocol::messages::list_transactions_response::Events;
+use fencepost_client::types::{ErrorCode, ProducerId};
 use fencepost_config::SHARE_STATE_TOPIC;
 use fencepost_inspect::view::{ConfigResource, Configs};
 use fencepost_inspect::{InspectError, Inspector};
@@ -13,6 +17,47 @@ const GROUPS_MAX: usize = 200;
 /// The `share.version` that brings dead letters. Source: KIP-1191.
 const DEAD_LETTERS_LEVEL: i16 = 2;
 const ENABLE: &str = "errors.deadletterqueue.group.enable";
+const COPY: &str = "errors.deadletterqueue.copy.record.enable";
+const REPLICAS: &str = "share.coordinator.state.topic.replication.factor";
+const MIN_ISR: &str = "share.coordinator.state.topic.min.isr";
+/// The inquiry about dead letters that cannot be written; see `docs/protocol-extension.md`.
+const STUCK_LETTERS: &str = "?dead-letters";
+
+/// Holds the topic to the rules for the transaction log.
+pub(super) async fn state_topic(inspector: &Inspector, brokers: usize) -> Option<Finding> {
+    let log = match inspector.coordinator_log(SHARE_STATE_TOPIC).await {
+        Ok(Some(log)) => log,
+        Ok(None) => return future_state_topic(inspector, brokers).await,
+        Err(error) => return Some(Finding::skipped(SHARE_GROUPS, error.to_string())),
+    };
+    Some(of_state_topic(log))
+}
+
+fn of_state_topic(log: TransactionLog) -> Finding {
+    let TransactionLog { replicas, min_isr, partitions, stalled, .. } = log;
+    let detail = format!(
+        "{SHARE_STATE_TOPIC} has replication factor {replicas} and minimum ISR {min_isr}; {stalled} of {partitions} partitions are below it"
+    );
+    let finding = Finding::ok(SHARE_GROUPS, detail);
+    let Some(weakness) = log.finding() else { return finding };
+    finding.warn_if(true, &weakness.remedy).fail_if(weakness.level == Level::Failure, &weakness.remedy)
+}
+
+/// The first share group creates the topic, which can be long after the cluster has got its size.
+async fn future_state_topic(inspector: &Inspector, brokers: usize) -> Option<Finding> {
+    let broker = inspector.configs(&ConfigResource::Broker(None)).await.ok()?;
+    let (replicas, min_isr) = (value(&broker, REPLICAS).parse().ok()?, value(&broker, MIN_ISR).parse().ok()?);
+    let is_weak = TransactionLog::new(brokers, min_isr, &[(replicas, replicas)]).finding().is_some();
+    // A standalone node takes one replica, whatever its settings ask for.
+    let is_impossible = brokers > 1 && replicas > brokers;
+    let detail = format!(
+        "{SHARE_STATE_TOPIC} is to get replication factor {replicas} and minimum ISR {min_isr} on {brokers} brokers"
+    );
+    let advised = brokers.clamp(2, 3);
+    let advice =
+        format!("before a share group starts, set {REPLICAS}={advised} and {MIN_ISR}={}", advised - 1);
+    (is_weak || is_impossible).then(|| Finding::ok(SHARE_GROUPS, detail).warn_if(true, &advice))
+}
 
 /// Nothing in a cluster without share groups.
 pub(super) async fn check(inspector: &Inspector) -> Result<Vec<Finding>, InspectError> {
@@ -31,7 +76,14 @@ pub(super) async fn check(inspector: &Inspector) -> Result<Vec<Finding>, Inspect
             "members get no partitions without it; share.coordinator.state.topic.replication.factor must not exceed the number of brokers",
         ));
     }
-    let broker = inspector.configs(&ConfigResource::Broker(None)).await?;
+    findings.extend(stuck_letters(inspector).await?);
+    let broker = match inspector.configs(&ConfigResource::Broker(None)).await {
+        Ok(broker) => broker,
+        Err(error) => {
+            findings.push(Finding::skipped(SHARE_GROUPS, error.to_string()));
+            return Ok(findings);
+        }
+    };
     for id in ids.iter().take(GROUPS_MAX) {
         match dead_letters(inspector, &broker, id).await {
             Ok(Some(_)) if level < DEAD_LETTERS_LEVEL => {
@@ -48,6 +100,42 @@ pub(super) async fn check(inspector: &Inspector) -> Result<Vec<Finding>, Inspect
         findings.push(Finding::skipped(SHARE_GROUPS, format!("only {GROUPS_MAX} were checked")));
     }
     Ok(findings)
+}
+
+/// Asks the leaders, which alone know every cause. Apache Kafka drops such letters, and lists nothing.
+async fn stuck_letters(inspector: &Inspector) -> Result<Vec<Finding>, InspectError> {
+    let request = ListTransactionsRequest {
+        producer_id_filters: vec![ProducerId::NONE.0],
+        event_filter: Some(EventFilter { names: vec![STUCK_LETTERS.to_owned()], ..Default::default() }),
+        ..Default::default()
+    };
+    let mut findings = Vec::new();
+    for (broker, response) in inspector.cluster().to_brokers(&request, |response| response.error_code).await?
+    {
+        let skipped = |why: &str| Finding::skipped(SHARE_GROUPS, format!("broker {broker}: {why}"));
+        match response.map(|response| response.event_log.unwrap_or_default()) {
+            Ok(log) => {
+                findings.extend(log.events.iter().filter_map(stuck_partition));
+                findings.extend(log.is_truncated.then(|| skipped("more dead letters are stuck")));
+            }
+            Err(error) => findings.push(skipped(&error.to_string())),
+        }
+    }
+    Ok(findings)
+}
+
+fn stuck_partition(event: &Events) -> Option<Finding> {
+    let field = |name| event.fields.iter().find(|field| field.name == name);
+    let (group, topic) = (field("group")?.text.as_ref()?, field("topic")?.text.as_ref()?);
+    let detail = format!(
+        "{group} has dead letters stuck in {topic}/{}: {}",
+        field("partition")?.number,
+        event.message
+    );
+    Some(Finding::ok(SHARE_GROUPS, detail).fail_if(
+        true,
+        "the partition soon delivers nothing new; remove the cause, or name another errors.deadletterqueue.topic.name",
+    ))
 }
 
 /// `None` if the group has no dead-letter topic. A broker checks that topic only when a letter is due.
@@ -68,6 +156,14 @@ async fn dead_letters(
         return Ok(Some(finding(", which lacks the broker's prefix").fail_if(true, &advice)));
     }
     Ok(Some(match inspector.configs(&ConfigResource::Topic(topic.to_owned())).await {
+        Ok(configs) if is_on(&configs, ENABLE) && value(&configs, "cleanup.policy").contains("compact") => {
+            let advice = format!(
+                "set cleanup.policy=delete on {topic}; a letter has a key only if its record has one and {COPY}=true"
+            );
+            finding(", which is compacted and refuses letters without a key")
+                .warn_if(true, &advice)
+                .fail_if(!is_on(&group, COPY), &advice)
+        }
         Ok(configs) if is_on(&configs, ENABLE) => finding(""),
         Ok(_) => {
             finding(", which does not take them").fail_if(true, &format!("set {ENABLE}=true on {topic}"))
@@ -95,4 +191,18 @@ fn value<'a>(view: &'a Configs, key: &str) -> &'a str {
 
 fn is_on(view: &Configs, key: &str) -> bool {
     value(view, key).eq_ignore_ascii_case("true")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_state_topic_needs_the_replicas_of_the_transaction_log() {
+        let status = |min_isr, sizes| of_state_topic(TransactionLog::new(3, min_isr, &[sizes])).status;
+        assert_eq!(
+            [status(2, (3, 3)), status(1, (1, 1)), status(1, (3, 3)), status(2, (3, 1))],
+            ["ok", "warning", "warning", "failed"]
+        );
+    }
 }

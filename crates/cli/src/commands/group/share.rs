@@ -98,7 +98,7 @@ pub(super) async fn hint_at_transactions(session: &Session, group: &Group) -> Re
     Ok(())
 }
 
-/// A stored start offset trails the acknowledgements, so it need not be the next record.
+/// Records can be finished out of order, and the start offset that Apache Kafka shows trails the acknowledgements.
 pub(super) fn warn_of_finished(session: &Session, group: &Group, moved: &Offsets, usage: &str) {
     let trailing = group.offsets.iter().filter_map(|it| {
         let partition = TopicPartition::new(it.topic.as_str(), it.partition);

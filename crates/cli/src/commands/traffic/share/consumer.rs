@@ -12,10 +12,12 @@ use fencepost_inspect::Inspector;
 use fencepost_inspect::decoding::Registry;
 
 use super::acknowledgements::AcknowledgeType;
+use super::last_deliveries::DeliveryLimit;
 use super::leaders::Leaders;
 use super::member::ShareMember;
 use super::output::Output;
 use super::pace::FETCH_RECORDS_FIRST;
+use super::precautions::{require_schemas, require_stdout};
 use super::session::{Fetched, ShareSession};
 use crate::commands::change::listed;
 use crate::commands::group::share::{ISOLATION_LEVEL, exists, setting};
@@ -77,10 +79,14 @@ impl<'a> ShareConsumer<'a> {
         }
         let level = setting(&inspector, group_id, ISOLATION_LEVEL).await;
         let reads_committed = level.as_deref() == Some("read_committed");
+        let isolation = if reads_committed { Isolation::ReadCommitted } else { Isolation::ReadUncommitted };
+        let records_left = extent.count.unwrap_or(u64::MAX);
+        if let Some(registry) = &registry {
+            require_schemas(&inspector, &**registry, group_id, partitions, isolation, records_left).await?;
+        }
+        let limit = setting(&inspector, group_id, "share.delivery.count.limit").await;
         let mut ends = Offsets::new();
         if !extent.follows {
-            let isolation =
-                if reads_committed { Isolation::ReadCommitted } else { Isolation::ReadUncommitted };
             let starts = offsets(cluster, partitions, EARLIEST, isolation).await?;
             ends = offsets(cluster, partitions, LATEST, isolation).await?;
             ends.retain(|partition, end| starts[partition] < *end);
@@ -92,7 +98,8 @@ impl<'a> ShareConsumer<'a> {
             outcome,
             reads_committed,
             warns_of_aborted: level.is_some() && !reads_committed,
-            records_left: extent.count.unwrap_or(u64::MAX),
+            records_left,
+            delivery_limit: DeliveryLimit(limit.and_then(|limit| limit.parse().ok())),
             fetch_size: FETCH_RECORDS_FIRST,
         };
         let topics: Vec<String> = by_topic(partitions).map(|(name, _)| name).collect();
@@ -162,6 +169,7 @@ impl<'a> ShareConsumer<'a> {
         let mut round = Round { has_moved: false, pause: IDLE_PAUSE, error: None };
         for leader in self.leaders.sessions.values() {
             let wanted @ 1.. = self.output.records_left.min(self.output.fetch_size) else { break };
+            require_stdout()?;
             let mut share = leader.session().await;
             // After the process was suspended, this may run before the task that renews.
             share.renew_if_due().await;

@@ -36,6 +36,17 @@ impl Held {
         self.0.retain(|_, ranges| !ranges.is_empty());
     }
 
+    /// The first and last offset of each held part of a range.
+    pub(super) fn within(
+        &self,
+        partition: (Uuid, i32),
+        first: i64,
+        last: i64,
+    ) -> impl Iterator<Item = (i64, i64)> {
+        let ranges = self.0.get(&partition).into_iter().flatten();
+        ranges.map(move |(from, to)| (first.max(*from), last.min(*to))).filter(|(from, to)| from <= to)
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

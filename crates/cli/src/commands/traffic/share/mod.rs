@@ -3,10 +3,12 @@
 pub(super) mod acknowledgements;
 mod consumer;
 mod held;
+mod last_deliveries;
 mod leaders;
 mod member;
 mod output;
 mod pace;
+mod precautions;
 mod session;
 
 use std::time::Duration;

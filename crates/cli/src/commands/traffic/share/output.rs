@@ -8,10 +8,11 @@ use std::time::Instant;
 use fencepost_client::committed::{Status, classify};
 use fencepost_client::protocol::messages::{fetch_response, share_acknowledge_request};
 use fencepost_client::types::Offset;
-use fencepost_inspect::decoding::Registry;
+use fencepost_inspect::decoding::{Decoder, Registry};
 
 use super::acknowledgements::{AcknowledgeType, Acknowledgements, batches, delivery_count};
 use super::held::Held;
+use super::last_deliveries::DeliveryLimit;
 use super::leaders::Leader;
 use super::pace::next_size;
 use super::session::Fetched;
@@ -26,6 +27,7 @@ pub(super) struct Output<'a> {
     pub(super) registry: Option<Arc<dyn Registry>>,
     /// `None` keeps the records until the share session closes.
     pub(super) outcome: Option<AcknowledgeType>,
+    pub(super) delivery_limit: DeliveryLimit,
     pub(super) reads_committed: bool,
     /// Whether the next transactional record brings a warning that it may be aborted.
     pub(super) warns_of_aborted: bool,
@@ -45,9 +47,11 @@ impl Output<'_> {
         let is_late = || may_give_back && is_losing_locks.load(Relaxed);
         let (began, left_before) = (Instant::now(), self.records_left);
         let (mut acknowledgements, mut printed) = (Acknowledgements::new(), Ok(()));
-        for it in fetched {
-            if printed.is_ok() && self.records_left > 0 && !is_late() {
-                printed = self.print(it, &mut acknowledgements, &is_late).await;
+        fetched.iter().for_each(|part| self.delivery_limit.announce(self.session, part));
+        for part in fetched {
+            let is_due = printed.is_ok() || self.delivery_limit.is_reached(part);
+            if is_due && self.records_left > 0 && !is_late() {
+                printed = printed.and(self.print(part, &mut acknowledgements, &is_late).await);
             }
         }
         let took = began.elapsed();
@@ -57,6 +61,9 @@ impl Output<'_> {
         if let Err(error) = share.acknowledge(acknowledgements).await {
             self.session.warn(format!("printed records may be delivered again: {error}"));
         }
+        fetched
+            .iter()
+            .for_each(|part| self.delivery_limit.warn_of_unanswered(self.session, part, &share.held));
         let gives_back = is_late() && !share.held.is_empty();
         if gives_back {
             share.release().await;
@@ -82,7 +89,14 @@ impl Output<'_> {
             aborted_transactions: None,
             ..Default::default()
         };
-        let decoder = decoder(self.registry.as_deref(), &records, offsets).await?;
+        let (decoder, decoded) = match decoder(self.registry.as_deref(), &records, offsets).await {
+            Ok(decoder) => (decoder, Ok(())),
+            Err(outage) if self.delivery_limit.is_reached(fetched) => {
+                self.session.warn("printing records as they are stored, because they will not come again");
+                (Decoder::default(), Err(outage))
+            }
+            Err(outage) => return Err(outage),
+        };
         let (mut printed, mut written) = (Vec::new(), Ok(()));
         let end = classify(&records, from, &mut |mut record| {
             if record.offset.0 > last.last_offset {
@@ -112,7 +126,7 @@ impl Output<'_> {
             let row = share_acknowledge_request::Partitions { partition_index, acknowledgement_batches };
             acknowledgements.entry(*topic_id).or_default().push(row);
         }
-        end.map(drop).map_err(|why| damaged(partition, end_of_intact(&records, from), &why))
+        end.map(drop).map_err(|why| damaged(partition, end_of_intact(&records, from), &why)).and(decoded)
     }
 
     fn transactional_status(&mut self) -> Status {
