@@ -54,6 +54,9 @@ func run(brokers, instance string) error {
 		kgo.ConsumeTopics("words"),
 		kgo.FetchIsolationLevel(kgo.ReadCommitted()),
 		kgo.SessionTimeout(10*time.Second),
+		// With the defaults, a write waits 20 s for a broker whose machine has fallen silent.
+		kgo.ProduceRequestTimeout(3*time.Second),
+		kgo.RequestTimeoutOverhead(3*time.Second),
 		kgo.DefaultProduceTopic("shouts"),
 	)
 	if err != nil {
@@ -85,7 +88,7 @@ func run(brokers, instance string) error {
 
 // dial makes a refused connection retriable. Otherwise franz-go can give up on a transaction while a broker restarts.
 func dial(ctx context.Context, network, host string) (net.Conn, error) {
-	dialer := net.Dialer{Timeout: 10 * time.Second}
+	dialer := net.Dialer{Timeout: 2 * time.Second}
 	connection, err := dialer.DialContext(ctx, network, host)
 	if errors.Is(err, syscall.ECONNREFUSED) {
 		return nil, &net.OpError{Op: "dial", Net: network, Err: fmt.Errorf("%v: %w", err, net.ErrClosed)}

@@ -12,6 +12,8 @@ BATCH_MAX = 500
 POLL_S = 0.1
 CALL_S = 30
 PAUSE_S = 0.5
+# With the defaults, a client can wait a minute for a broker whose machine has fallen silent.
+TIMEOUTS = {'socket.timeout.ms': 3_000, 'socket.connection.setup.timeout.ms': 1_000, 'topic.metadata.refresh.interval.ms': 1_000}
 
 
 def transform(value: bytes | None) -> bytes | None:
@@ -28,6 +30,7 @@ def main(brokers: str, instance: str) -> None:
         'transactional.id': f'shout-{instance}',
         # After a broker's restart, librdkafka can wait for the group's coordinator until some connection closes.
         'connections.max.idle.ms': 5_000,
+        **TIMEOUTS,
     })
     # Fences an earlier process with this name, and ends its transaction.
     retry(lambda: producer.init_transactions(CALL_S))
@@ -38,6 +41,7 @@ def main(brokers: str, instance: str) -> None:
         'enable.auto.commit': False,
         'auto.offset.reset': 'earliest',
         'session.timeout.ms': 10_000,
+        **TIMEOUTS,
     })
     batch: list[Message] = []
     # Whoever gets the partitions next starts at the committed offsets, and so reads these messages again.

@@ -59,6 +59,8 @@ pub enum Name {
     Txn,
     /// Pauses when a broker fails, and the cost of visible commits, for docs/performance.md. Needs root.
     Failover,
+    /// Pauses of producers when a broker falls silent, for docs/performance.md.
+    Silence,
     /// Decisions among 100,000 ACLs, beside a naive model.
     Authorizer,
     /// Log sizes after a million offset commits and transactions.
@@ -90,6 +92,7 @@ pub fn run(options: &Bench) -> Result<Summary> {
         Some(Name::Start) => table::rows(&["start", "*java-txn"])?,
         Some(Name::Txn) => table::rows(&["*txn-1", "*java-txn", "*rdkafka-*"])?,
         Some(Name::Failover) => package("failover", &[])?,
+        Some(Name::Silence) => package("silence", &[])?,
         Some(Name::Authorizer) => package("in_memory", &["authorizer"])?,
         Some(Name::Compaction) => package("in_memory", &["compaction"])?,
         Some(Name::Metadata) => package("in_memory", &["metadata"])?,

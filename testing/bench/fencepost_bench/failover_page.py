@@ -82,8 +82,7 @@ def _method(found: Measured) -> list[str]:
         'A broker that was restarted gets only a few seconds to warm up again.',
         f'Both producers have default settings. Each transaction writes to a partition on every broker, and the next follows after {PAUSE_MS} ms. '
         'A pause is the time between two commits.',
-        f'The brokers are killed in turn, {found["rounds"]} times in all. Their machine stays up and refuses connections. '
-        'If it falls silent instead, both sides wait for the session to end.',
+        f'The brokers are killed in turn, {found["rounds"]} times in all. Their machine stays up and refuses connections.',
         'A restart counts from the start of the new process until it lists itself in every ISR.',
         f'When all die, the broker that stays away is killed {STAGGER_S:g} s after the others, which is the worst order for Kafka. The two start after all '
         f'sessions have ended, and once unfenced get {LEADERLESS_S} s to lead. If they do, every commit of both producers is looked for.',

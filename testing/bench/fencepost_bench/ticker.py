@@ -1,13 +1,14 @@
-"""Producers with default settings that commit steadily, so that a fault shows as a pause.
+"""Producers that commit steadily, so that a fault shows as a pause.
 
-As a program it is the one with librdkafka: `ticker.py BOOTSTRAP TOPIC PARTITIONS PAUSE_MS`. Each transaction writes its number to every
-partition. After each commit it prints that number and the monotonic clock in nanoseconds.
+As a program it is the one with librdkafka: `ticker.py BOOTSTRAP TOPIC PARTITIONS PAUSE_MS KEY=VALUE…`. Each transaction writes its number to every
+partition. After each commit it prints that number and the monotonic clock in nanoseconds. Without a transactional id, a flush is its commit.
 """
 import itertools
 import pathlib
 import subprocess
 import sys
 import time
+from collections.abc import Sequence
 
 from confluent_kafka import KafkaException, Producer
 from fencepost_harness.cluster import Cluster
@@ -20,20 +21,30 @@ PAUSE_MS = 20
 
 
 class Ticker:
-    """Runs one of the programs until `close`. The topic is named after the client, and has a partition for each broker."""
+    """Runs one of the programs until `close`. The topic has a partition for each broker. By default it and the transactional id are named after the client."""
 
-    def __init__(self, cluster: Cluster, client: str) -> None:
+    def __init__(self, cluster: Cluster, client: str, topic: str = '', settings: Sequence[str] = (), pause_ms: int = PAUSE_MS) -> None:
         self.cluster = cluster
         self.client = client
+        self.topic = topic or client
         self.commits: list[tuple[int, float]] = []
-        self.log = cluster.folder / f'{client}.log'
+        self.log = cluster.folder / f'{self.topic}.log'
         command = [sys.executable, '-B', '-m', __name__]
         if client == JAVA:
             command = cluster.kafka.java('Ticker', classes=cluster.kafka.compile(pathlib.Path(__file__).parent / 'java'))
+        self._command = [*command, cluster.bootstrap(), self.topic, str(len(cluster.brokers)), str(pause_ms), *(settings or [f'transactional.id={client}'])]
+        self._start()
+
+    def _start(self) -> None:
         with self.log.open('a') as log:
-            self._process = subprocess.Popen([*command, cluster.bootstrap(), client, str(len(cluster.brokers)), str(PAUSE_MS)],
-                                             stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=log, text=True)
+            self._process = subprocess.Popen(self._command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=log, text=True)
         self._reading = background(self._read)
+
+    def restart_if_ended(self) -> None:
+        """The numbers then begin again."""
+        if self._reading.done():
+            self.close()
+            self._start()
 
     def close(self) -> None:
         self._process.kill()
@@ -51,8 +62,8 @@ class Ticker:
         count = 0
         with Session(self.cluster) as session:
             for index in range(len(self.cluster.brokers)):
-                numbers = list(map(int, session.read(self.client, index)))
-                assert numbers == sorted(set(numbers)), f'{self.client}-{index} has records twice or out of order'
+                numbers = list(map(int, session.read(self.topic, index)))
+                assert numbers == sorted(set(numbers)), f'{self.topic}-{index} has records twice or out of order'
                 count += len({number for number, _ in self.commits}.difference(numbers))
         return count
 
@@ -68,15 +79,21 @@ def longest_pause_s(commits: list[tuple[int, float]], since: float) -> float:
     return max(later - earlier for (_, earlier), (_, later) in itertools.pairwise(commits) if later > since)
 
 
-def main(bootstrap: str, topic: str, partitions: str, pause_ms: str) -> None:
-    producer = Producer({'bootstrap.servers': bootstrap, 'transactional.id': topic})
-    producer.init_transactions()
+def main(bootstrap: str, topic: str, partitions: str, pause_ms: str, *given: str) -> None:
+    settings = dict(setting.partition('=')[::2] for setting in given)
+    producer = Producer({'bootstrap.servers': bootstrap, **settings})
+    if is_transactional := 'transactional.id' in settings:
+        producer.init_transactions()
     for number in itertools.count():
-        producer.begin_transaction()
+        if is_transactional:
+            producer.begin_transaction()
         try:
             for partition in range(int(partitions)):
                 producer.produce(topic, str(number), partition=partition)
-            producer.commit_transaction()
+            if is_transactional:
+                producer.commit_transaction()
+            else:
+                producer.flush()
             print(number, time.monotonic_ns(), flush=True)
         except KafkaException as error:
             print(error, file=sys.stderr)

@@ -1,8 +1,11 @@
 """A cluster as on separate machines: each node has a network namespace and a disk image, and every connection uses TLS."""
+import contextlib
 import json
 import pathlib
 import random
 import ssl
+import subprocess
+from collections.abc import Container, Iterator
 from typing import Any, cast
 
 from .certificates import make_certificates
@@ -46,6 +49,16 @@ class Machine(Member):
     def connect(self, timeout_s: float = REQUEST_S) -> Client:
         return Client(self.port, timeout_s, self.host, self._tls)
 
+    @contextlib.contextmanager
+    def slow_syncs(self, seconds: float) -> Iterator[None]:
+        """Within the block, each sync of the running process takes this much longer."""
+        delay = f'inject=fsync,fdatasync:delay_enter={round(seconds * 1000)}ms'
+        with subprocess.Popen(['strace', '-qqf', '-o', '/dev/null', '-p', str(self.child().pid), '-e', 'trace=fsync,fdatasync', '-e', delay]) as tracer:
+            try:
+                yield
+            finally:
+                tracer.terminate()
+
     def cut_power(self, chance: random.Random, writes_back: bool = True) -> None:
         """The machine is silent until the next start. With `writes_back`, the kernel has written some of the page cache back."""
         self.link.unplug()
@@ -62,7 +75,7 @@ class Machines(Cluster):
 
     member_class = Machine
 
-    def __init__(self, lab: Lab, *settings: str) -> None:
+    def __init__(self, lab: Lab, *settings: str, java: Container[int] = ()) -> None:
         lab.end_clusters()
         self.ca = lab.folder / 'ca.crt'
         self.trust = ['ssl.truststore.type=PEM', f'ssl.truststore.location={self.ca}']
@@ -72,6 +85,8 @@ class Machines(Cluster):
         super().__init__(lab.release(), lab.executable, lab.folder / 'cluster', [*BRISK, *PATIENT, *REPLICATED, *tls, *settings])
         lab.clusters.append(self)
         debian('iproute2', pathlib.Path('/sbin/ip'))
+        debian('nftables', pathlib.Path('/usr/sbin/nft'))
+        debian('strace')
         self.disks = {name: Disk(lab, kind, FREE_BYTES, f'disk-{name}') for name, kind in FILE_SYSTEMS.items()}
         network = Network(lab)
         self.links = {name: network.host() for name in FILE_SYSTEMS}
@@ -79,7 +94,7 @@ class Machines(Cluster):
         try:
             self.start_quorum(3)
             for number in (1, 2, 3):
-                node = self.broker(number, formatted=False)
+                node = self.broker(number, java=number in java, formatted=False)
                 node.internal = f'{node.host}:{INTERNAL_PORT}'
                 listeners = f'listeners=SSL://{node.bootstrap},INTERNAL://{node.internal}'
                 node.set(listeners, f'advertised.{listeners}', f'fencepost.metrics.listener={node.host}:{METRICS_PORT}')

@@ -1,9 +1,10 @@
 """A network of a test's own: a bridge, and hosts in network namespaces. It has no route out, and changes nothing in the machine's network."""
+import contextlib
 import ctypes
 import itertools
 import os
 import subprocess
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 
 import pytest
 
@@ -17,6 +18,7 @@ CLIENTS = f'{SUBNET}.254'
 BRIDGE = 'hub'
 # No host has this hardware address.
 NOWHERE = '02:00:00:00:ff:ff'
+VERDICTS = {'accept': 'accept', 'drop': 'drop', 'refuse': 'reject with tcp reset'}
 
 
 class Network:
@@ -63,6 +65,15 @@ class Host:
 
     def mend(self) -> None:
         _ip(self.namespace, ['neighbour flush dev eth0 nud permanent'])
+
+    @contextlib.contextmanager
+    def firewall(self, port: int, inbound: str = 'accept', outbound: str = 'accept') -> Iterator[None]:
+        """Within the block, one of `VERDICTS` meets the connections to this host's port, and one its own connections to that port of others."""
+        chains = [f'chain {hook} {{ type filter hook {hook} priority 0; tcp dport {port} {VERDICTS[verdict]}; }};'
+                  for hook, verdict in (('input', inbound), ('output', outbound))]
+        subprocess.run([*self.namespace.launcher, 'nft', f'table inet fault {{ {" ".join(chains)} }}'], check=True)
+        yield
+        subprocess.run([*self.namespace.launcher, 'nft', 'delete table inet fault'], check=True)
 
     def unplug(self) -> None:
         """Call it before a kill, and the peers never hear that their connections have closed."""

@@ -22,6 +22,8 @@ from history.test_history import RECOVERY_S
 from power.test_application import TOPICS, Application
 from power.worker import COMPACTED, EXPIRING
 
+from .sickness import await_diagnosis, await_handover, deafen, freeze, kill_sidecar, mute, restart_shared_proxy, slow_disk, sparing
+
 pytestmark = pytest.mark.only_ours
 
 SECONDS = 1800
@@ -39,8 +41,8 @@ class Trial(Application):
     topics = tuple(SEGMENT_MS)
     feeding_pause_s = 0.15
 
-    def __init__(self, lab, *settings):
-        self.cluster = cluster = Machines(lab, *CHORES, *settings)
+    def __init__(self, lab, *settings, java=()):
+        self.cluster = cluster = Machines(lab, *CHORES, *settings, java=java)
         self.seen = collections.Counter()
         create_internal_topics(cluster)
         orders = itertools.cycle(itertools.permutations(cluster.brokers))
@@ -53,7 +55,7 @@ class Trial(Application):
         (lab.folder / 'librdkafka.json').write_text(json.dumps({
             'security.protocol': 'SSL', 'ssl.ca.location': str(cluster.ca), 'socket.timeout.ms': timeout_ms,
             'socket.connection.setup.timeout.ms': timeout_ms, 'topic.metadata.refresh.interval.ms': timeout_ms, 'reconnect.backoff.max.ms': 1000,
-            # While every broker is fenced the metadata lists none, and librdkafka forgets them all.
+            # The last broker that librdkafka knows of may be the one that stays away.
             'metadata.recovery.strategy': 'rebootstrap', **AGAINST_STALLS}))
         self.prober = Prober(cluster, lab.folder)
         lab.defer(self.prober.close)
@@ -65,7 +67,8 @@ class Trial(Application):
         return self.cluster.node(leader)
 
     def shuffled(self):
-        return self.random.sample(self.nodes, len(self.nodes))
+        """A Java broker comes last, so it is neither the victim nor the witness."""
+        return sorted(self.random.sample(self.nodes, len(self.nodes)), key=lambda node: node.is_java)
 
     def hold(self):
         time.sleep(self.random.uniform(0, HOLD_MAX_S))
@@ -131,7 +134,8 @@ class Trial(Application):
     def check(self):
         self.prober.finish()
         assert self.prober.probed
-        super().check('--visible-within-ms', str(VISIBLE_WITHIN_MS))
+        # A Java coordinator confirms a commit before it is visible.
+        super().check(*() if any(node.is_java for node in self.nodes) else ('--visible-within-ms', str(VISIBLE_WITHIN_MS)))
         cluster = self.cluster
         cluster.await_in_sync()
         cluster.await_stable()
@@ -286,20 +290,23 @@ def isolate_broker_with_clients(trial, victim, *others):
     with partition(victim, [*others, *trial.cluster.controllers]):
         trial.await_out_of_sync(victim, others[0])
         trial.hold()
+        trial.await_new_commits()
     trial.count('partition of a broker from all nodes, but not from clients')
 
 
 def part_from_controllers(trial, victim, witness, _):
     with partition(victim, trial.cluster.controllers):
         trial.await_out_of_sync(victim, witness)
-        trial.hold()
+        trial.await_new_commits()
+        await_diagnosis(trial, witness, f'broker {victim.id}: .* was deposed')
     trial.count('partition of a broker from the controllers')
 
 
 def part_from_brokers(trial, victim, *others):
-    with partition(victim, others):
+    with sparing(trial, *others), partition(victim, others):
         until('the ISRs to shrink', lambda: all(len(state.isr) < len(state.replicas) for state in victim.partitions(INPUT)))
-        trial.hold()
+        await_handover(victim, others[0])
+        trial.await_new_commits()
     trial.count('partition of a broker from the other brokers')
 
 
@@ -355,7 +362,15 @@ def test_every_fault_with_fsync(lab):
     trial.endure([kill, kill_for_long, kill_during_start, kill_all, kill_with_workers, stop, kill_controller, kill_controller_and_broker,
                   cut_power, cut_power_for_long, cut_all_power, cut_all_power_and_two_return,
                   isolate_broker, isolate_broker_with_clients, part_from_controllers, part_from_brokers, isolate_controller,
-                  fill_disk, freeze_disk, reassign], seconds(lab))
+                  fill_disk, freeze_disk, reassign, deafen, mute, kill_sidecar, restart_shared_proxy, slow_disk, freeze], seconds(lab))
+    trial.check()
+
+
+@pytest.mark.check('sick brokers beside a Java broker')
+@pytest.mark.scenario('beside-java')
+def test_sick_brokers_beside_a_java_broker(lab):
+    trial = Trial(lab, 'fencepost.durability=fsync', java=[3])
+    trial.endure([kill_for_long, part_from_controllers, deafen, mute, kill_sidecar, restart_shared_proxy, slow_disk, freeze], 0)
     trial.check()
 
 

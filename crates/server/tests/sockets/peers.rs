@@ -138,6 +138,42 @@ fn a_watch_ends_only_with_a_refusal() {
     assert_eq!(refused.recv_timeout(PATIENCE), Ok(()));
 }
 
+/// A firewall forgets a connection that carries nothing, and the end of the peer would then go unnoticed.
+#[test]
+fn a_watch_keeps_its_connection_in_use() {
+    let (peer, network) = (TcpListener::bind("127.0.0.1:0").unwrap(), network("").unwrap());
+    network.watch(&route(peer.local_addr().unwrap().port(), Channel::WATCH), Box::new(|_| {}));
+    let (mut connection, mut length) = (peer.accept().unwrap().0, [0; 4]);
+    connection.set_read_timeout(Some(PATIENCE)).unwrap();
+    for version in [3, 0] {
+        connection.read_exact(&mut length).unwrap();
+        let mut request = vec![0; u32::from_be_bytes(length) as usize];
+        connection.read_exact(&mut request).unwrap();
+        assert_eq!(request[..2], 18_i16.to_be_bytes(), "ApiVersions");
+        let body = Answer::of(&ApiVersionsResponse::default(), version).body;
+        connection
+            .write_all(&[&(body.len() as u32 + 4).to_be_bytes()[..], &request[4..8], &body].concat())
+            .unwrap();
+    }
+}
+
+/// These channels pose as fetchers. Two with the same stripe would wait for each other.
+#[test]
+fn each_channel_has_a_connection_of_its_own() {
+    let named = [
+        Channel::REVIEWS,
+        Channel::LOG_SEARCH,
+        Channel::LAG,
+        Channel::MENDING,
+        Channel::WATCH,
+        Channel::HEALTH,
+        Channel::INQUIRIES,
+        Channel::DEAD_LETTERS,
+    ];
+    let all = [&named[..], &Channel::SHARE_STATE].concat();
+    assert_eq!(std::collections::BTreeSet::from_iter(&all).len(), all.len());
+}
+
 /// A slow handshake is continued by the next call, and not begun again.
 #[test]
 fn a_handshake_outlives_a_call_that_times_out() {

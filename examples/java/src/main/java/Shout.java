@@ -1,4 +1,5 @@
 import java.time.Duration;
+import java.util.HashMap;
 import java.util.List;
 import java.util.Locale;
 import java.util.Map;
@@ -34,16 +35,16 @@ public final class Shout {
             System.err.println("usage: Shout [BROKERS INSTANCE]");
             System.exit(1);
         }
-        Map<String, Object> producing = Map.of(
+        Map<String, Object> producing = withTimeouts(Map.of(
             "bootstrap.servers", arguments[0],
-            "transactional.id", "shout-" + arguments[1]);
-        Map<String, Object> consuming = Map.of(
+            "transactional.id", "shout-" + arguments[1]));
+        Map<String, Object> consuming = withTimeouts(Map.of(
             "bootstrap.servers", arguments[0],
             "group.id", "shout",
             "isolation.level", "read_committed",
             "enable.auto.commit", false,
             "auto.offset.reset", "earliest",
-            "session.timeout.ms", 10_000);
+            "session.timeout.ms", 10_000));
 
         CountDownLatch closed = new CountDownLatch(1);
         Runtime.getRuntime().addShutdownHook(new Thread(() -> stop(closed)));
@@ -61,6 +62,15 @@ public final class Shout {
         } finally {
             closed.countDown();
         }
+    }
+
+    /** With the defaults, a client waits half a minute or more for a broker whose machine has fallen silent. */
+    private static Map<String, Object> withTimeouts(Map<String, Object> settings) {
+        Map<String, Object> all = new HashMap<>(settings);
+        all.put("request.timeout.ms", 3_000);
+        all.put("socket.connection.setup.timeout.ms", 1_000);
+        all.put("socket.connection.setup.timeout.max.ms", 2_000);
+        return all;
     }
 
     /** Runs one transaction. An exception that leaves this method is fatal. */
