@@ -66,12 +66,12 @@ def restart_shared_proxy(trial: Any, *brokers: Machine) -> None:
 
 
 def slow_disk(trial: Any, victim: Machine, *others: Machine) -> None:
-    with sparing(trial, *others), victim.slow_syncs(1.5):
+    with sparing(trial, *others), victim.slow_syncs(1):
         await_handover(victim, others[0])
         ours = [node.id for node in others if not node.is_java]
         until('the slow follower to leave', lambda: equal([it for it in others[0].partitions(OUTPUT) if it.leader in ours and victim.id in it.isr], []))
         trial.await_new_commits()
-        await_diagnosis(trial, others[0], f'broker .: the follower on broker {victim.id} is slow')
+        await_diagnosis(trial, others[0], f'broker {victim.id}: its own disk is slow')
     trial.count('slow disk')
 
 

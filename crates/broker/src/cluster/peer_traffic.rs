@@ -1,4 +1,5 @@
-//! When this broker has last heard from the others. Reading it waits for no fetcher and no replica, which may be waiting for a disk.
+//! When this broker has last heard from the others, and what its fetchers wait for. Reading it takes no lock that is held over a
+//! call to the disk.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -7,16 +8,30 @@ use std::sync::{Arc, Weak};
 use fencepost_engine::Lock;
 use fencepost_types::{BrokerId, Nanos};
 
+/// An older sync says nothing about the disk as it is now.
+const SYNC_AGE_MS_MAX: i64 = 30_000;
+
 #[derive(Default)]
 pub(crate) struct PeerTraffic {
     fetched_at: AtomicU64,
     watched_at: AtomicU64,
     /// One entry for each fetcher, with its leader.
-    fetchers: Lock<Vec<(BrokerId, Weak<Unanswered>)>>,
+    fetchers: Lock<Vec<(BrokerId, Weak<FetcherTimes>)>>,
 }
 
-/// Since when a fetcher has been sending requests without getting any response.
-pub(crate) struct Unanswered(AtomicU64);
+/// What one fetcher waits for. The lock is a leaf.
+#[derive(Default)]
+pub(crate) struct FetcherTimes(Lock<Times>);
+
+#[derive(Clone, Copy, Default)]
+struct Times {
+    /// Since when it has been sending requests without getting any response.
+    unanswered_since: Option<Nanos>,
+    syncing_since: Option<Nanos>,
+    /// How long it has waited for its last syncs, and when the latest ended.
+    syncs_ms: [i64; 3],
+    synced_at: Nanos,
+}
 
 impl PeerTraffic {
     /// A follower's Fetch has arrived.
@@ -39,33 +54,56 @@ impl PeerTraffic {
     }
 
     /// Counts a fetcher for as long as it keeps the result.
-    pub(crate) fn add_fetcher(&self, leader: BrokerId) -> Arc<Unanswered> {
-        let (unanswered, mut fetchers) =
-            (Arc::new(Unanswered(AtomicU64::new(u64::MAX))), self.fetchers.lock());
+    pub(crate) fn add_fetcher(&self, leader: BrokerId) -> Arc<FetcherTimes> {
+        let (times, mut fetchers) = (Arc::default(), self.fetchers.lock());
         fetchers.retain(|(_, fetcher)| fetcher.strong_count() > 0);
-        fetchers.push((leader, Arc::downgrade(&unanswered)));
-        unanswered
+        fetchers.push((leader, Arc::downgrade(&times)));
+        times
     }
 
     /// For how long each leader that this broker follows has left all of its fetchers without a response.
     pub(crate) fn unanswered_ms(&self, now: Nanos) -> BTreeMap<BrokerId, i64> {
         let mut waits = BTreeMap::new();
-        for (leader, fetcher) in self.fetchers.lock().iter() {
-            let Some(since) = fetcher.upgrade() else { continue };
-            let shortest_ms = waits.entry(*leader).or_insert(i64::MAX);
-            *shortest_ms = ms_since(now, Nanos(since.0.load(Relaxed))).min(*shortest_ms);
+        for (leader, times) in self.times() {
+            let shortest_ms = waits.entry(leader).or_insert(i64::MAX);
+            *shortest_ms = times.unanswered_since.map_or(0, |since| ms_since(now, since)).min(*shortest_ms);
         }
         waits
     }
+
+    /// How long some fetcher has lately had to wait for the disk, several times in a row.
+    pub(crate) fn sync_ms(&self, now: Nanos) -> i64 {
+        let recent =
+            self.times().into_iter().filter(|(_, times)| ms_since(now, times.synced_at) < SYNC_AGE_MS_MAX);
+        recent.filter_map(|(_, times)| times.syncs_ms.into_iter().min()).max().unwrap_or(0)
+    }
+
+    fn times(&self) -> Vec<(BrokerId, Times)> {
+        let fetchers = self.fetchers.lock().clone();
+        fetchers
+            .into_iter()
+            .filter_map(|(leader, times)| Some((leader, *times.upgrade()?.0.lock())))
+            .collect()
+    }
 }
 
-impl Unanswered {
+impl FetcherTimes {
+    /// The next request waits for a sync.
+    pub(crate) fn note_sync(&self, now: Nanos) {
+        self.0.lock().syncing_since.get_or_insert(now);
+    }
+
     pub(crate) fn note_request(&self, now: Nanos) {
-        self.0.fetch_min(now.0, Relaxed);
+        let mut times = self.0.lock();
+        times.unanswered_since.get_or_insert(now);
+        if let Some(since) = times.syncing_since.take() {
+            times.syncs_ms.rotate_right(1);
+            (times.syncs_ms[0], times.synced_at) = (ms_since(now, since), now);
+        }
     }
 
     pub(crate) fn note_response(&self) {
-        self.0.store(u64::MAX, Relaxed);
+        self.0.lock().unanswered_since = None;
     }
 }
 

@@ -128,11 +128,23 @@ impl Health {
                 ));
             }
         }
+        // No leader may have named this broker: it may be a Java broker, or lack two quicker replicas.
+        let sync_ms = cluster.traffic.sync_ms(now);
+        if (1..=sync_ms).contains(&self.slow_ms()) {
+            problems.push((
+                Sickness::SlowDisk.name(),
+                format!("its own disk is slow: it takes {sync_ms} ms to sync what it has fetched"),
+            ));
+        }
         for straggler in &state.stragglers {
             let name = if straggler.follower.is_some() { "slow_follower" } else { Sickness::SlowDisk.name() };
             problems.push((name, sentence_of(straggler)));
         }
         problems
+    }
+
+    fn slow_ms(&self) -> i64 {
+        self.peers.cluster.number("fencepost.cluster.slow.replica.ms").unwrap_or(0)
     }
 
     fn plan_round(self: &Arc<Self>, cx: &Cx) {
@@ -149,8 +161,7 @@ impl Health {
 
     fn review_stragglers(&self, cx: &mut Cx) {
         let (cluster, mut state) = (&self.peers.cluster, self.state.lock());
-        let threshold_ms = cluster.number("fencepost.cluster.slow.replica.ms").unwrap_or(0).unsigned_abs();
-        let stragglers = self.replicas.stragglers.review(cx.now.mono, threshold_ms);
+        let stragglers = self.replicas.stragglers.review(cx.now.mono, self.slow_ms().unsigned_abs());
         for new in
             stragglers.iter().filter(|new| state.stragglers.iter().all(|old| old.follower != new.follower))
         {

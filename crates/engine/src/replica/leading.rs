@@ -196,6 +196,12 @@ impl Replica {
 }
 
 impl ReplicaState {
+    /// Begins to time how long each replica takes to store what has just been appended.
+    pub(super) fn time_replicas(&mut self, now: Nanos) {
+        let Leading { isr, timings, .. } = &mut self.leading;
+        timings.begin(now, isr, self.log.log_end_offset(), self.config.replication.is_leader_throttled);
+    }
+
     /// What a leader knows of its followers. Any other replica has none.
     pub fn isr(&self) -> &Isr {
         &self.leading.isr

@@ -42,12 +42,13 @@ struct Timing {
 }
 
 impl Timings {
-    /// The leader has just appended up to `end_offset`.
-    pub(super) fn begin(&mut self, now: Nanos, isr: &Isr, end_offset: Offset) {
+    /// The leader has just appended up to `end_offset`. A throttle delays the followers outside the ISR on purpose.
+    pub(super) fn begin(&mut self, now: Nanos, isr: &Isr, end_offset: Offset, is_throttled: bool) {
         if isr.followers().len() < QUICK_REPLICAS_MIN {
             return;
         }
-        for follower in isr.followers().iter().map(|follower| Some(follower.id)).chain([None]) {
+        let timed = isr.followers().iter().filter(|follower| follower.is_in_sync || !is_throttled);
+        for follower in timed.map(|follower| Some(follower.id)).chain([None]) {
             if self.0.iter().all(|timing| timing.follower != follower) {
                 self.0.push(Timing { follower, end_offset, began: now, others_at: None });
             }

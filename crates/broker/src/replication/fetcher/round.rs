@@ -11,7 +11,7 @@ use fencepost_protocol::messages::{FetchRequest, fetch_request};
 
 use super::roster::{Key, Line, Pause, Phase, Roster};
 use super::{Assignment, Shared};
-use crate::cluster::peer_traffic::Unanswered;
+use crate::cluster::peer_traffic::FetcherTimes;
 
 /// The longest wait of a Fetch while partitions are joining the session.
 const BRIEF_WAIT_MS: i32 = 25;
@@ -27,7 +27,7 @@ pub(super) struct Fetcher {
     /// Held while a response is appended. It is taken after the publisher's lock, and before a replica's.
     pub(super) state: Lock<State>,
     pub(super) outage: Outage,
-    unanswered: Arc<Unanswered>,
+    times: Arc<FetcherTimes>,
     stripe: u16,
     this: Weak<Self>,
 }
@@ -49,7 +49,7 @@ impl Fetcher {
     pub(super) fn new(shared: Arc<Shared>, first: &Assignment) -> Arc<Self> {
         let (leader, stripe) = (first.leader.clone(), first.stripe);
         Arc::new_cyclic(|this| Self {
-            unanswered: shared.cluster.traffic.add_fetcher(leader.id),
+            times: shared.cluster.traffic.add_fetcher(leader.id),
             shared,
             leader,
             state: Lock::default(),
@@ -160,7 +160,7 @@ impl Fetcher {
         }
         let roster = &mut state.roster;
         self.throttle(cx, roster, line);
-        let Some(moved) = self.take_moved(cx, roster, line) else { return };
+        let Some(moved) = self.take_moved(cx, roster, line) else { return self.times.note_sync(cx.now.mono) };
         if moved.is_empty() && (line == Line::Side || roster.is_session_empty()) {
             return;
         }
@@ -182,8 +182,8 @@ impl Fetcher {
         let (versions, timeout_ms) =
             (FetchRequest::REPLICA_STATE_FROM..=i16::MAX, self.timeout_ms(request.max_wait_ms));
         let then = self.then(move |fetcher, cx, state, response| fetcher.receive(cx, state, line, response));
-        let unanswered = Arc::downgrade(&self.unanswered);
-        self.unanswered.note_request(cx.now.mono);
+        let times = Arc::downgrade(&self.times);
+        self.times.note_request(cx.now.mono);
         self.shared.network.call(
             cx,
             &self.route(line),
@@ -192,8 +192,8 @@ impl Fetcher {
             timeout_ms,
             move |cx, response| {
                 // Before the lock, which an append to a slow disk may hold.
-                if let Some(unanswered) = unanswered.upgrade().filter(|_| response.is_ok()) {
-                    unanswered.note_response();
+                if let Some(times) = times.upgrade().filter(|_| response.is_ok()) {
+                    times.note_response();
                 }
                 then(cx, response);
             },

@@ -89,5 +89,5 @@ fn an_overloaded_cluster_moves_nothing() {
         keep_writing(&cluster, round % 3, 5_000);
     }
     assert_eq!([0, 1, 2].map(|partition| cluster.partition("t", partition).partition_epoch.0), [0; 3]);
-    assert!((1..=3).all(|id| problems(&cluster, id).is_empty()));
+    assert!((1..=3).all(|id| problems(&cluster, id).iter().all(|problem| problem == "slow_disk")));
 }

@@ -20,6 +20,7 @@ fn a_slow_follower_leaves_the_isr() {
     cluster.delay_syncs(3, 0);
     keep_writing(&cluster, 0, 35_000);
     assert_eq!((cluster.isr("t", 0), problems(&cluster, 1)), (vec![1, 2, 3], vec![]));
+    assert!(problems(&cluster, 3).is_empty());
 }
 
 /// Keys: fencepost.cluster.slow.replica.ms
@@ -46,7 +47,8 @@ fn a_slow_follower_is_kept_or_taken_back_for_the_minimum() {
     assert_eq!(keep_writing(&cluster, 0, 30_000), 800);
 }
 
-/// If both followers are late, the leader's own network may be the cause. Even a minimum of 1 then removes neither.
+/// If both followers are late, the leader's own network may be the cause. Even a minimum of 1 then removes neither, but
+/// each reports its own disk.
 #[test]
 fn a_follower_is_slow_only_beside_a_quick_one() {
     for delays_ms in [[0, 2_000, 2_000], [2_000, 2_000, 2_000], [700, 1_000, 2_000]] {
@@ -55,6 +57,7 @@ fn a_follower_is_slow_only_beside_a_quick_one() {
         (1..=3).zip(delays_ms).for_each(|(id, delay_ms)| cluster.delay_syncs(id, delay_ms));
         keep_writing(&cluster, 0, 60_000);
         assert_eq!(cluster.partition("t", 0).partition_epoch.0, 0, "{delays_ms:?}");
+        assert_eq!(problems(&cluster, 3), ["slow_disk"]);
     }
 }
 
