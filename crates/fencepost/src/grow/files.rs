@@ -127,10 +127,11 @@ impl Shape<'_> {
         all.set(CLUSTER_ID, &meta.cluster_id);
         all.set(LISTENER_NAMES, listener);
         all.set(BOOTSTRAP_SERVERS, joined(self.controllers));
-        for topic in ["default", "offsets.topic", "transaction.state.log"] {
+        for topic in ["default", "offsets.topic", "transaction.state.log", "share.coordinator.state.topic"] {
             all.set(&format!("{topic}.replication.factor"), self.replicas);
         }
         all.set("transaction.state.log.min.isr", 2);
+        all.set("share.coordinator.state.topic.min.isr", 2);
         // The node's default, which is not a cluster's.
         all.set_default("fencepost.durability", "fsync");
         Ok(all)
@@ -363,6 +364,8 @@ mod tests {
         );
         assert_eq!(values("advertised.listeners")[3], "IN://b:1,OUT://b:2");
         assert_eq!(values("fencepost.durability"), ["", "fsync", "fsync", "fsync"]);
+        assert_eq!(values("share.coordinator.state.topic.replication.factor")[1..], ["3"; 3]);
+        assert_eq!(values("share.coordinator.state.topic.min.isr")[1..], ["2"; 3]);
     }
 
     /// Each host has a key store of its own.

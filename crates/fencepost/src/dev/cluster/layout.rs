@@ -84,11 +84,12 @@ impl Layout {
         }
         let controller = free()?;
         let replicas = count.min(3);
-        for topic in ["default", "offsets.topic", "transaction.state.log"] {
+        for topic in ["default", "offsets.topic", "transaction.state.log", "share.coordinator.state.topic"] {
             common.set_default(&format!("{topic}.replication.factor"), replicas);
         }
         common.set_default("min.insync.replicas", replicas - 1);
         common.set_default("transaction.state.log.min.isr", replicas - 1);
+        common.set_default("share.coordinator.state.topic.min.isr", replicas - 1);
         // A static voter's address is not in its log, so it can differ from run to run.
         common.set(VOTERS, format!("{FIRST_ID}@{}", controller.address));
         common.set(LISTENER_NAMES, "CONTROLLER");
