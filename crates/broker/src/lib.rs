@@ -72,6 +72,8 @@ pub use api::request::frame::{Chunk, Frame};
 pub use api::request::rights::Right;
 pub use broker::Broker;
 pub use cluster::metadata_log::format::Format;
+#[doc(hidden)]
+pub use cluster::rebuild::{Inventory, Obstacle, Rebuilt, rebuild_metadata};
 pub use cluster::source::{QuorumReading, Trouble};
 pub use directories::startup::{Disks, LogDisk};
 pub use fencepost_advice as advice;

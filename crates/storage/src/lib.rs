@@ -77,6 +77,8 @@ pub use error::{AppendError, FollowError, ReadError, Shortage, StorageError};
 pub use fetched::{BatchFault, FetchedBatches};
 pub use file_name::{FAILED_SYNC_FILE, PartitionDirKind, is_topic_name};
 pub use journal::{Journal, JournalReplay, JournaledBatches};
+#[doc(hidden)]
+pub use log::LogFiles;
 pub use log::{AbortSearch, BatchListing, LogSearch, SearchStep};
 pub use log::{
     AppendOutcome, Appended, Counted, Cut, FlushScope, FlushTicket, FoundTimestamp, FutureLog, FuturePiece,

@@ -6,6 +6,7 @@
 //! ```
 
 pub(crate) mod appliers;
+mod continuity;
 pub(crate) mod controller;
 pub(crate) mod guard;
 pub(crate) mod incarnation;
@@ -15,6 +16,7 @@ pub(crate) mod metadata_log;
 pub(crate) mod observer;
 pub(crate) mod peer_traffic;
 pub(crate) mod placement;
+pub(crate) mod rebuild;
 pub(crate) mod replicas;
 pub(crate) mod session;
 pub(crate) mod snapshots;

@@ -17,8 +17,8 @@ pub(crate) trait MetadataSource: Send + Sync {
     /// The newest image, which may not be published yet.
     fn image(&self) -> Arc<Image>;
 
-    /// Topics that this log is known to have had up to its first image. Only the first call returns any.
-    fn take_earlier_topics(&self) -> BTreeSet<Uuid> {
+    /// The topics that a record up to `image` has deleted. Each is returned once.
+    fn take_deleted_topics(&self, _image: &Image) -> BTreeSet<Uuid> {
         BTreeSet::new()
     }
 

@@ -1,16 +1,20 @@
 //! Deletes the `-stray` directories that have been needless for `fencepost.stray.retention.ms`.
 //!
 //! That the metadata lacks a topic proves nothing: the controllers may have been formatted again, and the stray be the last copy. A
-//! topic counts as deleted only if this broker has seen it in the same metadata log that lacks it now.
+//! topic counts as deleted only if this broker has read the record that deletes it. Replicas that are in sync prove nothing
+//! either, as all may be empty: one of them must have the stray's last batch.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use fencepost_engine::{Cx, Directory, Lane, Replicas};
+use fencepost_engine::{Cx, Directory, Lane, Lock, Replicas};
 use fencepost_metadata::Image;
 use fencepost_metadata::image::LOST;
-use fencepost_storage::{StorageError, Stray};
-use fencepost_types::Uuid;
+use fencepost_peers::{Channel, Network, Route};
+use fencepost_protocol::messages::OffsetForLeaderEpochRequest;
+use fencepost_protocol::messages::offset_for_leader_epoch_request::{Partitions, Topics};
+use fencepost_storage::{LogFiles, StorageError, Stray};
+use fencepost_types::{LeaderEpoch, Offset, TopicPartition, Uuid};
 
 use crate::cluster::session::Lease;
 use crate::cluster::source::MetadataSource;
@@ -19,12 +23,18 @@ use crate::cluster::view::ClusterView;
 /// The interval between passes is a tenth of the retention, within these bounds.
 const INTERVAL_MS_MIN: i64 = 1_000;
 const INTERVAL_MS_MAX: i64 = 60_000;
+/// How long a leader may take to say where an epoch ends.
+const ANSWER_MS_MAX: i64 = 30_000;
+
+/// A leader epoch, and the offset after its last batch.
+type EpochEnd = (LeaderEpoch, Offset);
 
 /// The chore.
 pub(crate) struct Strays {
     cluster: Arc<ClusterView>,
     replicas: Arc<Replicas>,
     source: Arc<dyn MetadataSource>,
+    network: Arc<dyn Network>,
     retention_ms: i64,
     previous: Seen,
 }
@@ -32,29 +42,32 @@ pub(crate) struct Strays {
 /// What one pass has seen.
 #[derive(Default)]
 struct Seen {
-    /// Topics that this metadata log has had.
-    topics: BTreeSet<Uuid>,
+    /// The deleted topics whose strays may have no note of that yet.
+    deleted: BTreeSet<Uuid>,
     /// The strays whose partitions were whole, with their partition epochs.
     whole: BTreeMap<String, i32>,
+    /// Where those end whose time is up; `None` for an empty one.
+    ends: BTreeMap<String, Option<EpochEnd>>,
+    /// Those whose records another broker has confirmed since.
+    confirmed: Arc<Lock<BTreeSet<String>>>,
 }
 
 impl Strays {
     /// Runs the first pass now, because the next process cannot tell which topics were deleted before this one.
     pub(crate) fn start(
-        cx: &Cx,
+        cx: &mut Cx,
         cluster: Arc<ClusterView>,
         replicas: Arc<Replicas>,
         source: Arc<dyn MetadataSource>,
+        network: Arc<dyn Network>,
         retention_ms: i64,
     ) {
-        let previous = Seen { topics: source.take_earlier_topics(), ..Seen::default() };
-        Self { cluster, replicas, source, retention_ms, previous }.pass(cx);
+        Self { cluster, replicas, source, network, retention_ms, previous: Seen::default() }.pass(cx);
     }
 
-    fn pass(mut self, cx: &Cx) {
-        let image = self.source.image();
-        let mut seen =
-            Seen { topics: image.topics().iter().map(|topic| topic.id).collect(), ..Seen::default() };
+    fn pass(mut self, cx: &mut Cx) {
+        let (image, mut seen) = (self.source.image(), Seen::default());
+        self.previous.deleted.extend(self.source.take_deleted_topics(&image));
         for directory in self.replicas.data_directories().filter(|directory| directory.is_online()) {
             let reviewed = directory.log_dir.strays().and_then(|strays| {
                 let results = strays.into_iter().map(|it| self.review(cx, &image, directory, it, &mut seen));
@@ -62,7 +75,7 @@ impl Strays {
             });
             if let Err(error) = reviewed {
                 tracing::warn!(directory = directory.path, %error, "the review of stray directories is postponed");
-                seen.topics.extend(&self.previous.topics);
+                seen.deleted.extend(&self.previous.deleted);
             }
         }
         self.previous = seen;
@@ -72,22 +85,25 @@ impl Strays {
 
     fn review(
         &self,
-        cx: &Cx,
+        cx: &mut Cx,
         image: &Image,
         directory: &Directory,
         stray: Stray,
         seen: &mut Seen,
     ) -> Result<(), StorageError> {
         let is_deleted = image.topic(stray.topic_id).is_none()
-            && (stray.is_topic_deleted || self.previous.topics.contains(&stray.topic_id));
+            && (stray.is_topic_deleted || self.previous.deleted.contains(&stray.topic_id));
         let epoch = self.epoch_if_whole(cx, image, &stray);
         seen.whole.extend(epoch.map(|epoch| (stray.name.clone(), epoch)));
         let has_stayed_whole = epoch.is_some() && epoch.as_ref() == self.previous.whole.get(&stray.name);
+        let since = stray.needless_since.unwrap_or(cx.now.wall);
+        let is_due = (0..=cx.now.wall.0.saturating_sub(since.0)).contains(&self.retention_ms);
+        let is_held =
+            is_due && epoch.is_some() && self.is_held_elsewhere(cx, image, directory, &stray, seen)?;
         if !is_deleted && !has_stayed_whole {
             return Ok(());
         }
-        let since = stray.needless_since.unwrap_or(cx.now.wall);
-        if (0..=cx.now.wall.0.saturating_sub(since.0)).contains(&self.retention_ms) {
+        if is_due && (is_deleted || is_held) {
             let reason =
                 if is_deleted { "its topic was deleted" } else { "its partition is whole elsewhere" };
             tracing::info!(
@@ -99,6 +115,71 @@ impl Strays {
             directory.log_dir.note_needless(&stray, since, is_deleted)?;
         }
         Ok(())
+    }
+
+    /// Whether an in-sync replica has the stray's records, or has expired them. Another broker's answer counts in the next pass.
+    fn is_held_elsewhere(
+        &self,
+        cx: &mut Cx,
+        image: &Image,
+        directory: &Directory,
+        stray: &Stray,
+        seen: &mut Seen,
+    ) -> Result<bool, StorageError> {
+        let end = match self.previous.ends.get(&stray.name) {
+            Some(end) => *end,
+            None => {
+                let last = LogFiles::new(directory.log_dir.disk(), stray.name.clone())
+                    .last_batch(Offset(i64::MAX))?;
+                last.map(|last| (last.leader_epoch, last.next_offset()))
+            }
+        };
+        seen.ends.insert(stray.name.clone(), end);
+        let Some(end) = end else { return Ok(true) };
+        let Some(topic) = image.topic_name(stray.topic_id) else { return Ok(false) };
+        let name = TopicPartition { topic, partition: stray.partition };
+        if let Some(replica) = self.replicas.get(&name).filter(|replica| replica.topic_id == stray.topic_id) {
+            let has_all = replica.with(|state| {
+                let own = state.log.end_offset_for_epoch(end.0);
+                end.1 <= state.log.log_start_offset() || own.is_some_and(|own| covers(own, end))
+            });
+            return Ok(has_all == Ok(true));
+        }
+        let (confirmed, key) = (Arc::clone(&seen.confirmed), stray.name.clone());
+        self.ask_leader(cx, image, &name, end, move || confirmed.lock().extend([key]));
+        Ok(self.previous.confirmed.lock().contains(&stray.name))
+    }
+
+    fn ask_leader(
+        &self,
+        cx: &mut Cx,
+        image: &Image,
+        name: &TopicPartition,
+        end: EpochEnd,
+        confirm: impl FnOnce() + Send + 'static,
+    ) {
+        let Some(partition) = image.partition(&name.topic, name.partition) else { return };
+        let Some(peer) = self.cluster.peer(partition.leader) else { return };
+        let asked = Partitions {
+            partition: name.partition.0,
+            current_leader_epoch: partition.leader_epoch.0,
+            leader_epoch: end.0.0,
+        };
+        let topics = vec![Topics { topic: name.topic.to_string(), partitions: vec![asked] }];
+        let request = OffsetForLeaderEpochRequest { replica_id: self.cluster.node_id.0, topics };
+        let (route, versions) = (
+            Route { peer, channel: Channel::MENDING },
+            OffsetForLeaderEpochRequest::REPLICA_ID_FROM..=i16::MAX,
+        );
+        self.network.call(cx, &route, request, versions, ANSWER_MS_MAX, move |_, response| {
+            let mut answers =
+                response.into_iter().flat_map(|response| response.topics).flat_map(|topic| topic.partitions);
+            if answers.any(|row| {
+                row.error_code == 0 && covers((LeaderEpoch(row.leader_epoch), Offset(row.end_offset)), end)
+            }) {
+                confirm();
+            }
+        });
     }
 
     /// The partition epoch, if the metadata is current and has every replica in sync, one of them on another broker.
@@ -114,4 +195,9 @@ impl Strays {
             && partition.replicas != [self.cluster.node_id];
         (is_current && is_whole).then_some(partition.partition_epoch.0)
     }
+}
+
+/// Two logs are equal as far as both have one epoch. For an epoch before its first, a log names its start.
+fn covers((epoch, end_offset): EpochEnd, stray: EpochEnd) -> bool {
+    epoch == stray.0 && end_offset >= stray.1
 }

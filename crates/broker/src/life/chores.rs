@@ -58,7 +58,14 @@ pub(super) fn start(broker: &Broker, cx: &mut Cx) {
     if !cluster.is_standalone() {
         let (replicas, source) = (Arc::clone(&broker.node.replicas), Arc::clone(&broker.source));
         let retention_ms = number(broker, "fencepost.stray.retention.ms").unwrap_or(-1);
-        Strays::start(cx, Arc::clone(cluster), replicas, source, retention_ms);
+        Strays::start(
+            cx,
+            Arc::clone(cluster),
+            replicas,
+            source,
+            Arc::clone(&broker.node.network),
+            retention_ms,
+        );
     }
 
     if config.log_cleaner_enable {

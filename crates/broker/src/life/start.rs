@@ -137,15 +137,8 @@ impl Broker {
             startup::take_over(cx, replicas)?;
         }
         let controller = RemoteController::new(Arc::clone(network));
-        let source = RemoteQuorum::open(
-            cluster,
-            publisher,
-            network,
-            &controller,
-            &replicas.log_dir,
-            cx.now,
-            cx.random(),
-        )?;
+        let source =
+            RemoteQuorum::open(cluster, publisher, network, &controller, replicas, cx.now, cx.random())?;
         let broker = Self::wire(cx, parts, ControllerSite::Remote(controller), source);
         broker.join(cx);
         Ok(broker)

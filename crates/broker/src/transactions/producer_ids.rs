@@ -92,17 +92,25 @@ impl ProducerIds {
         drop(state);
         let (ids, broker_epoch) = (Arc::clone(self), self.cluster.broker_epoch().0);
         let request = AllocateProducerIdsRequest { broker_id: self.cluster.node_id.0, broker_epoch };
+        // Restored controllers can get this request before the observer has noticed them.
+        let given_out = self.cluster.image().next_producer_id().0;
         self.link.call(cx, Channel::Internal, request, 0..=0, None, move |cx, response| {
-            ids.allocated(cx, response)
+            ids.allocated(cx, response, given_out)
         });
     }
 
-    fn allocated(self: Arc<Self>, cx: &mut Cx, response: Result<AllocateProducerIdsResponse, PeerError>) {
+    fn allocated(
+        self: Arc<Self>,
+        cx: &mut Cx,
+        response: Result<AllocateProducerIdsResponse, PeerError>,
+        given_out: i64,
+    ) {
         let shift =
             self.cluster.statics().get(SHIFT_KEY).and_then(|text| text.trim().parse().ok()).unwrap_or(0);
         let mut state = self.state.lock();
-        let accepted =
-            response.map_err(|error| error.to_string()).and_then(|it| state.accept(cx, &it, shift));
+        let accepted = response
+            .map_err(|error| error.to_string())
+            .and_then(|it| state.accept(cx, &it, shift, given_out));
         if let Err(why) = &accepted {
             if let Some(allowed) = self.failures.allow(cx.now.mono) {
                 tracing::warn!(
@@ -146,17 +154,16 @@ impl State {
         cx: &mut Cx,
         response: &AllocateProducerIdsResponse,
         shift: i64,
+        given_out: i64,
     ) -> Result<(), String> {
         if response.error_code != 0 {
             return Err(error_code(response.error_code).to_string());
         }
         let start = response.producer_id_start.saturating_add(shift);
         let block = start..start.saturating_add(response.producer_id_len.into());
-        if block.is_empty() || start < self.block.end {
-            return Err(format!(
-                "the controller sent {block:?}, but ids below {} may be in use",
-                self.block.end
-            ));
+        let used = self.block.end.max(given_out.saturating_add(shift));
+        if block.is_empty() || start < used {
+            return Err(format!("the controller sent {block:?}, but ids below {used} may be in use"));
         }
         self.next_block = Some(block);
         while let Some(then) = self.waiting.pop_front() {

@@ -260,7 +260,8 @@ fn a_broker_that_cannot_join_says_why() {
     cluster.heal();
     cluster.start(1);
     cluster.power_cut(1, 0);
-    assert_eq!(refusal_ms("node.id=1 is running at broker-1:9092"), 3_000);
+    // The time counts from the first image, and one redirect to the leader may precede that.
+    assert!([3_000, 3_020].contains(&refusal_ms("node.id=1 is running at broker-1:9092")));
 
     let old = Cluster::at_levels(1, &[], &["metadata.version=20", "kraft.version=0"]);
     old.launch(1).unwrap();

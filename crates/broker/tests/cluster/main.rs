@@ -18,6 +18,7 @@ mod journal;
 mod lag;
 mod leader;
 mod lifecycle;
+mod lost_quorum;
 mod observer;
 mod outages;
 mod remedies;

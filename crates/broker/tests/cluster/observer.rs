@@ -22,8 +22,13 @@ fn is_set_aside(cluster: &Cluster) -> bool {
     cluster.disk(1, 0).files().iter().any(|path| path.starts_with("__cluster_metadata-0."))
 }
 
-fn first_fetch_offset(cluster: &Cluster) -> i64 {
-    cluster.seen::<FetchRequest>()[0].request.topics[0].partitions[0].fetch_offset
+fn lowest_fetch_offset(cluster: &Cluster) -> i64 {
+    cluster
+        .seen::<FetchRequest>()
+        .iter()
+        .map(|seen| seen.request.topics[0].partitions[0].fetch_offset)
+        .min()
+        .unwrap()
 }
 
 /// Broker 1 learns of a new topic, and its copy replays to its image.
@@ -157,11 +162,13 @@ fn the_copy_is_trimmed_and_continued() {
     (0..8).for_each(|number| assert_follows(&cluster, &format!("t{number}")));
     assert_eq!(files(&cluster, ".checkpoint").len(), 1);
     assert!(files(&cluster, ".log").len() <= 2 && !files(&cluster, ".log").contains(&SEGMENT.to_owned()));
-    let end = cluster.image().offset().next();
+    cluster.advance_ms(500);
+    // The first Fetch brings the last batch again, which is one NoOpRecord.
+    let last = cluster.image().offset();
     cluster.kill(1);
     cluster.clear_seen();
     cluster.start(1);
-    assert_eq!((first_fetch_offset(&cluster), is_set_aside(&cluster)), (end.0, false));
+    assert_eq!((lowest_fetch_offset(&cluster), is_set_aside(&cluster)), (last.0, false));
     for seed in 0..10 {
         cluster.power_cut(1, seed);
         cluster.start(1);
@@ -180,7 +187,7 @@ fn a_damaged_copy_is_set_aside() {
         cluster.disk(1, 0).flip_bits(files(&cluster, suffix).last().unwrap(), 70, 1);
         cluster.clear_seen();
         cluster.start(1);
-        assert_eq!((first_fetch_offset(&cluster), is_set_aside(&cluster)), (0, true));
+        assert_eq!((lowest_fetch_offset(&cluster), is_set_aside(&cluster)), (0, true));
         assert_eq!(cluster.values("t", 0), ["a"]);
     }
 }
@@ -193,7 +200,7 @@ fn a_hole_after_a_crash_is_fetched_again() {
     cluster.disk(1, 0).flip_bits(SEGMENT, 70, 1);
     cluster.clear_seen();
     cluster.start(1);
-    assert_eq!((first_fetch_offset(&cluster), is_set_aside(&cluster)), (0, false));
+    assert_eq!((lowest_fetch_offset(&cluster), is_set_aside(&cluster)), (0, false));
     assert_follows(&cluster, "t");
 }
 

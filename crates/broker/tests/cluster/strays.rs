@@ -20,29 +20,24 @@ fn has_stray(c: &Cluster) -> bool {
     c.disk(3, 0).list("").unwrap().iter().any(|it| it.name.starts_with("t-0.") && it.name.ends_with("-stray"))
 }
 
-/// The broker learns of the deletion from the log or from a snapshot. A restart forgets neither that nor the time.
+/// The broker reads the deletion in the log. A restart forgets neither that nor the time.
 /// Keys: fencepost.stray.retention.ms
 #[test]
 fn a_topic_that_was_deleted_meanwhile_goes_after_the_retention() {
-    for has_snapshot in [false, true] {
-        let c = with_stopped_replica();
-        c.delete_topic("t");
-        c.create_topic("t", &[&[1, 3]], &[]);
-        assert_eq!(c.produce("t", 0, -1, &["new"]), 0);
-        if has_snapshot {
-            c.snapshot_metadata();
-        }
-        c.start(3);
-        let due_ms = c.elapsed_ms() + 40_000;
-        c.advance_ms(20_000);
-        c.stop(3);
-        c.start(3);
-        c.advance_ms(due_ms - 1_000 - c.elapsed_ms());
-        assert!(has_stray(&c));
-        c.advance_ms(10_000);
-        assert!(!has_stray(&c));
-        assert_eq!(c.batches(3, "t", 0), c.batches(1, "t", 0));
-    }
+    let c = with_stopped_replica();
+    c.delete_topic("t");
+    c.create_topic("t", &[&[1, 3]], &[]);
+    assert_eq!(c.produce("t", 0, -1, &["new"]), 0);
+    c.start(3);
+    let due_ms = c.elapsed_ms() + 40_000;
+    c.advance_ms(20_000);
+    c.stop(3);
+    c.start(3);
+    c.advance_ms(due_ms - 1_000 - c.elapsed_ms());
+    assert!(has_stray(&c));
+    c.advance_ms(10_000);
+    assert!(!has_stray(&c));
+    assert_eq!(c.batches(3, "t", 0), c.batches(1, "t", 0));
 }
 
 /// Another replica is away when the time is up, or this broker cannot know.
@@ -78,10 +73,10 @@ fn nothing_goes_under_controllers_that_were_formatted_again() {
     c.snapshot_metadata();
     c.disk(3, 0).restore(&old.disk(3, 0));
     for _ in 0..2 {
-        c.start(3);
+        c.launch(3).unwrap();
         c.advance_ms(60_000);
-        assert!(has_stray(&c));
-        c.stop(3);
+        assert!(c.node(3).stops()[0].contains("the controllers do not know the topic t"));
+        assert_eq!(c.batches(3, "t", 0), old.batches(3, "t", 0));
     }
 }
 
@@ -93,4 +88,82 @@ fn deletion_can_be_turned_off() {
     c.start(3);
     c.advance_ms(60_000);
     assert!(has_stray(&c));
+}
+
+/// Renames `t-0` on every broker, and drops it from the checkpoints, as a start under empty controllers once did.
+fn set_all_aside(c: &Cluster, name: &str) {
+    for disk in c.ids().into_iter().map(|id| c.disk(id, 0)) {
+        disk.rename("t-0", name).unwrap();
+        let is_note = |path: &&String| path.contains("-offset-checkpoint") || path.ends_with("log-ends");
+        disk.files().iter().filter(is_note).for_each(|path| disk.remove(path).unwrap());
+    }
+}
+
+const STRAY: &str = "t-0.0123456789abcdef0123456789abcdef-stray";
+
+/// A replica does not start empty beside a stray of its topic id.
+#[test]
+fn a_stray_returns_to_its_replica() {
+    let c = with_stopped_replica();
+    [1, 2].into_iter().for_each(|id| c.stop(id));
+    set_all_aside(&c, STRAY);
+    c.start_all(&[1, 2, 3]);
+    c.advance_ms(5_000);
+    assert_eq!(c.values("t", 0), ["a"]);
+}
+
+/// All replicas are in sync, and longer than the stray, but they have other records.
+/// Covers: cluster/F17
+#[test]
+fn a_stray_stays_while_the_partition_lacks_its_records() {
+    for replicas in [&[1, 2, 3][..], &[1, 2], &[3, 1]] {
+        let c = with_stopped_replica();
+        [1, 2].into_iter().for_each(|id| c.stop(id));
+        set_all_aside(&c, "lost+found");
+        c.start_all(&[1, 2, 3]);
+        c.run_until(|| c.isr("t", 0).len() == 3);
+        assert_eq!(c.reassign("t", 0, replicas), 0);
+        c.move_leader("t", 0, replicas[0]);
+        assert_eq!(c.produce("t", 0, -1, &["b", "c"]), 0);
+        c.disk(3, 0).rename("lost+found", STRAY).unwrap();
+        c.advance_ms(60_000);
+        assert!(has_stray(&c));
+    }
+}
+
+/// A snapshot does not say why a topic is missing, whether the broker runs or starts.
+#[test]
+fn a_topic_that_a_snapshot_merely_lacks_is_kept() {
+    for runs in [false, true] {
+        let c = with_stopped_replica();
+        if runs {
+            c.start(3);
+            c.cut(3, QUORUM);
+        }
+        c.delete_topic("t");
+        c.snapshot_metadata();
+        if runs {
+            c.heal()
+        } else {
+            c.start(3)
+        }
+        c.advance_ms(120_000);
+        assert!(c.is_ready(3) && has_stray(&c));
+    }
+}
+
+/// After an unclean election, the former leader has the only copy of what it must truncate.
+#[test]
+fn committed_records_outlast_their_truncation() {
+    let c = with_stopped_replica();
+    assert_eq!(c.produce("t", 0, -1, &["precious"]), 0);
+    [2, 1].into_iter().for_each(|id| c.stop(id));
+    c.start(3);
+    assert_eq!(c.elect_unclean("t", 0), 0);
+    c.start_all(&[1, 2]);
+    c.advance_ms(120_000);
+    assert_eq!((c.values("t", 0), c.isr("t", 0)), (vec!["a".to_owned()], vec![1, 2, 3]));
+    let disk = c.disk(1, 0);
+    let has_it = |path: &String| disk.content(path).windows(8).any(|bytes| bytes == b"precious");
+    assert!(disk.files().iter().any(|path| path.contains("-stray/") && has_it(path)));
 }

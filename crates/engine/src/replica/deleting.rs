@@ -5,6 +5,7 @@
 //! deleting many topics quadratic. Deletions that closely follow another therefore share a later write. Their renamed directories
 //! stay until then, and tell a restart which entries to drop.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 
@@ -21,6 +22,12 @@ use crate::kernel::deadlines::Lane;
 const SHARING_MS: i64 = 1_000;
 
 impl Replicas {
+    /// The next [`Self::delete`] of this replica leaves its files as a stray, because nothing shows that it is meant.
+    #[doc(hidden)]
+    pub fn keep_when_deleted(&self, name: TopicPartition) {
+        self.kept_when_deleted.lock().insert(name);
+    }
+
     /// Deletes replicas, each given by its name, its topic id, and the milliseconds after which its renamed directory is removed.
     pub fn delete(self: &Arc<Self>, cx: &mut Cx, deleted: &[(TopicPartition, Uuid, i64)]) {
         if deleted.is_empty() {
@@ -30,6 +37,8 @@ impl Replicas {
         for (name, topic_id, unlink_delay_ms) in deleted {
             removed.extend(self.remove(cx, name, *topic_id).map(|replica| (replica, *unlink_delay_ms)));
         }
+        let kept: BTreeSet<_> =
+            deleted.iter().filter_map(|(name, ..)| self.kept_when_deleted.lock().take(name)).collect();
         let mut deletions = self.deletions.lock();
         let is_first = !std::mem::replace(&mut deletions.is_sharing, true);
         if is_first {
@@ -40,8 +49,9 @@ impl Replicas {
             });
         }
         // An offline replica may have entries, but no directory to rename.
-        let writes_now =
-            is_first || removed.iter().any(|(replica, _)| replica.state.lock().log.is_unopened());
+        let writes_now = is_first
+            || !kept.is_empty()
+            || removed.iter().any(|(replica, _)| replica.state.lock().log.is_unopened());
         if writes_now {
             self.forget_deleted(cx);
         }
@@ -51,6 +61,10 @@ impl Replicas {
                 continue;
             };
             directory.replica_count.fetch_sub(1, SeqCst);
+            if kept.contains(&replica.name) {
+                self.set_aside(cx, directory, &replica);
+                continue;
+            }
             let renamed = replica.state.lock().log.delete(cx.random());
             match renamed {
                 Ok(name) if !writes_now => {
@@ -62,6 +76,17 @@ impl Replicas {
                 }
                 renamed => self.unlink_retired(cx, directory, renamed, unlink_delay_ms),
             }
+        }
+    }
+
+    fn set_aside(&self, cx: &mut Cx, directory: &Directory, replica: &Replica) {
+        let renamed = replica.state.lock().log.set_aside(cx.random());
+        match renamed {
+            Ok(None) => {}
+            Ok(Some(aside)) => {
+                tracing::warn!(partition = %replica.name, directory = aside, "a stray directory was renamed")
+            }
+            Err(error) => self.fail_directory(cx, directory, &error),
         }
     }
 

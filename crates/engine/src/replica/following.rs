@@ -318,14 +318,18 @@ impl Truncation {
             TruncationTarget::Divergence(..) | TruncationTarget::LeaderEnd(_) => {
                 let to = self.kept_end(&state);
                 if to < high_watermark {
+                    let (retired, kept_in) = state.log.truncate_keeping(to, rewound, cx.random(), cx.now)?;
                     tracing::error!(
-                        %partition, %from, %to, %high_watermark,
+                        %partition, %from, %to, %high_watermark, kept_in,
                         "a follower truncates committed records that its leader lacks, as after an unclean election"
                     );
-                } else if to < from {
-                    replica.set.truncations.add(cx, partition, format_args!("from {from} to {to}"));
+                    retired
+                } else {
+                    if to < from {
+                        replica.set.truncations.add(cx, partition, format_args!("from {from} to {to}"));
+                    }
+                    state.log.truncate_rewound(to, rewound, cx.now)?
                 }
-                state.log.truncate_rewound(to, rewound, cx.now)?
             }
         };
         let starts_inside = matches!(target, TruncationTarget::BatchStart(_));

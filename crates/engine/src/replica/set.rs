@@ -37,6 +37,8 @@ pub struct Replicas {
     pub(super) preferences: Lock<BTreeMap<TopicPartition, Uuid>>,
     /// The replicas from before this process that have started empty because their files were gone.
     pub emptied: Lock<BTreeSet<TopicPartition>>,
+    /// See [`Self::keep_when_deleted`].
+    pub(super) kept_when_deleted: Lock<BTreeSet<TopicPartition>>,
     pub(super) directory_watcher: OnceLock<Weak<dyn DirectoryWatcher>>,
     /// The limit on the producer state of all of them.
     pub producer_budget: ProducerBudget,
@@ -101,6 +103,7 @@ impl Replicas {
             unusable_paths,
             preferences: Lock::default(),
             emptied: Lock::default(),
+            kept_when_deleted: Lock::default(),
             directory_watcher: OnceLock::new(),
             producer_budget,
             stragglers: Stragglers::default(),

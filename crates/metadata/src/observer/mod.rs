@@ -284,7 +284,7 @@ impl Observer {
 }
 
 /// What `quorum` lacks of the last metadata of a `standalone` node, whose log it should have continued. Joining it would orphan a
-/// topic's logs, or use a leader epoch or a producer id twice.
+/// topic's logs, or use a leader epoch or a producer id twice. The broker has a wider rule of its own (cluster §5.8).
 pub fn lost_since(standalone: &Image, quorum: &Image) -> Option<String> {
     for topic in standalone.topics().iter() {
         let Some(continued) = quorum.topic(topic.id) else {

@@ -197,6 +197,12 @@ impl Log {
         self.retire_directory(unique, "delete")
     }
 
+    /// [`Self::delete`], but the directory becomes a stray. Without space for that name, it stays until the next startup.
+    #[doc(hidden)]
+    pub fn set_aside(&mut self, unique: u128) -> Result<Option<String>, StorageError> {
+        self.retire_directory(unique, "stray")
+    }
+
     fn retire_directory(&mut self, unique: u128, suffix: &str) -> Result<Option<String>, StorageError> {
         self.fail("the partition was deleted");
         if let Some(slot) = self.end_slot.take() {
@@ -213,7 +219,9 @@ impl Log {
             Ok(()) => Ok(Some(name)),
             Err(error) if self.is_unopened && error.kind == DiskErrorKind::NotFound => Ok(None),
             Err(error) if error.kind == DiskErrorKind::NoSpace => {
-                remove_partition_dir(&*self.disk, &self.directory)?;
+                if suffix == "delete" {
+                    remove_partition_dir(&*self.disk, &self.directory)?;
+                }
                 Ok(None)
             }
             Err(error) => Err(error.into()),

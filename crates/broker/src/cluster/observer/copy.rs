@@ -1,5 +1,6 @@
 //! A broker's copy of the metadata log on disk (cluster §5.3). It shortens the next startup, and Kafka's tools read it. An
-//! observer never votes, so nothing waits for the copy to be durable.
+//! observer never votes, so nothing waits for the copy to be durable. It is synced soon after each change all the same,
+//! because lost controllers are rebuilt from it.
 
 use std::sync::Arc;
 
@@ -11,12 +12,13 @@ use fencepost_metadata::observer::ObservedLog;
 use fencepost_metadata::quorum::{CHECKPOINT_SUFFIX, SnapshotId};
 use fencepost_records::Batch;
 use fencepost_storage::{
-    AppendError, Disk, FlushScope, Log, LogConfig, LogDir, ReadError, Recovery, Retired, StorageError,
-    write_atomically,
+    AppendError, Disk, DiskFile, FlushScope, Log, LogConfig, LogDir, ReadError, Recovery, Retired,
+    StorageError, write_atomically,
 };
 use fencepost_types::{BrokerId, Millis, Nanos, Now, Offset, TopicPartition, Uuid};
 
 use super::found::Found;
+use crate::cluster::continuity::bookmark::Bookmark;
 use crate::cluster::metadata_files::{self as files, DIRECTORY};
 use crate::cluster::metadata_log::{METADATA_TOPIC, log_config};
 use crate::cluster::snapshots::SnapshotLog;
@@ -24,12 +26,16 @@ use crate::start_error::StartError;
 
 /// Delay before a copy that lacked disk space or a file handle is begun again.
 const RETRY_MS: i64 = 60_000;
+/// Changes within this time share a sync, which stays out of the way of a failover.
+const SYNC_DELAY_MS: i64 = 200;
 
 /// The files in `__cluster_metadata-0`.
 pub(super) struct LocalCopy {
     log_dir: Arc<LogDir>,
     disk: Arc<dyn Disk>,
     config: LogConfig,
+    /// Names the copy if it is unreadable and set aside.
+    random: u128,
     state: Lock<State>,
 }
 
@@ -43,10 +49,16 @@ struct State {
     restart_at: Option<Nanos>,
     /// Whether the directory still holds the log of a standalone node.
     is_standalone: bool,
+    bookmark: Option<Arc<dyn DiskFile>>,
+    is_sync_scheduled: bool,
 }
 
 /// A change of the copy.
 pub(super) enum CopyWrite {
+    /// Continue what was found, or set it aside. This comes first.
+    Open(Box<Result<Found, StartError>>),
+    /// Changes were left out, so [`Self::Restart`] is due.
+    Lapse,
     Append(Vec<Batch>),
     Truncate(Offset),
     /// Begin again after the leader's snapshot.
@@ -56,40 +68,40 @@ pub(super) enum CopyWrite {
 }
 
 impl LocalCopy {
-    pub(super) fn new(log_dir: &Arc<LogDir>, config: &BrokerConfig) -> Arc<Self> {
+    pub(super) fn new(log_dir: &Arc<LogDir>, config: &BrokerConfig, random: u128) -> Arc<Self> {
         Arc::new(Self {
             log_dir: Arc::clone(log_dir),
             disk: Arc::clone(log_dir.disk()),
             config: log_config(config),
+            random,
             state: Lock::default(),
         })
     }
 
-    /// Opens the copy. One that cannot be read is renamed with `random`, and an empty one takes its place.
-    ///
-    /// Errors: the disk fails.
-    pub(super) fn open(&self, node_id: BrokerId, now: Now, random: u128) -> Result<Found, StorageError> {
-        let opened = Found::read(&self.log_dir, node_id)
-            .and_then(|found| self.resume(found, now).map_err(StartError::from));
-        opened.or_else(|error| {
-            let kept_as = self.log_dir.set_aside(&name(), random)?;
-            tracing::error!(%error, kept_as, "the local copy of the metadata log is unreadable and is fetched again");
-            self.resume(Found::nothing(), now)
-        })
+    /// A standalone node's log is not opened, but replaced by the first snapshot.
+    pub(super) fn succeed_standalone(&self, now: Now) {
+        *self.state.lock() = State { is_standalone: true, restart_at: Some(now.mono), ..State::default() };
     }
 
-    fn resume(&self, found: Found, now: Now) -> Result<Found, StorageError> {
-        if found.standalone.is_some() {
-            *self.state.lock() =
-                State { is_standalone: true, restart_at: Some(now.mono), ..State::default() };
-            return Ok(found);
-        }
+    /// A copy that cannot be read is renamed, and another takes its place.
+    fn open(
+        &self,
+        found: Result<Found, StartError>,
+        now: Now,
+    ) -> Result<Option<(Offset, u64)>, StorageError> {
+        let set_aside = |error: &dyn std::fmt::Display| {
+            let kept_as = self.log_dir.set_aside(&name(), self.random)?;
+            tracing::error!(%error, kept_as, "the local copy of the metadata log is unreadable and is fetched again");
+            Ok(())
+        };
+        let was_read = found.is_ok();
+        let found = found.or_else(|error| set_aside(&error).map(|()| Found::nothing()))?;
         match self.recover(&found, now) {
             Ok(log) => self.state.lock().log = Some(log),
-            Err(error) if error.shortage().is_some() => self.suspend(now, &error.into()),
-            Err(error) => return Err(error),
+            Err(error) if error.shortage().is_some() || !was_read => return Err(error),
+            Err(error) => return set_aside(&error).map(|()| self.lapse(now.mono)).map(|()| None),
         }
-        Ok(found)
+        Ok(Some((found.log.high_watermark(), found.bytes_since_snapshot)))
     }
 
     fn recover(&self, found: &Found, now: Now) -> Result<Log, StorageError> {
@@ -120,20 +132,25 @@ impl LocalCopy {
         Log::open(Arc::clone(&self.disk), name(), Uuid::METADATA_TOPIC, self.config.clone(), recovery, now)
     }
 
-    /// Carries out `write`, and returns the end offset of the snapshot that it wrote, if any.
+    /// Carries out `write`, and returns the end offset of the snapshot that it wrote or found, with the bytes after it.
     ///
     /// Errors: the disk has failed, and the broker must stop (cluster §14). A full disk only suspends the copy: the next record
     /// may be the one that deletes a topic.
-    pub(super) fn write(&self, cx: &Cx, write: CopyWrite) -> Result<Option<Offset>, String> {
+    pub(super) fn write(&self, cx: &Cx, write: CopyWrite) -> Result<Option<(Offset, u64)>, String> {
         let written = match write {
+            CopyWrite::Open(found) => self.open(*found, cx.now).map_err(AppendError::from),
+            CopyWrite::Lapse => {
+                self.lapse(cx.now.mono);
+                Ok(None)
+            }
             CopyWrite::Append(batches) => self.append(cx.now, &mut batches.iter()).map(|()| None),
             CopyWrite::Truncate(offset) => self.truncate(cx.now, offset).map(|()| None),
-            CopyWrite::Replace(id, file) => self.replace(cx, id, &file).map(|()| Some(id.0)),
+            CopyWrite::Replace(id, file) => self.replace(cx, id, &file).map(|()| Some((id.0, 0))),
             CopyWrite::Restart(log) => {
                 let id = (log.high_watermark(), log.image().epoch());
                 let file = files::snapshot_bytes(log.image().clone(), log.committed_at());
                 let replaced = self.replace(cx, id, &file);
-                replaced.and_then(|()| self.append(cx.now, &mut log.uncommitted())).map(|()| Some(id.0))
+                replaced.and_then(|()| self.append(cx.now, &mut log.uncommitted())).map(|()| Some((id.0, 0)))
             }
         };
         match written {
@@ -144,6 +161,38 @@ impl LocalCopy {
                 Ok(None)
             }
         }
+    }
+
+    /// Stores `bookmark` before the broker acts on its batch. `has_news` is false if the quorum was only idle.
+    ///
+    /// Errors: as [`Self::write`].
+    pub(super) fn mark(self: &Arc<Self>, cx: &Cx, bookmark: Bookmark, has_news: bool) -> Result<(), String> {
+        let mut state = self.state.lock();
+        let file = state.bookmark.take().map_or_else(|| Bookmark::open(&*self.disk), Ok);
+        let written =
+            file.and_then(|file| state.bookmark.insert(file).write_at(0, &[bookmark.content().as_bytes()]));
+        if has_news && !std::mem::replace(&mut state.is_sync_scheduled, true) {
+            let copy = Arc::clone(self);
+            cx.disk_work_after(SYNC_DELAY_MS, move |_| {
+                // A snapshot may have replaced the files meanwhile. A failed disk also fails the next write.
+                if let Err(error) = copy.sync() {
+                    tracing::warn!(%error, "the local copy of the metadata log was not synced");
+                }
+            });
+        }
+        written
+            .map_err(StorageError::from)
+            .or_else(|error| error.shortage().map(drop).ok_or_else(|| failure(&error)))
+    }
+
+    fn sync(&self) -> Result<(), StorageError> {
+        let mut state = self.state.lock();
+        state.is_sync_scheduled = false;
+        let (ticket, bookmark) =
+            (state.log.as_ref().and_then(|log| log.dirty(FlushScope::All)), state.bookmark.clone());
+        drop(state);
+        ticket.map_or(Ok(()), |ticket| ticket.run())?;
+        Ok(bookmark.map_or(Ok(()), |file| file.sync())?)
     }
 
     fn append(&self, now: Now, batches: &mut dyn Iterator<Item = &Batch>) -> Result<(), AppendError> {
@@ -186,8 +235,12 @@ impl LocalCopy {
 
     fn suspend(&self, now: Now, error: &AppendError) {
         tracing::warn!(%error, "the local copy of the metadata log is suspended; the broker continues from memory");
+        self.lapse(now.mono.plus_ms(RETRY_MS));
+    }
+
+    fn lapse(&self, restart_at: Nanos) {
         let mut state = self.state.lock();
-        (state.log, state.offered, state.restart_at) = (None, None, Some(now.mono.plus_ms(RETRY_MS)));
+        (state.log, state.offered, state.restart_at) = (None, None, Some(restart_at));
     }
 
     fn unlink(&self, retired: Retired) -> Result<(), StorageError> {

@@ -7,11 +7,16 @@ use fencepost_records::Batch;
 use fencepost_storage::{Disk, LogDir, LogFault, inspect_log};
 use fencepost_types::{BrokerId, Offset};
 
+use crate::cluster::continuity::bookmark::{BatchId, Bookmark};
+use crate::cluster::continuity::rule::Held;
 use crate::cluster::metadata_files::{DIRECTORY, is_copy, newest_snapshot, read_state, snapshots};
 use crate::start_error::StartError;
 
+/// The most control batches in a [`History`]. The older half is dropped then.
+const CONTROL_BATCHES_MAX: usize = 100_000;
+
 /// What to continue from.
-pub(super) struct Found {
+pub(in crate::cluster) struct Found {
     /// The newest snapshot and the batches after it. These count as uncommitted until a leader confirms them.
     pub(super) log: ObservedLog,
     /// The size of these batches.
@@ -21,16 +26,46 @@ pub(super) struct Found {
     /// The last image of a log that this node has led. Such a log is not continued: if the node ran again after the controllers
     /// got their copy, both have used the same epoch, and no Fetch would reveal the divergence.
     pub(super) standalone: Option<Image>,
+    /// What precedes a hole that a crash has left. It is fetched again.
+    before_hole: Option<ObservedLog>,
+    pub(in crate::cluster) history: History,
+}
+
+/// What tells this log from another with the same offsets and epochs.
+#[derive(Default)]
+pub(in crate::cluster) struct History {
+    /// The last batch that the snapshot covers, if the segments have it.
+    pub(super) snapshot_end: Option<BatchId>,
+    /// All control batches from `first_offset` on.
+    pub(in crate::cluster) control_batches: Vec<BatchId>,
+    pub(in crate::cluster) first_offset: Offset,
+}
+
+impl History {
+    fn add(&mut self, batch: BatchId) {
+        if self.control_batches.len() == CONTROL_BATCHES_MAX {
+            self.control_batches.drain(..CONTROL_BATCHES_MAX / 2);
+            self.first_offset = self.control_batches[0].offset;
+        }
+        self.control_batches.push(batch);
+    }
 }
 
 impl Found {
     pub(super) fn nothing() -> Self {
         let log = ObservedLog::new(Image::default());
-        Self { log, bytes_since_snapshot: 0, first_offset: None, standalone: None }
+        Self {
+            log,
+            bytes_since_snapshot: 0,
+            first_offset: None,
+            standalone: None,
+            before_hole: None,
+            history: History::default(),
+        }
     }
 
     /// Errors: a file is damaged or unreadable. What a power cut can do to unsynced batches is no error.
-    pub(super) fn read(log_dir: &LogDir, node_id: BrokerId) -> Result<Self, StartError> {
+    pub(in crate::cluster) fn read(log_dir: &LogDir, node_id: BrokerId) -> Result<Self, StartError> {
         let disk = &**log_dir.disk();
         let newest = newest_snapshot(disk, DIRECTORY, &snapshots(disk, DIRECTORY)?)?;
         if let Some((path, error)) = newest.unreadable.first() {
@@ -41,9 +76,15 @@ impl Found {
         let snapshot @ (start, _) = log.end();
         // False if a crash came between the arrival of a snapshot and the removal of the log that it replaces.
         let (mut is_joined, mut is_full) = (true, false);
+        let mut history = History::default();
         let inspection = inspect_log(disk, DIRECTORY, start, start, &mut |batch: &Batch| {
+            let id = BatchId::of(batch.header());
+            if batch.header().attributes.is_control() {
+                history.add(id);
+            }
             if batch.base_offset() < start {
                 is_joined = (batch.header().next_offset(), batch.header().leader_epoch) == snapshot;
+                history.snapshot_end = is_joined.then_some(id);
             } else if is_joined && !is_full {
                 match log.append(batch) {
                     Err(BadBatch::Full) => is_full = true,
@@ -52,6 +93,9 @@ impl Found {
             }
             Ok(())
         })?;
+        let is_continued = is_joined && (inspection.first_offset..=inspection.end_offset).contains(&start);
+        let first_offset = is_continued.then_some(inspection.first_offset);
+        history.first_offset = history.first_offset.max(first_offset.unwrap_or(start));
         if let Some(LogFault { path, position, offset, problem, is_torn_tail: false, .. }) = &inspection.fault
         {
             if *offset >= start && !log_dir.was_clean() && is_copy(disk)? {
@@ -61,17 +105,47 @@ impl Found {
                     problem,
                     "unsynced metadata did not survive a crash and is fetched again"
                 );
-                return Ok(Self { log: ObservedLog::new(image), ..Self::nothing() });
+                return Ok(Self {
+                    log: ObservedLog::new(image),
+                    before_hole: Some(log),
+                    history,
+                    ..Self::nothing()
+                });
             }
             return Err(StartError::Metadata(format!("{path} is damaged at byte {position}: {problem}")));
         }
         if !is_copy(disk)? && has_led(disk, &log, node_id)? {
             log.commit(log.end().0).map_err(|error| StartError::Metadata(error.to_string()))?;
-            return Ok(Self { standalone: Some(log.image().clone()), ..Self::nothing() });
+            let history = History { snapshot_end: None, ..history };
+            return Ok(Self { standalone: Some(log.image().clone()), history, ..Self::nothing() });
         }
-        let is_continued = is_joined && (inspection.first_offset..=inspection.end_offset).contains(&start);
-        let first_offset = is_continued.then_some(inspection.first_offset);
-        Ok(Self { log, bytes_since_snapshot: inspection.bytes_from, first_offset, standalone: None })
+        Ok(Self {
+            log,
+            bytes_since_snapshot: inspection.bytes_from,
+            first_offset,
+            history,
+            ..Self::nothing()
+        })
+    }
+
+    /// What the quorum must cover. A record that cannot be replayed ends the evidence.
+    pub(in crate::cluster) fn held(&self, node_id: BrokerId, bookmark: Option<Bookmark>) -> Held {
+        if let Some(image) = &self.standalone {
+            return Held {
+                node_id,
+                bookmark: None,
+                committed: image.clone(),
+                newest: Some(image.clone()),
+                was_standalone: true,
+            };
+        }
+        let mut log = self.before_hole.as_ref().unwrap_or(&self.log).clone();
+        let end = log.end().0;
+        let mut image_at = |offset| log.commit(offset).ok().map(|()| log.image().clone());
+        let committed = image_at(bookmark.map_or(Offset(0), |bookmark| bookmark.batch.end_offset));
+        let newest =
+            committed.as_ref().and_then(|_| image_at(end)).filter(|image| image.metadata_version().is_some());
+        Held { node_id, bookmark, committed: committed.unwrap_or_default(), newest, was_standalone: false }
     }
 }
 

@@ -6,11 +6,13 @@
 //!    └──────────────────────────────────────────┴─► the committed image ─► Publisher
 //! ```
 //!
-//! Each request is sent by the continuation of the previous one, so there is never more than one.
+//! Each request is sent by the continuation of the previous one, so there is never more than one. Nothing goes to the right
+//! until [`Continuity`] has found that the quorum knows all that this broker does.
 
+mod backlog;
+mod contact;
 mod copy;
-mod earlier;
-mod found;
+pub(super) mod found;
 mod search;
 mod wire;
 
@@ -19,21 +21,28 @@ pub(crate) use found::last_image;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use fencepost_engine::{Cx, Lane, Lock, Outage};
+use fencepost_engine::{Cx, Lane, Lock, Outage, Replicas};
 use fencepost_metadata::Image;
+use fencepost_metadata::image::Partition;
 use fencepost_metadata::lifecycle::Rejection;
-use fencepost_metadata::observer::{Observer, Step, lost_since};
+use fencepost_metadata::observer::{Observer, ObserverFault, Response, Step};
 use fencepost_peers::{Channel, Network, Peer, PeerError, RemoteController, Route, Then};
-use fencepost_storage::LogDir;
-use fencepost_types::{ErrorCode, LeaderEpoch, Millis, Now, Offset, Uuid};
+use fencepost_storage::StorageError;
+use fencepost_types::{ErrorCode, LeaderEpoch, Millis, Now, Offset, TopicPartition, Uuid};
 
 use super::appliers::Publisher;
+use super::continuity::Continuity;
+use super::continuity::bookmark::Bookmark;
+use super::continuity::logs::StoredLog;
+use super::continuity::rule::Gap;
 use super::snapshots::MetadataSnapshots;
 use super::source::{MetadataSource, QuorumReading, Trouble};
 use super::view::ClusterView;
 use crate::start_error::StartError;
+use backlog::Backlog;
+use contact::Contact;
 use copy::{CopyWrite, LocalCopy};
-use earlier::EarlierTopics;
+use found::Found;
 use search::Search;
 use wire::Decoded;
 
@@ -48,6 +57,7 @@ pub(crate) struct RemoteQuorum {
     publisher: Arc<Publisher>,
     network: Arc<dyn Network>,
     link: Arc<RemoteController>,
+    replicas: Arc<Replicas>,
     /// The id of the directory that holds the copy.
     directory_id: Uuid,
     copy: Arc<LocalCopy>,
@@ -59,13 +69,15 @@ pub(crate) struct RemoteQuorum {
 }
 
 struct State {
-    earlier: EarlierTopics,
+    continuity: Continuity,
+    contact: Contact,
+    backlog: Backlog,
     observer: Observer,
     search: Search,
     /// The newest image that has been handed to the publisher.
     image: Arc<Image>,
-    /// This node's last metadata as a standalone node, until the quorum is seen to continue it.
-    standalone: Option<Image>,
+    /// Whether this node was standalone, until the quorum is seen to continue its metadata.
+    was_standalone: bool,
     /// The connections that may be open, the last used one at the end.
     routes: Vec<Route>,
     /// The pause after the last request; 0 unless it failed.
@@ -77,15 +89,20 @@ struct State {
 }
 
 /// What is left to do about a response once the state is unlocked.
+#[derive(Default)]
 struct Effects {
     active: Option<Peer>,
-    write: Option<CopyWrite>,
+    writes: Vec<CopyWrite>,
+    /// With whether more than time has passed.
+    bookmark: Option<(Bookmark, bool)>,
+    /// Whether the image follows a snapshot, which gives no reason for what it lacks.
+    has_skipped: bool,
     image: Option<Arc<Image>>,
     pause_ms: i64,
 }
 
 impl RemoteQuorum {
-    /// Reads the local copy of the log in `log_dir`, and sets it aside if it is damaged. `random` names it then.
+    /// Reads the local copy of the log and changes no file. If it is damaged, `random` names it later.
     ///
     /// Errors: the disk fails.
     pub(crate) fn open(
@@ -93,30 +110,52 @@ impl RemoteQuorum {
         publisher: &Arc<Publisher>,
         network: &Arc<dyn Network>,
         link: &Arc<RemoteController>,
-        log_dir: &Arc<LogDir>,
+        replicas: &Arc<Replicas>,
         now: Now,
         random: u128,
     ) -> Result<Arc<Self>, StartError> {
-        let copy = LocalCopy::new(log_dir, &cluster.config());
-        let found = copy.open(cluster.node_id, now, random)?;
+        let (log_dir, node_id) = (&replicas.log_dir, cluster.node_id);
+        let copy = LocalCopy::new(log_dir, &cluster.config(), random);
         let snapshots = MetadataSnapshots::new(cluster, log_dir.disk(), copy.clone());
-        snapshots.continue_from(found.log.high_watermark(), found.bytes_since_snapshot, now.mono);
+        let (read, nothing) = (Found::read(log_dir, node_id), Found::nothing());
+        let found = read.as_ref().unwrap_or(&nothing);
+        let held = found.held(node_id, Bookmark::read(&**log_dir.disk()).map_err(StorageError::from)?);
+        let logs = replicas
+            .data_directories()
+            .flat_map(|directory| StoredLog::all_in(&directory.log_dir).unwrap_or_default());
+        let (was_standalone, mut backlog) = (held.was_standalone, Backlog::default());
+        let continuity = Continuity::new(held, logs.collect(), &found.log, found.history.snapshot_end);
+        let mut observer = Observer::new(node_id, found.log.clone());
+        if let Some(last) = continuity.last_batch() {
+            // The bookmark may have a later epoch than the copy. The observer learns of it as from a controller.
+            let news =
+                Response { epoch: last.epoch, leader: None, content: Err(ErrorCode::FencedLeaderEpoch) };
+            observer.take(news).map_err(|fault| StartError::Metadata(fault.to_string()))?;
+        }
+        if was_standalone {
+            copy.succeed_standalone(now);
+        } else {
+            backlog.push(CopyWrite::Open(Box::new(read)));
+        }
         Ok(Arc::new(Self {
             cluster: Arc::clone(cluster),
             publisher: Arc::clone(publisher),
             network: Arc::clone(network),
             link: Arc::clone(link),
+            replicas: Arc::clone(replicas),
             directory_id: log_dir.directory_id(),
             copy,
             snapshots,
             outage: Outage::default(),
             wrong_cluster: Outage::default(),
             state: Lock::new(State {
-                earlier: EarlierTopics::new(cluster.node_id, found.log.clone()),
-                observer: Observer::new(cluster.node_id, found.log),
+                continuity,
+                contact: Contact::default(),
+                backlog,
+                observer,
                 search: Search::new(&cluster.statics()),
                 image: Arc::default(),
-                standalone: found.standalone,
+                was_standalone,
                 routes: Vec::new(),
                 backoff_ms: 0,
                 trouble: None,
@@ -139,11 +178,19 @@ impl RemoteQuorum {
         while state.routes.len() > kept {
             self.network.disconnect(&state.routes.remove(0));
         }
-        let (request, timeout_ms) = wire::request(&self.cluster, self.directory_id, &state.observer);
+        let is_probe = state.continuity.probe().is_some();
+        if state.contact.asks_after_pause(cx.now.mono, is_probe) {
+            state.continuity.doubt();
+        }
+        let (request, timeout_ms) =
+            wire::request(&self.cluster, self.directory_id, &state.observer, state.continuity.probe());
         let (quorum, api_key) = (Arc::clone(&self), request.api_key);
         let then: Then = Box::new(move |cx, answer| {
             let decoded = answer.and_then(|answer| wire::decode(api_key, &answer));
             if let Err(message) = quorum.take(cx, peer, decoded) {
+                if quorum.state.lock().contact.trusted.is_none() {
+                    quorum.link.set_active(cx, None);
+                }
                 quorum.close();
                 cx.kernel.edge.stop(&message);
             }
@@ -162,7 +209,8 @@ impl RemoteQuorum {
         if state.is_closed {
             return Ok(());
         }
-        let Effects { active, write, image, pause_ms } = self.decide(cx, &mut state, peer, decoded)?;
+        let Effects { active, writes, bookmark, has_skipped, image, pause_ms } =
+            self.decide(cx, &mut state, peer, decoded)?;
         if state.search.finds_only_foreign(cx.now.mono)
             && let Some(keeper) = self.cluster.session.keeper()
         {
@@ -180,12 +228,18 @@ impl RemoteQuorum {
         let snapshot = image.clone().filter(|_| log.can_snapshot()).map(|image| (image, log.committed_at()));
         drop(state);
         self.link.set_active(cx, active);
-        if let Some(write) = write
-            && let Some(end_offset) = self.copy.write(cx, write)?
-        {
-            self.snapshots.continue_from(end_offset, 0, cx.now.mono);
+        for write in writes {
+            if let Some((end_offset, bytes)) = self.copy.write(cx, write)? {
+                self.snapshots.continue_from(end_offset, bytes, cx.now.mono);
+            }
+        }
+        if let Some((bookmark, has_news)) = bookmark {
+            self.copy.mark(cx, bookmark, has_news)?;
         }
         if let Some(image) = image {
+            if has_skipped {
+                self.keep_unassigned(&image);
+            }
             self.publisher.publish(cx, image);
         }
         if let Some((image, at)) = snapshot {
@@ -217,12 +271,13 @@ impl RemoteQuorum {
         }
         state.search.tried(&peer);
         let epoch_before = state.observer.epoch();
+        let fetch_timeout_ms = self.cluster.config().controller_quorum_fetch_timeout_ms.into();
+        let decoded = state.screen(cx, &peer, decoded, fetch_timeout_ms).map_err(|gap| state.refuse(&gap))?;
         let step = state.step(cx, &peer, decoded)?;
+        state.continuity.follow(&step, &state.observer, &state.image).map_err(|gap| state.refuse(&gap))?;
         let (is_redirect, is_new_epoch) = (step == Step::Redirected, state.observer.epoch() > epoch_before);
-        if matches!(step, Step::Truncated(_)) {
-            state.earlier.diverged();
-        }
-        let (mut write, problem) = match step {
+        let has_skipped = matches!(step, Step::Replaced(..));
+        let (write, problem) = match step {
             Step::Redirected if state.search.leader.is_none() => (None, Some("knows no leader".to_owned())),
             Step::Redirected | Step::Downloading => (None, None),
             Step::Refused(problem) => (None, Some(problem)),
@@ -250,18 +305,46 @@ impl RemoteQuorum {
                 tracing::info!(controller = %peer, %epoch, "following the metadata log");
             }
         }
+        if state.continuity.is_established() {
+            (state.contact.trusted, state.was_standalone) = (Some(peer.clone()), false);
+        }
         // A leader refuses the epoch before its own, and is the one to ask again.
         state.search.last = (has_failed || !is_new_epoch).then_some((peer, !has_failed && !is_redirect));
+        write.into_iter().for_each(|write| state.backlog.push(write));
+        Ok(Effects { has_skipped, pause_ms, ..self.release(cx, state) })
+    }
 
-        let image = state.new_image()?;
-        if state.standalone.is_some() {
-            // Neither register nor write before the quorum is known to be this node's.
-            return Ok(Effects { active: None, write: None, image, pause_ms });
+    /// What may leave the observer now.
+    fn release(&self, cx: &Cx, state: &mut State) -> Effects {
+        let active = state.search.active().filter(|_| state.contact.trusted.is_some());
+        if !state.continuity.is_established() {
+            return Effects { active, ..Effects::default() };
         }
-        if state.observer.log().can_snapshot() && self.copy.wants_restart(cx.now.mono) {
-            write = Some(CopyWrite::Restart(Box::new(state.observer.log().clone())));
+        let (log, mut effects) =
+            (state.observer.log(), Effects { active, writes: state.backlog.take(), ..Effects::default() });
+        if log.can_snapshot() && self.copy.wants_restart(cx.now.mono) {
+            effects.writes = vec![CopyWrite::Restart(Box::new(log.clone()))];
         }
-        Ok(Effects { active: state.search.active(), write, image, pause_ms })
+        if state.observer.is_caught_up() && log.image().offset() > state.image.offset() {
+            let has_news = !log.image().is_idle_since(&state.image);
+            effects.bookmark = state.continuity.bookmark(log.image()).map(|bookmark| (bookmark, has_news));
+            state.image = Arc::new(log.image().clone());
+            effects.image = Some(Arc::clone(&state.image));
+        }
+        effects
+    }
+
+    /// The replicas that `image` takes away become strays.
+    fn keep_unassigned(&self, image: &Image) {
+        let is_own = |partition: &Partition| partition.replicas.contains(&self.cluster.node_id);
+        for topic in self.cluster.image().topics().iter() {
+            for (index, _) in topic.partitions.iter().filter(|(_, partition)| is_own(partition)) {
+                if !image.topic(topic.id).and_then(|topic| topic.partitions.get(index)).is_some_and(is_own) {
+                    self.replicas
+                        .keep_when_deleted(TopicPartition { topic: topic.name.clone(), partition: *index });
+                }
+            }
+        }
     }
 
     fn report(&self, cx: &Cx, state: &mut State, trouble: Trouble) {
@@ -276,6 +359,38 @@ impl RemoteQuorum {
 }
 
 impl State {
+    /// Shows a response to the [`Continuity`], and returns what the observer is to see of it.
+    fn screen(
+        &mut self,
+        cx: &Cx,
+        peer: &Peer,
+        decoded: Result<Decoded, PeerError>,
+        fetch_timeout_ms: i64,
+    ) -> Result<Result<Decoded, PeerError>, Gap> {
+        let (end, logged) = self.observer.log().end();
+        let logged = self.continuity.last_batch().map_or(logged, |last| last.epoch.max(logged));
+        if let Ok(Ok(answer)) = &decoded
+            && self.contact.has_old_leader(cx.now.mono, peer, answer, logged, fetch_timeout_ms)
+        {
+            return Err(Gap::QuorumEpoch(logged));
+        }
+        match decoded {
+            Ok(Ok((Response { epoch, leader, content: Ok(content) }, address)))
+                if epoch == self.observer.epoch() =>
+            {
+                Ok(Ok(Ok((
+                    Response { epoch, leader, content: self.continuity.take(content, end)? },
+                    address,
+                ))))
+            }
+            other => {
+                self.contact.was_interrupted(peer, &other, self.observer.epoch());
+                self.continuity.doubt();
+                Ok(other)
+            }
+        }
+    }
+
     fn step(&mut self, cx: &Cx, peer: &Peer, decoded: Result<Decoded, PeerError>) -> Result<Step, String> {
         let step = match decoded {
             Ok(Ok((response, address))) => {
@@ -294,26 +409,22 @@ impl State {
                 Ok(Step::Refused(format!("{origin}cannot be reached: {error}")))
             }
         };
-        step.map_err(|fault| fault.to_string())
+        step.map_err(|fault| match fault {
+            ObserverFault::LostCommitted(offset) => self.refuse(&Gap::Records(offset)),
+            ObserverFault::TwoLeaders(epoch, ..) => {
+                format!("{fault}; {}", self.refuse(&Gap::QuorumEpoch(epoch)))
+            }
+            ObserverFault::Log(_)
+            | ObserverFault::Snapshot(..)
+            | ObserverFault::Rejected(_)
+            | ObserverFault::IdOfController(_) => fault.to_string(),
+        })
     }
 
-    /// The image to publish, if there is a new one. Errors: the quorum does not continue this node's standalone log.
-    fn new_image(&mut self) -> Result<Option<Arc<Image>>, String> {
-        let image = self.observer.log().image();
-        if !self.observer.is_caught_up() || image.offset() <= self.image.offset() {
-            return Ok(None);
-        }
-        if let Some(lost) = self.standalone.take().and_then(|standalone| lost_since(&standalone, image)) {
-            return Err(format!(
-                "this directory was a standalone node's, and the controllers do not know {lost}; start them from its \
-                 current metadata, as `fencepost cluster grow` does"
-            ));
-        }
-        if self.image.offset() < Offset(0) {
-            self.earlier.compare(image);
-        }
-        self.image = Arc::new(image.clone());
-        Ok(Some(Arc::clone(&self.image)))
+    /// Ends all requests to these controllers, and returns why.
+    fn refuse(&mut self, gap: &Gap) -> String {
+        self.contact.trusted = None;
+        gap.sentence(self.was_standalone)
     }
 }
 
@@ -326,8 +437,8 @@ impl MetadataSource for RemoteQuorum {
         Arc::clone(&self.state.lock().image)
     }
 
-    fn take_earlier_topics(&self) -> BTreeSet<Uuid> {
-        std::mem::take(&mut self.state.lock().earlier.confirmed)
+    fn take_deleted_topics(&self, image: &Image) -> BTreeSet<Uuid> {
+        self.state.lock().continuity.take_deleted(image)
     }
 
     fn reading(&self) -> QuorumReading {
@@ -348,7 +459,10 @@ impl MetadataSource for RemoteQuorum {
     }
 
     fn verify(&self) {
-        self.copy.verify(self.cluster.node_id, self.state.lock().observer.log());
+        let state = self.state.lock();
+        if state.backlog.is_empty() {
+            self.copy.verify(self.cluster.node_id, state.observer.log());
+        }
     }
 
     fn close(&self) {

@@ -140,7 +140,7 @@ impl Search {
     }
 }
 
-fn is_same_address(a: &Peer, b: &Peer) -> bool {
+pub(super) fn is_same_address(a: &Peer, b: &Peer) -> bool {
     a.host == b.host && a.port == b.port
 }
 

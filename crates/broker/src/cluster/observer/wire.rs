@@ -19,16 +19,26 @@ const FETCH_WAIT_MS_MAX: i32 = 500;
 /// A decoded response with the address of the leader that it names, or its top-level error.
 pub(super) type Decoded = Result<(Response, Option<Peer>), ErrorCode>;
 
-/// The next request, and its timeout in milliseconds.
-pub(super) fn request(cluster: &ClusterView, directory_id: Uuid, observer: &Observer) -> (Outgoing, i32) {
+/// The next request, and its timeout in milliseconds. A Fetch begins at the log end, or else at `probe`.
+pub(super) fn request(
+    cluster: &ClusterView,
+    directory_id: Uuid,
+    observer: &Observer,
+    probe: Option<(Offset, LeaderEpoch)>,
+) -> (Outgoing, i32) {
     match observer.download() {
-        None => fetch(cluster, directory_id, observer),
+        None => fetch(cluster, directory_id, observer, probe.unwrap_or(observer.log().end())),
         Some(wanted) => fetch_snapshot(cluster, directory_id, observer.epoch(), wanted),
     }
 }
 
-fn fetch(cluster: &ClusterView, directory_id: Uuid, observer: &Observer) -> (Outgoing, i32) {
-    let (config, (end_offset, last_epoch)) = (cluster.config(), observer.log().end());
+fn fetch(
+    cluster: &ClusterView,
+    directory_id: Uuid,
+    observer: &Observer,
+    (end_offset, last_epoch): (Offset, LeaderEpoch),
+) -> (Outgoing, i32) {
+    let config = cluster.config();
     let timeout_ms =
         config.controller_quorum_request_timeout_ms.min(config.controller_quorum_fetch_timeout_ms);
     let partitions = vec![fetch_request::Partitions {

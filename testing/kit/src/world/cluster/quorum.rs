@@ -7,7 +7,8 @@ use std::rc::Rc;
 use std::sync::{Arc, mpsc};
 
 use bytes::Bytes;
-use fencepost_broker::{Broker, Edge, Format, Listener, Listeners};
+use fencepost_broker::{Broker, Edge, Format, Inventory, Listener, Listeners};
+use fencepost_metadata::quorum::checkpoint_file_name;
 use fencepost_metadata::{Image, MetadataRecord, MetadataVersion, SnapshotWriter};
 use fencepost_peers::{Answer, Channel, Outgoing};
 use fencepost_protocol::messages::{
@@ -21,9 +22,9 @@ use fencepost_protocol::messages::{
 use fencepost_protocol::{ApiKey, Request};
 use fencepost_records::persisted::{DefaultPrincipalData, TopicRecord};
 use fencepost_records::{Batch, BatchBuilder};
-use fencepost_storage::Disk;
+use fencepost_storage::{Disk, MetaProperties, write_atomically};
 use fencepost_types::wire::Reader;
-use fencepost_types::{ErrorCode, Nanos, Now, Offset, Uuid};
+use fencepost_types::{BrokerId, ErrorCode, Nanos, Now, Offset, Uuid};
 
 use super::nodes::NS_PER_MS;
 use super::wires::Parsed;
@@ -57,6 +58,9 @@ pub(super) struct Quorum {
     /// The log is served from its end on.
     snapshot: Option<(fetch_response::SnapshotId, Bytes)>,
     next_no_op: Nanos,
+    /// The disk before the first start.
+    formatted: TestDisk,
+    is_down: bool,
 }
 
 /// What a controller does with a request.
@@ -65,6 +69,8 @@ pub(super) enum Served {
     /// Ask again after this time, or after the next change.
     WaitMs(i64),
     Never,
+    /// No controller runs.
+    Down,
 }
 
 impl Cluster {
@@ -93,10 +99,53 @@ impl Cluster {
 
     /// Takes a snapshot, and deletes the log before it and the previous snapshot.
     pub fn snapshot_metadata(&self) {
-        let image = self.image();
+        let snapshot = self.snapshot_of(self.image());
+        self.quorum.borrow_mut().snapshot = Some(snapshot);
+    }
+
+    fn snapshot_of(&self, image: Image) -> (fetch_response::SnapshotId, Bytes) {
         let id = fetch_response::SnapshotId { end_offset: image.offset().next().0, epoch: image.epoch().0 };
         let batches: Vec<Bytes> = SnapshotWriter::new(image, self.wall()).map(Batch::into_bytes).collect();
-        self.quorum.borrow_mut().snapshot = Some((id, batches.concat().into()));
+        (id, batches.concat().into())
+    }
+
+    /// A copy of the controllers' disk.
+    pub fn back_up_controllers(&self) -> TestDisk {
+        self.quorum.borrow().world.disk.copy()
+    }
+
+    /// A disk for controllers that have the cluster's id and nothing else.
+    pub fn empty_controllers(&self) -> TestDisk {
+        self.quorum.borrow().formatted.copy()
+    }
+
+    /// The controllers close every connection until they are restored or founded.
+    pub fn stop_controllers(&self) {
+        let mut quorum = self.quorum.borrow_mut();
+        (quorum.is_down, quorum.changes) = (true, quorum.changes + 1);
+    }
+
+    /// Starts the controllers on a copy of `disk`, whose log begins at offset 0.
+    pub fn restore_controllers(&self, disk: &TestDisk) {
+        self.quorum.borrow_mut().start_on(disk, None);
+    }
+
+    /// What `fencepost cluster recover` saves of a stopped broker, and reads back.
+    pub fn inventory(&self, id: i32) -> Inventory {
+        let disks: Vec<_> = self.disks(id).into_iter().map(|disk| Arc::new(disk) as Arc<dyn Disk>).collect();
+        let taken = Inventory::take(&disks, &MetaProperties::new(CLUSTER_ID, BrokerId(id), Uuid::ZERO), true);
+        Inventory::from_bytes(&taken.unwrap().to_bytes()).unwrap()
+    }
+
+    /// Starts new controllers whose log begins after `image`, as `fencepost controller --from` does.
+    pub fn found_controllers(&self, image: Image) {
+        let (disk, end_offset) = (self.empty_controllers(), image.offset().next());
+        let (name, old) = (checkpoint_file_name(end_offset, image.epoch()), self.image());
+        let snapshot = self.snapshot_of(image.with_quorum(old.kraft_version(), old.voters().to_vec()));
+        for (name, content) in [(name, &snapshot.1[..]), (format!("{:020}.log", end_offset.0), &[])] {
+            write_atomically(&disk, &format!("__cluster_metadata-0/{name}"), content).unwrap();
+        }
+        self.quorum.borrow_mut().start_on(&disk, Some(snapshot));
     }
 
     /// The leader loses its majority. It serves a record that creates the topic `uncommitted`, and commits and decides
@@ -137,6 +186,8 @@ impl Quorum {
         format.run(&disk, &world.settings, START.wall, &|| world.edge.random()).unwrap();
         let mut quorum = Self {
             changes: 0,
+            formatted: world.disk.copy(),
+            is_down: false,
             world,
             active: CONTROLLERS[0],
             log: Vec::new(),
@@ -146,6 +197,14 @@ impl Quorum {
         };
         quorum.start();
         quorum
+    }
+
+    fn start_on(&mut self, disk: &TestDisk, snapshot: Option<(fetch_response::SnapshotId, Bytes)>) {
+        self.world.kill();
+        self.world.disk.restore(disk);
+        self.high_watermark = Offset(snapshot.as_ref().map_or(0, |(id, _)| id.end_offset));
+        (self.log, self.snapshot, self.is_down) = (Vec::new(), snapshot, false);
+        self.start();
     }
 
     fn start(&mut self) {
@@ -164,7 +223,8 @@ impl Quorum {
 
     pub(super) fn next_tick_in_ms(&self) -> Option<i64> {
         let due = self.world.broker().next_deadline().map_or(self.next_no_op, |at| at.min(self.next_no_op));
-        (!self.is_stalled()).then(|| due.0.saturating_sub(self.world.now().mono.0).div_ceil(NS_PER_MS) as i64)
+        (!self.is_stalled() && !self.is_down)
+            .then(|| due.0.saturating_sub(self.world.now().mono.0).div_ceil(NS_PER_MS) as i64)
     }
 
     pub(super) fn tick(&mut self) {
@@ -191,6 +251,7 @@ impl Quorum {
     pub(super) fn serve(&mut self, to: i32, request: &Parsed, may_wait: bool) -> Served {
         let (body, version) = (&request.body, request.body.version);
         Served::Answer(match request.api_key {
+            _ if self.is_down => return Served::Down,
             ApiKey::Fetch => return self.fetch(to, &body.decode().unwrap(), version, may_wait),
             ApiKey::FetchSnapshot => Answer::of(&self.fetch_snapshot(to, &body.decode().unwrap()), version),
             api_key if to != self.active && api_key != ApiKey::ApiVersions => not_controller(request),
@@ -285,8 +346,9 @@ impl Quorum {
             return true;
         }
         let last = self.log.iter().rfind(|batch| batch.header().leader_epoch.0 <= asked.last_fetched_epoch);
+        let start = self.snapshot.as_ref().map_or((0, 0), |(id, _)| (id.epoch, id.end_offset));
         let (epoch, end_offset) =
-            last.map_or((0, 0), |it| (it.header().leader_epoch.0, it.last_offset().next().0));
+            last.map_or(start, |it| (it.header().leader_epoch.0, it.last_offset().next().0));
         if epoch != asked.last_fetched_epoch || end_offset < asked.fetch_offset {
             row.diverging_epoch = fetch_response::DivergingEpoch { epoch, end_offset };
             return true;

@@ -373,6 +373,7 @@ impl Cluster {
                     call.stage = Stage::Parked { until_ms: self.elapsed_ms() + ms, changes: quorum.changes }
                 }
                 Served::Never => call.stage = Stage::Lost,
+                Served::Down => self.send_back(call, Err(PeerError::Disconnected)),
             }
         } else if let Some(connection) = call.connection.as_ref().filter(|_| self.is_running(to)) {
             let (world, slot) = (&self.at(to).world, Arc::new(Mutex::new(None)));

@@ -1,0 +1,115 @@
+//! `fencepost.quorum`: how far the metadata that this broker has acted on was committed.
+//!
+//! The copy of the log cannot say that, and may be damaged or removed, so the file lies beside it. It is a lower bound, and stays
+//! true while Kafka or an older release, which ignore it, use the directory.
+
+use std::fmt;
+use std::str::{FromStr, SplitWhitespace};
+use std::sync::Arc;
+
+use fencepost_metadata::Image;
+use fencepost_metadata::image::BrokerEpoch;
+use fencepost_records::BatchHeader;
+use fencepost_storage::{Disk, DiskErrorKind, DiskFile, DiskResult};
+use fencepost_types::{BrokerId, LeaderEpoch, Millis, Offset, ProducerId};
+
+const FILE: &str = "fencepost.quorum";
+/// The file is overwritten in place, within one sector.
+const FILE_BYTES: usize = 160;
+
+/// Tells a batch from any other. Its checksum covers its time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::cluster) struct BatchId {
+    pub(in crate::cluster) offset: Offset,
+    pub(in crate::cluster) end_offset: Offset,
+    pub(in crate::cluster) epoch: LeaderEpoch,
+    pub(in crate::cluster) time: Millis,
+    crc: u32,
+}
+
+/// The last committed batch, and two counters as of then.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::cluster) struct Bookmark {
+    pub(in crate::cluster) batch: BatchId,
+    pub(in crate::cluster) next_producer_id: ProducerId,
+    pub(in crate::cluster) broker_epoch: BrokerEpoch,
+}
+
+impl BatchId {
+    pub(in crate::cluster) fn of(header: &BatchHeader) -> Self {
+        let BatchHeader { base_offset: offset, leader_epoch: epoch, max_timestamp: time, crc, .. } = *header;
+        Self { offset, end_offset: header.next_offset(), epoch, time, crc }
+    }
+
+    pub(in crate::cluster) fn parse(words: &mut SplitWhitespace) -> Option<Self> {
+        Some(Self {
+            offset: Offset(word(words)?),
+            end_offset: Offset(word(words)?),
+            epoch: LeaderEpoch(word(words)?),
+            time: Millis(word(words)?),
+            crc: word(words)?,
+        })
+    }
+}
+
+impl Bookmark {
+    pub(super) fn new(batch: BatchId, image: &Image, node_id: BrokerId) -> Self {
+        let broker_epoch = image.broker(node_id).map_or(BrokerEpoch::NONE, |own| own.epoch);
+        Self { batch, next_producer_id: image.next_producer_id(), broker_epoch }
+    }
+
+    /// `None` if the file is missing or damaged.
+    pub(in crate::cluster) fn read(disk: &dyn Disk) -> DiskResult<Option<Self>> {
+        let content = match disk.open(FILE) {
+            Err(error) if error.kind == DiskErrorKind::NotFound => return Ok(None),
+            opened => opened?.read(0, FILE_BYTES)?,
+        };
+        let text = String::from_utf8_lossy(&content);
+        let bookmark = text.strip_prefix("0 ").and_then(|rest| Self::parse(&mut rest.split_whitespace()));
+        Ok(bookmark.filter(|bookmark| bookmark.content() == text))
+    }
+
+    pub(in crate::cluster) fn parse(words: &mut SplitWhitespace) -> Option<Self> {
+        Some(Self {
+            batch: BatchId::parse(words)?,
+            next_producer_id: ProducerId(word(words)?),
+            broker_epoch: BrokerEpoch(word(words)?),
+        })
+    }
+
+    /// Opens the file without emptying it, or creates it.
+    pub(in crate::cluster) fn open(disk: &dyn Disk) -> DiskResult<Arc<dyn DiskFile>> {
+        match disk.open(FILE) {
+            Err(error) if error.kind == DiskErrorKind::NotFound => disk.create(FILE),
+            opened => opened,
+        }
+    }
+
+    /// The version, the fields and a checksum, on one padded line.
+    pub(in crate::cluster) fn content(&self) -> String {
+        let fields = format!("0 {self}");
+        let line = format!("{fields} {:08x}", crc32c::crc32c(fields.as_bytes()));
+        format!("{line:width$}\n", width = FILE_BYTES - 1)
+    }
+}
+
+impl fmt::Display for BatchId {
+    fn fmt(&self, formatter: &mut fmt::Formatter) -> fmt::Result {
+        write!(
+            formatter,
+            "{} {} {} {} {}",
+            self.offset.0, self.end_offset.0, self.epoch.0, self.time.0, self.crc
+        )
+    }
+}
+
+impl fmt::Display for Bookmark {
+    fn fmt(&self, formatter: &mut fmt::Formatter) -> fmt::Result {
+        write!(formatter, "{} {} {}", self.batch, self.next_producer_id.0, self.broker_epoch.0)
+    }
+}
+
+/// Parses the next word.
+pub(in crate::cluster) fn word<T: FromStr>(words: &mut SplitWhitespace) -> Option<T> {
+    words.next()?.parse().ok()
+}
