@@ -29,6 +29,7 @@ mod name_service;
 mod panics;
 mod properties;
 mod random;
+mod recover;
 mod repair;
 mod serve;
 mod verify;
@@ -43,6 +44,7 @@ const COMMANDS: &[Entry] = &[
     program::<verify::Keeper>(),
     program::<controller::Controller>(),
     entry::<grow::Grow>(),
+    program::<recover::Recover>(),
     program::<entrypoint::Entrypoint>(),
     entry::<console::Console>(),
     program::<format::FormatArguments>(),

@@ -1,4 +1,4 @@
-//! A standalone node's metadata on its way to the controllers: a folder with its `meta.properties` and one snapshot.
+//! Metadata on its way to new controllers: a folder with a `meta.properties` and one snapshot.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -21,7 +21,7 @@ impl Handover {
     pub fn read(folder: &Path) -> Result<Self, Failure> {
         let unusable = |why: &dyn std::fmt::Display| {
             Failure::local(format!("cannot take the metadata from {}: {why}", folder.display()))
-                .hint("stop the node, run `fencepost cluster grow`, and copy the whole folder that it writes")
+                .hint("finish `fencepost cluster grow` or `cluster recover` on the stopped nodes, and copy the whole folder that it writes")
         };
         let newest = snapshots(folder).map_err(|error| unusable(&error))?.into_iter().max();
         let ((end_offset, epoch), path) = newest.ok_or_else(|| unusable(&"it has no snapshot"))?;

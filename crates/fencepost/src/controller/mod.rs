@@ -65,7 +65,7 @@ pub struct Controller {
     /// Begin a new cluster with this level of a feature.
     #[arg(long, short = 'f', value_name = "NAME=LEVEL")]
     feature: Vec<String>,
-    /// Begin with a node's metadata, from the folder that `cluster grow` wrote.
+    /// Begin with the metadata in the folder that `cluster grow` or `cluster recover` wrote.
     #[arg(long, value_name = "DIR", conflicts_with_all = ["feature", "cluster_id"])]
     from: Option<PathBuf>,
     /// Fetch the jars and exit.
