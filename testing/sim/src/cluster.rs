@@ -2,6 +2,7 @@
 
 mod faults;
 mod hung_disks;
+mod rewinds;
 mod sickness;
 mod stalls;
 mod watch;
@@ -23,6 +24,7 @@ use crate::describe::body_of;
 use crate::trace::{Summary, Trace};
 pub(crate) use faults::disturb;
 pub(crate) use hung_disks::hang_disks;
+pub(crate) use rewinds::rewind_quorum;
 pub(crate) use sickness::{Sickness, sicken_brokers};
 pub(crate) use stalls::{delay_loads, pause_brokers};
 use watch::Watch;

@@ -102,6 +102,13 @@ const LISTED: &[Part] = &[
     .scaled("--seeds", 500),
     task("sim-cluster-sick", "sim --once --scenario cluster-sick", 150, "Progress beside a sick broker")
         .scaled("--seeds", 500),
+    task(
+        "sim-cluster-restore",
+        "sim --once --scenario cluster-restore",
+        300,
+        "Controllers that go back in time",
+    )
+    .scaled("--seeds", 500),
     task("sim-cluster-share", "sim --once --scenario cluster-share", 300, "Share groups on three brokers")
         .scaled("--seeds", 500),
     task(

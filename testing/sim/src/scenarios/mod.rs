@@ -5,6 +5,7 @@ mod extras;
 pub mod hanging;
 mod remedies;
 pub mod replication;
+mod restore;
 mod share;
 mod sick;
 pub mod swarm;
@@ -24,6 +25,8 @@ pub enum Scenario {
     Replication,
     /// The bank on three brokers.
     ClusterBank,
+    /// The same under controllers that go back in time.
+    ClusterRestore,
     /// A random mix of all actors, faults and settings: see [`swarm`].
     Swarm,
     /// The swarm on three brokers.
@@ -50,11 +53,12 @@ pub enum Scenario {
 
 impl Scenario {
     /// All scenarios that must pass.
-    pub const ALL: [Self; 14] = [
+    pub const ALL: [Self; 15] = [
         Self::Bank,
         Self::Hanging,
         Self::Replication,
         Self::ClusterBank,
+        Self::ClusterRestore,
         Self::Swarm,
         Self::ClusterSwarm,
         Self::Remedies,
@@ -74,6 +78,7 @@ impl Scenario {
             Self::Hanging => "hanging",
             Self::Replication => "replication",
             Self::ClusterBank => "cluster-bank",
+            Self::ClusterRestore => "cluster-restore",
             Self::Swarm => "swarm",
             Self::ClusterSwarm => "cluster-swarm",
             Self::Canary => "canary",
@@ -94,6 +99,7 @@ impl Scenario {
             Self::Bank | Self::Hanging | Self::Swarm | Self::Canary => 1,
             Self::Replication
             | Self::ClusterBank
+            | Self::ClusterRestore
             | Self::ClusterSwarm
             | Self::ClusterSick
             | Self::ClusterRemedies
@@ -116,6 +122,7 @@ impl Scenario {
             Self::Hanging => hanging::run(seed, trace),
             Self::Replication => replication::run(seed, trace),
             Self::ClusterBank => bank::run_in_cluster(seed, trace),
+            Self::ClusterRestore => restore::run(seed, trace),
             Self::Swarm => swarm::run(seed, trace, false),
             Self::ClusterSwarm => swarm::run_in_cluster(seed, trace),
             Self::Canary => swarm::run(seed, trace, true),
