@@ -94,7 +94,7 @@ fn share_groups_finish_every_record() {
 /// A leader whose sessions outlive their group writes nothing into the next group of that name.
 #[test]
 fn share_groups_start_again_after_a_reset() {
-    for seed in 0..3 {
+    for seed in [6, 8, 10, 16] {
         Scenario::ShareResets.run(seed, Trace::new(false));
     }
 }

@@ -11,12 +11,10 @@ use fencepost_protocol::messages::{AlterShareGroupOffsetsResponse, DeleteGroupsR
 use fencepost_types::{ErrorCode, TopicPartition};
 
 use super::stage::{PARTITIONS, Stage};
-use crate::client::SimClient;
+use crate::client::{PATIENCE_MS_MAX, SimClient};
 use crate::cluster::QUEUE;
 
 const NAME: &str = "resetter";
-/// A request that it gave up on could take effect after the next one, which no history could explain.
-const PATIENCE_MS: u64 = 20_000;
 
 pub(crate) struct Resetter {
     stage: Rc<Stage>,
@@ -27,7 +25,8 @@ pub(crate) struct Resetter {
 
 impl Resetter {
     pub(crate) fn new(stage: &Rc<Stage>, group: &'static str) -> Self {
-        let client = stage.client(NAME, false).without_copies().with_patience(PATIENCE_MS);
+        // A copy of a request could take effect after the next reset, which no history could explain.
+        let client = stage.client(NAME, false).without_copies().with_patience(PATIENCE_MS_MAX);
         Self { stage: Rc::clone(stage), group, client, rng: stage.handle.fork_rng() }
     }
 
