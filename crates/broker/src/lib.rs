@@ -7,7 +7,6 @@
 //! life/  observe/    startup, chores, shutdown; metrics, lag, checks
 //! broker.rs          owns all parts; the edge's entry points
 //! api/               the table of APIs, and their handlers by family
-//! health/            partial failures: dead peers, handovers, slow replicas, stranded clients
 //! hanging/           detection and healing of hanging transactions
 //! remedies/          aborts for producers that are gone; offsets past markers
 //! transactions/      the transaction coordinator's host, markers, producer ids
@@ -16,6 +15,7 @@
 //! coordinators.rs    what startup, shutdown and the checks ask of every coordinator
 //! directories/       the log directories at startup, and in the metadata
 //! replication/       the followers' fetchers, and the leaders' ISR changes
+//! health/            partial failures: dead peers, handovers, slow replicas, stranded clients
 //! quotas.rs          the quotas in effect, and their accounts
 //! cluster/           the metadata image and its appliers, the controller, the metadata log
 //! access/            the listeners, and what logins are checked against

@@ -236,6 +236,11 @@ impl Isr {
         self.propose(facts.now, true, &|follower| follower.is_in_sync && follower.id != id)
     }
 
+    /// Proposes nothing before `until`.
+    pub fn postpone(&mut self, until: Nanos) {
+        self.not_before = self.not_before.max(until);
+    }
+
     /// Applies the controller's response to `proposal`. Returns whether the proposal must be sent again.
     pub fn responded(
         &mut self,

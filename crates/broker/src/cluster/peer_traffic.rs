@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 
-use fencepost_engine::Lock;
+use fencepost_engine::{ConnectionId, Lock};
 use fencepost_types::{BrokerId, Nanos};
 
 /// An older sync says nothing about the disk as it is now.
@@ -14,7 +14,8 @@ const SYNC_AGE_MS_MAX: i64 = 30_000;
 #[derive(Default)]
 pub(crate) struct PeerTraffic {
     fetched_at: AtomicU64,
-    watched_at: AtomicU64,
+    /// The connection and the time of each registered broker's latest request by which it watches this one.
+    watchers: Lock<BTreeMap<BrokerId, (ConnectionId, Nanos)>>,
     /// One entry for each fetcher, with its leader.
     fetchers: Lock<Vec<(BrokerId, Weak<FetcherTimes>)>>,
 }
@@ -40,8 +41,17 @@ impl PeerTraffic {
     }
 
     /// A request of another broker's watch has arrived.
-    pub(crate) fn note_watch(&self, now: Nanos) {
-        self.watched_at.store(now.0, Relaxed);
+    pub(crate) fn note_watch(&self, now: Nanos, watcher: BrokerId, connection: ConnectionId) {
+        self.watchers.lock().insert(watcher, (connection, now));
+    }
+
+    pub(crate) fn watch_of(&self, watcher: BrokerId) -> Option<(ConnectionId, Nanos)> {
+        self.watchers.lock().get(&watcher).copied()
+    }
+
+    /// `None` if no broker has ever watched this one.
+    pub(crate) fn watched_at(&self) -> Option<Nanos> {
+        self.watchers.lock().values().map(|(_, at)| *at).max()
     }
 
     pub(crate) fn fetched_at(&self) -> Nanos {
@@ -50,7 +60,7 @@ impl PeerTraffic {
 
     /// When another broker has last reached this one in either way.
     pub(crate) fn reached_at(&self) -> Nanos {
-        self.fetched_at().max(Nanos(self.watched_at.load(Relaxed)))
+        self.fetched_at().max(self.watched_at().unwrap_or_default())
     }
 
     /// Counts a fetcher for as long as it keeps the result.

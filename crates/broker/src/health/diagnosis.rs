@@ -76,8 +76,12 @@ impl Symptoms {
         !self.followers.is_empty() && self.unfetched_ms >= self.patience_ms
     }
 
-    fn unconfirmed_ms(&self) -> i64 {
-        self.patience_ms.max(UNCONFIRMED_SESSIONS * self.session_ms)
+    /// If no broker responds, each of them may see the same. The lowest id then goes first, and the others see its handover.
+    fn unconfirmed_ms(&self, survey: &Survey) -> i64 {
+        let wait_ms = self.patience_ms.max(UNCONFIRMED_SESSIONS * self.session_ms);
+        let goes_later =
+            !survey.values().any(Reply::is_response) && survey.keys().any(|id| *id < self.own_id);
+        if goes_later { wait_ms + self.session_ms / 2 } else { wait_ms }
     }
 
     /// Whether a follower has waited for longer than any leader parks a Fetch.
@@ -98,12 +102,12 @@ impl Symptoms {
             // One follower may be the sick one, which shows if it misses other leaders too.
             (1, [only]) => only.unanswered_ms.values().filter(|ms| self.is_overdue(**ms)).count() == 1,
             (1, _) => false,
-            (count, _) => reports.len() == count || self.unfetched_ms >= self.unconfirmed_ms(),
+            (count, _) => reports.len() == count || self.unfetched_ms >= self.unconfirmed_ms(survey),
         }
     }
 
     fn diagnose_link(&self, survey: &Survey, leader: BrokerId, unanswered_ms: i64) -> Option<Sickness> {
-        if unanswered_ms < self.unconfirmed_ms() || survey.get(&leader)?.is_response() {
+        if unanswered_ms < self.unconfirmed_ms(survey) || survey.get(&leader)?.is_response() {
             return None;
         }
         if survey.len() > 1 && !survey.values().any(Reply::is_response) {
@@ -111,7 +115,8 @@ impl Symptoms {
         }
         let mut waits_ms = survey.values().filter_map(|reply| reply.report()?.unanswered_ms.get(&leader));
         // If the link is broken both ways, one handover is enough. The higher id goes first.
-        let is_its_turn = self.own_id > leader || unanswered_ms >= self.unconfirmed_ms() + self.session_ms;
+        let is_its_turn =
+            self.own_id > leader || unanswered_ms >= self.unconfirmed_ms(survey) + self.session_ms;
         (is_its_turn && waits_ms.any(|ms| !self.is_overdue(*ms))).then_some(Sickness::BrokenLink(leader))
     }
 }

@@ -3,20 +3,28 @@
 //!
 //! Differs from Kafka, where such a leader shrinks the ISR to itself and keeps leading.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use fencepost_metadata::Image;
-use fencepost_metadata::image::{Partition, Topic};
+use fencepost_metadata::image::{Broker, BrokerEpoch, Partition, Topic};
 use fencepost_types::{BrokerId, LeaderEpoch, Nanos};
 
 use super::diagnosis::{Sickness, Symptoms};
 use super::peers::Survey;
 use super::report::Reply;
+use crate::cluster::incarnation;
 use crate::cluster::peer_traffic::ms_since;
 use crate::cluster::view::ClusterView;
 
+const SETTING: &str = "fencepost.cluster.handover";
+/// Enough session timeouts for the longest diagnosis, and for one that had to begin again.
+const DIAGNOSIS_SESSIONS_MAX: i64 = 7;
 /// The least time between two handovers, in session timeouts.
 const INTERVAL_SESSIONS: i64 = 3;
+/// For how many session timeouts a broker that reaches nobody stays put after another has handed over.
+const RESTRAINT_SESSIONS: i64 = 30;
+/// For how long a broker that no other watches is reported as unreachable. Nothing would show that it is well again.
+const UNWATCHED_FINDING_MS: i64 = 300_000;
 /// A silence is suspicious after half a session, but not within this many parked fetches.
 const PARKED_FETCHES: i64 = 4;
 
@@ -32,11 +40,23 @@ pub(super) struct Handovers {
     /// When it was last found to be unreachable.
     unreachable_at: Option<Nanos>,
     handed_over_at: Option<Nanos>,
+    /// The process of each other broker when it was last unfenced.
+    processes: BTreeMap<BrokerId, (BrokerEpoch, i16)>,
+    /// When one of them has last returned from a fence, as it does after a handover.
+    peer_returned_at: Option<Nanos>,
 }
 
 impl Handovers {
     pub(super) fn restart_count(&mut self, now: Nanos) {
         (self.counted_from, self.suspected) = (now, None);
+    }
+
+    /// Another broker has been unfenced.
+    pub(super) fn note_unfenced(&mut self, now: Nanos, broker: &Broker) {
+        let process = (broker.epoch, incarnation::restarts(broker));
+        if self.processes.insert(broker.id, process) == Some(process) {
+            self.peer_returned_at = Some(now);
+        }
     }
 
     /// Finds out again who should be fetching, after a change of partitions or brokers.
@@ -98,10 +118,14 @@ impl Handovers {
         let is_too_soon = self
             .handed_over_at
             .is_some_and(|at| ms_since(now, at) < INTERVAL_SESSIONS * cluster.session_ms());
-        if is_too_soon
-            || !is_in_good_standing(now, cluster)
-            || !cluster.is_enabled_in_cluster("fencepost.cluster.handover")
-        {
+        if is_too_soon || !is_in_good_standing(now, cluster) || !cluster.is_enabled_in_cluster(SETTING) {
+            return false;
+        }
+        // A second broker that is cut off shows a fault of the whole network, which no election mends.
+        let is_second = |at: Nanos| {
+            at > cluster.traffic.reached_at() && ms_since(now, at) < RESTRAINT_SESSIONS * cluster.session_ms()
+        };
+        if !reaches_peer && self.peer_returned_at.is_some_and(is_second) {
             return false;
         }
         // If no broker reaches any other, the ISRs only shrink, but eligible leaders could take turns for ever.
@@ -122,9 +146,21 @@ impl Handovers {
     }
 
     /// After a handover no follower tries this broker, so the finding stands until some broker has reached it.
-    pub(super) fn is_unreachable(&self, cluster: &ClusterView) -> bool {
-        self.unreachable_at.is_some_and(|at| at > cluster.traffic.reached_at())
+    pub(super) fn is_unreachable(&self, now: Nanos, cluster: &ClusterView) -> bool {
+        let is_watched = cluster.traffic.watched_at().is_some();
+        self.unreachable_at.is_some_and(|at| {
+            at > cluster.traffic.reached_at() && (is_watched || ms_since(now, at) < UNWATCHED_FINDING_MS)
+        })
     }
+}
+
+/// Whether no follower fetches, and a handover may yet come that only members of the ISR could take.
+pub(crate) fn may_hand_over_to_isr(now: Nanos, cluster: &ClusterView) -> bool {
+    let parked_ms = 2 * i64::from(cluster.config().replica_fetch_wait_max_ms);
+    (parked_ms..DIAGNOSIS_SESSIONS_MAX * cluster.session_ms())
+        .contains(&ms_since(now, cluster.traffic.fetched_at()))
+        && !cluster.borrow_image().has_eligible_leader_replicas()
+        && cluster.is_enabled_in_cluster(SETTING)
 }
 
 /// See [`Symptoms::patience_ms`].

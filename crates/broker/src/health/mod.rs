@@ -34,6 +34,7 @@ use crate::cluster::view::ClusterView;
 use clients::Clients;
 use deposition::Deposition;
 use diagnosis::Sickness;
+pub(crate) use handover::may_hand_over_to_isr;
 use handover::{Handovers, patience_ms};
 use peer_watch::PeerWatch;
 use peers::{Peers, Survey};
@@ -77,7 +78,7 @@ impl Health {
         let clients: Arc<Clients> = Arc::default();
         Arc::new(Self {
             deposition: Deposition::new(peers.clone(), clients.clone()),
-            peer_watch: PeerWatch::new(peers.clone(), link),
+            peer_watch: PeerWatch::new(peers.clone(), clients.clone(), link),
             waking: Arc::new(Waking {
                 peers: peers.clone(),
                 clients: clients.clone(),
@@ -117,7 +118,7 @@ impl Health {
         } else if self.deposition.is_in_doubt(now) {
             problems.push(("no_controller", unheard));
         }
-        if state.handovers.is_unreachable(cluster) {
+        if state.handovers.is_unreachable(now, cluster) {
             problems.push((Sickness::Unreachable.name(), Sickness::Unreachable.sentence()));
         }
         for (leader, ms) in cluster.traffic.unanswered_ms(now) {
@@ -223,6 +224,10 @@ impl Applier for Health {
         }
         state.handovers.restart_count(cx.now.mono);
         let were_alive = std::mem::replace(&mut state.alive, self.peers.alive());
+        let State { alive, handovers, .. } = &mut *state;
+        for broker in alive.iter().filter(|id| !were_alive.contains(id)).filter_map(|id| image.broker(*id)) {
+            handovers.note_unfenced(cx.now.mono, broker);
+        }
         drop(state);
         let ended = self.peer_watch.as_ref().map(|watch| watch.refused_by(cx.now.mono)).unwrap_or_default();
         for broker in were_alive.iter().filter_map(|id| image.broker(*id)) {

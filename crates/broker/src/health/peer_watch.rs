@@ -17,6 +17,7 @@ use fencepost_peers::{Channel, ControllerLink, PeerError, Route, error_code};
 use fencepost_protocol::messages::BrokerHeartbeatRequest;
 use fencepost_types::{BrokerId, Nanos};
 
+use super::clients::Clients;
 use super::peers::Peers;
 use super::report::Reply;
 use crate::cluster::appliers::Change;
@@ -29,14 +30,17 @@ const TIMEOUT_MS: i64 = 1_000;
 const ATTEMPTS_MAX: u32 = 5;
 /// For how long a refusal is evidence.
 const REFUSAL_MS: i64 = 2_000;
-/// The witnesses are asked once more after this pause. A connection may have been stale, or a late witness may lack a controller.
-const ASK_AGAIN_MS: i64 = 100;
+/// The witnesses are asked again after these times. A connection may have been stale, or a late witness may lack a controller.
+const ASK_AGAIN_MS: [i64; 2] = [100, 500];
+/// A watch that has sent no request for this long may be one whose end was lost.
+const WATCH_AGE_MS_MAX: i64 = 6_000;
 /// A process that has outlived a fence gets no other from this broker for this long.
 const SPARED_MS: i64 = 60_000;
 
 /// Watches every other Fencepost broker that the image shows unfenced.
 pub(super) struct PeerWatch {
     peers: Arc<Peers>,
+    clients: Arc<Clients>,
     link: Arc<dyn ControllerLink>,
     state: Lock<State>,
 }
@@ -103,9 +107,13 @@ impl State {
 
 impl PeerWatch {
     /// `None` if this broker fences no others.
-    pub(super) fn new(peers: Arc<Peers>, link: Arc<dyn ControllerLink>) -> Option<Arc<Self>> {
+    pub(super) fn new(
+        peers: Arc<Peers>,
+        clients: Arc<Clients>,
+        link: Arc<dyn ControllerLink>,
+    ) -> Option<Arc<Self>> {
         let is_enabled = peers.cluster.is_enabled_in_cluster("fencepost.cluster.fence.peers");
-        is_enabled.then(|| Arc::new(Self { peers, link, state: Lock::default() }))
+        is_enabled.then(|| Arc::new(Self { peers, clients, link, state: Lock::default() }))
     }
 
     /// The unfenced brokers that have just refused a connection.
@@ -166,11 +174,14 @@ impl PeerWatch {
         self.watch(cx, &process);
         drop(state);
         self.ask_witnesses(cx, &process);
-        cx.after(Lane::Prompt, ASK_AGAIN_MS, move |cx| {
-            if self.state.lock().watches(&process) {
-                self.ask_witnesses(cx, &process);
-            }
-        });
+        for delay_ms in ASK_AGAIN_MS {
+            let (this, process) = (Arc::clone(&self), Arc::clone(&process));
+            cx.after(Lane::Prompt, delay_ms, move |cx| {
+                if this.state.lock().watches(&process) {
+                    this.ask_witnesses(cx, &process);
+                }
+            });
+        }
     }
 
     /// Without a third broker it asks itself, at the address that it advertises, which tests at least its own side of the way.
@@ -207,7 +218,11 @@ impl PeerWatch {
     }
 
     fn conclude(self: &Arc<Self>, cx: &mut Cx, process: &Arc<Process>, grounds: Grounds) {
-        let (broker, mut state) = (process.route.peer.id, self.state.lock());
+        let broker = process.route.peer.id;
+        if grounds == Grounds::NoWitness && self.is_watched_by(cx.now.mono, broker) {
+            return;
+        }
+        let mut state = self.state.lock();
         if !state.watches(process) || !state.may_fence(cx.now.mono, broker, grounds) {
             return;
         }
@@ -217,6 +232,14 @@ impl PeerWatch {
         let message = "another broker refuses connections; asking the controller to fence it";
         self.peers.emit(ClusterEvent::PeerFenced, broker, reason, message);
         self.fence(cx, Arc::clone(process), 1);
+    }
+
+    /// A process that ends closes the connections that it has opened too.
+    fn is_watched_by(&self, now: Nanos, broker: BrokerId) -> bool {
+        let watch = self.peers.cluster.traffic.watch_of(broker);
+        watch.is_some_and(|(connection, at)| {
+            ms_since(now, at) < WATCH_AGE_MS_MAX && self.clients.is_open(connection)
+        })
     }
 
     /// Each accepted heartbeat renews the session, which keeps the broker's next process out. So only one that got no response

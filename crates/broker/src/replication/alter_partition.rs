@@ -219,6 +219,10 @@ impl IsrHost for AlterPartitions {
     fn has_controller(&self, now: Nanos) -> bool {
         self.cluster.session.lease(now, 1) == Lease::Valid
     }
+
+    fn may_hand_over_to_isr(&self, now: Nanos) -> bool {
+        crate::health::may_hand_over_to_isr(now, &self.cluster)
+    }
 }
 
 impl Brokers for AlterPartitions {

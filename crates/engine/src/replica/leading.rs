@@ -20,6 +20,9 @@ use super::{Replica, ReplicaState};
 use crate::kernel::Cx;
 use crate::kernel::deadlines::{DeadlineKey, Lane};
 
+/// After this time a leader decides again about a shrinking that it has put off.
+const POSTPONEMENT_MS: i64 = 250;
+
 /// Connects leaders to the controller. [`Brokers::alive`] is called under a replica's lock, and must take none.
 pub trait IsrHost: Brokers + Send + Sync {
     /// Sends the pending proposal of `replica` until [`Replica::isr_responded`] is content. Called without a lock.
@@ -28,6 +31,12 @@ pub trait IsrHost: Brokers + Send + Sync {
     /// Whether a controller has recently taken this broker for alive. Called under a replica's lock, and must take none.
     fn has_controller(&self, _now: Nanos) -> bool {
         true
+    }
+
+    /// Whether this broker may soon hand over, and needs its silent followers in the ISR for that. Called under a replica's lock,
+    /// and must take none.
+    fn may_hand_over_to_isr(&self, _now: Nanos) -> bool {
+        false
     }
 }
 
@@ -171,6 +180,10 @@ impl Replica {
         state.offer_withheld(cx);
         state.credit_idle_followers(cx);
         let facts = self.facts(cx, state);
+        // Without any follower, such a partition would take no write either.
+        if facts.min_isr > 1 && self.set.isr_host().is_some_and(|host| host.may_hand_over_to_isr(facts.now)) {
+            state.leading.isr.postpone(facts.now.plus_ms(POSTPONEMENT_MS));
+        }
         if state.leading.isr.shrink(facts) {
             self.propose(cx);
         }

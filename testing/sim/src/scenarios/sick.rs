@@ -40,8 +40,8 @@ pub(super) fn run(seed: u64, trace: Trace) -> Summary {
         _ => rng.pick(&[Promise::AnyPowerCut, Promise::OnePowerCut, Promise::AnyKill]),
     };
     let mut settings = TIMERS.to_vec();
-    // With eligible leader replicas, a leader can also hand over after its ISR has shrunk.
-    if promise == Promise::OnePowerCut && rng.one_in(2) {
+    // A leader must also hand over if its followers lag for too long before it knows why.
+    if rng.one_in(3) {
         settings.push(("replica.lag.time.max.ms", "300"));
     }
     let world = ClusterWorld::new(rng.fork(), promise, &settings, trace);

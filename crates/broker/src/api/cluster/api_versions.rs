@@ -5,7 +5,7 @@ use fencepost_metadata::features;
 use fencepost_protocol::ApiKey;
 use fencepost_protocol::messages::api_versions_response::{ApiKeys, FinalizedFeatures, SupportedFeatures};
 use fencepost_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
-use fencepost_types::ErrorCode;
+use fencepost_types::{BrokerId, ErrorCode};
 
 use crate::api::request::exchange::{Connection, Exchange};
 use crate::api::{Node, forward};
@@ -16,8 +16,12 @@ const LEVEL_0_FROM: i16 = 4;
 
 /// Responds with the advertised versions of every API, and the features.
 pub(crate) fn api_versions(node: &Node, cx: &mut Cx, exchange: Exchange, request: ApiVersionsRequest) {
-    if exchange.client_id().strip_prefix("broker-").is_some_and(|rest| rest.ends_with("-watcher")) {
-        node.cluster.traffic.note_watch(cx.now.mono);
+    let watcher = exchange
+        .client_id()
+        .strip_prefix("broker-")
+        .and_then(|rest| rest.strip_suffix("-watcher")?.parse().ok());
+    if let Some(id) = watcher.map(BrokerId).filter(|id| node.cluster.borrow_image().broker(*id).is_some()) {
+        node.cluster.traffic.note_watch(cx.now.mono, id, exchange.connection.id);
     }
     let response = response(node, &exchange.connection, exchange.version(), &request);
     exchange.respond(response);

@@ -1,6 +1,8 @@
 //! Whose word it takes to have another broker fenced.
 
 use fencepost_kit::Cluster;
+use fencepost_protocol::encode_request;
+use fencepost_protocol::messages::ApiVersionsRequest;
 
 use super::{answer_as_java, fences, leaders, three};
 
@@ -69,6 +71,25 @@ fn without_a_third_broker_it_tests_its_own_connections() {
         assert_eq!(cluster.run_until(|| cluster.is_fenced(victim)), 0);
         cluster.start(victim);
     }
+}
+
+/// A firewall rejects only the way from broker 1 to broker 2, whose own watch stays connected until it is killed.
+#[test]
+fn without_a_witness_a_peer_that_is_still_connected_is_spared() {
+    let cluster = Cluster::new(2);
+    let watch = cluster.client(1);
+    let _is_closed = watch.dismissal();
+    watch.send_frame(
+        encode_request(1, Some("broker-2-watcher"), 0, &ApiVersionsRequest::default()).into_bytes(),
+    );
+    cluster.clear_seen();
+    cluster.reject(1, 2);
+    cluster.advance_ms(3_000);
+    assert_eq!(fences(&cluster), []);
+    cluster.kill(2);
+    cluster.advance_ms(10);
+    watch.hang_up();
+    assert!(cluster.run_until(|| cluster.is_fenced(2)) < 100);
 }
 
 /// A Java broker cannot testify, but its answer shows that connections work. That is enough for one fence, not for two.

@@ -66,6 +66,19 @@ fn a_leader_that_is_alone_in_its_isr_hands_over() {
     assert_eq!(cluster.values("t", 0), ["a", "a"]);
 }
 
+/// Without eligible leader replicas, a follower that has left the ISR could not be elected.
+#[test]
+fn the_isr_does_not_shrink_before_a_handover_that_needs_it() {
+    let cluster = Cluster::at_levels(3, &[("replica.lag.time.max.ms", "3000")], &[]);
+    cluster.start_all(&[1, 2, 3]);
+    cluster.create_topic("t", &[&[1, 2, 3]], &[("min.insync.replicas", "2")]);
+    cluster.advance_ms(2_000);
+    [2, 3].into_iter().for_each(|id| cluster.cut(1, id));
+    assert_ne!(cluster.produce("t", 0, -1, &["refused"]), 0);
+    cluster.advance_ms(25_000);
+    assert_eq!((cluster.leader("t", 0), cluster.produce("t", 0, -1, &["a"])), (2, 0));
+}
+
 /// As a coordinator it could send no marker, and as a leader verify no transaction.
 #[test]
 fn a_broker_that_reaches_no_other_hands_over() {
@@ -126,15 +139,13 @@ fn silence_counts_only_under_a_controller() {
     assert_eq!(fences(&cluster), []);
 }
 
-/// No leader is better than another, so the leadership must not circle.
+/// No leader is better than another, which the first handover shows to the others.
 #[test]
 fn handovers_end_if_no_broker_reaches_any() {
     let cluster = three(&[]);
     [(1, 2), (2, 3), (3, 1)].into_iter().for_each(|(one, other)| cluster.cut(one, other));
-    cluster.advance_ms(90_000);
-    cluster.clear_seen();
     cluster.advance_ms(200_000);
-    assert_eq!(fences(&cluster), []);
+    assert_eq!(fences(&cluster), [(1, 1)]);
     cluster.heal();
     cluster.advance_ms(5_000);
     assert!(takes_writes(&cluster));
