@@ -77,8 +77,6 @@ pub use error::{AppendError, FollowError, ReadError, Shortage, StorageError};
 pub use fetched::{BatchFault, FetchedBatches};
 pub use file_name::{FAILED_SYNC_FILE, PartitionDirKind, is_topic_name};
 pub use journal::{Journal, JournalReplay, JournaledBatches};
-#[doc(hidden)]
-pub use log::LogFiles;
 pub use log::{AbortSearch, BatchListing, LogSearch, SearchStep};
 pub use log::{
     AppendOutcome, Appended, Counted, Cut, FlushScope, FlushTicket, FoundTimestamp, FutureLog, FuturePiece,
@@ -87,6 +85,8 @@ pub use log::{
 };
 pub use log::{Cleanable, CleanerConfig, Cleaning, CleaningReport, CleaningStep, CleaningTurn};
 pub use log::{CutTxn, ExpectedLog, Losses, LostRange, Salvage, TxnEffect, for_each_intact_batch};
+#[doc(hidden)]
+pub use log::{LogFiles, TailCopy};
 pub use log::{Patch, Rewind, Rewound, Scrub, ScrubRead, ScrubStep, Scrubbed};
 pub use log_dir::{Checkpoint, IncarnationFiles, LogDir, LogOffsets, PartitionDir, Stray};
 pub use memory_disk::MemoryDisk;

@@ -29,6 +29,26 @@ const ANSWER_MS_MAX: i64 = 30_000;
 /// A leader epoch, and the offset after its last batch.
 type EpochEnd = (LeaderEpoch, Offset);
 
+/// Where a stray ends.
+#[derive(Clone, Copy)]
+enum End {
+    Empty,
+    At(EpochEnd),
+    /// Damage hides it, so no replica can be shown to have all of its records.
+    Unknown,
+}
+
+impl End {
+    fn of(files: &LogFiles) -> Result<Self, StorageError> {
+        if files.has_hidden_end()? {
+            return Ok(Self::Unknown);
+        }
+        Ok(files
+            .last_batch(Offset(i64::MAX))?
+            .map_or(Self::Empty, |last| Self::At((last.leader_epoch, last.next_offset()))))
+    }
+}
+
 /// The chore.
 pub(crate) struct Strays {
     cluster: Arc<ClusterView>,
@@ -46,8 +66,8 @@ struct Seen {
     deleted: BTreeSet<Uuid>,
     /// The strays whose partitions were whole, with their partition epochs.
     whole: BTreeMap<String, i32>,
-    /// Where those end whose time is up; `None` for an empty one.
-    ends: BTreeMap<String, Option<EpochEnd>>,
+    /// Where those end whose time is up.
+    ends: BTreeMap<String, End>,
     /// Those whose records another broker has confirmed since.
     confirmed: Arc<Lock<BTreeSet<String>>>,
 }
@@ -128,14 +148,10 @@ impl Strays {
     ) -> Result<bool, StorageError> {
         let end = match self.previous.ends.get(&stray.name) {
             Some(end) => *end,
-            None => {
-                let last = LogFiles::new(directory.log_dir.disk(), stray.name.clone())
-                    .last_batch(Offset(i64::MAX))?;
-                last.map(|last| (last.leader_epoch, last.next_offset()))
-            }
+            None => End::of(&LogFiles::new(directory.log_dir.disk(), stray.name.clone()))?,
         };
         seen.ends.insert(stray.name.clone(), end);
-        let Some(end) = end else { return Ok(true) };
+        let End::At(end) = end else { return Ok(matches!(end, End::Empty)) };
         let Some(topic) = image.topic_name(stray.topic_id) else { return Ok(false) };
         let name = TopicPartition { topic, partition: stray.partition };
         if let Some(replica) = self.replicas.get(&name).filter(|replica| replica.topic_id == stray.topic_id) {

@@ -91,7 +91,7 @@ fn deletion_can_be_turned_off() {
 }
 
 /// Renames `t-0` on every broker, and drops it from the checkpoints, as a start under empty controllers once did.
-fn set_all_aside(c: &Cluster, name: &str) {
+pub(crate) fn set_all_aside(c: &Cluster, name: &str) {
     for disk in c.ids().into_iter().map(|id| c.disk(id, 0)) {
         disk.rename("t-0", name).unwrap();
         let is_note = |path: &&String| path.contains("-offset-checkpoint") || path.ends_with("log-ends");
@@ -99,7 +99,7 @@ fn set_all_aside(c: &Cluster, name: &str) {
     }
 }
 
-const STRAY: &str = "t-0.0123456789abcdef0123456789abcdef-stray";
+pub(crate) const STRAY: &str = "t-0.0123456789abcdef0123456789abcdef-stray";
 
 /// A replica does not start empty beside a stray of its topic id.
 #[test]
@@ -131,6 +131,20 @@ fn a_stray_stays_while_the_partition_lacks_its_records() {
     }
 }
 
+/// Damage to its first header hides where it ends.
+#[test]
+fn a_stray_that_cannot_be_read_to_its_end_stays() {
+    let c = with_stopped_replica();
+    [1, 2].into_iter().for_each(|id| c.stop(id));
+    set_all_aside(&c, "lost+found");
+    c.start_all(&[1, 2, 3]);
+    let (disk, segment) = (c.disk(3, 0), "lost+found/00000000000000000000.log");
+    disk.put(segment, &[&[0xff; 17], &disk.content(segment)[17..]].concat());
+    disk.rename("lost+found", STRAY).unwrap();
+    c.advance_ms(60_000);
+    assert!(has_stray(&c));
+}
+
 /// A snapshot does not say why a topic is missing, whether the broker runs or starts.
 #[test]
 fn a_topic_that_a_snapshot_merely_lacks_is_kept() {
@@ -156,7 +170,11 @@ fn a_topic_that_a_snapshot_merely_lacks_is_kept() {
 #[test]
 fn committed_records_outlast_their_truncation() {
     let c = with_stopped_replica();
-    assert_eq!(c.produce("t", 0, -1, &["precious"]), 0);
+    c.set_config(2, "t", "segment.ms", "1000");
+    for value in ["precious", "valuable"] {
+        assert_eq!(c.produce("t", 0, -1, &[value]), 0);
+        c.advance_ms(2_000);
+    }
     [2, 1].into_iter().for_each(|id| c.stop(id));
     c.start(3);
     assert_eq!(c.elect_unclean("t", 0), 0);
@@ -164,6 +182,9 @@ fn committed_records_outlast_their_truncation() {
     c.advance_ms(120_000);
     assert_eq!((c.values("t", 0), c.isr("t", 0)), (vec!["a".to_owned()], vec![1, 2, 3]));
     let disk = c.disk(1, 0);
-    let has_it = |path: &String| disk.content(path).windows(8).any(|bytes| bytes == b"precious");
-    assert!(disk.files().iter().any(|path| path.contains("-stray/") && has_it(path)));
+    let files = [b"precious", b"valuable"].map(|value| {
+        let has_it = |path: &String| disk.content(path).windows(8).any(|bytes| bytes == value);
+        disk.files().into_iter().find(|path| path.contains("-stray/") && has_it(path)).unwrap()
+    });
+    assert_ne!(files[0], files[1], "one is in a segment that goes whole");
 }

@@ -21,6 +21,8 @@ use crate::kernel::{Cx, Task};
 
 /// After this long, the remaining truncations let the other chores run.
 const TRUNCATION_TURN_MS: i64 = 500;
+/// The pause of a follower that could not copy the committed records which it must truncate.
+const COPY_RETRY_MS: i64 = 5_000;
 
 /// What a Fetch says about a follower's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -238,10 +240,41 @@ impl Truncation {
     pub fn schedule(cx: &Cx, truncations: Vec<Self>) {
         if !truncations.is_empty() {
             cx.after(Lane::Chores, 0, move |cx| {
-                let short = truncations.into_iter().filter_map(|it| it.rewind_if_long(cx)).collect();
-                Self::run_all(cx, short, None);
+                let uncommitted = truncations.into_iter().filter_map(|it| it.copy_if_committed(cx)).collect();
+                Self::begin_all(cx, uncommitted);
             });
         }
+    }
+
+    fn begin_all(cx: &mut Cx, truncations: Vec<Self>) {
+        let short = truncations.into_iter().filter_map(|it| it.rewind_if_long(cx)).collect();
+        Self::run_all(cx, short, None);
+    }
+
+    /// One that removes committed records copies them on a disk thread, and goes on afterwards. Any other is returned.
+    fn copy_if_committed(self, cx: &Cx) -> Option<Self> {
+        let state = self.replica.state.lock();
+        let kept_end = self.kept_end(&state);
+        let diverges =
+            matches!(self.target, TruncationTarget::Divergence(..) | TruncationTarget::LeaderEnd(_));
+        let is_needed = diverges && state.is_at(self.position) && kept_end < state.log.high_watermark();
+        let planned = is_needed.then(|| state.log.copy_of_tail(kept_end, cx.random()));
+        drop(state);
+        let Some(planned) = planned else { return Some(self) };
+        cx.disk_work_after(0, move |cx| match planned.and_then(|copy| copy.run()) {
+            Ok(kept_in) => {
+                tracing::warn!(partition = %self.replica.name, kept_in, "committed records that the leader lacks were copied aside");
+                cx.after(Lane::Chores, 0, move |cx| Self::begin_all(cx, vec![self]));
+            }
+            Err(error) => {
+                // If the log has changed meanwhile, the error says nothing about the disk.
+                if self.replica.with(|state| state.is_at(self.position)) == Ok(true) {
+                    self.replica.end_chore(cx, Err(error));
+                }
+                cx.after(Lane::Chores, COPY_RETRY_MS, self.then);
+            }
+        });
+        None
     }
 
     /// One that has much to replay does that on a disk thread, and runs afterwards. Any other is returned.
@@ -318,18 +351,14 @@ impl Truncation {
             TruncationTarget::Divergence(..) | TruncationTarget::LeaderEnd(_) => {
                 let to = self.kept_end(&state);
                 if to < high_watermark {
-                    let (retired, kept_in) = state.log.truncate_keeping(to, rewound, cx.random(), cx.now)?;
                     tracing::error!(
-                        %partition, %from, %to, %high_watermark, kept_in,
+                        %partition, %from, %to, %high_watermark,
                         "a follower truncates committed records that its leader lacks, as after an unclean election"
                     );
-                    retired
-                } else {
-                    if to < from {
-                        replica.set.truncations.add(cx, partition, format_args!("from {from} to {to}"));
-                    }
-                    state.log.truncate_rewound(to, rewound, cx.now)?
+                } else if to < from {
+                    replica.set.truncations.add(cx, partition, format_args!("from {from} to {to}"));
                 }
+                state.log.truncate_rewound(to, rewound, cx.now)?
             }
         };
         let starts_inside = matches!(target, TruncationTarget::BatchStart(_));

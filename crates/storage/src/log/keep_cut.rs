@@ -1,55 +1,73 @@
-//! A truncation of committed records keeps them, because no other replica may have them.
+//! A truncation of committed records copies them first, because no other replica may have them.
 //!
 //! They lie one level down in a `-stray` directory without a topic id, as those of a repair do. No broker opens or deletes that.
 
-use fencepost_types::{Now, Offset};
+use std::ops::Range;
+use std::sync::Arc;
+
+use fencepost_types::Offset;
 
 use super::Log;
-use super::retire::Retired;
-use super::rewind::Rewound;
-use crate::disk::{DiskResult, join};
+use crate::disk::{Disk, DiskError, DiskErrorKind, DiskFile, DiskResult, join};
 use crate::error::StorageError;
 use crate::file_name::{FileKind, offset_file, retired_dir};
 
 const COPY_BYTES: usize = 1 << 20;
 
+/// The copying of a log's end. It can take long, and does not need the log.
+pub struct TailCopy {
+    disk: Arc<dyn Disk>,
+    stray: String,
+    kept_in: String,
+    /// For each new file its first offset, and where its bytes are.
+    parts: Vec<(Offset, Arc<dyn DiskFile>, Range<u64>)>,
+}
+
 impl Log {
-    /// [`Log::truncate_rewound`], which also returns the directory that has the removed batches. `unique` is 128 random bits.
-    ///
-    /// Errors: also a full disk. The log is unchanged if the cut part of its new last segment could not be copied.
+    /// Plans a copy of what a truncation to `end` would remove. `unique` is 128 random bits.
     #[doc(hidden)]
-    pub fn truncate_keeping(
-        &mut self,
-        end: Offset,
-        rewound: Option<Rewound>,
-        unique: u128,
-        now: Now,
-    ) -> Result<(Retired, String), StorageError> {
-        let stray = retired_dir(&self.partition, unique, "stray");
-        let (kept_in, new_end) = (join(&stray, &self.directory), self.find_new_end(end)?);
-        let prepare = || -> DiskResult<()> {
-            self.disk.create_dir(&stray)?;
-            self.disk.create_dir(&kept_in)?;
-            if let Some(new) = &new_end {
-                let source = &self.segments[new.segment];
-                let copy = self.disk.create(&join(&kept_in, &offset_file(new.offset, FileKind::Log)))?;
-                for at in (new.position..source.bytes).step_by(COPY_BYTES) {
-                    let count = (source.bytes - at).min(COPY_BYTES as u64) as usize;
-                    copy.write_at(at - new.position, &[&source.log.read(at, count)?])?;
-                }
-                copy.sync()?;
-            }
-            ["", &stray, &kept_in].into_iter().try_for_each(|path| self.disk.sync_dir(path))
-        };
-        prepare().inspect_err(|_| {
-            [&kept_in, &stray].into_iter().for_each(|path| drop(self.disk.remove_all(path)))
-        })?;
-        let mut retired = self.truncate_rewound(end, rewound, now)?;
-        // Whole segments move, so the time and the space that this takes do not grow with the log.
-        for path in retired.files.extract_if(.., |path| path.ends_with(".log.deleted")) {
-            self.disk.rename(&path, &join(&stray, path.trim_end_matches(".deleted")))?;
+    pub fn copy_of_tail(&self, end: Offset, unique: u128) -> Result<TailCopy, StorageError> {
+        let new_end = self.find_new_end(end)?;
+        let segments = self.segments.iter().skip(new_end.as_ref().map_or(0, |new| new.segment));
+        let mut parts: Vec<_> = segments
+            .map(|segment| (segment.base_offset, Arc::clone(&segment.log), 0..segment.bytes))
+            .collect();
+        if let Some((new, (offset, _, range))) = new_end.zip(parts.first_mut()) {
+            (*offset, range.start) = (new.offset, new.position);
         }
-        self.disk.sync_dir(&kept_in)?;
-        Ok((retired, kept_in))
+        parts.retain(|(.., range)| !range.is_empty());
+        let stray = retired_dir(&self.partition, unique, "stray");
+        Ok(TailCopy { disk: Arc::clone(&self.disk), kept_in: join(&stray, &self.directory), stray, parts })
+    }
+}
+
+impl TailCopy {
+    /// Returns the directory of the durable copy. Errors: the disk fails or lacks the room; nothing is left behind then.
+    pub fn run(self) -> Result<String, StorageError> {
+        if let Err(error) = self.write() {
+            [&self.kept_in, &self.stray].into_iter().for_each(|path| drop(self.disk.remove_all(path)));
+            return Err(error.into());
+        }
+        Ok(self.kept_in)
+    }
+
+    fn write(&self) -> DiskResult<()> {
+        // An attempt that cannot succeed would fill the disk for all other partitions.
+        let bytes: u64 = self.parts.iter().map(|(.., range)| range.end - range.start).sum();
+        if self.disk.space()?.is_some_and(|space| space.total_bytes > 0 && space.usable_bytes < bytes) {
+            let why = "no room for a copy of the committed records that an unclean election removes";
+            return Err(DiskError::new(DiskErrorKind::NoSpace, "create", &self.kept_in, why));
+        }
+        self.disk.create_dir(&self.stray)?;
+        self.disk.create_dir(&self.kept_in)?;
+        for (offset, source, range) in &self.parts {
+            let copy = self.disk.create(&join(&self.kept_in, &offset_file(*offset, FileKind::Log)))?;
+            for at in range.clone().step_by(COPY_BYTES) {
+                let count = (range.end - at).min(COPY_BYTES as u64) as usize;
+                copy.write_at(at - range.start, &[&source.read(at, count)?])?;
+            }
+            copy.sync()?;
+        }
+        ["", &self.stray, &self.kept_in].into_iter().try_for_each(|path| self.disk.sync_dir(path))
     }
 }

@@ -62,6 +62,7 @@ pub use cleaner::{Cleanable, CleanerConfig, Cleaning, CleaningReport, CleaningSt
 pub use count::Counted;
 pub use future::{FutureLog, FuturePiece};
 pub use inspect::{Inspection, LogFault, inspect_log};
+pub use keep_cut::TailCopy;
 pub use listing::BatchListing;
 pub use outline::LogFiles;
 pub use patch::Patch;

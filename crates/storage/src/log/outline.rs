@@ -48,6 +48,23 @@ impl LogFiles {
         Ok(last)
     }
 
+    /// Where its last segment begins. A log that retention has emptied ends there.
+    pub fn last_base_offset(&self) -> DiskResult<Option<Offset>> {
+        Ok(self.offsets(FileKind::Log)?.pop())
+    }
+
+    /// Whether damage may hide batches after [`Self::last_batch`].
+    pub fn has_hidden_end(&self) -> DiskResult<bool> {
+        for base in self.offsets(FileKind::Log)?.into_iter().rev() {
+            let mut has_batch = false;
+            let is_whole = self.walk(base, Offset(i64::MAX), &mut |_| has_batch = true)?;
+            if has_batch || !is_whole {
+                return Ok(!is_whole);
+            }
+        }
+        Ok(false)
+    }
+
     /// The highest producer id below `limit` in the newest producer snapshot and the batches after it.
     pub fn highest_producer_id(&self, limit: ProducerId) -> DiskResult<Option<ProducerId>> {
         let (mut highest, mut from) = (None, Offset(0));

@@ -41,6 +41,11 @@ impl BatchId {
         Self { offset, end_offset: header.next_offset(), epoch, time, crc }
     }
 
+    /// Stands for the last batch of a log whose records have all been deleted.
+    pub(in crate::cluster) fn deleted(end_offset: Offset, epoch: LeaderEpoch) -> Self {
+        Self { offset: end_offset, end_offset, epoch, time: Millis::NONE, crc: 0 }
+    }
+
     pub(in crate::cluster) fn parse(words: &mut SplitWhitespace) -> Option<Self> {
         Some(Self {
             offset: Offset(word(words)?),

@@ -11,6 +11,17 @@ pub(super) fn has_forked(node: &Inventory, witness: &Inventory) -> bool {
     first_unknown(witness, node).is_none_or(|theirs| (own.offset, theirs.time) < (theirs.offset, own.time))
 }
 
+/// Whether a `witness` without a bookmark has something else where `node` has a control batch. That may be an uncommitted tail
+/// of the witness, so only the operator can tell.
+pub(super) fn may_have_forked(node: &Inventory, witness: &Inventory) -> bool {
+    let Some(image) = witness.image.as_ref().filter(|_| witness.bookmark.is_none()) else { return false };
+    let mut shared = node
+        .control_batches
+        .iter()
+        .filter(|batch| (witness.first_offset..=image.offset()).contains(&batch.offset));
+    shared.any(|batch| witness.control_batches.binary_search(batch).is_err())
+}
+
 /// The first committed control batch of `node` in whose place `witness` has committed something else.
 fn first_unknown(node: &Inventory, witness: &Inventory) -> Option<BatchId> {
     let copied = witness.image.as_ref().map(|image| witness.first_offset..=image.offset());

@@ -1,14 +1,16 @@
 //! What one stopped node has: its copy of the metadata, and where each of its logs ends.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 use std::str::SplitWhitespace;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use fencepost_metadata::{Image, read_snapshot};
-use fencepost_storage::{Disk, LogDir, MetaProperties, StorageError, is_topic_name};
-use fencepost_types::{BrokerId, LeaderEpoch, Millis, Offset, ProducerId, TopicPartition, Uuid};
+use fencepost_storage::{Disk, LogDir, LogFiles, MetaProperties, StorageError, is_topic_name};
+use fencepost_types::{
+    BrokerId, LeaderEpoch, Millis, Offset, PartitionIndex, ProducerId, TopicPartition, Uuid,
+};
 
 use crate::cluster::continuity::bookmark::{BatchId, Bookmark, word};
 use crate::cluster::continuity::logs::StoredLog;
@@ -37,8 +39,10 @@ pub struct Inventory {
     /// Where the segments of the copy begin, and the quorum's control batches in them. Every epoch begins with one.
     pub(super) first_offset: Offset,
     pub(super) control_batches: Vec<BatchId>,
-    /// The logs that have records.
+    /// The logs that have had records.
     pub(super) logs: Vec<LogEnd>,
+    /// The ends of the strays whose partitions have no other directory here. A start may put them back.
+    pub(super) strays: Vec<(Uuid, PartitionIndex, BatchId)>,
     pub(super) highest_producer_id: i64,
 }
 
@@ -57,6 +61,7 @@ impl Inventory {
     pub fn take(disks: &[Arc<dyn Disk>], owner: &MetaProperties, replays: bool) -> Result<Self, StartError> {
         let mut inventory =
             Self { cluster_id: owner.cluster_id.clone(), node_id: owner.node_id.0, ..Self::default() };
+        let mut live = BTreeSet::new();
         for disk in disks {
             let log_dir = LogDir::look(Arc::clone(disk), MetaProperties::new("", owner.node_id, Uuid::ZERO))?;
             if log_dir.meta().cluster_id != owner.cluster_id {
@@ -69,8 +74,19 @@ impl Inventory {
             if inventory.image.is_none() && inventory.bookmark.is_none() {
                 inventory.read_metadata(&log_dir)?;
             }
-            inventory.read_logs(&log_dir)?;
+            for StoredLog { name, topic_id, files, recovery_point, .. } in StoredLog::all_in(&log_dir)? {
+                live.insert((topic_id, name.partition));
+                let last = inventory.read_log(&files, recovery_point)?;
+                inventory.logs.extend(last.map(|last| LogEnd { name, topic_id, last }));
+            }
+            for stray in log_dir.strays()?.into_iter().filter(|stray| !stray.is_topic_deleted) {
+                let last = inventory.read_log(&LogFiles::new(disk, stray.name), Offset(i64::MAX))?;
+                inventory.strays.extend(last.map(|last| (stray.topic_id, stray.partition, last)));
+            }
+            inventory.directories.push(log_dir.directory_id());
         }
+        inventory.strays.retain(|(topic_id, index, _)| !live.contains(&(*topic_id, *index)));
+        inventory.strays.sort_unstable();
         Ok(inventory)
     }
 
@@ -105,6 +121,9 @@ impl Inventory {
         for LogEnd { name, topic_id, last } in &self.logs {
             line(format_args!("log {} {} {} {last}", name.topic, name.partition, topic_id.to_text()));
         }
+        for (topic_id, index, last) in &self.strays {
+            line(format_args!("stray {} {index} {last}", topic_id.to_text()));
+        }
         let snapshot = self.image.clone().map(|image| snapshot_bytes(image, Millis(0))).unwrap_or_default();
         let mut bytes = [text.as_bytes(), &[0], &snapshot].concat();
         bytes.extend(crc32c::crc32c(&bytes).to_be_bytes());
@@ -126,18 +145,20 @@ impl Inventory {
         Ok(())
     }
 
-    fn read_logs(&mut self, log_dir: &LogDir) -> Result<(), StorageError> {
-        self.directories.push(log_dir.directory_id());
-        for StoredLog { name, topic_id, files, recovery_point, .. } in StoredLog::all_in(log_dir)? {
-            let producer_id = files.highest_producer_id(PRODUCER_ID_LIMIT)?;
-            self.highest_producer_id = self.highest_producer_id.max(producer_id.map_or(0, |id| id.0));
-            self.logs.extend(files.last_batch(recovery_point)?.map(|last| LogEnd {
-                name,
-                topic_id,
-                last: BatchId::of(&last),
-            }));
+    /// Notes the log's producers, and returns its end unless it was never written.
+    fn read_log(
+        &mut self,
+        files: &LogFiles,
+        recovery_point: Offset,
+    ) -> Result<Option<BatchId>, StorageError> {
+        let producer_id = files.highest_producer_id(PRODUCER_ID_LIMIT)?;
+        self.highest_producer_id = self.highest_producer_id.max(producer_id.map_or(0, |id| id.0));
+        if let Some(last) = files.last_batch(recovery_point)? {
+            return Ok(Some(BatchId::of(&last)));
         }
-        Ok(())
+        let epoch = files.listed_epoch()?.unwrap_or(LeaderEpoch(0));
+        let end = files.last_base_offset()?.filter(|end| *end > Offset(0));
+        Ok(if files.has_hidden_end()? { None } else { end.map(|end| BatchId::deleted(end, epoch)) })
     }
 
     fn parse_line(&mut self, words: &mut SplitWhitespace, snapshot: &[u8]) -> Option<()> {
@@ -161,6 +182,11 @@ impl Inventory {
                 topic_id: Uuid::parse(words.next()?)?,
                 last: BatchId::parse(words)?,
             }),
+            "stray" => self.strays.push((
+                Uuid::parse(words.next()?)?,
+                PartitionIndex(word(words)?),
+                BatchId::parse(words)?,
+            )),
             _ => return None,
         }
         Some(())

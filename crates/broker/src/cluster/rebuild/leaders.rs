@@ -9,7 +9,7 @@ use crate::cluster::continuity::bookmark::BatchId;
 #[derive(Clone, Copy)]
 pub(super) struct Candidate {
     pub(super) id: BrokerId,
-    /// `None` if its log is empty or gone.
+    /// `None` if its log was never written, or is gone.
     pub(super) last: Option<BatchId>,
     pub(super) has_forked: bool,
 }

@@ -77,6 +77,7 @@ pub fn rebuild_metadata(all: &[Inventory], without: &[i32]) -> Result<Rebuilt, O
         node.logs.iter().try_for_each(|log| draft.adopt(node, log))?;
         draft.note_doubts(node);
     }
+    all.iter().for_each(|node| draft.count_strays(node));
     let image = draft.image().clone();
     image.brokers().values().try_for_each(|broker| draft.fence(broker))?;
     for topic in image.topics().iter() {
@@ -109,7 +110,27 @@ impl<'a> Draft<'a> {
         Ok(Self { all, source, forked, ends, fold, warnings, diverged })
     }
 
+    fn count_strays(&mut self, node: &Inventory) {
+        for (topic_id, index, last) in &node.strays {
+            if self.image().topic(*topic_id).is_some() {
+                self.ends.insert((*topic_id, *index, node.id()), *last);
+            } else {
+                self.warnings.insert(format!(
+                    "broker {} has -stray directories of topics that this metadata lacks; to serve one, rename it to TOPIC-PARTITION and take the inventory again",
+                    node.node_id
+                ));
+            }
+        }
+    }
+
     fn note_doubts(&mut self, node: &Inventory) {
+        if forks::may_have_forked(self.source, node) {
+            let (chosen, other) = (self.source.node_id, node.node_id);
+            self.warnings.insert(format!(
+                "the copies of the metadata on nodes {chosen} and {other} disagree, and the first is used; if node {chosen} has run under \
+                 emptied or restored controllers, move its __cluster_metadata-0 away and take its inventory again"
+            ));
+        }
         let registered = self.image().broker(node.id());
         let doubts = [
             (

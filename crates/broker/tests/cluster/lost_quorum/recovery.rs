@@ -69,6 +69,57 @@ fn the_longest_log_leads() {
     assert_eq!(c.values("t", 0), ["a", "b", "c", "new"]);
 }
 
+/// Retention has emptied the replicas that are in sync, and only an outdated one still has a record.
+#[test]
+fn an_emptied_log_keeps_its_end() {
+    let c = cluster(&[("log.retention.check.interval.ms", "1000")]);
+    c.stop(3);
+    assert_eq!(c.produce("t", 0, -1, &["b", "c"]), 0);
+    c.set_config(2, "t", "retention.ms", "1");
+    c.advance_ms(5_000);
+    c.set_config(2, "t", "retention.ms", "-1");
+    stop_all(&c, &[]);
+    recover(&c, &inventories(&c, &ALL));
+    assert_eq!(c.values("t", 0), ["new"]);
+    assert_eq!(c.node(1).standing("t", 0).log_end_offset.0, 4);
+}
+
+/// An earlier release has set every log aside under empty controllers. The backup has all three in sync.
+#[test]
+fn strays_that_will_return_count_as_logs() {
+    let c = cluster(&[]);
+    let backups = [c.empty_controllers(), c.back_up_controllers()];
+    c.stop(3);
+    assert_eq!(c.produce("t", 0, -1, &["b"]), 0);
+    stop_all(&c, &[COPY, BOOKMARK]);
+    crate::strays::set_all_aside(&c, crate::strays::STRAY);
+    let [with_empty, with_backup] = backups.map(|backup| {
+        c.restore_controllers(&backup);
+        let owner = MetaProperties::new(CLUSTER_ID, BrokerId(CONTROLLERS[0]), Uuid::ZERO);
+        let controller = Inventory::take(&[Arc::new(c.back_up_controllers())], &owner, false).unwrap();
+        [inventories(&c, &ALL), vec![controller]].concat()
+    });
+    let warnings = rebuild_metadata(&with_empty, &[]).unwrap().warnings;
+    assert!(warnings.iter().any(|warning| warning.contains("broker 1 has -stray")), "{warnings:?}");
+    recover(&c, &with_backup);
+    assert_eq!(c.values("t", 0), ["a", "b", "new"]);
+}
+
+/// Java brokers and earlier releases have no bookmark, so nothing shows which copy was committed.
+#[test]
+fn copies_that_disagree_are_named() {
+    let c = cluster(&[]);
+    c.stop(3);
+    let backup = c.back_up_controllers();
+    c.move_leader("t", 0, 2);
+    stop_all(&c, &[]);
+    c.restore_controllers(&backup);
+    c.start(3);
+    stop_all(&c, &[BOOKMARK]);
+    let warnings = rebuild_metadata(&inventories(&c, &ALL), &[]).unwrap().warnings;
+    assert!(warnings.iter().any(|warning| warning.contains("nodes 3 and 1 disagree")), "{warnings:?}");
+}
+
 /// A topic stays deleted although one broker has missed that, and a partition waits for its only complete replica.
 #[test]
 fn an_absent_broker_must_be_named_and_may_return() {
