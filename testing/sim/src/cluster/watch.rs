@@ -122,6 +122,9 @@ impl Watch {
         {
             return Err(format!("broker {id} is not ready: {:?}", cluster.node(id).stops()));
         }
+        if cluster.has_delayed_work() {
+            return Err("a load is still delayed".to_owned());
+        }
         for name in self.0.keys() {
             let partition = cluster.partition(&name.topic, name.partition.0);
             let hosted = cluster.ids().into_iter().filter_map(|id| cluster.node(id).broker().replica(name));

@@ -263,6 +263,11 @@ impl Cluster {
         self.at(id).holds_works.set(holds);
     }
 
+    /// Whether [`Self::delay_background_work`] still holds any back.
+    pub fn has_delayed_work(&self) -> bool {
+        self.nodes.iter().any(|node| !node.background.borrow().is_empty())
+    }
+
     /// Makes the broker's monotonic clock run at `percent` of the true speed.
     pub fn set_clock_speed(&self, id: i32, percent: u64) {
         self.at(id).ns_per_ms.set(NS_PER_MS * percent / 100);
