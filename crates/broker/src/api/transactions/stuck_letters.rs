@@ -4,8 +4,8 @@ use fencepost_events::clip;
 use fencepost_protocol::messages::list_transactions_response::{EventLog, Events, Fields};
 
 use crate::api::Node;
-use crate::api::request::rights::Operation::{Describe, DescribeConfigs};
-use crate::api::request::rights::{Right, Rights};
+use crate::api::request::rights::Operation::Describe;
+use crate::api::request::rights::{CLUSTER, Right, Rights};
 
 pub(super) const SUBJECT: &str = "?dead-letters";
 /// The most share partitions in a response.
@@ -22,8 +22,8 @@ pub(super) fn event_log(node: &Node, rights: &Rights) -> EventLog {
         let (cause, group_id, name) = (partition.letter_failure?, partition.group_id, partition.name);
         let is_visible = rights.allows(Right::Group(Describe), &group_id)
             && rights.allows(Right::Topic(Describe), &name.topic);
-        // The cause names the dead-letter topic, which is a setting of the group.
-        let may_know = rights.allows(Right::Group(DescribeConfigs), &group_id);
+        // The cause names the dead-letter topic, so it is only for operators.
+        let may_know = rights.allows(Right::Cluster(Describe), CLUSTER);
         let cause = if may_know { &*cause } else { "the broker's log has the cause" };
         is_visible.then(|| Events {
             message: cause.chars().take(CAUSE_CHARS_MAX).collect(),

@@ -90,3 +90,26 @@ fn letters_fit_their_topic() {
         ["a t 0 0", "t 0 1", "c t 0 2"].map(|it| format!("{it} g 1 Offset rejected by client."))
     );
 }
+
+/// Under an authorizer, an operator gets the cause, and a stranger does not even learn of the group.
+#[test]
+fn stuck_letters_are_told_to_those_with_the_rights() {
+    let authorizer = ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer");
+    let queue = Queue::with(
+        &[authorizer, ("super.users", "User:ANONYMOUS")],
+        &[("group:errors.deadletterqueue.topic.name", "dlq.missing")],
+    );
+    queue.write(&["x"]);
+    let member = queue.member("a");
+    member.fetch();
+    assert_eq!(member.acknowledge(0, 0, REJECT), 0);
+    queue.pass_ms(30_000);
+    let filter = list_transactions_request::EventFilter {
+        names: vec!["?dead-letters".to_owned()],
+        ..Default::default()
+    };
+    let request = ListTransactionsRequest { event_filter: Some(filter), ..Default::default() };
+    let clients = [queue.world.client(), queue.world.client().certified_as("stranger")];
+    let [told, hidden] = clients.map(|client| client.call(0, &request).event_log.unwrap().events);
+    assert!(told[0].message.contains("dlq.missing") && hidden.is_empty(), "{told:?}, {hidden:?}");
+}
