@@ -92,13 +92,13 @@ def assert_refusal(*brokers: Member) -> None:
 
 def recover(cluster: Cluster, folder: pathlib.Path) -> None:
     def run(node: Member, *options: str) -> subprocess.CompletedProcess[str]:
-        return subprocess.run([cluster.executable, 'cluster', 'recover', '--config', node.properties, '--out', folder, '-o', 'json', *options],
-                              capture_output=True, text=True, timeout=WAIT_S)
+        command = [*node.launcher, str(cluster.executable), 'cluster', 'recover', '--config', str(node.properties), '--out', str(folder)]
+        return subprocess.run([*command, '-o', 'json', *options], capture_output=True, text=True, timeout=WAIT_S)
 
     def view(done: subprocess.CompletedProcess[str]) -> Any:
         assert done.returncode == 0, done
         print(done.stderr)
-        return json.loads(done.stdout)
+        return json.loads(done.stdout)['data']
 
     kill(*cluster.controllers, *cluster.brokers)
     *others, last = cluster.brokers

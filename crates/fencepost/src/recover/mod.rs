@@ -5,6 +5,8 @@
 
 mod folder;
 
+use std::collections::BTreeSet;
+use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 
 use clap::Args;
@@ -175,13 +177,14 @@ impl Recover {
             return Err(Failure::usage("the settings have no log.dirs")
                 .hint("name the broker's directory with --data"));
         }
-        let mut distinct = Vec::new();
+        // Paths are not resolved, because one below /proc/PID/root would leave its container.
+        let (mut distinct, mut seen) = (Vec::new(), BTreeSet::new());
         for path in named {
-            let path = path.canonicalize().map_err(|error| {
+            let file = path.metadata().map_err(|error| {
                 Failure::local(format!("cannot use {}: {error}", path.display()))
                     .hint("if its disk is gone, name the others with --data")
             })?;
-            if !distinct.contains(&path) {
+            if seen.insert((file.dev(), file.ino())) {
                 distinct.push(path);
             }
         }
