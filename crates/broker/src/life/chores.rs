@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use fencepost_config::ScrubConfig;
-use fencepost_config::keys::{Scope, Value};
 use fencepost_engine::Cx;
 use fencepost_storage::Checkpoint;
 
@@ -57,7 +56,7 @@ pub(super) fn start(broker: &Broker, cx: &mut Cx) {
 
     if !cluster.is_standalone() {
         let (replicas, source) = (Arc::clone(&broker.node.replicas), Arc::clone(&broker.source));
-        let retention_ms = number(broker, "fencepost.stray.retention.ms").unwrap_or(-1);
+        let retention_ms = cluster.number("fencepost.stray.retention.ms").unwrap_or(-1);
         Strays::start(
             cx,
             Arc::clone(cluster),
@@ -75,14 +74,7 @@ pub(super) fn start(broker: &Broker, cx: &mut Cx) {
 
 /// `None` leaves the size to each directory.
 fn reserve_bytes(broker: &Broker) -> Option<u64> {
-    number(broker, "fencepost.reserve.bytes")?.try_into().ok()
-}
-
-fn number(broker: &Broker, key: &str) -> Option<i64> {
-    let cluster = &broker.node.cluster;
-    let key = Scope::Broker.find(key)?;
-    let value = cluster.config_view(&cluster.statics(), &cluster.image()).broker_value(key);
-    if let Some(Value::Number(number)) = value { Some(number) } else { None }
+    broker.node.cluster.number("fencepost.reserve.bytes")?.try_into().ok()
 }
 
 /// Asks until none is left. After a failure, the next interval tries again.
