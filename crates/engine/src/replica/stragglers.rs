@@ -20,7 +20,8 @@ const LATE_FACTOR: u64 = 4;
 const SLOW_THRESHOLDS: u64 = 12;
 /// One delay counts for at most this many thresholds, so that a single pause proves nothing.
 const DELAY_THRESHOLDS_MAX: u64 = 4;
-/// Time without a delay takes this part of itself off the sum.
+/// Time without a delay takes this part of itself off the sum, if the broker has kept up with an append in it. Idle time proves
+/// nothing, because the producers may be waiting for the same broker at another leader.
 const FORGIVEN_PART: u64 = 4;
 /// A slow broker is well again after this many thresholds without a delay.
 const RECOVERY_THRESHOLDS: u64 = 60;
@@ -72,8 +73,12 @@ impl Timings {
                 return true;
             }
             let took_ns = |end: Nanos| end.0.saturating_sub(timing.began.0);
-            if timing.others_at.is_some_and(|at| took_ns(now) / LATE_FACTOR >= took_ns(at)) {
+            let is_late = (1..=took_ns(now)).contains(&stragglers.threshold_ns.load(Relaxed))
+                && timing.others_at.is_some_and(|at| took_ns(now) / LATE_FACTOR >= took_ns(at));
+            if is_late {
                 stragglers.note_delay(now, timing.follower, took_ns(now), is_in_sync);
+            } else {
+                stragglers.note_kept_up(timing.follower);
             }
             false
         });
@@ -96,6 +101,8 @@ pub struct Stragglers {
     /// The least time that counts as a delay; 0 if none does.
     threshold_ns: AtomicU64,
     has_any: AtomicBool,
+    /// Whether some broker may have [`Delays::was_last_late`].
+    was_any_last_late: AtomicBool,
     brokers: Lock<BTreeMap<Option<BrokerId>, Delays>>,
 }
 
@@ -104,6 +111,8 @@ struct Delays {
     sum_ns: u64,
     latest_ns: u64,
     latest_at: Nanos,
+    /// Whether it has kept up with no append since.
+    was_last_late: bool,
     is_slow: bool,
     /// How often it has recovered lately.
     recoveries: u32,
@@ -129,6 +138,7 @@ impl Stragglers {
             !is_quiet_for(RELAPSES_MAX + 1)
         });
         self.has_any.store(!slow.is_empty(), Relaxed);
+        self.was_any_last_late.store(brokers.values().any(|delays| delays.was_last_late), Relaxed);
         slow
     }
 
@@ -145,12 +155,15 @@ impl Stragglers {
         self.has_any() && self.brokers.lock().get(&Some(follower)).is_some_and(|delays| delays.is_slow)
     }
 
+    fn note_kept_up(&self, follower: Option<BrokerId>) {
+        if self.was_any_last_late.load(Relaxed) {
+            self.brokers.lock().entry(follower).and_modify(|delays| delays.was_last_late = false);
+        }
+    }
+
     /// A replica outside the ISR may just be catching up, so it can only keep a slow broker from recovering.
     fn note_delay(&self, now: Nanos, follower: Option<BrokerId>, took_ns: u64, is_in_sync: bool) {
         let threshold_ns = self.threshold_ns.load(Relaxed);
-        if threshold_ns == 0 || took_ns < threshold_ns {
-            return;
-        }
         let mut brokers = self.brokers.lock();
         let delays = brokers.entry(follower).or_default();
         if !is_in_sync && !delays.is_slow {
@@ -159,7 +172,9 @@ impl Stragglers {
         // Many partitions report the same stretch of time, and it counts once.
         let passed_ns = now.0.saturating_sub(delays.latest_at.0);
         let counted_ns = took_ns.min(passed_ns).min(threshold_ns.saturating_mul(DELAY_THRESHOLDS_MAX));
-        let forgiven_ns = passed_ns.saturating_sub(took_ns) / FORGIVEN_PART;
+        let is_in_a_row = std::mem::replace(&mut delays.was_last_late, true);
+        self.was_any_last_late.store(true, Relaxed);
+        let forgiven_ns = if is_in_a_row { 0 } else { passed_ns.saturating_sub(took_ns) / FORGIVEN_PART };
         delays.sum_ns = delays.sum_ns.saturating_sub(forgiven_ns) + counted_ns;
         (delays.latest_ns, delays.latest_at) = (took_ns, delays.latest_at.max(now));
         delays.is_slow |= delays.sum_ns >= threshold_ns.saturating_mul(SLOW_THRESHOLDS);

@@ -61,6 +61,18 @@ fn a_follower_is_slow_only_beside_a_quick_one() {
     }
 }
 
+/// Writes are rare if their producers also wait for the same broker elsewhere.
+#[test]
+fn a_follower_that_is_late_for_each_of_a_few_writes_is_slow() {
+    let cluster = three(&[FSYNC]);
+    cluster.delay_syncs(3, 2_000);
+    for _ in 0..4 {
+        keep_writing(&cluster, 0, 0);
+        cluster.advance_ms(10_000);
+    }
+    assert_eq!(cluster.isr("t", 0), [1, 2]);
+}
+
 /// A long pause now and then is no slow disk.
 #[test]
 fn single_stalls_move_nothing() {
