@@ -1,19 +1,21 @@
 //! Aborts the transactions whose producers are gone. While any prefix is set, the coordinator makes rounds:
 //!
 //! ```text
-//! open, and not connected here ─► ask every other broker ─► all closed, the last by the client ─► ask about spares ─► abandon
+//! open, and not connected here ─► ask every other broker ─► all closed, the last by the client ─► ask about spares
+//!     ─► no broker has newer metadata ─► abandon
 //! ```
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
-use fencepost_engine::{Cx, Gather, Kernel, Lane};
+use fencepost_engine::{Cx, Gather, Kernel, Lane, Lock};
 use fencepost_events::clip;
+use fencepost_metadata::Image;
 use fencepost_storage::StorageError;
 use fencepost_transaction::TransactionalId;
 use fencepost_types::{BrokerId, Nanos, Now, Offset, ProducerEpoch, ProducerId};
 
-use super::inquiry::{CONNECTIONS, Inquiry};
+use super::inquiry::{CONNECTIONS, Inquiry, METADATA};
 use crate::cluster::appliers::{Applier, Change, ChangedConfigs};
 use crate::cluster::view::ClusterView;
 use crate::presence::spares::spares_of;
@@ -36,9 +38,12 @@ pub(crate) struct Departures {
     transactions: Arc<TransactionCoordinator>,
     presence: Arc<Presence>,
     peers: Arc<Batches<Inquiry>>,
+    metadata_of_peers: Arc<Batches<Inquiry>>,
     is_making_rounds: AtomicBool,
     /// When a broker last came or went. It may have taken a producer's last connection with it, so an earlier close proves nothing.
     brokers_changed_at: AtomicU64,
+    /// The image up to which that is known. A newer one is visible before it is applied here.
+    applied: Lock<Arc<Image>>,
 }
 
 /// An open transaction that may have lost its producer.
@@ -71,14 +76,17 @@ impl Departures {
             transactions,
             presence,
             peers: Batches::new(Inquiry(CONNECTIONS), link),
+            metadata_of_peers: Batches::new(Inquiry(METADATA), link),
             is_making_rounds: AtomicBool::new(false),
             brokers_changed_at: AtomicU64::new(0),
+            applied: Lock::new(link.cluster.image()),
         })
     }
 
     /// Drops the waiting questions, as the end of the process would.
     pub(crate) fn clear(&self) {
         self.peers.clear();
+        self.metadata_of_peers.clear();
     }
 
     /// Plans a round, unless the remedy is off or one is under way.
@@ -144,19 +152,62 @@ impl Departures {
             let Some(mut evidence) = evidence.filter(|it| this.is_gone(cx, it)) else { return done(cx) };
             let Some(last) = Sighting::last_own(&evidence.sightings) else { return done(cx) };
             this.collect(cx, suspect, spares_of(last.client).into(), move |this, cx, suspect, spares| {
-                if let Some(spares) = spares {
-                    evidence.sightings.extend(spares.sightings);
-                    evidence.own.extend(spares.own);
-                    if this.is_gone(cx, &evidence)
+                let Some(spares) = spares else { return done(cx) };
+                evidence.sightings.extend(spares.sightings);
+                evidence.own.extend(spares.own);
+                let suspect = Arc::clone(suspect);
+                this.compare_metadata(cx, move |this, cx, is_current| {
+                    if is_current
+                        && this.is_gone(cx, &evidence)
                         && this.cluster.remedies().abort_on_disconnect.matches(&suspect.id)
                     {
                         suspect.cell.configure(|shard| shard.abandon(&suspect.id, suspect.seen_at));
                         tick(cx, &suspect.cell);
                     }
-                }
-                done(cx);
+                    done(cx);
+                });
             });
         });
+    }
+
+    /// Finds out whether this broker has all the metadata that the others have. If not, one of them may have restarted unnoticed,
+    /// and have forgotten the producer's last connection.
+    fn compare_metadata(
+        self: &Arc<Self>,
+        cx: &mut Cx,
+        then: impl FnOnce(&Self, &mut Cx, bool) + Send + 'static,
+    ) {
+        let (peers, this) = (self.alive_peers(), Arc::clone(self));
+        let replies = Gather::new(cx, peers.len(), move |cx, offsets: Vec<Option<i64>>| {
+            let image = this.cluster.image();
+            let is_applied = this.applied.lock().brokers() == image.brokers();
+            then(
+                &this,
+                cx,
+                is_applied && offsets.iter().all(|it| it.is_some_and(|it| it <= image.offset().0)),
+            );
+        });
+        for (slot, peer) in peers.into_iter().enumerate() {
+            let replies = Arc::clone(&replies);
+            self.metadata_of_peers.ask(cx, peer, String::new(), move |cx, reply| {
+                // Apache Kafka and older releases cannot tell.
+                replies.put(
+                    cx,
+                    slot,
+                    reply.ok().and_then(|text| text.map_or(Some(-1), |it| it.parse().ok())),
+                );
+            });
+        }
+    }
+
+    fn alive_peers(&self) -> Vec<BrokerId> {
+        let image = self.cluster.image();
+        image
+            .brokers()
+            .keys()
+            .copied()
+            .filter(|id| *id != self.cluster.node_id && image.is_alive(*id))
+            .collect()
     }
 
     /// Asks every broker about `id`, because a former leader or coordinator may have the only connection. `then` gets `None` if
@@ -168,9 +219,7 @@ impl Departures {
         id: TransactionalId,
         then: impl FnOnce(&Arc<Self>, &mut Cx, &Arc<Suspect>, Option<Evidence>) + Send + 'static,
     ) {
-        let image = self.cluster.image();
-        let brokers = image.brokers().keys().copied();
-        let peers: Vec<_> = brokers.filter(|id| *id != self.cluster.node_id && image.is_alive(*id)).collect();
+        let peers = self.alive_peers();
         let question = format!("{} {} {}", suspect.producer.0, suspect.producer.1, clip(&id));
         let (this, judged, asked_at) = (Arc::clone(self), Arc::clone(suspect), cx.now.mono);
         let replies = Gather::new(cx, peers.len(), move |cx, replies: Vec<Option<Vec<Sighting>>>| {
@@ -219,6 +268,7 @@ impl Applier for Departures {
         if !change.delta.brokers.is_empty() {
             self.brokers_changed_at.fetch_max(cx.now.mono.0, Ordering::SeqCst);
         }
+        *self.applied.lock() = Arc::clone(&change.image);
         Ok(())
     }
 

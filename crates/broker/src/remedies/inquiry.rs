@@ -14,6 +14,8 @@ use crate::transactions::remote::witness::batches::{Question, success};
 
 /// The subject of [`super::departures`].
 pub(crate) const CONNECTIONS: &str = "?connections";
+/// Asks for the offset of the last metadata record that a broker has applied.
+pub(crate) const METADATA: &str = "?metadata";
 /// The subject of [`super::trailing_markers`].
 pub(crate) const MARKERS: &str = "?markers";
 

@@ -151,6 +151,18 @@ fn a_slow_reply_does_not_move_a_close_behind_a_failover() {
     assert_eq!(state_later(&cluster, "x"), "Ongoing");
 }
 
+/// The new process knows no connection, and the coordinator has not heard that it is a new one.
+#[test]
+fn a_coordinator_that_misses_a_restart_aborts_nothing() {
+    let (cluster, coordinator, _leader) = spread();
+    coordinator.hang_up();
+    cluster.advance_ms(100);
+    cluster.cut(1, fencepost_kit::QUORUM);
+    cluster.kill(3);
+    cluster.start(3);
+    assert_eq!(state_later(&cluster, "x"), "Ongoing");
+}
+
 /// Apache Kafka responds with an empty listing. That matters only from a leader of the transaction.
 #[test]
 fn a_broker_that_cannot_tell_proves_nothing() {

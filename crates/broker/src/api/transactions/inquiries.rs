@@ -12,7 +12,7 @@ use crate::api::request::exchange::Exchange;
 use crate::api::request::rights::{CLUSTER, Operation, Right};
 use crate::health::report::HEALTH;
 use crate::remedies::departures;
-use crate::remedies::inquiry::{CONNECTIONS, MARKERS};
+use crate::remedies::inquiry::{CONNECTIONS, MARKERS, METADATA};
 use crate::transactions::remote::witness::batches::KEYS_MAX;
 
 /// The response, if `request` is an inquiry.
@@ -23,7 +23,7 @@ pub(super) fn response(
     request: &ListTransactionsRequest,
 ) -> Option<ListTransactionsResponse> {
     let (subject, questions) = request.event_filter.as_ref()?.names.split_first()?;
-    if ![CONNECTIONS, MARKERS, HEALTH].contains(&subject.as_str()) {
+    if ![CONNECTIONS, MARKERS, METADATA, HEALTH].contains(&subject.as_str()) {
         return None;
     }
     let (rights, of_brokers) = (node.rights(cx, exchange), Right::Cluster(Operation::ClusterAction));
@@ -39,6 +39,9 @@ pub(super) fn response(
     let replies = questions.iter().map(|question| {
         if questions.len() > KEYS_MAX {
             return Err(ErrorCode::InvalidRequest);
+        }
+        if subject == METADATA {
+            return rights.require(of_brokers, CLUSTER).map(|()| node.cluster.image().offset().0.to_string());
         }
         if subject == MARKERS {
             return rights.require(of_brokers, CLUSTER).map(|()| node.trailing_markers.reply(question));
