@@ -111,6 +111,8 @@ struct Delays {
     sum_ns: u64,
     latest_ns: u64,
     latest_at: Nanos,
+    /// When the latest delay in an ISR ended.
+    in_sync_at: Nanos,
     /// Whether it has kept up with no append since.
     was_last_late: bool,
     is_slow: bool,
@@ -161,22 +163,29 @@ impl Stragglers {
         }
     }
 
-    /// A replica outside the ISR may just be catching up, so it can only keep a slow broker from recovering.
+    /// A replica outside the ISR may just be catching up, so it never completes the sum. It must count, or a slow leader that
+    /// has handed over would start afresh with each successor.
     fn note_delay(&self, now: Nanos, follower: Option<BrokerId>, took_ns: u64, is_in_sync: bool) {
         let threshold_ns = self.threshold_ns.load(Relaxed);
         let mut brokers = self.brokers.lock();
         let delays = brokers.entry(follower).or_default();
-        if !is_in_sync && !delays.is_slow {
-            return;
-        }
-        // Many partitions report the same stretch of time, and it counts once.
+        // Many partitions report the same stretch of time, and it counts once. Those outside the ISR must not use it up.
         let passed_ns = now.0.saturating_sub(delays.latest_at.0);
-        let counted_ns = took_ns.min(passed_ns).min(threshold_ns.saturating_mul(DELAY_THRESHOLDS_MAX));
+        let uncounted_ns = if is_in_sync {
+            now.0.saturating_sub(std::mem::replace(&mut delays.in_sync_at, now).0)
+        } else {
+            passed_ns
+        };
+        let counted_ns = took_ns.min(uncounted_ns).min(threshold_ns.saturating_mul(DELAY_THRESHOLDS_MAX));
         let is_in_a_row = std::mem::replace(&mut delays.was_last_late, true);
         self.was_any_last_late.store(true, Relaxed);
         let forgiven_ns = if is_in_a_row { 0 } else { passed_ns.saturating_sub(took_ns) / FORGIVEN_PART };
-        delays.sum_ns = delays.sum_ns.saturating_sub(forgiven_ns) + counted_ns;
+        delays.sum_ns = delays.sum_ns.saturating_sub(forgiven_ns);
+        let room_ns =
+            threshold_ns.saturating_mul(SLOW_THRESHOLDS - DELAY_THRESHOLDS_MAX).saturating_sub(delays.sum_ns);
+        delays.sum_ns += if is_in_sync { counted_ns } else { counted_ns.min(room_ns) };
         (delays.latest_ns, delays.latest_at) = (took_ns, delays.latest_at.max(now));
         delays.is_slow |= delays.sum_ns >= threshold_ns.saturating_mul(SLOW_THRESHOLDS);
+        self.has_any.fetch_or(delays.is_slow, Relaxed);
     }
 }
