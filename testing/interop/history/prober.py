@@ -25,6 +25,8 @@ class Prober:
 
     def __init__(self, cluster: Cluster, folder: pathlib.Path) -> None:
         self.probed = 0
+        # Apache Kafka confirms a commit before its markers, so only a stable offset must be up to date there.
+        self._needs_stable = any(broker.is_java for broker in cluster.brokers)
         self._history = History(folder, NAME)
         self._history.add('init', transactional_id=NAME, timeout_ms=TRANSACTION_TIMEOUT_MS)
         self._producer = Producer(cluster, NAME)
@@ -79,7 +81,7 @@ class Prober:
     def _look_at_group(self) -> None:
         # With `require_stable` the coordinator would have us retry, which hides a late marker.
         asked_us = now_us()
-        offset = self._producer.at_coordinator(NAME, GROUP, lambda coordinator: coordinator.fetch_offset(NAME, PROBED))
+        offset = self._producer.at_coordinator(NAME, GROUP, lambda coordinator: coordinator.fetch_offset(NAME, PROBED, stable=self._needs_stable))
         self._history.add('position', group=NAME, partition=f'{PROBED}-0', asked_us=asked_us, offset=offset if offset >= 0 else None)
 
 
