@@ -1,6 +1,6 @@
 //! A broker without a controller asks its peers whether it has been fenced. If so, it closes every connection as a dead broker
 //! would, which all clients know how to survive. It takes metadata that is newer than its own to prove that, so the loss of all
-//! controllers deposes nobody.
+//! controllers does not depose a broker.
 //!
 //! Differs from Kafka, which goes on naming itself as the leader.
 

@@ -21,7 +21,7 @@ const SETTING: &str = "fencepost.cluster.handover";
 const DIAGNOSIS_SESSIONS_MAX: i64 = 7;
 /// The least time between two handovers, in session timeouts.
 const INTERVAL_SESSIONS: i64 = 3;
-/// For how many session timeouts a broker that reaches nobody stays put after another has handed over.
+/// For how many session timeouts a broker that reaches no other keeps leading after another has handed over.
 const RESTRAINT_SESSIONS: i64 = 30;
 /// For how long a broker that no other watches is reported as unreachable. Nothing would show that it is well again.
 const UNWATCHED_FINDING_MS: i64 = 300_000;

@@ -12,7 +12,7 @@ use crate::file_name::{FileKind, FileStage, OffsetFile, offset_file};
 use crate::scan::Scan;
 use crate::text_file::parse_epochs;
 
-/// The directory of a log that nobody writes to. Each method fails if the disk does.
+/// The directory of a log that is not open for writing. Each method fails if the disk does.
 #[derive(Clone, Debug)]
 pub struct LogFiles {
     disk: Arc<dyn Disk>,

@@ -151,7 +151,7 @@ fn read_ranges(
         match summary {
             Ok(summary) if summary.delivery_complete_count > 0 => {
                 let gather = Arc::clone(&gather);
-                // With the stored leader epoch, a read fences nobody.
+                // With the stored leader epoch, a read does not fence the current leader.
                 node.persister.read(cx, key, summary.leader_epoch, move |cx, stored| {
                     gather.put(cx, at, (place, Ok(caught_up(summary, stored.ok(), log_start))))
                 });

@@ -86,7 +86,7 @@ fn single_stalls_move_nothing() {
     assert_eq!(cluster.partition("t", 0).partition_epoch.0, 0);
 }
 
-/// The judge is the sick one. It removes nobody, and its successor removes it.
+/// A leader with a slow disk removes no follower from the ISR. It hands over, and the new leader removes it.
 #[test]
 fn a_slow_leader_hands_over() {
     let cluster = three(&[FSYNC]);
