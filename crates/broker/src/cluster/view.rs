@@ -233,6 +233,12 @@ impl ClusterView {
         i64::from(config.session_timeout_ms).max(2 * i64::from(config.replica_fetch_wait_max_ms))
     }
 
+    /// The other brokers that are not fenced.
+    pub(crate) fn alive_peers(&self) -> Vec<BrokerId> {
+        let image = self.image();
+        image.brokers().keys().copied().filter(|id| *id != self.node_id && image.is_alive(*id)).collect()
+    }
+
     /// The leader of a partition; `None` if it has none or does not exist.
     pub(crate) fn leader_of(&self, name: &TopicPartition) -> Option<BrokerId> {
         let image = self.image.load();

@@ -223,7 +223,7 @@ impl Applier for Health {
             return Ok(());
         }
         state.handovers.restart_count(cx.now.mono);
-        let were_alive = std::mem::replace(&mut state.alive, self.peers.alive());
+        let were_alive = std::mem::replace(&mut state.alive, self.peers.cluster.alive_peers());
         let State { alive, handovers, .. } = &mut *state;
         for broker in alive.iter().filter(|id| !were_alive.contains(id)).filter_map(|id| image.broker(*id)) {
             handovers.note_unfenced(cx.now.mono, broker);

@@ -187,7 +187,7 @@ impl PeerWatch {
     /// Without a third broker it asks itself, at the address that it advertises, which tests at least its own side of the way.
     fn ask_witnesses(self: &Arc<Self>, cx: &mut Cx, process: &Arc<Process>) {
         let (suspect, own_id, mut asked) =
-            (process.route.peer.id, self.peers.cluster.node_id, self.peers.alive());
+            (process.route.peer.id, self.peers.cluster.node_id, self.peers.cluster.alive_peers());
         asked.retain(|id| *id != suspect);
         if asked.is_empty() {
             asked.push(own_id);

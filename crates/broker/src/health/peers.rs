@@ -23,17 +23,6 @@ pub(super) struct Peers {
 }
 
 impl Peers {
-    /// The other brokers that are not fenced.
-    pub(super) fn alive(&self) -> Vec<BrokerId> {
-        let image = self.cluster.image();
-        image
-            .brokers()
-            .keys()
-            .copied()
-            .filter(|id| *id != self.cluster.node_id && image.is_alive(*id))
-            .collect()
-    }
-
     pub(super) fn route(&self, broker: BrokerId) -> Option<Route> {
         Some(Route { peer: self.cluster.peer(broker)?, channel: Channel::HEALTH })
     }
@@ -69,7 +58,7 @@ impl Peers {
         timeout_ms: i64,
         then: impl FnOnce(&mut Cx, Survey) + Send + 'static,
     ) {
-        let brokers = self.alive();
+        let brokers = self.cluster.alive_peers();
         let replies = Gather::new(cx, brokers.len(), |cx, replies| then(cx, Survey::from_iter(replies)));
         for (slot, broker) in brokers.into_iter().enumerate() {
             let replies = Arc::clone(&replies);

@@ -57,7 +57,9 @@ impl Waking {
     }
 
     fn wake(&self, cx: &Cx, broker: BrokerId) {
-        let rank = self.peers.alive().iter().filter(|id| **id < self.peers.cluster.node_id).count() as i64;
+        let rank =
+            self.peers.cluster.alive_peers().iter().filter(|id| **id < self.peers.cluster.node_id).count()
+                as i64;
         let ids = self.clients.of_librdkafka();
         let message = format!(
             "another broker is fenced and silent; closing {} connections of librdkafka clients, so that they stop waiting for it",

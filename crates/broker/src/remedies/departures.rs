@@ -177,7 +177,7 @@ impl Departures {
         cx: &mut Cx,
         then: impl FnOnce(&Self, &mut Cx, bool) + Send + 'static,
     ) {
-        let (peers, this) = (self.alive_peers(), Arc::clone(self));
+        let (peers, this) = (self.cluster.alive_peers(), Arc::clone(self));
         let replies = Gather::new(cx, peers.len(), move |cx, offsets: Vec<Option<i64>>| {
             let image = this.cluster.image();
             let is_applied = this.applied.lock().brokers() == image.brokers();
@@ -200,16 +200,6 @@ impl Departures {
         }
     }
 
-    fn alive_peers(&self) -> Vec<BrokerId> {
-        let image = self.cluster.image();
-        image
-            .brokers()
-            .keys()
-            .copied()
-            .filter(|id| *id != self.cluster.node_id && image.is_alive(*id))
-            .collect()
-    }
-
     /// Asks every broker about `id`, because a former leader or coordinator may have the only connection. `then` gets `None` if
     /// one cannot tell.
     fn collect(
@@ -219,7 +209,7 @@ impl Departures {
         id: TransactionalId,
         then: impl FnOnce(&Arc<Self>, &mut Cx, &Arc<Suspect>, Option<Evidence>) + Send + 'static,
     ) {
-        let peers = self.alive_peers();
+        let peers = self.cluster.alive_peers();
         let question = format!("{} {} {}", suspect.producer.0, suspect.producer.1, clip(&id));
         let (this, judged, asked_at) = (Arc::clone(self), Arc::clone(suspect), cx.now.mono);
         let replies = Gather::new(cx, peers.len(), move |cx, replies: Vec<Option<Vec<Sighting>>>| {
