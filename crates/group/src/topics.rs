@@ -4,7 +4,7 @@ use alloc::sync::Arc;
 use core::fmt;
 use core::hash::{Hash, Hasher};
 
-use fencepost_types::{PartitionIndex, SharedMap, TopicName, Uuid};
+use fencepost_types::{PartitionIndex, SharedMap, SharedSet, TopicName, Uuid};
 
 /// The existing topics at one metadata version.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -12,6 +12,8 @@ pub struct Topics {
     version: i64,
     by_name: SharedMap<TopicName, TopicFacts>,
     by_id: SharedMap<Uuid, TopicName>,
+    /// The missing topics that count as deleted; `None` if all do.
+    deleted: Option<SharedSet<Uuid>>,
 }
 
 /// One topic.
@@ -34,7 +36,7 @@ impl Topics {
     pub fn new(version: i64, topics: impl IntoIterator<Item = (TopicName, TopicFacts)>) -> Self {
         let by_name: SharedMap<TopicName, TopicFacts> = topics.into_iter().collect();
         let by_id = by_name.iter().map(|(name, facts)| (facts.id, name.clone())).collect();
-        Self { version, by_name, by_id }
+        Self { version, by_name, by_id, deleted: None }
     }
 
     /// A copy at `version`, with the topics in `gone` removed and those in `put` added or updated. The cost is
@@ -56,6 +58,12 @@ impl Topics {
             changed.by_name.insert(name, facts);
         }
         changed
+    }
+
+    /// A copy in which, of all missing topics, only these count as deleted. What groups have of the others is hidden, but kept.
+    #[doc(hidden)]
+    pub fn with_deleted(&self, ids: SharedSet<Uuid>) -> Self {
+        Self { deleted: Some(ids), ..self.clone() }
     }
 
     /// The version of this metadata.
@@ -82,6 +90,11 @@ impl Topics {
     /// coordinator or has an explicit expiry time.
     pub(crate) fn has(&self, id: Uuid) -> bool {
         id.is_zero() || self.by_id.contains_key(&id)
+    }
+
+    /// Whether what the groups have of topic `id` may go.
+    pub(crate) fn is_deleted(&self, id: Uuid) -> bool {
+        !self.has(id) && self.deleted.as_ref().is_none_or(|deleted| deleted.contains_key(&id))
     }
 
     /// A hash that changes when one of `names` is created, deleted, recreated or expanded; 0 if none exists.

@@ -8,6 +8,7 @@
 pub(crate) mod appliers;
 mod continuity;
 pub(crate) mod controller;
+pub(crate) mod deletions;
 pub(crate) mod guard;
 pub(crate) mod incarnation;
 pub(crate) mod membership;

@@ -1,11 +1,10 @@
 //! Where the metadata comes from: this node's own log, or a quorum of other processes.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use fencepost_engine::Cx;
 use fencepost_metadata::Image;
-use fencepost_types::{BrokerId, LeaderEpoch, Millis, Offset, Uuid};
+use fencepost_types::{BrokerId, LeaderEpoch, Millis, Offset};
 
 use super::snapshots::MetadataSnapshots;
 
@@ -16,11 +15,6 @@ pub(crate) trait MetadataSource: Send + Sync {
 
     /// The newest image, which may not be published yet.
     fn image(&self) -> Arc<Image>;
-
-    /// The topics that a record up to `image` has deleted. Each is returned once.
-    fn take_deleted_topics(&self, _image: &Image) -> BTreeSet<Uuid> {
-        BTreeSet::new()
-    }
 
     /// What this node knows of the quorum.
     fn reading(&self) -> QuorumReading;

@@ -16,6 +16,7 @@ use fencepost_peers::Peer;
 use fencepost_storage::LogDir;
 use fencepost_types::{BrokerId, TopicPartition, Uuid};
 
+use super::deletions::Deletions;
 use super::peer_traffic::PeerTraffic;
 use super::session::Session;
 use super::throttles::Throttles;
@@ -33,6 +34,7 @@ pub(crate) struct ClusterView {
     inter_broker_listener: String,
     pub(crate) session: Session,
     pub(crate) traffic: PeerTraffic,
+    pub(crate) deletions: Deletions,
     pub(crate) listeners: Listeners,
     pub(crate) logins: Logins,
     pub(crate) unclean_elections: AtomicU64,
@@ -74,6 +76,7 @@ impl ClusterView {
             inter_broker_listener: settings.statics.inter_broker_listener(),
             session: Session::new(),
             traffic: PeerTraffic::default(),
+            deletions: Deletions::default(),
             listeners,
             logins,
             unclean_elections: AtomicU64::new(0),

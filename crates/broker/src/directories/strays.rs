@@ -14,7 +14,7 @@ use fencepost_peers::{Channel, Network, Route};
 use fencepost_protocol::messages::OffsetForLeaderEpochRequest;
 use fencepost_protocol::messages::offset_for_leader_epoch_request::{Partitions, Topics};
 use fencepost_storage::{LogFiles, StorageError, Stray};
-use fencepost_types::{LeaderEpoch, Offset, TopicPartition, Uuid};
+use fencepost_types::{LeaderEpoch, Offset, TopicPartition};
 
 use crate::cluster::session::Lease;
 use crate::cluster::source::MetadataSource;
@@ -62,8 +62,6 @@ pub(crate) struct Strays {
 /// What one pass has seen.
 #[derive(Default)]
 struct Seen {
-    /// The deleted topics whose strays may have no note of that yet.
-    deleted: BTreeSet<Uuid>,
     /// The strays whose partitions were whole, with their partition epochs.
     whole: BTreeMap<String, i32>,
     /// Where those end whose time is up.
@@ -87,7 +85,6 @@ impl Strays {
 
     fn pass(mut self, cx: &mut Cx) {
         let (image, mut seen) = (self.source.image(), Seen::default());
-        self.previous.deleted.extend(self.source.take_deleted_topics(&image));
         for directory in self.replicas.data_directories().filter(|directory| directory.is_online()) {
             let reviewed = directory.log_dir.strays().and_then(|strays| {
                 let results = strays.into_iter().map(|it| self.review(cx, &image, directory, it, &mut seen));
@@ -95,7 +92,6 @@ impl Strays {
             });
             if let Err(error) = reviewed {
                 tracing::warn!(directory = directory.path, %error, "the review of stray directories is postponed");
-                seen.deleted.extend(&self.previous.deleted);
             }
         }
         self.previous = seen;
@@ -112,7 +108,7 @@ impl Strays {
         seen: &mut Seen,
     ) -> Result<(), StorageError> {
         let is_deleted = image.topic(stray.topic_id).is_none()
-            && (stray.is_topic_deleted || self.previous.deleted.contains(&stray.topic_id));
+            && (stray.is_topic_deleted || self.cluster.deletions.has_seen(stray.topic_id));
         let epoch = self.epoch_if_whole(cx, image, &stray);
         seen.whole.extend(epoch.map(|epoch| (stray.name.clone(), epoch)));
         let has_stayed_whole = epoch.is_some() && epoch.as_ref() == self.previous.whole.get(&stray.name);

@@ -14,7 +14,7 @@ use fencepost_config::{BrokerConfig, InternalTopic, MemoryLimits, ResourceType, 
 use fencepost_engine::{Cx, LogLimit, Replicas, ShardCell, ShardHost, ShardLog, Shards};
 use fencepost_group::{
     ClassicMetadata, Durable, FullReply, FullRequest, FullShard, Group, GroupId, GroupRecord, GroupRefusal,
-    Reply, ShareGroup, ShareTopicsDeleted, StreamsGroup, TopicsDeleted,
+    Reply, Request, ShareGroup, ShareTopicsDeleted, StreamsGroup, TopicsDeleted,
 };
 use fencepost_storage::{StorageError, WritePriority};
 use fencepost_types::{ErrorCode, Sequence};
@@ -151,8 +151,15 @@ impl ShardHost for GroupHost {
     }
 
     fn refresh(&self, request: &mut FullRequest) {
+        let forgets_topics = matches!(
+            request,
+            FullRequest::Group(Request::TopicsDeleted(_)) | FullRequest::ShareTopicsDeleted(_)
+        );
         if let Some(topics) = request.existing_topics_mut() {
             *topics = self.cluster.topic_facts();
+            if forgets_topics && let Some(deleted) = self.cluster.deletions.limit() {
+                *topics = Arc::new(topics.with_deleted(deleted));
+            }
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use fencepost_config::{ConfigResource, OFFSETS_TOPIC, SHARE_STATE_TOPIC};
-use fencepost_kit::requests::find_share_coordinator;
+use fencepost_kit::requests::{commit_offset, find_share_coordinator};
 use fencepost_kit::share_state::{advance, initialize, read};
 use fencepost_kit::{Call, Cluster, QUORUM, Verdict};
 use fencepost_protocol::messages::*;
@@ -156,4 +156,63 @@ fn a_deposed_group_coordinator_stops_retrying() {
     assert_ne!(code(&cluster, &call), 0);
     assert_eq!(cluster.seen::<InitializeShareGroupStateRequest>().len(), 1);
     assert_eq!(stored(&cluster, 1, topic).0, ErrorCode::InvalidRequest.code());
+}
+
+fn has_tombstone(cluster: &Cluster, topic: &str) -> bool {
+    let batches = cluster.batches(3, topic, 0);
+    batches.iter().any(|batch| batch.records().unwrap().any(|record| record.unwrap().value.is_none()))
+}
+
+/// A consumer group has an offset in `t`, and a share group has state. Broker 3 is away when `t` is deleted.
+fn with_missed_deletion(gets_snapshot: bool, runs: bool) -> Rc<Cluster> {
+    let (cluster, _) = with_shards(&[&[3]], &[]);
+    assert_eq!(code(&cluster, &alter(&cluster, "g", 1)), 0);
+    assert_eq!(cluster.client(3).call(8, &commit_offset("c", 5)).topics[0].partitions[0].error_code, 0);
+    if runs {
+        cluster.cut(3, QUORUM)
+    } else {
+        cluster.stop(3)
+    }
+    cluster.delete_topic("t");
+    if gets_snapshot {
+        cluster.snapshot_metadata();
+    }
+    if runs {
+        cluster.heal()
+    } else {
+        cluster.start(3)
+    }
+    cluster
+}
+
+/// Whether the share group still lists a topic.
+fn is_listed(cluster: &Cluster) -> bool {
+    let batches = cluster.batches(3, OFFSETS_TOPIC, 0);
+    let records = batches.iter().flat_map(|batch| batch.records().unwrap().map(Result::unwrap));
+    let lists = records.filter(|record| record.key.as_ref().is_some_and(|key| key.starts_with(&[0, 15])));
+    lists.last().unwrap().value.unwrap().len() > 16
+}
+
+/// The controllers that wrote the snapshot may have lost the topic, and `cluster recover` would bring it back.
+#[test]
+fn the_groups_forget_a_topic_only_if_a_record_has_deleted_it() {
+    for (gets_snapshot, runs) in [(false, false), (false, true), (true, false), (true, true)] {
+        let cluster = with_missed_deletion(gets_snapshot, runs);
+        cluster.advance_ms(400_000);
+        let has_gone = [has_tombstone(&cluster, OFFSETS_TOPIC), has_tombstone(&cluster, SHARE_STATE_TOPIC)];
+        assert_eq!((has_gone, is_listed(&cluster)), ([!gets_snapshot; 2], gets_snapshot), "runs: {runs}");
+    }
+}
+
+/// Share state has no expiry of its own.
+#[test]
+fn the_state_of_a_missing_topic_goes_after_the_retention_of_offsets() {
+    let cluster = with_missed_deletion(true, false);
+    cluster.stop(3);
+    cluster.set(3, "offsets.retention.minutes", "6");
+    cluster.start(3);
+    cluster.advance_ms(350_000);
+    assert!(!has_tombstone(&cluster, SHARE_STATE_TOPIC));
+    cluster.advance_ms(300_000);
+    assert!(has_tombstone(&cluster, SHARE_STATE_TOPIC));
 }

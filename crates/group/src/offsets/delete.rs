@@ -112,12 +112,13 @@ impl GroupShard {
 }
 
 /// Whether all offsets of a partition, committed and pending, belong to deleted topics. Names can be reused, so it
-/// compares topic ids if the record has one.
+/// compares topic ids if the record has one. An offset without one goes as soon as its name is missing: kept, it would make the
+/// consumers of a later topic with that name skip records.
 fn is_gone(request: &TopicsDeleted, key: &TopicPartition, offsets: &PartitionOffsets) -> bool {
     let mut logged = offsets.committed.iter().chain(offsets.pending.values());
     logged.all(|logged| match logged.value.topic_id {
         Uuid::ZERO => request.names.contains(&key.topic) || request.existing.get(&key.topic).is_none(),
-        id => !request.existing.has(id),
+        id => request.existing.is_deleted(id),
     })
 }
 

@@ -108,10 +108,11 @@ impl GroupShard {
         let from = request.after.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
         let (id, group) =
             self.groups.shares().range::<GroupId, _>((from, Bound::Unbounded)).find(|(id, group)| {
-                self.groups.is_share_group(id) && group.partitions().keys().any(|id| !request.topics.has(*id))
+                self.groups.is_share_group(id)
+                    && group.partitions().keys().any(|id| request.topics.is_deleted(*id))
             })?;
         let mut listed = Arc::unwrap_or_clone(group.partitions());
-        listed.retain(|id, _| request.topics.has(*id));
+        listed.retain(|id, _| !request.topics.is_deleted(*id));
         Some(ShareRecord::Workload(Some(Arc::new(listed))).encode(id))
     }
 }

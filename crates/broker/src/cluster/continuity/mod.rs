@@ -23,7 +23,7 @@ use bookmark::{BatchId, Bookmark};
 use logs::StoredLog;
 use rule::{Comparison, Gap, Held, Lineage};
 
-/// The most deletions that are remembered between two reviews of the strays. The strays of further topics stay.
+/// The most deletions that are remembered between two images. The strays of further topics stay.
 const DELETED_TOPICS_MAX: usize = 100_000;
 /// How the value of a RemoveTopicRecord begins: the frame's version and the type.
 const REMOVE_TOPIC_PREFIX: [u8; 2] = [1, 9];

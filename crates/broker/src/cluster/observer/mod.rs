@@ -18,7 +18,6 @@ mod wire;
 
 pub(crate) use found::last_image;
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use fencepost_engine::{Cx, Lane, Lock, Outage, Replicas};
@@ -311,6 +310,8 @@ impl RemoteQuorum {
         // A leader refuses the epoch before its own, and is the one to ask again.
         state.search.last = (has_failed || !is_new_epoch).then_some((peer, !has_failed && !is_redirect));
         write.into_iter().for_each(|write| state.backlog.push(write));
+        let retention_ms = 60_000 * i64::from(self.cluster.config().offsets_retention_minutes);
+        self.cluster.deletions.note_read(cx.now.mono, has_skipped, retention_ms);
         Ok(Effects { has_skipped, pause_ms, ..self.release(cx, state) })
     }
 
@@ -328,6 +329,7 @@ impl RemoteQuorum {
         if state.observer.is_caught_up() && log.image().offset() > state.image.offset() {
             let has_news = !log.image().is_idle_since(&state.image);
             effects.bookmark = state.continuity.bookmark(log.image()).map(|bookmark| (bookmark, has_news));
+            self.cluster.deletions.note_seen(cx.now.mono, state.continuity.take_deleted(log.image()));
             state.image = Arc::new(log.image().clone());
             effects.image = Some(Arc::clone(&state.image));
         }
@@ -435,10 +437,6 @@ impl MetadataSource for RemoteQuorum {
 
     fn image(&self) -> Arc<Image> {
         Arc::clone(&self.state.lock().image)
-    }
-
-    fn take_deleted_topics(&self, image: &Image) -> BTreeSet<Uuid> {
-        self.state.lock().continuity.take_deleted(image)
     }
 
     fn reading(&self) -> QuorumReading {

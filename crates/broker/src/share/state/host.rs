@@ -229,7 +229,10 @@ fn forget_deleted_topics(cx: &mut Cx, cell: Arc<Cell>) {
     let mut ids: BTreeSet<Uuid> = cell.read(|shard| shard.states().map(|(key, _)| key.topic_id).collect());
     // An image from before the read could lack a new topic.
     let image = cell.host.cluster.image();
-    ids.retain(|id| image.topic(*id).is_none());
+    let limit = cell.host.cluster.deletions.limit();
+    ids.retain(|id| {
+        image.topic(*id).is_none() && limit.as_ref().is_none_or(|deleted| deleted.contains_key(id))
+    });
     if !ids.is_empty() {
         run_sweep(cx, cell, Sweep::DeletedTopics(ids), None);
     }
