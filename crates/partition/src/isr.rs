@@ -57,6 +57,11 @@ pub trait Brokers {
     fn is_slow(&self, _id: BrokerId) -> bool {
         false
     }
+
+    /// Whether it has stored its latest records far later than others. That may have been the end of a catch-up.
+    fn was_late(&self, _id: BrokerId) -> bool {
+        false
+    }
 }
 
 /// A broker that is registered and not fenced.
@@ -285,12 +290,18 @@ impl Isr {
     }
 
     /// Whether the high watermark waits for `follower`. That includes one which is about to join, and could otherwise never
-    /// reach it under load.
+    /// reach it under load. One that was late must first keep up with a write, or reach the high watermark in a pause.
     pub fn awaits(&self, facts: LeaderFacts<'_>, follower: &Follower) -> bool {
         self.is_maximal(follower)
-            || (follower.is_caught_up(facts)
-                && follower.is_eligible(facts.brokers)
-                && !self.is_kept_out(facts, follower.id))
+            || (self.could_join(facts, follower)
+                && !self.is_kept_out(facts, follower.id)
+                && !(self.can_spare_one(facts) && facts.brokers.was_late(follower.id)))
+    }
+
+    /// Whether `follower` is eligible and no longer catches up, so that only its own speed makes it late.
+    #[doc(hidden)]
+    pub fn could_join(&self, facts: LeaderFacts<'_>, follower: &Follower) -> bool {
+        follower.is_caught_up(facts) && follower.is_eligible(facts.brokers)
     }
 
     /// The lowest log start offset among the leader and the followers that are alive; −1 while one of them is unknown.
@@ -351,7 +362,12 @@ impl Isr {
 
     /// A slow follower reaches the log end in every pause, and would delay the next write again.
     fn is_kept_out(&self, facts: LeaderFacts<'_>, id: BrokerId) -> bool {
-        self.size() >= facts.min_isr.max(COPIES_WITHOUT_SLOW_MIN) && facts.brokers.is_slow(id)
+        self.can_spare_one(facts) && facts.brokers.is_slow(id)
+    }
+
+    /// Whether the ISR is large enough without a follower that is outside it.
+    fn can_spare_one(&self, facts: LeaderFacts<'_>) -> bool {
+        self.size() >= facts.min_isr.max(COPIES_WITHOUT_SLOW_MIN)
     }
 
     fn assign(&mut self, partition: &PartitionState) {

@@ -223,6 +223,14 @@ impl IsrHost for AlterPartitions {
     fn may_hand_over_to_isr(&self, now: Nanos) -> bool {
         crate::health::may_hand_over_to_isr(now, &self.cluster)
     }
+
+    fn doubts_elections_after(&self, replica: &Replica, epoch: LeaderEpoch) -> bool {
+        !self.cluster.borrow_image().has_only_clean_elections_after(
+            replica.topic_id,
+            replica.name.partition,
+            epoch,
+        )
+    }
 }
 
 impl Brokers for AlterPartitions {

@@ -181,10 +181,70 @@ fn committed_records_outlast_their_truncation() {
     c.start_all(&[1, 2]);
     c.advance_ms(120_000);
     assert_eq!((c.values("t", 0), c.isr("t", 0)), (vec!["a".to_owned()], vec![1, 2, 3]));
-    let disk = c.disk(1, 0);
-    let files = [b"precious", b"valuable"].map(|value| {
-        let has_it = |path: &String| disk.content(path).windows(8).any(|bytes| bytes == value);
-        disk.files().into_iter().find(|path| path.contains("-stray/") && has_it(path)).unwrap()
-    });
+    let files = ["precious", "valuable"].map(|value| copy_of(&c, value).unwrap());
     assert_ne!(files[0], files[1], "one is in a segment that goes whole");
+}
+
+/// The file in a stray of broker 1 that has `value`.
+fn copy_of(c: &Cluster, value: &str) -> Option<String> {
+    let disk = c.disk(1, 0);
+    let has_it =
+        |path: &String| disk.content(path).windows(value.len()).any(|bytes| bytes == value.as_bytes());
+    disk.files().into_iter().find(|path| path.contains("-stray/") && has_it(path))
+}
+
+/// The crash comes before the high watermark is checkpointed. The broker reads of the unclean election, or gets a snapshot.
+#[test]
+fn committed_records_outlast_a_crash_and_their_truncation() {
+    for gets_snapshot in [false, true] {
+        let c = with_stopped_replica();
+        assert_eq!(c.produce("t", 0, -1, &["precious"]), 0);
+        [1, 2].into_iter().for_each(|id| c.kill(id));
+        c.run_until(|| c.leader("t", 0) == -1);
+        c.start(3);
+        assert_eq!(c.elect_unclean("t", 0), 0);
+        c.advance_ms(1_000);
+        if gets_snapshot {
+            c.snapshot_metadata();
+        }
+        c.start(1);
+        c.advance_ms(10_000);
+        assert_eq!((c.values("t", 0), c.isr("t", 0)), (vec!["a".to_owned()], vec![1, 3]));
+        assert!(copy_of(&c, "precious").is_some());
+    }
+}
+
+/// Without ELR, the last replica in sync leads again although it has lost its page cache.
+#[test]
+fn committed_records_outlast_a_leader_that_has_lost_them() {
+    let c = Cluster::at_levels(3, &[], &[]);
+    c.start_all(&[1, 2, 3]);
+    c.create_topic("t", &[&[2, 1]], &[]);
+    assert_eq!(c.produce("t", 0, -1, &["precious"]), 0);
+    c.kill(1);
+    c.run_until(|| c.isr("t", 0) == [2]);
+    c.kill(2);
+    c.disk(2, 0).put("t-0/00000000000000000000.log", &[]);
+    c.run_until(|| c.leader("t", 0) == -1);
+    c.start_all(&[2, 1]);
+    c.advance_ms(10_000);
+    assert_eq!((c.values("t", 0).len(), c.isr("t", 0)), (0, vec![1, 2]));
+    assert!(copy_of(&c, "precious").is_some());
+}
+
+/// Each crash of a leader would leave a stray otherwise.
+#[test]
+fn records_that_a_clean_election_drops_are_not_copied() {
+    let c = with_stopped_replica();
+    c.start(3);
+    c.run_until(|| c.isr("t", 0).len() == 3);
+    [2, 3].into_iter().for_each(|id| c.cut(id, 1));
+    assert_eq!(c.produce("t", 0, 1, &["unreplicated"]), 0);
+    c.kill(1);
+    c.heal();
+    c.run_until(|| c.leader("t", 0) > 1);
+    c.start(1);
+    c.advance_ms(10_000);
+    c.assert_replicas_equal("t", 0);
+    assert_eq!((c.values("t", 0), copy_of(&c, "unreplicated")), (vec!["a".to_owned()], None));
 }

@@ -251,19 +251,16 @@ impl Truncation {
         Self::run_all(cx, short, None);
     }
 
-    /// One that removes committed records copies them on a disk thread, and goes on afterwards. Any other is returned.
+    /// One that may remove committed records copies them on a disk thread, and goes on afterwards. Any other is returned.
     fn copy_if_committed(self, cx: &Cx) -> Option<Self> {
         let state = self.replica.state.lock();
-        let kept_end = self.kept_end(&state);
-        let diverges =
-            matches!(self.target, TruncationTarget::Divergence(..) | TruncationTarget::LeaderEnd(_));
-        let is_needed = diverges && state.is_at(self.position) && kept_end < state.log.high_watermark();
-        let planned = is_needed.then(|| state.log.copy_of_tail(kept_end, cx.random()));
+        let from = state.is_at(self.position).then(|| self.last_copy_from(&state)).flatten();
+        let planned = from.map(|from| state.log.copy_of_tail(from, cx.random()));
         drop(state);
         let Some(planned) = planned else { return Some(self) };
         cx.disk_work_after(0, move |cx| match planned.and_then(|copy| copy.run()) {
             Ok(kept_in) => {
-                tracing::warn!(partition = %self.replica.name, kept_in, "committed records that the leader lacks were copied aside");
+                tracing::warn!(partition = %self.replica.name, kept_in, "records that the leader lacks were copied aside, because they may have been committed");
                 cx.after(Lane::Chores, 0, move |cx| Self::begin_all(cx, vec![self]));
             }
             Err(error) => {
@@ -275,6 +272,23 @@ impl Truncation {
             }
         });
         None
+    }
+
+    /// Where the records begin that may be committed, and that only this replica may have. Its own high watermark does not show
+    /// all that is committed: it trails the leader's, and after a crash it is that of the last checkpoint.
+    fn last_copy_from(&self, state: &ReplicaState) -> Option<Offset> {
+        let (high_watermark, epoch) = (state.log.high_watermark(), self.position.last_fetched_epoch);
+        let is_in_doubt =
+            self.replica.set.isr_host().is_some_and(|host| host.doubts_elections_after(&self.replica, epoch));
+        let from = match self.target {
+            TruncationTarget::Divergence(..) | TruncationTarget::LeaderEnd(_) => {
+                Some(self.kept_end(state)).filter(|kept_end| *kept_end < high_watermark || is_in_doubt)
+            }
+            // What lies below the leader's log start has expired. The rest is in doubt only if it could not be compared.
+            TruncationTarget::LeaderStart(start) => (high_watermark < start && is_in_doubt).then_some(start),
+            TruncationTarget::BatchStart(_) => None,
+        };
+        from.filter(|from| *from < state.log.log_end_offset())
     }
 
     /// One that has much to replay does that on a disk thread, and runs afterwards. Any other is returned.

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use fencepost_partition::{Brokers, FollowerPosition, Isr, IsrAccepted, IsrProposal, LeaderFacts};
 use fencepost_storage::{DiskErrorKind, StorageError};
-use fencepost_types::{BrokerId, ErrorCode, Nanos, Offset};
+use fencepost_types::{BrokerId, ErrorCode, LeaderEpoch, Nanos, Offset};
 
 use super::contact::Contacts;
 use super::stragglers::Timings;
@@ -36,6 +36,12 @@ pub trait IsrHost: Brokers + Send + Sync {
     /// Whether this broker may soon hand over, and needs its silent followers in the ISR for that. Called under a replica's lock,
     /// and must take none.
     fn may_hand_over_to_isr(&self, _now: Nanos) -> bool {
+        false
+    }
+
+    /// Whether a leader of `replica`'s partition may have been elected without some committed records since `epoch`. Called under
+    /// the replica's lock, and must take none.
+    fn doubts_elections_after(&self, _replica: &Replica, _epoch: LeaderEpoch) -> bool {
         false
     }
 }
@@ -105,6 +111,13 @@ impl Replica {
         isr.follower(id).is_some_and(|follower| isr.awaits(self.facts(cx, state), follower))
     }
 
+    /// Whether the follower `id` is in the ISR, or has caught up and may join it.
+    #[doc(hidden)]
+    pub fn has_caught_up(&self, cx: &Cx, state: &ReplicaState, id: BrokerId) -> bool {
+        let isr = &state.leading.isr;
+        isr.follower(id).is_some_and(|it| isr.is_maximal(it) || isr.could_join(self.facts(cx, state), it))
+    }
+
     /// Goes offline after a read of its log has failed, if it follows or an in-sync follower can take over. Otherwise the
     /// followers would fall behind, and leave this replica alone in the ISR. The last in-sync replica serves what it can still read.
     pub fn read_failed(self: &Arc<Self>, cx: &mut Cx, state: &ReplicaState, error: &StorageError) {
@@ -126,6 +139,13 @@ impl Replica {
         state.leading.isr.low_watermark(&*self.set, state.log.log_start_offset())
     }
 
+    /// Begins to time how long each replica takes to store what has just been appended.
+    pub(super) fn time_replicas(&self, cx: &Cx, state: &mut ReplicaState) {
+        let facts = self.facts(cx, state);
+        let Leading { isr, timings, .. } = &mut state.leading;
+        timings.begin(facts, isr, state.config.replication.is_leader_throttled);
+    }
+
     /// Notes that a leader's log is durable below `end`.
     pub(super) fn advance_own_end(self: &Arc<Self>, cx: &mut Cx, state: &mut ReplicaState, end: Offset) {
         if state.tenure().is_ok() {
@@ -144,7 +164,7 @@ impl Replica {
         state.credit_idle_followers(cx);
         let facts = self.facts(cx, state);
         let Leading { isr, own_end, timings, .. } = &mut state.leading;
-        timings.review(cx.now.mono, isr, *own_end, &self.set.stragglers);
+        timings.review(facts, isr, *own_end, &self.set.stragglers);
         if self.set.stragglers.has_any() && isr.shrink_slow(facts) {
             self.propose(cx);
         }
@@ -209,12 +229,6 @@ impl Replica {
 }
 
 impl ReplicaState {
-    /// Begins to time how long each replica takes to store what has just been appended.
-    pub(super) fn time_replicas(&mut self, now: Nanos) {
-        let Leading { isr, timings, .. } = &mut self.leading;
-        timings.begin(now, isr, self.log.log_end_offset(), self.config.replication.is_leader_throttled);
-    }
-
     /// What a leader knows of its followers. Any other replica has none.
     pub fn isr(&self) -> &Isr {
         &self.leading.isr

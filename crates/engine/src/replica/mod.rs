@@ -324,7 +324,7 @@ impl Replica {
             self.set.producer_budget.recount(&mut state);
             let state = &mut *state;
             self.prepare_for_truncations(cx, state);
-            state.time_replicas(cx.now.mono);
+            self.time_replicas(cx, state);
             self.offer_to_followers(cx, state, writer == Writer::UnhurriedBroker);
             self.acknowledge_or_queue(cx, state, writer == Writer::UnhurriedBroker);
         }

@@ -258,4 +258,8 @@ impl Brokers for Replicas {
     fn is_slow(&self, id: BrokerId) -> bool {
         self.stragglers.is_slow(id)
     }
+
+    fn was_late(&self, id: BrokerId) -> bool {
+        self.stragglers.was_last_late(id)
+    }
 }

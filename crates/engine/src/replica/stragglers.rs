@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
-use fencepost_partition::Isr;
+use fencepost_partition::{Follower, Isr, LeaderFacts};
 use fencepost_types::{BrokerId, Nanos, Offset};
 
 use crate::kernel::lock::Lock;
@@ -38,33 +38,51 @@ struct Timing {
     follower: Option<BrokerId>,
     end_offset: Offset,
     began: Nanos,
+    /// Whether it has been outside the ISR meanwhile, and away or busy with older records.
+    was_catching_up: bool,
     /// When enough other replicas had stored it.
     others_at: Option<Nanos>,
 }
 
 impl Timings {
-    /// The leader has just appended up to `end_offset`. A throttle delays the followers outside the ISR on purpose.
-    pub(super) fn begin(&mut self, now: Nanos, isr: &Isr, end_offset: Offset, is_throttled: bool) {
+    /// The leader has just appended. A throttle delays the followers that catch up on purpose.
+    pub(super) fn begin(&mut self, facts: LeaderFacts<'_>, isr: &Isr, is_throttled: bool) {
         if isr.followers().len() < QUICK_REPLICAS_MIN {
             return;
         }
-        let timed = isr.followers().iter().filter(|follower| follower.is_in_sync || !is_throttled);
-        for follower in timed.map(|follower| Some(follower.id)).chain([None]) {
-            if self.0.iter().all(|timing| timing.follower != follower) {
-                self.0.push(Timing { follower, end_offset, began: now, others_at: None });
+        let timed =
+            isr.followers().iter().filter(|follower| !is_throttled || !is_catching_up(facts, isr, follower));
+        for follower in timed.map(Some).chain([None]) {
+            let id = follower.map(|follower| follower.id);
+            if self.0.iter().all(|timing| timing.follower != id) {
+                self.0.push(Timing {
+                    follower: id,
+                    end_offset: facts.log_end_offset,
+                    began: facts.now,
+                    was_catching_up: follower.is_some_and(|follower| is_catching_up(facts, isr, follower)),
+                    others_at: None,
+                });
             }
         }
     }
 
     /// Ends the timings of the replicas that have stored their append, and reports those that were late.
-    pub(super) fn review(&mut self, now: Nanos, isr: &Isr, own_end: Offset, stragglers: &Stragglers) {
+    pub(super) fn review(
+        &mut self,
+        facts: LeaderFacts<'_>,
+        isr: &Isr,
+        own_end: Offset,
+        stragglers: &Stragglers,
+    ) {
+        let now = facts.now;
         self.0.retain_mut(|timing| {
-            let (stored, is_in_sync) = match timing.follower.map(|id| isr.follower(id)) {
-                None => (own_end, true),
-                Some(Some(follower)) => (follower.position.log_end_offset, follower.is_in_sync),
+            let follower = match timing.follower.map(|id| isr.follower(id)) {
                 Some(None) => return false,
+                follower => follower.flatten(),
             };
-            if stored < timing.end_offset {
+            if follower.map_or(own_end, |follower| follower.position.log_end_offset) < timing.end_offset {
+                timing.was_catching_up |=
+                    follower.is_some_and(|follower| is_catching_up(facts, isr, follower));
                 let in_sync = isr.followers().iter().filter(|follower| follower.is_in_sync);
                 let ends = in_sync.map(|follower| follower.position.log_end_offset).chain([own_end]);
                 if ends.filter(|end| *end >= timing.end_offset).count() >= QUICK_REPLICAS_MIN {
@@ -76,13 +94,19 @@ impl Timings {
             let is_late = (1..=took_ns(now)).contains(&stragglers.threshold_ns.load(Relaxed))
                 && timing.others_at.is_some_and(|at| took_ns(now) / LATE_FACTOR >= took_ns(at));
             if is_late {
-                stragglers.note_delay(now, timing.follower, took_ns(now), is_in_sync);
+                let is_in_sync = follower.is_none_or(|follower| follower.is_in_sync);
+                let is_conclusive = is_in_sync || !timing.was_catching_up;
+                stragglers.note_delay(now, timing.follower, took_ns(now), is_conclusive);
             } else {
                 stragglers.note_kept_up(timing.follower);
             }
             false
         });
     }
+}
+
+fn is_catching_up(facts: LeaderFacts<'_>, isr: &Isr, follower: &Follower) -> bool {
+    !follower.is_in_sync && !isr.could_join(facts, follower)
 }
 
 /// A broker that is slow.
@@ -101,8 +125,8 @@ pub struct Stragglers {
     /// The least time that counts as a delay; 0 if none does.
     threshold_ns: AtomicU64,
     has_any: AtomicBool,
-    /// Whether some broker may have [`Delays::was_last_late`].
-    was_any_last_late: AtomicBool,
+    /// The [`bit_of`] each broker that may have [`Delays::was_last_late`].
+    last_late_bits: AtomicU64,
     brokers: Lock<BTreeMap<Option<BrokerId>, Delays>>,
 }
 
@@ -111,8 +135,8 @@ struct Delays {
     sum_ns: u64,
     latest_ns: u64,
     latest_at: Nanos,
-    /// When the latest delay in an ISR ended.
-    in_sync_at: Nanos,
+    /// When the latest delay ended that was not part of a catch-up.
+    conclusive_at: Nanos,
     /// Whether it has kept up with no append since.
     was_last_late: bool,
     is_slow: bool,
@@ -140,7 +164,8 @@ impl Stragglers {
             !is_quiet_for(RELAPSES_MAX + 1)
         });
         self.has_any.store(!slow.is_empty(), Relaxed);
-        self.was_any_last_late.store(brokers.values().any(|delays| delays.was_last_late), Relaxed);
+        let last_late = brokers.iter().filter(|(_, delays)| delays.was_last_late);
+        self.last_late_bits.store(last_late.fold(0, |bits, (follower, _)| bits | bit_of(*follower)), Relaxed);
         slow
     }
 
@@ -157,35 +182,49 @@ impl Stragglers {
         self.has_any() && self.brokers.lock().get(&Some(follower)).is_some_and(|delays| delays.is_slow)
     }
 
+    pub(super) fn was_last_late(&self, follower: BrokerId) -> bool {
+        self.may_have_been_late(Some(follower))
+            && self.brokers.lock().get(&Some(follower)).is_some_and(|delays| delays.was_last_late)
+    }
+
+    fn may_have_been_late(&self, follower: Option<BrokerId>) -> bool {
+        self.last_late_bits.load(Relaxed) & bit_of(follower) != 0
+    }
+
     fn note_kept_up(&self, follower: Option<BrokerId>) {
-        if self.was_any_last_late.load(Relaxed) {
+        if self.may_have_been_late(follower) {
             self.brokers.lock().entry(follower).and_modify(|delays| delays.was_last_late = false);
         }
     }
 
-    /// A replica outside the ISR may just be catching up, so it never completes the sum. It must count, or a slow leader that
-    /// has handed over would start afresh with each successor.
-    fn note_delay(&self, now: Nanos, follower: Option<BrokerId>, took_ns: u64, is_in_sync: bool) {
+    /// A delay during a catch-up is not conclusive, and never completes the sum. It must count, or a slow leader that has handed
+    /// over would start afresh with each successor.
+    fn note_delay(&self, now: Nanos, follower: Option<BrokerId>, took_ns: u64, is_conclusive: bool) {
         let threshold_ns = self.threshold_ns.load(Relaxed);
         let mut brokers = self.brokers.lock();
         let delays = brokers.entry(follower).or_default();
-        // Many partitions report the same stretch of time, and it counts once. Those outside the ISR must not use it up.
+        // Many partitions report the same stretch of time, and it counts once. Those that catch up must not use it up.
         let passed_ns = now.0.saturating_sub(delays.latest_at.0);
-        let uncounted_ns = if is_in_sync {
-            now.0.saturating_sub(std::mem::replace(&mut delays.in_sync_at, now).0)
+        let uncounted_ns = if is_conclusive {
+            now.0.saturating_sub(std::mem::replace(&mut delays.conclusive_at, now).0)
         } else {
             passed_ns
         };
         let counted_ns = took_ns.min(uncounted_ns).min(threshold_ns.saturating_mul(DELAY_THRESHOLDS_MAX));
         let is_in_a_row = std::mem::replace(&mut delays.was_last_late, true);
-        self.was_any_last_late.store(true, Relaxed);
+        self.last_late_bits.fetch_or(bit_of(follower), Relaxed);
         let forgiven_ns = if is_in_a_row { 0 } else { passed_ns.saturating_sub(took_ns) / FORGIVEN_PART };
         delays.sum_ns = delays.sum_ns.saturating_sub(forgiven_ns);
         let room_ns =
             threshold_ns.saturating_mul(SLOW_THRESHOLDS - DELAY_THRESHOLDS_MAX).saturating_sub(delays.sum_ns);
-        delays.sum_ns += if is_in_sync { counted_ns } else { counted_ns.min(room_ns) };
+        delays.sum_ns += if is_conclusive { counted_ns } else { counted_ns.min(room_ns) };
         (delays.latest_ns, delays.latest_at) = (took_ns, delays.latest_at.max(now));
         delays.is_slow |= delays.sum_ns >= threshold_ns.saturating_mul(SLOW_THRESHOLDS);
         self.has_any.fetch_or(delays.is_slow, Relaxed);
     }
+}
+
+/// Brokers may share a bit. It only spares the others the lock while one is late, or has died after a delay.
+fn bit_of(follower: Option<BrokerId>) -> u64 {
+    1 << follower.map_or(u64::BITS - 1, |id| id.0.unsigned_abs() % (u64::BITS - 1))
 }

@@ -2,6 +2,7 @@
 //! so the cost of a change is proportional to its size.
 
 mod broker;
+mod elections;
 mod fold;
 mod recent;
 mod replay;
@@ -21,6 +22,7 @@ use fencepost_types::{
 
 pub use crate::features::LevelRange;
 pub use broker::{Broker, BrokerEpoch, ControllerRegistration, Endpoint, LOST, MIGRATING, UNASSIGNED};
+use elections::DoubtfulElections;
 pub use fencepost_config::{ConfigResource, ConfigValues, Configs, ResourceType};
 pub use fencepost_security::acl::Acl as AccessControlEntry;
 pub use fold::ImageFold;
@@ -61,6 +63,7 @@ pub struct Image {
     pub(crate) delegation_tokens: SharedMap<String, DelegationToken>,
     pub(crate) next_producer_id: ProducerId,
     recent: Recent,
+    doubtful_elections: DoubtfulElections,
 }
 
 impl Default for Image {
@@ -81,6 +84,7 @@ impl Default for Image {
             delegation_tokens: SharedMap::default(),
             next_producer_id: ProducerId(0),
             recent: Recent::default(),
+            doubtful_elections: DoubtfulElections::default(),
         }
     }
 }

@@ -227,6 +227,7 @@ impl Image {
     fn remove_topic(&mut self, id: Uuid) -> Fits {
         let topic = self.topics.remove(id).ok_or(ReplayFault::UnknownTopic(id))?;
         self.configs.remove_all(&ConfigResource::topic(&topic.name));
+        topic.partitions.keys().for_each(|index| self.doubtful_elections.forget(id, *index));
         Ok(())
     }
 
@@ -235,6 +236,7 @@ impl Image {
         let partition =
             Partition::from_record(record).filter(is_possible).ok_or(ReplayFault::InvalidPartition(index))?;
         let topic = self.topics.get_mut(record.topic_id).ok_or(ReplayFault::UnknownTopic(record.topic_id))?;
+        self.doubtful_elections.note(record.topic_id, index, partition.leader_epoch);
         topic.partitions.insert(index, partition);
         Ok(())
     }
@@ -252,6 +254,9 @@ impl Image {
             .partitions
             .get_mut(&index)
             .ok_or(ReplayFault::UnknownPartition(record.topic_id, index))?;
+        // Without ELR, the last member of the ISR is elected even if it has lost its page cache.
+        let may_have_lost =
+            !partition.has_leader() && !partition.eligible_leader_replicas.contains(&BrokerId(record.leader));
         set_brokers(&mut partition.isr, &record.isr);
         if let Some(replicas) = &record.replicas {
             set_replicas(partition, brokers(replicas));
@@ -270,6 +275,10 @@ impl Image {
         if record.leader_recovery_state != RECOVERY_UNCHANGED {
             partition.leader_recovery_state = LeaderRecoveryState::from_code(record.leader_recovery_state)
                 .ok_or(ReplayFault::InvalidPartition(index))?;
+        }
+        let is_unclean = partition.leader_recovery_state == LeaderRecoveryState::Recovering;
+        if record.leader >= 0 && (is_unclean || may_have_lost) {
+            self.doubtful_elections.note(record.topic_id, index, partition.leader_epoch);
         }
         partition.partition_epoch = PartitionEpoch(partition.partition_epoch.0.wrapping_add(1));
         if is_possible(partition) { Ok(()) } else { Err(ReplayFault::InvalidPartition(index)) }

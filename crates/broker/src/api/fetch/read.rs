@@ -270,7 +270,7 @@ pub(super) fn is_by_log(code: ErrorCode) -> bool {
 ///
 /// Differs from Kafka, which also throttles a follower that is about to join the ISR, while `acks=all` waits for it.
 pub(super) fn obeys_throttle(cx: &Cx, replica: &Replica, state: &ReplicaState, id: BrokerId) -> bool {
-    state.config.replication.is_leader_throttled && !replica.awaits(cx, state, id)
+    state.config.replication.is_leader_throttled && !replica.has_caught_up(cx, state, id)
 }
 
 /// Counts the parts that a response is about to carry.

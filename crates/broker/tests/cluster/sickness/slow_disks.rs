@@ -1,5 +1,9 @@
 //! A replica that stores records far later than the others.
 
+use std::rc::Rc;
+
+use fencepost_kit::Cluster;
+
 use super::{fences, keep_writing, leaders, problems, three};
 
 const FSYNC: (&str, &str) = ("fencepost.durability", "fsync");
@@ -94,4 +98,58 @@ fn a_slow_leader_hands_over() {
     assert_eq!(keep_writing(&cluster, 0, 30_000), 0);
     assert_eq!((leaders(&cluster), cluster.isr("t", 0)), ([2, 2, 3], vec![2, 3]));
     assert_eq!(fences(&cluster), [(1, 1)]);
+}
+
+/// Broker 3 has left the ISR of partition 0, whose leader has no verdict on it, and returns with a slow disk.
+fn with_slow_returner() -> Rc<Cluster> {
+    let cluster = three(&[FSYNC]);
+    cluster.stop(3);
+    keep_writing(&cluster, 0, 1_000);
+    cluster.delay_syncs(3, 2_000);
+    cluster.launch(3).unwrap();
+    cluster
+}
+
+/// Under a steady load it never reaches the high watermark unless that waits for it.
+#[test]
+fn no_write_waits_for_a_late_follower_outside_the_isr() {
+    let cluster = with_slow_returner();
+    let longest_ms = (0..200).map(|_| keep_writing(&cluster, 0, 0)).max();
+    assert_eq!((longest_ms, cluster.isr("t", 0)), (Some(0), vec![1, 2]));
+    assert_eq!(problems(&cluster, 1), ["slow_follower"]);
+}
+
+/// Its first append is late by the whole time that it was away. It needs no further write to show that it is well.
+#[test]
+fn a_healthy_follower_rejoins_at_once_after_a_long_absence() {
+    for writes in [false, true] {
+        let cluster = three(&[FSYNC]);
+        cluster.kill(3);
+        keep_writing(&cluster, 0, 20_000);
+        cluster.start(3);
+        if writes {
+            keep_writing(&cluster, 0, 500);
+        } else {
+            cluster.advance_ms(600);
+        }
+        assert_eq!((cluster.isr("t", 0), problems(&cluster, 1)), (vec![1, 2, 3], vec![]));
+    }
+}
+
+/// It was in the ISR when the first of these writes came, and reaches them one after the other.
+#[test]
+fn a_long_catch_up_on_many_partitions_is_no_slowness() {
+    let cluster = three(&[("replica.fetch.response.max.bytes", "1")]);
+    cluster.create_topic("wide", &[&[1, 2, 3][..]; 60], &[("min.insync.replicas", "2")]);
+    cluster.advance_ms(1_000);
+    cluster.pause(3);
+    (0..60).for_each(|partition| assert_eq!(cluster.produce("wide", partition, 1, &["a"]), 0));
+    cluster.advance_ms(100);
+    cluster.kill(3);
+    cluster.advance_ms(20_000);
+    cluster.delay(3, 1, 100);
+    cluster.start(3);
+    cluster.advance_ms(10_000);
+    assert!((0..60).all(|partition| cluster.isr("wide", partition).len() == 3));
+    assert_eq!(problems(&cluster, 1), [""; 0]);
 }
