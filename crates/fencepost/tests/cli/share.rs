@@ -235,6 +235,11 @@ fn an_output_that_cannot_be_written_takes_nothing() {
         let ran = Ran::of(broker.command("consume t --share-group g -e").stdout(output.unwrap()));
         ran.fails(1, "cannot write the output");
     }
+    let plain = broker.command("consume t --share-group g -e");
+    let mut closed = Command::new("sh");
+    closed.args(["-c", r#"exec "$@" >&-"#, "sh"]).arg(plain.get_program()).args(plain.get_args());
+    closed.envs(plain.get_envs().filter_map(|(name, value)| Some((name, value?))));
+    Ran::of(&mut closed).fails(1, "cannot write the output");
     assert_eq!(take(&broker, "-e"), "a1");
 }
 
@@ -315,6 +320,16 @@ fn a_group_at_rest_starts_at_its_first_unfinished_record() {
     assert_eq!(broker.ok("group seek g --shift-by 0 --export"), "t,0,2\n");
     assert!(!broker.run("group seek g --shift-by 1 -y").stderr.contains("warning"));
     assert_eq!(take(&broker, "-c 1"), "d1");
+}
+
+/// The last offset is never lent, so only the lag shows that the end is reached.
+#[test]
+fn a_look_at_the_records_ends_at_aborted_ones() {
+    let broker = queue("a");
+    broker.ok("config set --group g share.isolation.level=read_committed");
+    broker.ok("produce t b --transactional-id x --end abort");
+    let ran = broker.run("consume t --share-group g -f %s -e --release");
+    assert_eq!((ran.stdout.as_str(), ran.stderr.contains("nothing more comes")), ("a", false));
 }
 
 #[test]

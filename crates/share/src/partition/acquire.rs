@@ -87,12 +87,20 @@ pub struct LogBatch {
     pub is_deliverable: bool,
     /// Whether it is a control batch, which is lent only together with records.
     pub is_marker: bool,
+    /// Offsets in it that compaction has removed, in order. Like markers, they are lent only together with records.
+    #[doc(hidden)]
+    pub holes: Vec<Range<Offset>>,
 }
 
 impl LogBatch {
     /// A batch of records with these fields.
     pub fn new(offsets: Range<Offset>, bytes: usize, is_deliverable: bool) -> Self {
-        Self { offsets, bytes, is_deliverable, is_marker: false }
+        Self { offsets, bytes, is_deliverable, is_marker: false, holes: Vec::new() }
+    }
+
+    /// The offsets at which an application may find records.
+    fn visible_parts(&self) -> impl Iterator<Item = Range<Offset>> {
+        between(&self.offsets, self.holes.iter().cloned()).filter(|_| self.is_deliverable && !self.is_marker)
     }
 }
 
@@ -116,9 +124,10 @@ struct Pick {
 }
 
 impl Pick {
-    fn has_only_markers(&self, batches: &[LogBatch]) -> bool {
+    fn has_record(&self, batches: &[LogBatch]) -> bool {
         let from_first = batches[index_of(batches, self.offsets.start)..].iter();
-        from_first.take_while(|batch| batch.offsets.start < self.offsets.end).all(|batch| batch.is_marker)
+        let mut parts = from_first.flat_map(LogBatch::visible_parts);
+        parts.find(|part| part.end > self.offsets.start).is_some_and(|part| part.start < self.offsets.end)
     }
 }
 
@@ -155,14 +164,19 @@ impl SharePartition {
         batches: &[LogBatch],
     ) -> Acquisition {
         self.window.extend_to(listed.end);
-        let mut has_skipped = self.skip_all_but(&listed, batches, |batch| batch.is_deliverable);
+        let deliverable =
+            batches.iter().filter(|batch| batch.is_deliverable).map(|batch| batch.offsets.clone());
+        let mut has_skipped = self.skip(between(&listed, deliverable));
         let mut picks = self.pick(demand, &listed, batches).unwrap_or_default();
-        // Differs from Kafka, which lends markers alone. Clients do not answer such a delivery, so it holds the window.
-        if picks.iter().any(|pick| pick.has_only_markers(batches)) {
-            has_skipped |=
-                self.skip_all_but(&listed, batches, |batch| batch.is_deliverable && !batch.is_marker);
+        // Differs from Kafka, which lends offsets without a record. Clients do not answer such a delivery, so it holds the window.
+        if !picks.iter().all(|pick| pick.has_record(batches)) {
+            has_skipped |= self.skip(between(&listed, batches.iter().flat_map(LogBatch::visible_parts)));
             picks = self.pick(demand, &listed, batches).unwrap_or_default();
         }
+        // No further fetch may come, and a marker that the limit has left behind would count as lag.
+        let following = picks.last().map_or(&[][..], |last| &batches[index_of(batches, last.offsets.end)..]);
+        has_skipped |= self
+            .skip(following.iter().take_while(|batch| batch.is_marker).map(|batch| batch.offsets.clone()));
         let until = now.plus_ms(self.rules.lock_duration_ms.into());
         self.window.edit(
             &picks,
@@ -194,35 +208,24 @@ impl SharePartition {
         span.is_free() && (span.delivery_count > 0 || span.offsets.start < self.window_end())
     }
 
-    /// Archives the offsets of `listed` that could be acquired but are in no batch that it `keeps`. Returns whether there were any.
+    /// Archives the offsets of these ascending ranges that could be acquired. Returns whether there were any.
     ///
     /// Differs from Kafka: the start offset passes them at once. There, a long aborted transaction fills the window for good.
-    fn skip_all_but(
-        &mut self,
-        listed: &Range<Offset>,
-        batches: &[LogBatch],
-        keeps: fn(&LogBatch) -> bool,
-    ) -> bool {
-        let deliverable = batches.iter().filter(|batch| keeps(batch)).map(|batch| &batch.offsets);
-        let starts = [listed.start].into_iter().chain(deliverable.clone().map(|offsets| offsets.end));
-        let ends = deliverable.map(|offsets| offsets.start).chain([listed.end]);
-        let holes: Vec<_> =
-            starts.zip(ends).map(|(start, end)| start..end).filter(|it| !it.is_empty()).collect();
+    fn skip(&mut self, ranges: impl Iterator<Item = Range<Offset>>) -> bool {
+        let ranges: Vec<_> = ranges.collect();
         let (mut start, mut has_skipped) = (self.window.start, false);
         let offsets_max = self.rules.window_offsets_max.into();
-        self.window.edit(&holes, Range::clone, |span, _| {
+        self.window.edit(&ranges, Range::clone, |span, _| {
             if span.is_free() && (span.delivery_count > 0 || span.offsets.start < start.plus(offsets_max)) {
                 span.change(RecordState::Archived);
                 has_skipped = true;
             }
             if span.offsets.start == start && span.state == RecordState::Archived && span.lock.is_none() {
                 start = span.offsets.end;
-                let last = start.plus(-1);
-                self.last_passed = Some(StateBatch::new(last, last, span.state, span.delivery_count));
             }
         });
         if start > self.window.start {
-            self.window.drop_below(start);
+            self.window.pass(start);
             self.storage = Storage::Due;
         }
         has_skipped
@@ -305,6 +308,17 @@ fn pick_again(picks: &mut Vec<Pick>, span: &Span, offsets: Range<Offset>) {
         }
         Some(_) | None => picks.push(Pick { offsets, first_delivery, delivery_count }),
     }
+}
+
+/// The parts of `all` outside the ascending `ranges`.
+fn between(
+    all: &Range<Offset>,
+    ranges: impl Iterator<Item = Range<Offset>>,
+) -> impl Iterator<Item = Range<Offset>> {
+    let parts = ranges
+        .chain([all.end..all.end])
+        .scan(all.start, |start, range| Some(core::mem::replace(start, range.end)..range.start));
+    parts.filter(|part| !part.is_empty())
 }
 
 /// The index of the first batch that ends after `offset`.

@@ -23,7 +23,7 @@ use core::ops::Range;
 
 use fencepost_types::{LeaderEpoch, Nanos, Offset};
 
-use crate::stored::{RecordState, StateBatch, StateEpoch, StoredState};
+use crate::stored::{RecordState, StateEpoch, StoredState};
 pub use acknowledge::{AcknowledgeType, Acknowledgements};
 pub use acquire::{AcquireMode, Acquisition, Demand, LogBatch};
 use markers::Markers;
@@ -88,8 +88,6 @@ pub struct SharePartition {
     leader_epoch: LeaderEpoch,
     window: Window,
     markers: Markers,
-    /// The last offset that the start offset has jumped over because it has nothing to deliver.
-    last_passed: Option<StateBatch>,
     /// Whether a write is due or under way for a reason that no span shows, such as a start offset that has jumped.
     storage: Storage,
     is_writing: bool,
@@ -125,7 +123,6 @@ impl SharePartition {
             leader_epoch,
             window,
             markers: Markers::default(),
-            last_passed: None,
             storage,
             is_writing: false,
             is_ready,

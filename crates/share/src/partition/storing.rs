@@ -42,6 +42,7 @@ impl SharePartition {
         self.is_writing = true;
         // If the log loses records, only a stored range shows that. A start offset alone could be an operator's.
         let passed = self
+            .window
             .last_passed
             .filter(|passed| batches.is_empty() && passed.last_offset.next() == self.window.start);
         batches.extend(passed);

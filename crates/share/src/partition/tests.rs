@@ -228,3 +228,14 @@ fn only_records_count_as_dropped_and_only_once() {
     queue.partition.end_write(true);
     assert_eq!(queue.partition.being_dropped(), []);
 }
+
+/// Offset 1 is a marker. The start offset passes it, and then the offsets that were accepted earlier.
+#[test]
+fn a_write_keeps_a_range_after_a_marker_is_passed() {
+    let mut queue =
+        Queue::loaded(&[1, 1, 4], 1, vec![batch(1, 1, Available, 1), batch(2, 5, Acknowledged, 1)]);
+    queue.log[1].is_marker = true;
+    assert_eq!(queue.fetch("a", 9), []);
+    let write = queue.store();
+    assert_eq!((write.start_offset, write.batches), (Offset(5), vec![batch(5, 5, Acknowledged, 1)]));
+}

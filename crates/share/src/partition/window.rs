@@ -7,7 +7,7 @@ use core::ops::Range;
 use fencepost_types::{Nanos, Offset};
 
 use super::DeliveryRules;
-use crate::stored::RecordState;
+use crate::stored::{RecordState, StateBatch};
 
 /// How far a change has come on its way to the share coordinator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -92,11 +92,13 @@ pub(super) struct Window {
     pub(super) start: Offset,
     /// In order and without holes, from `start` on. All offsets behind them are new.
     pub(super) spans: Vec<Span>,
+    /// The last finished offset that `start` has moved over.
+    pub(super) last_passed: Option<StateBatch>,
 }
 
 impl Window {
     pub(super) fn new(start: Offset) -> Self {
-        Self { start, spans: Vec::new() }
+        Self { start, spans: Vec::new(), last_passed: None }
     }
 
     /// Adds the new offsets below `end`, if there are any.
@@ -154,6 +156,14 @@ impl Window {
         }
     }
 
+    /// Moves the start over all spans below `end`, which are finished.
+    pub(super) fn pass(&mut self, end: Offset) {
+        let last = end.plus(-1);
+        let span = self.overlapping(last..end).next();
+        self.last_passed = span.map(|span| StateBatch::new(last, last, span.state, span.delivery_count));
+        self.drop_below(end);
+    }
+
     /// Joins equal neighbours, and moves the start over what is finished and stored.
     pub(super) fn tidy(&mut self) {
         self.spans.dedup_by(|next, span| {
@@ -165,7 +175,7 @@ impl Window {
         });
         self.spans.pop_if(|last| last.is_new());
         if let Some(done) = self.spans.iter().take_while(|span| span.is_done()).last() {
-            self.drop_below(done.offsets.end);
+            self.pass(done.offsets.end);
         }
         self.spans.shrink_to(2 * self.spans.len() + 8);
     }

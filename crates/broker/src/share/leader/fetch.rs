@@ -332,10 +332,13 @@ impl FetchPart {
     ) -> Result<Next, ErrorCode> {
         let (wanted, bytes_max) = match self.is_skipping && reads == Reads::Any {
             true => (wanted.start..Offset(i64::MAX), usize::MAX),
-            false => (wanted, demand.bytes_left()),
+            // One more shows whether a marker follows.
+            false => (wanted.start..wanted.end.next(), demand.bytes_left()),
         };
         let listed = reading::list(cx, &hosted.replica, wanted, bytes_max, hosted.isolation(), reads)?;
-        let Some(listed) = listed else { return Ok(Next::DiskThread) };
+        let Some(listed) = listed.and_then(|listed| listed.with_holes(reads)) else {
+            return Ok(Next::DiskThread);
+        };
         if listed.offsets.is_empty() {
             return Ok(Next::Wait);
         }

@@ -1,15 +1,20 @@
-//! Finds out which batches a log has at some offsets, and which of them a group may get. It reads only headers and indexes, and
-//! holds the replica's lock over no read.
+//! Finds out which batches a log has at some offsets, and which of them a group may get. It reads headers and indexes, and
+//! records only where compaction has thinned a batch. It holds the replica's lock over no read.
 
 use std::ops::Range;
 use std::sync::Arc;
 
 use fencepost_engine::{Cx, FetchIsolation, Replica, ReplicaState};
 use fencepost_partition::AbortedTxn;
-use fencepost_records::BatchHeader;
+use fencepost_records::{Batch, BatchHeader};
 use fencepost_share::LogBatch;
 use fencepost_storage::{BatchListing, FilePart, ReadError};
 use fencepost_types::{ErrorCode, Offset};
+
+/// A delivery without a record lies in the end of one batch and the beginning of the next.
+const THINNED_BATCHES_MAX: usize = 2;
+/// The most holes that are noted for a batch. A fetch gets a record from between any two.
+const HOLES_MAX: usize = 4_096;
 
 /// Which reads a thread may do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,6 +36,39 @@ impl Listed {
     pub(super) fn part(&self, indexes: Range<usize>) -> Option<FilePart> {
         self.listing.as_ref()?.part(indexes)
     }
+
+    /// Finds the offsets that compaction has removed from its first batches, which no header shows. `None` if that needs a disk thread.
+    pub(super) fn with_holes(mut self, reads: Reads) -> Option<Self> {
+        let Some(listing) = &self.listing else { return Some(self) };
+        let all = listing.headers().zip(&mut self.batches).enumerate();
+        let of_records = all.filter(|(_, (_, batch))| batch.is_deliverable && !batch.is_marker);
+        for (at, (header, batch)) in of_records.take(THINNED_BATCHES_MAX) {
+            if i64::from(header.record_count) < batch.offsets.end.0 - batch.offsets.start.0 {
+                let part = listing.part(at..at + 1).filter(|_| reads == Reads::Any)?;
+                // The delivery meets a failure again, and reports it.
+                batch.holes = holes_of(&part, self.offsets.start).unwrap_or_default();
+            }
+        }
+        Some(self)
+    }
+}
+
+/// The first holes of a batch that end after `from`; `None` if it cannot be read.
+fn holes_of(part: &FilePart, from: Offset) -> Option<Vec<Range<Offset>>> {
+    let mut bytes = vec![0; part.bytes()];
+    part.read_exact(0, &mut bytes).ok()?;
+    let batch = Batch::parse(bytes.into()).ok().filter(|batch| batch.verify_crc().is_ok())?;
+    let header = batch.header();
+    let (mut holes, mut next) = (Vec::new(), header.base_offset);
+    let mut note = |offset: Offset| {
+        if next.max(from) < offset && holes.len() < HOLES_MAX {
+            holes.push(next..offset);
+        }
+        next = next.max(offset.next());
+    };
+    batch.walk_records(|record| note(header.record_offset(record.offset_delta))).ok()?;
+    note(header.next_offset());
+    Some(holes)
 }
 
 /// Lists the beginning of `wanted`. `None` if that must be tried again on a disk thread, because it needs the device or the log has

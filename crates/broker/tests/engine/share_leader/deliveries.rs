@@ -1,5 +1,8 @@
 //! What a fetch gets, and when.
 
+use fencepost_records::BatchBuilder;
+use fencepost_types::{LeaderEpoch, Offset};
+
 use super::*;
 
 /// Covers: share-groups trap 1
@@ -182,6 +185,33 @@ fn compacted_offsets_are_passed() {
     let offsets: Vec<_> =
         (0..6).flat_map(|_| member.fetch()).flat_map(|(first, last, _)| first..=last).collect();
     assert_eq!(offsets, [1, 3, 4, 5]);
+}
+
+/// Of the first batch only offsets 4 and 9 are left. No client answers a delivery without a record.
+#[test]
+fn offsets_that_are_compacted_out_of_a_batch_are_not_lent_alone() {
+    let mut queue = Queue::new();
+    let compacted = [("cleanup.policy", "compact"), ("segment.ms", "1"), ("min.cleanable.dirty.ratio", "0")];
+    queue.topic = queue.world.create_topic_with("c", 1, &compacted);
+    queue.reset(1, 0);
+    for keys in ["aaaaabbbbbccc", "c", "d"] {
+        let mut builder = BatchBuilder::new(Offset(0), LeaderEpoch::NONE);
+        for key in keys.as_bytes().chunks(1) {
+            builder.append(queue.world.now().wall, Some(key), Some(b"v"), &[]);
+        }
+        queue
+            .world
+            .client()
+            .call(9, &produce(None, -1, vec![("c", 0, builder.build().unwrap().into_bytes())]));
+        queue.pass_ms(30_000);
+    }
+    queue.pass_ms(30_000);
+    let member = queue.member("a");
+    let firsts = [(); 4].map(|()| {
+        let one = ShareFetchRequest { max_records: 1, share_acquire_mode: 1, ..member.request() };
+        ShareConsumer::acquired(&member.client.call(2, &one))[0].0
+    });
+    assert_eq!(firsts, [4, 9, 13, 14]);
 }
 
 #[test]

@@ -110,3 +110,15 @@ fn many_short_aborted_transactions_are_passed_in_one_fetch() {
     let one = ShareFetchRequest { max_records: 1, share_acquire_mode: 1, ..member.request() };
     assert_eq!(ShareConsumer::acquired(&member.client.call(2, &one)), [(240, 240, 1)]);
 }
+
+/// The member may leave with its last record.
+#[test]
+fn a_marker_behind_the_limit_of_a_fetch_is_no_lag() {
+    let (queue, producer) = committed_only();
+    producer.produce(12, "t", 0, &["x"; 2]);
+    producer.end(5, true);
+    let member = queue.member("a");
+    let two = ShareFetchRequest { max_records: 2, share_acquire_mode: 1, ..member.request() };
+    assert_eq!(ShareConsumer::acquired(&member.client.call(2, &two)), [(0, 1, 1)]);
+    assert_eq!((member.acknowledge(0, 1, ACCEPT), queue.start_and_lag()), (0, (3, 0)));
+}

@@ -221,8 +221,10 @@ impl<'a> ShareConsumer<'a> {
                 } else {
                     it.lag_to_high_watermark
                 };
-                if lag == Some(0) {
-                    self.ends.remove(&TopicPartition::new(it.topic.as_str(), it.partition));
+                // What `--release` holds is still lag.
+                let partition = TopicPartition::new(it.topic.as_str(), it.partition);
+                if lag == Some(0) || lag == Some(self.leaders.held_count(&partition).await) {
+                    self.ends.remove(&partition);
                 }
             }
         }

@@ -47,6 +47,10 @@ impl Held {
         ranges.map(move |(from, to)| (first.max(*from), last.min(*to))).filter(|(from, to)| from <= to)
     }
 
+    pub(super) fn count(&self, partition: &(Uuid, i32)) -> i64 {
+        self.0.get(partition).into_iter().flatten().map(|(first, last)| last - first + 1).sum()
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

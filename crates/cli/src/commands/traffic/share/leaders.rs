@@ -28,6 +28,17 @@ pub(super) struct Leaders {
 }
 
 impl Leaders {
+    /// How many offsets of `partition` the sessions hold.
+    pub(super) async fn held_count(&self, partition: &TopicPartition) -> i64 {
+        let mut count = 0;
+        for leader in self.sessions.values() {
+            let session = leader.session().await;
+            let keys = session.partitions.iter().filter(|(_, name)| *name == partition);
+            count += keys.map(|(key, _)| session.held.count(key)).sum::<i64>();
+        }
+        count
+    }
+
     /// Opens, changes and closes sessions to match `assignment`. After an error, the sessions with the other leaders can be used.
     pub(super) async fn follow(
         &mut self,

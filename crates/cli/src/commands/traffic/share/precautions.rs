@@ -3,6 +3,7 @@
 use std::io;
 use std::ops::ControlFlow;
 use std::os::fd::{AsFd, BorrowedFd};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use fencepost_client::committed::{Status, classify};
 use fencepost_client::consumer::{EARLIEST, Isolation};
@@ -19,9 +20,25 @@ use crate::commands::traffic::reader::{Offsets, decoder, offsets};
 use crate::output::write_failure;
 use crate::prelude::*;
 
+static WAS_STDOUT_CLOSED: AtomicBool = AtomicBool::new(false);
+
+#[cfg(target_os = "linux")]
+#[allow(unsafe_code, reason = "Rust's runtime puts /dev/null in the place of a closed stdout before `main`")]
+#[unsafe(link_section = ".init_array")]
+#[used]
+static BEFORE_RUNTIME: extern "C" fn() = {
+    extern "C" fn note_closed_stdout() {
+        WAS_STDOUT_CLOSED.store(rustix::io::fcntl_getfd(rustix::stdio::stdout()).is_err(), Ordering::Relaxed);
+    }
+    note_closed_stdout
+};
+
 /// Fails as the next write to stdout would, as far as that shows without writing.
 pub(super) fn require_stdout() -> Result<(), Failure> {
-    obstacle(io::stdout().as_fd()).map_or(Ok(()), |errno| Err(write_failure(&errno.into())))
+    let closed = WAS_STDOUT_CLOSED.load(Ordering::Relaxed).then_some(Errno::BADF);
+    closed
+        .or_else(|| obstacle(io::stdout().as_fd()))
+        .map_or(Ok(()), |errno| Err(write_failure(&errno.into())))
 }
 
 fn obstacle(output: BorrowedFd) -> Option<Errno> {
