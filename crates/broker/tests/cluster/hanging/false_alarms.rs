@@ -1,6 +1,9 @@
 //! Healthy transactions that look as if they hung. All brokers are in heal mode.
 
+use std::cell::Cell;
+
 use fencepost_kit::{CONTROLLERS, QUORUM};
+use fencepost_peers::PeerError;
 
 use super::*;
 
@@ -69,6 +72,73 @@ fn a_leader_deposed_by_an_eligible_replica_reports_nothing() {
     assert_eq!(aborted(&cluster), Some(0));
     assert_eq!(cluster.node(3).standing("t", 0).open_transactions, 1);
     assert_no_alarm(&cluster);
+}
+
+/// Restarts broker 2, and keeps it out of the ISR of `topic`. The result lets it join and take over, while the others read no metadata.
+fn restart_outside_isr(cluster: &Cluster, topic: &str) -> impl FnOnce() {
+    let may_fetch = Rc::new(Cell::new(false));
+    let passes = Rc::clone(&may_fetch);
+    cluster.intercept::<FetchRequest>(move |it| match passes.get() || CONTROLLERS.contains(&it.to) {
+        true => Verdict::Pass,
+        false => Verdict::Fail(PeerError::Disconnected),
+    });
+    cluster.stop(2);
+    cluster.start(2);
+    cluster.advance_ms(1_000);
+    move || {
+        cluster.intercept::<FetchRequest>(|it| {
+            if it.from != 2 && CONTROLLERS.contains(&it.to) { Verdict::Hold } else { Verdict::Pass }
+        });
+        cluster.advance_ms(1_000);
+        may_fetch.set(true);
+        cluster.run_until(|| cluster.isr(topic, 0).len() == 2);
+        assert_eq!(cluster.elect_preferred(topic, 0), 0);
+        cluster.advance_ms(1_000);
+    }
+}
+
+/// The successor has joined the ISR after the last metadata that the leader has read. Only the leader's own replica knows that.
+#[test]
+fn a_leader_deposed_by_a_new_member_of_its_isr_reports_nothing() {
+    let cluster = Cluster::with(3, &[COORDINATES, HEAL, ("replica.lag.time.max.ms", "3000")]);
+    cluster.create_topic(TRANSACTION_STATE_TOPIC, &[&[2]], &[("min.insync.replicas", "1")]);
+    cluster.create_topic("t", &[&[2, 3]], &[("min.insync.replicas", "1")]);
+    let replace = restart_outside_isr(&cluster, "t");
+    let producer = begun(&cluster, "x");
+    cluster.intercept::<ListOffsetsRequest>(|it| match it.request.topics[0].name == "t" {
+        true => Verdict::Fail(PeerError::Disconnected),
+        false => Verdict::Pass,
+    });
+    replace();
+    producer.end(5, true);
+    cluster.advance_ms(8_000);
+    assert_eq!((aborted(&cluster), cluster.node(3).standing("t", 0).open_transactions), (Some(0), 1));
+    assert_no_alarm(&cluster);
+}
+
+/// The same for a coordinator. Its successor says so, or else the leader doubts its metadata because it has lost the controllers.
+#[test]
+fn a_coordinator_deposed_by_a_new_member_of_its_isr_is_not_believed() {
+    for is_cut_off in [false, true] {
+        let cluster = Cluster::with(3, &[COORDINATES, UNVERIFIED, HEAL]);
+        cluster.create_topic(TRANSACTION_STATE_TOPIC, &[&[2, 1]], &[("min.insync.replicas", "1")]);
+        cluster.create_topic("t", &[&[3]], &[]);
+        let replace = restart_outside_isr(&cluster, TRANSACTION_STATE_TOPIC);
+        let known = Producer::start(cluster.client(1), "x").id.get();
+        replace();
+        let producer = Producer::holding(cluster.client(2), "x", known);
+        producer.add_partition("t", 0);
+        assert_eq!(write(&cluster, &producer, 9, "a"), ErrorCode::None);
+        if is_cut_off {
+            cluster.pause(3);
+            cluster.cut(3, QUORUM);
+            cluster.cut(3, 2);
+            cluster.advance_ms(20_000);
+            cluster.resume(3);
+        }
+        cluster.advance_ms(20_000);
+        assert_no_alarm(&cluster);
+    }
 }
 
 /// The coordinator owes no marker to a topic that is deleted, of which the leader has not heard.

@@ -3,15 +3,20 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use fencepost_engine::{Cx, Gather};
+use fencepost_engine::{Cx, Gather, Lane};
 use fencepost_metadata::image::Partition;
+use fencepost_partition::Isr;
 use fencepost_transaction::{CoordinatorView, TransactionDescription, TransactionalId, TxnMetadata};
 use fencepost_types::{BrokerId, ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicName, TopicPartition};
 
 use super::batches::{Batches, Link, TIMEOUT_MS};
 use super::questions::{Describe, Description, Owner, Position, TopicId};
+use crate::cluster::session::Lease;
 use crate::transactions::witness::Suspect;
 use crate::transactions::{TransactionCell, TransactionCoordinator};
+
+/// How long a replica outside the ISR gets to object. A silent machine delays each check by this much.
+const OUTSIDER_MS: i64 = 500;
 
 /// A partition, usually of `__transaction_state`, in one leader epoch.
 #[derive(Clone, PartialEq, Eq)]
@@ -21,12 +26,21 @@ pub(super) struct Seat {
     pub(super) epoch: LeaderEpoch,
     /// The replicas that can be elected. Below the minimum ISR these include the eligible leaders (KIP-966).
     candidates: Vec<BrokerId>,
+    /// The other replicas. One of them may have joined the ISR and taken over, if this broker's metadata is old.
+    outsiders: Vec<BrokerId>,
 }
 
 impl Seat {
     fn new(name: TopicPartition, led: &Partition) -> Self {
-        let candidates = led.isr.iter().copied().chain(led.eligible_leaders()).collect();
-        Self { name, leader: led.leader, epoch: led.leader_epoch, candidates }
+        let candidates: Vec<_> = led.isr.iter().copied().chain(led.eligible_leaders()).collect();
+        let outsiders = led.replicas.iter().copied().filter(|id| !candidates.contains(id)).collect();
+        Self { name, leader: led.leader, epoch: led.leader_epoch, candidates, outsiders }
+    }
+
+    fn admit_members_of(&mut self, isr: &Isr) {
+        let is_member =
+            |id: &mut BrokerId| isr.follower(*id).is_some_and(|follower| isr.is_maximal(follower));
+        self.candidates.extend(self.outsiders.extract_if(.., is_member));
     }
 }
 
@@ -150,7 +164,19 @@ impl Seats {
         else {
             return then(cx, Err(ErrorCode::NotLeaderOrFollower));
         };
-        self.ask_replicas(cx, &Seat::new(name.clone(), led), then);
+        let mut seat = Seat::new(name.clone(), led);
+        // The replica knows before the metadata whom it has added to the ISR.
+        let admitted = self
+            .local
+            .host
+            .replicas
+            .get(name)
+            .ok_or(ErrorCode::NotLeaderOrFollower)
+            .and_then(|replica| replica.with(|state| seat.admit_members_of(state.isr())));
+        match admitted {
+            Ok(()) => self.ask_replicas(cx, &seat, then),
+            Err(code) => then(cx, Err(code)),
+        }
     }
 
     /// Succeeds if the coordinator of `id` means the same topic by `name` as this broker. It owes no marker to one that it has
@@ -189,6 +215,8 @@ impl Seats {
         });
     }
 
+    /// Every candidate must accept the epoch. An outsider may be dead, so it is enough that it names no later one. But without a
+    /// controller the metadata may be of any age, and then all must accept.
     fn ask_replicas(
         &self,
         cx: &mut Cx,
@@ -196,12 +224,20 @@ impl Seats {
         then: impl FnOnce(&mut Cx, Result<(), ErrorCode>) + Send + 'static,
     ) {
         let others: Vec<_> = seat.candidates.iter().copied().filter(|id| !self.is_here(*id)).collect();
-        let replies = all_succeed(cx, others.len(), then);
-        for (slot, broker) in others.into_iter().enumerate() {
+        let outsiders: Vec<_> = seat.outsiders.iter().copied().filter(|id| !self.is_here(*id)).collect();
+        let has_controller = self.link.cluster.session.lease(cx.now.mono, 1) == Lease::Valid;
+        let replies = all_succeed(cx, others.len() + outsiders.len(), then);
+        for (slot, broker) in others.iter().copied().chain(outsiders).enumerate() {
             let batches = if broker == seat.leader { &self.committed } else { &self.replica_ends };
-            let replies = Arc::clone(&replies);
-            let key = (seat.name.clone(), seat.epoch);
-            batches.ask(cx, broker, key, move |cx, offset| replies.put(cx, slot, offset.map(drop)));
+            let (replies, may_fail) = (Arc::clone(&replies), slot >= others.len() && has_controller);
+            if may_fail {
+                let replies = Arc::clone(&replies);
+                cx.after(Lane::Prompt, OUTSIDER_MS, move |cx| replies.put(cx, slot, Ok(())));
+            }
+            batches.ask(cx, broker, (seat.name.clone(), seat.epoch), move |cx, offset| {
+                let is_excused = may_fail && offset != Err(ErrorCode::FencedLeaderEpoch);
+                replies.put(cx, slot, if is_excused { Ok(()) } else { offset.map(drop) });
+            });
         }
     }
 
