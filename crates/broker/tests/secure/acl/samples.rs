@@ -146,6 +146,7 @@ impl Scene {
                 some!(ListTransactionsRequest { event_filter: Some(Default::default()) }),
                 inquiry("?connections", format!("0 0 {NAME}")),
                 inquiry("?health", String::new()),
+                inquiry("?metadata", String::new()),
                 inquiry("?markers", format!("{NAME} 0 AAAAAAAAAAAAAAAAAAAAAQ 0 0")),
             ],
             JoinGroup => list![some!(JoinGroupRequest { group_id: name(), session_timeout_ms: 10_000, protocols: one() })],
