@@ -13,7 +13,7 @@ use fencepost_config::{ResourceType, StaticConfig};
 use fencepost_engine::{Cx, Lane, Lock, Recovering, Replicas, ShardHost, Shards};
 use fencepost_metadata::{Delta, Image, LocalChange, LocalChanges, PartitionDelta};
 use fencepost_storage::StorageError;
-use fencepost_types::TopicPartition;
+use fencepost_types::{BrokerId, TopicPartition};
 
 use super::view::ClusterView;
 
@@ -39,6 +39,8 @@ pub(crate) trait Applier: Send + Sync {
 pub(crate) struct Change {
     pub(crate) image: Arc<Image>,
     pub(crate) delta: Delta,
+    /// The brokers that were fenced in this step. After a handover they are unfenced at once, which the images may not show.
+    pub(crate) fenced: Vec<BrokerId>,
     /// The part of the delta that concerns this broker's replicas.
     pub(crate) local: LocalChanges,
     /// Whether this is the first image of the process, in which everything is new.
@@ -151,7 +153,9 @@ impl Publisher {
 
     /// Makes `image` visible, and returns what it changes.
     fn show(&self, image: Arc<Image>) -> Change {
-        let delta = Delta::between(&self.view.image(), &image);
+        let old = self.view.image();
+        let (mut delta, fenced) = (Delta::between(&old, &image), Vec::from_iter(image.fenced_since(&old)));
+        delta.brokers.extend(&fenced);
         self.view.set_image(Arc::clone(&image), &delta);
         if ChangedConfigs::Of(&delta).touches(ResourceType::BROKER) {
             self.view.resolve_config();
@@ -161,7 +165,7 @@ impl Publisher {
                 "the metadata has ACLs, but they are not enforced: authorizer.class.name is not set"
             );
         }
-        Change { image, local: delta.local_changes(self.view.node_id), delta, is_first: false }
+        Change { image, local: delta.local_changes(self.view.node_id), delta, fenced, is_first: false }
     }
 
     fn run(self: &Arc<Self>, cx: &mut Cx, appliers: &[Arc<dyn Applier>], change: Change) {
@@ -198,7 +202,11 @@ impl Publisher {
             followers: current(&earlier.followers),
             ..LocalChanges::default()
         };
-        self.run(cx, &appliers, Change { image, delta: Delta::default(), local, is_first: false });
+        self.run(
+            cx,
+            &appliers,
+            Change { image, delta: Delta::default(), fenced: Vec::new(), local, is_first: false },
+        );
     }
 }
 

@@ -225,7 +225,8 @@ impl Applier for Health {
         state.handovers.restart_count(cx.now.mono);
         let were_alive = std::mem::replace(&mut state.alive, self.peers.cluster.alive_peers());
         let State { alive, handovers, .. } = &mut *state;
-        for broker in alive.iter().filter(|id| !were_alive.contains(id)).filter_map(|id| image.broker(*id)) {
+        let has_returned = |id: &&BrokerId| !were_alive.contains(id) || change.fenced.contains(id);
+        for broker in alive.iter().filter(has_returned).filter_map(|id| image.broker(*id)) {
             handovers.note_unfenced(cx.now.mono, broker);
         }
         drop(state);

@@ -6,7 +6,7 @@ use core::hash::{Hash, Hasher};
 use core::ops::Bound;
 
 use fencepost_config::{ConfigResource, ResourceType};
-use fencepost_types::{Offset, SharedMap, Uuid};
+use fencepost_types::{BrokerId, Offset, SharedMap, Uuid};
 
 use super::{Image, QuotaEntity, ScramMechanism};
 use crate::record::MetadataRecord;
@@ -42,6 +42,8 @@ pub(super) struct Recent {
     touched: SharedMap<Offset, Touched>,
     /// The offset of the last record that was not a no-op.
     pub(super) changed_at: Offset,
+    /// The offset of each broker's last fence.
+    fenced_at: SharedMap<BrokerId, Offset>,
 }
 
 impl Default for Recent {
@@ -66,7 +68,17 @@ impl Hash for Recent {
 impl Recent {
     /// An empty history that starts after `offset`.
     pub(super) fn after(offset: Offset) -> Self {
-        Self { origin: Arc::default(), after: offset, touched: SharedMap::default(), changed_at: offset }
+        Self {
+            origin: Arc::default(),
+            after: offset,
+            touched: SharedMap::default(),
+            changed_at: offset,
+            fenced_at: SharedMap::default(),
+        }
+    }
+
+    fn note_fence(&mut self, offset: Offset, id: i32) {
+        self.fenced_at.insert(BrokerId(id), offset);
     }
 
     fn note(&mut self, offset: Offset, touched: Touched) {
@@ -100,12 +112,22 @@ impl Image {
             && self.recent.changed_at == old.recent.changed_at
     }
 
+    /// The brokers that a record after `old` has fenced, also if they are unfenced again. A snapshot in between hides those.
+    #[doc(hidden)]
+    pub fn fenced_since(&self, old: &Self) -> impl Iterator<Item = BrokerId> {
+        self.recent.fenced_at.iter().filter(|(_, at)| **at > old.offset).map(|(id, _)| *id)
+    }
+
     /// Notes what `record` is about to change.
     pub(super) fn note(&mut self, offset: Offset, record: &MetadataRecord) {
         if !matches!(record, MetadataRecord::NoOp(_)) {
             self.recent.changed_at = offset;
         }
         let touched = match record {
+            MetadataRecord::FenceBroker(r) => return self.recent.note_fence(offset, r.id),
+            MetadataRecord::BrokerRegistrationChange(r) if r.fenced > 0 => {
+                return self.recent.note_fence(offset, r.broker_id);
+            }
             MetadataRecord::Topic(r) => Touched::Topic(r.topic_id),
             MetadataRecord::Partition(r) => Touched::Topic(r.topic_id),
             MetadataRecord::PartitionChange(r) => Touched::Topic(r.topic_id),
@@ -136,7 +158,6 @@ impl Image {
             // These change state that is small and always compared in full, or that deltas do not cover.
             MetadataRecord::RegisterBroker(_)
             | MetadataRecord::UnregisterBroker(_)
-            | MetadataRecord::FenceBroker(_)
             | MetadataRecord::UnfenceBroker(_)
             | MetadataRecord::BrokerRegistrationChange(_)
             | MetadataRecord::RegisterController(_)

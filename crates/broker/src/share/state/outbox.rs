@@ -128,7 +128,10 @@ impl Outbox {
 impl Applier for Outbox {
     fn apply(&self, _: &mut Cx, change: &Change) -> Result<(), StorageError> {
         if !change.delta.brokers.is_empty() {
-            self.queues.lock().keys().for_each(|route| self.disconnect_if_stale(route));
+            self.queues.lock().keys().for_each(|route| match change.fenced.contains(&route.peer.id) {
+                true => self.network.disconnect(route),
+                false => self.disconnect_if_stale(route),
+            });
         }
         Ok(())
     }

@@ -158,9 +158,9 @@ impl<E: Entry> Outbox<E> {
 impl<E: Entry> Applier for Outbox<E> {
     fn apply(&self, _: &mut Cx, change: &Change) -> Result<(), StorageError> {
         for Queue { route, .. } in self.queues.lock().iter() {
-            if change.delta.brokers.contains(&route.peer.id)
-                && self.route(route.peer.id).as_ref() != Some(route)
-            {
+            let id = route.peer.id;
+            let has_moved = change.delta.brokers.contains(&id) && self.route(id).as_ref() != Some(route);
+            if has_moved || change.fenced.contains(&id) {
                 self.network.disconnect(route);
             }
         }

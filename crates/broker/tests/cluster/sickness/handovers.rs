@@ -1,6 +1,13 @@
 //! A leader that other brokers cannot reach, or that cannot reach them.
 
-use fencepost_kit::{CONTROLLERS, Cluster, QUORUM};
+use std::cell::Cell;
+use std::rc::Rc;
+
+use fencepost_config::TRANSACTION_STATE_TOPIC;
+use fencepost_kit::requests::transaction_state;
+use fencepost_kit::{CONTROLLERS, Cluster, Producer, QUORUM, Verdict};
+use fencepost_peers::PeerError;
+use fencepost_protocol::messages::FetchRequest;
 
 use super::{answer_as_java, fences, keep_writing, leaders, problems, takes_writes, three};
 
@@ -25,6 +32,27 @@ fn a_leader_that_no_follower_reaches_hands_over() {
     cluster.elect_preferred("t", 0);
     cluster.advance_ms(2_000);
     assert!(problems(&cluster, 1).is_empty());
+}
+
+/// The fence of a handover is so short that the coordinator's broker may apply it together with its end.
+#[test]
+fn a_marker_on_its_way_to_a_deaf_leader_goes_to_the_successor() {
+    let cluster = three(&[]);
+    cluster.create_topic(TRANSACTION_STATE_TOPIC, &[&[3]], &[("min.insync.replicas", "1")]);
+    let producer = Producer::start(cluster.client(3), "x");
+    cluster.client(1).call(12, &producer.produce_request("t", 0, &["a"]));
+    deafen(&cluster);
+    let reads_metadata = Rc::new(Cell::new(false));
+    let passes = Rc::clone(&reads_metadata);
+    cluster.intercept::<FetchRequest>(move |it| match it.from == 3 && CONTROLLERS.contains(&it.to) {
+        true if !passes.get() => Verdict::Fail(PeerError::Disconnected),
+        _ => Verdict::Pass,
+    });
+    producer.end(5, true);
+    cluster.run_until(|| cluster.leader("t", 0) == 2 && !cluster.is_fenced(1));
+    reads_metadata.set(true);
+    cluster.advance_ms(3_000);
+    assert_eq!(transaction_state(&producer.client, "x"), "CompleteCommit");
 }
 
 /// Keys: fencepost.cluster.handover
