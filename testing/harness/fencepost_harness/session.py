@@ -77,7 +77,11 @@ class Session:
         return self._retry((key, kind), lambda client: client.find_coordinator(key, kind), action)
 
     def read(self, topic: str, partition: int = 0) -> list[bytes]:
-        return self.at_leader(topic, partition, lambda client: client.read(topic, partition))
+        def if_leader(client: Client) -> list[bytes]:
+            # A former leader refuses this. It would serve the Fetch as a follower, whose high watermark trails.
+            client.list_offset(topic, partition)
+            return client.read(topic, partition)
+        return self.at_leader(topic, partition, if_leader)
 
     def stable_offset(self, group: str, topic: str) -> int:
         return self.at_coordinator(group, GROUP, lambda client: client.fetch_offset(group, topic, stable=True))

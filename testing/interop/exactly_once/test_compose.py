@@ -58,7 +58,7 @@ def test_the_compose_file_commits_through_a_kill_and_a_restart(lab):
         (cluster.controllers if service.is_java else cluster.brokers).append(service)
     cluster.start(*cluster.controllers, *cluster.brokers)
     with cluster.entry().connect() as client:
-        assert [client.feature(f'{name}.version') for name in ('share', 'streams', 'transaction')] == [0, 1, 2]
+        assert [client.feature(f'{name}.version') for name in ('share', 'streams', 'transaction')] == [2, 1, 2]
         until('an automatic topic', lambda: client.metadata(['orders'], create=True).topics[0].partitions)
     with Producer(cluster, 'shop') as producer:
         assert {len(state.replicas) for topic in ('orders', STATE) for state in cluster.entry().partitions(topic)} == {3}
