@@ -16,6 +16,9 @@ pub struct Sim {
     /// every hundredth.
     #[arg(long, default_value_t = 200)]
     seeds: u64,
+    /// Run new seeds for this long instead, with an equal share of the time for each scenario.
+    #[arg(long, conflicts_with_all = ["seeds", "seed"])]
+    minutes: Option<u64>,
     /// The first of these seeds.
     #[arg(long, default_value_t = 0)]
     base: u64,
@@ -70,6 +73,7 @@ pub fn run(options: &Sim) -> Result<Summary> {
     };
     let values = [
         ("scenario", options.scenario.clone()),
+        ("minutes", options.minutes.map(|minutes| minutes.to_string())),
         ("only", options.only.clone()),
         ("steps", options.steps.map(|steps| steps.to_string())),
         ("timing", options.timing.map(|timing| timing.to_string())),

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
 
 use clap::Parser;
 use fencepost_sim::cut::Cut;
@@ -19,6 +20,9 @@ struct Options {
     /// How many consecutive seeds of each scenario. Without --scenario, those with three brokers run a part of them.
     #[arg(long, default_value_t = 200)]
     seeds: u64,
+    /// Run new seeds for this long instead, with an equal share of the time for each scenario.
+    #[arg(long, conflicts_with = "seed")]
+    minutes: Option<u64>,
     /// The first of these seeds.
     #[arg(long, default_value_t = 0)]
     base: u64,
@@ -93,8 +97,14 @@ fn run(options: &Options) -> Result<ExitCode, String> {
         }
         return Ok(summarise(options));
     }
-    let seeds = options.base..options.base + options.seeds;
+    let passes = if options.once { Run::passes_once } else { Run::passes };
     let times = if options.once { "once" } else { "twice" };
+    if let Some(minutes) = options.minutes {
+        println!("seeds from {} for {minutes} minutes, each {times}", options.base);
+        play_for(Duration::from_mins(minutes), &scenarios, options.base, passes);
+        return Ok(summarise(options));
+    }
+    let seeds = options.base..options.base + options.seeds;
     println!("seeds {} to {}, each {times}", seeds.start, seeds.end.saturating_sub(1));
     let step = |scenario: Scenario| if options.scenario.is_some() { 1 } else { scenario.seed_step() };
     let consecutive = scenarios
@@ -104,7 +114,7 @@ fn run(options: &Options) -> Result<ExitCode, String> {
     let runs: Vec<Run> =
         consecutive.chain(saved.into_iter().filter(|run| scenarios.contains(&run.scenario))).collect();
     RUNS.store(runs.len(), Ordering::Relaxed);
-    play_all(&runs, if options.once { Run::passes_once } else { Run::passes });
+    play_all(&runs, passes);
     Ok(summarise(options))
 }
 
@@ -145,15 +155,41 @@ fn write_history(options: &Options) -> Result<(), String> {
     std::fs::write(path, lines).map_err(|error| format!("{}: {error}", path.display()))
 }
 
-/// Executes the runs in parallel. Each one is single-threaded.
-#[expect(clippy::disallowed_methods, reason = "the threads are outside the simulation")]
 fn play_all(runs: &[Run], passes: fn(Run) -> bool) {
     let next = AtomicUsize::new(0);
-    let work = || {
+    on_each_core(&|| {
         while let Some(run) = runs.get(next.fetch_add(1, Ordering::Relaxed)) {
             count(passes(*run));
         }
-    };
+    });
+}
+
+/// Always plays the next seed of the scenario that has had the least time.
+#[expect(clippy::disallowed_methods, reason = "the clock is outside the simulation")]
+fn play_for(span: Duration, scenarios: &[Scenario], base: u64, passes: fn(Run) -> bool) {
+    let began = Instant::now();
+    let shares = Mutex::new(vec![(Duration::ZERO, base); scenarios.len()]);
+    let lock = || shares.lock().expect("counting does not panic");
+    on_each_core(&|| {
+        while began.elapsed() < span {
+            let mut shares = lock();
+            let Some(at) = (0..scenarios.len()).min_by_key(|at| shares[*at]) else { return };
+            let (run, started) = (Run { scenario: scenarios[at], seed: shares[at].1 }, Instant::now());
+            shares[at].1 += 1;
+            drop(shares);
+            RUNS.fetch_add(1, Ordering::Relaxed);
+            count(passes(run));
+            lock()[at].0 += started.elapsed();
+        }
+    });
+    for (scenario, (_, next)) in scenarios.iter().zip(lock().iter()) {
+        println!("{:>10}  {}", next - base, scenario.name());
+    }
+}
+
+/// Each run is single-threaded.
+#[expect(clippy::disallowed_methods, reason = "the threads are outside the simulation")]
+fn on_each_core(work: &(dyn Fn() + Sync)) {
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
     std::thread::scope(|scope| {
         for _ in 0..threads {
