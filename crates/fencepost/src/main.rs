@@ -58,5 +58,5 @@ fn main() -> std::process::ExitCode {
     memory::give_large_buffers_back();
     #[cfg(all(target_os = "linux", target_env = "gnu", target_feature = "crt-static"))]
     name_service::use_built_in_sources();
-    entrypoint::run_as_shell().unwrap_or_else(|| fencepost_cli::run(COMMANDS, fencepost_server::metrics_page))
+    entrypoint::take_over().unwrap_or_else(|| fencepost_cli::run(COMMANDS, fencepost_server::metrics_page))
 }

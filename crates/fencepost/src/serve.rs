@@ -21,7 +21,7 @@ use crate::properties::Properties;
 const DEFAULT_DATA: &str = "fencepost-data";
 /// The variable by which the entry point says that the broker stands in for a Kafka image.
 pub const IN_IMAGE: &str = "FENCEPOST_IN_IMAGE";
-/// The variable by which it says that Testcontainers has started the broker. The module for Rust reads only stdout, and
+/// The variable by which it says that a start script has started the broker. Testcontainers for Rust reads only stdout, and
 /// the log may be turned down.
 pub const FROM_START_SCRIPT: &str = "FENCEPOST_FROM_START_SCRIPT";
 

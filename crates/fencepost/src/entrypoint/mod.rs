@@ -1,24 +1,29 @@
-//! The entry point of the container image. It stands in for the shell scripts of Kafka's images: it derives the same variables,
+//! The entry point of the container image. It stands in for the scripts of Kafka's images: it derives the same variables,
 //! skips a leftover format step, and replaces itself with the real command (operator §2, operator §5).
 
 mod data;
-mod script;
+mod host;
+mod init;
 mod shell;
-mod words;
+mod stand_ins;
+mod step;
+mod tools;
 
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
+use std::process::{Command, ExitCode};
+use std::{env, io};
 
 use clap::Args;
 use fencepost_cli::prelude::*;
 use fencepost_config::variable_of_key;
 use fencepost_input::text::{self, FILE_BYTES_MAX};
 use fencepost_input::{BrokerInput, Variables, environment};
+use fencepost_server::HOST_ADDRESSES;
 
 use crate::serve::IN_IMAGE;
 use data::DATA;
-use script::Script;
-pub use shell::run_as_shell;
+use step::Step;
 
 /// Where the images of Apache Kafka and Bitnami look for a mounted file.
 const MOUNTED_SETTINGS: [&str; 3] = [
@@ -32,10 +37,10 @@ const SECRETS: &str = "/etc/kafka/secrets";
 /// Command-line arguments.
 #[derive(Args)]
 pub struct Entrypoint {
-    /// The container's command: one of fencepost, or one for a Kafka image.
+    /// The container's command: one of fencepost, one for a Kafka image, or a program.
     #[arg(last = true)]
     command: Vec<String>,
-    /// Only create the links `sh` and `bash` in this directory, to build the image.
+    /// Only create the links for the shells and for Kafka's scripts in this directory, to build the image.
     #[arg(long, value_name = "DIR", conflicts_with = "command")]
     link_shells: Option<PathBuf>,
 }
@@ -49,11 +54,20 @@ impl Program for Entrypoint {
 
     fn run(self, session: &Session) -> Result<(), Failure> {
         if let Some(directory) = &self.link_shells {
-            return Ok(shell::link(directory)?);
+            return Ok(stand_ins::link(directory)?);
         }
         let mut variables: Variables = environment().collect();
-        let Some(arguments) = Script::translate(&self.command, &mut variables, session)? else {
-            return Ok(());
+        let command: Vec<&str> = self.command.iter().map(String::as_str).collect();
+        let arguments = match stand_ins::translate(&command, &mut variables, session)? {
+            Step::Done => return Ok(()),
+            Step::Fencepost(arguments) => arguments,
+            Step::Program(mut program) => {
+                let error = program.exec();
+                return Err(Failure::local(format!(
+                    "cannot run {}: {error}",
+                    program.get_program().display()
+                )));
+            }
         };
         let mut arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
         if let Some(command @ ("serve" | "format" | "dev")) = arguments.first().copied() {
@@ -68,12 +82,43 @@ impl Program for Entrypoint {
             add_defaults(&arguments, &mut variables, session)?;
             variables.insert(IN_IMAGE.to_owned(), "1".to_owned());
         }
-        let mut process = std::process::Command::new(std::env::args_os().next().unwrap_or_default());
+        let mut process = own_command();
         for (removed, _) in environment().filter(|(name, _)| !variables.contains_key(name)) {
             process.env_remove(removed);
         }
         Err(process.envs(variables).args(arguments).exec().into())
     }
+}
+
+/// Hands over to the entry point if the process was started through the link of a stand-in. As process 1, it runs every command but
+/// `serve`, which handles all signals itself, under [`init`]. Returns `None` if this process is to run its command.
+pub fn take_over() -> Option<ExitCode> {
+    let arguments: Vec<_> = env::args_os().collect();
+    let (program, rest) = arguments.split_first()?;
+    let mut command = own_command();
+    // A copy that has the name of a stand-in would start itself forever.
+    let is_link = program.to_str().is_some_and(stand_ins::exists)
+        && !command.get_program().to_str().is_some_and(stand_ins::exists);
+    if is_link {
+        command.args(["entrypoint", "--"]).arg(program);
+    }
+    let serves = rest.first().is_some_and(|word| word == "serve")
+        || (rest.len() > 2 && rest[..3] == ["entrypoint", "--", "serve"]);
+    let error: io::Error = match (init::is_needed() && (is_link || !serves), is_link) {
+        (true, _) => init::supervise(command.args(rest)),
+        (false, true) => command.args(rest).exec(),
+        (false, false) => return None,
+    };
+    eprintln!("fencepost: cannot start itself again: {error}");
+    Some(ExitCode::FAILURE)
+}
+
+/// This executable, under its own name. Without /proc, that is the name by which it was started.
+fn own_command() -> Command {
+    let started_as = || env::args_os().next().filter(|name| !name.to_str().is_some_and(stand_ins::exists));
+    Command::new(
+        env::current_exe().ok().map(Into::into).or_else(started_as).unwrap_or_else(|| "fencepost".into()),
+    )
 }
 
 fn config_file<'a>(arguments: &[&'a str]) -> Option<&'a str> {
@@ -104,6 +149,12 @@ fn add_defaults(arguments: &[&str], variables: &mut Variables, session: &Session
         Some(list) => Some(list.split(',').filter_map(unbind).collect::<Vec<_>>().join(",")),
         None => (!is_dev).then(|| "PLAINTEXT://:9092".to_owned()),
     };
+    let has_no_listeners = given.get("listeners").or(given.get("advertised.listeners")).is_none();
+    // A pod publishes no port, and its gateway may bring clients from anywhere.
+    if has_no_listeners && !is_dev && !variables.contains_key("KUBERNETES_SERVICE_HOST") {
+        let list = || host::addresses().iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
+        variables.entry(HOST_ADDRESSES.to_owned()).or_insert_with(list);
+    }
     if let (None, Some(listeners)) = (given.get("listeners"), listeners) {
         variables.insert(variable_of_key("listeners"), listeners);
     }

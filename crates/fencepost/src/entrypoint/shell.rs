@@ -1,75 +1,99 @@
-//! The image's `sh` and `bash`, which are links to this executable. Testcontainers makes them the entry point, and runs them to
-//! see whether a port is open.
+//! The image's `sh`, `bash` and `nc`. They are BusyBox's, with the two port checks that it lacks and that health checks use.
 
-use std::ffi::OsString;
-use std::net::{Ipv4Addr, SocketAddr, TcpStream};
-use std::os::unix::process::CommandExt;
+use std::net::{TcpStream, ToSocketAddrs};
 use std::path::Path;
-use std::process::{Command, ExitCode};
+use std::process::Command;
 use std::time::Duration;
-use std::{env, fs, io, thread};
+use std::{env, fs};
 
-const NAMES: [&str; 2] = ["sh", "bash"];
-const CONNECT_MAX: Duration = Duration::from_secs(1);
-const RETRY_PAUSE: Duration = Duration::from_millis(100);
-/// How the check of Testcontainers for Java begins, which repeats until it succeeds.
-const LOOP: &str = "while true; do";
-/// Bash's way to connect. Every port check tries it, after others that give the same answer.
-const CONNECT: &str = "</dev/tcp/localhost/";
+use fencepost_cli::Failure;
 
-/// Creates the links in `directory`. The image is built from scratch, so it has no `ln`.
-pub(super) fn link(directory: &Path) -> io::Result<()> {
-    fs::create_dir_all(directory)?;
-    let executable = env::current_exe()?;
-    NAMES.iter().try_for_each(|name| std::os::unix::fs::symlink(&executable, directory.join(name)))
+use super::step::Step;
+
+const BUSYBOX: &str = "/usr/bin/busybox";
+/// BusyBox's shell prefers its own `nc` to one on the PATH, but not to a function.
+const OWN_NC: &str = "nc() { /usr/bin/nc \"$@\"; }; ";
+/// Bash's ways to connect, before `HOST/PORT`.
+const CONNECTS: [&str; 3] = ["</dev/tcp/", "< /dev/tcp/", "echo > /dev/tcp/"];
+const CONNECT_MAX: Duration = Duration::from_secs(2);
+/// The commands of Fencepost that are also programs of BusyBox.
+const OWN_COMMANDS: [&str; 2] = ["top", "groups"];
+
+/// Whether a container's command names a program of the image, and not a command of Fencepost.
+pub(super) fn is_program(word: &str) -> bool {
+    let is_applet =
+        || fs::read_link(Path::new("/usr/bin").join(word)).is_ok_and(|file| file.ends_with("busybox"));
+    word.contains('/') || word == "busybox" || (is_applet() && !OWN_COMMANDS.contains(&word))
 }
 
-/// Does the shell's job if the process was started through one of the links.
-pub fn run_as_shell() -> Option<ExitCode> {
-    let mut arguments = env::args_os();
-    arguments.next().filter(|own| is_shell(Path::new(own)))?;
-    let arguments: Vec<OsString> = arguments.collect();
-    if let [_, script] = &arguments[..]
-        && let Some(are_open) = script.to_str().and_then(check_ports)
+/// `sh` or `bash` with these arguments.
+pub(super) fn sh(arguments: &[&str]) -> Result<Step, Failure> {
+    if let ["-c", script] = arguments
+        && let Some((host, port)) = address_in(script)
     {
-        return Some(ExitCode::from(u8::from(!are_open)));
+        return connect(host, port);
     }
-    // A copy that has a shell's name would start itself forever.
-    let executable =
-        env::current_exe().ok().filter(|path| !is_shell(path)).unwrap_or_else(|| "fencepost".into());
-    let error = Command::new(executable).args(["entrypoint", "--", "sh"]).args(arguments).exec();
-    eprintln!("sh: cannot run fencepost: {error}");
-    Some(ExitCode::FAILURE)
-}
-
-pub(super) fn is_shell(program: &Path) -> bool {
-    NAMES.iter().any(|name| program.ends_with(name))
-}
-
-/// Whether all ports of a port check are open; `None` for another script.
-fn check_ports(script: &str) -> Option<bool> {
-    let ports = checked_ports(script)?;
-    let is_open = |port: &u16| {
-        TcpStream::connect_timeout(&SocketAddr::from((Ipv4Addr::LOCALHOST, *port)), CONNECT_MAX).is_ok()
-    };
-    while !ports.iter().all(is_open) {
-        if !script.starts_with(LOOP) {
-            return Some(false);
+    let is_command_flag = |word: &str| word.starts_with('-') && !word.starts_with("--") && word.contains('c');
+    let mut shell = real_shell()?;
+    match arguments {
+        _ if shell.get_program() != BUSYBOX => shell.args(arguments),
+        [flags, script, rest @ ..] if is_command_flag(flags) => {
+            shell.arg(flags).arg(format!("{OWN_NC}{script}")).args(rest)
         }
-        thread::sleep(RETRY_PAUSE);
-    }
-    Some(true)
+        [file, rest @ ..] if !file.starts_with(['-', '+']) => {
+            shell.arg("-c").arg(format!("{OWN_NC}. \"$0\"")).arg(Path::new(".").join(file)).args(rest)
+        }
+        _ => shell.args(arguments),
+    };
+    Ok(Step::Program(shell))
 }
 
-fn checked_ports(script: &str) -> Option<Vec<u16>> {
-    if let Some(port) = script.strip_prefix(CONNECT) {
-        return Some(vec![port.parse().ok()?]);
+/// `nc`, with `-z` for one port.
+pub(super) fn nc(arguments: &[&str]) -> Result<Step, Failure> {
+    match arguments {
+        [options @ .., host, port] | [host, port, options @ ..] if scans(options) && is_port(port) => {
+            connect(host, port)
+        }
+        _ => {
+            let mut program = Command::new(BUSYBOX);
+            program.arg("nc").args(arguments);
+            Ok(Step::Program(program))
+        }
     }
-    let is_enclosed = |first, last| script.starts_with(first) && script.trim_end().ends_with(last);
-    if !script.contains(CONNECT) || !(is_enclosed("true", ")") || is_enclosed(LOOP, "done")) {
-        return None;
+}
+
+fn scans(options: &[&str]) -> bool {
+    options.iter().any(|word| word.starts_with('-') && word.contains('z'))
+}
+
+fn is_port(word: &str) -> bool {
+    word.parse::<u16>().is_ok()
+}
+
+/// The host and the port of a script that only connects.
+fn address_in(script: &str) -> Option<(&str, &str)> {
+    let (host, port) =
+        CONNECTS.iter().find_map(|start| script.trim().strip_prefix(start))?.split_once('/')?;
+    is_port(port).then_some((host, port))
+}
+
+fn connect(host: &str, port: &str) -> Result<Step, Failure> {
+    let mut addresses = format!("{host}:{port}").to_socket_addrs().into_iter().flatten();
+    match addresses.any(|address| TcpStream::connect_timeout(&address, CONNECT_MAX).is_ok()) {
+        true => Ok(Step::Done),
+        false => Err(Failure::local(format!("cannot connect to {host}:{port}"))),
     }
-    script.split(CONNECT).skip(1).map(|rest| rest.split('\'').next()?.parse().ok()).collect()
+}
+
+/// Outside the image, that is the system's.
+fn real_shell() -> Result<Command, Failure> {
+    let own = fs::canonicalize(env::current_exe()?)?;
+    if fs::canonicalize("/bin/sh").is_ok_and(|shell| shell != own) {
+        return Ok(Command::new("/bin/sh"));
+    }
+    let mut shell = Command::new(BUSYBOX);
+    shell.arg("sh");
+    Ok(shell)
 }
 
 #[cfg(test)]
@@ -79,13 +103,11 @@ mod tests {
     /// A script that goes on after its check must not pass for done.
     #[test]
     fn only_a_whole_port_check_is_recognized() {
-        let [one, two] = [1, 2].map(|port| format!("(nc -z localhost {port} || bash -c '{CONNECT}{port}')"));
-        assert_eq!(checked_ports("</dev/tcp/localhost/9093"), Some(vec![9093]));
-        assert_eq!(checked_ports(&format!("true && {one}\n")), Some(vec![1]));
-        let repeated = format!("while true; do ( true && {one} && {two} ) && exit 0 || sleep 0.1; done");
-        assert_eq!(checked_ports(&repeated), Some(vec![1, 2]));
-        for other in [&format!("{repeated}; run"), "</dev/tcp/localhost/1; run", "true && (run)"] {
-            assert_eq!(checked_ports(other), None, "{other}");
-        }
+        assert_eq!(address_in("</dev/tcp/localhost/9093\n"), Some(("localhost", "9093")));
+        assert_eq!(address_in("echo > /dev/tcp/kafka/1"), Some(("kafka", "1")));
+        assert_eq!(
+            ["</dev/tcp/localhost/1; run", "true && </dev/tcp/localhost/1"].map(address_in),
+            [None; 2]
+        );
     }
 }

@@ -3,7 +3,7 @@
 use fencepost_client::protocol::messages::MetadataRequest;
 
 use crate::dev::Process;
-use crate::support::{Ran, command, run};
+use crate::support::{Broker, Ran, command, run};
 
 /// The keys of Kafka's sample file for a combined node, on free ports.
 const SAMPLE: &str = "\
@@ -34,6 +34,27 @@ log.segment.bytes=1073741824
 log.retention.check.interval.ms=300000
 ";
 
+/// A folder with the links that the image has, in `bin` and `docker`.
+fn links() -> tempfile::TempDir {
+    let directory = tempfile::tempdir().unwrap();
+    assert!(
+        command("entrypoint --link-shells").arg(directory.path().join("bin")).status().unwrap().success()
+    );
+    std::fs::create_dir(directory.path().join("docker")).unwrap();
+    std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_fencepost"), directory.path().join("docker/run")).unwrap();
+    directory
+}
+
+/// The entry point with `script` for its command. It runs in the folder of the links.
+fn in_shell(links: &tempfile::TempDir, script: &str) -> std::process::Command {
+    let mut container = command("entrypoint -- /bin/sh -c");
+    container
+        .arg(script)
+        .current_dir(links)
+        .env("PATH", format!("{}/bin:/usr/bin:/bin", links.path().display()));
+    container
+}
+
 /// Kafka's file starts a broker without a format step, and one line lists the keys without an effect.
 /// Covers: operator/checklist-6
 #[test]
@@ -55,11 +76,11 @@ fn kafkas_sample_file_starts_a_broker() {
 /// The format step is skipped, the file's settings beat the image's defaults, and `CLUSTER_ID` names the cluster for good.
 #[test]
 fn a_container_command_for_kafka_works() {
-    let directory = tempfile::tempdir().unwrap();
+    let directory = links();
     std::fs::write(directory.path().join("own.properties"), SAMPLE).unwrap();
     let script = "bin/kafka-storage.sh format -t $CLUSTER_ID \\\n -c own.properties\nexec kafka-server-start own.properties --override node.id=7";
-    let mut container = command("entrypoint -- /bin/sh -c");
-    let broker = Process::start(container.arg(script).current_dir(&directory).env("CLUSTER_ID", "first"));
+    let mut container = in_shell(&directory, script);
+    let broker = Process::start(container.env("CLUSTER_ID", "first"));
     let metadata = broker.connect().call(&MetadataRequest::default()).unwrap();
     assert_eq!((metadata.cluster_id.as_deref(), metadata.brokers[0].node_id), (Some("first"), 7));
     assert!(broker.interrupt().contains("skipping kafka-storage"));
@@ -89,8 +110,9 @@ fn other_container_commands_are_refused() {
     run("entrypoint -- kafka-storage format -t id -c file").ok();
     assert!(run("entrypoint -- --version").ok().starts_with("fencepost "));
     run("entrypoint -- kafka-storage format --add-scram x").fails(2, "--add-scram");
-    run("entrypoint -- bash -c 'echo a=b >> file && /etc/kafka/docker/run'").fails(2, "`echo`");
-    run("entrypoint -- bash -c 'kafka-server-start file --override node.id=$ID'").fails(2, "no shell");
+    run("entrypoint -- kafka-storage info -c file").fails(2, "`info`");
+    run("entrypoint -- kafka-server-start -daemon file").fails(2, "-daemon");
+    assert_eq!(run("entrypoint -- kafka-storage random-uuid").ok().trim_end().len(), 22);
     assert!(run("entrypoint -- kafka-server-start mine/server.properties").stderr.contains("cannot read"));
 }
 
@@ -133,56 +155,75 @@ fn the_variables_of_other_images_work() {
     assert!(refused.code == 1 && refused.stderr.contains("KAFKA_CLIENT_USERS"), "{refused:?}");
 }
 
-/// Testcontainers starts the container, learns its port, and only then copies a script into it.
+/// What the start scripts of Testcontainers leave in the variables. `cargo xtask package image` runs the modules themselves.
 #[test]
-fn the_start_scripts_of_testcontainers_work() {
-    let export = "export KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://${OUTSIDE}:1234";
-    let launch =
-        ". /etc/confluent/docker/bash-config\n/etc/confluent/docker/configure\n/etc/confluent/docker/launch";
-    let kraft = "sed -i '/KAFKA_ZOOKEEPER_CONNECT/d' /etc/confluent/docker/configure\n\
-                 echo 'kafka-storage format -t \"$(kafka-storage random-uuid)\" -c a' >> /etc/confluent/docker/configure";
-    let zookeeper = "echo 'clientPort=2181' > zookeeper.properties\nzookeeper-server-start zookeeper.properties &\n\
-                     export KAFKA_ZOOKEEPER_CONNECT='localhost:2181'\nexport KAFKA_BROKER_RACK=$(hostname)";
-    for (shell, steps, awaited_line) in [
-        ("", "/etc/kafka/docker/run ".to_owned(), "Transitioning from RECOVERY to RUNNING"),
-        // The module for .NET ends the list with a comma.
-        ("", format!("{export},\nexec /etc/kafka/docker/run"), "Transitioning from RECOVERY to RUNNING"),
-        ("sh", format!("{kraft}\n{launch}"), "Kafka Server started"),
-        ("bash", format!("{zookeeper}\n{launch}"), "[KafkaServer id=1] started"),
-        ("", format!("{}\n{launch}", zookeeper.replace(" zookeeper.", " /tmp/zookeeper.")), "id=1] started"),
-    ] {
-        let directory = tempfile::tempdir().unwrap();
-        let script = directory.path().join("start.sh");
-        let mut container = command("entrypoint -- sh -c");
-        container.arg(format!("while [ ! -f {0} ]; do sleep 0.1; done; {shell} {0}", script.display()));
-        container.envs([("KAFKA_LISTENERS", "PLAINTEXT://127.0.0.1:0"), ("OUTSIDE", "outside")]);
-        container.env("KAFKA_LOG_DIRS", directory.path().join("data"));
-        container.envs([
-            ("KAFKA_OFFSETS_TOPIC_NUM_PARTITIONS", "1"),
-            ("KAFKA_TRANSACTION_STATE_LOG_NUM_PARTITIONS", "1"),
-        ]);
-        let starting = std::thread::spawn(move || Process::start(&mut container));
-        std::fs::write(script, format!("#!/bin/bash\n{export}\n{steps}\n")).unwrap();
-        let broker = starting.join().unwrap();
-        let advertised = &broker.connect().call(&MetadataRequest::default()).unwrap().brokers[0];
-        assert_eq!((advertised.host.as_str(), advertised.port), ("outside", 1234));
-        assert!(broker.interrupt().contains(awaited_line));
+fn a_start_script_of_testcontainers_works() {
+    let directory = links();
+    // The module for .NET ends the list with a comma.
+    let script =
+        "export KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://outside:1234, KAFKA_ZOOKEEPER_CONNECT=localhost:2181
+        zookeeper-server-start zookeeper.properties && exec $PWD/docker/run";
+    let mut container = in_shell(&directory, script);
+    container
+        .env("KAFKA_LISTENERS", "PLAINTEXT://127.0.0.1:0")
+        .env("KAFKA_LOG_DIRS", directory.path().join("data"));
+    let broker = Process::start(&mut container);
+    let advertised = &broker.connect().call(&MetadataRequest::default()).unwrap().brokers[0];
+    assert_eq!((advertised.host.as_str(), advertised.port), ("outside", 1234));
+    let log = broker.interrupt();
+    for line in
+        ["Transitioning from RECOVERY to RUNNING", "Kafka Server started", "[KafkaServer id=1] started"]
+    {
+        assert!(log.contains(line), "{log}");
     }
 }
 
-/// Most modules of Testcontainers replace the image's entry point with a shell.
 #[test]
-fn the_links_stand_in_for_a_shell() {
-    let directory = tempfile::tempdir().unwrap();
-    assert!(command("entrypoint --link-shells").arg(directory.path()).status().unwrap().success());
-    let status = |shell: &str, script: &str| {
-        let mut shell = std::process::Command::new(directory.path().join(shell));
-        shell.args(["-c", script]).output().unwrap().status.code()
-    };
+fn the_links_check_ports_and_run_a_shell() {
+    let directory = links();
+    let status = |script: &str| Ran::of(&mut in_shell(&directory, script)).code;
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let port = listener.local_addr().unwrap().port();
-    assert_eq!(status("bash", &format!("</dev/tcp/localhost/{port}")), Some(0));
-    assert_eq!(status("bash", "</dev/tcp/localhost/0"), Some(1));
-    assert_eq!(status("sh", "echo hello; fencepost version"), Some(0));
-    assert_eq!(status("sh", "ls"), Some(2));
+    for (port, code) in [(listener.local_addr().unwrap().port(), 0), (0, 1)] {
+        assert_eq!(status(&format!("bash -c '</dev/tcp/localhost/{port}'")), code);
+        assert_eq!(status(&format!("nc -vz -w 1 localhost {port}")), code);
+        assert_eq!(status(&format!("nc localhost {port} -z")), code);
+    }
+    assert_eq!(status("bash -c 'false || exit 7'"), 7);
+}
+
+#[test]
+fn kafkas_tools_create_and_list_topics() {
+    let (directory, broker) = (links(), Broker::start());
+    let tool = |line: &str| {
+        Ran::of(&mut in_shell(&directory, &format!("{line} --bootstrap-server {}", broker.bootstrap())))
+    };
+    let create = "kafka-topics --create --topic orders --partitions 3 --replication-factor 1 --config retention.ms=5000";
+    tool(create).ok();
+    tool(create).fails(4, "TOPIC_ALREADY_EXISTS");
+    tool(&format!("{create} --if-not-exists")).ok();
+    let topic = &broker.json("topic list --exclude-internal")["topics"][0];
+    assert_eq!((&topic["partitions"], &topic["settings"][0]["value"]), (&3.into(), &"5000".into()));
+    assert_eq!(tool("kafka-topics.sh --list --exclude-internal").ok(), "orders\n");
+    assert!(tool("kafka-topics --describe --topic orders").ok().contains("retention.ms"));
+    assert!(tool("kafka-broker-api-versions.sh").ok().contains("Produce"));
+    tool("kafka-cluster.sh cluster-id").ok();
+    for (line, refused) in [
+        ("--list --zookeeper z", "--zookeeper"),
+        ("--delete --topic orders", "--delete"),
+        ("--list --partitions 1", "--partitions"),
+    ] {
+        tool(&format!("kafka-topics {line}")).fails(2, refused);
+    }
+}
+
+/// Such a client has come through a published port of a container.
+#[test]
+fn a_client_on_the_host_is_sent_to_loopback() {
+    for (hosts, advertised) in [("10.0.0.1, 127.0.0.1", "127.0.0.1"), ("10.0.0.1", "127.0.0.2")] {
+        let mut serve = command("serve --ephemeral -X listeners=PLAINTEXT://:0");
+        let broker = Process::start(serve.env("FENCEPOST_HOST_ADDRESSES", hosts));
+        let address = format!("127.0.0.2:{}", broker.bootstrap().rsplit_once(':').unwrap().1);
+        let mut connection = fencepost_client::Connection::open(&address, &Default::default()).unwrap();
+        assert_eq!(connection.call(&MetadataRequest::default()).unwrap().brokers[0].host, advertised);
+    }
 }

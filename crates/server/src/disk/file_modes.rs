@@ -1,7 +1,7 @@
 //! Keeps secrets and data from other users of the machine.
 
 use std::fs::DirBuilder;
-use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
 use std::path::Path;
 
 use fencepost_config::keys::{Key, broker_key};
@@ -16,6 +16,22 @@ const NOT_THE_OWNER: u32 = 0o077;
 pub(crate) fn create_private_directory(path: &Path) -> std::io::Result<()> {
     path.parent().map_or(Ok(()), std::fs::create_dir_all)?;
     DirBuilder::new().recursive(true).mode(0o700).create(path)
+}
+
+/// Adds the cause and the remedy to a denied access to `path`. The usual cause is a folder of another user that was mounted into a container.
+pub(crate) fn with_owner(error: std::io::Error, path: &Path) -> std::io::Error {
+    let user = rustix::process::geteuid().as_raw();
+    let nearest = path.ancestors().find_map(|path| Some((path, path.metadata().ok()?)));
+    let Some((nearest, found)) = nearest.filter(|_| error.kind() == std::io::ErrorKind::PermissionDenied)
+    else {
+        return error;
+    };
+    let (name, owner, mode) = (nearest.display(), found.uid(), found.mode() & 0o777);
+    let text = format!(
+        "{error}. {name} belongs to user {owner} and has mode {mode:o}, and this process runs as user {user}. Give the data directory \
+         to that user with `chown -R {user}`, or run the broker as the directory's owner"
+    );
+    std::io::Error::new(error.kind(), text)
 }
 
 /// Warns if the properties file at `path`, whose content is `text`, holds a secret and is open to other users.

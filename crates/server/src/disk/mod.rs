@@ -28,7 +28,7 @@ use rustix::fs::{FallocateFlags, fallocate, statvfs};
 use rustix::io::{Errno, retry_on_intr};
 
 use crate::threads::network_threads::waiting_for_disk;
-use file_modes::create_private_directory;
+use file_modes::{create_private_directory, with_owner};
 use handles::{CachedFile, HandleLimits, Handles, is_out_of_handles, wait_for_handle};
 use page_cache::PageCache;
 
@@ -51,7 +51,7 @@ impl RealDisk {
     pub(crate) fn open_within(root: impl AsRef<Path>, open_files_max: usize) -> DiskResult<Self> {
         let root = root.as_ref();
         let failed = |error: io::Error| disk_error("open", &root.display().to_string(), &error);
-        create_private_directory(root).map_err(failed)?;
+        create_private_directory(root).map_err(|error| failed(with_owner(error, root)))?;
         let root = root.canonicalize().map_err(failed)?;
         if let Some(parent) = root.parent() {
             // Make a newly created directory durable. If the parent cannot be opened, we did not create it.
@@ -139,7 +139,8 @@ impl Disk for RealDisk {
     fn lock(&self, path: &str) -> DiskResult<Box<dyn DiskLock>> {
         let failed = |error: io::Error| disk_error("lock", path, &error);
         let options = OpenOptions::new().read(true).write(true).create(true).truncate(false).clone();
-        let file = self.handles.with_room(|| options.open(self.at(path))).map_err(failed)?;
+        let opened = self.handles.with_room(|| options.open(self.at(path)));
+        let file = opened.map_err(|error| failed(with_owner(error, &self.at(path))))?;
         match set_lock(&file, libc::F_WRLCK as libc::c_short) {
             Ok(()) => Ok(Box::new(RealLock(file))),
             Err(error) if matches!(error.raw_os_error(), Some(libc::EAGAIN | libc::EACCES)) => {

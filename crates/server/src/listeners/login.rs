@@ -14,6 +14,7 @@ use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
+use super::host_addresses;
 use super::set::{Dropped, OpenListener};
 use crate::connection::answers::{Patience, write_frames};
 use crate::connection::load::Load;
@@ -164,7 +165,10 @@ impl Accepted {
         let mut listener = self.listener.advertised.clone();
         if self.listener.echoes_host {
             let local = || Some(reading.socket.local_addr().ok()?.ip().to_canonical().to_string());
-            listener.host = server_name.or_else(local).unwrap_or(listener.host);
+            listener.host = server_name
+                .or_else(|| host_addresses::advertised_to(self.peer.ip()))
+                .or_else(local)
+                .unwrap_or(listener.host);
         }
         self.service.hooks.iter().for_each(|hooks| hooks.advertise(&mut listener));
         Connected(&self.service, Connection::new(self.id, self.peer, listener))

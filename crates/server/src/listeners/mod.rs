@@ -8,6 +8,7 @@
 
 mod accept;
 mod bind;
+mod host_addresses;
 mod in_process;
 mod limits;
 mod login;
@@ -15,5 +16,6 @@ mod set;
 
 pub(crate) use accept::Acceptor;
 pub(crate) use bind::{Bound, bind_all, bind_to, listen_all};
+pub use host_addresses::HOST_ADDRESSES;
 pub use in_process::{Admission, InProcess, NotAdmitted};
 pub(crate) use set::{Dropped, ListenerSet, OpenListener};
