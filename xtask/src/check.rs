@@ -19,6 +19,8 @@ use anyhow::{Context, Result, ensure};
 use crate::summary::Summary;
 use crate::{codegen, register, tools, workspace};
 
+pub use api::last_release;
+
 type Step = (&'static str, fn() -> Result<()>);
 
 /// The quick ones first.
@@ -37,6 +39,7 @@ const STEPS: &[Step] = &[
     ("java", linters::java),
     ("go", linters::go),
     ("shell", linters::shell),
+    ("workflows", linters::workflows),
     ("format", format),
     ("generated", generated_code),
     ("clippy", clippy),

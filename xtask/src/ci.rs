@@ -11,9 +11,10 @@ use anyhow::Result;
 
 use crate::broker::Program;
 use crate::conformance::Conformance;
+use crate::sources::Sources;
 use crate::summary::Summary;
 use crate::test::{self, Suite};
-use crate::{bench, check, conformance, dist, interop, python, sim, workspace};
+use crate::{bench, check, conformance, dist, interop, python, release, sim, workspace};
 
 const LOW_PRIORITY: i32 = 10;
 const LOWEST_PRIORITY: i32 = 19;
@@ -24,7 +25,7 @@ const FIXED_SEEDS: u64 = 40;
 pub fn run() -> Summary {
     let began = Instant::now();
     workspace::build_quickly();
-    let suite = OnceLock::new();
+    let (suite, sources) = (OnceLock::new(), Sources::current());
     let summaries = thread::scope(|scope| {
         let checks = scope.spawn(|| {
             download();
@@ -62,7 +63,12 @@ pub fn run() -> Summary {
         passed += summary.passed;
         failed += summary.failed;
     }
-    Summary { line: format!("{passed} passed, {failed} failed"), passed, failed }
+    let line = format!("{passed} passed, {failed} failed");
+    if failed == 0 {
+        // Without this note, as outside a git clone, the release check merely runs `ci` again.
+        let _ = sources.and_then(|sources| release::note_ci(sources, &line, began.elapsed()));
+    }
+    Summary { line, passed, failed }
 }
 
 /// Fetches packages while the broker compiles. At a low priority, this would keep its locks from the other parts for minutes.

@@ -23,7 +23,7 @@ use crate::{tools, workspace};
 /// The flags of that file are replaced, and so repeated here.
 pub const STATIC_FLAGS: [&str; 2] = ["-Ctarget-feature=+crt-static", "-Csymbol-mangling-version=v0"];
 /// Names an executable that all tasks take for the shipped one.
-const GIVEN: &str = "FENCEPOST_DIST";
+pub const GIVEN: &str = "FENCEPOST_DIST";
 
 /// How to build.
 #[derive(Args)]
@@ -49,10 +49,22 @@ pub fn run(options: &Dist) -> Result<Summary> {
     let file = ElfFile64::<Endianness>::parse(&*content)?;
     ensure!(file.section_by_name(".eh_frame").is_some(), "a panic could not print a backtrace");
     ensure!(!options.check_profile || pgo::is_applied(&file), pgo::STALE);
+    if let Err(error) = write_image_base(&workspace::target_dir().join("dist")) {
+        println!("dist: the image cannot be built yet: {error:#}");
+    }
     let megabytes = content.len() as f64 / 1e6;
     let line =
         format!("dist: {} is statically linked: {megabytes:.1} MB; it starts and answers", binary.display());
     Ok(Summary { line, passed: 1, failed: 0 })
+}
+
+/// Puts what the image has besides the executable into `context`.
+pub fn write_image_base(context: &Path) -> Result<()> {
+    fs::create_dir_all(context)?;
+    let written = tools::run(tools::command(workspace::root().join("deploy/image-base.sh")).arg(context));
+    written
+        .map(drop)
+        .context("deploy/image-base.sh needs Debian's or Ubuntu's package lists; see docs/install.md")
 }
 
 fn start_once(binary: &Path) -> Result<()> {
@@ -130,9 +142,9 @@ pub fn as_for_tests(binary: &str) -> Result<PathBuf> {
     Ok(workspace::target_dir().join("debug").join(binary))
 }
 
-/// Builds the broker for tests and returns its path, see [`release`].
+/// Builds the broker for tests and returns its path, see [`release`]. The nightly run and the release check give the shipped one.
 pub fn build() -> Result<PathBuf> {
-    release("fencepost")
+    if env::var_os(GIVEN).is_some() && !workspace::is_quick() { shipped() } else { release("fencepost") }
 }
 
 /// Builds the broker, the simulator, the history checker or `examples/NAME` of the testkit with optimization and returns its path. On Linux it is statically linked.

@@ -24,9 +24,11 @@ mod prerequisites;
 mod process;
 mod python;
 mod register;
+mod release;
 mod reports;
 mod seed;
 mod sim;
+mod sources;
 mod summary;
 mod test;
 mod threads;
@@ -42,13 +44,7 @@ enum Task {
         steps: Vec<String>,
     },
     /// The tests of the default members, each in its own process and with a time limit.
-    Test {
-        /// Only tests whose name contains this, and none of the documentation.
-        filter: Option<String>,
-        /// Cases per property test, instead of each test's own number.
-        #[arg(long)]
-        cases: Option<u32>,
-    },
+    Test(test::Test),
     /// The simulator of the whole engine.
     Sim(sim::Sim),
     /// The models of the transaction protocol, with their numbers of states and their stories.
@@ -86,6 +82,8 @@ enum Task {
     Ci,
     /// The long runs that `ci` leaves out; writes target/reports/nightly.md.
     Nightly(nightly::Nightly),
+    /// Builds the shipped executable, runs the parts that guard users on it, and records the release if all have passed.
+    Release(release::Release),
     /// Coverage-guided fuzzing of the parsers.
     Fuzz(fuzz::Fuzz),
 }
@@ -100,7 +98,7 @@ fn main() -> Result<ExitCode> {
     let summary = match task {
         Task::Setup => prerequisites::install()?,
         Task::Check { steps } => check::run(&steps)?,
-        Task::Test { filter, cases } => test::run(filter.as_deref(), cases)?,
+        Task::Test(options) => test::run(&options)?,
         Task::Sim(options) => sim::run(&options)?,
         Task::Model(options) => model::run(&options)?,
         Task::Threads(options) => threads::run(&options)?,
@@ -116,6 +114,7 @@ fn main() -> Result<ExitCode> {
         Task::Codegen { check } => generate(check)?,
         Task::Ci => ci::run(),
         Task::Nightly(options) => nightly::run(&options)?,
+        Task::Release(options) => release::run(&options)?,
         Task::Fuzz(options) => fuzz::run(&options)?,
     };
     Ok(summary.finish())

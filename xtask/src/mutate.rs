@@ -8,8 +8,9 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, ensure};
 use clap::Args;
 
+use crate::sources::Sources;
 use crate::summary::Summary;
-use crate::workspace;
+use crate::{check, tools, workspace};
 
 mod edit;
 mod generated;
@@ -32,6 +33,9 @@ const PROCESSOR_SECONDS_MAX: u32 = 600;
 pub struct Mutate {
     /// Only mutations whose title or file contains this.
     filter: Option<String>,
+    /// Try only the mutations whose code or tests are in files that have changed since the last release.
+    #[arg(long, conflicts_with = "generated")]
+    changed: bool,
     /// Try only this percentage of the mutations, spread evenly over the lists.
     #[arg(long, default_value_t = 100)]
     percent: usize,
@@ -80,6 +84,17 @@ pub fn run(options: &Mutate) -> Result<Summary> {
         return generated::run(&copy_of_the_tree("mutants")?, options.resume, choose);
     }
     let mut mutations = read_lists()?;
+    if options.changed {
+        let changed = changed_files()?;
+        mutations.retain(|mutation| mutation.files().any(|file| changed.lines().any(|path| path == file)));
+        if mutations.is_empty() {
+            return Ok(Summary {
+                line: "mutate: no file with a mutation has changed".into(),
+                passed: 0,
+                failed: 0,
+            });
+        }
+    }
     options
         .choose(&mut mutations, |mutation, filter| mutation.title.contains(filter) || mutation.is_in(filter));
     ensure!(!mutations.is_empty(), "no mutation was selected");
@@ -145,20 +160,15 @@ fn read_lists() -> Result<Vec<Mutation>> {
     Ok(mutations)
 }
 
-/// Copies the working tree into the build directory. Unchanged files keep their modification time, so they
-/// are not rebuilt.
+/// Copies the working tree into the build directory.
 fn copy_of_the_tree(name: &str) -> Result<PathBuf> {
     let tree = workspace::target_dir().join("xtask").join(name);
-    for file in workspace::files()? {
-        let (from, to) = (workspace::root().join(&file.path), tree.join(&file.path));
-        let content = fs::read(from)?;
-        if fs::read(&to).is_ok_and(|old| old == content) {
-            continue;
-        }
-        fs::create_dir_all(to.parent().context("a file lies in a directory")?)?;
-        fs::write(to, content)?;
-    }
-    Ok(tree)
+    Sources::copy_to(&tree).map(|_| tree)
+}
+
+/// The files that differ from the last release.
+fn changed_files() -> Result<String> {
+    tools::run(tools::command("git").args(["diff", "--name-only", &check::last_release()?]))
 }
 
 fn run_test(programs: &[Program], test: &Test, switch: Option<usize>) -> Result<Ended> {
@@ -202,6 +212,10 @@ impl Mutation {
         }
         ensure!(!edits.is_empty(), "{} changes nothing", self.title);
         Ok(edits)
+    }
+
+    fn files(&self) -> impl Iterator<Item = &str> {
+        self.changes.iter().map(|change| &*change.path).chain(self.tests.iter().map(|test| &*test.file))
     }
 
     fn is_in(&self, part: &str) -> bool {

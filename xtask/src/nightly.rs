@@ -1,51 +1,53 @@
-//! `cargo xtask nightly`: the long runs that `ci` leaves out.
-//!
-//! Each part is another xtask command, run as a child process with a time limit and a log. Its row of the report is written
-//! as soon as it ends, so an interrupted run keeps its results, and `--resume` continues it.
+//! `cargo xtask nightly`: the long runs that `ci` leaves out. Each part is another xtask command. `cargo xtask release` selects from
+//! the same table, and uses the same runner.
 
-mod page;
-mod parts;
-mod revision;
+pub mod page;
+pub mod parts;
+pub mod results;
+pub mod runner;
 
-use std::fs::{self, File};
+use std::env;
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
-use std::sync::Mutex;
 use std::time::{Duration, Instant};
-use std::{env, thread};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use clap::Args;
 
+use crate::sources::Sources;
 use crate::summary::Summary;
-use crate::{dist, process, reports, seed, tools, workspace};
-use page::Row;
-use parts::{PARTS, Part};
+use crate::{dist, reports, seed, workspace};
+use parts::{Job, PARTS};
+use results::Results;
+use runner::Runner;
+
+/// The name of its results and of its report.
+pub const NAME: &str = "nightly";
 
 /// What to run.
 #[derive(Args, Debug)]
 pub struct Nightly {
-    /// The parts to run, in this order (see --list). By default all that no other part includes.
+    /// The parts to run, in this order (see --list). By default all that no other part includes, the oldest result first.
     names: Vec<String>,
     /// Print one line per part and run nothing.
     #[arg(long)]
     list: bool,
-    /// Multiplies property test cases, crash points, seeds, rounds and fuzzing time. May be below 1.
+    /// Multiplies property test cases, crash points, rounds, and the time for seeds and fuzzing. May be below 1.
     #[arg(long, default_value_t = 1.0)]
     effort: f64,
     /// Seed of all random choices; a new one by default.
     #[arg(long, value_parser = seed::parser())]
     seed: Option<u32>,
-    /// Leave out the parts that have passed at this commit, with at least this effort.
+    /// Leave out the parts that have passed on these sources, with at least this effort.
     #[arg(long)]
     resume: bool,
-    /// How many parts run at once. Parts that measure time always run alone.
+    /// How many parts that mostly wait run at once. Parts that measure time always run alone.
     #[arg(long, default_value = "1")]
     jobs: NonZeroUsize,
     /// Start no further part after this many minutes.
     #[arg(long)]
     minutes: Option<u64>,
-    /// Give this broker to the interop parts instead of building one. The results then get a report of their own.
+    /// Give this broker to the parts instead of building the shipped one. The results then get a report of their own.
     #[arg(long)]
     executable: Option<PathBuf>,
 }
@@ -53,119 +55,84 @@ pub struct Nightly {
 /// Runs the selected parts. A failure does not stop the others.
 pub fn run(options: &Nightly) -> Result<Summary> {
     ensure!(options.effort > 0.0 && options.effort <= 1000.0, "the effort must be above 0 and at most 1000");
-    let find =
-        |name| PARTS.iter().find(|part| part.name == name).with_context(|| format!("no part named {name}"));
-    let mut parts: Vec<&Part> = match options.names.is_empty() {
-        true => PARTS.iter().filter(|part| options.list || part.within.is_none()).collect(),
-        false => options.names.iter().map(String::as_str).map(find).collect::<Result<_>>()?,
-    };
+    let deadline = options.minutes.map(|minutes| Instant::now() + Duration::from_mins(minutes));
+    let given = options.executable.as_ref().map(|path| workspace::root().join(path));
+    let name = if given.is_some() { "nightly-executable" } else { NAME };
+    let results = Results::named(name);
+    let mut jobs = select(options, &results)?;
     if options.list {
-        for part in &parts {
-            let within = part.within.map(|other| format!(" (included in {other})")).unwrap_or_default();
-            println!(
-                "{:18} {:34} {}{within}",
-                part.name,
-                part.arguments(options.effort).join(" "),
-                part.about()
-            );
-        }
-        return Ok(Summary { line: format!("nightly: {} parts", parts.len()), passed: 0, failed: 0 });
+        return Ok(list(NAME, &jobs));
     }
-    let logs = workspace::target_dir().join("xtask/nightly");
-    fs::create_dir_all(&logs)?;
-    let run = Run {
-        options,
-        seed: options.seed.unwrap_or_else(seed::draw),
-        xtask: env::current_exe()?,
-        logs,
-        began: Instant::now(),
-        results: Mutex::default(),
+    let sources = || match &given {
+        Some(path) => Sources::current()?.with_executable(path),
+        None => Sources::current(),
     };
-    let selected = parts.len();
+    let selected = jobs.len();
     if options.resume {
-        let page = fs::read_to_string(reports::path(run.report())).unwrap_or_default();
-        let commit = revision::describe(options.executable.as_deref())?;
-        parts.retain(|part| !page::has_passed(&page, part, &commit, options.effort));
+        let sources = sources()?;
+        jobs.retain(|job| !results.has_passed(job, &sources));
     }
-    let earlier = selected - parts.len();
-    println!("nightly: --seed {}, {} parts to run, {earlier} passed earlier", run.seed, parts.len());
-    if options.executable.is_none() && parts.iter().any(|part| part.is_interop()) {
-        // Built first, so that the build does not count as the duration of a part.
-        dist::build()?;
-    }
-    parts.chunk_by(|a, b| !a.alone && !b.alone).for_each(|batch| run.batch(batch));
+    let (earlier, seed) = (selected - jobs.len(), options.seed.unwrap_or_else(seed::draw));
+    println!("nightly: --seed {seed}, {} parts to run, {earlier} passed earlier", jobs.len());
+    // Built first, so that the build does not count as the duration of a part.
+    let shipped = || jobs.iter().any(|job| job.part.starts_broker()).then(dist::shipped).transpose();
+    let runner = Runner {
+        xtask: &env::current_exe()?,
+        tree: workspace::root(),
+        sources: &sources,
+        executable: if given.is_some() { given.clone() } else { shipped()? },
+        results: &results,
+        seed,
+        lanes: options.jobs.get(),
+        deadline,
+        keeps_going: true,
+        report: &|| reports::write(name, &page::nightly(&results)).map(drop),
+    };
+    let ended = runner.run(&jobs);
+    println!("nightly: the report is {}", reports::path(name).display());
 
-    let results = run.results.into_inner().expect("no part panics");
-    let failed: Vec<&str> = results.iter().filter(|(_, passed)| !passed).map(|(name, _)| *name).collect();
-    let passed = earlier + results.len() - failed.len();
-    let left = parts.len() - results.len();
+    let failed: Vec<&str> = ended.iter().filter(|(_, passed)| !passed).map(|(name, _)| *name).collect();
+    let passed = earlier + ended.len() - failed.len();
+    let left = jobs.len() - ended.len();
     let line =
         format!("nightly: {passed} passed, {left} not started, {} failed {}", failed.len(), failed.join(" "));
     Ok(Summary { line, passed, failed: failed.len() })
 }
 
-struct Run<'a> {
-    options: &'a Nightly,
-    seed: u32,
-    xtask: PathBuf,
-    logs: PathBuf,
-    began: Instant,
-    /// The name of each finished part, and whether it passed.
-    results: Mutex<Vec<(&'static str, bool)>>,
+fn select(options: &Nightly, results: &Results) -> Result<Vec<Job>> {
+    let mut parts: Vec<_> = options.names.iter().map(|name| parts::find(name)).collect::<Result<_>>()?;
+    if parts.is_empty() {
+        parts.extend(PARTS.iter().filter(|part| options.list || part.is_nightly()));
+        // So that runs with `--minutes` reach every part in turn.
+        parts.sort_by_cached_key(|part| results.get(part.name).map(|record| record.began));
+    }
+    Ok(parts.into_iter().map(|part| Job { part, effort: options.effort }).collect())
 }
 
-impl Run<'_> {
-    fn report(&self) -> &'static str {
-        if self.options.executable.is_some() { "nightly-executable" } else { "nightly" }
+/// Prints one line for each job.
+pub fn list(task: &str, jobs: &[Job]) -> Summary {
+    for job in jobs {
+        let within = job.part.within.map(|other| format!(" (included in {other})")).unwrap_or_default();
+        println!("{:22} {:40} {}{within}", job.part.name, job.arguments().join(" "), job.part.about());
     }
+    Summary { line: format!("{task}: {} parts", jobs.len()), passed: 0, failed: 0 }
+}
 
-    /// Runs parts that may overlap, `--jobs` at a time.
-    fn batch(&self, parts: &[&Part]) {
-        let queue = Mutex::new(parts.iter());
-        let has_time =
-            || self.options.minutes.is_none_or(|max| self.began.elapsed() < Duration::from_mins(max));
-        let next = || queue.lock().expect("no part panics").next().filter(|_| has_time());
-        let work = || {
-            while let Some(part) = next() {
-                let passed = self.part(part).inspect_err(|error| println!("{}: {error:#}", part.name));
-                self.results.lock().expect("no part panics").push((part.name, passed.unwrap_or(false)));
-            }
-        };
-        thread::scope(|scope| {
-            for _ in 0..self.options.jobs.get() {
-                scope.spawn(work);
-            }
-        });
-    }
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
 
-    /// Runs one part, records its row, and returns whether it passed.
-    fn part(&self, part: &Part) -> Result<bool> {
-        let effort = self.options.effort;
-        let log = self.logs.join(format!("{}.log", part.name));
-        let arguments = [part.arguments(effort), part.seed_arguments(self.seed)].concat();
-        println!("{}: started `cargo xtask {}`, log in {}", part.name, arguments.join(" "), log.display());
-        let file = File::create(&log)?;
-        let mut command = tools::command(&self.xtask);
-        command.args(arguments).env("FENCEPOST_EFFORT", (effort * parts::CI_TO_NIGHTLY).to_string());
-        command.envs(parts::SEED_VARIABLES.map(|name| (name, self.seed.to_string())));
-        command.env("PYTHONUNBUFFERED", "1").stdout(file.try_clone()?).stderr(file);
-        if let Some(executable) = self.options.executable.as_ref().filter(|_| part.is_interop()) {
-            command.arg("--executable").arg(executable);
+    use super::results::Record;
+    use super::*;
+
+    #[test]
+    fn the_oldest_result_comes_first() {
+        let results = Results::empty("test-nightly-order");
+        for (name, began) in [("advisories", "2026-02"), ("crash", "2026-01")] {
+            results.put(name, Record { began: began.into(), ..Record::default() }).unwrap();
         }
-        let date = tools::run(tools::command("date").args(["-u", "+%F"]))?;
-        let commit =
-            revision::describe(self.options.executable.as_deref()).unwrap_or_else(|_| "unknown".into());
-        let began = Instant::now();
-        let passed = process::run_in_group(&mut command, part.limit(effort))?.map(|status| status.success());
-        let figures = page::figures(&String::from_utf8_lossy(&fs::read(log)?));
-        let row =
-            Row { part, passed, figures, effort, duration: began.elapsed(), date, commit, seed: self.seed };
-        println!("{row}");
-
-        let name = self.report();
-        let _writing = workspace::lock("nightly-page")?;
-        let before = fs::read_to_string(reports::path(name)).unwrap_or_default();
-        println!("the results so far: {}", reports::write(name, &page::updated(&before, &row))?.display());
-        Ok(passed == Some(true))
+        let crate::Task::Nightly(options) = crate::Task::parse_from(["xtask", "nightly"]) else { panic!() };
+        let names: Vec<_> = select(&options, &results).unwrap().iter().map(|job| job.part.name).collect();
+        assert!(names.ends_with(&["crash", "advisories"]) && !names.contains(&"ci"), "{names:?}");
     }
 }

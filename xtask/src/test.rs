@@ -6,6 +6,7 @@ use std::io::{BufRead, BufReader};
 use std::process::Command;
 
 use anyhow::Result;
+use clap::Args;
 use regex::Regex;
 
 use crate::summary::Summary;
@@ -17,17 +18,43 @@ const CARGO_NEXTEST: &str = "0.9.132";
 /// Ends a test of the documentation, for which nextest's limit does not hold.
 const TIME_LIMIT: [&str; 5] = ["timeout", "--foreground", "--verbose", "--signal=KILL", "10m"];
 
-/// Runs and counts the tests whose name contains the filter. Without one, the tests of the documentation follow.
-///
-/// `cases` replaces the number of cases of every property test. Each run draws new ones.
-pub fn run(filter: Option<&str>, cases: Option<u32>) -> Result<Summary> {
-    let mut command = nextest("run")?;
-    command.args(["--locked", "--cargo-quiet", "--no-tests=warn"]).args(filter);
-    if let Some(cases) = cases {
+/// Which tests to run.
+#[derive(Args, Debug)]
+pub struct Test {
+    /// Only tests whose name contains this.
+    filter: Option<String>,
+    /// Build and run only the tests of this package, such as fencepost-storage.
+    #[arg(short, long = "package", value_name = "NAME")]
+    packages: Vec<String>,
+    /// Build and run only this program of integration tests, such as cluster.
+    #[arg(long = "test", value_name = "NAME")]
+    programs: Vec<String>,
+    /// Build and run only the unit tests of libraries.
+    #[arg(long)]
+    lib: bool,
+    /// Cases per property test, instead of each test's own number. Each run draws new ones.
+    #[arg(long)]
+    cases: Option<u32>,
+}
+
+impl Test {
+    /// The arguments of nextest that narrow the run.
+    fn selection(&self) -> Vec<String> {
+        let packages = self.packages.iter().map(|name| format!("--package={name}"));
+        let programs = self.programs.iter().map(|name| format!("--test={name}"));
+        packages.chain(programs).chain(self.lib.then(|| "--lib".into())).chain(self.filter.clone()).collect()
+    }
+}
+
+/// Runs and counts the selected tests, and fails if there is none. The tests of the documentation follow only a whole run.
+pub fn run(options: &Test) -> Result<Summary> {
+    let (mut command, selection) = (nextest("run")?, options.selection());
+    command.args(["--locked", "--cargo-quiet", "--no-tests=fail"]).args(&selection);
+    if let Some(cases) = options.cases {
         command.args(["--profile", "long"]).env("PROPTEST_CASES", cases.to_string());
     }
     let mut commands = vec![command];
-    commands.extend(filter.is_none().then(documented));
+    commands.extend(selection.is_empty().then(documented));
     count("test", commands)
 }
 

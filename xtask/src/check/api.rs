@@ -56,7 +56,8 @@ fn released_tree() -> Result<PathBuf> {
     })
 }
 
-fn last_release() -> Result<String> {
+/// The commit of the newest release in `testing/releases`.
+pub fn last_release() -> Result<String> {
     let releases = workspace::root().join("testing/releases");
     let version = |name: &String| name.split('.').map(|part| part.parse().ok()).collect::<Option<Vec<u32>>>();
     let newest = names_in(&releases)?.into_iter().max_by_key(version).context("no release is recorded")?;

@@ -1,81 +1,93 @@
-//! The nightly report: the latest result of each part. The page is also the only place where results are stored.
+//! The reports of the nightly run and of the release check, made from their results.
 
-use std::fmt;
-use std::time::Duration;
+use std::fmt::Write;
 
-use super::parts::{PARTS, Part};
+use super::parts::{Job, PARTS, Part};
+use super::results::{Outcome, Record, Results};
+use crate::sources::Sources;
 
-const HEAD: &str = "\
+const NIGHTLY: &str = "\
 # Nightly results
 
 `cargo xtask nightly` runs the long tests that `cargo xtask ci` leaves out, and writes this page. Each row shows the latest run of one
 part, so rows may come from different commits. `cargo xtask nightly --list` describes the parts.
 
-Effort 1 is the full size; a lower effort means fewer rounds, seeds or cases. Parts marked \"fixed\" always run in full. The figures are
-the closing lines of the part's log. Dates are in UTC. `cargo xtask nightly PART --seed SEED` makes the same random choices again.
-
-| Part | Result | Figures | Effort | Duration | Date | Commit | Seed |
-|---|---|---|---|---|---|---|---|
+The figures are the closing lines of the part's log. Dates are in UTC. `cargo xtask nightly PART --seed SEED` makes the same random
+choices again.
+";
+const COLUMNS: &str = "
+| Part | Result | Figures | Command | Duration | Date | Commit | Executable | Seed |
+|---|---|---|---|---|---|---|---|---|
 ";
 const FIGURES_WORDS_MAX: usize = 60;
 
-/// One run of one part.
-pub struct Row<'a> {
-    /// The part that ran.
-    pub part: &'a Part,
-    /// Whether it passed; `None` if it ran out of time.
-    pub passed: Option<bool>,
-    /// From [`figures`].
-    pub figures: String,
-    /// The effort factor of the run.
-    pub effort: f64,
-    /// Wall-clock time.
-    pub duration: Duration,
-    /// The day it started.
-    pub date: String,
-    /// The commit that it tested.
-    pub commit: String,
-    /// The seed of the run.
-    pub seed: u32,
+/// The latest result of each nightly part.
+pub fn nightly(results: &Results) -> String {
+    let rows = PARTS.iter().map(|part| (part, results.get(part.name)));
+    let shown = rows.filter(|(part, record)| part.is_nightly() || record.is_some());
+    format!(
+        "{NIGHTLY}{COLUMNS}{}",
+        shown.map(|(part, record)| row(part, record.as_ref())).collect::<String>()
+    )
 }
 
-impl fmt::Display for Row<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Row { part, passed, figures, effort, duration, date, commit, seed } = self;
-        let result = match passed {
-            Some(true) => "passed",
-            Some(false) => "**failed**",
-            None => "**timed out**",
+/// The results that count for `sources`, and what is known of the parts that a release leaves to the nightly run.
+pub fn release(jobs: &[Job], results: &Results, sources: &Sources, is_without_advisories: bool) -> String {
+    let mut page = format!(
+        "# The checks of {}\n\n`cargo xtask release` has written this page for commit {}. {}\n\n\
+         The column Executable has the beginning of the SHA-256 of the broker that a part was given. `ci` builds one of its own, with \
+         debug assertions. A row with another commit or executable comes from sources that differ only in documents.\n",
+        env!("CARGO_PKG_VERSION"),
+        sources.name(),
+        fingerprint(sources),
+    );
+    if is_without_advisories {
+        page += "\n**The dependencies were not checked for security advisories.**\n";
+    }
+    page += COLUMNS;
+    for job in jobs {
+        let is_current = |record: &Record| match record.outcome {
+            Outcome::Passed => record.covers(job, sources),
+            Outcome::Failed | Outcome::TimedOut => record.sources.code == sources.code,
         };
-        let effort = part.size(*effort).map_or("fixed".into(), |size| format!("{effort} (`{size}`)"));
-        let (name, seconds) = (part.name, duration.as_secs());
-        write!(f, "| {name} | {result} | {figures} | {effort} | {seconds} s | {date} | {commit} | {seed} |")
+        page += &row(job.part, results.get(job.part.name).filter(is_current).as_ref());
+    }
+    page += "\n## Left to the nightly run\n\n| Part | Last passed on this machine |\n|---|---|\n";
+    let nightly = Results::named(super::NAME);
+    for part in
+        PARTS.iter().filter(|part| part.is_nightly() && jobs.iter().all(|job| job.part.name != part.name))
+    {
+        let passed = nightly.get(part.name).and_then(|record| record.last_passed);
+        let _ =
+            writeln!(page, "| {} | {} |", part.name, passed.map_or("never".into(), |sources| sources.name()));
+    }
+    page
+}
+
+/// The sentence by which the page of a release names its sources.
+pub fn fingerprint(sources: &Sources) -> String {
+    format!("Its code has the hash `{}`, and its documents `{}`.", sources.code, sources.documents)
+}
+
+/// An outcome in words.
+pub fn word(outcome: Outcome) -> &'static str {
+    match outcome {
+        Outcome::Passed => "passed",
+        Outcome::Failed => "FAILED",
+        Outcome::TimedOut => "TIMED OUT",
     }
 }
 
-/// The page with one row replaced. Other rows are kept, and a part without a row is shown as never run.
-pub fn updated(page: &str, row: &Row<'_>) -> String {
-    let known = format!("{row}\n{page}");
-    let line = |part: &Part| match row_of(&known, part) {
-        Some(line) => format!("{line}\n"),
-        None if part.within.is_some() => String::new(),
-        None => format!("| {} | never run | | | | | | |\n", part.name),
+fn row(part: &Part, record: Option<&Record>) -> String {
+    let Some(Record { outcome, figures, command, seconds, began, sources, executable, seed, .. }) = record
+    else {
+        return format!("| {} | not run | | | | | | | |\n", part.name);
     };
-    HEAD.to_owned() + &PARTS.iter().map(line).collect::<String>()
-}
-
-/// Whether the page says that `part` has passed at `commit`, with at least this effort.
-pub fn has_passed(page: &str, part: &Part, commit: &str, effort: f64) -> bool {
-    let cells: Vec<&str> = row_of(page, part).unwrap_or_default().split(" | ").collect();
-    let [_name, "passed", .., shown_effort, _duration, _date, tested, _seed] = cells[..] else {
-        return false;
-    };
-    let number = shown_effort.split(' ').next().and_then(|number| number.parse::<f64>().ok());
-    tested == commit && (part.size(effort).is_none() || number.is_some_and(|number| number >= effort))
-}
-
-fn row_of<'a>(page: &'a str, part: &Part) -> Option<&'a str> {
-    page.lines().find(|line| line.starts_with(&format!("| {} |", part.name)))
+    let executable = executable.as_deref().unwrap_or_default();
+    let (name, result, commit) = (part.name, word(*outcome), sources.name());
+    format!(
+        "| {name} | {result} | {figures} | `{command}` | {seconds} s | {began:.10} | {commit} | {executable:.12} | {seed} |\n"
+    )
 }
 
 /// The summary at the end of a log as a table cell, without local paths.
@@ -101,48 +113,37 @@ pub fn figures(log: &str) -> String {
 mod tests {
     use super::*;
 
-    fn row(name: &str, passed: Option<bool>, commit: &str) -> Row<'static> {
-        let part = PARTS.iter().find(|part| part.name == name).unwrap();
-        let (figures, date, commit) = ("7 of 7".into(), "2026-01-02".into(), commit.into());
-        Row { part, passed, figures, effort: 0.5, duration: Duration::from_secs(9), date, commit, seed: 4 }
-    }
-
-    // A run replaces its own row and no other.
     #[test]
-    fn a_partial_run_keeps_the_other_rows() {
-        let runs =
-            [row("sim", Some(true), "aaa"), row("matrix", None, "bbb"), row("sim", Some(false), "ccc")];
-        let page = runs.iter().fold(String::new(), |page, row| updated(&page, row));
+    fn a_release_shows_only_the_results_of_its_sources() {
+        let results = Results::empty("test-page");
+        let sources =
+            |code: &str| Sources { commit: "0123456789".into(), code: code.into(), ..Sources::default() };
+        let mut jobs = Vec::new();
+        for (name, outcome, code) in [
+            ("matrix", Outcome::Passed, "new"),
+            ("api", Outcome::Failed, "new"),
+            ("ci", Outcome::Passed, "old"),
+        ] {
+            let (command, began) = ("task".into(), "2026-01-02T03:04:05Z".into());
+            let executable = (name == "matrix").then(|| "a".repeat(64));
+            let record =
+                Record { outcome, command, began, executable, sources: sources(code), ..Record::default() };
+            results.put(name, record).unwrap();
+            jobs.push(Job { part: super::super::parts::find(name).unwrap(), effort: 1.0 });
+        }
+        let page = release(&jobs, &results, &sources("new"), true);
+        for line in [
+            "| matrix | passed |  | `task` | 0 s | 2026-01-02 | 01234567 | aaaaaaaaaaaa | 0 |",
+            "| api | FAILED |  | `task` | 0 s | 2026-01-02 | 01234567 |  | 0 |",
+            "| ci | not run |",
+            "not checked for security advisories",
+            "| fuzz | ",
+        ] {
+            assert!(page.contains(line), "{line} is not in {page}");
+        }
         assert!(
-            page.contains(
-                "| sim | **failed** | 7 of 7 | 0.5 (`--seeds 10000`) | 9 s | 2026-01-02 | ccc | 4 |"
-            )
+            nightly(&results).contains("| ci | passed |") && nightly(&results).contains("| fuzz | not run |")
         );
-        assert!(page.contains("| matrix | **timed out** | 7 of 7 | fixed | 9 s | 2026-01-02 | bbb | 4 |"));
-        assert!(!page.contains("aaa"));
-        assert_eq!(
-            page.matches("never run").count(),
-            PARTS.iter().filter(|part| part.within.is_none()).count() - 2
-        );
-    }
-
-    // A resumed run repeats whatever has failed, never ran, ran at another commit or was smaller.
-    #[test]
-    fn only_an_equal_pass_is_believed() {
-        let rows = [
-            row("sim", Some(true), "aaa"),
-            row("matrix", Some(true), "aaa"),
-            row("fuzz", Some(false), "aaa"),
-            row("crash", None, "aaa"),
-        ];
-        let page = rows.iter().fold(String::new(), |page, row| updated(&page, row));
-        let passed = |commit, effort| {
-            let believed = PARTS.iter().filter(|part| has_passed(&page, part, commit, effort));
-            believed.map(|part| part.name).collect::<Vec<_>>()
-        };
-        assert_eq!([0.1, 0.5].map(|effort| passed("aaa", effort)), [["matrix", "sim"]; 2]);
-        assert_eq!(passed("aaa", 1.0), ["matrix"]);
-        assert!(passed("aaa, modified 1", 0.5).is_empty());
     }
 
     // Figures neither break the table nor name a local path.

@@ -1,17 +1,22 @@
-//! The table of nightly parts.
+//! The table of the parts that the nightly run and the release check choose from.
 
 use std::sync::LazyLock;
 use std::time::Duration;
 
+use anyhow::{Context, Result};
+
 use crate::interop;
 
 /// At effort 1, tests that read `FENCEPOST_EFFORT` try this many times more crash points than in `ci`.
-pub const CI_TO_NIGHTLY: f64 = 5.0;
+const CI_TO_NIGHTLY: f64 = 5.0;
 
 /// The variables from which the Rust tests take their seed.
-pub const SEED_VARIABLES: [&str; 2] = ["FENCEPOST_SEED", "PROPTEST_RNG_SEED"];
+const SEED_VARIABLES: [&str; 2] = ["FENCEPOST_SEED", "PROPTEST_RNG_SEED"];
 /// The simulator's seeds are consecutive. Each seed of a run owns this many, so that two runs share none.
 const SIM_SEEDS_PER_SEED: u64 = 1_000_000;
+
+/// The one part that the nightly run has only if it is named.
+const CI: &str = "ci";
 
 /// The time limit of an interop part that has no row here.
 const UNLISTED_MINUTES: u64 = 60;
@@ -23,8 +28,21 @@ pub static PARTS: LazyLock<Vec<Part>> = LazyLock::new(|| {
     LISTED.iter().copied().chain(others.map(|part| interop(&part.name, UNLISTED_MINUTES))).collect()
 });
 
-/// The short ones come first, so that a run with `--minutes` covers as many as it can.
+/// The part with this name. The parts for single scenarios of the simulator have been merged into `sim`.
+pub fn find(name: &str) -> Result<&'static Part> {
+    let named = |name: &str| PARTS.iter().find(|part| part.name == name);
+    let merged = || {
+        name.starts_with("sim-").then(|| named(if name.ends_with("-twice") { "sim-twice" } else { "sim" }))?
+    };
+    named(name).or_else(merged).with_context(|| format!("no part named {name}"))
+}
+
+/// Among the parts that have never run, the short ones come first, so that a run with `--minutes` covers as many as it can.
 const LISTED: &[Part] = &[
+    task(CI, "ci", 90, "Everything that a change must pass").alone().reads_documents(),
+    task("conformance", "conformance", 30, "The scripted conversations, on the shipped build")
+        .reads_documents(),
+    task("conformance-secure", "conformance --secure", 30, "Those with logins, TLS, ACLs and quotas"),
     task("advisories", "check advisories", 20, "Dependencies against the RustSec database"),
     interop("two-phase", 10),
     interop("authorizer", 20),
@@ -34,9 +52,10 @@ const LISTED: &[Part] = &[
         "check clippy consumer fuzz docs",
         30,
         "Rustdoc, and clippy, a user's program and the fuzz targets in builds of their own",
-    ),
-    task("api", "check api", 60, "The public interface of the crates against the last release"),
-    task("book", "book", 20, "The documentation site and its links"),
+    )
+    .reads_documents(),
+    task("api", "check api", 60, "The public interface of the crates against the last release").computes(),
+    task("book", "book", 20, "The documentation site and its links").reads_documents(),
     interop("tools-full", 15),
     interop("examples-full", 15),
     interop("verify-full", 60),
@@ -49,16 +68,25 @@ const LISTED: &[Part] = &[
     interop("overtaking-commit", 15),
     interop("remedies", 20),
     interop("advise", 30),
-    interop("connect", 30),
-    interop("spring", 30),
-    interop("flink", 30),
-    interop("secure", 30),
+    interop("connect", 30).scaled("--rounds", 3),
+    interop("spring", 30).scaled("--rounds", 3),
+    interop("flink", 30).scaled("--rounds", 3),
+    interop("secure", 30).reads_documents(),
     interop("epochs", 20),
     interop("hanging", 25).scaled("--rounds", 100).alone(),
-    interop("dev", 20).alone(),
+    interop("dev", 20).alone().reads_documents(),
     task("macos", "cross macos", 30, "`cargo check` for macOS"),
-    task("dist", "dist --check-profile", 90, "The shipped executable, and whether its profile fits"),
-    task("package", "package", 120, "Every package, built and run outside the checkout"),
+    task("dist", "dist --check-profile", 90, "The shipped executable, and whether its profile fits")
+        .reads_documents(),
+    task("package", "package", 120, "Every package, built and run outside the checkout").reads_documents(),
+    task(
+        "packages",
+        "package executable image deb wheel",
+        60,
+        "The packages that hold the shipped executable",
+    )
+    .reads_documents()
+    .within("package"),
     task("arm64", "cross arm64", 150, "Linux on arm64: the conversations under qemu-user"),
     interop("restarts", 30).scaled("--rounds", 30),
     interop("bounce", 45).scaled("--rounds", 20),
@@ -71,7 +99,7 @@ const LISTED: &[Part] = &[
     interop("streams", 60).scaled("--rounds", 10),
     interop("share", 45),
     interop("share-kills", 30).scaled("--seconds", 600),
-    interop("matrix", 45),
+    interop("matrix", 45).reads_documents(),
     interop("cluster-full", 90).scaled("--rounds", 50),
     interop("exactly-once-measured", 45).alone(),
     interop("exactly-once-full", 120).scaled("--seconds", 600).alone(),
@@ -80,58 +108,10 @@ const LISTED: &[Part] = &[
     interop("console", 20).alone(),
     interop("hostile", 15).alone(),
     interop("txn-commands", 30).alone(),
-    task("sim-twice", "sim", 30, "Each seed gives the same run again").scaled("--seeds", 500),
-    task("sim-cluster-twice", "sim --scenario cluster-swarm", 30, "The same on three brokers")
-        .scaled("--seeds", 200),
-    task("sim", "sim --once", 180, "The simulator on many seeds").scaled("--seeds", 20_000),
-    task("sim-replication", "sim --once --scenario replication", 300, "Three simulated brokers")
-        .scaled("--seeds", 2_000),
-    task(
-        "sim-cluster-bank",
-        "sim --once --scenario cluster-bank",
-        300,
-        "Transactions on three simulated brokers",
-    )
-    .scaled("--seeds", 2_000),
-    task(
-        "sim-cluster-remedies",
-        "sim --once --scenario cluster-remedies",
-        150,
-        "The remedies on three brokers",
-    )
-    .scaled("--seeds", 500),
-    task("sim-cluster-sick", "sim --once --scenario cluster-sick", 150, "Progress beside a sick broker")
-        .scaled("--seeds", 500),
-    task(
-        "sim-cluster-restore",
-        "sim --once --scenario cluster-restore",
-        300,
-        "Controllers that go back in time",
-    )
-    .scaled("--seeds", 500),
-    task("sim-cluster-share", "sim --once --scenario cluster-share", 300, "Share groups on three brokers")
-        .scaled("--seeds", 500),
-    task(
-        "sim-cluster-share-resets",
-        "sim --once --scenario cluster-share-resets",
-        150,
-        "Share groups that are reset and deleted",
-    )
-    .scaled("--seeds", 250),
-    task(
-        "sim-cluster-share-losses",
-        "sim --once --scenario cluster-share-losses",
-        150,
-        "Share groups under unclean elections",
-    )
-    .scaled("--seeds", 250),
-    task(
-        "sim-cluster-swarm",
-        "sim --once --scenario cluster-swarm",
-        300,
-        "Every actor on three simulated brokers",
-    )
-    .scaled("--seeds", 2_000),
+    task("sim-twice", "sim", 40, "Each seed gives the same run again").scaled("--minutes", 10).computes(),
+    task("sim", "sim --once", 240, "New seeds of every scenario of the simulator")
+        .scaled("--minutes", 180)
+        .computes(),
     interop("quick-kafka-tests", 45).within("kafka-tests"),
     task("model", "model --more-faults 1", 45, "The models, with one more fault in each run"),
     task("threads", "threads", 60, "Races between threads, under many schedules").scaled("--times", 50),
@@ -140,7 +120,8 @@ const LISTED: &[Part] = &[
         .alone(),
     task("properties", "test", 90, "The tests with more cases and crash points")
         .scaled("--cases", 2_000)
-        .alone(),
+        .alone()
+        .reads_documents(),
     // The benchmarks publish their figures, so the effort does not shrink them.
     task("bench", "bench", 90, "The table of docs/performance.md, against Kafka").alone(),
     task("bench-start", "bench start", 45, "Start time and memory, against Kafka").alone().within("bench"),
@@ -166,10 +147,19 @@ const LISTED: &[Part] = &[
         "A cluster beside Kafka's: failover and throughput",
     )
     .alone(),
-    task("mutate", "mutate", 240, "Injected bugs must fail their tests").scaled("--percent", 100),
+    task("mutate", "mutate", 240, "Injected bugs must fail their tests").scaled("--percent", 100).computes(),
+    task(
+        "mutate-changed",
+        "mutate --changed",
+        240,
+        "Those in the files that have changed since the last release",
+    )
+    .computes()
+    .within("mutate"),
     task("mutants", "mutate --generated", 300, "cargo-mutants on the rules of transactions")
-        .scaled("--percent", 100),
-    interop("suites", 250),
+        .scaled("--percent", 100)
+        .computes(),
+    interop("suites", 250).reads_documents(),
     interop("kafka-tests", 250),
     interop("streams-tests", 250),
 ];
@@ -181,6 +171,10 @@ pub struct Part {
     pub name: &'static str,
     /// Whether it measures time or uses every core, and so needs the machine to itself.
     pub alone: bool,
+    /// Whether it never waits and reads no clock, and so can take what the other parts leave of the processor.
+    pub computes: bool,
+    /// Whether a change to a document calls for a new run: it reads one, or tries the executable, which has the manual built in.
+    pub reads_documents: bool,
     /// The part that shows all that this one does. This one then runs only if it is named.
     pub within: Option<&'static str>,
     /// The xtask command and its description; `None` for the interop part of the same name.
@@ -191,7 +185,16 @@ pub struct Part {
 }
 
 const fn interop(name: &'static str, limit_minutes: u64) -> Part {
-    Part { name, alone: false, within: None, task: None, scaled: None, limit_minutes }
+    Part {
+        name,
+        alone: false,
+        computes: false,
+        reads_documents: false,
+        within: None,
+        task: None,
+        scaled: None,
+        limit_minutes,
+    }
 }
 
 const fn task(name: &'static str, command: &'static str, limit_minutes: u64, about: &'static str) -> Part {
@@ -207,13 +210,27 @@ impl Part {
         Part { alone: true, ..self }
     }
 
+    const fn computes(self) -> Part {
+        Part { computes: true, ..self }
+    }
+
+    const fn reads_documents(self) -> Part {
+        Part { reads_documents: true, ..self }
+    }
+
     const fn within(self, other: &'static str) -> Part {
         Part { within: Some(other), ..self }
     }
 
-    /// Whether it is a part of `cargo xtask interop`.
-    pub fn is_interop(&self) -> bool {
-        self.task.is_none()
+    /// Whether a whole nightly run has it.
+    pub fn is_nightly(&self) -> bool {
+        self.within.is_none() && self.name != CI
+    }
+
+    /// Whether it runs the shipped executable.
+    pub fn starts_broker(&self) -> bool {
+        let tasks = ["interop", "conformance", "package", "bench"];
+        self.task.is_none_or(|(command, _)| tasks.iter().any(|task| command.starts_with(task)))
     }
 
     /// What it tests, in one line.
@@ -223,33 +240,51 @@ impl Part {
             None => &interop::parts::find(self.name).expect("an interop part of this name").about,
         }
     }
+}
 
-    /// The arguments of xtask at this effort.
-    pub fn arguments(&self, effort: f64) -> Vec<String> {
-        let command =
-            self.task.map_or_else(|| format!("interop {}", self.name), |(command, _)| command.into());
-        let size = self.size(effort).unwrap_or_default();
-        format!("{command} {size}").split_whitespace().map(String::from).collect()
+/// A part at some effort.
+#[derive(Clone, Copy)]
+pub struct Job {
+    /// What runs.
+    pub part: &'static Part,
+    /// Multiplies its size.
+    pub effort: f64,
+}
+
+impl Job {
+    /// The arguments of xtask.
+    pub fn arguments(&self) -> Vec<String> {
+        let Part { name, task, scaled, .. } = self.part;
+        let command = task.map_or_else(|| format!("interop {name}"), |(command, _)| command.into());
+        let size = scaled.zip(self.size()).map(|((option, _), size)| format!("{option} {size}"));
+        format!("{command} {}", size.unwrap_or_default()).split_whitespace().map(String::from).collect()
     }
 
     /// The arguments that give it the seed of the run. The Rust tests read [`SEED_VARIABLES`], and other tasks choose nothing.
     pub fn seed_arguments(&self, seed: u32) -> Vec<String> {
-        match self.arguments(1.0)[0].as_str() {
+        match self.arguments()[0].as_str() {
             "interop" | "fuzz" | "threads" => vec!["--seed".into(), seed.to_string()],
             "sim" => vec!["--base".into(), (u64::from(seed) * SIM_SEEDS_PER_SEED).to_string()],
             _ => Vec::new(),
         }
     }
 
-    /// The scaled option with its value, which is at least 1; `None` if the part has a fixed size.
-    pub fn size(&self, effort: f64) -> Option<String> {
-        self.scaled
-            .map(|(option, value)| format!("{option} {}", (f64::from(value) * effort).round().max(1.0)))
+    /// The variables that give the Rust tests their effort and the seed. `ci` always tries the same cases.
+    pub fn variables(&self, seed: u32) -> Vec<(&'static str, String)> {
+        let seeds = SEED_VARIABLES.map(|name| (name, seed.to_string()));
+        let effort = ("FENCEPOST_EFFORT", (self.effort * CI_TO_NIGHTLY).to_string());
+        seeds.into_iter().chain([effort]).filter(|_| self.part.name != CI).collect()
+    }
+
+    /// The value of the scaled option, which is at least 1; `None` if the part has a fixed size.
+    pub fn size(&self) -> Option<u32> {
+        self.part.scaled.map(|(_, value)| (f64::from(value) * self.effort).round().max(1.0) as u32)
     }
 
     /// The time limit. A low effort does not shorten it, because builds and downloads take just as long.
-    pub fn limit(&self, effort: f64) -> Duration {
-        Duration::from_mins(self.limit_minutes).mul_f64(self.scaled.map_or(1.0, |_| effort.max(1.0)))
+    pub fn limit(&self) -> Duration {
+        let factor = self.part.scaled.map_or(1.0, |_| self.effort.max(1.0));
+        Duration::from_mins(self.part.limit_minutes).mul_f64(factor)
     }
 }
 
@@ -259,8 +294,12 @@ mod tests {
 
     use super::*;
 
+    fn job(name: &str, effort: f64) -> Job {
+        Job { part: find(name).unwrap(), effort }
+    }
+
     fn is_nightly(task: &str, name: &str) -> bool {
-        PARTS.iter().any(|part| part.arguments(1.0).starts_with(&[task.into(), name.into()]))
+        PARTS.iter().any(|part| job(part.name, 1.0).arguments().starts_with(&[task.into(), name.into()]))
     }
 
     // A new interop part or benchmark cannot be left out of both tiers.
@@ -283,8 +322,8 @@ mod tests {
     #[test]
     fn every_command_parses() {
         for part in PARTS.iter() {
-            let line =
-                ["xtask".to_owned()].into_iter().chain(part.arguments(0.33)).chain(part.seed_arguments(7));
+            let job = job(part.name, 0.33);
+            let line = ["xtask".to_owned()].into_iter().chain(job.arguments()).chain(job.seed_arguments(7));
             assert!(crate::Task::try_parse_from(line).is_ok() && !part.about().is_empty(), "{}", part.name);
         }
     }
@@ -298,7 +337,7 @@ mod tests {
 
     #[test]
     fn the_seed_reaches_every_kind_of_random_part() {
-        let given = |name| PARTS.iter().find(|part| part.name == name).unwrap().seed_arguments(7).join(" ");
+        let given = |name| job(name, 1.0).seed_arguments(7).join(" ");
         assert_eq!(["crash", "cluster-measured", "fuzz", "threads"].map(given), ["--seed 7"; 4]);
         assert_eq!(given("sim"), "--base 7000000");
     }
@@ -306,10 +345,16 @@ mod tests {
     // The effort scales a size in both directions, but never to zero.
     #[test]
     fn effort_scales_size_and_limit() {
-        let part = interop("crash", 10).scaled("--rounds", 20);
-        for (effort, rounds, minutes) in [(0.001, "1", 10), (0.25, "5", 10), (3.0, "60", 30)] {
-            assert_eq!(part.arguments(effort), ["interop", "crash", "--rounds", rounds]);
-            assert_eq!(part.limit(effort), Duration::from_mins(minutes));
+        for (effort, rounds, minutes) in [(0.001, "1", 60), (0.25, "5", 60), (3.0, "60", 180)] {
+            assert_eq!(job("crash", effort).arguments(), ["interop", "crash", "--rounds", rounds]);
+            assert_eq!(job("crash", effort).limit(), Duration::from_mins(minutes));
         }
+    }
+
+    #[test]
+    fn a_merged_part_keeps_its_name() {
+        let found =
+            ["sim-cluster-bank", "sim-cluster-twice", "simulator"].map(|name| Some(find(name).ok()?.name));
+        assert_eq!(found, [Some("sim"), Some("sim-twice"), None]);
     }
 }

@@ -1,0 +1,61 @@
+//! Writes a release that has passed into `testing/releases`.
+
+use std::fs;
+use std::path::Path;
+
+use anyhow::Result;
+
+use crate::nightly::page;
+use crate::sources::Sources;
+use crate::{tools, workspace};
+
+const VERSION: &str = env!("CARGO_PKG_VERSION");
+const CONSUMER: &str = "testing/consumer/src/lib.rs";
+
+/// What the version offers and writes is recorded once, because users may have it by the next run. Its commit and results are replaced.
+pub(super) fn write(tree: &Path, executable: &Path, sources: &Sources, checks: &str) -> Result<()> {
+    let name = format!("testing/releases/{VERSION}");
+    let (folder, page) = (workspace::root().join(&name), workspace::root().join(&name).join("checks.md"));
+    if fs::read_to_string(&page).is_ok_and(|recorded| recorded.contains(&page::fingerprint(sources))) {
+        println!("release: {name} has the record of these sources");
+        return Ok(());
+    }
+    if sources.is_modified {
+        println!(
+            "release: it is not recorded, because the tree has uncommitted changes. Commit them, and run this again"
+        );
+        return Ok(());
+    }
+    // This file is written last.
+    if !folder.join("names.rs").exists() {
+        let mut python = tools::command("python3");
+        python.args(["-B", "testing/releases/releases.py", "record", VERSION]).arg(executable);
+        tools::run(python.arg("--source").arg(tree))?;
+    }
+    let consumer = workspace::root().join(CONSUMER);
+    fs::write(&consumer, with_import(&fs::read_to_string(&consumer)?, VERSION))?;
+    fs::write(folder.join("commit"), format!("{}\n", sources.commit))?;
+    fs::write(page, checks)?;
+    println!("release: the executable is {}", executable.display());
+    println!("release: recorded in {name}. Commit that, and run `git tag v{VERSION} {:.8}`", sources.commit);
+    Ok(())
+}
+
+/// The program that imports the public names of every release, with those of `version`.
+fn with_import(program: &str, version: &str) -> String {
+    let module = version.replace(['.', '-'], "_");
+    let import = format!("#[path = \"../../releases/{version}/names.rs\"]\nmod release_{module};\n");
+    if program.contains(&import) { program.into() } else { format!("{program}{import}") }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_release_is_imported_once() {
+        let program = fs::read_to_string(workspace::root().join(CONSUMER)).unwrap();
+        assert_eq!(with_import(&program, "0.1.0-preview"), program);
+        assert!(with_import(&program, "9.0.0").ends_with("releases/9.0.0/names.rs\"]\nmod release_9_0_0;\n"));
+    }
+}
