@@ -1,19 +1,17 @@
 """Runs what the packages contain. `cargo xtask package` starts this as root, in new mount and network namespaces.
 
-  check.py image SCRATCH CONTEXT ARCHIVE      builds the image with buildah, and writes it to ARCHIVE
+  check.py image SCRATCH CONTEXT ARCHIVE      builds the image with Podman, and writes it to ARCHIVE
   check.py deb SCRATCH PACKAGE
   check.py wheel SCRATCH WHEEL                SCRATCH/wheels has the other packages that its tests need
   check.py executable SCRATCH EXECUTABLE
   check.py installed SCRATCH EXECUTABLE
 
-No container engine or systemd runs here. A process gets the root, user, variables and command that either would give it.
+No systemd runs here. The process of the unit gets the root, user, variables and command that systemd would give it.
 """
 import configparser
 import contextlib
 import fcntl
 import filecmp
-import gzip
-import json
 import os
 import pathlib
 import shlex
@@ -23,17 +21,12 @@ import struct
 import subprocess
 import sys
 import tempfile
-import urllib.request
-
-import yaml
 
 REPOSITORY = pathlib.Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(REPOSITORY / 'testing/bench'))
 
 from first_commit import commit  # noqa: E402
 
-# Compressed, as it is pulled. The executable alone is larger, because it is built for speed (docs/design/engine.md).
-IMAGE_BYTES_MAX = 20_000_000
 # systemd rates a unit from 0 (locked down) to 100.
 EXPOSURE_MAX = 20
 PATIENCE_S = 60
@@ -50,9 +43,9 @@ def run(*command):
 
 
 class Root:
-    """A copy of a file tree, in which commands run as one user. With `read_only`, only the volumes can be written."""
+    """A copy of a file tree, in which commands run as one user. Only the volumes can be written."""
 
-    def __init__(self, tree, path, user, environment, volumes, read_only=True):
+    def __init__(self, tree, path, user, environment, volumes):
         self.path, self.user, self.environment = path, user, environment
         run('cp', '-a', tree, path)
         for name, content in [('dev/urandom', ''), ('etc/hosts', '127.0.0.1 localhost\n127.0.0.2 broker\n')]:
@@ -61,8 +54,7 @@ class Root:
         for directory in [path, *(f'{path}{volume}' for volume in volumes)]:
             run('mount', '--bind', directory, directory)
         run('mount', '--bind', '/dev/urandom', path / 'dev/urandom')
-        if read_only:
-            run('mount', '-o', 'remount,bind,ro', path)
+        run('mount', '-o', 'remount,bind,ro', path)
 
     def spawn(self, command):
         chroot = shutil.which('chroot', path=os.environ['PATH'] + ':/usr/sbin')
@@ -79,11 +71,11 @@ def spawn(command, environment=None, cwd=None):
 
 
 @contextlib.contextmanager
-def serving(process, host='127.0.0.1'):
+def serving(process):
     """The broker commits a transaction on port 9092, and exits cleanly on SIGTERM."""
     try:
         assert process.stdout.readline().startswith('fencepost ready'), process.stderr.read()
-        commit(host, 9092)
+        commit('127.0.0.1', 9092)
         yield
     finally:
         process.terminate()
@@ -92,82 +84,10 @@ def serving(process, host='127.0.0.1'):
 
 
 def image(scratch, context, archive):
-    buildah = ['buildah', '--root', scratch / 'images', '--runroot', scratch / 'run', '--storage-driver', 'vfs']
-    # The OCI format has no HEALTHCHECK.
-    run(*buildah, 'build', '--format', 'docker', '--isolation', 'chroot', '--file', REPOSITORY / 'deploy/Dockerfile', '--tag', 'fencepost', context)
-    archive.unlink(missing_ok=True)
-    run(*buildah, 'push', 'fencepost', f'docker-archive:{archive}:fencepost:latest')
-    config = json.loads(run(*buildah, 'inspect', '--type', 'image', 'fencepost'))['Docker']['config']
-    tree = run(*buildah, 'mount', run(*buildah, 'from', '--pull-never', 'fencepost'))
-    assert int(config['User'].split(':')[0]) != 0
-    services = {'default': {'read_only': True}, 'dev': {'read_only': True, 'command': 'dev --topic orders:3'}}
-    for file in ('deploy/compose.yaml', 'testing/package/migrated.yaml'):
-        services |= yaml.safe_load((REPOSITORY / file).read_text().replace('$$', '$'))['services']
-    for name, service in services.items():
-        container(tree, scratch / name, config, service)
-        print(f'OK image as {name}: commits, is healthy, stops and restarts')
-    for name, module in yaml.safe_load((REPOSITORY / 'testing/package/testcontainers.yaml').read_text()).items():
-        under_testcontainers(tree, scratch / name, config, module)
-        print(f'OK image under the steps of Testcontainers for {name}')
-    pod_probes(tree, scratch / 'pod', config)
-    size, compressed = archive.stat().st_size, len(gzip.compress(archive.read_bytes()))
-    assert compressed < IMAGE_BYTES_MAX, f'the compressed image has {compressed} bytes'
-    print(f'OK {archive.name}: {size / 1e6:.1f} MB, {compressed / 1e6:.1f} MB compressed')
-
-
-def variables(config, service):
-    return dict(pair.split('=', 1) for pair in config['Env']) | {key: str(value) for key, value in service.get('environment', {}).items()}
-
-
-def container(tree, path, config, service):
-    environment = variables(config, service)
-    [volume] = config['Volumes']
-    assert all(mount.endswith(f':{volume}') for mount in service.get('volumes', []))
-    root = Root(tree, path, config['User'], environment, [volume], service.get('read_only', False))
-    command, health = shlex.split(service.get('command', '')) or config['Cmd'], config['Healthcheck']['Test'][1:]
-    for _ in range(2):
-        # Not 127.0.0.1, which a client outside the container could not reach.
-        with serving(root.spawn(config['Entrypoint'] + command), '127.0.0.2'):
-            assert root.succeeds(health)
-            for port in service.get('ports', []):
-                socket.create_connection(('127.0.0.2', port.split(':')[-1])).close()
-    assert not root.succeeds(health)
-    meta = pathlib.Path(f'{path}{environment.get("KAFKA_LOG_DIRS", volume)}/meta.properties')
-    assert not meta.exists() if command[0] == 'dev' else f'cluster.id={environment.get("CLUSTER_ID", "")}' in meta.read_text()
-
-
-def under_testcontainers(tree, path, config, module):
-    root = Root(tree, path, config['User'], variables(config, module), config['Volumes'], read_only=False)
-    listeners = 'PLAINTEXT://localhost:9092,BROKER://broker:9093' + module.get('after_listeners', '')
-    script = f'#!/bin/bash\nexport KAFKA_ADVERTISED_LISTENERS={listeners}\n{module["script"]} \n'
-    wait = f'while [ ! -f {module["path"]} ]; do sleep 0.1; done'
-    probes = [config['Healthcheck']['Test'][1:], module.get('probe', ['/bin/sh', '-c', 'fencepost health'])]
-    assert not any(map(root.succeeds, probes))
-    process = root.spawn([word.format(wait=wait, path=module['path']) for word in module['command']])
-    assert module.get('first_line', '') in process.stderr.readline()
-    if module.get('is_written_by_shell'):
-        assert root.succeeds(['sh', '-c', f"echo '{script}' > {module['path']}"])
-    else:
-        copy = pathlib.Path(f'{path}{module["path"]}')
-        copy.parent.mkdir(exist_ok=True)
-        copy.write_text(script)
-    with serving(process, '127.0.0.2'):
-        assert any(module.get('line', '') in line for line in getattr(process, module.get('stream', 'stderr')))
-        assert all(map(root.succeeds, probes))
-
-
-def pod_probes(tree, path, config):
-    """A kubelet probes the pod's address, which can be of either family."""
-    manifest = yaml.safe_load_all((REPOSITORY / 'deploy/kubernetes.yaml').read_text())
-    [[pod]] = [part['spec']['template']['spec']['containers'] for part in manifest if part['kind'] == 'StatefulSet']
-    listener = {one['name']: one['value'] for one in pod['env'] if one['name'].endswith('ADMIN_LISTENER')}
-    root = Root(tree, path, config['User'], variables(config, {'environment': listener}), config['Volumes'])
-    direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-    with serving(root.spawn(config['Entrypoint'] + config['Cmd'])):
-        for host in ('127.0.0.2', '[::1]'):
-            for probe in ('startupProbe', 'readinessProbe', 'livenessProbe'):
-                direct.open(f'http://{host}:9644{pod[probe]["httpGet"]["path"]}', timeout=PATIENCE_S).close()
-    print("OK the pod's probes answer over IPv4 and IPv6")
+    tests = [sys.executable, *PYTEST, f'--basetemp={scratch}/tests', REPOSITORY / 'testing/package/test_image.py']
+    variables = {'IMAGE_CONTEXT': str(context), 'IMAGE_ARCHIVE': str(archive), 'PYTEST_DISABLE_PLUGIN_AUTOLOAD': '1'}
+    subprocess.run(tests, env=os.environ | variables, check=True)
+    print(f'OK {archive.name}: {archive.stat().st_size / 1e6:.1f} MB; it commits in Podman, and under Testcontainers and Compose')
 
 
 def deb(scratch, package):

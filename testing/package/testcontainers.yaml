@@ -1,6 +1,6 @@
-# What the Kafka modules of Testcontainers do to a container, with port 9092 for clients. Each sets the entry point, copies `script`
-# to `path` or has a shell write it, and waits: for `line` in the log, or until `probe` succeeds inside the container.
-go:
+# What the Kafka modules of Testcontainers that the tests do not run do to a container, with port 9092 for clients. Each sets the entry
+# point, copies `script` to `path` or has a shell write it, and waits: for `line` on stdout, or until `probe` succeeds inside the container.
+node:
   environment: &kraft
     <<: &common
       KAFKA_BROKER_ID: 1
@@ -18,25 +18,10 @@ go:
     KAFKA_CONTROLLER_LISTENER_NAMES: CONTROLLER
     KAFKA_CONTROLLER_QUORUM_VOTERS: 1@localhost:9094
     CLUSTER_ID: test-cluster
-  command: [sh, -c, '{wait}; bash {path}']
-  path: /usr/sbin/testcontainers_start.sh
-  script: |
-    source /etc/confluent/docker/bash-config
-    echo Starting Kafka KRaft mode
-    sed -i '/KAFKA_ZOOKEEPER_CONNECT/d' /etc/confluent/docker/configure
-    echo 'kafka-storage format --ignore-formatted -t "$(kafka-storage random-uuid)" -c /etc/kafka/kafka.properties' >> /etc/confluent/docker/configure
-    echo '' > /etc/confluent/docker/ensure
-    /etc/confluent/docker/configure
-    /etc/confluent/docker/launch
-  line: Transitioning from RECOVERY to RUNNING
-  probe: [/bin/sh, -c, "true && (\n\tnc -vz -w 1 localhost 9092 ||\n\t/bin/sh -c '</dev/tcp/localhost/9092'\n\t)\n\t"]
-
-node:
-  environment: *kraft
   command: [sh, -c, "echo 'Waiting for script...'; {wait}; {path}"]
-  first_line: Waiting for script...
   path: /tmp/testcontainers_start.sh
   script: /etc/confluent/docker/run
+  line: Kafka Server started
   probe: [/bin/bash, -c, </dev/tcp/localhost/9092]
 
 dotnet:
@@ -62,31 +47,12 @@ dotnet-apache:
   script: exec /etc/kafka/docker/run
   line: Transitioning from RECOVERY to RUNNING
 
-java:
+rust:
   environment:
     <<: *kraft
     FENCEPOST_LOG: warn
-  command: [sh, -c, '{wait}; {path}']
-  path: /tmp/testcontainers_start.sh
-  script: /etc/kafka/docker/run
-  line: Transitioning from RECOVERY to RUNNING
-  stream: stdout
-
-java-zookeeper:
-  environment: *zookeeper
-  command: [sh, -c, '{wait}; {path}']
-  path: /tmp/testcontainers_start.sh
-  script: |
-    echo 'clientPort=2181' > /tmp/zookeeper.properties
-    zookeeper-server-start /tmp/zookeeper.properties &
-    /etc/confluent/docker/run
-  line: '[KafkaServer id=1] started'
-
-rust:
-  environment: *kraft
   command: [bash, -c, '{wait}; chmod 755 {path} && {path}']
   path: /opt/kafka/testcontainers_start.sh
   is_written_by_shell: true
   script: /etc/kafka/docker/run
   line: Kafka Server started
-  stream: stdout

@@ -14,7 +14,7 @@ const NAMES: [&str; 5] = ["executable", "image", "deb", "wheel", "install"];
 const MATURIN: &str = "1.12.6";
 const CARGO_DEB: &str = "3.8.0";
 /// Time limit for the checks of one package.
-const CHECKS_MAX: Duration = Duration::from_secs(600);
+const CHECKS_MAX: Duration = Duration::from_mins(20);
 
 /// What to package.
 #[derive(Args)]
@@ -31,7 +31,10 @@ pub struct Package {
 pub fn run(options: &Package) -> Result<Summary> {
     // Before the long build, and outside the checks' namespace, which has no network.
     for name in &options.names {
-        if name == "image" || !rustix::process::geteuid().is_root() {
+        if name == "image" && rustix::process::geteuid().is_root() {
+            tools::run(tools::command(interpreter()?).args(["-B", "testing/package/podman.py"]))?;
+        }
+        if !rustix::process::geteuid().is_root() {
             prerequisites::install_program("buildah", &["buildah"])?;
         }
         if name == "executable" {
@@ -54,7 +57,7 @@ pub fn run(options: &Package) -> Result<Summary> {
     let mut failed = 0;
     for name in &options.names {
         let done = match name.as_str() {
-            "image" => check("image", &[&scratch, &staged, &output.join("fencepost-image.tar")]),
+            "image" => image(&scratch, &staged, &output),
             "deb" => deb(&scratch, &output),
             "wheel" => wheel(&scratch, &staged.join("fencepost"), &output),
             "executable" => check("executable", &[&scratch, &staged.join("fencepost")]),
@@ -68,6 +71,12 @@ pub fn run(options: &Package) -> Result<Summary> {
     let (names, passed) = (options.names.join(", "), options.names.len() - failed);
     let line = format!("package: {names}: {passed} passed, {failed} failed; see {}", output.display());
     Ok(Summary { line, passed, failed })
+}
+
+fn image(scratch: &Path, context: &Path, output: &Path) -> Result<()> {
+    ensure!(rustix::process::geteuid().is_root(), "the tests of the image run Podman, and need root");
+    dist::write_image_base(context)?;
+    check("image", &[scratch, context, &output.join("fencepost-image.tar")])
 }
 
 fn deb(scratch: &Path, output: &Path) -> Result<()> {
@@ -144,6 +153,8 @@ fn check(name: &str, paths: &[&Path]) -> Result<()> {
         command = tools::command("buildah");
         command.args(["unshare", "--", "unshare"]);
     }
+    // The containers of the image's checks must end with them.
+    command.args(["--pid", "--fork", "--mount-proc", "--kill-child"].iter().filter(|_| name == "image"));
     command.args(["--mount", "--net"]).arg(python).args(["-B", "testing/package/check.py", name]).args(paths);
     let status = process::run_in_group(&mut command, CHECKS_MAX)?.context("the checks did not end")?;
     ensure!(status.success(), "see above");
