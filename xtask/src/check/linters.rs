@@ -1,4 +1,4 @@
-//! Linters for the documents, and for the Python, Go, Java, JavaScript and shell code.
+//! Linters for the documents, the workflows, and the Python, Go, Java, JavaScript and shell code.
 //! Their settings are in `testing/lint` and `testing/ruff.toml`.
 
 use std::path::{Path, PathBuf};
@@ -6,11 +6,13 @@ use std::path::{Path, PathBuf};
 use anyhow::{Result, ensure};
 use regex::Regex;
 
-use crate::tools::{command, installed, npm, run, rust};
+use crate::tools::{command, conda, installed, npm, run, rust};
 use crate::{interop, python, workspace};
 
 pub const REQUIREMENTS: &str = "testing/lint/requirements.txt";
-const GO_MODULES: [&str; 2] = ["testing/interop/matrix/go", "examples/go"];
+const GO_MODULES: [&str; 3] =
+    ["testing/interop/matrix/go", "testing/interop/testcontainers/go", "examples/go"];
+const ACTIONLINT: &str = "1.7.12";
 const CHECKSTYLE: &str = "10.26.1";
 const LYCHEE: &str = "0.23.0";
 const OXLINT: &str = "1.99.0";
@@ -37,6 +39,18 @@ pub fn shell() -> Result<()> {
         file.path.ends_with(".sh") || file.text.as_ref().is_some_and(|text| interpreter.is_match(text))
     });
     run(command("shellcheck").arg("--format=gcc").args(files.iter().map(|file| &file.path))).map(drop)
+}
+
+/// Runs actionlint on the hosted workflows. It comes from conda-forge, or else from its Go module.
+pub fn workflows() -> Result<()> {
+    let directory = installed("actionlint", ACTIONLINT, |directory| {
+        conda(directory, &[&format!("actionlint=={ACTIONLINT}")]).or_else(|_| {
+            let module = format!("github.com/rhysd/actionlint/cmd/actionlint@v{ACTIONLINT}");
+            run(command("go").args(["install", &module]).env("GOBIN", directory.join("bin"))).map(drop)
+        })
+    })?;
+    let files = sources(".yml")?.into_iter().filter(|path| path.starts_with(".github/workflows/"));
+    run(command(directory.join("bin/actionlint")).args(files)).map(drop)
 }
 
 /// Runs gofmt and go vet, which come with Go.

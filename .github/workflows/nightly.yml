@@ -1,0 +1,46 @@
+name: nightly
+
+on:
+  schedule:
+    - cron: 17 1 * * *
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+env:
+  # The compiler's profile in xtask fits only this version.
+  RUSTUP_TOOLCHAIN: 1.95.0
+
+jobs:
+  nightly:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 360
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          # Some parts compare with the last release.
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: mamba-org/setup-micromamba@v2
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component clippy,rustfmt,llvm-tools
+      # With the earlier results, each night continues with the parts that have waited longest.
+      - uses: actions/cache/restore@v4
+        with:
+          path: target/xtask/results
+          key: nightly-${{ github.run_id }}
+          restore-keys: nightly-
+      # Power cuts, network namespaces and containers need root.
+      - run: sudo --preserve-env env "PATH=$PATH" cargo xtask nightly --effort 0.3 --minutes 180
+      - uses: actions/cache/save@v4
+        if: always()
+        with:
+          path: target/xtask/results
+          key: nightly-${{ github.run_id }}
+      - uses: actions/upload-artifact@v4
+        if: always()
+        with:
+          name: nightly
+          path: |
+            target/reports
+            target/xtask/results
