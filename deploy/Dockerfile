@@ -11,17 +11,18 @@ COPY base/ /
 COPY fencepost /usr/bin/fencepost
 
 # The stand-ins for Kafka's scripts are links to the executable, at the paths of Apache's, Confluent's and Bitnami's images. The start
-# scripts of Testcontainers write below /etc/confluent and /opt/kafka. Group 0 may write too, as OpenShift runs images with any user.
+# scripts write below /etc/confluent, /etc/kafka and /opt/kafka. Group 0 may write too, as OpenShift runs images with any user.
 RUN ["/usr/bin/busybox", "sh", "-ec", "\
     fencepost entrypoint --link-shells /usr/bin; \
     for applet in $(busybox --list); do [ -e /usr/bin/$applet ] || busybox ln -s busybox /usr/bin/$applet; done; \
-    mkdir -p /var/lib/kafka/data /opt/kafka /opt/bitnami/kafka /opt/bitnami/scripts/kafka /etc/kafka/docker /etc/confluent/docker /tmp /usr/sbin; \
+    mkdir -p /var/lib/kafka/data /opt/kafka/config/kraft /opt/bitnami/kafka /opt/bitnami/scripts/kafka /etc/kafka/docker /etc/confluent/docker \
+        /tmp /usr/sbin; \
     for link in /bin /opt/kafka/bin /opt/bitnami/kafka/bin; do ln -s /usr/bin $link; done; \
     for link in /etc/kafka/docker/run /etc/kafka/docker/launch /etc/confluent/docker/run /etc/confluent/docker/launch \
         /opt/bitnami/scripts/kafka/run.sh; do ln -s /usr/bin/fencepost $link; done; \
     cd /etc/confluent/docker; \
     for script in bash-config configure ensure; do echo '#!/bin/sh' > $script; done; \
-    writable='/var/lib/kafka /var/lib/kafka/data /opt/kafka . bash-config configure ensure'; \
+    writable='/var/lib/kafka /var/lib/kafka/data /opt/kafka /opt/kafka/config /opt/kafka/config/kraft /etc/kafka . bash-config configure ensure'; \
     chown 1000:0 $writable; chmod 775 $writable; chmod 770 /var/lib/kafka/data; chmod 1777 /tmp"]
 
 # The user and the volume are those of Kafka's images, so existing mounts keep working.

@@ -154,6 +154,16 @@ def test_every_command_ends_on_sigterm(options, command, code):
     assert stop(container) == code
 
 
+def test_sigint_reaches_a_broker_below_a_shell():
+    assert stop(serving('--stop-signal=SIGINT', command=['sh', '-c', 'fencepost serve; echo never'])) == 0
+
+
+def test_a_health_check_leaves_no_zombie():
+    container = serving()
+    assert succeeds(container, 'sh', '-c', 'timeout 1 fencepost health')
+    until('the end of the timer', lambda: 'timeout' not in podman('exec', container, 'ps'))
+
+
 def test_a_command_gives_its_exit_code():
     assert run('podman', 'run', '--rm', IMAGE, 'sh', '-c', 'exit 7', check=False).returncode == 7
 

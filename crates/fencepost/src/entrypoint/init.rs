@@ -1,5 +1,5 @@
 //! Process 1 of a container. The kernel drops every signal for which that process has no handler, and a shell passes none on. So
-//! this process stays number 1, and the command runs as its child.
+//! this process stays number 1, and the command runs as its child. It also reaps the orphans of health checks.
 
 use std::io;
 use std::process::Command;
@@ -37,7 +37,8 @@ async fn run(command: &mut Command) -> io::Result<i32> {
     while let Some(signal) = signals.recv().await {
         if signal != Signal::CHILD {
             forwarded = Some(signal);
-            forward(signal, child);
+            // A shell waits for its child before it dies of SIGINT, so that goes to all, as from a terminal.
+            forward(signal, child.filter(|_| signal != Signal::INT));
         }
         loop {
             let (pid, status) = match wait(WaitOptions::NOHANG) {

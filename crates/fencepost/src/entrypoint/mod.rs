@@ -9,10 +9,10 @@ mod stand_ins;
 mod step;
 mod tools;
 
+use std::env;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
-use std::{env, io};
 
 use clap::Args;
 use fencepost_cli::prelude::*;
@@ -33,6 +33,9 @@ const MOUNTED_SETTINGS: [&str; 3] = [
 ];
 /// Where Kafka's images look for stores and the files with their passwords.
 const SECRETS: &str = "/etc/kafka/secrets";
+
+/// The variable that tells a command of ours below a shell that it needs the image's defaults.
+const IN_PROGRAM: &str = "FENCEPOST_IN_IMAGE_PROGRAM";
 
 /// Command-line arguments.
 #[derive(Args)]
@@ -62,7 +65,7 @@ impl Program for Entrypoint {
             Step::Done => return Ok(()),
             Step::Fencepost(arguments) => arguments,
             Step::Program(mut program) => {
-                let error = program.exec();
+                let error = program.env(IN_PROGRAM, "1").exec();
                 return Err(Failure::local(format!(
                     "cannot run {}: {error}",
                     program.get_program().display()
@@ -82,6 +85,7 @@ impl Program for Entrypoint {
             add_defaults(&arguments, &mut variables, session)?;
             variables.insert(IN_IMAGE.to_owned(), "1".to_owned());
         }
+        variables.remove(IN_PROGRAM);
         let mut process = own_command();
         for (removed, _) in environment().filter(|(name, _)| !variables.contains_key(name)) {
             process.env_remove(removed);
@@ -90,8 +94,8 @@ impl Program for Entrypoint {
     }
 }
 
-/// Hands over to the entry point if the process was started through the link of a stand-in. As process 1, it runs every command but
-/// `serve`, which handles all signals itself, under [`init`]. Returns `None` if this process is to run its command.
+/// Hands over to the entry point if the process was started through the link of a stand-in, or by a program that the entry point has
+/// started. As process 1, it runs its command under [`init`]. Returns `None` if this process is to run the command itself.
 pub fn take_over() -> Option<ExitCode> {
     let arguments: Vec<_> = env::args_os().collect();
     let (program, rest) = arguments.split_first()?;
@@ -101,14 +105,13 @@ pub fn take_over() -> Option<ExitCode> {
         && !command.get_program().to_str().is_some_and(stand_ins::exists);
     if is_link {
         command.args(["entrypoint", "--"]).arg(program);
+    } else if env::var_os(IN_PROGRAM).is_some() && rest.first().is_some_and(|word| word != "entrypoint") {
+        command.args(["entrypoint", "--", "fencepost"]);
+    } else if !init::is_needed() {
+        return None;
     }
-    let serves = rest.first().is_some_and(|word| word == "serve")
-        || (rest.len() > 2 && rest[..3] == ["entrypoint", "--", "serve"]);
-    let error: io::Error = match (init::is_needed() && (is_link || !serves), is_link) {
-        (true, _) => init::supervise(command.args(rest)),
-        (false, true) => command.args(rest).exec(),
-        (false, false) => return None,
-    };
+    let command = command.args(rest);
+    let error = if init::is_needed() { init::supervise(command) } else { command.exec() };
     eprintln!("fencepost: cannot start itself again: {error}");
     Some(ExitCode::FAILURE)
 }

@@ -15,6 +15,8 @@ const BUSYBOX: &str = "/usr/bin/busybox";
 const OWN_NC: &str = "nc() { /usr/bin/nc \"$@\"; }; ";
 /// Bash's ways to connect, before `HOST/PORT`.
 const CONNECTS: [&str; 3] = ["</dev/tcp/", "< /dev/tcp/", "echo > /dev/tcp/"];
+const BROKER_STARTS: [&str; 5] =
+    ["kafka-server-start", "/docker/run", "/docker/launch", "/kafka/run.sh", "fencepost serve"];
 const CONNECT_MAX: Duration = Duration::from_secs(2);
 /// The commands of Fencepost that are also programs of BusyBox.
 const OWN_COMMANDS: [&str; 2] = ["top", "groups"];
@@ -35,6 +37,13 @@ pub(super) fn sh(arguments: &[&str]) -> Result<Step, Failure> {
     }
     let is_command_flag = |word: &str| word.starts_with('-') && !word.starts_with("--") && word.contains('c');
     let mut shell = real_shell()?;
+    // A step before the start may be what protects the broker, so its failure must end the script.
+    let starts_broker = |script: &&str| BROKER_STARTS.iter().any(|start| script.contains(start));
+    if arguments.first().is_some_and(|flags| is_command_flag(flags))
+        && arguments.get(1).is_some_and(starts_broker)
+    {
+        shell.arg("-e");
+    }
     match arguments {
         _ if shell.get_program() != BUSYBOX => shell.args(arguments),
         [flags, script, rest @ ..] if is_command_flag(flags) => {

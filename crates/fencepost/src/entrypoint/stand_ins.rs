@@ -23,6 +23,8 @@ const KAFKA_PROGRAMS: [&str; 6] = [
 const OTHER_PROGRAMS: [&str; 3] = ["sh", "bash", "nc"];
 /// The ends of the paths of the scripts that start the broker in the images of Apache Kafka, Confluent and Bitnami.
 const RUN_SCRIPTS: [&str; 3] = ["/docker/run", "/docker/launch", "/scripts/kafka/run.sh"];
+/// The scripts beside those of Confluent that prepare its start. Start scripts append to them.
+const PREPARING_SCRIPTS: [&str; 3] = ["bash-config", "configure", "ensure"];
 /// The sample files in Kafka's images.
 const SAMPLE_SETTINGS: [&str; 3] =
     ["kafka/config/server.properties", "/kraft/server.properties", "/etc/kafka/kafka.properties"];
@@ -71,7 +73,7 @@ pub(super) fn translate(
             Ok(Step::Done)
         }
         ("fencepost", _) => Ok(Step::of(arguments)),
-        _ if is_run_script(program) => Ok(run_script(variables)),
+        _ if is_run_script(program) => run_script(Path::new(program), variables),
         _ if shell::is_program(program) => {
             let mut process = Command::new(program);
             process.args(arguments);
@@ -92,7 +94,8 @@ fn is_run_script(path: &str) -> bool {
 }
 
 /// The modules of Testcontainers end their start scripts with one of these.
-fn run_script(variables: &mut Variables) -> Step {
+fn run_script(path: &Path, variables: &mut Variables) -> Result<Step, Failure> {
+    PREPARING_SCRIPTS.iter().try_for_each(|name| check_additions(&path.with_file_name(name)))?;
     variables.insert(FROM_START_SCRIPT.to_owned(), "1".to_owned());
     // Some would have started a ZooKeeper in this container, which has no data to migrate.
     if variables.get("KAFKA_ZOOKEEPER_CONNECT").is_some_and(|address| address.starts_with("localhost:")) {
@@ -102,7 +105,29 @@ fn run_script(variables: &mut Variables) -> Step {
     if let Some(listeners) = variables.get_mut("KAFKA_ADVERTISED_LISTENERS") {
         listeners.truncate(listeners.trim_end_matches(',').len());
     }
-    Step::of(&["serve"])
+    Ok(Step::of(&["serve"]))
+}
+
+/// Nothing runs these scripts here. So a start script may add only what can be skipped, and not a setting or a user.
+fn check_additions(path: &Path) -> Result<(), Failure> {
+    for line in fs::read_to_string(path).unwrap_or_default().lines() {
+        match line.split_whitespace().collect::<Vec<_>>()[..] {
+            [] => {}
+            [first, ..] if first.starts_with('#') => {}
+            [program, "format", ref options @ ..] if name_of(program) == "kafka-storage" => {
+                check_format(options)?
+            }
+            // The line may hold a secret.
+            _ => {
+                let refused = Failure::usage(format!(
+                    "a step was added to {}, which this image does not run",
+                    path.display()
+                ));
+                return Err(refused.hint("give the settings as KAFKA_… variables"));
+            }
+        }
+    }
+    Ok(())
 }
 
 fn server_start(arguments: &[&str], session: &Session) -> Result<Step, Failure> {
@@ -134,6 +159,12 @@ fn storage(arguments: &[&str], session: &Session) -> Result<Step, Failure> {
         let refused = Failure::usage(format!("kafka-storage does not take `{command}`"));
         return Err(refused.hint("this image has only `format` and `random-uuid`"));
     }
+    check_format(arguments)?;
+    session.note("skipping kafka-storage: Fencepost formats its directory by itself, with the id in CLUSTER_ID if that is set");
+    Ok(Step::Done)
+}
+
+fn check_format(arguments: &[&str]) -> Result<(), Failure> {
     if let Some(option) =
         FORMAT_CHOICES.iter().find(|choice| arguments.iter().any(|word| word.starts_with(*choice)))
     {
@@ -141,6 +172,5 @@ fn storage(arguments: &[&str], session: &Session) -> Result<Step, Failure> {
             "run this image's `format` command with the same options, or set KAFKA_FENCEPOST_BOOTSTRAP_SCRAM";
         return Err(Failure::usage(format!("a format step with {option} cannot be skipped")).hint(hint));
     }
-    session.note("skipping kafka-storage: Fencepost formats its directory by itself, with the id in CLUSTER_ID if that is set");
-    Ok(Step::Done)
+    Ok(())
 }

@@ -179,6 +179,30 @@ fn a_start_script_of_testcontainers_works() {
 }
 
 #[test]
+fn a_broker_below_a_shell_has_the_defaults_of_the_image() {
+    let (directory, executable) = (links(), env!("CARGO_BIN_EXE_fencepost"));
+    let mut container =
+        in_shell(&directory, &format!("exec {executable} serve --ephemeral --listen 127.0.0.1:0"));
+    assert!(Process::start(&mut container).interrupt().contains("for tools that wait for Kafka"));
+}
+
+/// Each of these steps could be what protects the broker.
+#[test]
+fn no_broker_starts_without_a_step_of_its_script() {
+    for (step, refusal) in [
+        ("echo export KAFKA_SUPER_USERS=hunter2 > docker/bash-config", "docker/bash-config"),
+        ("echo kafka-storage format --add-scram hunter2 > docker/configure", "--add-scram"),
+        ("kafka-storage format --release-version 3.9", "--release-version"),
+    ] {
+        let directory = links();
+        let mut container = in_shell(&directory, &format!("{step}; $PWD/docker/run"));
+        // If it were to start, it would fail in another way.
+        let refused = Ran::of(container.env("KAFKA_NODE_ID", "none")).fails(2, refusal);
+        assert!(!refused.stderr.contains("hunter2"));
+    }
+}
+
+#[test]
 fn the_links_check_ports_and_run_a_shell() {
     let directory = links();
     let status = |script: &str| Ran::of(&mut in_shell(&directory, script)).code;
