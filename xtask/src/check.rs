@@ -19,7 +19,7 @@ use anyhow::{Context, Result, ensure};
 use crate::summary::Summary;
 use crate::{codegen, register, tools, workspace};
 
-pub use api::last_release;
+pub use api::{ONLY as API_CRATES, last_release};
 
 type Step = (&'static str, fn() -> Result<()>);
 

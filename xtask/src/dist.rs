@@ -117,7 +117,9 @@ pub fn strip(objcopy: &str, built: &Path, directory: &str) -> Result<PathBuf> {
     };
     derive(built, &stripped, || {
         objcopy(&["--compress-debug-sections=zlib"], "fencepost.debug")?;
-        objcopy(&["--strip-debug", "--add-gnu-debuglink=fencepost.debug"], "fencepost").map(drop)
+        objcopy(&["--strip-debug", "--add-gnu-debuglink=fencepost.debug"], "fencepost.new")?;
+        // An interruption must not leave a part of the file, which would pass for current.
+        Ok(fs::rename(directory.join("fencepost.new"), &stripped)?)
     })?;
     Ok(stripped)
 }

@@ -63,13 +63,12 @@ pub fn run(options: &Nightly) -> Result<Summary> {
     if options.list {
         return Ok(list(NAME, &jobs));
     }
-    let sources = || match &given {
-        Some(path) => Sources::current()?.with_executable(path),
-        None => Sources::current(),
+    let sources = match &given {
+        Some(path) => Sources::current()?.with_executable(path)?,
+        None => Sources::current()?,
     };
     let selected = jobs.len();
     if options.resume {
-        let sources = sources()?;
         jobs.retain(|job| !results.has_passed(job, &sources));
     }
     let (earlier, seed) = (selected - jobs.len(), options.seed.unwrap_or_else(seed::draw));

@@ -113,7 +113,7 @@ pub fn run(options: &Release) -> Result<Summary> {
     let mut runner = Runner {
         xtask: &build_xtask(&tree)?,
         tree: &tree,
-        sources: &|| Ok(sources.clone()),
+        sources: &sources,
         executable: given.clone(),
         results: &results,
         seed,
@@ -162,8 +162,8 @@ fn selection(options: &Release) -> Result<Vec<Job>> {
 /// The build, and the other jobs to run now.
 fn due(jobs: &[Job], names: &[String], results: &Results, sources: &Sources) -> (Vec<Job>, Vec<Job>) {
     let (build, mut others): (Vec<Job>, Vec<Job>) = jobs.iter().partition(|job| job.part.name == BUILD);
-    others.retain(|job| names.is_empty() || names.iter().any(|name| name == job.part.name));
-    others.retain(|job| job.part.name == ADVISORIES || !results.has_passed(job, sources));
+    let is_named = |job: &Job| names.is_empty() || names.iter().any(|name| name == job.part.name);
+    others.retain(|job| job.part.name == ADVISORIES || (is_named(job) && !results.has_passed(job, sources)));
     (build, others)
 }
 
@@ -171,7 +171,10 @@ fn due(jobs: &[Job], names: &[String], results: &Results, sources: &Sources) -> 
 fn summary(jobs: &[Job], ended: &[(&str, bool)], results: &Results, sources: &Sources) -> Summary {
     let failed: Vec<&str> =
         ended.iter().filter(|(_, has_passed)| !has_passed).map(|(name, _)| *name).collect();
-    let has_passed = |job: &&Job| !failed.contains(&job.part.name) && results.has_passed(job, sources);
+    let has_passed = |job: &&Job| match job.part.name {
+        name @ (BUILD | ADVISORIES) => ended.contains(&(name, true)),
+        name => !failed.contains(&name) && results.has_passed(job, sources),
+    };
     let passed = jobs.iter().filter(has_passed).count();
     let line = match (&failed[..], jobs.len() - passed) {
         (_, 0) => format!("release: all {passed} parts have passed"),
@@ -242,10 +245,11 @@ mod tests {
     fn it_succeeds_only_if_every_part_has_passed() {
         let (jobs, sources) = (jobs(&[]), Sources::default());
         let results = all_passed("test-release-summary", &sources);
-        assert_eq!(summary(&jobs, &[], &results, &sources).failed, 0);
-        assert_eq!(summary(&jobs, &[(ADVISORIES, false)], &results, &sources).failed, 1);
+        let always = [(BUILD, true), (ADVISORIES, true)];
+        let failed = |ended| summary(&jobs, ended, &results, &sources).failed;
+        assert_eq!([&always[..], &always[..1], &[(BUILD, true), (ADVISORIES, false)]].map(failed), [0, 1, 1]);
         results.put("power", Record::default()).unwrap();
-        let cut_short = summary(&jobs, &[], &results, &sources);
+        let cut_short = summary(&jobs, &always, &results, &sources);
         assert!(cut_short.failed == 1 && cut_short.line.contains("1 still to run"), "{cut_short:?}");
     }
 

@@ -10,4 +10,7 @@ def write_section(page: pathlib.Path, name: str, text: str) -> None:
     assert end in rest or not found, f'the section {name} of {page} has no end'
     if not found:
         before = before.rstrip() + '\n\n'
-    page.write_text(f'{before}{begin}\n{text.rstrip()}\n\n{end}{rest.partition(end)[2]}')
+    changed = f'{before}{begin}\n{text.rstrip()}\n\n{end}{rest.partition(end)[2]}'
+    # The executable holds the manual, so a new modification time would cause a new build.
+    if changed != page.read_text():
+        page.write_text(changed)

@@ -16,7 +16,7 @@ use crate::{tools, workspace};
 
 const CARGO_SEMVER_CHECKS: &str = "0.51.0";
 /// Names the folders of `crates` to check, separated by commas, instead of all.
-const ONLY: &str = "FENCEPOST_API_CRATES";
+pub const ONLY: &str = "FENCEPOST_API_CRATES";
 const RUSTDOC_FLAGS: &str = "-Zunstable-options --output-format=json --document-private-items --document-hidden-items --cap-lints=allow";
 
 /// Fails on whatever would break a program that was written for the last release.
@@ -60,7 +60,13 @@ fn released_tree() -> Result<PathBuf> {
 pub fn last_release() -> Result<String> {
     let releases = workspace::root().join("testing/releases");
     let version = |name: &String| name.split('.').map(|part| part.parse().ok()).collect::<Option<Vec<u32>>>();
-    let newest = names_in(&releases)?.into_iter().max_by_key(version).context("no release is recorded")?;
+    // The recording of a release may have been interrupted.
+    let is_whole = |name: &String| releases.join(name).join("names.rs").exists();
+    let newest = names_in(&releases)?
+        .into_iter()
+        .filter(is_whole)
+        .max_by_key(version)
+        .context("no release is recorded")?;
     let file = releases.join(newest).join("commit");
     Ok(fs::read_to_string(&file).with_context(|| file.display().to_string())?.trim().to_owned())
 }

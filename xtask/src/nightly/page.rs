@@ -19,6 +19,8 @@ const COLUMNS: &str = "
 | Part | Result | Figures | Command | Duration | Date | Commit | Executable | Seed |
 |---|---|---|---|---|---|---|---|---|
 ";
+/// What the page of a release says if it was made without that check.
+pub const WITHOUT_ADVISORIES: &str = "\n**The dependencies were not checked for security advisories.**\n";
 const FIGURES_WORDS_MAX: usize = 60;
 
 /// The latest result of each nightly part.
@@ -42,7 +44,7 @@ pub fn release(jobs: &[Job], results: &Results, sources: &Sources, is_without_ad
         fingerprint(sources),
     );
     if is_without_advisories {
-        page += "\n**The dependencies were not checked for security advisories.**\n";
+        page += WITHOUT_ADVISORIES;
     }
     page += COLUMNS;
     for job in jobs {

@@ -15,7 +15,7 @@ use super::page;
 use super::parts::Job;
 use super::results::{Outcome, Record, Results};
 use crate::sources::Sources;
-use crate::{dist, process, tools};
+use crate::{check, dist, process, tools};
 
 /// What all parts of a run have in common.
 pub struct Runner<'a> {
@@ -23,8 +23,8 @@ pub struct Runner<'a> {
     pub xtask: &'a Path,
     /// The tree that it was built from.
     pub tree: &'a Path,
-    /// Says what that tree holds when a part begins.
-    pub sources: &'a (dyn Fn() -> Result<Sources> + Sync),
+    /// What that tree held when the run began.
+    pub sources: &'a Sources,
     /// The broker for all parts that start one. Without it, each builds what it needs.
     pub executable: Option<PathBuf>,
     /// Where the results go.
@@ -81,13 +81,15 @@ impl Runner<'_> {
             size: job.size(),
             began: now()?,
             seed,
-            sources: (self.sources)()?,
+            sources: self.sources.clone(),
             executable: executable.map(sha256).transpose()?,
             ..Record::default()
         };
         println!("{name}: started `cargo xtask {}`, log in {}", record.command, log.display());
         let mut command = tools::command("nice");
         command.args(["-n", if job.part.computes { "19" } else { "0" }]).arg(self.xtask).args(arguments);
+        // These would let a part pass on another executable, or on a part of its subject.
+        command.env_remove(dist::GIVEN).env_remove(check::API_CRATES);
         command.current_dir(self.tree).envs(executable.map(|path| (dist::GIVEN, path)));
         if self.tree != crate::workspace::root() {
             command.env_remove("CARGO_TARGET_DIR");
@@ -139,7 +141,7 @@ mod tests {
         let runner = Runner {
             xtask: &xtask,
             tree: &tree,
-            sources: &|| Ok(Sources::default()),
+            sources: &Sources::default(),
             executable: Some(xtask.clone()),
             results: &results,
             seed: 7,

@@ -16,7 +16,7 @@ const CONSUMER: &str = "testing/consumer/src/lib.rs";
 pub(super) fn write(tree: &Path, executable: &Path, sources: &Sources, checks: &str) -> Result<()> {
     let name = format!("testing/releases/{VERSION}");
     let (folder, page) = (workspace::root().join(&name), workspace::root().join(&name).join("checks.md"));
-    if fs::read_to_string(&page).is_ok_and(|recorded| recorded.contains(&page::fingerprint(sources))) {
+    if is_recorded(&folder, sources, checks) {
         println!("release: {name} has the record of these sources");
         return Ok(());
     }
@@ -26,19 +26,40 @@ pub(super) fn write(tree: &Path, executable: &Path, sources: &Sources, checks: &
         );
         return Ok(());
     }
-    // This file is written last.
+    let commit = || fs::write(folder.join("commit"), format!("{}\n", sources.commit));
+    // The script writes this file last.
     if !folder.join("names.rs").exists() {
         let mut python = tools::command("python3");
         python.args(["-B", "testing/releases/releases.py", "record", VERSION]).arg(executable);
-        tools::run(python.arg("--source").arg(tree))?;
+        fs::create_dir_all(&folder)?;
+        commit()?;
+        if let Err(error) = tools::run(python.arg("--source").arg(tree)) {
+            fs::remove_dir_all(&folder)?;
+            return Err(error);
+        }
     }
     let consumer = workspace::root().join(CONSUMER);
     fs::write(&consumer, with_import(&fs::read_to_string(&consumer)?, VERSION))?;
-    fs::write(folder.join("commit"), format!("{}\n", sources.commit))?;
+    commit()?;
     fs::write(page, checks)?;
     println!("release: the executable is {}", executable.display());
     println!("release: recorded in {name}. Commit that, and run `git tag v{VERSION} {:.8}`", sources.commit);
     Ok(())
+}
+
+/// Whether `folder` says as much about these sources, under a commit that a clone would have.
+fn is_recorded(folder: &Path, sources: &Sources, checks: &str) -> bool {
+    let [recorded, commit] =
+        ["checks.md", "commit"].map(|name| fs::read_to_string(folder.join(name)).unwrap_or_default());
+    recorded.contains(&page::fingerprint(sources))
+        && (checks.contains(page::WITHOUT_ADVISORIES) || !recorded.contains(page::WITHOUT_ADVISORIES))
+        && tools::run(tools::command("git").args([
+            "merge-base",
+            "--is-ancestor",
+            commit.trim(),
+            &sources.commit,
+        ]))
+        .is_ok()
 }
 
 /// The program that imports the public names of every release, with those of `version`.
