@@ -22,7 +22,7 @@ CONTEXT, ARCHIVE = pathlib.Path(os.environ['IMAGE_CONTEXT']), pathlib.Path(os.en
 IMAGE_BYTES_MAX = 20_000_000
 PUBLISHED = '--publish=127.0.0.1:9092:9092'
 PATIENCE_S = 90
-SIGTERM = 143
+SIGINT, SIGTERM = 130, 143
 
 
 def load(file):
@@ -155,7 +155,9 @@ def test_every_command_ends_on_sigterm(options, command, code):
 
 
 def test_sigint_reaches_a_broker_below_a_shell():
-    assert stop(serving('--stop-signal=SIGINT', command=['sh', '-c', 'fencepost serve; echo never'])) == 0
+    """The shell outlives the broker, and then dies of the signal."""
+    container = serving('--stop-signal=SIGINT', command=['sh', '-c', 'fencepost serve; echo never'])
+    assert stop(container) == SIGINT and 'INFO stopped' in run('podman', 'logs', container).stderr
 
 
 def test_a_health_check_leaves_no_zombie():
