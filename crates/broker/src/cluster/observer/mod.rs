@@ -394,8 +394,10 @@ impl State {
     }
 
     fn step(&mut self, cx: &Cx, peer: &Peer, decoded: Result<Decoded, PeerError>) -> Result<Step, String> {
+        self.search.past_leader = None;
         let step = match decoded {
             Ok(Ok((response, address))) => {
+                self.search.past_leader = address.clone().filter(|_| response.epoch < self.observer.epoch());
                 let step = self.observer.take(response);
                 self.search.locate(&self.observer, address);
                 step

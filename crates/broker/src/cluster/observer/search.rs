@@ -20,6 +20,8 @@ pub(super) struct Search {
     listener: String,
     /// The address of the leader.
     pub(super) leader: Option<Peer>,
+    /// The leader that the last response has named, if that was of a past epoch. Only that leader can show that the quorum has gone back.
+    pub(super) past_leader: Option<Peer>,
     /// Where the last request went, and whether that brought the log.
     pub(super) last: Option<(Peer, bool)>,
     /// The last controller that timed out, and until when it is passed over.
@@ -42,6 +44,7 @@ impl Search {
             configured,
             listener: statics.controller_listener().0,
             leader: None,
+            past_leader: None,
             last: None,
             silent: None,
             has_met_own: false,
@@ -119,7 +122,7 @@ impl Search {
         let silent = self.silent.as_ref().filter(|(_, until)| now < *until).map(|(peer, _)| peer);
         let avoided = [silent, self.last.as_ref().map(|(peer, _)| peer)];
         let is_free = |peer: &&Peer| !avoided.iter().flatten().any(|it| is_same_address(it, peer));
-        if let Some(leader) = self.leader.as_ref().filter(is_free) {
+        if let Some(leader) = self.past_leader.iter().chain(&self.leader).find(is_free) {
             return leader.clone();
         }
         let voters = if self.last.is_some() { self.voters(log) } else { Vec::new() };

@@ -150,3 +150,21 @@ fn a_block_that_another_broker_has_had_is_not_used() {
     let request = InitProducerIdRequest { transactional_id: None, ..requests::init("", 1_000) };
     assert_eq!(c.client(2).call(4, &request).producer_id, -1);
 }
+
+/// The leader that the brokers remember is now a follower, and names the leader of a past epoch. A random search could miss that
+/// one for long.
+#[test]
+fn a_broker_goes_straight_to_the_leader_of_a_past_epoch() {
+    let ([_, new, old], c) = (fencepost_kit::CONTROLLERS, cluster(&[]));
+    (0..4).for_each(|_| c.elect_controller(old));
+    c.advance_ms(2_000);
+    c.stop_controllers();
+    c.restore_controllers(&c.empty_controllers());
+    c.elect_controller(new);
+    c.advance_ms(1_000);
+    c.clear_seen();
+    c.run_until(|| !c.is_running(1));
+    let fetches = c.seen::<fencepost_protocol::messages::FetchRequest>();
+    let asked: Vec<_> = fetches.iter().filter(|it| it.from == 1 && it.to > 3).map(|it| it.to).collect();
+    assert!(asked.len() > 10 && asked.windows(2).all(|pair| pair.contains(&new)), "{asked:?}");
+}
