@@ -6,6 +6,7 @@
 //! ```
 
 pub(crate) mod appliers;
+pub(crate) mod batches;
 mod continuity;
 pub(crate) mod controller;
 pub(crate) mod deletions;
@@ -15,6 +16,7 @@ pub(crate) mod membership;
 mod metadata_files;
 pub(crate) mod metadata_log;
 pub(crate) mod observer;
+pub(crate) mod outbox;
 pub(crate) mod peer_traffic;
 pub(crate) mod placement;
 pub(crate) mod rebuild;

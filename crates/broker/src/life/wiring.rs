@@ -17,6 +17,7 @@ use crate::api::request::rights::Authorization;
 use crate::api::request::versions::ServedVersions;
 use crate::broker::{Broker, ControllerSite};
 use crate::cluster::appliers::{Applier, Publisher};
+use crate::cluster::batches::Link;
 use crate::cluster::controller::ControllerClient;
 use crate::cluster::controller::forwarder::Forwarder;
 use crate::cluster::guard::Guard;
@@ -45,7 +46,6 @@ use crate::transactions::local_markers::LocalMarkers;
 use crate::transactions::remote::Outboxes;
 use crate::transactions::remote::markers::{Leaders, MarkerPeers};
 use crate::transactions::remote::verification::Coordinators;
-use crate::transactions::remote::witness::batches::Link;
 
 /// What exists before the metadata log is opened.
 pub(super) struct Parts<'a> {
@@ -113,6 +113,7 @@ impl Broker {
             appliers.push(self.node.outboxes.markers.clone());
             appliers.push(self.node.outboxes.verifications.clone());
             appliers.push(self.node.persister.applier());
+            appliers.push(Arc::new(Link { cluster: cluster.clone(), network: self.node.network.clone() }));
             appliers.push(self.node.health.clone());
         }
         appliers

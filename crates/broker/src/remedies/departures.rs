@@ -9,18 +9,17 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
 use fencepost_engine::{Cx, Gather, Kernel, Lane, Lock};
-use fencepost_events::clip;
 use fencepost_metadata::Image;
 use fencepost_storage::StorageError;
 use fencepost_transaction::TransactionalId;
-use fencepost_types::{BrokerId, Nanos, Now, Offset, ProducerEpoch, ProducerId};
+use fencepost_types::{BrokerId, Nanos, Now, Offset};
 
-use super::inquiry::{CONNECTIONS, Inquiry, METADATA};
+use super::inquiry::{CONNECTIONS, Inquiry, METADATA, parse_sighting, question};
 use crate::cluster::appliers::{Applier, Change, ChangedConfigs};
+use crate::cluster::batches::{Batches, Link};
 use crate::cluster::view::ClusterView;
 use crate::presence::spares::spares_of;
 use crate::presence::{ClosedBy, Presence, Producer, Seen, Sighting};
-use crate::transactions::remote::witness::batches::{Batches, Link};
 use crate::transactions::{TransactionCell, TransactionCoordinator, tick};
 
 /// The pause between two rounds is this part of the grace time.
@@ -29,7 +28,6 @@ const ROUNDS_PER_GRACE: i64 = 5;
 const PAUSE_MS_MAX: i64 = 1_000;
 /// An age by another clock may be short by this part, if each is a tenth off.
 const DRIFT_PARTS: u64 = 4;
-const NANOS_PER_MS: u64 = 1_000_000;
 
 pub(crate) struct Departures {
     this: Weak<Self>,
@@ -210,7 +208,7 @@ impl Departures {
         then: impl FnOnce(&Arc<Self>, &mut Cx, &Arc<Suspect>, Option<Evidence>) + Send + 'static,
     ) {
         let peers = self.cluster.alive_peers();
-        let question = format!("{} {} {}", suspect.producer.0, suspect.producer.1, clip(&id));
+        let question = question(&id, suspect.producer);
         let (this, judged, asked_at) = (Arc::clone(self), Arc::clone(suspect), cx.now.mono);
         let replies = Gather::new(cx, peers.len(), move |cx, replies: Vec<Option<Vec<Sighting>>>| {
             let own = this.presence.sightings(&id, judged.producer);
@@ -269,49 +267,4 @@ impl Applier for Departures {
     fn activate(self: Arc<Self>, cx: &mut Cx) {
         self.plan_round(cx.now.mono);
     }
-}
-
-/// Reads the question `PRODUCER_ID EPOCH TRANSACTIONAL_ID`.
-pub(crate) fn parse_question(question: &str) -> Option<(&str, Producer)> {
-    let mut words = question.splitn(3, ' ');
-    let producer = (ProducerId(words.next()?.parse().ok()?), ProducerEpoch(words.next()?.parse().ok()?));
-    Some((words.next()?, producer))
-}
-
-/// One line for each sighting. Times are ages in milliseconds, because the brokers' clocks differ.
-pub(crate) fn reply(now: Now, sightings: &[Sighting]) -> String {
-    let age_ms = |at: Nanos| now.mono.0.saturating_sub(at.0) / NANOS_PER_MS;
-    let line = |it: &Sighting| {
-        let kind = if it.is_lookup { "lookup" } else { "producer" };
-        let (state, closed_ms) = match it.closed {
-            None => ("open", 0),
-            Some((at, ClosedBy::Client)) => ("client", age_ms(at.mono)),
-            Some((at, ClosedBy::Broker)) => ("broker", age_ms(at.mono)),
-        };
-        format!("{kind} {state} {closed_ms} {} {}\n", age_ms(it.used_at), it.client)
-    };
-    sightings.iter().map(line).collect()
-}
-
-fn parse_sighting(now: Now, line: &str) -> Option<Sighting> {
-    let [kind, state, closed_ms, used_ms, client, ..] = Vec::from_iter(line.split(' '))[..] else {
-        return None;
-    };
-    let ago = |word: &str| {
-        let ms: u64 = word.parse().ok()?;
-        let mono = Nanos(now.mono.0.saturating_sub(ms.saturating_mul(NANOS_PER_MS)));
-        Some(Now { wall: now.wall.plus(-i64::try_from(ms).ok()?), mono })
-    };
-    let closed = match state {
-        "open" => None,
-        "client" => Some((ago(closed_ms)?, ClosedBy::Client)),
-        "broker" => Some((ago(closed_ms)?, ClosedBy::Broker)),
-        _ => return None,
-    };
-    Some(Sighting {
-        client: client.parse().ok()?,
-        is_lookup: kind == "lookup",
-        used_at: ago(used_ms)?.mono,
-        closed,
-    })
 }

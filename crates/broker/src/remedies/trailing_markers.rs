@@ -12,8 +12,8 @@ use fencepost_storage::{LogRecords, LogSearch, ReadSlice, SearchStep};
 use fencepost_types::{BrokerId, LeaderEpoch, Offset, TopicPartition, Uuid};
 
 use super::inquiry::{Inquiry, MARKERS};
+use crate::cluster::batches::{Batches, Link};
 use crate::cluster::view::ClusterView;
-use crate::transactions::remote::witness::batches::{Batches, Link};
 
 /// The bytes read at a time: about fifty markers.
 const READ_BYTES: usize = 4_096;

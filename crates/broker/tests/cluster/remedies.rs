@@ -258,6 +258,22 @@ fn the_leader_tells_where_the_markers_end() {
     assert_eq!(reported(), (1, 0));
 }
 
+#[test]
+fn a_question_to_a_silent_broker_ends_when_that_is_fenced() {
+    let cluster = coordinated(&[(SKIP, "g")]);
+    cluster.client(1).call(8, &commit_offset("g", 1));
+    cluster.move_leader("t", 0, 2);
+    cluster.pause(2);
+    let request = OffsetFetchRequest { group_id: "g".to_owned(), topics: None, ..Default::default() };
+    let mut calls = Vec::new();
+    while !cluster.is_fenced(2) {
+        calls.push(cluster.client(1).send(7, &request));
+        cluster.advance_ms(100);
+    }
+    cluster.advance_ms(100);
+    assert!(calls.len() > 5 && calls.iter().all(|call| call.is_done()));
+}
+
 /// librdkafka replaces its last connection, at any broker, and says nothing after the handshake until it needs to.
 #[test]
 fn a_spare_connection_counts() {

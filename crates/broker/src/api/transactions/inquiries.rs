@@ -10,10 +10,9 @@ use fencepost_types::ErrorCode;
 use crate::api::Node;
 use crate::api::request::exchange::Exchange;
 use crate::api::request::rights::{CLUSTER, Operation, Right};
+use crate::cluster::batches::KEYS_MAX;
 use crate::health::report::HEALTH;
-use crate::remedies::departures;
-use crate::remedies::inquiry::{CONNECTIONS, MARKERS, METADATA};
-use crate::transactions::remote::witness::batches::KEYS_MAX;
+use crate::remedies::inquiry::{self, CONNECTIONS, MARKERS, METADATA};
 
 /// The response, if `request` is an inquiry.
 pub(super) fn response(
@@ -46,13 +45,13 @@ pub(super) fn response(
         if subject == MARKERS {
             return rights.require(of_brokers, CLUSTER).map(|()| node.trailing_markers.reply(question));
         }
-        let (id, producer) = departures::parse_question(question).ok_or(ErrorCode::InvalidRequest)?;
+        let (id, producer) = inquiry::parse_question(question).ok_or(ErrorCode::InvalidRequest)?;
         if !rights.allows(of_brokers, CLUSTER) {
             rights.require(Right::TransactionalId(Operation::Describe), id)?;
             // Each question reads all connections of its id.
             ids.insert(fencepost_events::clip(id)).then_some(()).ok_or(ErrorCode::InvalidRequest)?;
         }
-        Ok(departures::reply(cx.now, &node.presence.sightings(id, producer)))
+        Ok(inquiry::reply(cx.now, &node.presence.sightings(id, producer)))
     });
     let events = replies.map(|reply| reply.map(|message| Events { message, ..Default::default() }));
     Some(match events.collect::<Result<_, ErrorCode>>() {

@@ -6,7 +6,6 @@
 //! ```
 
 mod host;
-mod outbox;
 mod persister;
 mod topic;
 mod wire;

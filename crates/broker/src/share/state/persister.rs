@@ -14,11 +14,11 @@ use fencepost_share::{SharePartitionKey, StateEpoch, StateSummary, StateWrite, S
 use fencepost_types::{ErrorCode, LeaderEpoch, Nanos, Offset};
 
 use super::host::{ShareCoordinator, submit};
-use super::outbox::Outbox;
 use super::topic::TopicCreator;
 use super::wire::Entry;
 use crate::cluster::appliers::Applier;
 use crate::cluster::controller::ControllerClient;
+use crate::cluster::outbox::Outbox;
 
 /// No attempt begins later than this after the call. It outlasts a failover, and ends before a client's request does.
 pub(crate) const RETRY_FOR_MS: i64 = 15_000;
@@ -60,7 +60,7 @@ enum Retries {
 /// taken effect.
 pub(crate) struct Persister {
     local: Arc<ShareCoordinator>,
-    outbox: Arc<Outbox>,
+    outbox: Arc<Outbox<Entry>>,
     topic: Arc<TopicCreator>,
     failures: LogLimit,
 }
@@ -82,8 +82,7 @@ impl Persister {
         controller: ControllerClient,
         network: Arc<dyn Network>,
     ) -> Arc<Self> {
-        let outbox =
-            Outbox::new(local.host.cluster.clone(), network, local.host.config.write_timeout_ms.into());
+        let outbox = Outbox::new(local.host.cluster.clone(), network);
         Arc::new(Self { local, outbox, topic: TopicCreator::new(controller), failures: LogLimit::default() })
     }
 
@@ -243,10 +242,15 @@ impl Call {
                 self.ended(cx, reply.map_err(|error| error.code()))
             });
         }
-        let deadline = self.deadline;
-        let entry =
-            Entry { key, operation, deadline, then: Box::new(move |cx, reply| self.ended(cx, reply)) };
-        persister.outbox.send(cx, leader, log.partition, entry);
+        let entry = Entry {
+            key,
+            operation,
+            log: log.partition,
+            write_timeout_ms: persister.local.host.config.write_timeout_ms.into(),
+            deadline: self.deadline,
+            then: Box::new(move |cx, reply| self.ended(cx, reply)),
+        };
+        persister.outbox.send(cx, leader, entry);
     }
 
     fn ended(mut self, cx: &mut Cx, result: Result<Reply, ErrorCode>) {

@@ -4,13 +4,19 @@ use std::collections::BTreeMap;
 use std::mem::discriminant;
 
 use fencepost_engine::Cx;
-use fencepost_peers::{Answer, Outgoing, PeerError, error_code};
+use fencepost_peers::{Answer, Channel, Outgoing, PeerError, error_code};
 use fencepost_protocol::messages::{self, write_share_group_state_request};
 use fencepost_share::coordinator::{Operation, Reply};
 use fencepost_share::{
     SharePartitionKey, StateEpoch, StateSummary, StoredState, state_batch_rows, state_batches,
 };
-use fencepost_types::{ErrorCode, LeaderEpoch, Nanos, Offset, Uuid};
+use fencepost_types::{ErrorCode, LeaderEpoch, Nanos, Offset, PartitionIndex, Uuid};
+
+use crate::cluster::outbox;
+use crate::cluster::view::ClusterView;
+
+/// How much longer than its write timeout a coordinator may take to respond.
+const RESPONSE_MARGIN_MS: i64 = 2_000;
 
 pub(super) type Then = Box<dyn FnOnce(&mut Cx, Result<Reply, ErrorCode>) + Send>;
 
@@ -18,26 +24,60 @@ pub(super) type Then = Box<dyn FnOnce(&mut Cx, Result<Reply, ErrorCode>) + Send>
 pub(super) struct Entry {
     pub(super) key: SharePartitionKey,
     pub(super) operation: Operation,
+    /// Its partition of the state topic.
+    pub(super) log: PartitionIndex,
+    pub(super) write_timeout_ms: i64,
     /// It is not sent after this.
     pub(super) deadline: Nanos,
     pub(super) then: Then,
 }
 
-impl Entry {
-    /// Whether one request can carry both.
-    pub(super) fn goes_with(&self, other: &Self) -> bool {
+impl outbox::Entry for Entry {
+    type Key = (Uuid, i32);
+    // The other partitions of the same client request can join, and the calls that a response gives rise to.
+    const GATHERS: bool = true;
+
+    fn channel(&self) -> Channel {
+        Channel::SHARE_STATE[self.log.0 as usize % Channel::SHARE_STATE.len()]
+    }
+
+    fn key(&self) -> Self::Key {
+        (self.key.topic_id, self.key.partition.0)
+    }
+
+    fn bytes(&self) -> usize {
+        if let Operation::Write(write) = &self.operation { size_of_val(&*write.batches) } else { 0 }
+    }
+
+    /// A request carries one kind of operation of one group.
+    fn goes_with(&self, other: &Self) -> bool {
         discriminant(&self.operation) == discriminant(&other.operation)
             && self.key.group_id == other.key.group_id
     }
 
-    /// What names it within a request.
-    pub(super) fn partition(&self) -> (Uuid, i32) {
-        (self.key.topic_id, self.key.partition.0)
+    fn is_current(&self, now: Nanos, _: &ClusterView) -> bool {
+        now < self.deadline
+    }
+
+    fn timeout_ms(&self, _: &ClusterView) -> i64 {
+        self.write_timeout_ms + RESPONSE_MARGIN_MS
+    }
+
+    fn request(entries: &mut [Self]) -> Outgoing {
+        entries.sort_by_key(Self::key);
+        request(entries)
+    }
+
+    fn end(cx: &mut Cx, entries: Vec<Self>, answer: Result<Answer, PeerError>) {
+        let mut results = answer.and_then(|answer| results(&entries, &answer)).into_iter().flatten();
+        for entry in entries {
+            (entry.then)(cx, results.next().unwrap_or(Err(ErrorCode::CoordinatorNotAvailable)));
+        }
     }
 }
 
 /// The request for `entries`. There is at least one, they go with each other, and they are sorted by topic.
-pub(super) fn request(entries: &[Entry]) -> Outgoing {
+fn request(entries: &[Entry]) -> Outgoing {
     macro_rules! request {
         ($request:ident, $module:ident, $operation:pat => { $($fields:tt)* }) => {{
             let row = |entry: &Entry| {
@@ -84,10 +124,7 @@ pub(super) fn request(entries: &[Entry]) -> Outgoing {
 }
 
 /// The result of each entry of a [`request`]. A row that is missing or invalid is `UNKNOWN_SERVER_ERROR`.
-pub(super) fn results(
-    entries: &[Entry],
-    answer: &Answer,
-) -> Result<Vec<Result<Reply, ErrorCode>>, PeerError> {
+fn results(entries: &[Entry], answer: &Answer) -> Result<Vec<Result<Reply, ErrorCode>>, PeerError> {
     let mut rows = BTreeMap::new();
     macro_rules! read {
         ($response:ident, |$row:ident| $reply:expr) => {
@@ -120,7 +157,7 @@ pub(super) fn results(
         }),
     }
     let result = |entry: &Entry| {
-        rows.remove(&entry.partition()).unwrap_or(Ok(None))?.ok_or(ErrorCode::UnknownServerError)
+        rows.remove(&outbox::Entry::key(entry)).unwrap_or(Ok(None))?.ok_or(ErrorCode::UnknownServerError)
     };
     Ok(entries.iter().map(result).collect())
 }

@@ -12,9 +12,9 @@ use fencepost_protocol::messages::write_txn_markers_request::{Markers, Topics};
 use fencepost_protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 use fencepost_storage::MarkerAppend;
 use fencepost_transaction::{MarkerAction, TransactionalId, marker_action};
-use fencepost_types::{BrokerId, ErrorCode, TopicPartition};
+use fencepost_types::{BrokerId, ErrorCode, Nanos, TopicPartition};
 
-use super::outbox::{Entry, Outbox};
+use crate::cluster::outbox::{Entry, Outbox};
 use crate::cluster::view::ClusterView;
 use crate::transactions::local_markers::{LocalMarkers, marker_in, partitions_in};
 use crate::transactions::marker_origin::MarkerOrigin;
@@ -92,18 +92,24 @@ impl Leaders {
 }
 
 impl Entry for SentMarker {
-    const CHANNEL: Channel = Channel::Markers;
+    type Key = TransactionalId;
 
-    fn transactional_id(&self) -> &TransactionalId {
-        &self.transactional_id
+    fn channel(&self) -> Channel {
+        Channel::Markers
     }
 
-    fn partition_bytes(&self) -> usize {
-        by_topic(&self.partitions).map(|topic| topic[0].topic.len() + topic.len() * size_of::<i32>()).sum()
+    fn key(&self) -> TransactionalId {
+        Arc::clone(&self.transactional_id)
+    }
+
+    fn bytes(&self) -> usize {
+        let topics =
+            by_topic(&self.partitions).map(|topic| topic[0].topic.len() + topic.len() * size_of::<i32>());
+        self.transactional_id.len() + topics.sum::<usize>()
     }
 
     /// A marker that has waited beyond its coordinator's epoch could end a later transaction.
-    fn is_current(&self, cluster: &ClusterView) -> bool {
+    fn is_current(&self, _: Nanos, cluster: &ClusterView) -> bool {
         let image = cluster.borrow_image();
         let log = self
             .origin
@@ -113,7 +119,7 @@ impl Entry for SentMarker {
         log.is_some_and(|log| log.leader_epoch.0 == self.marker.coordinator_epoch.0)
     }
 
-    fn request(entries: &[Self]) -> Outgoing {
+    fn request(entries: &mut [Self]) -> Outgoing {
         let markers = entries.iter().map(|entry| to_wire(entry.marker, &entry.partitions)).collect();
         Outgoing::new(WriteTxnMarkersRequest { markers }, ApiKey::WriteTxnMarkers.stable_versions())
     }

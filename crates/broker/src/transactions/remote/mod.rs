@@ -2,21 +2,20 @@
 //!
 //! ```text
 //! leader ───────► verification.rs ─┬─► the coordinator in this process
-//!                                  └─► outbox.rs ─► AddPartitionsToTxn
+//!                                  └─► cluster/outbox.rs ─► AddPartitionsToTxn
 //! coordinator ──► markers.rs ──────┬─► the leaders in this process
-//!                                  └─► outbox.rs ─► WriteTxnMarkers
+//!                                  └─► cluster/outbox.rs ─► WriteTxnMarkers
 //! ```
 //!
 //! Source: cluster §19.
 
 pub(crate) mod markers;
-mod outbox;
 pub(crate) mod verification;
 pub(crate) mod witness;
 
 use std::sync::Arc;
 
-use outbox::Outbox;
+use crate::cluster::outbox::Outbox;
 
 /// The queues of both directions.
 pub(crate) struct Outboxes {

@@ -16,7 +16,7 @@ use fencepost_transaction::{ProducerName, Step, TransactionalId};
 use fencepost_types::limits::STRING_BYTES_MAX;
 use fencepost_types::{BrokerId, ErrorCode, Nanos, ProducerEpoch, ProducerId, TopicPartition};
 
-use super::outbox::{Entry, Outbox};
+use crate::cluster::outbox::{Entry, Outbox};
 use crate::cluster::view::ClusterView;
 use crate::transactions::asks::Then;
 use crate::transactions::attempt::Attempt;
@@ -187,17 +187,22 @@ impl Verification {
 }
 
 impl Entry for Verification {
-    const CHANNEL: Channel = Channel::Verification;
+    type Key = TransactionalId;
 
-    fn transactional_id(&self) -> &TransactionalId {
-        &self.transactional_id
+    fn channel(&self) -> Channel {
+        Channel::Verification
     }
 
-    fn partition_bytes(&self) -> usize {
-        self.partitions.iter().map(|name| name.topic.len() + size_of::<i32>()).sum()
+    fn key(&self) -> TransactionalId {
+        Arc::clone(&self.transactional_id)
     }
 
-    fn request(entries: &[Self]) -> Outgoing {
+    fn bytes(&self) -> usize {
+        let partitions = self.partitions.iter().map(|name| name.topic.len() + size_of::<i32>());
+        self.transactional_id.len() + partitions.sum::<usize>()
+    }
+
+    fn request(entries: &mut [Self]) -> Outgoing {
         let transactions = entries.iter().map(Self::to_wire).collect();
         let versions = AddPartitionsToTxnRequest::TRANSACTIONS_FROM..=AddPartitionsToTxnRequest::VERSION_MAX;
         Outgoing::new(AddPartitionsToTxnRequest { transactions, ..Default::default() }, versions)

@@ -9,9 +9,9 @@ use fencepost_protocol::messages::fetch_request::{Partitions, Topics};
 use fencepost_protocol::messages::{FetchRequest, FetchResponse};
 use fencepost_types::{ErrorCode, Offset, PartitionIndex};
 
-use super::batches::{Link, Question, success};
 use super::questions::Position;
 use super::seat::Seat;
+use crate::cluster::batches::{Link, Question, success};
 use crate::transactions::asks::Then;
 use crate::transactions::log_search::CoordinatorLog;
 

@@ -2,13 +2,12 @@
 //!
 //! ```text
 //! view ───► inquiry.rs ─┬─► seat.rs: is the coordinator current? ──┐
-//!                       └─► absence.rs: does none know the producer?├─► batches.rs ─► questions.rs
+//!                       └─► absence.rs: does none know the producer?├─► cluster/batches.rs ─► questions.rs
 //! watch ──► polling.rs ─────────────────────────────────────────────┘
 //! search ─► log.rs
 //! ```
 
 mod absence;
-pub(crate) mod batches;
 mod inquiry;
 mod log;
 mod polling;
@@ -24,12 +23,12 @@ use fencepost_protocol::messages::InitProducerIdRequest;
 use fencepost_transaction::{CoordinatorView, History, HistorySearch, TransactionalId};
 use fencepost_types::{ErrorCode, Offset, TopicPartition};
 
+use crate::cluster::batches::{self, Link};
 use crate::transactions::TransactionCoordinator;
 use crate::transactions::asks::Then;
 use crate::transactions::log_search::{CoordinatorLog, OwnLog};
 use crate::transactions::witness::{Evidence, Suspect, Testimony, ThenResult, TxnWitness};
 use absence::Absences;
-use batches::Link;
 use inquiry::Inquiry;
 use log::RemoteLog;
 use polling::Polls;
@@ -139,7 +138,7 @@ impl TxnWitness for ClusterWitness {
             let Some(old) = &changed.old else { continue };
             let is_deposed = |id| id == old.leader && id != changed.new.leader;
             for id in old.isr.iter().filter(|id| is_deposed(**id) || !changed.new.isr.contains(id)) {
-                self.seats.link.disconnect(*id);
+                self.seats.link.disconnect(*id, &[Channel::REVIEWS, Channel::LOG_SEARCH]);
             }
         }
     }

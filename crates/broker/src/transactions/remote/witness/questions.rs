@@ -16,7 +16,7 @@ use fencepost_types::{
     ErrorCode, LeaderEpoch, Millis, Offset, ProducerEpoch, ProducerId, TopicName, TopicPartition, Uuid,
 };
 
-use super::batches::{Question, success};
+use crate::cluster::batches::{Question, success};
 
 /// For a key that the response leaves out, or a state that a newer release has.
 const UNINTELLIGIBLE: ErrorCode = ErrorCode::UnknownServerError;

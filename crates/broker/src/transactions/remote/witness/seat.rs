@@ -9,8 +9,8 @@ use fencepost_partition::Isr;
 use fencepost_transaction::{CoordinatorView, TransactionDescription, TransactionalId, TxnMetadata};
 use fencepost_types::{BrokerId, ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicName, TopicPartition};
 
-use super::batches::{Batches, Link, TIMEOUT_MS};
 use super::questions::{Describe, Description, Owner, Position, TopicId};
+use crate::cluster::batches::{Batches, Link, TIMEOUT_MS};
 use crate::cluster::session::Lease;
 use crate::transactions::witness::Suspect;
 use crate::transactions::{TransactionCell, TransactionCoordinator};

@@ -8,15 +8,16 @@ use std::sync::Arc;
 use fencepost_engine::{Cx, Lane, Lock};
 use fencepost_peers::{Channel, Network, Route};
 use fencepost_protocol::Request;
+use fencepost_storage::StorageError;
 use fencepost_types::{BrokerId, ErrorCode};
 
-use crate::cluster::view::ClusterView;
-use crate::transactions::asks::Then;
+use super::appliers::{Applier, Change};
+use super::view::ClusterView;
 
 /// The most questions in one request.
 pub(crate) const KEYS_MAX: usize = 1_000;
 /// How long another broker gets to respond.
-pub(super) const TIMEOUT_MS: i64 = 5_000;
+pub(crate) const TIMEOUT_MS: i64 = 5_000;
 
 /// The way to the other brokers.
 #[derive(Clone)]
@@ -27,7 +28,7 @@ pub(crate) struct Link {
 
 impl Link {
     /// Sends `request` once. Errors: `NETWORK_EXCEPTION` if there is no response.
-    pub(super) fn call<R: Request + Send + Sync + 'static>(
+    pub(crate) fn call<R: Request + Send + Sync + 'static>(
         &self,
         cx: &mut Cx,
         broker: BrokerId,
@@ -44,12 +45,22 @@ impl Link {
         });
     }
 
-    /// Ends the calls to `broker`.
-    pub(super) fn disconnect(&self, broker: BrokerId) {
+    /// Ends the calls to `broker` on these channels.
+    pub(crate) fn disconnect(&self, broker: BrokerId, channels: &[Channel]) {
         let Some(peer) = self.cluster.peer(broker) else { return };
-        for channel in [Channel::REVIEWS, Channel::LOG_SEARCH] {
+        for &channel in channels {
             self.network.disconnect(&Route { peer: peer.clone(), channel });
         }
+    }
+}
+
+/// A fenced broker may never respond.
+impl Applier for Link {
+    fn apply(&self, _: &mut Cx, change: &Change) -> Result<(), StorageError> {
+        for &broker in &change.fenced {
+            self.disconnect(broker, &[Channel::REVIEWS, Channel::LOG_SEARCH, Channel::INQUIRIES]);
+        }
+        Ok(())
     }
 }
 
@@ -80,7 +91,8 @@ pub(crate) struct Batches<Q: Question> {
     waiting: Lock<BTreeMap<BrokerId, Waiting<Q>>>,
 }
 
-type Waiting<Q> = BTreeMap<<Q as Question>::Key, Vec<Then<Result<<Q as Question>::Reply, ErrorCode>>>>;
+type Waiting<Q> = BTreeMap<<Q as Question>::Key, Vec<Asker<Q>>>;
+type Asker<Q> = Box<dyn FnOnce(&mut Cx, Result<<Q as Question>::Reply, ErrorCode>) + Send>;
 
 impl<Q: Question> Batches<Q> {
     pub(crate) fn new(question: Q, link: &Link) -> Arc<Self> {

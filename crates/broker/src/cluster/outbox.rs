@@ -1,43 +1,57 @@
-//! One request in flight to each broker. Whatever becomes due meanwhile shares the next.
+//! One request in flight on each route to another broker. Whatever becomes due meanwhile shares the next.
 //!
 //! Source: Kafka InterBrokerSendThread.
 
-use std::collections::BTreeMap;
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use fencepost_engine::{Cx, Lock, Outage};
 use fencepost_peers::{Answer, Channel, Network, Outgoing, PeerError, Route};
 use fencepost_storage::StorageError;
-use fencepost_transaction::TransactionalId;
-use fencepost_types::BrokerId;
+use fencepost_types::{BrokerId, Nanos};
 
 use crate::cluster::appliers::{Applier, Change};
 use crate::cluster::view::ClusterView;
 
-/// An entry is refused if this many bytes wait for its broker.
+/// An entry is refused if this many bytes wait on its route.
 const WAITING_BYTES_MAX: usize = 16 << 20;
 /// A request takes no further entry once it has this many bytes.
 const REQUEST_BYTES_MAX: usize = 256 << 10;
 /// What an entry counts for in addition to its names. This limits a request to 512 entries.
 const ENTRY_BYTES: usize = 512;
+/// The search for a request's entries ends after this many that cannot go with the first.
+const PASSED_OVER_MAX: usize = 256;
 
-/// One transaction's part of a request.
+/// One transaction's or share partition's part of a request.
 pub(crate) trait Entry: Send + Sized + 'static {
-    const CHANNEL: Channel;
+    type Key: Ord;
+    /// Whether a request leaves only after the work that is due now, which can add entries to it.
+    const GATHERS: bool = false;
 
-    /// A response cannot tell two entries of one id apart, so the second waits for the next request.
-    fn transactional_id(&self) -> &TransactionalId;
+    fn channel(&self) -> Channel;
 
-    /// About how many bytes its partitions take.
-    fn partition_bytes(&self) -> usize;
+    /// A response cannot tell two entries of one key apart, so the second waits for the next request.
+    fn key(&self) -> Self::Key;
 
-    /// Whether it may still be sent.
-    fn is_current(&self, _cluster: &ClusterView) -> bool {
+    /// About how many bytes its names and lists take.
+    fn bytes(&self) -> usize;
+
+    /// Whether one request can carry both.
+    fn goes_with(&self, _other: &Self) -> bool {
         true
     }
 
-    fn request(entries: &[Self]) -> Outgoing;
+    /// Whether it may still be sent.
+    fn is_current(&self, _now: Nanos, _cluster: &ClusterView) -> bool {
+        true
+    }
+
+    fn timeout_ms(&self, cluster: &ClusterView) -> i64 {
+        cluster.config().request_timeout_ms.into()
+    }
+
+    /// There is at least one entry. They end in the order in which this leaves them.
+    fn request(entries: &mut [Self]) -> Outgoing;
 
     /// Ends `entries`. No lock is held.
     fn end(cx: &mut Cx, entries: Vec<Self>, answer: Result<Answer, PeerError>);
@@ -60,13 +74,13 @@ struct Queue<E> {
 }
 
 impl<E: Entry> Outbox<E> {
-    pub(super) fn new(cluster: Arc<ClusterView>, network: Arc<dyn Network>) -> Arc<Self> {
+    pub(crate) fn new(cluster: Arc<ClusterView>, network: Arc<dyn Network>) -> Arc<Self> {
         Arc::new(Self { cluster, network, queues: Lock::new(Vec::new()), outages: Lock::default() })
     }
 
     /// Sends `entry` to `broker`, now or with the next request.
-    pub(super) fn send(self: &Arc<Self>, cx: &mut Cx, broker: BrokerId, entry: E) {
-        let Some(route) = self.route(broker) else {
+    pub(crate) fn send(self: &Arc<Self>, cx: &mut Cx, broker: BrokerId, entry: E) {
+        let Some(route) = self.route(broker, entry.channel()) else {
             let error = PeerError::Unreachable("it is fenced, or lacks the inter-broker listener".to_owned());
             return self.fail(cx, broker, vec![entry], error);
         };
@@ -82,7 +96,7 @@ impl<E: Entry> Outbox<E> {
             None => {
                 queues.push(Queue { route: route.clone(), bytes: weight(&entry), waiting: [entry].into() });
                 drop(queues);
-                self.send_next(cx, route);
+                self.plan_next(cx, route);
             }
         }
     }
@@ -93,26 +107,30 @@ impl<E: Entry> Outbox<E> {
         drop(queues);
     }
 
+    fn plan_next(self: &Arc<Self>, cx: &mut Cx, route: Route) {
+        if E::GATHERS {
+            let outbox = Arc::clone(self);
+            cx.push(move |cx| outbox.send_next(cx, route));
+        } else {
+            self.send_next(cx, route);
+        }
+    }
+
     fn send_next(self: &Arc<Self>, cx: &mut Cx, route: Route) {
         let mut queues = self.queues.lock();
         let Some(at) = queues.iter().position(|queue| queue.route == route) else { return };
-        let entries = queues[at].take_request(cx, &self.cluster);
+        let mut entries = queues[at].take_request(cx, &self.cluster);
         if entries.is_empty() {
             queues.swap_remove(at);
             return;
         }
         drop(queues);
-        let (outbox, sent_on, request) = (Arc::clone(self), route.clone(), E::request(&entries));
+        let (timeout_ms, request) = (entries[0].timeout_ms(&self.cluster), E::request(&mut entries));
+        let (outbox, sent_on) = (Arc::clone(self), route.clone());
         let then = move |cx: &mut Cx, answer| outbox.ended(cx, sent_on, entries, answer);
-        self.network.exchange(
-            cx,
-            &route,
-            request,
-            self.cluster.config().request_timeout_ms.into(),
-            Box::new(then),
-        );
+        self.network.exchange(cx, &route, request, timeout_ms, Box::new(then));
         // The applier may have run on another thread before there was a call to end.
-        if !self.cluster.borrow_image().is_alive(route.peer.id) {
+        if self.is_stale(&route) {
             self.network.disconnect(&route);
         }
     }
@@ -126,8 +144,12 @@ impl<E: Entry> Outbox<E> {
     ) {
         let Err(error) = answer else {
             if let Some(allowed) = self.outages.lock().get(&route.peer.id).and_then(Outage::end) {
-                let (broker, channel, suppressed) = (route.peer.id, E::CHANNEL, allowed.suppressed);
+                let (broker, channel, suppressed) = (route.peer.id, route.channel, allowed.suppressed);
                 tracing::info!(%broker, ?channel, suppressed, "another broker responds again");
+            }
+            if E::GATHERS {
+                E::end(cx, entries, answer);
+                return self.plan_next(cx, route);
             }
             self.send_next(cx, route);
             return E::end(cx, entries, answer);
@@ -142,15 +164,19 @@ impl<E: Entry> Outbox<E> {
 
     fn fail(&self, cx: &mut Cx, broker: BrokerId, entries: Vec<E>, error: PeerError) {
         if let Some(allowed) = self.outages.lock().entry(broker).or_default().allow(cx.now.mono) {
-            let (channel, suppressed) = (E::CHANNEL, allowed.suppressed);
+            let (channel, suppressed) = (entries[0].channel(), allowed.suppressed);
             tracing::warn!(%broker, ?channel, suppressed, "a request to another broker failed: {error}");
         }
         cx.push(move |cx| E::end(cx, entries, Err(error)));
     }
 
-    fn route(&self, broker: BrokerId) -> Option<Route> {
+    fn route(&self, broker: BrokerId, channel: Channel) -> Option<Route> {
         let peer = self.cluster.peer(broker).filter(|_| self.cluster.borrow_image().is_alive(broker))?;
-        Some(Route { peer, channel: E::CHANNEL })
+        Some(Route { peer, channel })
+    }
+
+    fn is_stale(&self, route: &Route) -> bool {
+        self.route(route.peer.id, route.channel).as_ref() != Some(route)
     }
 }
 
@@ -159,7 +185,7 @@ impl<E: Entry> Applier for Outbox<E> {
     fn apply(&self, _: &mut Cx, change: &Change) -> Result<(), StorageError> {
         for Queue { route, .. } in self.queues.lock().iter() {
             let id = route.peer.id;
-            let has_moved = change.delta.brokers.contains(&id) && self.route(id).as_ref() != Some(route);
+            let has_moved = change.delta.brokers.contains(&id) && self.is_stale(route);
             if has_moved || change.fenced.contains(&id) {
                 self.network.disconnect(route);
             }
@@ -169,16 +195,21 @@ impl<E: Entry> Applier for Outbox<E> {
 }
 
 impl<E: Entry> Queue<E> {
-    /// The entries of the next request; none only if the queue is empty afterwards.
+    /// The oldest entry and those that can go with it; none only if the queue is empty afterwards.
     fn take_request(&mut self, cx: &mut Cx, cluster: &ClusterView) -> Vec<E> {
-        let (mut taken, mut deferred, mut ids, mut bytes) = (Vec::new(), Vec::new(), BTreeSet::new(), 0);
+        let (mut taken, mut deferred, mut keys) = (Vec::new(), Vec::new(), BTreeSet::new());
+        let (mut bytes, mut passed_over) = (0, 0);
         while bytes < REQUEST_BYTES_MAX
+            && passed_over < PASSED_OVER_MAX
             && let Some(entry) = self.waiting.pop_front()
         {
-            if !entry.is_current(cluster) {
+            if !entry.is_current(cx.now.mono, cluster) {
                 self.bytes -= weight(&entry);
                 cx.push(move |cx| E::end(cx, vec![entry], Err(PeerError::Disconnected)));
-            } else if ids.insert(Arc::clone(entry.transactional_id())) {
+            } else if taken.first().is_some_and(|first| !entry.goes_with(first)) {
+                passed_over += 1;
+                deferred.push(entry);
+            } else if keys.insert(entry.key()) {
                 bytes += weight(&entry);
                 taken.push(entry);
             } else {
@@ -192,5 +223,5 @@ impl<E: Entry> Queue<E> {
 }
 
 fn weight(entry: &impl Entry) -> usize {
-    ENTRY_BYTES + entry.transactional_id().len() + entry.partition_bytes()
+    ENTRY_BYTES + entry.bytes()
 }
