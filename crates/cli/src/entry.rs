@@ -39,17 +39,21 @@ pub(crate) enum Code {
     Program(fn(&ArgMatches, &Session) -> Result<(), Failure>),
 }
 
-pub(crate) type Start =
-    for<'a> fn(&'a ArgMatches, &'a Session) -> Pin<Box<dyn Future<Output = Result<(), Failure>> + 'a>>;
+pub(crate) type Start = for<'a> fn(&'a ArgMatches, &'a Session) -> Running<'a>;
+type Running<'a> = Pin<Box<dyn Future<Output = Result<(), Failure>> + 'a>>;
 
 /// The row of a [`Command`].
 pub const fn entry<C: Command>() -> Entry {
     Entry {
         declaration: Declaration { spec: C::SPEC, arguments: C::augment_args },
-        code: Code::Command(|matches, session| {
-            Box::pin(async { C::from_arg_matches(matches)?.run(session).await })
-        }),
+        code: Code::Command(start::<C>),
     }
+}
+
+/// A closure would be compiled again, with the whole command, in each unit of code that reads the table.
+#[inline(never)]
+fn start<'a, C: Command>(matches: &'a ArgMatches, session: &'a Session) -> Running<'a> {
+    Box::pin(async { C::from_arg_matches(matches)?.run(session).await })
 }
 
 /// The row of a [`Program`].

@@ -6,6 +6,7 @@ use fencepost_protocol::messages::{
     FetchResponse, ListOffsetsRequest, ListOffsetsResponse, fetch_response, list_offsets_request,
 };
 use fencepost_types::{Offset, TopicPartition};
+use futures_util::future::BoxFuture;
 
 pub use crate::requests::Isolation;
 use crate::requests::{by_topic, fetch};
@@ -55,42 +56,44 @@ impl Cluster {
         listed.into_iter().map(|(partition, listed)| (partition, listed.map(|it| it.offset))).collect()
     }
 
-    pub(crate) async fn ask_offsets(
-        &self,
-        partitions: &[TopicPartition],
+    pub(crate) fn ask_offsets<'a>(
+        &'a self,
+        partitions: &'a [TopicPartition],
         timestamp: i64,
         isolation: Isolation,
         version_min: i16,
-    ) -> BTreeMap<TopicPartition, Result<Listed, ClientError>> {
-        let partition = |partition_index| list_offsets_request::Partitions {
-            partition_index,
-            timestamp,
-            ..Default::default()
-        };
-        let topic = |(name, indexes): (String, Vec<i32>)| list_offsets_request::Topics {
-            name,
-            partitions: indexes.into_iter().map(partition).collect(),
-        };
-        let build = |partitions: &[TopicPartition]| ListOffsetsRequest {
-            replica_id: -1,
-            isolation_level: isolation as i8,
-            topics: by_topic(partitions).map(topic).collect(),
-            timeout_ms: self.config().request_timeout.as_millis().try_into().unwrap_or(i32::MAX),
-        };
-        let split = |response: ListOffsetsResponse| {
-            let mut offsets = Vec::new();
-            for topic in response.topics {
-                for it in topic.partitions {
-                    offsets.push((
-                        TopicPartition::new(&*topic.name, it.partition_index),
-                        it.error_code,
-                        Listed { offset: Offset(it.offset), timestamp: it.timestamp },
-                    ));
+    ) -> BoxFuture<'a, BTreeMap<TopicPartition, Result<Listed, ClientError>>> {
+        Box::pin(async move {
+            let partition = |partition_index| list_offsets_request::Partitions {
+                partition_index,
+                timestamp,
+                ..Default::default()
+            };
+            let topic = |(name, indexes): (String, Vec<i32>)| list_offsets_request::Topics {
+                name,
+                partitions: indexes.into_iter().map(partition).collect(),
+            };
+            let build = |partitions: &[TopicPartition]| ListOffsetsRequest {
+                replica_id: -1,
+                isolation_level: isolation as i8,
+                topics: by_topic(partitions).map(topic).collect(),
+                timeout_ms: self.config().request_timeout.as_millis().try_into().unwrap_or(i32::MAX),
+            };
+            let split = |response: ListOffsetsResponse| {
+                let mut offsets = Vec::new();
+                for topic in response.topics {
+                    for it in topic.partitions {
+                        offsets.push((
+                            TopicPartition::new(&*topic.name, it.partition_index),
+                            it.error_code,
+                            Listed { offset: Offset(it.offset), timestamp: it.timestamp },
+                        ));
+                    }
                 }
-            }
-            offsets
-        };
-        self.at_versions(version_min..=i16::MAX).to_leaders(partitions, build, split).await
+                offsets
+            };
+            self.at_versions(version_min..=i16::MAX).to_leaders(partitions, build, split).await
+        })
     }
 
     /// Fetches once from each position. Each leader waits up to `max_wait_ms` for data.

@@ -6,6 +6,7 @@ use fencepost_client::protocol::messages::list_transactions_request::EventFilter
 use fencepost_client::protocol::messages::{ListTransactionsRequest, list_transactions_response};
 use fencepost_events::Kind;
 use fencepost_types::ErrorCode;
+use futures_util::future::BoxFuture;
 
 use crate::error::{InspectError, Omissions, Result};
 use crate::inspector::Inspector;
@@ -25,50 +26,59 @@ impl Inspector {
     }
 
     /// Asks every broker, because partition leaders have events of an id too. No kinds means all.
-    pub(crate) async fn events(&self, id: Option<&str>, kinds: &[Kind], limit: usize) -> Result<Events> {
-        let filter = EventFilter {
-            transactional_id: id.map(String::from),
-            names: kinds.iter().map(|kind| kind.name().to_owned()).collect(),
-            limit: limit.clamp(1, EVENTS_MAX) as i32,
-            ..Default::default()
-        };
-        // Kafka ignores the filter, and lists no id in this state.
-        let state_filters = vec!["Dead".to_owned()];
-        let request =
-            ListTransactionsRequest { state_filters, event_filter: Some(filter), ..Default::default() };
-        let mut omissions = Omissions::default();
-        let (mut events, mut has_log) = (Vec::new(), false);
-        for broker in self.fenced_brokers().await {
-            omissions.add(format!("events of broker {broker}"), "it is stopped or fenced".into(), None);
-        }
-        let results = self.after(&omissions).list(&request).await?;
-        let responses = omissions.responses("events", results)?;
-        let has_all_brokers = omissions.0.is_empty();
-        for (broker, response) in responses {
-            has_log |= response.event_log.is_some();
-            match response.event_log {
-                Some(log) => events.extend(log.events.into_iter().map(event)),
-                None => {
-                    omissions.add(format!("events of broker {broker}"), "it is not Fencepost".into(), None)
+    pub(crate) fn events<'a>(
+        &'a self,
+        id: Option<&'a str>,
+        kinds: &'a [Kind],
+        limit: usize,
+    ) -> BoxFuture<'a, Result<Events>> {
+        Box::pin(async move {
+            let filter = EventFilter {
+                transactional_id: id.map(String::from),
+                names: kinds.iter().map(|kind| kind.name().to_owned()).collect(),
+                limit: limit.clamp(1, EVENTS_MAX) as i32,
+                ..Default::default()
+            };
+            // Kafka ignores the filter, and lists no id in this state.
+            let state_filters = vec!["Dead".to_owned()];
+            let request =
+                ListTransactionsRequest { state_filters, event_filter: Some(filter), ..Default::default() };
+            let mut omissions = Omissions::default();
+            let (mut events, mut has_log) = (Vec::new(), false);
+            for broker in self.fenced_brokers().await {
+                omissions.add(format!("events of broker {broker}"), "it is stopped or fenced".into(), None);
+            }
+            let results = self.after(&omissions).list(&request).await?;
+            let responses = omissions.responses("events", results)?;
+            let has_all_brokers = omissions.0.is_empty();
+            for (broker, response) in responses {
+                has_log |= response.event_log.is_some();
+                match response.event_log {
+                    Some(log) => events.extend(log.events.into_iter().map(event)),
+                    None => omissions.add(
+                        format!("events of broker {broker}"),
+                        "it is not Fencepost".into(),
+                        None,
+                    ),
                 }
             }
-        }
-        if !has_log && has_all_brokers {
-            return Err(InspectError::NotFencepost("history of transactions"));
-        }
-        if let Some(id) = id.filter(|_| events.is_empty()) {
-            // An id that is misspelled or hidden must not look like one to which nothing happened.
-            match self.after(&omissions).transaction(id).await {
-                Err(InspectError::Client(error)) if error.code().is_none_or(ErrorCode::is_retriable) => {
-                    omissions.failed(format!("transactional id {id}"), &error);
-                }
-                found => drop(found?),
+            if !has_log && has_all_brokers {
+                return Err(InspectError::NotFencepost("history of transactions"));
             }
-        }
-        events.sort_by_key(|it| it.at_ms);
-        events.drain(..events.len().saturating_sub(limit));
-        self.read_clock().await;
-        Ok(Events { at_ms: self.now_ms(), events, omissions: omissions.0 })
+            if let Some(id) = id.filter(|_| events.is_empty()) {
+                // An id that is misspelled or hidden must not look like one to which nothing happened.
+                match self.after(&omissions).transaction(id).await {
+                    Err(InspectError::Client(error)) if error.code().is_none_or(ErrorCode::is_retriable) => {
+                        omissions.failed(format!("transactional id {id}"), &error);
+                    }
+                    found => drop(found?),
+                }
+            }
+            events.sort_by_key(|it| it.at_ms);
+            events.drain(..events.len().saturating_sub(limit));
+            self.read_clock().await;
+            Ok(Events { at_ms: self.now_ms(), events, omissions: omissions.0 })
+        })
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use fencepost_types::TopicPartition;
-use futures_util::future::join;
+use futures_util::future::{BoxFuture, join};
 
 use crate::error::{Omissions, Result};
 use crate::groups::{OFFSETS_TOPIC, staged_groups};
@@ -54,49 +54,56 @@ impl Inspector {
     ///
     /// A scope with topics also gets the partitions of `__consumer_offsets` in which an offset of theirs is staged.
     pub async fn stuck(&self, scope: &Scope, limit: usize) -> Result<Stuck> {
-        let mut omissions = Omissions::default();
-        let leaders = self.searched(scope, &mut omissions).await?;
-        // Offsets come first because their size, unlike that of the producers, is fixed.
-        let leaders = Leaders::from_iter(leaders);
-        let mut ends = self.ends(&leaders, &mut omissions).await;
-        let partitions_examined = ends.len();
-        ends.retain(|_, it| it.last_stable_offset < it.high_watermark);
-        let entries = successes(
-            self.after(&omissions).entries(&keys(&ends), None, Keep::InTransaction).await,
-            &mut omissions,
-        );
-        ends.retain(|partition, _| entries.contains_key(partition));
-        let staged = staged_groups(&entries);
-        let mut open = unjudged(entries);
-        self.judge(&mut open, &mut omissions).await;
-        self.check_unexplained(&open, ends.clone(), &mut omissions).await;
-        let (mut partitions_held, mut partitions) = self.longest_held(&open, &ends, limit);
-        if let Err(error) = self.add_waiting_groups(&mut partitions, &staged, &mut omissions).await {
-            omissions.failed("waiting groups".into(), &error);
-        }
-        if partitions.iter().any(|it| !it.waiting_groups.is_empty()) {
-            let unhindered = self.uncommitted_readers().await;
-            for HeldPartition { topic, waiting_groups, .. } in &mut partitions {
-                waiting_groups.retain(|it| !unhindered.contains(&(it.group_id.to_string(), topic.clone())));
+        self.find_stuck(scope, limit).await
+    }
+
+    fn find_stuck<'a>(&'a self, scope: &'a Scope, limit: usize) -> BoxFuture<'a, Result<Stuck>> {
+        Box::pin(async move {
+            let mut omissions = Omissions::default();
+            let leaders = self.searched(scope, &mut omissions).await?;
+            // Offsets come first because their size, unlike that of the producers, is fixed.
+            let leaders = Leaders::from_iter(leaders);
+            let mut ends = self.ends(&leaders, &mut omissions).await;
+            let partitions_examined = ends.len();
+            ends.retain(|_, it| it.last_stable_offset < it.high_watermark);
+            let entries = successes(
+                self.after(&omissions).entries(&keys(&ends), None, Keep::InTransaction).await,
+                &mut omissions,
+            );
+            ends.retain(|partition, _| entries.contains_key(partition));
+            let staged = staged_groups(&entries);
+            let mut open = unjudged(entries);
+            self.judge(&mut open, &mut omissions).await;
+            self.check_unexplained(&open, ends.clone(), &mut omissions).await;
+            let (mut partitions_held, mut partitions) = self.longest_held(&open, &ends, limit);
+            if let Err(error) = self.add_waiting_groups(&mut partitions, &staged, &mut omissions).await {
+                omissions.failed("waiting groups".into(), &error);
             }
-        }
-        if !scope.topics.is_empty() && !scope.topics.iter().any(|topic| topic == OFFSETS_TOPIC) {
-            match self.held_by_staged_offsets(&keys(&leaders), &mut omissions).await {
-                Ok(staged) => {
-                    partitions_held += staged.len();
-                    partitions.extend(staged);
-                    partitions.sort_by_key(|it| !has_hanging(&it.holder, &it.others));
-                    partitions.truncate(limit);
+            if partitions.iter().any(|it| !it.waiting_groups.is_empty()) {
+                let unhindered = self.uncommitted_readers().await;
+                for HeldPartition { topic, waiting_groups, .. } in &mut partitions {
+                    waiting_groups
+                        .retain(|it| !unhindered.contains(&(it.group_id.to_string(), topic.clone())));
                 }
-                Err(error) => omissions.add("staged offsets".into(), error.to_string(), error.code()),
             }
-        }
-        Ok(Stuck {
-            at_ms: self.now_ms(),
-            partitions_examined,
-            partitions_held,
-            partitions,
-            omissions: omissions.0,
+            if !scope.topics.is_empty() && !scope.topics.iter().any(|topic| topic == OFFSETS_TOPIC) {
+                match self.held_by_staged_offsets(&keys(&leaders), &mut omissions).await {
+                    Ok(staged) => {
+                        partitions_held += staged.len();
+                        partitions.extend(staged);
+                        partitions.sort_by_key(|it| !has_hanging(&it.holder, &it.others));
+                        partitions.truncate(limit);
+                    }
+                    Err(error) => omissions.add("staged offsets".into(), error.to_string(), error.code()),
+                }
+            }
+            Ok(Stuck {
+                at_ms: self.now_ms(),
+                partitions_examined,
+                partitions_held,
+                partitions,
+                omissions: omissions.0,
+            })
         })
     }
 

@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use fencepost_advice::Section;
 use fencepost_client::Coordinator;
 use fencepost_types::TopicPartition;
+use futures_util::future::BoxFuture;
 
 use crate::error::Omissions;
 use crate::inspector::{Inspector, known};
@@ -34,32 +35,40 @@ type Opinions = BTreeMap<i64, Option<(SharedId, Transaction)>>;
 
 impl Inspector {
     /// Gives each transaction its verdict, and drops those that turn out to have ended.
-    pub(crate) async fn judge(&self, open: &mut Vec<OpenTransaction>, omissions: &mut Omissions) {
-        let opinions = self.opinions(open, omissions).await;
-        // Describing an id has read the clock already.
-        if !open.is_empty() && opinions.values().all(Option::is_none) {
-            self.read_clock().await;
-        }
-        let now_ms = self.now_ms();
-        for it in open.iter_mut() {
-            match opinions.get(&it.producer_id) {
-                Some(Some((id, transaction))) => it.compare(id, transaction),
-                Some(None) => it.rule(Verdict::Hanging, "hanging: no coordinator knows the producer".into()),
-                None => {}
+    pub(crate) fn judge<'a>(
+        &'a self,
+        open: &'a mut Vec<OpenTransaction>,
+        omissions: &'a mut Omissions,
+    ) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            let opinions = self.opinions(open, omissions).await;
+            // Describing an id has read the clock already.
+            if !open.is_empty() && opinions.values().all(Option::is_none) {
+                self.read_clock().await;
             }
-            if let Some(reason) = it.hanging_reason.as_ref().filter(|_| it.verdict != Verdict::Hanging) {
-                it.rule(Verdict::Hanging, format!("hanging: the broker reports {reason}"));
+            let now_ms = self.now_ms();
+            for it in open.iter_mut() {
+                match opinions.get(&it.producer_id) {
+                    Some(Some((id, transaction))) => it.compare(id, transaction),
+                    Some(None) => {
+                        it.rule(Verdict::Hanging, "hanging: no coordinator knows the producer".into())
+                    }
+                    None => {}
+                }
+                if let Some(reason) = it.hanging_reason.as_ref().filter(|_| it.verdict != Verdict::Hanging) {
+                    it.rule(Verdict::Hanging, format!("hanging: the broker reports {reason}"));
+                }
+                if it.is_committed() {
+                    it.opinion += "; the records were committed";
+                } else if it.may_be_committed() {
+                    it.opinion += "; the outcome is unknown";
+                }
+                it.open_since_ms = it.open_since_ms.or(it.last_write_at_ms);
+                it.age_ms = it.open_since_ms.map(|since| (now_ms - since).max(0));
             }
-            if it.is_committed() {
-                it.opinion += "; the records were committed";
-            } else if it.may_be_committed() {
-                it.opinion += "; the outcome is unknown";
-            }
-            it.open_since_ms = it.open_since_ms.or(it.last_write_at_ms);
-            it.age_ms = it.open_since_ms.map(|since| (now_ms - since).max(0));
-        }
-        self.confirm(open, omissions).await;
-        self.note_gone(open).await;
+            self.confirm(open, omissions).await;
+            self.note_gone(open).await;
+        })
     }
 
     async fn note_gone(&self, open: &mut [OpenTransaction]) {

@@ -8,6 +8,7 @@ use fencepost_protocol::messages::{
     FindCoordinatorRequest, FindCoordinatorResponse, MetadataRequest, MetadataResponse, metadata_request,
 };
 use fencepost_types::ErrorCode;
+use futures_util::future::BoxFuture;
 
 use super::{Cluster, Coordinator, KEYS_PER_REQUEST_MAX, NODES_MAX, Node, Target, lock};
 use crate::ClientError;
@@ -114,19 +115,22 @@ impl Cluster {
         self.ask_metadata(topics, false).await
     }
 
-    pub(crate) async fn ask_metadata(
-        &self,
-        topics: Option<&[String]>,
+    pub(crate) fn ask_metadata<'a>(
+        &'a self,
+        topics: Option<&'a [String]>,
         allow_auto_topic_creation: bool,
-    ) -> Result<MetadataResponse, ClientError> {
-        let topic =
-            |name: &String| metadata_request::Topics { name: Some(name.clone()), ..Default::default() };
-        let topics = topics.map(|names| names.iter().map(topic).collect());
-        let request = MetadataRequest { topics, allow_auto_topic_creation, ..MetadataRequest::default() };
-        let cluster = self.at_versions(METADATA_VERSION_MIN..=i16::MAX);
-        let metadata = cluster.call_checked(&Target::Any, &request, |response| response.error_code).await?;
-        lock(&self.shared.routes).learn(&metadata);
-        Ok(metadata)
+    ) -> BoxFuture<'a, Result<MetadataResponse, ClientError>> {
+        Box::pin(async move {
+            let topic =
+                |name: &String| metadata_request::Topics { name: Some(name.clone()), ..Default::default() };
+            let topics = topics.map(|names| names.iter().map(topic).collect());
+            let request = MetadataRequest { topics, allow_auto_topic_creation, ..MetadataRequest::default() };
+            let cluster = self.at_versions(METADATA_VERSION_MIN..=i16::MAX);
+            let metadata =
+                cluster.call_checked(&Target::Any, &request, |response| response.error_code).await?;
+            lock(&self.shared.routes).learn(&metadata);
+            Ok(metadata)
+        })
     }
 
     /// The live brokers in order of id, freshly asked for.
@@ -189,44 +193,54 @@ impl Cluster {
         routes
     }
 
-    async fn find_coordinators(
-        &self,
+    fn find_coordinators<'a>(
+        &'a self,
         kind: Coordinator,
-        keys: &[String],
-    ) -> BTreeMap<String, Result<Arc<Node>, ClientError>> {
-        if keys.is_empty() {
-            return BTreeMap::new();
-        }
-        // Version 0 has no key type.
-        let version =
-            match self.at_versions(1..=i16::MAX).version::<FindCoordinatorRequest>(&Target::Any).await {
-                Ok(version) => version,
-                Err(error) => return keys.iter().map(|key| (key.clone(), Err(error.clone()))).collect(),
-            };
-        let is_batched = version >= BATCHED_LOOKUP_VERSION;
-        let build = |keys: &[String]| FindCoordinatorRequest {
-            key: keys[0].clone(),
-            key_type: kind as i8,
-            coordinator_keys: keys.to_vec(),
-        };
-        let split = |keys: &[String], it: FindCoordinatorResponse| {
-            if !is_batched {
-                return vec![(keys[0].clone(), it.error_code, Arc::new(node(it.node_id, &it.host, it.port)))];
+        keys: &'a [String],
+    ) -> BoxFuture<'a, BTreeMap<String, Result<Arc<Node>, ClientError>>> {
+        Box::pin(async move {
+            if keys.is_empty() {
+                return BTreeMap::new();
             }
-            let found = it.coordinators.into_iter();
-            found.map(|it| (it.key, it.error_code, Arc::new(node(it.node_id, &it.host, it.port)))).collect()
-        };
-        let (low, keys_max) =
-            if is_batched { (BATCHED_LOOKUP_VERSION, KEYS_PER_REQUEST_MAX) } else { (1, 1) };
-        let found =
-            self.at_versions(low..=version).scatter(keys, &|_| Target::Any, keys_max, &build, &split).await;
-        let mut routes = lock(&self.shared.routes);
-        routes.make_room();
-        for (key, node) in &found {
-            let Ok(node) = node else { continue };
-            routes.added_bytes += key.len() + node.address.len() + ENTRY_BYTES;
-            routes.coordinators.insert(kind.target(key), Arc::clone(node));
-        }
-        found
+            // Version 0 has no key type.
+            let version =
+                match self.at_versions(1..=i16::MAX).version::<FindCoordinatorRequest>(&Target::Any).await {
+                    Ok(version) => version,
+                    Err(error) => return keys.iter().map(|key| (key.clone(), Err(error.clone()))).collect(),
+                };
+            let is_batched = version >= BATCHED_LOOKUP_VERSION;
+            let build = |keys: &[String]| FindCoordinatorRequest {
+                key: keys[0].clone(),
+                key_type: kind as i8,
+                coordinator_keys: keys.to_vec(),
+            };
+            let split = |keys: &[String], it: FindCoordinatorResponse| {
+                if !is_batched {
+                    return vec![(
+                        keys[0].clone(),
+                        it.error_code,
+                        Arc::new(node(it.node_id, &it.host, it.port)),
+                    )];
+                }
+                let found = it.coordinators.into_iter();
+                found
+                    .map(|it| (it.key, it.error_code, Arc::new(node(it.node_id, &it.host, it.port))))
+                    .collect()
+            };
+            let (low, keys_max) =
+                if is_batched { (BATCHED_LOOKUP_VERSION, KEYS_PER_REQUEST_MAX) } else { (1, 1) };
+            let found = self
+                .at_versions(low..=version)
+                .scatter(keys, &|_| Target::Any, keys_max, &build, &split)
+                .await;
+            let mut routes = lock(&self.shared.routes);
+            routes.make_room();
+            for (key, node) in &found {
+                let Ok(node) = node else { continue };
+                routes.added_bytes += key.len() + node.address.len() + ENTRY_BYTES;
+                routes.coordinators.insert(kind.target(key), Arc::clone(node));
+            }
+            found
+        })
     }
 }

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use fencepost_client::protocol::messages::{ListGroupsRequest, ListGroupsResponse};
 use fencepost_client::{ClientError, Coordinator, Target};
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 
 use crate::error::{InspectError, Omissions, Result};
 use crate::inspector::Inspector;
@@ -46,19 +46,21 @@ impl Inspector {
         self.describe_groups(listed, limit, omissions).await
     }
 
-    async fn describe_groups(
+    fn describe_groups(
         &self,
         listed: BTreeMap<String, Group>,
         limit: usize,
         mut omissions: Omissions,
-    ) -> Result<Groups> {
-        let total = listed.len();
-        let mut groups: Vec<Group> = listed.into_values().take(limit).collect();
-        self.after(&omissions).add_members(&mut groups, &mut omissions).await;
-        self.add_offsets(&mut groups, &mut omissions).await?;
-        self.add_lag(&mut groups, &mut omissions).await?;
-        groups.iter_mut().flat_map(|it| &mut it.offsets).for_each(offsets::note_staged);
-        Ok(Groups { at_ms: now_ms(), total, groups, omissions: omissions.0 })
+    ) -> BoxFuture<'_, Result<Groups>> {
+        Box::pin(async move {
+            let total = listed.len();
+            let mut groups: Vec<Group> = listed.into_values().take(limit).collect();
+            self.after(&omissions).add_members(&mut groups, &mut omissions).await;
+            self.add_offsets(&mut groups, &mut omissions).await?;
+            self.add_lag(&mut groups, &mut omissions).await?;
+            groups.iter_mut().flat_map(|it| &mut it.offsets).for_each(offsets::note_staged);
+            Ok(Groups { at_ms: now_ms(), total, groups, omissions: omissions.0 })
+        })
     }
 
     /// The groups on the brokers that respond, sorted.
@@ -66,13 +68,15 @@ impl Inspector {
         Ok(self.listed_groups(&mut Omissions::default()).await?.into_keys().collect())
     }
 
-    pub(crate) async fn listed_groups(
-        &self,
-        omissions: &mut Omissions,
-    ) -> Result<BTreeMap<String, Group>, ClientError> {
-        self.note_missing_coordinators(Coordinator::Group, omissions).await;
-        let cluster = self.after(omissions).cluster;
-        groups_in(cluster.to_brokers(&ListGroupsRequest::default(), |it| it.error_code).await?, omissions)
+    pub(crate) fn listed_groups<'a>(
+        &'a self,
+        omissions: &'a mut Omissions,
+    ) -> BoxFuture<'a, Result<BTreeMap<String, Group>, ClientError>> {
+        Box::pin(async move {
+            self.note_missing_coordinators(Coordinator::Group, omissions).await;
+            let cluster = self.after(omissions).cluster;
+            groups_in(cluster.to_brokers(&ListGroupsRequest::default(), |it| it.error_code).await?, omissions)
+        })
     }
 
     /// The groups on the coordinators of `ids`, so that no other broker need respond. The lookup tells a group that is hidden or

@@ -6,7 +6,7 @@ use fencepost_client::protocol::messages::offset_fetch_request::{Groups, GroupsT
 use fencepost_client::protocol::messages::{OffsetFetchRequest, OffsetFetchResponse, offset_fetch_response};
 use fencepost_client::{ClientError, Coordinator, Target, by_topic};
 use fencepost_types::{ErrorCode, TopicName, TopicPartition, partition_for};
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 
 use super::share::split_ids;
 use crate::error::Omissions;
@@ -83,43 +83,45 @@ impl Inspector {
         Ok(())
     }
 
-    pub(super) async fn group_offsets(
-        &self,
-        ids: &[String],
-        wanted: Wanted<'_>,
-        omissions: &mut Omissions,
-    ) -> Result<BTreeMap<String, Offsets>, ClientError> {
-        let results: Vec<_> = if self.cluster.version::<OffsetFetchRequest>(&Target::Any).await?
-            >= BATCHED_VERSION
-        {
-            let split = |response: OffsetFetchResponse| {
-                let groups = response.groups.into_iter().map(|it| {
-                    let topics = it.topics.into_iter().flat_map(|it| offsets(it.name, it.partitions, wanted));
-                    (it.group_id, it.error_code, topics.collect())
-                });
-                groups.collect()
-            };
-            Vec::from_iter(
-                self.after(omissions)
-                    .cluster
-                    .to_coordinators(Coordinator::Group, ids, |ids| request(ids, wanted), split)
-                    .await,
-            )
-        } else {
-            let calls: Vec<_> = ids.iter().map(|id| self.offsets_of_one(id, wanted)).collect();
-            let results = join_all(calls).await;
-            ids.iter().cloned().zip(results).collect()
-        };
-        let mut offsets = BTreeMap::new();
-        for (id, result) in results {
-            match result {
-                Ok(of_group) => drop(offsets.insert(id, of_group)),
-                // It was deleted meanwhile.
-                Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => {}
-                Err(error) => omissions.failed(format!("group {id}"), &error),
+    pub(super) fn group_offsets<'a>(
+        &'a self,
+        ids: &'a [String],
+        wanted: Wanted<'a>,
+        omissions: &'a mut Omissions,
+    ) -> BoxFuture<'a, Result<BTreeMap<String, Offsets>, ClientError>> {
+        Box::pin(async move {
+            let results: Vec<_> =
+                if self.cluster.version::<OffsetFetchRequest>(&Target::Any).await? >= BATCHED_VERSION {
+                    let split = |response: OffsetFetchResponse| {
+                        let groups = response.groups.into_iter().map(|it| {
+                            let topics =
+                                it.topics.into_iter().flat_map(|it| offsets(it.name, it.partitions, wanted));
+                            (it.group_id, it.error_code, topics.collect())
+                        });
+                        groups.collect()
+                    };
+                    Vec::from_iter(
+                        self.after(omissions)
+                            .cluster
+                            .to_coordinators(Coordinator::Group, ids, |ids| request(ids, wanted), split)
+                            .await,
+                    )
+                } else {
+                    let calls: Vec<_> = ids.iter().map(|id| self.offsets_of_one(id, wanted)).collect();
+                    let results = join_all(calls).await;
+                    ids.iter().cloned().zip(results).collect()
+                };
+            let mut offsets = BTreeMap::new();
+            for (id, result) in results {
+                match result {
+                    Ok(of_group) => drop(offsets.insert(id, of_group)),
+                    // It was deleted meanwhile.
+                    Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => {}
+                    Err(error) => omissions.failed(format!("group {id}"), &error),
+                }
             }
-        }
-        Ok(offsets)
+            Ok(offsets)
+        })
     }
 
     /// The number of partitions of the offsets topic, if the user may describe it.

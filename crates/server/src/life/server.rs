@@ -1,6 +1,7 @@
 //! A running broker: engine, threads and listeners, from startup to shutdown.
 
 use std::net::SocketAddr;
+use std::pin::Pin;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -74,10 +75,19 @@ impl Server {
     }
 
     /// [`Self::start`] with options.
-    pub async fn start_with(
-        mut settings: ServerSettings,
+    pub async fn start_with(settings: ServerSettings, options: StartOptions) -> Result<Self, ServerError> {
+        Self::start_boxed(settings, options).await
+    }
+
+    /// Without the box, each caller would compile all of it again.
+    fn start_boxed(
+        settings: ServerSettings,
         options: StartOptions,
-    ) -> Result<Self, ServerError> {
+    ) -> Pin<Box<dyn Future<Output = Result<Self, ServerError>> + Send>> {
+        Box::pin(Self::assemble(settings, options))
+    }
+
+    async fn assemble(mut settings: ServerSettings, options: StartOptions) -> Result<Self, ServerError> {
         let (health, config) = (options.health, BrokerConfig::from_static(&settings.broker.statics));
         let (clock, disk, hooks) = match options.harness {
             None => (Clock::start(), None, None),

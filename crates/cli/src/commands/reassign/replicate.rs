@@ -12,6 +12,7 @@ use fencepost_client::protocol::messages::{
 };
 use fencepost_config::{ResourceType, is_internal};
 use fencepost_inspect::view::ConfigResource;
+use futures_util::future::LocalBoxFuture;
 use tokio::time::{Instant, sleep};
 
 use super::job::{Job, rate};
@@ -67,6 +68,15 @@ impl Replicate {
 
     /// Does the work, and prints no result. Returns `false` after a dry run.
     pub async fn carry_out(&self, session: &Session) -> Result<bool, Failure> {
+        self.carry_out_boxed(session).await
+    }
+
+    /// Without the box, each caller would compile all of it again.
+    fn carry_out_boxed<'a>(&'a self, session: &'a Session) -> LocalBoxFuture<'a, Result<bool, Failure>> {
+        Box::pin(self.replicate(session))
+    }
+
+    async fn replicate(&self, session: &Session) -> Result<bool, Failure> {
         let (cluster, factor) = (session.cluster().await?, self.replication_factor());
         let placement = Placement::read(session).await?;
         let min_isr = min_isr_request(session, &placement).await?;
