@@ -31,7 +31,7 @@ OTHER_COMMANDS = {
     '`cargo xtask bench authorizer`': 'A decision among 100,000 ACLs',
     '`cargo xtask bench compaction`': 'The size of the internal topics after a million commits',
     '`cargo xtask bench metadata`': 'The cost of a million metadata changes',
-    '`cargo xtask interop cluster-measured`': 'Failover, latency with three replicas, and 3,000 partitions',
+    '`cargo xtask interop cluster-measured`': 'Latency with three replicas, and 3,000 partitions',
     '`testing/bench/recovery.py`': 'Recovery of a large log after a crash',
     '`testing/bench/aborted_fetch.py`': 'Reading past 100,000 aborted transactions',
     '`testing/bench/transactional_ids.py`': 'Memory and start time with a million transactional ids',

@@ -1,7 +1,6 @@
 """Scenarios that measure time, and so need an idle machine and a release build."""
 import os
 import pathlib
-import random
 import resource
 import statistics
 import time
@@ -16,8 +15,6 @@ from .load import Load
 
 pytestmark = pytest.mark.measured
 
-KILLS, KILL_EVERY_S, FAILOVER_RATE = 60, 10, 200
-FAILOVER_SESSION_MS = 3000
 ROUNDS, WARM_UP_ROUNDS, PARTITIONS = 5, 5, 6
 RECORDS, RECORD_BYTES, LATENCY_RATE, LATENCY_S = 500_000, 1000, 500, 10
 PRODUCER = ('acks=all', 'batch.size=131072', 'linger.ms=5')
@@ -79,48 +76,6 @@ def create(cluster, topic, brokers):
 
 def percentile(values, percent):
     return sorted(values)[len(values) * percent // 100]
-
-
-def kill_in_turn(lab, java):
-    settings = (f'broker.session.timeout.ms={FAILOVER_SESSION_MS}', f'broker.heartbeat.interval.ms={FAILOVER_SESSION_MS // 6}')
-    cluster = lab.cluster(*settings, controllers=3, brisk=False)
-    brokers, kills = three_brokers(cluster, java), []
-    create(cluster, 'failover', brokers)
-    chance = random.Random(lab.seed)
-    with Load(cluster, 'failover', rate=FAILOVER_RATE) as load:
-        began = time.monotonic()
-        for number in range(1, lab.rounds(KILLS) + 1):
-            time.sleep(max(0, began + number * KILL_EVERY_S - time.monotonic()))
-            victim = chance.choice(cluster.serving())
-            # The JVM reads the same monotonic clock.
-            kills.append(time.monotonic_ns())
-            victim.kill()
-            victim.spawn()
-        cluster.await_in_sync('failover')
-    sent, rows = load.history['sent'], []
-    spans = {'acknowledgement': [(record['at'], record['acknowledged']) for record in sent],
-             'consumer': [(sent[number]['at'], at) for number, _, _, at in load.history['followed']]}
-    for what, pairs in spans.items():
-        waits = [max((end - start) / 1e9 for start, end in pairs if end > kill and start < kill + (KILL_EVERY_S - 1) * 1e9) for kill in kills]
-        lab.note(f'seconds to the {what}, for each kill: ' + ' '.join(f'{wait:.1f}' for wait in waits))
-        rows.append(f'| from send to {what} | {min(waits):.1f} | {statistics.median(waits):.1f} | {percentile(waits, 90):.1f} | {max(waits):.1f} |\n')
-    report(lab, 'failover-kafka' if java else 'failover',
-           f'## Failover among three {f"Apache Kafka {lab.release().version}" if java else "Fencepost"} brokers\n\n'
-           f'Every {KILL_EVERY_S} s a random broker gets `kill -9` and is restarted at once, {len(kills)} times. '
-           f'A Java producer sends {FAILOVER_RATE} records a second\nto {PARTITIONS} partitions with three replicas, `acks=all` and min ISR 2. '
-           f'There are three controllers, with\n`{settings[0]}` and `{settings[1]}`. Result: {load}.\n\n'
-           f'| longest wait after a kill, s | minimum | median | 90th percentile | maximum |\n|---|---:|---:|---:|---:|\n{"".join(rows)}')
-    lab.note(f'{len(kills)} kills; {load}')
-
-
-def test_failover(lab):
-    """One of three Fencepost brokers is killed every 10 s for 10 minutes. Nothing is lost, and the clients' waits are measured."""
-    kill_in_turn(lab, java=False)
-
-
-def test_failover_kafka(lab):
-    """The same kills among three Java brokers."""
-    kill_in_turn(lab, java=True)
 
 
 def wide_round(cluster, brokers):

@@ -144,7 +144,7 @@ const LISTED: &[Part] = &[
         "cluster-measured",
         "interop cluster-measured --record",
         90,
-        "A cluster beside Kafka's: failover and throughput",
+        "A cluster beside Kafka's: throughput, and thousands of partitions",
     )
     .alone(),
     task("mutate", "mutate", 240, "Injected bugs must fail their tests").scaled("--percent", 100).computes(),
