@@ -69,10 +69,17 @@ impl outbox::Entry for Entry {
     }
 
     fn end(cx: &mut Cx, entries: Vec<Self>, answer: Result<Answer, PeerError>) {
-        let mut results = answer.and_then(|answer| results(&entries, &answer)).into_iter().flatten();
-        for entry in entries {
-            (entry.then)(cx, results.next().unwrap_or(Err(ErrorCode::CoordinatorNotAvailable)));
-        }
+        let fail_all = |code| vec![Err(code); entries.len()];
+        let results = match answer.map(|answer| results(&entries, &answer)) {
+            Ok(Ok(results)) => results,
+            // The caller reports this code, and does not retry it.
+            Ok(Err(error)) => {
+                tracing::debug!("a share coordinator's response cannot be read: {error}");
+                fail_all(ErrorCode::UnknownServerError)
+            }
+            Err(_) => fail_all(ErrorCode::CoordinatorNotAvailable),
+        };
+        entries.into_iter().zip(results).for_each(|(entry, result)| (entry.then)(cx, result));
     }
 }
 
