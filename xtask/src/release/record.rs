@@ -7,7 +7,7 @@ use anyhow::Result;
 
 use crate::nightly::page;
 use crate::sources::Sources;
-use crate::{tools, workspace};
+use crate::{codegen, tools, workspace};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 const CONSUMER: &str = "testing/consumer/src/lib.rs";
@@ -29,7 +29,10 @@ pub(super) fn write(tree: &Path, executable: &Path, sources: &Sources, checks: &
     let commit = || fs::write(folder.join("commit"), format!("{}\n", sources.commit));
     // The script writes this file last.
     if !folder.join("names.rs").exists() {
+        // The public names include generated ones.
+        codegen::write_copy(tree, &tree.join("target"))?;
         let mut python = tools::command("python3");
+        python.env_remove("CARGO_TARGET_DIR");
         python.args(["-B", "testing/releases/releases.py", "record", VERSION]).arg(executable);
         fs::create_dir_all(&folder)?;
         commit()?;
@@ -72,6 +75,17 @@ fn with_import(program: &str, version: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    // `ci` compiles the program without its manifest.
+    #[test]
+    fn the_program_depends_on_every_library_that_a_release_records() {
+        let manifest = fs::read_to_string(workspace::root().join("testing/consumer/Cargo.toml")).unwrap();
+        for folder in fs::read_dir(workspace::root().join("crates")).unwrap().map(|entry| entry.unwrap()) {
+            let name = folder.file_name().into_string().unwrap();
+            let is_recorded = folder.path().join("src/lib.rs").exists() && name != "codegen";
+            assert!(!is_recorded || manifest.contains(&format!("\nfencepost-{name} = ")), "{name}");
+        }
+    }
 
     #[test]
     fn a_release_is_imported_once() {
