@@ -289,6 +289,11 @@ fn an_uncommitted_tail_in_a_gap_at_the_log_start_is_dropped() {
     c.start(3);
     c.run_until(|| c.isr("t", 0).len() == 2);
     c.stop(1);
+    // A leader of Apache Kafka knows no epoch that begins in a gap, and so sees no divergence.
+    c.rewrite::<FetchRequest>(|seen, response| {
+        let rows = response.responses.iter_mut().flat_map(|topic| &mut topic.partitions);
+        rows.filter(|_| seen.to == 3).for_each(|row| row.diverging_epoch = Default::default());
+    });
     c.start(2);
     c.run_until(|| c.isr("t", 0) == [2, 3]);
     let bases = c.batches(2, "t", 0).into_iter().map(|batch| batch.base_offset().0);
