@@ -200,7 +200,7 @@ impl LogDir {
         self.owed != Owed::Nothing
     }
 
-    /// Drops a partition from the checkpoints read at startup, because they describe an earlier topic of that name.
+    /// Drops a partition from the checkpoints read at startup, because they describe another log of that name.
     pub fn forget(&self, partition: &TopicPartition) {
         self.forgotten.lock().insert(partition.clone());
     }
@@ -323,12 +323,23 @@ impl LogDir {
         let remembered = |checkpoint| self.offset(checkpoint, partition).unwrap_or(Offset(0));
         Recovery {
             // The metadata log is always recovered from its recovery point (docs/design/storage.md).
-            clean: self.was_clean() && &*partition.topic != METADATA_TOPIC,
+            clean: self.was_closed(partition) && &*partition.topic != METADATA_TOPIC,
             recovery_point: journaled.unwrap_or(remembered(Checkpoint::RecoveryPoint)),
             log_start_offset: remembered(Checkpoint::LogStart),
             high_watermark: remembered(Checkpoint::HighWatermark),
             cleaner_checkpoint: self.offset(Checkpoint::Cleaner, partition),
         }
+    }
+
+    /// Whether a clean shutdown has closed this log. That leaves a recovery point, so a log without one has come from elsewhere,
+    /// as a stray does that is put back.
+    ///
+    /// Differs from Kafka, where the clean-shutdown file speaks for every log in the directory.
+    fn was_closed(&self, partition: &TopicPartition) -> bool {
+        let points = Checkpoint::RecoveryPoint;
+        let are_known = self.has_checkpoint(points) && !self.unreadable.contains(&points.file());
+        let is_unlisted = are_known && self.offset(points, partition) <= Some(Offset(0));
+        self.was_clean() && !self.is_forgotten(partition) && !is_unlisted
     }
 
     /// A partition's checkpointed offset as read at startup.

@@ -61,7 +61,7 @@ pub(crate) struct IndexFaults {
     pub(crate) positions: bool,
     /// `.txnindex`.
     pub(crate) transactions: bool,
-    /// There is no `.txnindex`, which is correct only if nothing was aborted.
+    /// The `.txnindex` is missing or empty, which is correct only if nothing was aborted.
     pub(crate) transactions_absent: bool,
 }
 
@@ -149,7 +149,7 @@ impl Segment {
                 && offset_index.exists()
                 && time_index.exists()),
             transactions: !are_txns_sound,
-            transactions_absent: !txn_index.exists(),
+            transactions_absent: txn_index.len() == 0,
         };
         let segment = Self {
             base_offset,

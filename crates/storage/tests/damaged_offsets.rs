@@ -204,6 +204,18 @@ fn a_flipped_bit_in_a_transaction_index_is_made_good() {
     }
 }
 
+/// A power cut leaves such a file, and so does a copy onto a full disk.
+#[test]
+fn an_emptied_transaction_index_is_made_good() {
+    let (disk, batches) = stopped(true);
+    let (end, (_, aborted)) = (end_of(&batches), fold(&batches));
+    for name in names(&disk, NAME).iter().filter(|name| name.ends_with(".txnindex")) {
+        damage(&disk, &format!("{NAME}/{name}"), Vec::clear);
+    }
+    assert!(!aborted.is_empty());
+    assert_eq!(reopen(&disk, end, &config()).unwrap().aborted_transactions_in(Offset(0), end), aborted);
+}
+
 /// Flips the lowest bit of one byte in the first batch that is `wanted`.
 fn flip_in_batch(disk: &MemoryDisk, byte: usize, wanted: impl Fn(&Batch) -> bool) {
     for base in bases(disk, NAME) {

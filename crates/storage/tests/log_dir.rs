@@ -149,6 +149,31 @@ fn logs_are_remembered() {
     assert!(found.iter().all(|found| found.topic_id == Some(ID)));
 }
 
+/// An operator can move a directory in while the broker is stopped. The clean shutdown has not closed that log.
+#[test]
+fn a_log_without_a_recovery_point_is_recovered_after_a_clean_shutdown() {
+    let disk = MemoryDisk::new();
+    let log_dir = open_dir(&disk).unwrap();
+    let open = |log_dir: &LogDir, name| {
+        log_dir.open_log(TopicPartition::new(name, 0), ID, LogConfig::default(), at(T)).unwrap()
+    };
+    let mut logs = ["closed", "moved"].map(|name| open(&log_dir, name));
+    for log in &mut logs {
+        append(log);
+        log.close().unwrap();
+    }
+    let mut offsets = LogOffsets::default();
+    offsets.add(&logs[0]);
+    log_dir.write_checkpoints(&Checkpoint::ALL, || Ok(offsets)).unwrap();
+    log_dir.mark_clean(1).unwrap();
+    drop(log_dir);
+    let log_dir = open_dir(&disk).unwrap();
+    assert_eq!(
+        ["closed", "moved"].map(|name| open(&log_dir, name).recovery_report().has_replayed),
+        [false, true]
+    );
+}
+
 /// The metadata log is recovered from its recovery point even after a clean shutdown (docs/design/storage.md).
 #[test]
 fn the_metadata_log_is_always_recovered() {

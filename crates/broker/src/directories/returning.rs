@@ -41,6 +41,8 @@ pub(super) fn put_back(
     replicas.in_each_directory(cx, &mut |_, directory| {
         for (name, strays) in &wanted {
             if let Some((.., stray)) = strays.iter().max().filter(|(_, _, home, _)| *home == directory.id()) {
+                // It may have been set aside after a crash, and then still needs its recovery.
+                directory.log_dir.forget(name);
                 directory.log_dir.disk().rename(stray, &name.to_string())?;
                 directory.log_dir.disk().sync_dir("")?;
                 tracing::warn!(partition = %name, directory = stray, "a stray directory was put back, because its replica had no other");

@@ -2,8 +2,11 @@
 
 use std::rc::Rc;
 
-use fencepost_kit::{Cluster, QUORUM};
+use fencepost_kit::requests::{READ_COMMITTED, read};
+use fencepost_kit::{Cluster, QUORUM, TestDisk};
 use fencepost_storage::Disk;
+
+use crate::coordinators::{begun, coordinated};
 
 const SETTINGS: [(&str, &str); 1] = [("fencepost.stray.retention.ms", "40000")];
 
@@ -92,11 +95,13 @@ fn deletion_can_be_turned_off() {
 
 /// Renames `t-0` on every broker, and drops it from the checkpoints, as a start under empty controllers once did.
 pub(crate) fn set_all_aside(c: &Cluster, name: &str) {
-    for disk in c.ids().into_iter().map(|id| c.disk(id, 0)) {
-        disk.rename("t-0", name).unwrap();
-        let is_note = |path: &&String| path.contains("-offset-checkpoint") || path.ends_with("log-ends");
-        disk.files().iter().filter(is_note).for_each(|path| disk.remove(path).unwrap());
-    }
+    c.ids().into_iter().for_each(|id| set_aside(&c.disk(id, 0), name));
+}
+
+fn set_aside(disk: &TestDisk, name: &str) {
+    disk.rename("t-0", name).unwrap();
+    let is_note = |path: &&String| path.contains("-offset-checkpoint") || path.ends_with("log-ends");
+    disk.files().iter().filter(is_note).for_each(|path| disk.remove(path).unwrap());
 }
 
 pub(crate) const STRAY: &str = "t-0.0123456789abcdef0123456789abcdef-stray";
@@ -110,6 +115,29 @@ fn a_stray_returns_to_its_replica() {
     c.start_all(&[1, 2, 3]);
     c.advance_ms(5_000);
     assert_eq!(c.values("t", 0), ["a"]);
+}
+
+/// It was set aside after a power cut, which took its snapshots and the end of an index. A later clean shutdown has not closed it.
+#[test]
+fn a_stray_that_returns_is_recovered_even_after_a_clean_shutdown() {
+    let c = coordinated(&[("log.roll.ms", "5000")]);
+    assert_eq!(c.produce("t", 0, -1, &["a"]), 0);
+    c.advance_ms(6_000);
+    for id in ["x", "y"] {
+        begun(&c, id).end(5, false);
+    }
+    c.advance_ms(100);
+    [1, 2, 3].into_iter().for_each(|id| c.stop(id));
+    for disk in [2, 3].map(|id| c.disk(id, 0)) {
+        let is_snapshot = |path: &&String| path.starts_with("t-0/") && path.ends_with(".snapshot");
+        disk.files().iter().filter(is_snapshot).for_each(|path| disk.remove(path).unwrap());
+        disk.open("t-0/00000000000000000001.txnindex").unwrap().truncate(34).unwrap();
+        set_aside(&disk, STRAY);
+    }
+    c.start_all(&[1, 2, 3]);
+    c.advance_ms(5_000);
+    let row = read(&c.client(c.leader("t", 0)), "t", 0, 1, READ_COMMITTED);
+    assert_eq!(row.aborted_transactions.unwrap().len(), 2);
 }
 
 /// All replicas are in sync, and longer than the stray, but they have other records.

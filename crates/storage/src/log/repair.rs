@@ -64,7 +64,7 @@ impl Log {
         Ok(())
     }
 
-    /// Verifies the transaction indexes and rebuilds faulty ones. A missing index means that nothing was aborted, which
+    /// Verifies the transaction indexes and rebuilds faulty ones. A missing or empty index means that nothing was aborted, which
     /// is trusted only if no producer in the next snapshot has had a marker. After a clean shutdown only the newest
     /// entries and segments are checked, so that startup time does not grow with the number of past aborts.
     pub(super) fn repair_aborts(
