@@ -17,3 +17,5 @@ mod release_0_5_0;
 mod release_0_6_0;
 #[path = "../../releases/0.7.0/names.rs"]
 mod release_0_7_0;
+#[path = "../../releases/0.7.1/names.rs"]
+mod release_0_7_1;
