@@ -143,6 +143,17 @@ fn a_missing_row_is_no_success() {
     assert_eq!(code(&cluster, &alter(&cluster, "g", 1)), NOT_AVAILABLE);
 }
 
+/// Another attempt would get the same response.
+#[test]
+fn an_unreadable_response_is_not_retried() {
+    let (cluster, _) = with_shards(&[&[1]], &[]);
+    cluster.garble::<InitializeShareGroupStateRequest>();
+    let call = alter(&cluster, "g", 1);
+    cluster.advance_ms(100);
+    assert!(call.is_done());
+    assert_eq!(code(&cluster, &call), NOT_AVAILABLE);
+}
+
 #[test]
 fn a_deposed_group_coordinator_stops_retrying() {
     let (cluster, topic) = with_shards(&[&[1]], &[]);

@@ -180,6 +180,15 @@ impl Cluster {
         }));
     }
 
+    /// Cuts each response to a request of type `R` short, so that neither its caller nor [`Self::seen`] can read it.
+    pub fn garble<R: Request>(&self) {
+        self.script.borrow_mut().rewrites.push(Box::new(|entry, answer| {
+            if entry.request.api_key == R::API_KEY {
+                answer.body.truncate(1);
+            }
+        }));
+    }
+
     /// The requests of type `R` since the last [`Self::clear_seen`], oldest first.
     pub fn seen<R: Request>(&self) -> Vec<Seen<R>> {
         self.collect();
