@@ -2,15 +2,14 @@
 import base64
 import os
 import pathlib
-import re
 import signal
 import subprocess
-import urllib.request
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 
 from . import replicas
 from .client import EARLIEST, LATEST, Partition
+from .metrics import metric
 from .paths import KAFKA
 from .process import START_S, STOP_S, Node, new_port
 from .proxy import Proxy
@@ -129,10 +128,7 @@ class Member(Node):
 
     def metric(self, name: str) -> float:
         """The sum over the series of a Fencepost broker whose name and labels start with this pattern."""
-        with urllib.request.urlopen(f'http://{self.settings["fencepost.metrics.listener"]}/metrics', timeout=WAIT_S) as page:
-            values = re.findall(rf'^{name}\b.* (\S+)$', page.read().decode(), re.MULTILINE)
-        assert values, f'broker {self.id} has no metric {name}'
-        return sum(map(float, values))
+        return metric(self.settings['fencepost.metrics.listener'], name)
 
     def await_metric(self, name: str, condition: Callable[[float], bool]) -> None:
         """Does nothing for a Java broker, which has no such page."""

@@ -44,6 +44,15 @@ def debian(name: str, file: pathlib.Path | None = None) -> None:
             assert done.returncode == 0, f'{name} is missing; install it'
 
 
+def conda(name: str, version: str) -> pathlib.Path:
+    """The `bin` directory with a package from conda-forge."""
+    def install(directory: pathlib.Path) -> None:
+        assert shutil.which('micromamba'), f'micromamba is missing, which installs {name}'
+        subprocess.run(['micromamba', 'create', '--yes', '--quiet', '--override-channels', '--channel', 'conda-forge', '--prefix', directory / 'prefix',
+                        f'{name}=={version}'], check=True)
+    return installed(name, version, install) / 'prefix/bin'
+
+
 def npm(name: str, version: str) -> pathlib.Path:
     """The `node_modules` directory with a package from npm."""
     def install(directory: pathlib.Path) -> None:

@@ -45,9 +45,9 @@ def create_internal_topics(cluster: Cluster) -> None:
 
 
 class Session:
-    """Connections for one thread. An error that a client may not retry raises `Refused`."""
+    """Connections for one thread. An error that a client may not retry raises `Refused`. Bootstrap servers on loopback can stand for the cluster."""
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: Cluster | str) -> None:
         self.cluster = cluster
         self.is_closed = False
         self.retry_s: float = WAIT_S
@@ -103,6 +103,8 @@ class Session:
             time.sleep(self.backoff_s)
 
     def _connect(self, find: Callable[[Client], int]) -> Client:
+        if isinstance(self.cluster, str):
+            return _connect_through(self.cluster, find)
         with random.choice(self.cluster.serving() or self.cluster.brokers).connect() as client:
             node_id = find(client)
         if node_id < 0:
@@ -110,10 +112,18 @@ class Session:
         return self.cluster.node(node_id).connect()
 
 
+def _connect_through(bootstrap: str, find: Callable[[Client], int]) -> Client:
+    with Client(int(random.choice(bootstrap.split(',')).rpartition(':')[2])) as client:
+        port = {broker.node_id: broker.port for broker in client.metadata([]).brokers}.get(find(client))
+    if not port:
+        raise Refused('LEADER_NOT_AVAILABLE')
+    return Client(port)
+
+
 class Producer(Session):
     """A transactional producer that speaks version 1 or 2 of the protocol. A write begins a transaction."""
 
-    def __init__(self, cluster: Cluster, transactional_id: str, version: int = 2) -> None:
+    def __init__(self, cluster: Cluster | str, transactional_id: str, version: int = 2) -> None:
         super().__init__(cluster)
         self.id = transactional_id
         self.who = self.at_coordinator(self.id, TRANSACTION, lambda client: client.init_producer(self.id, version, TRANSACTION_TIMEOUT_MS))
@@ -150,6 +160,7 @@ class Steady:
     """
 
     def __init__(self, cluster: Cluster, topic: str, partition: int = 0, transactional_id: str | None = None) -> None:
+        self.cluster = cluster
         self.topic = topic
         self.partition = partition
         self.session = Producer(cluster, transactional_id) if transactional_id else Session(cluster)
@@ -168,7 +179,7 @@ class Steady:
             self.advance()
             self._stopping.set()
             self._writing.result(WAIT_S)
-            self.session.cluster.await_stable(self.topic)
+            self.cluster.await_stable(self.topic)
             found = self.session.read(self.topic, self.partition)
             if not isinstance(self.session, Producer):
                 found = list(dict.fromkeys(found))
