@@ -114,6 +114,7 @@ impl Broker {
         self.node.presence.close(now, connection.id, &connection.uses);
         self.kernel.enter(now, |cx| {
             connection.close(cx);
+            self.node.holds.release(cx, connection.id);
             self.node.share_leader.disconnect(cx, connection.id);
         });
     }

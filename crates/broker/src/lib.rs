@@ -102,6 +102,8 @@ pub use observe::verify::KnownWindows;
 pub use probe::{RequestProbe, TxnProbe};
 pub use quotas::{QuotaKind, QuotaReport, QuotaUsage};
 pub use replication::alter_partition::IsrChanges;
+#[doc(hidden)]
+pub use settings::log_config;
 pub use settings::{BrokerSettings, SocketOptions};
 pub use start_error::StartError;
 pub use transactions::marker_origin::MarkerOrigin;

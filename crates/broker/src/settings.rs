@@ -105,7 +105,7 @@ fn append_rules(config: &TopicConfig) -> AppendRules {
 }
 
 /// The settings of a topic's logs.
-pub(crate) fn log_config(config: &TopicConfig, producer_id_expiration_ms: i64) -> LogConfig {
+pub fn log_config(config: &TopicConfig, producer_id_expiration_ms: i64) -> LogConfig {
     LogConfig {
         segment_bytes: config.segment_size_bytes().max(0) as u64,
         segment_ms: config.segment_ms,

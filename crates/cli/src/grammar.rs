@@ -28,6 +28,7 @@ const NOUNS: &[Noun] = &[
     noun("txn", &["transactions", "transaction"], "Find, explain and end transactions"),
     noun("topic", &["topics"], "List, create and delete topics"),
     noun("group", &["groups", "consumer-groups"], "Show the lag of groups and change their offsets"),
+    noun("backup", &[], "Back up a running node or cluster, and restore it"),
     noun("bench", &[], "Measure throughput and latency"),
     noun("acl", &["acls"], "List, create and delete ACLs"),
     noun("user", &["users"], "Manage SCRAM users"),

@@ -9,6 +9,7 @@ typed_config! {
     #[non_exhaustive]
     CommitConfig in Scope::Broker => {
         visibility_timeout_ms: i64 = "fencepost.commit.visibility.timeout.ms",
+        hold_max_ms: i64 = "fencepost.backup.hold.max.ms",
     }
 }
 

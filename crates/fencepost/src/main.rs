@@ -14,6 +14,7 @@
 #![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm))]
 
 mod address;
+mod backup;
 mod config_doc;
 mod console;
 mod controller;
@@ -45,6 +46,11 @@ const COMMANDS: &[Entry] = &[
     program::<controller::Controller>(),
     entry::<grow::Grow>(),
     program::<recover::Recover>(),
+    entry::<backup::write::Take>(),
+    entry::<backup::write::Run>(),
+    entry::<backup::read::List>(),
+    entry::<backup::read::Verify>(),
+    entry::<backup::restore::Restore>(),
     program::<entrypoint::Entrypoint>(),
     entry::<console::Console>(),
     program::<format::FormatArguments>(),

@@ -84,6 +84,12 @@ impl FetchedBatches {
         &self.bytes
     }
 
+    /// Their headers.
+    #[doc(hidden)]
+    pub fn headers(&self) -> impl Iterator<Item = BatchHeader> + use<> {
+        entries(self.bytes.clone()).map_while(Result::ok).map(|entry| *entry.header())
+    }
+
     /// What is wrong with the batch after them.
     pub fn fault(&self) -> Option<BatchFault> {
         self.fault

@@ -14,6 +14,9 @@ pub(crate) const METADATA_FILE: &str = "partition.metadata";
 pub const FAILED_SYNC_FILE: &str = "fencepost.failed-sync";
 /// Lists the names whose change a failed sync of its directory may have dropped. Kafka ignores it.
 pub(crate) const FAILED_NAMES_FILE: &str = "fencepost.failed-sync-names";
+/// The subdirectory in which a restore builds a log directory. While it exists, neither Fencepost nor Kafka starts there.
+#[doc(hidden)]
+pub const RESTORE_DIRECTORY: &str = "fencepost.unfinished.restore";
 /// Holds the offset up to which we have left gaps between a partition's segments, in case the cleaner checkpoint is deleted.
 pub(crate) const GAPS_FILE: &str = "fencepost.gaps";
 /// Holds the offset from which a repair has outdated a partition's indexes and snapshots, until recovery has rebuilt them.

@@ -74,10 +74,25 @@ const ALLOWED: &[(&str, &[&str])] = &[
         "fencepost",
         &[
             "config", "input", "storage", "broker", "server", "client", "inspect", "console", "cli",
-            "testkit", "verify",
+            "testkit", "verify", "backup",
         ],
     ),
     ("fencepost-verify", &["client", "inspect", "testkit"]),
+    (
+        "fencepost-backup",
+        &[
+            "types",
+            "config",
+            "protocol",
+            "records",
+            "coordinator",
+            "transaction",
+            "metadata",
+            "storage",
+            "broker",
+            "client",
+        ],
+    ),
     ("fencepost-codegen", &["layout"]),
     ("xtask", &["codegen"]),
 ];

@@ -42,6 +42,7 @@ use crate::replication::mending::Mender;
 use crate::share::leader::ShareLeader;
 use crate::share::state::{Persister, ShareCoordinator};
 use crate::transactions::TransactionCoordinator;
+use crate::transactions::hold::Holds;
 use crate::transactions::local_markers::LocalMarkers;
 use crate::transactions::remote::Outboxes;
 use crate::transactions::remote::verification::Coordinators;
@@ -81,6 +82,7 @@ pub(crate) struct Node {
     pub(crate) txn_peers: Arc<Coordinators>,
     /// What waits to be sent to other coordinators and leaders.
     pub(crate) outboxes: Outboxes,
+    pub(crate) holds: Arc<Holds>,
     pub(crate) presence: Arc<Presence>,
     pub(crate) departures: Arc<Departures>,
     pub(crate) trailing_markers: Arc<TrailingMarkers>,

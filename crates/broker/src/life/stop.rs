@@ -29,6 +29,7 @@ impl Broker {
     pub fn end_waits(&self, now: Now) {
         self.kernel.health.begin_stop();
         self.kernel.enter(now, |cx| {
+            self.node.holds.release_any(cx);
             self.node.coordinators.iter().for_each(|coordinator| coordinator.release_parked(cx));
             self.node.replicas.all().iter().for_each(|replica| replica.end_waits_for_others(cx));
         });

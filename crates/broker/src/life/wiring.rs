@@ -181,6 +181,7 @@ fn node(
         fetchers,
         first_batches: FirstBatches::new(replicas.clone()),
         mender,
+        holds: Arc::default(),
         streams_topics: Default::default(),
         notebook: Notebook::following(&cx.kernel.events),
         fetch_waits: Default::default(),

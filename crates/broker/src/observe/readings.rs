@@ -115,6 +115,12 @@ impl Broker {
     pub fn late_commits(&self) -> u64 {
         self.node.transactions.host.visibility.late_count()
     }
+
+    /// How often backups have held the transaction coordinators since startup, and for how long in all.
+    #[doc(hidden)]
+    pub fn backup_holds(&self) -> (u64, std::time::Duration) {
+        self.node.holds.totals()
+    }
 }
 
 pub(super) fn standing(replica: &Replica) -> Result<Standing, ErrorCode> {

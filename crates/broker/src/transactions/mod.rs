@@ -12,6 +12,7 @@ pub(crate) mod asks;
 pub(crate) mod attempt;
 mod budget;
 mod completing;
+pub(crate) mod hold;
 pub(crate) mod local_markers;
 pub(crate) mod log_search;
 pub(crate) mod marker_origin;

@@ -8,6 +8,7 @@ macro_rules! page {
 
 // Statics, so that the executable has each page once.
 pub(super) static ADVICE: &str = page!("advice");
+static BACKUP: &str = page!("backup");
 static CLI: &str = page!("cli");
 static CONSOLE: &str = page!("console");
 static GUARANTEES: &str = page!("guarantees");
@@ -30,9 +31,10 @@ static PAGES: &[(&str, &str)] = &[
     ("remedies", page!("remedies")),
     ("advice", ADVICE),
     ("operations", OPERATIONS),
+    ("backups", BACKUP),
     ("monitoring", MONITORING),
     ("security", SECURITY),
-    // `help cluster` is the help of that noun.
+    // `help backup` and `help cluster` are the help of those nouns.
     ("clusters", page!("cluster")),
     ("testing-with-fencepost", page!("testing-with-fencepost")),
     ("clients", page!("clients")),
@@ -86,7 +88,8 @@ static EXCERPTS: &[(&str, &str, &[Section])] = &[
         &[
             (OPERATIONS, "Repair a damaged partition"),
             (OPERATIONS, "Disks"),
-            (OPERATIONS, "Back up and restore"),
+            (BACKUP, "Keep a backup running"),
+            (BACKUP, "Restore"),
         ],
     ),
     ("quotas", "Quotas", &[(OPERATIONS, "Quotas")]),

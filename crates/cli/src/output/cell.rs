@@ -10,7 +10,7 @@ use super::grid::EMPTY;
 use super::wrap::{self, BREAK};
 
 /// The endings of the names of fields that are times. Other fields that end with `_ms` are durations.
-const TIME_ENDINGS: [&str; 4] = ["at_ms", "since_ms", "timestamp_ms", "_time_ms"];
+const TIME_ENDINGS: [&str; 4] = ["at_ms", "since_ms", "timestamp_ms", "time_ms"];
 /// The endings of the names of fields that another command may need, so that not even a space in them ends a line.
 const NAME_ENDINGS: [&str; 6] = ["_id", "name", "topic", "principal", "user", "directory"];
 const DAY_MS: i64 = 86_400_000;

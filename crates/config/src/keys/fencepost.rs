@@ -14,6 +14,8 @@ pub(super) const KEYS: &[Key] = &[
         "Findings that `txn advise`, the console and the metrics leave out: FINDING, or FINDING:NAME for an id, group, topic or client id. A name can end with *.").used(),
     key("fencepost.api.versions.max", List, Some(""), Any, ReadOnly,
         "NAME:VERSION for each API that clients are shown, and served, up to a lower version than the broker knows; NAME:none takes the API away.").used(),
+    key("fencepost.backup.hold.max.ms", Long, Some("100"), Between(1, 2_000), ClusterWide,
+        "Longest time for which a backup may delay the transaction coordinators while it reads the ends of all logs.").used(),
     key("fencepost.bootstrap.scram", Password, None, Any, ReadOnly,
         "First SCRAM users of a new data directory, as for `fencepost format --add-scram`, separated by semicolons.").used(),
     key("fencepost.cluster.coordinators", Boolean, Some("true"), Any, ReadOnly,

@@ -6,9 +6,11 @@
 //!
 //! The shard's lock is held from `decide` until the wait is registered, and the replica's lock inside it for the append.
 
+mod hold;
 mod host;
 
 use std::collections::BTreeMap;
+use std::ops::DerefMut;
 use std::sync::Arc;
 
 use fencepost_coordinator::ordering::{LogKind, Outcome, Purpose, Wait, wait_for};
@@ -25,6 +27,7 @@ use crate::kernel::{Cx, Task};
 use crate::replica::open_txns::OpenTxn;
 use crate::replica::role::Tenure;
 use crate::replica::{CoordinatorAppend, Replica};
+use hold::{Hold, Undecided};
 pub use host::ShardHost;
 
 /// The most requests parked in one shard. The next one gets `COORDINATOR_LOAD_IN_PROGRESS`.
@@ -54,6 +57,7 @@ struct CellState<S: Shard> {
     tokens_issued: u64,
     /// Requests that the shard has accepted and not yet replied to, such as a JoinGroup during a rebalance.
     parked: BTreeMap<Token, OnReply<S>>,
+    hold: Hold<S>,
     alarm: Alarm,
     /// The size that the host was last told.
     kept_bytes: usize,
@@ -115,6 +119,7 @@ where
             has_resigned: false,
             tokens_issued: 0,
             parked: BTreeMap::new(),
+            hold: Hold::off(),
             alarm: Alarm::default(),
             kept_bytes: 0,
         };
@@ -159,14 +164,21 @@ where
         self.decide(cx, purpose, submission, PARKED_MAX);
     }
 
-    fn decide(
+    fn decide(self: &Arc<Self>, cx: &mut Cx, purpose: Purpose, submission: Submission<S>, parked_max: usize) {
+        let (mut state, undecided) = (self.state.lock(), Undecided { purpose, submission, parked_max });
+        if state.hold.delays() {
+            return self.delay(cx, &mut state.hold, undecided);
+        }
+        self.decide_now(cx, state, undecided);
+    }
+
+    /// `state` is the guard of the shard's lock.
+    fn decide_now(
         self: &Arc<Self>,
         cx: &mut Cx,
-        purpose: Purpose,
-        mut submission: Submission<S>,
-        parked_max: usize,
+        mut state: impl DerefMut<Target = CellState<S>>,
+        Undecided { purpose, mut submission, parked_max }: Undecided<S>,
     ) {
-        let mut state = self.state.lock();
         if state.has_resigned || state.parked.len() >= parked_max {
             let code = if state.has_resigned { Self::moved() } else { ErrorCode::CoordinatorLoadInProgress };
             drop(state);

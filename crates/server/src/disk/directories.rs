@@ -49,5 +49,9 @@ fn open_metadata_disk(storage: &Storage, shares: usize) -> Result<Arc<dyn Disk>,
 /// Each disk has its own share of the open files. In a common cache, opening a file on one disk could wait for a sync on
 /// another.
 fn open_share(path: &Path, shares: usize) -> DiskResult<Arc<dyn Disk>> {
+    if path.join(fencepost_storage::RESTORE_DIRECTORY).exists() {
+        let why = "a restore into it has not finished; run `fencepost backup restore` again";
+        return Err(disk_error("open", &absolute(path), &std::io::Error::other(why)));
+    }
     Ok(Arc::new(RealDisk::open_within(path, HandleLimits::current().open_files_max / shares)?))
 }

@@ -38,6 +38,12 @@ pub(super) const TRANSACTIONS: &[Metric] = metrics! {
     Counter fencepost_txn_late_commits_total {}
         "Commits that were confirmed before readers could see them, after fencepost.commit.visibility.timeout.ms."
         => |it, out| out.one(it.broker.late_commits());
+    Counter fencepost_backup_holds_total {}
+        "Times that a backup has held this broker's transaction coordinators."
+        => |it, out| out.one(it.broker.backup_holds().0);
+    Counter fencepost_backup_held_seconds_total {}
+        "Time for which backups have held them. It is at most a tenth of all time."
+        => |it, out| out.one(it.broker.backup_holds().1.as_secs_f64());
     Gauge fencepost_txn_markers_pending {}
         "Markers that decided transactions still lack. Under load there are always a few."
         => |it, out| out.one(it.census.transactions.markers_pending);

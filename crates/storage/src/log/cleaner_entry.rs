@@ -41,6 +41,12 @@ impl Log {
         }
     }
 
+    /// Records that the gaps up to `end` are those of the log that this one was copied from.
+    #[doc(hidden)]
+    pub fn note_copied_gaps(&self, end: Offset) -> DiskResult<()> {
+        note_gaps(&*self.disk, &self.directory, end)
+    }
+
     /// Makes the active segment durable before the next one exists, if recovery would take its lost end for a cleaner's gap.
     /// The durable end stays, because requests wait for the sync round that moves it.
     pub(super) fn sync_before_roll(&self) -> DiskResult<()> {

@@ -5,6 +5,7 @@ use fencepost_engine::Span;
 use fencepost_protocol::{ApiKey, RequestBody};
 
 use crate::api::Node;
+use crate::transactions::hold;
 
 /// The largest frame that is decoded and handled on the thread that read it. Each name in it costs a few microseconds.
 const FRAME_BYTES_LIGHT_MAX: usize = 16 * 1024;
@@ -92,8 +93,10 @@ pub(in crate::api) fn all_offsets(_: &Node, body: &RequestBody) -> bool {
     is_old || request.groups.iter().any(|group| group.topics.is_none())
 }
 
-/// A failover waits for the report on a broker's health, which must not queue behind the listings of clients.
+/// A failover waits for the report on a broker's health, and producers for the end of a hold. These must not queue behind the
+/// listings of clients.
 pub(in crate::api) fn lists_transactions(_: &Node, body: &RequestBody) -> bool {
     let RequestBody::ListTransactions(request) = body else { return true };
-    request.event_filter.as_ref().is_none_or(|filter| filter.names != [crate::health::report::HEALTH])
+    let urgent = [crate::health::report::HEALTH, hold::HOLD, hold::RELEASE];
+    request.event_filter.as_ref().is_none_or(|filter| urgent.iter().all(|subject| filter.names != [*subject]))
 }

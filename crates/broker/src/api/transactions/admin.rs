@@ -225,7 +225,9 @@ pub(crate) fn list_transactions(
     exchange: Exchange,
     request: ListTransactionsRequest,
 ) {
-    if let Some(response) = super::inquiries::response(node, cx, &exchange, &request) {
+    if let Some(response) = super::inquiries::response(node, cx, &exchange, &request)
+        .or_else(|| super::backup::response(node, cx, &exchange, &request))
+    {
         return exchange.respond(response);
     }
     if let Some(filter) = &request.event_filter {

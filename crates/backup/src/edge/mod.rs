@@ -1,0 +1,11 @@
+//! The real sockets, stores and directories.
+
+mod bucket;
+mod directory;
+mod http;
+mod network;
+mod unsynced;
+
+pub use bucket::open_bucket;
+pub use directory::Directory;
+pub use unsynced::Unsynced;

@@ -1,0 +1,86 @@
+//! `points/N`: a point, or the progress of a long copy.
+//!
+//! ```text
+//! CHECKSUM_OF_THE_REST_OF_THE_LINE FORMAT HEAD_AS_JSON \n
+//! the changes since its base, as JSON in one zstd frame
+//! ```
+
+use std::io::{BufReader, Read};
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use super::contents::Changes;
+use super::{FORMAT, POINTS, checksum, name_in};
+use crate::error::{Error, Result};
+
+/// The first line is shorter than this.
+pub(crate) const HEAD_BYTES_MAX: u64 = 2_048;
+/// Enough for a million partitions and as many packs.
+const CHANGES_BYTES_MAX: u64 = 1 << 30;
+
+/// What a list of points needs of an entry.
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct Head {
+    pub number: u64,
+    pub cluster_id: String,
+    /// The backup's clock at the end of the cut.
+    pub time_ms: i64,
+    pub partitions: u64,
+    /// The size of the objects that it names.
+    pub bytes: u64,
+    /// False for saved progress, which cannot be restored.
+    pub(crate) is_point: bool,
+    /// The number and checksum of the full entry whose changes it lists; `None` if it is a full one itself.
+    pub(crate) base: Option<(u64, u128)>,
+    /// The entries below this number are off the list, whether or not they are deleted yet.
+    pub(crate) oldest: u64,
+    /// That of the compressed changes.
+    pub(crate) checksum: u128,
+}
+
+impl Head {
+    /// The whole entry. This sets the checksum.
+    pub(crate) fn encode(&mut self, changes: &Changes) -> Bytes {
+        let json = serde_json::to_vec(changes).expect("the keys are strings or numbers");
+        let body = zstd::bulk::compress(&json, 1).expect("the buffer has the size of the worst case");
+        self.checksum = checksum(&body);
+        let line = format!("{FORMAT} {}", serde_json::to_string(self).expect("it has no map"));
+        [format!("{:032x} {line}\n", checksum(line.as_bytes())).into_bytes(), body].concat().into()
+    }
+
+    /// Reads the beginning of entry `number`. Returns the rest too.
+    pub(crate) fn decode(number: u64, entry: &[u8]) -> Result<(Self, &[u8])> {
+        let name = name_in(POINTS, number);
+        let checked = || {
+            let end = entry.iter().position(|byte| *byte == b'\n')?;
+            let (stored, line) = str::from_utf8(&entry[..end]).ok()?.split_once(' ')?;
+            let is_intact = stored == format!("{:032x}", checksum(line.as_bytes()));
+            is_intact.then_some((line.split_once(' ')?, &entry[end + 1..]))
+        };
+        let ((format, json), rest) =
+            checked().ok_or_else(|| Error::damage(&name, "its checksum is wrong"))?;
+        if format.parse() != Ok(FORMAT) {
+            return Err(Error::Unusable(format!(
+                "{name} has the format {format}, and this release reads only format {FORMAT}; use a newer one"
+            )));
+        }
+        let head: Self = serde_json::from_str(json).map_err(|error| Error::damage(&name, error))?;
+        if head.number != number || head.oldest > number {
+            return Err(Error::damage(&name, format!("it was written as number {}", head.number)));
+        }
+        Ok((head, rest))
+    }
+
+    /// Reads what follows this head.
+    pub(crate) fn decode_changes(&self, body: &[u8]) -> Result<Changes> {
+        let name = name_in(POINTS, self.number);
+        if checksum(body) != self.checksum {
+            return Err(Error::damage(&name, "its checksum is wrong"));
+        }
+        let json = zstd::Decoder::with_buffer(body).map_err(|error| Error::damage(&name, error))?;
+        serde_json::from_reader(BufReader::new(json.take(CHANGES_BYTES_MAX)))
+            .map_err(|error| Error::damage(&name, error))
+    }
+}

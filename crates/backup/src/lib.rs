@@ -1,0 +1,39 @@
+//! Online backup: a client that copies logs to a store and notes the points at which they agree, and the restore of one point
+//! (docs/design/backup.md). This crate serves only the binary and the simulator.
+//!
+//! ```text
+//! edge/                        sockets, directories and S3, behind the traits of world.rs
+//! writer/  restore/  verify    the rounds; a point as a data directory; the check of a store
+//! source/  store               the requests to the brokers; the names and checksums of a store
+//! rules/                       the decisions of a round, as pure functions
+//! format/                      what a store holds
+//! ```
+//!
+//! Invariants
+//! - BK1: `__transaction_state` did not grow while the ends of a point's logs were read.
+//! - BK2: whatever the source had removed from a point's logs, it had removed before those ends were read.
+//! - BK3: an object never changes, and is durable before an entry names it.
+//! - BK4: an object with the number N is first named by entry N. Once an entry leaves it out, no later one names it.
+//! - BK5: nothing is deleted before a published entry has taken the points that need it off the list.
+//! - BK6: the pieces of a chain follow each other in the order of the packs, and leave out no offset above its start.
+#![doc(hidden)]
+#![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm))]
+
+pub mod edge;
+mod error;
+mod format;
+mod restore;
+mod rules;
+mod source;
+mod store;
+mod verify;
+mod world;
+mod writer;
+
+pub use error::Error;
+pub use format::entry::Head;
+pub use restore::{Restore, Restored};
+pub use store::{Choice, Store};
+pub use verify::{Verified, verify};
+pub use world::{Bucket, Connection, Host, Network, Pending};
+pub use writer::{Options, Writer};

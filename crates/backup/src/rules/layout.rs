@@ -1,0 +1,128 @@
+//! The source's brokers, logs and leaders, and the order in which a cut reads the logs.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use fencepost_config::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC};
+use fencepost_protocol::messages::MetadataResponse;
+use fencepost_types::Uuid;
+
+use crate::error::{Error, Result};
+use crate::format::contents::LogId;
+
+/// The bit of Read among a topic's authorized operations.
+const READ: i32 = 1 << 3;
+/// A cluster id is any text, and must fit the head of an entry.
+const CLUSTER_ID_BYTES_MAX: usize = 255;
+
+/// An offset for each of some logs.
+pub(crate) type Offsets = BTreeMap<LogId, i64>;
+
+/// What must not change during a cut.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Layout {
+    pub(crate) cluster_id: String,
+    /// The addresses of the live brokers.
+    pub(crate) brokers: BTreeMap<i32, String>,
+    pub(crate) topics: BTreeMap<Uuid, String>,
+    pub(crate) logs: BTreeMap<LogId, Leader>,
+    /// The topics that have a replica on another broker than these.
+    pub(crate) short_of_replicas: BTreeSet<String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Leader {
+    pub(crate) id: i32,
+    pub(crate) epoch: i32,
+}
+
+/// A kind of log in a cut.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Stage {
+    /// It must stand still.
+    Guarded,
+    Groups,
+    ShareState,
+    Records,
+}
+
+/// Each stage ends on all brokers before the next begins. What refers to a log is read before it: otherwise a plain group's
+/// offset could pass its output, and a share group could count on state that the point lacks.
+pub(crate) const STAGES: [Stage; 5] =
+    [Stage::Guarded, Stage::Groups, Stage::ShareState, Stage::Records, Stage::Guarded];
+
+impl Stage {
+    pub(crate) fn of(topic: &str, guarded: &[String]) -> Self {
+        match topic {
+            _ if topic == TRANSACTION_STATE_TOPIC || guarded.iter().any(|name| name == topic) => {
+                Self::Guarded
+            }
+            OFFSETS_TOPIC => Self::Groups,
+            SHARE_STATE_TOPIC => Self::ShareState,
+            _ => Self::Records,
+        }
+    }
+}
+
+/// The ends of all logs, from those of each of the [`STAGES`]. Errors: a log that has grown between its two readings (BK1).
+pub(crate) fn join_stages(stages: Vec<Offsets>) -> std::result::Result<Offsets, LogId> {
+    let mut ends = Offsets::new();
+    for (log, end) in stages.into_iter().flatten() {
+        if *ends.entry(log).or_insert(end) != end {
+            return Err(log);
+        }
+    }
+    Ok(ends)
+}
+
+impl Layout {
+    /// Errors: a partition is offline, or the user may not read it.
+    pub(crate) fn of(response: MetadataResponse) -> Result<Self> {
+        let cluster_id = response.cluster_id.filter(|id| id.len() <= CLUSTER_ID_BYTES_MAX);
+        let cluster_id =
+            cluster_id.ok_or_else(|| Error::Unusable("the source has no usable cluster id".into()))?;
+        let mut layout = Self { cluster_id, ..Self::default() };
+        for broker in response.brokers {
+            let host = if broker.host.contains(':') { format!("[{}]", broker.host) } else { broker.host };
+            layout.brokers.insert(broker.node_id, format!("{host}:{}", broker.port));
+        }
+        if layout.brokers.is_empty() {
+            return Err(Error::Unsettled("the source lists no live broker".into()));
+        }
+        for topic in response.topics {
+            let name = topic.name.unwrap_or_default();
+            if topic.error_code != 0 || topic.partitions.is_empty() || topic.topic_id.is_zero() {
+                return Err(Error::Unsettled(format!("the topic {name} has no id or no partitions yet")));
+            }
+            if topic.topic_authorized_operations & READ == 0 {
+                return Err(Error::Denied(format!("this user lacks Read on the topic {name}")));
+            }
+            for partition in topic.partitions {
+                let log = LogId { topic_id: topic.topic_id, partition: partition.partition_index };
+                if !layout.brokers.contains_key(&partition.leader_id) {
+                    return Err(Error::Unsettled(format!("{name}-{} is offline", log.partition)));
+                }
+                if partition.replica_nodes.iter().any(|id| !layout.brokers.contains_key(id)) {
+                    layout.short_of_replicas.insert(name.clone());
+                }
+                layout.logs.insert(log, Leader { id: partition.leader_id, epoch: partition.leader_epoch });
+            }
+            layout.topics.insert(topic.topic_id, name);
+        }
+        Ok(layout)
+    }
+
+    pub(crate) fn topic(&self, log: LogId) -> &str {
+        &self.topics[&log.topic_id]
+    }
+
+    pub(crate) fn name(&self, log: LogId) -> String {
+        format!("{}-{}", self.topic(log), log.partition)
+    }
+
+    /// Each list keeps the order of `logs`.
+    pub(crate) fn by_leader(&self, logs: impl Iterator<Item = LogId>) -> BTreeMap<i32, Vec<LogId>> {
+        let mut led: BTreeMap<i32, Vec<LogId>> = BTreeMap::new();
+        logs.for_each(|log| led.entry(self.logs[&log].id).or_default().push(log));
+        led
+    }
+}

@@ -1,0 +1,64 @@
+//! Chooses the packs to write anew, so that a point needs few objects, and few bytes that the source no longer has.
+
+use std::collections::BTreeMap;
+
+use crate::format::contents::Contents;
+use crate::format::pack::Pack;
+
+/// A point waits for a merge, which reads at most this many objects.
+const MERGED_MAX: usize = 128;
+
+/// The start offset of each chain in use, by its id.
+pub(crate) struct Starts(BTreeMap<u64, i64>);
+
+#[derive(Clone, Copy)]
+pub(crate) struct Policy {
+    pub(crate) pack_bytes_max: u64,
+    /// Small packs are merged only while there are more than this.
+    pub(crate) small_packs_max: usize,
+    /// If nothing is ever deleted, writing a pack anew only takes more space.
+    pub(crate) frees_space: bool,
+}
+
+impl Starts {
+    pub(crate) fn of(contents: &Contents) -> Self {
+        let chains = contents.chains.values().chain(contents.renewals.values());
+        Self(chains.map(|chain| (chain.id, chain.start_offset)).collect())
+    }
+
+    pub(crate) fn needs(&self, chain: u64, end_offset: i64) -> bool {
+        self.0.get(&chain).is_some_and(|start_offset| end_offset > *start_offset)
+    }
+}
+
+/// The places of the packs that become one, for each merge. They are neighbours, which keeps each chain in order (BK6).
+pub(crate) fn plan(packs: &BTreeMap<u64, Pack>, starts: &Starts, policy: Policy) -> Vec<Vec<u64>> {
+    let is_mostly_dead = |pack: &Pack| {
+        let needed = pack.samples.iter().filter(|(chain, end)| starts.needs(*chain, *end)).count();
+        needed <= if policy.frees_space { pack.samples.len() / 2 } else { 0 }
+    };
+    let is_small = |pack: &Pack| pack.object.bytes < policy.pack_bytes_max / 8 && !is_mostly_dead(pack);
+    let all = Vec::from_iter(packs);
+    let dead = all.iter().filter(|(_, pack)| is_mostly_dead(pack));
+    let mut merges = Vec::from_iter(dead.map(|(place, _)| vec![**place]));
+    if all.iter().filter(|(_, pack)| is_small(pack)).count() <= policy.small_packs_max {
+        return merges;
+    }
+    for mut run in all.chunk_by(|(_, one), (_, next)| is_small(one) && is_small(next)) {
+        while let [(_, first), rest @ ..] = run {
+            let sums = run.iter().take(MERGED_MAX).scan(0, |sum, (_, pack)| {
+                *sum += pack.object.bytes;
+                (*sum <= policy.pack_bytes_max).then_some(*sum)
+            });
+            // The result of an earlier merge waits until it would grow fourfold, so no byte is written often.
+            match (1..).zip(sums).last().filter(|(_, bytes)| *bytes / 4 >= first.object.bytes) {
+                Some((count, _)) => {
+                    merges.push(run[..count].iter().map(|(place, _)| **place).collect());
+                    run = &run[count..];
+                }
+                None => run = rest,
+            }
+        }
+    }
+    merges
+}

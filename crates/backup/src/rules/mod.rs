@@ -1,0 +1,7 @@
+//! The decisions of a backup and of a restore. Nothing here waits, or reads a clock.
+
+pub(crate) mod chain;
+pub(crate) mod coverage;
+pub(crate) mod image;
+pub(crate) mod layout;
+pub(crate) mod merging;

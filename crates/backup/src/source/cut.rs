@@ -1,0 +1,118 @@
+//! Reads the ends of all logs while the transaction coordinators stand still.
+
+use fencepost_config::TRANSACTION_STATE_TOPIC;
+use futures_util::future::try_join_all;
+
+use super::brokers::Brokers;
+use super::offsets::{Bound, Listing};
+use crate::error::Result;
+use crate::format::contents::LogId;
+use crate::rules::layout::{Offsets, STAGES, Stage, join_stages};
+use crate::world::Host;
+
+/// A broker asks for at most nine times its longest hold.
+const WAIT_MS_MAX: i64 = 20_000;
+
+/// Log ends that agree, if the layout is confirmed afterwards.
+pub(crate) struct Cut {
+    pub(crate) ends: Offsets,
+    pub(crate) began_ms: i64,
+    pub(crate) time_ms: i64,
+}
+
+/// A cut that has come to nothing.
+pub(crate) struct Miss {
+    pub(crate) why: String,
+    /// How long a broker takes no further hold.
+    pub(crate) wait_ms: i64,
+}
+
+/// What a coordinator has said to a hold or its release.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Answer {
+    Done,
+    Wait(i64),
+    Expired,
+    /// It is Apache Kafka, or an earlier release.
+    Unknown,
+}
+
+impl Brokers {
+    /// After an error, the caller closes the connections, which ends the holds.
+    pub(crate) async fn cut(
+        &self,
+        host: &dyn Host,
+        guarded: &[String],
+    ) -> Result<std::result::Result<Cut, Miss>> {
+        let layout = &self.layout;
+        let logs = || layout.logs.keys().copied();
+        let listings = STAGES.map(|stage| {
+            Listing::new(
+                self,
+                logs().filter(|log| Stage::of(layout.topic(*log), guarded) == stage),
+                Bound::End,
+            )
+        });
+        let coordinators =
+            layout.by_leader(logs().filter(|log| layout.topic(*log) == TRANSACTION_STATE_TOPIC));
+
+        let began_ms = host.wall().0;
+        let mut answers = self.ask(coordinators.into_keys(), "?hold").await?;
+        let holders =
+            Vec::from_iter(answers.iter().filter(|(_, answer)| *answer == Answer::Done).map(|(id, _)| *id));
+        let mut replies = Vec::new();
+        for listing in listings {
+            replies.push(listing?.send(self).await?);
+        }
+        let time_ms = host.wall().0;
+        answers.extend(self.ask(holders.into_iter(), "?release").await?);
+
+        let stages = replies.into_iter().map(|reply| reply.decode(self)).collect::<Result<_>>()?;
+        Ok(match join_stages(stages) {
+            Ok(ends) => Ok(Cut { ends, began_ms, time_ms }),
+            Err(grown) => Err(self.explain(grown, &answers, time_ms - began_ms)),
+        })
+    }
+
+    async fn ask(&self, brokers: impl Iterator<Item = i32>, subject: &str) -> Result<Vec<(i32, Answer)>> {
+        let calls = brokers.map(|id| async move {
+            let event = self.connections[&id].inquire(subject).await?.pop().unwrap_or_default();
+            let answer = match event.name.as_str() {
+                "held" | "released" => Answer::Done,
+                "wait" => Answer::Wait(event.message.parse().unwrap_or(0).clamp(0, WAIT_MS_MAX)),
+                "expired" => Answer::Expired,
+                _ => Answer::Unknown,
+            };
+            Ok((id, answer))
+        });
+        try_join_all(calls).await
+    }
+
+    fn explain(&self, grown: LogId, answers: &[(i32, Answer)], took_ms: i64) -> Miss {
+        let (topic, leader) = (self.layout.topic(grown), self.layout.logs[&grown].id);
+        let why = match answers.iter().rfind(|(id, _)| *id == leader).map(|(_, answer)| answer) {
+            _ if topic != TRANSACTION_STATE_TOPIC => {
+                format!("the guarded topic {topic} has no lull between its writes")
+            }
+            Some(Answer::Unknown) => format!(
+                "the transactions have no lull as long as a cut, and broker {leader} cannot hold them, because it is Apache \
+                 Kafka or an earlier release"
+            ),
+            Some(Answer::Expired) => format!(
+                "a cut took {took_ms} ms, which is longer than broker {leader} holds its transactions; raise \
+                 fencepost.backup.hold.max.ms"
+            ),
+            Some(Answer::Wait(_)) => format!("broker {leader} has spent its share of time on holds"),
+            Some(Answer::Done) | None => {
+                format!("a coordinator on broker {leader} was loading or overloaded")
+            }
+        };
+        // Those that have held now pause too, and a cut needs all of them at once.
+        let waits = answers.iter().map(|(_, answer)| match answer {
+            Answer::Wait(ms) => *ms,
+            Answer::Done | Answer::Expired => (10 * (took_ms + 1)).clamp(0, WAIT_MS_MAX),
+            Answer::Unknown => 0,
+        });
+        Miss { why, wait_ms: waits.max().unwrap_or(0) }
+    }
+}

@@ -1,0 +1,103 @@
+//! One Fetch from each leader, for all of its logs that are behind.
+
+use std::collections::BTreeMap;
+
+use fencepost_protocol::messages::fetch_request::{Partitions, Topics};
+use fencepost_protocol::messages::{FetchRequest, fetch_response};
+use fencepost_storage::FetchedBatches;
+use fencepost_types::{ErrorCode, LeaderEpoch};
+use futures_util::future::try_join_all;
+
+use super::brokers::{Brokers, check};
+use super::offsets::DEBUGGING_REPLICA_ID;
+use crate::error::{Error, Result};
+use crate::format::contents::LogId;
+use crate::rules::chain::Break;
+
+/// How long a leader waits for its high watermark.
+const WAIT_MS: i32 = 200;
+
+/// Where to read a log.
+pub(crate) struct Position {
+    pub(crate) offset: i64,
+    /// The leader epoch of the batch before; −1 for none.
+    pub(crate) last_epoch: i32,
+    pub(crate) bytes_max: i32,
+}
+
+/// Batches with valid checksums, and the high watermark.
+pub(crate) type Read = std::result::Result<(FetchedBatches, i64), Break>;
+
+#[derive(Default)]
+pub(crate) struct Reads {
+    pub(crate) logs: Vec<(LogId, Read)>,
+    /// The longest pause that a quota demands.
+    pub(crate) throttle_ms: i64,
+}
+
+impl Brokers {
+    /// All responses together have `bytes_max`, or one batch each.
+    pub(crate) async fn fetch(&self, positions: &BTreeMap<LogId, Position>, bytes_max: u64) -> Result<Reads> {
+        let led = self.layout.by_leader(positions.keys().copied());
+        let max_bytes = (bytes_max / led.len().max(1) as u64) as i32;
+        let row = |log: &LogId| Partitions {
+            partition: log.partition,
+            current_leader_epoch: self.layout.logs[log].epoch,
+            fetch_offset: positions[log].offset,
+            last_fetched_epoch: positions[log].last_epoch,
+            partition_max_bytes: positions[log].bytes_max.min(max_bytes),
+            ..Default::default()
+        };
+        let calls = led.iter().map(|(leader, logs)| async move {
+            let topics = logs.chunk_by(|one, next| one.topic_id == next.topic_id).map(|logs| Topics {
+                topic_id: logs[0].topic_id,
+                partitions: logs.iter().map(row).collect(),
+                ..Default::default()
+            });
+            let request = FetchRequest {
+                replica_id: DEBUGGING_REPLICA_ID,
+                max_wait_ms: WAIT_MS,
+                min_bytes: 1,
+                max_bytes,
+                topics: topics.collect(),
+                ..Default::default()
+            };
+            // The first version with topic ids.
+            self.connections[leader].call(&request, 13..=13).await
+        });
+        let mut reads = Reads::default();
+        for (response, (leader, asked)) in try_join_all(calls).await?.into_iter().zip(&led) {
+            check(response.error_code, || format!("a Fetch from broker {leader}"))?;
+            reads.throttle_ms = reads.throttle_ms.max(response.throttle_time_ms.into());
+            for topic in response.responses {
+                for row in topic.partitions {
+                    let log = LogId { topic_id: topic.topic_id, partition: row.partition_index };
+                    if asked.binary_search(&log).is_ok() {
+                        reads.logs.push((log, self.read(log, row)?));
+                    }
+                }
+            }
+        }
+        Ok(reads)
+    }
+
+    fn read(&self, log: LogId, row: fetch_response::Partitions) -> Result<Read> {
+        if row.error_code == ErrorCode::OffsetOutOfRange.code() {
+            return Ok(Err(Break::Purged));
+        }
+        check(row.error_code, || format!("reading {}", self.layout.name(log)))?;
+        if row.diverging_epoch.end_offset >= 0 {
+            return Ok(Err(Break::Diverged));
+        }
+        let batches = FetchedBatches::check(
+            row.records.unwrap_or_default().into_bytes(),
+            LeaderEpoch(self.layout.logs[&log].epoch),
+        );
+        match batches.fault() {
+            None => Ok(Ok((batches, row.high_watermark))),
+            Some(fault) => {
+                Err(Error::Unsettled(format!("{} is damaged in the source: {fault}", self.layout.name(log))))
+            }
+        }
+    }
+}

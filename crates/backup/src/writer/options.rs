@@ -1,0 +1,47 @@
+//! What a writer is told.
+
+use crate::rules::merging::Policy;
+
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Options {
+    /// For how long points are kept; `None` if nothing is ever deleted.
+    pub keep_ms: Option<i64>,
+    /// Topics that must stand still during a cut, as `__transaction_state` must.
+    pub guarded: Vec<String>,
+    /// How long a point may wait for renewals, and again for merges. After a longer round, merges get as long as that took.
+    pub chores_ms: i64,
+    /// Only a single batch makes a pack larger.
+    pub pack_bytes_max: u64,
+    /// Small packs are merged only while there are more than this.
+    pub small_packs_max: usize,
+    /// A compacted log is not copied anew while its chain is smaller.
+    pub renewed_bytes_min: u64,
+    /// A long copy saves its progress this often.
+    pub save_every_ms: i64,
+}
+
+impl Options {
+    /// If nothing is deleted, merges and renewals only make the store larger. They then wait until restores would suffer.
+    pub fn new(keep_ms: Option<i64>) -> Self {
+        Self {
+            keep_ms,
+            guarded: Vec::new(),
+            chores_ms: 500,
+            pack_bytes_max: 16 << 20,
+            small_packs_max: if keep_ms.is_some() { 64 } else { 4_096 },
+            renewed_bytes_min: if keep_ms.is_some() { 256 << 10 } else { 64 << 20 },
+            save_every_ms: 10_000,
+        }
+    }
+
+    /// Four full responses fit one pack, with its index.
+    pub(super) fn fetch_bytes_max(&self) -> u64 {
+        self.pack_bytes_max / 4 - self.pack_bytes_max / 256
+    }
+
+    pub(super) fn merging(&self) -> Policy {
+        let Self { pack_bytes_max, small_packs_max, .. } = *self;
+        Policy { pack_bytes_max, small_packs_max, frees_space: self.keep_ms.is_some() }
+    }
+}

@@ -1,0 +1,286 @@
+//! One round: catch up, cut, copy the tail, confirm.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::draft::Draft;
+use super::options::Options;
+use crate::error::{Error, Result};
+use crate::format::contents::{Chain, LogId};
+use crate::rules::chain::{Break, Fetched};
+use crate::rules::layout::Offsets;
+use crate::source::brokers::Brokers;
+use crate::source::cut::Cut;
+use crate::source::fetch::{Position, Read};
+use crate::source::metadata::Metadata;
+use crate::source::offsets::Bound;
+use crate::world::Host;
+
+/// A pass that takes no longer leaves little for the tail.
+const SHORT_PASS_MS: i64 = 250;
+const PASSES_MAX: usize = 8;
+/// Further cuts are tried for this long, before the round fails and says why.
+const CUTTING_MS: i64 = 1_000;
+const CUT_PAUSE_MS: i64 = 5;
+/// A round fails if no log that is behind gives a batch for this long.
+const STALL_MS: i64 = 5_000;
+const STALL_PAUSE_MS: i64 = 10;
+const THROTTLE_MS_MAX: i64 = 60_000;
+
+/// For what batches are fetched.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Phase {
+    /// The new copies of compacted logs, until this time.
+    Renewal(i64),
+    CatchUp,
+    Tail,
+}
+
+/// How far the backlog is that a writer has found at its start.
+#[derive(Default)]
+pub(super) struct Backlog {
+    /// When it last shrank. A busy source always has more, so later copying is no progress toward a point.
+    pub(super) shrank_ms: i64,
+    is_over: bool,
+}
+
+pub(super) struct Round<'a> {
+    pub(super) host: &'a dyn Host,
+    pub(super) options: &'a Options,
+    pub(super) brokers: &'a Brokers,
+    pub(super) metadata: &'a Metadata,
+    pub(super) draft: &'a mut Draft,
+    /// The ids of the chains whose last batches these brokers have shown.
+    pub(super) recognized: &'a mut BTreeSet<u64>,
+    pub(super) backlog: &'a mut Backlog,
+}
+
+impl Round<'_> {
+    /// Afterwards the chains of the draft end at one cut, whose time it returns. The inner error says why no cut has held.
+    pub(super) async fn run(mut self, chores_ms: i64) -> Result<std::result::Result<i64, String>> {
+        let (layout, contents) = (&self.brokers.layout, &mut self.draft.contents);
+        contents.chains.retain(|log, _| layout.logs.contains_key(log));
+        contents.renewals.retain(|log, _| contents.chains.contains_key(log));
+        let in_use = BTreeSet::from_iter(
+            contents.chains.values().chain(contents.renewals.values()).map(|chain| chain.id),
+        );
+        self.recognized.retain(|id| in_use.contains(id));
+        self.renew(self.host.elapsed_ms() + chores_ms).await?;
+        let mut deadline_ms = None;
+        loop {
+            self.catch_up().await?;
+            let deadline_ms = *deadline_ms.get_or_insert(self.host.elapsed_ms() + CUTTING_MS);
+            let (why, wait_ms) = match self.brokers.cut(self.host, &self.options.guarded).await? {
+                Err(miss) => (miss.why, miss.wait_ms),
+                Ok(cut) => match self.reach(&cut).await? {
+                    None => return Ok(Ok(cut.time_ms)),
+                    Some(why) => (why, 0),
+                },
+            };
+            self.host.sleep(wait_ms.max(CUT_PAUSE_MS)).await;
+            if self.host.elapsed_ms() >= deadline_ms {
+                return Ok(Err(why));
+            }
+        }
+    }
+
+    /// A renewal has gaps, so it must replace its chain before the cut (BK2).
+    async fn renew(&mut self, deadline_ms: i64) -> Result<()> {
+        let (contents, phase) = (&mut self.draft.contents, Phase::Renewal(deadline_ms));
+        let mut logs = Vec::new();
+        for (log, chain) in &mut contents.chains {
+            let is_compacted = self.metadata.cleaning[&log.topic_id].is_compacted;
+            if contents.renewals.contains_key(log)
+                || (is_compacted && chain.has_doubled(self.options.renewed_bytes_min))
+            {
+                // If the renewal breaks, the next one waits for another doubling.
+                chain.first_bytes = chain.bytes;
+                logs.push(*log);
+            }
+        }
+        let ends = self.survey(phase, &logs).await?;
+        self.copy(phase, &ends).await?;
+        let contents = &mut self.draft.contents;
+        contents.chains.extend(contents.renewals.extract_if(.., |log, chain| chain.end_offset >= ends[log]));
+        Ok(())
+    }
+
+    /// Copies until little is left, or until more passes would not leave less.
+    async fn catch_up(&mut self) -> Result<()> {
+        let logs = Vec::from_iter(self.brokers.layout.logs.keys().copied());
+        let (mut broken, mut before_ms) = (None, i64::MAX);
+        for _ in 0..PASSES_MAX {
+            let began_ms = self.host.elapsed_ms();
+            let ends = self.survey(Phase::CatchUp, &logs).await?;
+            broken = self.copy(Phase::CatchUp, &ends).await?;
+            let took_ms = self.host.elapsed_ms() - began_ms;
+            if broken.is_none() && (took_ms <= SHORT_PASS_MS || took_ms > before_ms / 2) {
+                break;
+            }
+            before_ms = took_ms;
+        }
+        self.backlog.is_over = true;
+        broken.map_or(Ok(()), |why| Err(Error::Unsettled(why)))
+    }
+
+    /// Copies the tail and confirms the cut. Returns why the chains cannot reach it, if so.
+    async fn reach(&mut self, cut: &Cut) -> Result<Option<String>> {
+        // The tail races the source's cleaner, and a change of the layout is as visible afterwards.
+        if let Some(why) = self.copy(Phase::Tail, &cut.ends).await? {
+            return Ok(Some(why));
+        }
+        self.brokers.confirm().await?;
+        let contents = &mut self.draft.contents;
+        if let Some((log, _)) = contents.chains.iter().find(|(log, chain)| chain.end_offset != cut.ends[log])
+        {
+            return Ok(Some(format!("{} has become shorter", self.brokers.layout.name(*log))));
+        }
+        for (log, chain) in &mut contents.chains {
+            chain.settle(self.metadata.cleaning[&log.topic_id].delete_retention_ms);
+        }
+        contents.cut_ms = cut.began_ms;
+        Ok(None)
+    }
+
+    /// Gives each of `logs` a chain that can go on, and returns their ends.
+    async fn survey(&mut self, phase: Phase, logs: &[LogId]) -> Result<Offsets> {
+        let starts = self.brokers.offsets(logs.iter().copied(), Bound::Start).await?;
+        let ends = self.brokers.offsets(logs.iter().copied(), Bound::End).await?;
+        for (log, start_offset) in starts {
+            let delete_retention_ms = self.metadata.cleaning[&log.topic_id].delete_retention_ms;
+            let leader_epoch = self.brokers.layout.logs[&log].epoch;
+            if let Some(Err(why)) =
+                self.chains(phase).get_mut(&log).map(|chain| chain.follow(start_offset, ends[&log]))
+            {
+                self.end_chain(phase, log, why);
+            }
+            if let Some(chain) = self.chains(phase).get_mut(&log) {
+                chain.leader_epoch = chain.leader_epoch.max(leader_epoch);
+                chain.delete_retention_ms = chain.delete_retention_ms.min(delete_retention_ms);
+                continue;
+            }
+            let (id, end_offset) = (self.draft.contents.take_id(), start_offset);
+            let chain =
+                Chain { id, start_offset, end_offset, leader_epoch, delete_retention_ms, ..Chain::default() };
+            self.chains(phase).insert(log, chain);
+        }
+        Ok(ends)
+    }
+
+    /// Fetches until each chain has reached its end in `ends`, or is broken. Returns what has broken one.
+    async fn copy(&mut self, phase: Phase, ends: &Offsets) -> Result<Option<String>> {
+        let (mut broken, mut advanced_ms, mut total) = (None, self.host.elapsed_ms(), None);
+        loop {
+            let positions = self.positions(phase, ends);
+            let Some(first) = positions.keys().next() else { return Ok(broken) };
+            let left = positions
+                .iter()
+                .map(|(log, position)| ends[log].abs_diff(position.offset))
+                .fold(0, u64::saturating_add);
+            let total = *total.get_or_insert(left);
+            self.host.progress("copying", total.saturating_sub(left), total);
+
+            let asked_ms = self.host.wall().0;
+            let reads = self.brokers.fetch(&positions, self.options.fetch_bytes_max()).await?;
+            let (answered_ms, cut_ms, mut has_advanced) =
+                (self.host.wall().0, self.draft.contents.cut_ms, false);
+            for (log, read) in reads.logs {
+                let cut_end = (phase == Phase::Tail).then(|| ends[&log]);
+                let fetched = Fetched { asked_ms, answered_ms, cut_ms, cut_end, ..Fetched::default() };
+                let taken = self.take(phase, log, read, fetched).await?;
+                has_advanced |= taken != Ok(false);
+                let Err(why) = taken else { continue };
+                broken = Some(format!("{} cannot be copied: {why}", self.brokers.layout.name(log)));
+                if phase == Phase::Tail {
+                    return Ok(broken);
+                }
+                self.end_chain(phase, log, why);
+            }
+            if phase != Phase::Tail && self.draft.unsaved_ms() >= Some(self.options.save_every_ms) {
+                self.draft.publish(&self.brokers.layout.cluster_id, None, None).await?;
+            }
+            if !has_advanced {
+                self.host.sleep(reads.throttle_ms.clamp(STALL_PAUSE_MS, THROTTLE_MS_MAX)).await;
+            }
+            let now_ms = self.host.elapsed_ms();
+            if matches!(phase, Phase::Renewal(deadline_ms) if now_ms >= deadline_ms) {
+                return Ok(broken);
+            }
+            if has_advanced {
+                advanced_ms = now_ms;
+            } else if now_ms - advanced_ms > STALL_MS + reads.throttle_ms {
+                let name = self.brokers.layout.name(*first);
+                return Err(Error::Unsettled(match reads.throttle_ms {
+                    0 => format!(
+                        "the high watermark of {name} stays below its log end, as when replicas are missing"
+                    ),
+                    _ => format!("a quota keeps this client from reading {name}"),
+                }));
+            }
+        }
+    }
+
+    /// Where the next Fetch reads: a chain's last batch until the source has shown it, and then what follows.
+    fn positions(&self, phase: Phase, ends: &Offsets) -> BTreeMap<LogId, Position> {
+        let contents = &self.draft.contents;
+        let chains = if matches!(phase, Phase::Renewal(_)) { &contents.renewals } else { &contents.chains };
+        let position = |(log, chain): (&LogId, &Chain)| {
+            let last_epoch = chain.last_batch.map_or(-1, |last| last.leader_epoch);
+            let (offset, bytes_max) = match chain.last_batch.filter(|_| !self.recognized.contains(&chain.id))
+            {
+                Some(last) => (chain.end_offset - 1, last.bytes.try_into().unwrap_or(i32::MAX)),
+                None => (chain.end_offset, i32::MAX),
+            };
+            (offset < ends[log]).then_some((*log, Position { offset, last_epoch, bytes_max }))
+        };
+        chains.iter().filter_map(position).collect()
+    }
+
+    /// Returns whether the chain has got any further.
+    async fn take(
+        &mut self,
+        phase: Phase,
+        log: LogId,
+        read: Read,
+        fetched: Fetched,
+    ) -> Result<std::result::Result<bool, Break>> {
+        let contents = &mut self.draft.contents;
+        let chains =
+            if matches!(phase, Phase::Renewal(_)) { &mut contents.renewals } else { &mut contents.chains };
+        let (Some(chain), Ok((batches, high_watermark))) = (chains.get_mut(&log), &read) else {
+            return Ok(read.map(|_| false));
+        };
+        if chain.last_batch.is_some() && !self.recognized.contains(&chain.id) {
+            let Some(found) = batches.headers().next() else { return Ok(Ok(false)) };
+            return Ok(chain.recognize(&found).map(|()| self.recognized.insert(chain.id)));
+        }
+        let fetched = Fetched {
+            leader_epoch: self.brokers.layout.logs[&log].epoch,
+            is_compacted: self.metadata.cleaning[&log.topic_id].is_compacted,
+            high_watermark: *high_watermark,
+            ..fetched
+        };
+        let extended = chain.extend(batches.headers(), &fetched);
+        if let Ok(Some(piece)) = extended {
+            self.recognized.insert(piece.chain);
+            self.draft.add(piece, &batches.bytes()[..piece.bytes as usize], self.options).await?;
+            if !self.backlog.is_over {
+                self.backlog.shrank_ms = self.host.elapsed_ms();
+            }
+        }
+        Ok(extended.map(|piece| piece.is_some()))
+    }
+
+    /// Older points keep the chain.
+    fn end_chain(&mut self, phase: Phase, log: LogId, why: Break) {
+        self.chains(phase).remove(&log);
+        // Streams purges its topics all the time.
+        if why != Break::Purged && phase == Phase::CatchUp {
+            self.host.warn(&format!("{} is copied anew: {why}", self.brokers.layout.name(log)));
+        }
+    }
+
+    fn chains(&mut self, phase: Phase) -> &mut BTreeMap<LogId, Chain> {
+        let contents = &mut self.draft.contents;
+        if matches!(phase, Phase::Renewal(_)) { &mut contents.renewals } else { &mut contents.chains }
+    }
+}

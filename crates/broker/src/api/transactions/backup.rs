@@ -1,0 +1,82 @@
+//! What a backup asks beyond Kafka's protocol: a hold, its release, and the metadata (docs/protocol-extension.md).
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use fencepost_config::ConfigSource;
+use fencepost_config::keys::Scope;
+use fencepost_engine::Cx;
+use fencepost_metadata::{Image, SnapshotWriter};
+use fencepost_protocol::messages::list_transactions_response::{EventLog, Events};
+use fencepost_protocol::messages::{ListTransactionsRequest, ListTransactionsResponse};
+use fencepost_types::{ErrorCode, Millis};
+
+use crate::api::Node;
+use crate::api::request::exchange::Exchange;
+use crate::api::request::rights::{CLUSTER, Operation, Right};
+use crate::transactions::hold::{HOLD, RELEASE};
+
+const IMAGE: &str = "?image";
+/// A part of this size fits a string of the protocol in base64.
+const PART_BYTES: usize = 24_000;
+/// The largest snapshot that is exported: about a million partitions.
+const SNAPSHOT_BYTES_MAX: usize = 128 << 20;
+
+/// The response, if `request` is one of a backup's.
+pub(super) fn response(
+    node: &Node,
+    cx: &mut Cx,
+    exchange: &Exchange,
+    request: &ListTransactionsRequest,
+) -> Option<ListTransactionsResponse> {
+    let subject = request.event_filter.as_ref()?.names.first()?.as_str();
+    if ![HOLD, RELEASE, IMAGE].contains(&subject) {
+        return None;
+    }
+    let allowed = node.rights(cx, exchange).require(Right::Cluster(Operation::ClusterAction), CLUSTER);
+    let events = allowed.and_then(|()| match subject {
+        HOLD => Ok(vec![match node.holds.begin(cx, &node.transactions, exchange.connection.id) {
+            Ok(()) => event("held", String::new()),
+            Err(wait_ms) => event("wait", wait_ms.to_string()),
+        }]),
+        RELEASE => {
+            let was_held = node.holds.release(cx, exchange.connection.id);
+            Ok(vec![event(if was_held { "released" } else { "expired" }, String::new())])
+        }
+        _ => export(node),
+    });
+    Some(match events {
+        Ok(events) => ListTransactionsResponse {
+            event_log: Some(EventLog { events, ..Default::default() }),
+            ..Default::default()
+        },
+        Err(code) => ListTransactionsResponse { error_code: code.code(), ..Default::default() },
+    })
+}
+
+/// A snapshot of the image, and what a restored node would not get from it.
+fn export(node: &Node) -> Result<Vec<Events>, ErrorCode> {
+    let (image, statics) = (node.cluster.image(), node.cluster.statics());
+    let (mut events, mut bytes) = (Vec::new(), 0);
+    for batch in SnapshotWriter::new(Image::clone(&image), Millis(0)) {
+        bytes += batch.bytes().len();
+        if bytes > SNAPSHOT_BYTES_MAX {
+            return Err(ErrorCode::MessageTooLarge);
+        }
+        events.extend(batch.bytes().chunks(PART_BYTES).map(|part| event("snapshot", STANDARD.encode(part))));
+    }
+    for key in Scope::Topic.keys() {
+        if let Some(value) = node.cluster.config_view(&statics, &image).topic_chain_with(None, key).first()
+            && matches!(value.source, ConfigSource::DynamicBroker | ConfigSource::StaticBroker)
+        {
+            events.push(event("inherited", format!("{}={}", key.name, value.text_for(key))));
+        }
+    }
+    let remedies = node.cluster.remedies();
+    events
+        .extend(remedies.never_expire.as_slice().iter().map(|prefix| event("never_expire", prefix.clone())));
+    Ok(events)
+}
+
+fn event(name: &str, message: String) -> Events {
+    Events { name: name.to_owned(), message, ..Default::default() }
+}

@@ -1,0 +1,7 @@
+//! `fencepost backup`: the commands of `fencepost_backup`.
+
+mod operator;
+pub mod read;
+pub mod restore;
+mod store;
+pub mod write;
