@@ -36,6 +36,7 @@ const SELECTION: &[(&str, f64)] = &[
     ("full-disk", 1.0),
     ("damage", 0.05),
     ("swap", 0.1),
+    ("backup-full", 0.5),
     ("machines", 0.05),
     ("cluster-full", 0.1),
     ("share-kills", 0.1),

@@ -1,0 +1,1 @@
+"""Back up under load, destroy, restore, check, resume, check."""

@@ -1,0 +1,80 @@
+"""Stores on real S3 servers, on loopback and with static keys."""
+import json
+import urllib.request
+
+import pytest
+from fencepost_harness.metrics import metric
+from fencepost_harness.process import Node, new_port
+from fencepost_harness.programs import conda
+from fencepost_harness.waiting import WAIT_S, until
+
+from .drill import Drill
+from .store import Store, environment
+
+pytestmark = pytest.mark.only_ours
+
+KEY, SECRET, BUCKET = 'a-test-key', 'a-test-secret', 'backups'
+AGE = 'fencepost_backup_point_age_seconds'
+OUTAGE_S = 10
+
+
+@pytest.fixture
+def server(lab):
+    """The test gives it its command."""
+    node = lab.adopt(Node(lab.executable, lab.folder / 's3', port=new_port()))
+    node.data.mkdir()
+    node.options = {'cwd': node.data, 'env': environment(HOME=str(lab.folder))}
+    return node
+
+
+@pytest.fixture
+def store(lab, server):
+    return Store(lab, f's3://{BUCKET}/shop', AWS_ENDPOINT_URL=f'http://{server.bootstrap}', AWS_ACCESS_KEY_ID=KEY, AWS_SECRET_ACCESS_KEY=SECRET,
+                 AWS_REGION='us-east-1', AWS_ALLOW_HTTP='true')
+
+
+def start_seaweedfs(server):
+    keys = server.data / 'keys.json'
+    keys.write_text(json.dumps({'identities': [{'name': 'test', 'credentials': [{'accessKey': KEY, 'secretKey': SECRET}], 'actions': ['Admin']}]}))
+    ports = {f'{part}.{kind}': new_port() for part in ('master', 'volume', 'filer', 's3') for kind in ('port', 'port.grpc')} | {'s3.port': server.port}
+    server.command = [conda('seaweedfs', '4.18') / 'weed', '-logtostderr', 'server', '-s3', '-ip=127.0.0.1', '-ip.bind=127.0.0.1', '-master.telemetry=false',
+                      '-master.peers=none', '-master.volumeSizeLimitMB=64', '-volume.max=32', '-s3.port.iceberg=0', f'-s3.config={keys}',
+                      f'-dir={server.data}', '-filer.localSocket=filer.sock', '-s3.localSocket=s3.sock',
+                      *(f'-{name}={port}' for name, port in ports.items())]
+    server.spawn()
+    server.wait_for_port()
+    # A bucket is a folder of the filer, which asks for no signature.
+    urllib.request.urlopen(urllib.request.Request(f'http://127.0.0.1:{ports["filer.port"]}/buckets/{BUCKET}/', method='POST'), timeout=WAIT_S).close()
+
+
+def test_run_outlives_an_outage_of_s3(lab, server, store):
+    start_seaweedfs(server)
+    drill = Drill(lab, store)
+    first = drill.take()
+    metrics = f'127.0.0.1:{new_port()}'
+    writer = store.run(drill.bootstrap, '--metrics', metrics, '--keep', '5s')
+    drill.advance()
+
+    before = writer.output()
+    server.kill()
+    until('the age to show the outage', lambda: metric(metrics, AGE) > OUTAGE_S)
+    until('the reason in the log', lambda: server.bootstrap in writer.output().removeprefix(before))
+    drill.applications.flow()
+    server.spawn()
+    server.wait_for_port()
+    drill.advance()
+    until('the age to fall', lambda: metric(metrics, AGE) < OUTAGE_S)
+    until('pruning', lambda: first not in store.points())
+    drill.destroy()
+    drill.recover()
+
+
+def test_a_store_without_conditional_writes_is_refused(lab, server, store):
+    (server.data / BUCKET).mkdir()
+    server.command = [conda('rclone', '1.73.3') / 'rclone', 'serve', 's3', '--addr', server.bootstrap, '--auth-key', f'{KEY},{SECRET}', server.data]
+    server.spawn()
+    server.wait_for_port()
+    source = lab.broker()
+    for verb in ('take', 'run'):
+        assert 'conditional' in store.call(verb, '-b', source.bootstrap, status=1).stderr
+    assert not list(server.data.glob('**/points/*'))
