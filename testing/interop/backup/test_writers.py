@@ -6,21 +6,24 @@ import time
 
 import pytest
 from fencepost_harness.disk import killed_before
+from fencepost_harness.waiting import until
 
 from .drill import SOURCE, Drill, fencepost
 
 pytestmark = pytest.mark.only_ours
 
 
-def test_two_writers_share_a_store(lab, store):
+@pytest.mark.parametrize('keep', ['1h', '1s'])
+def test_two_writers_share_a_store(lab, store, keep):
     drill = Drill(lab, store)
     for _ in range(2):
-        store.run(drill.bootstrap, '--keep', '3s')
-    drill.advance(15)
+        store.run(drill.bootstrap, '--keep', keep)
+    until('a lost race', lambda: any('another backup writes' in writer.output() for writer in store.writers))
+    drill.advance(8)
     store.writers.pop(0).kill()
     drill.advance()
     drill.destroy()
-    drill.recover(older=10)
+    drill.recover(older=lab.rounds(6))
 
 
 def run_until_killed(drill, moment, chance):
