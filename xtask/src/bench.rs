@@ -40,6 +40,9 @@ pub struct Bench {
     /// Use this Fencepost executable instead of building one. `authorizer`, `compaction` and `metadata` run none.
     #[arg(long)]
     executable: Option<PathBuf>,
+    /// For the table and `backup`: one short round. It prints the figures and leaves the page alone.
+    #[arg(long)]
+    quick: bool,
     /// For `counts`: write new budgets.
     #[arg(long)]
     record: bool,
@@ -61,6 +64,8 @@ pub enum Name {
     Failover,
     /// Pauses of producers when a broker falls silent, for docs/performance.md.
     Silence,
+    /// What a backup loses and costs, and the rates and memory of copy and restore, for docs/performance.md.
+    Backup,
     /// Decisions among 100,000 ACLs, beside a naive model.
     Authorizer,
     /// Log sizes after a million offset commits and transactions.
@@ -86,6 +91,10 @@ pub fn run(options: &Bench) -> Result<Summary> {
         !(options.record || options.shipped) || options.name == Some(Name::Counts),
         "--record and --shipped apply only to `counts`"
     );
+    ensure!(
+        !options.quick || matches!(options.name, None | Some(Name::Backup)),
+        "--quick applies only to the table and to `backup`"
+    );
     let executable = options.executable.as_deref();
     let mut command = match options.name {
         None => options.table.command()?,
@@ -93,6 +102,7 @@ pub fn run(options: &Bench) -> Result<Summary> {
         Some(Name::Txn) => table::rows(&["*txn-1", "*java-txn", "*rdkafka-*"])?,
         Some(Name::Failover) => package("failover", &[])?,
         Some(Name::Silence) => package("silence", &[])?,
+        Some(Name::Backup) => package("backup", &[])?,
         Some(Name::Authorizer) => package("in_memory", &["authorizer"])?,
         Some(Name::Compaction) => package("in_memory", &["compaction"])?,
         Some(Name::Metadata) => package("in_memory", &["metadata"])?,
@@ -109,6 +119,7 @@ pub fn run(options: &Bench) -> Result<Summary> {
         command.arg(format!("--count={}", options.count));
     } else {
         command.args(options.runs.map(|rounds| format!("--rounds={rounds}")));
+        command.args(options.quick.then_some("--quick"));
         if options.table.render {
             return finish(&mut command);
         }
@@ -118,7 +129,7 @@ pub fn run(options: &Bench) -> Result<Summary> {
             println!("bench: syncs will not be counted: {error:#}");
         }
         command.arg("--executable").arg(executable.map_or_else(dist::shipped, existing)?);
-        if options.name != Some(Name::Scale) {
+        if !matches!(options.name, Some(Name::Scale | Name::Backup)) {
             Program::Kafka.prepare()?;
         }
     }

@@ -17,9 +17,6 @@ const REQUIREMENTS: &str = "testing/bench/requirements.txt";
 #[group(conflicts_with = "name")]
 #[command(next_help_heading = "Without a name")]
 pub struct Table {
-    /// One short round after a short warm-up. It prints the table and leaves the page alone.
-    #[arg(long)]
-    quick: bool,
     /// Also measure this commit, or this Fencepost executable. Its figures are only printed.
     #[arg(long, value_name = "REV|FILE")]
     against: Option<String>,
@@ -46,7 +43,7 @@ impl Table {
         let mut command = command(&self.only)?;
         command.args(self.seconds.map(|seconds| format!("--seconds={seconds}")));
         command.args(self.warm_up.map(|seconds| format!("--warm-up={seconds}")));
-        command.args(self.quick.then_some("--quick")).args(self.render.then_some("--render"));
+        command.args(self.render.then_some("--render"));
         command.args(self.without_kafka.then_some("--without-kafka"));
         if let Some(against) = &self.against {
             command.arg("--earlier").arg(earlier(against)?);
