@@ -332,3 +332,19 @@ tests:
       - expr: count by (instance) (ALERTS{alertname="FencepostDeadLettersStuck",alertstate="firing"})
         eval_time: 2m
         exp_samples: [{labels: '{instance="bad"}', value: 1}]
+
+  - name: FencepostBackupStale finds an old point and a stopped backup, and ignores a restart
+    interval: 1m
+    input_series:
+      - series: fencepost_backup_point_age_seconds{job="old",instance="bad"}
+        values: 70 130 190 250
+      - series: fencepost_backup_point_age_seconds{job="stopped",instance="bad"}
+        values: 3 stale
+      - series: fencepost_backup_point_age_seconds{job="restarted",instance="good"}
+        values: 3 stale 130 3
+    alert_rule_test:
+      - {alertname: FencepostBackupStale, eval_time: 2m, exp_alerts: []}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="FencepostBackupStale",alertstate="firing"})
+        eval_time: 3m
+        exp_samples: [{labels: '{instance="bad"}', value: 2}]

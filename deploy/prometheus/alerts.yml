@@ -245,3 +245,15 @@ groups:
           summary: "{{ $value }} share partitions cannot write their dead letters"
           description: Their groups soon get no new records there. Run `fencepost doctor`.
           runbook_url: https://github.com/fencepost/fencepost/blob/main/docs/runbook.md#stuck-dead-letters
+
+      # Raise the 120 s if `backup run` has a longer --every. The second line finds a backup that has stopped within a week.
+      - alert: FencepostBackupStale
+        expr: |
+          fencepost_backup_point_age_seconds > 120
+          or (last_over_time(fencepost_backup_point_age_seconds[7d]) unless on (job) fencepost_backup_point_age_seconds)
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: The backup has no recent point
+          description: A disaster would lose all that was written since its last one. Read the log of `fencepost backup run`.
+          runbook_url: https://github.com/fencepost/fencepost/blob/main/docs/runbook.md#stale-backup

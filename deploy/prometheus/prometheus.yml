@@ -1,4 +1,4 @@
-# Scrapes a broker with fencepost.metrics.listener=localhost:9404.
+# Scrapes a broker with fencepost.metrics.listener=localhost:9404, and `fencepost backup run --metrics localhost:9405`.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s
@@ -7,3 +7,6 @@ scrape_configs:
   - job_name: fencepost
     static_configs:
       - targets: ["localhost:9404"]
+  - job_name: fencepost-backup
+    static_configs:
+      - targets: ["localhost:9405"]

@@ -34,11 +34,11 @@ UNPACK = """apt-get download prometheus || { apt-get update && apt-get download 
 class Prometheus:
     """The shipped configuration, with a shorter interval and the broker's port."""
 
-    def __init__(self, lab, target):
+    def __init__(self, lab, target, backup):
         directory = lab.folder
         self.address = f'127.0.0.1:{new_port()}'
         shutil.copy(RULES / 'alerts.yml', directory)
-        config = (RULES / 'prometheus.yml').read_text().replace('15s', '1s').replace('localhost:9404', target)
+        config = (RULES / 'prometheus.yml').read_text().replace('15s', '1s').replace('localhost:9404', target).replace('localhost:9405', backup)
         (directory / 'prometheus.yml').write_text(config)
         command = ['prometheus', '--config.file=prometheus.yml', '--storage.tsdb.path=series', '--log.level=error']
         self.process = lab.spawn([*command, f'--web.listen-address={self.address}'], cwd=directory)
@@ -142,8 +142,11 @@ def test_the_rules_and_the_dashboard(lab, monkeypatch):
         monkeypatch.setenv('PATH', str(unpacked / 'usr/bin'), prepend=os.pathsep)
     target = f'127.0.0.1:{new_port()}'
     node = lab.broker(f'fencepost.metrics.listener={target}', 'transaction.partition.verification.enable=false')
-    prometheus = Prometheus(lab, target)
+    backup = f'127.0.0.1:{new_port()}'
+    lab.spawn([lab.executable, 'backup', 'run', lab.folder / 'store', '-b', node.address, '--metrics', backup])
+    prometheus = Prometheus(lab, target, backup)
     check_all(prometheus, node.probe(), target)
+    check_page(backup)
     if lab.options.scenario:
         for query in queries(json.loads((ROOT / lab.options.scenario).read_text())):
             lab.note(f'{"draws" if prometheus.draws(query) else "EMPTY"} {query}')

@@ -105,7 +105,19 @@ def deb(scratch, package):
     parsed = configparser.ConfigParser(strict=False, interpolation=None)
     parsed.read(unit)
     run_unit(tree, scratch / 'host', parsed['Service'])
+    backup_unit(scratch, tree)
     print(f'OK {package.name}: {package.stat().st_size / 1e6:.1f} MB; its unit commits in a root of its own, and notifies {rating}')
+
+
+def backup_unit(scratch, tree):
+    """It is valid and confined, and the package does not start it, because it has no store yet."""
+    [unit] = tree.glob('**/systemd/system/fencepost-backup.service')
+    installed_unit = scratch / unit.name
+    installed_unit.write_text(unit.read_text().replace('ExecStart=', f'ExecStart={tree}'))
+    run('systemd-analyze', 'verify', '--recursive-errors=no', installed_unit)
+    run('systemd-analyze', 'security', '--offline=true', f'--threshold={EXPOSURE_MAX}', installed_unit)
+    calls = [line for line in (tree / 'DEBIAN/postinst').read_text().splitlines() if 'deb-systemd-invoke' in line and unit.name in line]
+    assert all('try-restart' in line for line in calls), calls
 
 
 def run_unit(tree, path, service):

@@ -4,10 +4,11 @@ use bytes::Bytes;
 use fencepost_protocol::messages::{
     AddPartitionsToTxnRequest, AlterClientQuotasRequest, CreateTopicsRequest, FetchRequest,
     FindCoordinatorRequest, IncrementalAlterConfigsRequest, InitProducerIdRequest, ListOffsetsRequest,
-    OffsetCommitRequest, ProduceRequest, StreamsGroupHeartbeatRequest, WriteTxnMarkersRequest,
-    add_partitions_to_txn_request, alter_client_quotas_request, create_topics_request, fetch_request,
-    incremental_alter_configs_request, list_offsets_request, offset_commit_request, produce_request,
-    streams_group_heartbeat_request, write_txn_markers_request,
+    ListTransactionsRequest, OffsetCommitRequest, ProduceRequest, StreamsGroupHeartbeatRequest,
+    WriteTxnMarkersRequest, add_partitions_to_txn_request, alter_client_quotas_request,
+    create_topics_request, fetch_request, incremental_alter_configs_request, list_offsets_request,
+    list_transactions_request, offset_commit_request, produce_request, streams_group_heartbeat_request,
+    write_txn_markers_request,
 };
 
 #[cfg(feature = "world")]
@@ -250,4 +251,11 @@ pub fn set_group_configs(group_id: &str, configs: &[(&str, &str)]) -> Incrementa
         configs: configs.iter().map(set).collect(),
     };
     IncrementalAlterConfigsRequest { resources: vec![group], validate_only: false }
+}
+
+/// A request of the protocol extension with a subject such as `?hold`.
+pub fn inquiry(subject: &str) -> ListTransactionsRequest {
+    let filter =
+        list_transactions_request::EventFilter { names: vec![subject.to_owned()], ..Default::default() };
+    ListTransactionsRequest { event_filter: Some(filter), ..Default::default() }
 }

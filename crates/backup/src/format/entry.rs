@@ -84,3 +84,33 @@ impl Head {
             .map_err(|error| Error::damage(&name, error))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn read(number: u64, entry: &[u8]) -> Result<Changes> {
+        Head::decode(number, entry).and_then(|(head, body)| head.decode_changes(body))
+    }
+
+    #[test]
+    fn every_flipped_bit_and_every_cut_is_damage() {
+        let entry = Head { number: 3, ..Head::default() }.encode(&Changes::default());
+        assert_eq!(read(3, &entry).unwrap(), Changes::default());
+        assert!(matches!(read(4, &entry), Err(Error::Damage(_))));
+        for bit in 0..entry.len() * 8 {
+            let mut flipped = entry.to_vec();
+            flipped[bit / 8] ^= 1 << (bit % 8);
+            assert!(matches!(
+                [read(3, &flipped), read(3, &entry[..bit / 8])],
+                [Err(Error::Damage(_)), Err(Error::Damage(_))]
+            ));
+        }
+    }
+
+    #[test]
+    fn a_later_format_is_named_and_is_no_damage() {
+        let entry = format!("{:032x} 2 anything\n", checksum(b"2 anything"));
+        assert!(matches!(read(1, entry.as_bytes()), Err(Error::Unusable(text)) if text.contains("format 2")));
+    }
+}

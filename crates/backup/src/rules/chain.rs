@@ -154,3 +154,6 @@ fn is_thinned(batch: &BatchHeader) -> bool {
 fn original_crc(batch: &BatchHeader) -> Option<u32> {
     (!is_thinned(batch) && batch.delete_horizon().is_none()).then_some(batch.crc)
 }
+
+#[cfg(test)]
+mod tests;

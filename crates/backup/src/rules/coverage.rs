@@ -42,3 +42,29 @@ impl<'a> Coverage<'a> {
 fn lack(log: LogId, offset: i64) -> Error {
     Error::Damage(format!("the point lacks offset {offset} of the log {}", String::from(log)))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_log_needs_each_offset_above_its_start_once() {
+        let log = LogId { topic_id: fencepost_types::Uuid::ZERO, partition: 0 };
+        let chain = Chain { start_offset: 5, end_offset: 9, ..Chain::default() };
+        let contents = Contents { chains: [(log, chain)].into(), ..Contents::default() };
+        let is_whole = |ranges: &[(i64, i64)]| {
+            let mut coverage = Coverage::of(&contents);
+            let mut pieces = ranges.iter().map(|&(from_offset, end_offset)| Piece {
+                chain: 0,
+                from_offset,
+                end_offset,
+                bytes: 1,
+            });
+            pieces.all(|piece| coverage.take(&piece).is_ok()) && coverage.finish().is_ok()
+        };
+        assert!(is_whole(&[(0, 2), (4, 7), (7, 9)]));
+        for wrong in [&[(6, 9)][..], &[(4, 7)], &[(4, 7), (8, 9)], &[(4, 7), (4, 9)], &[(4, 10)]] {
+            assert!(!is_whole(wrong), "{wrong:?}");
+        }
+    }
+}

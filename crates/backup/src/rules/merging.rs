@@ -62,3 +62,45 @@ pub(crate) fn plan(packs: &BTreeMap<u64, Pack>, starts: &Starts, policy: Policy)
     }
     merges
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::format::Object;
+
+    const POLICY: Policy = Policy { pack_bytes_max: 16 << 20, small_packs_max: 64, frees_space: true };
+
+    fn pack(bytes: u64) -> Pack {
+        Pack {
+            object: Object { bytes, ..Object::default() },
+            pieces: 1,
+            samples: [10, 20, 30, 40].map(|end| (0, end)),
+        }
+    }
+
+    #[test]
+    fn a_pack_is_written_anew_once_that_frees_half_of_it() {
+        let is_chosen = |start, frees_space| {
+            !plan(&[(0, pack(1))].into(), &Starts([(0, start)].into()), Policy { frees_space, ..POLICY })
+                .is_empty()
+        };
+        assert_eq!([19, 20].map(|start| is_chosen(start, true)), [false, true]);
+        assert_eq!([39, 40].map(|start| is_chosen(start, false)), [false, true]);
+    }
+
+    #[test]
+    fn many_small_rounds_leave_few_packs_and_write_each_byte_a_few_times() {
+        let (mut packs, mut written) = (BTreeMap::new(), 0);
+        for round in 0..5_000 {
+            packs.insert(round, pack(if round % 1_000 == 0 { 16 << 20 } else { 5_000 }));
+            for places in plan(&packs, &Starts([(0, 0)].into()), POLICY) {
+                assert_eq!(packs.range(places[0]..=places[places.len() - 1]).count(), places.len());
+                let bytes = places.iter().map(|place| packs.remove(place).unwrap().object.bytes).sum();
+                packs.insert(places[0], pack(bytes));
+                written += bytes;
+            }
+            assert!(packs.len() < 80, "{} after {round}", packs.len());
+        }
+        assert!(written < 3 * 5_000 * 5_000, "{written}");
+    }
+}

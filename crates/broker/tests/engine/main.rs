@@ -4,6 +4,7 @@
 mod admin_timeouts;
 mod allocations;
 mod amplification;
+mod backup_hold;
 mod cleaning;
 mod completing;
 mod coordinator_memory;

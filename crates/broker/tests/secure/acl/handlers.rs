@@ -257,3 +257,21 @@ fn internal_topics_are_created_with_the_members_rights() {
     grant(&world, &[&member[..], &[(Topic(Create), "g-changelog")]].concat());
     assert!(join().1);
 }
+
+/// The image has credentials, and a hold delays every producer.
+#[test]
+fn the_inquiries_of_a_backup_need_cluster_action() {
+    let (world, alice) =
+        stage(&[(Topic(All), "*"), (Cluster(Describe), CLUSTER), (Cluster(DescribeConfigs), CLUSTER)]);
+    let results = || {
+        let responses =
+            ["?hold", "?release", "?image"].map(|subject| alice.call(0, &requests::inquiry(subject)));
+        (
+            responses.map(|response| (response.error_code, response.event_log.is_some())),
+            world.broker().backup_holds().0,
+        )
+    };
+    assert_eq!(results(), ([(CLUSTER_DENIED, false); 3], 0));
+    grant(&world, &[(Cluster(ClusterAction), CLUSTER)]);
+    assert_eq!(results(), ([(0, true); 3], 1));
+}
