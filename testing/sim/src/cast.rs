@@ -3,6 +3,7 @@
 //! A scenario chooses their habits. A habit that is off draws no random number, so adding one leaves the saved seeds as they are.
 
 pub(crate) mod borrower;
+pub(crate) mod clerk;
 pub(crate) mod ending;
 pub(crate) mod hoarder;
 pub(crate) mod inspector;
@@ -12,7 +13,7 @@ pub(crate) mod pipeline;
 pub(crate) mod producer;
 mod queries;
 pub(crate) mod reader;
-mod records;
+pub(crate) mod records;
 pub(crate) mod resetter;
 pub(crate) mod stage;
 pub(crate) mod teller;

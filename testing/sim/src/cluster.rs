@@ -14,6 +14,7 @@ use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
+use fencepost_client::Reply;
 use fencepost_config::{OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
 use fencepost_kit::{Cluster, Jitter, Line, Rng};
 use fencepost_protocol::messages::FindCoordinatorRequest;
@@ -90,6 +91,8 @@ pub struct ClusterWorld {
     pub(crate) is_at_peace: Cell<bool>,
     /// Whether [`disturb`] does no more than move leaders and slow links down.
     pub(crate) is_calm: Cell<bool>,
+    /// For how long [`disturb`] may leave the cluster whole after a repair.
+    pub(crate) respite_ms_max: Cell<u64>,
     /// The broker in a long pause, which only [`pause_brokers`] ends.
     long_paused: Cell<Option<i32>>,
     pub(crate) trace: RefCell<Trace>,
@@ -147,6 +150,7 @@ impl ClusterWorld {
             watch: Watch::default().into(),
             is_at_peace: Cell::new(false),
             is_calm: Cell::new(false),
+            respite_ms_max: Cell::new(0),
             long_paused: Cell::new(None),
             trace: trace.into(),
             accidents: Cell::new(0),
@@ -280,6 +284,23 @@ impl ClusterWorld {
         label: &str,
         patience_ms: u64,
     ) -> Option<R::Response> {
+        let (version, body) = self.exchange(routes, to, frame, label, patience_ms).await?;
+        Some(
+            Reply { api_key: R::API_KEY, version, body }
+                .decode()
+                .unwrap_or_else(|error| panic!("{label}: {error}")),
+        )
+    }
+
+    /// [`Self::call`] that returns the version and the body of the response.
+    pub(crate) async fn exchange(
+        &self,
+        routes: &Routes,
+        to: i32,
+        frame: Bytes,
+        label: &str,
+        patience_ms: u64,
+    ) -> Option<(i16, Bytes)> {
         self.note(&format!("{label}: to broker {to}"));
         let ending = Rc::new(Cell::new(None));
         let (line, slot) =
@@ -288,7 +309,7 @@ impl ClusterWorld {
         self.cluster.post(line, frame, patience_ms as i64, Box::new(move |it| slot.set(Some(it))));
         let answer = std::future::poll_fn(|_| ending.take().map_or(Poll::Pending, Poll::Ready)).await.ok()?;
         self.trace.borrow_mut().bytes(&answer.body);
-        Some(answer.decode().unwrap_or_else(|error| panic!("{label}: {error}")))
+        Some((answer.version, answer.body))
     }
 }
 
@@ -315,6 +336,7 @@ fn addressed(api_key: ApiKey, frame: &Bytes) -> Option<TopicPartition> {
         | RequestBody::Heartbeat(_)
         | RequestBody::JoinGroup(_)
         | RequestBody::LeaveGroup(_)
+        | RequestBody::OffsetCommit(_)
         | RequestBody::OffsetFetch(_)
         | RequestBody::ShareGroupHeartbeat(_)
         | RequestBody::StreamsGroupHeartbeat(_)

@@ -50,8 +50,17 @@
 //! On one broker:
 //!
 //! 18. A partition forgets no acknowledged epoch, sequence or end of a transaction, even if the records are gone.
+//!
+//! Of each point of a backup, once it is restored:
+//!
+//! 19. It has exactly the transactions that were committed at one instant, each of them whole.
+//! 20. It has every record from before that instant that the source had not removed, with its offset, timestamp and topic id.
+//! 21. The offsets of a transactional group match its output, and a plain group skips nothing.
+//! 22. No producer of the source can go on under a transactional id that it knows, and no producer id is used again.
+//! 23. All that holds while the store lists it. Once the faults end, a new point comes.
 
 pub mod actors;
+mod backup;
 mod cast;
 pub mod client;
 pub mod cluster;

@@ -107,6 +107,25 @@ fn share_groups_follow_unclean_elections() {
     }
 }
 
+/// Backups are killed, merge and prune, and their points have open transactions. The source of seed 3 loses records.
+#[test]
+fn every_listed_point_of_a_backup_is_restored() {
+    let notebooks = [1, 3].map(|seed| {
+        let trace = Trace::new(false);
+        let notebook = trace.notebook();
+        Scenario::Backup.run(seed, trace);
+        notebook
+    });
+    for mark in [
+        "backup: is killed",
+        "backup: merging",
+        "store: deletes from points",
+        "restore: aborts a transaction",
+    ] {
+        assert!(notebooks.iter().any(|notebook| notebook.count(mark) > 0), "{mark} was not reached");
+    }
+}
+
 /// Every saved seed can be read.
 #[test]
 fn saved_seeds_can_be_read() {

@@ -22,7 +22,7 @@ use crate::client::login::{PASSWORD, USER};
 use crate::client::{PATIENCE_MS_MAX, SimClient};
 
 /// The topic that is deleted and created again and again. The history is not about it.
-pub(super) const SCRATCH: &str = "scratch";
+pub(crate) const SCRATCH: &str = "scratch";
 /// Attempts of a command.
 const TRIES: u32 = 6;
 /// After this time of peace, no broker forwards an old command any more.
@@ -290,21 +290,24 @@ pub(super) async fn delete_records(
     partition: &TopicPartition,
     before: i64,
 ) {
-    use delete_records_request::{Partitions, Topics};
     stage.handle.record(name, Event::DeleteRecords { partition: partition.to_string(), before });
     stage
         .partitions
         .borrow_mut()
         .entry(partition.clone())
         .and_modify(|it| it.deleted_below = it.deleted_below.max(before));
-    let partitions = vec![Partitions { partition_index: partition.partition.0, offset: before }];
-    let request = DeleteRecordsRequest {
-        topics: vec![Topics { name: partition.topic.to_string(), partitions }],
-        timeout_ms: 50,
-    };
-    if let Some(response) = client.call(2, &request).await {
+    if let Some(response) = client.call(2, &deletion(partition, before)).await {
         stage
             .handle
             .mark(name, &format!("DeleteRecords {}", code(response.topics[0].partitions[0].error_code)));
+    }
+}
+
+pub(super) fn deletion(partition: &TopicPartition, before: i64) -> DeleteRecordsRequest {
+    use delete_records_request::{Partitions, Topics};
+    let partitions = vec![Partitions { partition_index: partition.partition.0, offset: before }];
+    DeleteRecordsRequest {
+        topics: vec![Topics { name: partition.topic.to_string(), partitions }],
+        timeout_ms: 50,
     }
 }

@@ -232,7 +232,7 @@ fn outcome_of(
 }
 
 /// A record's content, and what tells it from the others with that content: its producer's numbers, or else its time.
-pub(super) fn name(header: &BatchHeader, record: &Record) -> String {
+pub(crate) fn name(header: &BatchHeader, record: &Record) -> String {
     let key = record.key.as_deref().map(|key| text(key) + ":").unwrap_or_default();
     let value = record.value.as_deref().map(text).unwrap_or_default();
     if header.has_producer_id() {

@@ -89,6 +89,11 @@ impl Stage {
         for (_, known) in self.partitions.borrow_mut().iter_mut().filter(|(it, _)| *it.topic == *name) {
             known.retention_ms = retention_ms;
         }
+        self.create_topic_aside(name, configs);
+    }
+
+    /// The same for a topic that the history is not about.
+    pub(crate) fn create_topic_aside(&self, name: &str, configs: &[(&str, &str)]) {
         if let Handle::Cluster(world) = &self.handle {
             return world.create_topic(name, configs);
         }

@@ -154,6 +154,7 @@ pub(crate) async fn disturb(world: Rc<ClusterWorld>) {
         world.sleep(pause_ms).await;
         if it.rng.one_in(heals_one_in) {
             it.heal();
+            it.give_respite().await;
         }
         it.end_armed(8);
         it.restart(2);
@@ -316,6 +317,15 @@ impl Disturber<'_> {
         }
         if self.cluster.is_quorum_stalled() {
             self.cluster.elect_controller(self.rng.pick(&CONTROLLERS));
+        }
+    }
+
+    async fn give_respite(&mut self) {
+        let ms_max = self.world.respite_ms_max.get();
+        if ms_max > 0 {
+            self.end_armed(1);
+            self.restart(1);
+            self.world.sleep(self.rng.below(ms_max)).await;
         }
     }
 

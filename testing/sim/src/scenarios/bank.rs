@@ -85,7 +85,7 @@ pub(super) fn auditor(stage: &Rc<Stage>, bench: &Bench) -> Option<Actor> {
 const JOURNAL_BYTES: [&str; 8] = ["16384", "65536", "32768", "1048576", "0", "65536", "131072", "0"];
 
 /// Random settings of a standalone broker, except for `chosen`.
-pub(super) fn settings(seed: u64, rng: &mut Rng, chosen: &[Setting]) -> BrokerSettings {
+pub(crate) fn settings(seed: u64, rng: &mut Rng, chosen: &[Setting]) -> BrokerSettings {
     let pairs = [
         ("fencepost.journal.bytes", JOURNAL_BYTES[seed as usize % JOURNAL_BYTES.len()]),
         ("fencepost.hanging.transactions", "heal"),

@@ -1,5 +1,6 @@
 //! The simulation scenarios.
 
+mod backup;
 pub mod bank;
 mod extras;
 pub mod hanging;
@@ -49,11 +50,15 @@ pub enum Scenario {
     ClusterShareLosses,
     /// The bank on three brokers, one of which stays sick.
     ClusterSick,
+    /// Backups to a faulty store, each point of which is restored and judged.
+    Backup,
+    /// The same from three brokers.
+    ClusterBackup,
 }
 
 impl Scenario {
     /// All scenarios that must pass.
-    pub const ALL: [Self; 15] = [
+    pub const ALL: [Self; 17] = [
         Self::Bank,
         Self::Hanging,
         Self::Replication,
@@ -69,6 +74,8 @@ impl Scenario {
         Self::ClusterShareResets,
         Self::ClusterShareLosses,
         Self::ClusterSick,
+        Self::Backup,
+        Self::ClusterBackup,
     ];
 
     /// Its name on the command line.
@@ -90,6 +97,8 @@ impl Scenario {
             Self::ClusterShareResets => "cluster-share-resets",
             Self::ClusterShareLosses => "cluster-share-losses",
             Self::ClusterSick => "cluster-sick",
+            Self::Backup => "backup",
+            Self::ClusterBackup => "cluster-backup",
         }
     }
 
@@ -102,11 +111,12 @@ impl Scenario {
             | Self::ClusterRestore
             | Self::ClusterSwarm
             | Self::ClusterSick
+            | Self::ClusterBackup
             | Self::ClusterRemedies
             | Self::ClusterShareResets
             | Self::ClusterShareLosses
             | Self::ClusterShare => 100,
-            Self::Remedies | Self::Share | Self::ShareResets => 10,
+            Self::Remedies | Self::Share | Self::ShareResets | Self::Backup => 10,
         }
     }
 
@@ -134,6 +144,8 @@ impl Scenario {
             Self::ClusterShareResets => share::run_in_cluster(seed, trace, Resets::Often),
             Self::ClusterShareLosses => share::losses::run(seed, trace),
             Self::ClusterSick => sick::run(seed, trace),
+            Self::Backup => backup::run(seed, trace),
+            Self::ClusterBackup => backup::run_in_cluster(seed, trace),
         }
     }
 }

@@ -1,0 +1,165 @@
+//! The world around the production backup, and the judge of what it stores.
+//!
+//! ```text
+//!  brokers ◄── link ── Writer ──► bucket ──► each state of the store ──► Restore ──► a new broker
+//!     └──► witness: all that was ever committed ──┐                                       │
+//!  actors ──► history: the transactions ──────────┴────────────► judge ◄──────────────────┘
+//! ```
+
+mod audit;
+mod bucket;
+#[cfg(test)]
+mod cases;
+mod judge;
+mod link;
+mod witness;
+
+use std::cell::{Cell, RefCell};
+use std::future::poll_fn;
+use std::pin::pin;
+use std::rc::Rc;
+use std::task::{Context, Poll, Waker};
+
+use async_trait::async_trait;
+use fencepost_backup::{Error, Host, Options, Store, Writer};
+use fencepost_kit::Rng;
+use fencepost_types::Millis;
+
+use crate::actors::Handle;
+pub(crate) use bucket::StoreFaults;
+use bucket::{Access, Server};
+use link::{Gate, Links};
+use witness::Witness;
+
+/// Once the faults have ended, a point must come within this time.
+const RECOVERY_MS: i64 = 30_000;
+
+/// One source and one store.
+pub(crate) struct Site {
+    pub(crate) handle: Handle,
+    server: Rc<Server>,
+    witness: RefCell<Witness>,
+}
+
+/// A process that writes points. Dropping it, or a call of it, is a kill.
+pub(crate) struct Process {
+    writer: Writer,
+    access: Rc<Access>,
+    handle: Handle,
+}
+
+struct SimHost {
+    handle: Handle,
+    rng: RefCell<Rng>,
+}
+
+impl Site {
+    pub(crate) fn new(handle: &Handle, faults: StoreFaults) -> Rc<Self> {
+        Rc::new(Self {
+            handle: handle.clone(),
+            server: Server::new(handle, faults),
+            witness: RefCell::default(),
+        })
+    }
+
+    /// Runs the store and the witness until `work` is done.
+    pub(crate) async fn attend<T>(self: Rc<Self>, work: impl Future<Output = T>) -> T {
+        let mut work = pin!(work);
+        poll_fn(|context| {
+            self.witness.borrow_mut().look(&self.handle);
+            self.server.serve();
+            work.as_mut().poll(context)
+        })
+        .await
+    }
+
+    pub(crate) fn launch(&self, options: Options) -> Process {
+        self.launch_behind(Rc::default(), options)
+    }
+
+    fn launch_behind(&self, gate: Rc<Gate>, options: Options) -> Process {
+        let (access, handle) = (self.access(), self.handle.clone());
+        let links = Rc::new(Links { handle: handle.clone(), gate });
+        Process {
+            writer: Writer::new(Store::new(access.clone(), self.host()), links, options),
+            access,
+            handle,
+        }
+    }
+
+    /// The store, for a process that only reads.
+    pub(crate) fn store(&self) -> Store {
+        Store::new(self.access(), self.host())
+    }
+
+    fn access(&self) -> Rc<Access> {
+        Rc::new(Access { server: Rc::clone(&self.server), asked_us: Cell::new(0) })
+    }
+
+    fn host(&self) -> Rc<dyn Host> {
+        Rc::new(SimHost { handle: self.handle.clone(), rng: self.handle.fork_rng().into() })
+    }
+}
+
+impl Process {
+    /// Panics on an error that no fault explains.
+    pub(crate) async fn take(&mut self, patience_ms: i64, idle_ms: i64) -> Result<(), Error> {
+        self.access.asked_us.set(self.handle.elapsed_us());
+        let taken = self.writer.take(patience_ms, idle_ms).await.map(|(head, _)| head.number);
+        self.handle.note(&format!("backup: {taken:?}"));
+        if let Err(error) = &taken {
+            assert!(error.may_pass() || matches!(error, Error::Store(_)), "the backup gives up: {error}");
+        }
+        taken.map(drop)
+    }
+
+    /// Panics unless a new point comes.
+    pub(crate) async fn take_in_peace(&mut self) {
+        self.take(RECOVERY_MS, 0).await.unwrap_or_else(|error| panic!("no point after the faults: {error}"));
+    }
+}
+
+#[async_trait(?Send)]
+impl Host for SimHost {
+    fn wall(&self) -> Millis {
+        self.handle.wall()
+    }
+
+    fn elapsed_ms(&self) -> i64 {
+        self.handle.elapsed_ms() as i64
+    }
+
+    async fn sleep(&self, ms: i64) {
+        restless(self.handle.sleep(ms as u64)).await;
+    }
+
+    fn random(&self) -> u128 {
+        let mut rng = self.rng.borrow_mut();
+        u128::from(rng.bits()) << 64 | u128::from(rng.bits())
+    }
+
+    fn warn(&self, text: &str) {
+        self.handle.note(&format!("backup: {text}"));
+        if let Some((_, why)) = text.split_once("is copied anew: ") {
+            self.handle.mark("backup", why);
+        }
+    }
+
+    fn progress(&self, step: &'static str, _: u64, _: u64) {
+        self.handle.mark("backup", step);
+    }
+}
+
+/// The world wakes nobody, and the backup's combinators may poll only what was woken.
+async fn restless<T>(future: impl Future<Output = T>) -> T {
+    let mut future = pin!(future);
+    poll_fn(|context| {
+        context.waker().wake_by_ref();
+        future.as_mut().poll(context)
+    })
+    .await
+}
+
+fn poll_once<T>(future: impl Future<Output = T>) -> Poll<T> {
+    pin!(future).poll(&mut Context::from_waker(Waker::noop()))
+}

@@ -1,0 +1,238 @@
+//! An object store whose calls are slow, fail, and take effect after their caller has given up or died.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::future::{poll_fn, ready};
+use std::ops::Range;
+use std::rc::Rc;
+use std::task::{Poll, Waker};
+
+use bytes::Bytes;
+use fencepost_backup::{Bucket, Error, Pending};
+use fencepost_kit::Rng;
+
+use super::poll_once;
+use crate::actors::{Actor, Handle};
+
+/// Long enough for another writer to publish and prune several points.
+const LATE_MS_MAX: u64 = 1_500;
+const POINTS: &str = "points/";
+
+pub(super) type Objects = BTreeMap<Rc<str>, Bytes>;
+
+/// A rate N means one call in N, and 0 means never.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct StoreFaults {
+    pub(crate) latency_ms_max: u64,
+    pub(crate) slow: u64,
+    pub(crate) failing: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Fault {
+    SlowRequest,
+    SlowResponse,
+    Refusal,
+    LostRequest,
+    LostResponse,
+    /// The call fails, and takes effect afterwards.
+    LateRequest,
+    /// The caller gets the response to a second attempt.
+    Retry,
+}
+
+pub(super) struct Server {
+    handle: Handle,
+    faults: StoreFaults,
+    rng: RefCell<Rng>,
+    calls: RefCell<Vec<Actor>>,
+    objects: RefCell<Objects>,
+    /// The objects after each new entry and each deletion.
+    pub(super) states: RefCell<Vec<Objects>>,
+    /// By the content of an entry: the microseconds from the call for a point until the entry was sent.
+    pub(super) rounds: RefCell<BTreeMap<Bytes, Range<u64>>>,
+}
+
+/// One process's way to the server.
+pub(super) struct Access {
+    pub(super) server: Rc<Server>,
+    /// When the process was last asked for a point.
+    pub(super) asked_us: Cell<u64>,
+}
+
+/// One state of the store. It responds at once.
+pub(super) struct Frozen {
+    pub(super) objects: Objects,
+    /// The objects that were read.
+    pub(super) read: RefCell<Objects>,
+}
+
+impl Server {
+    pub(super) fn new(handle: &Handle, faults: StoreFaults) -> Rc<Self> {
+        let (calls, objects, states, rounds) = Default::default();
+        Rc::new(Self {
+            handle: handle.clone(),
+            faults,
+            rng: handle.fork_rng().into(),
+            calls,
+            objects,
+            states,
+            rounds,
+        })
+    }
+
+    pub(super) fn serve(&self) {
+        self.calls.borrow_mut().retain_mut(|call| poll_once(call).is_pending());
+    }
+
+    fn call<T: 'static>(self: &Rc<Self>, label: String, effect: impl Fn(&Self) -> T + 'static) -> Pending<T> {
+        let slot = Rc::new((Cell::new(None), RefCell::new(Waker::noop().clone())));
+        let (server, own_slot, fault) = (Rc::clone(self), Rc::clone(&slot), self.draw_fault(&label));
+        let mut call: Actor = Box::pin(async move {
+            let apply = || {
+                server.handle.note(&format!("store: {label}"));
+                effect(&server)
+            };
+            let outage = || Error::Outage(format!("no response to {label}"));
+            server.travel(fault == Some(Fault::SlowRequest)).await;
+            if matches!(fault, Some(Fault::LostResponse | Fault::Retry)) {
+                apply();
+                server.travel(false).await;
+            }
+            let result = match fault {
+                None | Some(Fault::SlowRequest | Fault::SlowResponse | Fault::Retry) => Ok(apply()),
+                Some(Fault::LostRequest | Fault::LostResponse | Fault::LateRequest) => Err(outage()),
+                Some(Fault::Refusal) => Err(Error::Store(format!("{label} is refused"))),
+            };
+            server.travel(fault == Some(Fault::SlowResponse)).await;
+            own_slot.0.set(Some(result));
+            own_slot.1.borrow().wake_by_ref();
+            if fault == Some(Fault::LateRequest) {
+                server.travel(true).await;
+                apply();
+            }
+        });
+        if poll_once(&mut call).is_pending() {
+            self.calls.borrow_mut().push(call);
+        }
+        Box::pin(poll_fn(move |context| {
+            slot.1.borrow_mut().clone_from(context.waker());
+            slot.0.take().map_or(Poll::Pending, Poll::Ready)
+        }))
+    }
+
+    fn draw_fault(&self, label: &str) -> Option<Fault> {
+        use Fault::{LateRequest, LostRequest, LostResponse, Refusal, Retry, SlowRequest, SlowResponse};
+        // Few calls create an entry or test the store, and those matter most.
+        let is_rare =
+            ["create points/", "create objects/000000000000"].iter().any(|it| label.starts_with(it));
+        let weight = if is_rare { 16 } else { 1 };
+        let mut rng = self.rng.borrow_mut();
+        let fault =
+            match [self.faults.slow, self.faults.failing].map(|rate| rng.one_in(rate.div_ceil(weight))) {
+                _ if self.handle.is_at_peace() => return None,
+                [true, _] => rng.pick(&[SlowRequest, SlowResponse]),
+                [_, true] => rng.pick(&[Refusal, LostRequest, LostResponse, LateRequest, Retry]),
+                _ => return None,
+            };
+        self.handle.note(&format!("fault: {label} has a {fault:?}"));
+        self.handle.mark("store", &format!("{fault:?}"));
+        Some(fault)
+    }
+
+    async fn travel(&self, is_slow: bool) {
+        let ms =
+            self.rng.borrow_mut().below(1 + if is_slow { LATE_MS_MAX } else { self.faults.latency_ms_max });
+        if ms > 0 {
+            self.handle.sleep(ms).await;
+        }
+    }
+
+    fn keep_state(&self) {
+        self.states.borrow_mut().push(self.objects.borrow().clone());
+    }
+}
+
+impl Bucket for Access {
+    fn create(&self, name: &str, content: Bytes) -> Pending<bool> {
+        let (name, handle) = (Rc::<str>::from(name), &self.server.handle);
+        handle.with_trace(|trace| trace.bytes(&content));
+        if name.starts_with(POINTS) {
+            self.server.rounds.borrow_mut().insert(content.clone(), self.asked_us.get()..handle.elapsed_us());
+        }
+        self.server.call(format!("create {name}"), move |server| {
+            if server.objects.borrow().contains_key(&name) {
+                server.handle.mark("store", &format!("a name in {} is taken", folder_of(&name)));
+                return false;
+            }
+            server.objects.borrow_mut().insert(Rc::clone(&name), content.clone());
+            if name.starts_with(POINTS) {
+                server.keep_state();
+            }
+            true
+        })
+    }
+
+    fn read(&self, name: &str, range: Option<Range<u64>>) -> Pending<Option<Bytes>> {
+        let name = name.to_owned();
+        self.server
+            .call(format!("read {name}"), move |server| read(&server.objects.borrow(), &name, range.clone()))
+    }
+
+    fn list(&self, folder: &str, after: &str) -> Pending<Vec<(String, u64)>> {
+        let (folder, after) = (folder.to_owned(), after.to_owned());
+        self.server.call(format!("list after {after}"), move |server| {
+            let mut found = list(&server.objects.borrow(), &folder, &after);
+            found.sort_by_cached_key(|_| server.rng.borrow_mut().bits());
+            found
+        })
+    }
+
+    fn delete(&self, name: &str) -> Pending<()> {
+        let name = name.to_owned();
+        self.server.call(format!("delete {name}"), move |server| {
+            if server.objects.borrow_mut().remove(&*name).is_some() {
+                server.handle.mark("store", &format!("deletes from {}", folder_of(&name)));
+                server.keep_state();
+            }
+        })
+    }
+}
+
+impl Bucket for Frozen {
+    fn create(&self, name: &str, _: Bytes) -> Pending<bool> {
+        panic!("a reader writes: {name}")
+    }
+
+    fn read(&self, name: &str, range: Option<Range<u64>>) -> Pending<Option<Bytes>> {
+        self.read.borrow_mut().extend(self.objects.get(name).map(|content| (name.into(), content.clone())));
+        Box::pin(ready(Ok(read(&self.objects, name, range))))
+    }
+
+    fn list(&self, folder: &str, after: &str) -> Pending<Vec<(String, u64)>> {
+        Box::pin(ready(Ok(list(&self.objects, folder, after))))
+    }
+
+    fn delete(&self, name: &str) -> Pending<()> {
+        panic!("a reader deletes: {name}")
+    }
+}
+
+pub(super) fn entry_name(number: u64) -> String {
+    format!("{POINTS}{number:012}")
+}
+
+fn read(objects: &Objects, name: &str, range: Option<Range<u64>>) -> Option<Bytes> {
+    let (content, range) = (objects.get(name)?, range.unwrap_or(0..u64::MAX));
+    let within = |position: u64| position.min(content.len() as u64) as usize;
+    Some(content.slice(within(range.start)..within(range.end)))
+}
+
+fn list(objects: &Objects, folder: &str, after: &str) -> Vec<(String, u64)> {
+    let found = objects.iter().filter(|(name, _)| name.starts_with(folder) && ***name > *after);
+    found.map(|(name, content)| (name.to_string(), content.len() as u64)).collect()
+}
+
+fn folder_of(name: &str) -> &str {
+    name.split('/').next().unwrap_or(name)
+}

@@ -1,0 +1,173 @@
+//! The backup's connections, over the simulated network of one broker or of three.
+
+use std::cell::Cell;
+use std::future::poll_fn;
+use std::io::ErrorKind;
+use std::rc::Rc;
+use std::sync::{Arc, Weak};
+use std::task::Poll;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use fencepost_backup::{Connection, Network};
+use fencepost_broker::Broker;
+use fencepost_client::{Apis, ClientError, Encoded, Reply};
+use fencepost_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
+use fencepost_protocol::{ApiKey, RequestHeader, ResponseHeader};
+use fencepost_types::wire::{Reader, Writer};
+
+use super::restless;
+use crate::actors::Handle;
+use crate::cluster::{BROKERS, ClusterWorld, Routes};
+use crate::network::SimConnection;
+
+/// Longer than the backup lets a Fetch wait.
+const PATIENCE_MS: u64 = 400;
+
+pub(super) struct Links {
+    pub(super) handle: Handle,
+    pub(super) gate: Rc<Gate>,
+}
+
+/// Lets a staged case act between two requests.
+#[derive(Default)]
+pub(super) struct Gate {
+    /// How often it has let the waiting requests pass; `None` while it stands open.
+    pub(super) openings: Cell<Option<u64>>,
+    pub(super) waiting: Cell<Option<ApiKey>>,
+}
+
+struct Link {
+    handle: Handle,
+    gate: Rc<Gate>,
+    address: String,
+    wire: Wire,
+    apis: Apis,
+    /// Whether a request has had no response so far. That of a failed or dropped call never gets one.
+    is_waiting: Cell<bool>,
+}
+
+enum Wire {
+    Alone(SimConnection),
+    /// A line of the cluster connects again by itself, so this remembers the process.
+    Cluster {
+        world: Rc<ClusterWorld>,
+        routes: Routes,
+        to: i32,
+        process: Weak<Broker>,
+    },
+}
+
+#[async_trait(?Send)]
+impl Network for Links {
+    fn bootstrap(&self) -> Vec<String> {
+        if self.handle.is_cluster() {
+            BROKERS.map(address_of).into()
+        } else {
+            vec!["127.0.0.1:9092".to_owned()]
+        }
+    }
+
+    async fn connect(&self, address: &str) -> Result<Rc<dyn Connection>, ClientError> {
+        let wire = match &self.handle {
+            Handle::Alone(_) => {
+                let mut connection = self.handle.connect(false);
+                // The backup never sends a request again.
+                connection.bears_copies = false;
+                Wire::Alone(connection)
+            }
+            Handle::Cluster(world) => {
+                let to =
+                    BROKERS.into_iter().find(|id| address_of(*id) == address).expect("a broker's address");
+                let process = process_of(world, to).ok_or_else(|| broken(address))?;
+                Wire::Cluster { world: Rc::clone(world), routes: world.routes(false), to, process }
+            }
+        };
+        let mut link = Link {
+            handle: self.handle.clone(),
+            gate: Rc::clone(&self.gate),
+            address: address.to_owned(),
+            wire,
+            apis: Apis::new(ApiVersionsResponse::default()),
+            is_waiting: Cell::new(false),
+        };
+        link.apis =
+            Apis::new(link.exchange(Encoded::new(&ApiVersionsRequest::default(), 0)).await?.decode()?);
+        Ok(Rc::new(link))
+    }
+}
+
+#[async_trait(?Send)]
+impl Connection for Link {
+    fn apis(&self) -> &Apis {
+        &self.apis
+    }
+
+    async fn exchange(&self, request: Encoded) -> Result<Reply, ClientError> {
+        assert!(!self.is_waiting.replace(true), "the backup uses a connection that is busy or broken");
+        restless(self.gate.pass(request.api_key)).await;
+        let body = restless(self.send(&request)).await.ok_or_else(|| broken(&self.address))?;
+        self.is_waiting.set(false);
+        Ok(Reply { api_key: request.api_key, version: request.version, body })
+    }
+}
+
+impl Link {
+    /// Returns the body of the response.
+    async fn send(&self, &Encoded { api_key, version, ref body, .. }: &Encoded) -> Option<Bytes> {
+        let mut header = Writer::new();
+        RequestHeader {
+            api_key_code: api_key.code(),
+            api_version: version,
+            correlation_id: 0,
+            client_id: None,
+        }
+        .encode(&mut header);
+        let frame = Bytes::from([&header.into_bytes()[..], body].concat());
+        let label = Rc::from(format!("backup {}", api_key.name()));
+        match &self.wire {
+            Wire::Alone(connection) => {
+                let frame = self.handle.exchange(connection, frame, &label, PATIENCE_MS).await?;
+                let mut reader = Reader::new(frame.clone());
+                ResponseHeader::decode(&mut reader, api_key, version).expect("a broker wrote it");
+                Some(frame.slice(frame.len() - reader.remaining()..))
+            }
+            Wire::Cluster { world, routes, to, process } => {
+                let (_, body) = world.exchange(routes, *to, frame, &label, PATIENCE_MS).await?;
+                process_of(world, *to).is_none_or(|now| now.ptr_eq(process)).then_some(body)
+            }
+        }
+    }
+}
+
+/// The broker notices the end of an idle connection. Any other just falls silent, so that its hold must expire.
+impl Drop for Link {
+    fn drop(&mut self) {
+        match &self.wire {
+            _ if self.is_waiting.get() || std::thread::panicking() => {}
+            Wire::Alone(connection) => self.handle.with_world(|world| world.hang_up(connection)),
+            Wire::Cluster { world, routes, .. } => world.cluster.hang_up(routes.client),
+        }
+    }
+}
+
+impl Gate {
+    async fn pass(&self, api_key: ApiKey) {
+        let Some(openings) = self.openings.get() else { return };
+        self.waiting.set(Some(api_key));
+        poll_fn(|_| if self.openings.get() == Some(openings) { Poll::Pending } else { Poll::Ready(()) })
+            .await;
+    }
+}
+
+fn address_of(id: i32) -> String {
+    format!("broker-{id}:9092")
+}
+
+fn process_of(world: &ClusterWorld, id: i32) -> Option<Weak<Broker>> {
+    world.cluster.is_running(id).then(|| Arc::downgrade(&world.cluster.node(id).broker()))
+}
+
+fn broken(address: &str) -> ClientError {
+    ClientError::Io { address: address.to_owned(), cause: Arc::new(ErrorKind::ConnectionReset.into()) }
+}
