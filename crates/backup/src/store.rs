@@ -16,6 +16,8 @@ use crate::world::{Bucket, Host, Pending};
 /// The most calls at a time that move few bytes, and that move a whole pack.
 pub(crate) const SMALL_CALLS_MAX: usize = 32;
 pub(crate) const LARGE_CALLS_MAX: usize = 4;
+/// The highest number that fits a name. No other writer prunes it in the middle of the test of conditional writes.
+const PROBE_NUMBER: u64 = 999_999_999_999;
 
 #[derive(Clone)]
 pub struct Store {
@@ -227,7 +229,7 @@ impl Store {
 
     /// The refusal to create an entry twice is the only lock between writers, and some servers accept the condition and ignore it.
     pub(crate) async fn check_conditional_writes(&self) -> Result<()> {
-        let name = Object::of(0, self.host.random(), &[]).name();
+        let name = Object::of(PROBE_NUMBER, self.host.random(), &[]).name();
         self.bucket.create(&name, Bytes::from_static(b"first")).await?;
         let overwrites = self.bucket.create(&name, Bytes::from_static(b"second")).await;
         // Without --keep, the credentials need not allow this.

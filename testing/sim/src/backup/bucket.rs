@@ -46,7 +46,7 @@ pub(super) struct Server {
     faults: StoreFaults,
     rng: RefCell<Rng>,
     calls: RefCell<Vec<Actor>>,
-    objects: RefCell<Objects>,
+    pub(super) objects: RefCell<Objects>,
     /// The objects after each new entry and each deletion.
     pub(super) states: RefCell<Vec<Objects>>,
     /// By the content of an entry: the microseconds from the call for a point until the entry was sent.
@@ -125,7 +125,7 @@ impl Server {
         use Fault::{LateRequest, LostRequest, LostResponse, Refusal, Retry, SlowRequest, SlowResponse};
         // Few calls create an entry or test the store, and those matter most.
         let is_rare =
-            ["create points/", "create objects/000000000000"].iter().any(|it| label.starts_with(it));
+            ["create points/", "create objects/999999999999"].iter().any(|it| label.starts_with(it));
         let weight = if is_rare { 16 } else { 1 };
         let mut rng = self.rng.borrow_mut();
         let fault =

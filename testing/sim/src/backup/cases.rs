@@ -382,3 +382,17 @@ fn a_producer_that_went_on_after_a_point_cannot_commit() {
     case.run(teller(&case.stage, Habits { name: "teller-1".to_owned(), ..habits }).expect("nothing is cut"));
     case.site.audit();
 }
+
+/// One writer stands still between the two creations that test the store, while another prunes.
+#[test]
+fn pruning_spares_the_test_of_conditional_writes() {
+    let mut case = Case::alone(Options::new(None));
+    case.site = Site::new(&case.stage.handle, StoreFaults { latency_ms_max: 50, ..StoreFaults::default() });
+    let [mut slow, mut pruner] = [None, Some(0)].map(|keep_ms| case.site.launch(Options::new(keep_ms)));
+    let mut taking = pin!(slow.take_in_peace());
+    assert!(poll_once(&mut taking).is_pending());
+    case.wait(100);
+    assert_eq!(case.site.server.objects.borrow().len(), 1);
+    case.run(pruner.take_in_peace());
+    case.run(taking);
+}
