@@ -230,15 +230,13 @@ def text(found: dict[str, Sample], sizes: Sizes, rounds: int, description: str) 
         '## Backup and restore',
         paragraph(f'`cargo xtask bench backup` measures this section. A node, its load and the backup share one machine: {description}. '
                   "All settings are the defaults, and the store is a directory on the node's disk."),
-        table(['Figure', 'Goal', 'Measured'],
-              [[what, goal, figure + ('' if is_met else ', **missed**')] for what, goal, figure, is_met in goals(found, sizes)], 2),
-        table(['Partitions', 'Transactions/s', 'Median, µs', '99th percentile, µs', 'Longest, µs', 'Mean hold, ms', 'Most lost, s'],
-              rows(loads, 'operations_per_second', 'p50_us', 'p99_us', 'max_us', 'hold_ms', 'loss_s')),
+        table(['Partitions', 'Transactions/s', 'Median, µs', '99th percentile, µs', 'Longest, µs', 'Mean hold, ms', 'Time held, %', 'Most lost, s'],
+              rows(loads, 'operations_per_second', 'p50_us', 'p99_us', 'max_us', 'hold_ms', 'held_percent', 'loss_s')),
         paragraph(f'{PRODUCERS} producers commit one-record transactions back to back, beside `backup run`. The first two rows are medians of {rounds} '
                   f'alternating rounds of {sizes.round_s} s. In the third, another producer writes 1 KiB to all other partitions, with a second between its '
                   'passes. The loss is the greatest age that the newest point in the store has had.'),
-        table(['Logs', '`cp` and `sync`, MB/s', 'First copy, MB/s', 'Restore, MB/s'],
-              rows({'small': f'{sizes.small_gb} GB', 'large': f'{sizes.large_gb} GB'}, 'cp_rate', 'take_rate', 'restore_rate')),
+        table(['Logs', '`cp` and `sync`, MB/s', 'First copy, MB/s', 'Restore, MB/s', 'Peak memory of the copy, MiB', 'Of the restore, MiB'],
+              rows({'small': f'{sizes.small_gb} GB', 'large': f'{sizes.large_gb} GB'}, 'cp_rate', 'take_rate', 'restore_rate', 'take_mib', 'restore_mib')),
         paragraph(f'The first row has the medians of {rounds} rounds, and the second is one run. The page cache is not emptied between them.'),
     ])
 
@@ -258,6 +256,8 @@ def main() -> int:
     found = measure(options.executable, options.scratch, sizes, rounds)
     section = text(found, sizes, rounds, options.machine)
     print(f'\n{section}\n')
+    for what, goal, figure, is_met in goals(found, sizes):
+        print(f'{"OK" if is_met else "MISSED"} {what}: {figure}; the goal is {goal}')
     if options.quick:
         return 0
     pages.write_section(paths.ROOT / PAGE, 'backup', section)

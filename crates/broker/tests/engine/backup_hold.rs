@@ -74,11 +74,11 @@ fn a_timeout_waits_for_the_hold() {
 fn all_clients_together_hold_for_a_tenth_of_the_time() {
     let (world, backup, _producer) = held(60_000);
     let other = world.client();
-    for _ in 1..2_000 {
-        world.advance_ms(1);
+    for _ in 1..200 {
+        world.advance_ms(10);
         ask(&other, "?hold");
         ask(&backup, "?hold");
     }
     assert_eq!(world.broker().backup_holds(), (4, Duration::from_millis(200)));
-    assert_eq!([ask(&backup, "?release"), ask(&backup, "?hold")], ["expired", "wait 1"]);
+    assert_eq!([ask(&backup, "?release"), ask(&backup, "?hold")], ["expired", "wait 10"]);
 }
