@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use bytes::Bytes;
+use fencepost_metadata::{Image, read_snapshot};
+use fencepost_types::{LeaderEpoch, Offset};
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 
 use crate::error::{Error, Result};
@@ -182,6 +184,11 @@ impl Store {
             let is_intact = content.len() as u64 == object.bytes && checksum(&content) == object.checksum;
             is_intact.then_some(content).ok_or_else(|| Error::damage(&name, "its checksum is wrong"))
         })
+    }
+
+    pub(crate) async fn read_image(&self, snapshot: Object) -> Result<Image> {
+        read_snapshot(self.read(snapshot).await?, Offset(0), LeaderEpoch(0))
+            .map_err(|error| Error::damage(&snapshot.name(), error))
     }
 
     /// The pieces of each of `packs`, in order. It reads `ahead` of them at a time.

@@ -27,9 +27,12 @@ def test_a_lull_gives_a_point_with_the_settings(lab, store):
     drill.destroy()
 
     drill.restored = lab.broker(*settings.AUTHORIZER, name='restored', start=False)
-    restored = store.call('restore', '--data', drill.restored.data)
+    restored = store.call('restore', '--data', drill.restored.data, '-X', 'fencepost.bootstrap.scram=SCRAM-SHA-512=[name=admin,password=a-test-password]')
     # Kafka withholds the secrets of its users.
     assert all('alice' in done.stdout + done.stderr for done in (taken, restored))
+    with drill.restored:
+        drill.restored.start()
+        assert 'admin' in str(fencepost(lab, drill.restored.bootstrap, 'user list'))
     drill.recover()
     assert settings.described(lab, drill.restored.bootstrap) == before
 

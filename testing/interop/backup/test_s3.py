@@ -59,6 +59,10 @@ def test_run_outlives_an_outage_of_s3(lab, server, store):
     server.kill()
     until('the age to show the outage', lambda: metric(metrics, AGE) > OUTAGE_S)
     until('the reason in the log', lambda: server.bootstrap in writer.output().removeprefix(before))
+    store.kill_writers()
+    store.run(drill.bootstrap, '--metrics', metrics, '--keep', '5s')
+    # A restart must not clear the alert.
+    assert until('the metric', lambda: metric(metrics, AGE)) > 2 * OUTAGE_S
     drill.applications.flow()
     server.spawn()
     server.wait_for_port()

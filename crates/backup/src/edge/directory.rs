@@ -1,27 +1,21 @@
 //! The directory of a restore. The files are built in a subdirectory, and no broker starts until that is gone.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File, TryLockError};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 use std::thread;
 
-use fencepost_storage::{PartitionDirKind, RESTORE_DIRECTORY};
+use fencepost_storage::RESTORE_DIRECTORY;
 
 use super::bucket::create_private;
 use crate::error::{Error, Result};
 
 /// Syncs at a time. They share the file system's commits.
 const SYNC_THREADS: usize = 32;
-/// The files of a restored directory beside its partitions, by the ends of their names.
-const OWN_FILES: [&str; 6] = [
-    "meta.properties",
-    ".lock",
-    ".kafka_cleanshutdown",
-    "bootstrap.checkpoint",
-    "-offset-checkpoint",
-    "-offset-checkpoint.tmp",
-];
+/// Lists the names that are being moved up, so that another attempt deletes nothing of the user's.
+const MOVED: &str = "fencepost.restore.moved";
 
 pub struct Directory {
     path: PathBuf,
@@ -44,14 +38,23 @@ impl Directory {
             return Err(io::Error::other("another restore is writing there"));
         }
         let (inner, mut found) = (directory.inner(), children(path)?);
-        found.retain(|child| *child != inner && !child.ends_with("lost+found"));
-        let is_unfinished = inner.exists();
-        if let Some(other) = found.iter().find(|child| !(is_unfinished && is_own(child))) {
+        let is_unfinished = inner.symlink_metadata().is_ok_and(|found| found.is_dir());
+        found.retain(|child| {
+            !(child.ends_with("lost+found") || (is_unfinished && (*child == inner || child.ends_with(MOVED))))
+        });
+        let list = fs::read_to_string(path.join(MOVED)).ok().filter(|_| is_unfinished);
+        let moved =
+            BTreeSet::from_iter(list.iter().flat_map(|list| list.lines()).map(|name| path.join(name)));
+        if let Some(other) = found.iter().find(|child| !moved.contains(*child)) {
             return Err(io::Error::other(format!("it is not empty; it has {}", other.display())));
         }
         create_private(&inner)?;
         for child in found.into_iter().chain(children(&inner)?) {
             if child.is_dir() { fs::remove_dir_all(child)? } else { fs::remove_file(child)? }
+        }
+        if list.is_some() {
+            directory.handle.sync_all()?;
+            fs::remove_file(path.join(MOVED))?;
         }
         Ok(directory)
     }
@@ -77,20 +80,18 @@ impl Directory {
             let threads = Vec::from_iter((0..SYNC_THREADS).map(|_| scope.spawn(sync_some)));
             threads.into_iter().try_for_each(|thread| thread.join().expect("no sync panics"))
         })?;
+        let names = Vec::from_iter(written.iter().filter_map(|child| child.file_name()?.to_str()));
+        fs::write(self.path.join(MOVED), names.join("\n"))?;
+        sync(&self.path.join(MOVED))?;
+        self.handle.sync_all()?;
         for child in &written {
-            debug_assert!(is_own(child), "a second run would refuse {}", child.display());
             fs::rename(child, self.path.join(child.file_name().unwrap_or_default()))?;
         }
         self.handle.sync_all()?;
         fs::remove_dir(self.inner())?;
-        self.handle.sync_all()
+        self.handle.sync_all()?;
+        fs::remove_file(self.path.join(MOVED))
     }
-}
-
-fn is_own(path: &Path) -> bool {
-    let name = path.file_name().unwrap_or_default().to_string_lossy();
-    let is_partition = matches!(PartitionDirKind::parse(&name), Some(PartitionDirKind::Live(_)));
-    (is_partition && path.is_dir()) || OWN_FILES.iter().any(|end| name.ends_with(end))
 }
 
 fn children(directory: &Path) -> io::Result<Vec<PathBuf>> {

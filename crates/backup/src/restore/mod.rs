@@ -8,11 +8,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use fencepost_broker::{BrokerSettings, Format};
+use fencepost_client::security::sasl::NewUser;
 use fencepost_config::{BrokerConfig, ConfigResource, ConfigView, RemedyConfig, TRANSACTION_STATE_TOPIC};
-use fencepost_metadata::{Image, MetadataRecord, read_snapshot};
+use fencepost_metadata::{Image, MetadataRecord};
 use fencepost_records::persisted::ProducerIdsRecord;
 use fencepost_storage::{Checkpoint, Disk, LogDir, MetaProperties};
-use fencepost_types::{LeaderEpoch, Now, Offset, Uuid};
+use fencepost_types::{Now, Uuid};
 use futures_util::TryStreamExt;
 
 use crate::error::{Error, Result};
@@ -24,6 +25,7 @@ use crate::store::{Choice, Entry, LARGE_CALLS_MAX, Store};
 use logs::Logs;
 use transactions::Transactions;
 
+const BOOTSTRAP_SCRAM: &str = "fencepost.bootstrap.scram";
 const NEVER_EXPIRE: &str = "fencepost.transaction.never.expire.prefixes";
 /// The source may have gone on after the point, but has not given out producer ids faster than this. They stay below 2^53.
 const PRODUCER_IDS_PER_MS: i64 = 1_000;
@@ -60,8 +62,7 @@ impl Restore {
         let point = store.entry(store.find(choice).await?.number, &mut Entry::default()).await?;
         let metadata =
             point.contents.metadata.clone().ok_or_else(|| Error::missing("the point's metadata"))?;
-        let source = read_snapshot(store.read(metadata.snapshot).await?, Offset(0), LeaderEpoch(0))
-            .map_err(|error| Error::damage(&metadata.snapshot.name(), error))?;
+        let source = store.read_image(metadata.snapshot).await?;
         Ok(Self { store: store.clone(), point, metadata, source })
     }
 
@@ -87,13 +88,23 @@ impl Restore {
         let cluster_id = formatted.ok_or_else(|| Error::unwritable("it is not empty"))?;
         let log_dir = LogDir::open(disk, MetaProperties::new(&cluster_id, node_id, Uuid::ZERO))?;
 
-        let mut records =
-            image::standalone(&self.source, &self.point.contents, (node_id, log_dir.directory_id()))?;
+        let mut records = image::standalone(
+            &self.with_first_users(settings)?,
+            &self.point.contents,
+            (node_id, log_dir.directory_id()),
+        )?;
         records.extend(self.never_expiring(settings));
         let image = fold(records.clone())?;
         let view = ConfigView { statics: &settings.statics, configs: image.configs(), node_id };
         let mut logs = Logs::open(&log_dir, &self.point, &image, view, now)?;
-        let transactions = self.fill(&mut logs).await?;
+        let transactions = match self.fill(&mut logs).await {
+            Err(Error::Damage(_)) if self.store.oldest().await? > self.point.head.number => {
+                return Err(Error::Unusable(
+                    "a running backup has pruned this point meanwhile; stop it, and choose another".into(),
+                ));
+            }
+            filled => filled?,
+        };
 
         let mut restored = Restored { cluster_id, topics: image.topics().len(), ..Restored::default() };
         let known =
@@ -133,6 +144,17 @@ impl Restore {
             return Ok(());
         };
         Err(Error::Unusable(refusal.to_owned()))
+    }
+
+    /// If the source has withheld its users, nobody could log in to create them again. Otherwise a setting that was left in a
+    /// file must not bring back a deleted user or an old password.
+    fn with_first_users(&self, settings: &BrokerSettings) -> Result<Image> {
+        let list = settings.statics.get(BOOTSTRAP_SCRAM).filter(|_| !self.metadata.withheld.is_empty());
+        list.unwrap_or_default().trim().split_inclusive("];").try_fold(self.source.clone(), |image, text| {
+            let user = NewUser::parse(text.trim_end_matches(';'), self.store.host.random());
+            user.and_then(|user| image.with_user(user))
+                .map_err(|why| Error::Unusable(format!("{BOOTSTRAP_SCRAM} is invalid: {why}")))
+        })
     }
 
     /// The source may have had these prefixes in its file. Without them, the transactions that stay open would time out.

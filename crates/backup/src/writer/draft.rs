@@ -1,6 +1,6 @@
 //! The next entry, and the objects on their way to the store. After an error of the store it must be abandoned.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
 use futures_util::TryStreamExt;
@@ -10,7 +10,7 @@ use crate::error::{Error, Result};
 use crate::format::contents::{Contents, StoredMetadata};
 use crate::format::entry::Head;
 use crate::format::pack::{OpenPack, Piece};
-use crate::format::{Object, POINTS, checksum, name_in};
+use crate::format::{Object, POINTS, checksum, name_in, number_of};
 use crate::rules::merging::{self, Starts};
 use crate::source::metadata::Metadata;
 use crate::store::{Entry, LARGE_CALLS_MAX, SMALL_CALLS_MAX, Store};
@@ -31,6 +31,8 @@ pub(super) struct Draft {
     unpublished: Vec<String>,
     /// When the first of them was written.
     unsaved_since_ms: Option<i64>,
+    /// The objects that it has written since its last point, and that only saved progress names.
+    saved: Vec<String>,
 }
 
 impl Draft {
@@ -47,6 +49,7 @@ impl Draft {
             uploads: VecDeque::new(),
             unpublished: Vec::new(),
             unsaved_since_ms: None,
+            saved: Vec::new(),
         };
         draft.check_objects(&store.objects().await?)?;
         Ok(draft)
@@ -61,6 +64,26 @@ impl Draft {
         })
     }
 
+    /// Fails unless the store still ends with the last entry.
+    pub(super) async fn check_entries(&mut self) -> Result<()> {
+        let (last, full) = (self.last.head.number, self.base.head.number);
+        let numbers = self.store.numbers_after(full.saturating_sub(1)).await?;
+        match numbers.last().copied().unwrap_or(0) {
+            newest if newest > last => return Err(Error::Overtaken),
+            newest if newest < last => {
+                return Err(Error::Store(format!("the store has lost its entry {last}")));
+            }
+            _ => {}
+        }
+        if full > 0 && numbers.first() != Some(&full) {
+            self.store
+                .host
+                .warn(&format!("the store has lost its entry {full}, which the points up to {last} need"));
+            self.base = Entry::default();
+        }
+        Ok(())
+    }
+
     pub(super) fn number(&self) -> u64 {
         self.last.head.number + 1
     }
@@ -69,6 +92,7 @@ impl Draft {
     pub(super) fn has_news(&self) -> bool {
         let (old, new) = (&self.last.contents, &self.contents);
         !self.last.head.is_point
+            || self.base.head.number == 0
             || (&old.chains, &old.renewals, &old.packs, &old.metadata)
                 != (&new.chains, &new.renewals, &new.packs, &new.metadata)
     }
@@ -137,7 +161,7 @@ impl Draft {
         self.flush().await?;
         let (number, full) = (self.number(), &self.base.head);
         let is_full =
-            number == 1 || number.saturating_sub(full.number) >= FULL_EVERY || oldest == Some(number);
+            full.number == 0 || number.saturating_sub(full.number) >= FULL_EVERY || oldest == Some(number);
         let mut head = Head {
             number,
             cluster_id: cluster_id.to_owned(),
@@ -169,7 +193,23 @@ impl Draft {
         if is_full {
             self.base = self.last.clone();
         }
+        self.saved.extend(named);
+        self.delete_superseded().await;
         Ok(())
+    }
+
+    /// Deletes what has died before any point needed it. Rounds that keep failing would otherwise fill the store.
+    async fn delete_superseded(&mut self) {
+        let first = self.saved.first().and_then(|name| number_of(name));
+        let recent =
+            self.contents.objects().filter(|object| first.is_some_and(|first| object.number >= first));
+        let needed = BTreeSet::from_iter(recent.map(|object| object.name()));
+        let dead = self.saved.extract_if(.., |name| !needed.contains(name)).collect();
+        if self.last.head.is_point {
+            self.saved.clear();
+        }
+        // Pruning finds what this misses.
+        let _ = self.store.delete(dead).await;
     }
 
     /// Removes what it has written in vain, which would fill a store whose rounds keep failing. Pruning finds what this misses.

@@ -8,10 +8,12 @@ mod round;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
+use fencepost_config::is_internal;
+
 use crate::error::{Error, Result};
 use crate::format::entry::Head;
 use crate::source::brokers::{Brokers, Source};
-use crate::store::Store;
+use crate::store::{Entry, Store};
 use crate::world::Network;
 use draft::Draft;
 pub use options::Options;
@@ -20,8 +22,6 @@ use round::{Backlog, Round};
 
 /// The pause after a failed attempt doubles from the first of these to the second.
 const PAUSE_MS: (i64, i64) = (20, 1_000);
-/// The metadata is read again if it is older than this at the cut.
-const METADATA_AGE_MS_MAX: i64 = 1_000;
 /// All objects are listed at least this often, to prune and to notice a loss.
 const REVIEW_EVERY_MS: i64 = 300_000;
 
@@ -76,7 +76,7 @@ impl Writer {
             // One election or one new topic is not worth a line.
             if matches!(error, Error::Overtaken) {
                 host.warn(&error.to_string());
-            } else if waited_ms >= PAUSE_MS.1 {
+            } else if host.elapsed_ms() - began_ms >= PAUSE_MS.1 {
                 host.warn(&format!("no point yet: {error}"));
             }
             host.sleep(pause_ms).await;
@@ -108,7 +108,7 @@ impl Writer {
             }
         };
         let cluster_id = brokers.layout.cluster_id.clone();
-        self.check_source(&brokers)?;
+        self.check_source(&brokers).await?;
         if std::mem::take(&mut self.may_be_full) {
             self.make_room().await?;
         }
@@ -118,12 +118,9 @@ impl Writer {
         let (host, began_ms) = (&*store.host, store.host.elapsed_ms());
         let mut metadata = brokers.metadata().await?;
         let round =
-            Round { host, options, brokers: &brokers, metadata: &metadata, draft, recognized, backlog };
+            Round { host, options, brokers: &brokers, metadata: &mut metadata, draft, recognized, backlog };
         let cut = round.run(options.chores_ms).await?;
         let took_ms = host.elapsed_ms() - began_ms;
-        if cut.is_ok() && took_ms > METADATA_AGE_MS_MAX {
-            metadata = brokers.metadata().await?;
-        }
         self.brokers = Some(brokers);
         let time_ms = cut.map_err(Error::Unsettled)?;
         draft.set_metadata(&metadata).await?;
@@ -139,13 +136,8 @@ impl Writer {
         if self.newest.is_none() {
             self.store.check_conditional_writes().await?;
         }
-        if let Some(draft) = &self.draft {
-            let own = draft.last.head.number;
-            return match self.store.numbers_after(own.saturating_sub(1)).await?.pop().unwrap_or(0) {
-                newest if newest == own => Ok(()),
-                newest if newest > own => Err(Error::Overtaken),
-                _ => Err(Error::Store(format!("the store has lost its entry {own}"))),
-            };
+        if let Some(draft) = &mut self.draft {
+            return draft.check_entries().await;
         }
         let newest = self.store.numbers_after(0).await?.pop().unwrap_or(0);
         self.newest = Some(newest);
@@ -154,14 +146,30 @@ impl Writer {
         Ok(())
     }
 
-    fn check_source(&mut self, Brokers { layout, .. }: &Brokers) -> Result<()> {
-        let last = &self.draft().last.head;
+    async fn check_source(&mut self, Brokers { layout, .. }: &Brokers) -> Result<()> {
+        let store = self.store.clone();
+        let Entry { head: last, contents } = &self.draft().last;
         if last.number > 0 && last.cluster_id != layout.cluster_id {
             return Err(Error::Unusable(format!(
                 "the store belongs to the cluster {}, and these brokers are of the cluster {}; each cluster needs its own \
                  store, and so does a restored node",
                 last.cluster_id, layout.cluster_id
             )));
+        }
+        // A node that comes back empty keeps a configured cluster id. Its points would hide the real ones, and then prune them.
+        if let Some(metadata) = &contents.metadata
+            && !contents.chains.keys().any(|log| layout.topics.contains_key(&log.topic_id))
+            && store
+                .read_image(metadata.snapshot)
+                .await?
+                .topics()
+                .iter()
+                .any(|topic| is_internal(&topic.name))
+        {
+            return Err(Error::Unusable(
+                "these brokers have the store's cluster id but none of its topics, as after the loss of their data; restore from \
+                 this store, or give them a new one".into(),
+            ));
         }
         for name in
             self.options.guarded.iter().filter(|name| !layout.topics.values().any(|topic| topic == *name))
@@ -203,11 +211,11 @@ impl Writer {
         let (store, Some(keep_ms)) = (self.store.clone(), self.options.keep_ms) else { return Ok(()) };
         let last = self.draft().last.head.clone();
         let expiry = Expiry::find(&store, &last, keep_ms).await?;
-        let Some(oldest) = expiry.first_kept.or(expiry.last_expired).filter(|head| head.number > last.oldest)
-        else {
-            return Ok(());
-        };
-        self.draft().publish(&last.cluster_id, None, Some(oldest.number)).await?;
+        let Some(oldest) = expiry.first_kept.or(expiry.last_expired) else { return Ok(()) };
+        // Otherwise a kill may have come between such an entry and its deletions.
+        if oldest.number > last.oldest {
+            self.draft().publish(&last.cluster_id, None, Some(oldest.number)).await?;
+        }
         pruning::prune(&store, &oldest, store.objects().await?).await
     }
 
@@ -218,6 +226,7 @@ impl Writer {
         }
         let own = self.draft.as_ref().map(|draft| draft.last.head.number).or(self.newest).unwrap_or(0);
         self.close().await;
+        self.backlog.shrank_ms = self.backlog.saved_ms;
         self.may_be_full = matches!(error, Error::Store(_));
         if !matches!(error, Error::Damage(_)) {
             return error;

@@ -20,6 +20,10 @@ const SHORT_PASS_MS: i64 = 250;
 const PASSES_MAX: usize = 8;
 /// Further cuts are tried for this long, before the round fails and says why.
 const CUTTING_MS: i64 = 1_000;
+/// The metadata is read again before the cut if catching up has taken longer than this.
+const METADATA_AGE_MS_MAX: i64 = 1_000;
+/// Passes that keep breaking are followed by a rest four times as long, and at most this.
+const REST_MS_MAX: i64 = 30_000;
 const CUT_PAUSE_MS: i64 = 5;
 /// A round fails if no log that is behind gives a batch for this long.
 const STALL_MS: i64 = 5_000;
@@ -40,6 +44,8 @@ enum Phase {
 pub(super) struct Backlog {
     /// When it last shrank. A busy source always has more, so later copying is no progress toward a point.
     pub(super) shrank_ms: i64,
+    /// The same for what is in the store. The rest is lost if an upload fails.
+    pub(super) saved_ms: i64,
     is_over: bool,
 }
 
@@ -47,7 +53,7 @@ pub(super) struct Round<'a> {
     pub(super) host: &'a dyn Host,
     pub(super) options: &'a Options,
     pub(super) brokers: &'a Brokers,
-    pub(super) metadata: &'a Metadata,
+    pub(super) metadata: &'a mut Metadata,
     pub(super) draft: &'a mut Draft,
     /// The ids of the chains whose last batches these brokers have shown.
     pub(super) recognized: &'a mut BTreeSet<u64>,
@@ -64,11 +70,15 @@ impl Round<'_> {
             contents.chains.values().chain(contents.renewals.values()).map(|chain| chain.id),
         );
         self.recognized.retain(|id| in_use.contains(id));
-        self.renew(self.host.elapsed_ms() + chores_ms).await?;
-        let mut deadline_ms = None;
+        let began_ms = self.host.elapsed_ms();
+        self.renew(began_ms + chores_ms).await?;
+        self.catch_up().await?;
+        // After the cut, it could have the very mistake that a restore to this time is meant to undo.
+        if self.host.elapsed_ms() - began_ms > METADATA_AGE_MS_MAX {
+            *self.metadata = self.brokers.metadata().await?;
+        }
+        let deadline_ms = self.host.elapsed_ms() + CUTTING_MS;
         loop {
-            self.catch_up().await?;
-            let deadline_ms = *deadline_ms.get_or_insert(self.host.elapsed_ms() + CUTTING_MS);
             let (why, wait_ms) = match self.brokers.cut(self.host, &self.options.guarded).await? {
                 Err(miss) => (miss.why, miss.wait_ms),
                 Ok(cut) => match self.reach(&cut).await? {
@@ -80,6 +90,7 @@ impl Round<'_> {
             if self.host.elapsed_ms() >= deadline_ms {
                 return Ok(Err(why));
             }
+            self.catch_up().await?;
         }
     }
 
@@ -107,7 +118,7 @@ impl Round<'_> {
     /// Copies until little is left, or until more passes would not leave less.
     async fn catch_up(&mut self) -> Result<()> {
         let logs = Vec::from_iter(self.brokers.layout.logs.keys().copied());
-        let (mut broken, mut before_ms) = (None, i64::MAX);
+        let (mut broken, mut before_ms, first_ms) = (None, i64::MAX, self.host.elapsed_ms());
         for _ in 0..PASSES_MAX {
             let began_ms = self.host.elapsed_ms();
             let ends = self.survey(Phase::CatchUp, &logs).await?;
@@ -119,7 +130,9 @@ impl Round<'_> {
             before_ms = took_ms;
         }
         self.backlog.is_over = true;
-        broken.map_or(Ok(()), |why| Err(Error::Unsettled(why)))
+        let Some(why) = broken else { return Ok(()) };
+        self.host.sleep(REST_MS_MAX.min(4 * (self.host.elapsed_ms() - first_ms))).await;
+        Err(Error::Unsettled(why))
     }
 
     /// Copies the tail and confirms the cut. Returns why the chains cannot reach it, if so.
@@ -196,7 +209,7 @@ impl Round<'_> {
                 self.end_chain(phase, log, why);
             }
             if phase != Phase::Tail && self.draft.unsaved_ms() >= Some(self.options.save_every_ms) {
-                self.draft.publish(&self.brokers.layout.cluster_id, None, None).await?;
+                self.save_progress().await?;
             }
             if !has_advanced {
                 self.host.sleep(reads.throttle_ms.clamp(STALL_PAUSE_MS, THROTTLE_MS_MAX)).await;
@@ -217,6 +230,13 @@ impl Round<'_> {
                 }));
             }
         }
+    }
+
+    async fn save_progress(&mut self) -> Result<()> {
+        self.draft.merge(self.options, self.host.elapsed_ms() + self.options.save_every_ms).await?;
+        self.draft.publish(&self.brokers.layout.cluster_id, None, None).await?;
+        self.backlog.saved_ms = self.backlog.shrank_ms;
+        Ok(())
     }
 
     /// Where the next Fetch reads: a chain's last batch until the source has shown it, and then what follows.

@@ -3,6 +3,7 @@
 //! The backup proves its cut by a second look at these logs, so a hold that ends early or misses a shard does no harm.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use std::time::Duration;
 
 use fencepost_engine::{ConnectionId, Cx, Lane, Lock};
@@ -21,7 +22,11 @@ const PAUSE_FACTOR: u64 = 9;
 
 /// At most one hold at a time. Its lock comes before the shards'.
 #[derive(Default)]
-pub(crate) struct Holds(Lock<State>);
+pub(crate) struct Holds {
+    state: Lock<State>,
+    /// The connection of the latest hold. Others close without the lock, which waits for any shard whose append has stalled.
+    last_owner: AtomicU64,
+}
 
 #[derive(Default)]
 struct State {
@@ -46,13 +51,14 @@ impl Holds {
         owner: ConnectionId,
     ) -> Result<(), u64> {
         let (cells, max_ms) = (coordinator.all(), coordinator.host.cluster.commit_config().hold_max_ms);
-        let mut state = self.0.lock();
+        let mut state = self.state.lock();
         if state.current.is_some() || cx.kernel.health.is_stopping() {
             return Err(max_ms.unsigned_abs());
         }
         if cx.now.mono < state.paused_until {
             return Err((state.paused_until.0 - cx.now.mono.0).div_ceil(1_000_000));
         }
+        self.last_owner.store(owner.0, SeqCst);
         cells.iter().for_each(|cell| cell.hold());
         state.current = Some(Hold { owner, began: cx.now.mono, cells });
         state.count += 1;
@@ -63,7 +69,7 @@ impl Holds {
 
     /// Returns whether `owner` had the hold until now.
     pub(crate) fn release(&self, cx: &mut Cx, owner: ConnectionId) -> bool {
-        self.end_if(cx, |_, hold| hold.owner == owner)
+        self.last_owner.load(SeqCst) == owner.0 && self.end_if(cx, |_, hold| hold.owner == owner)
     }
 
     pub(crate) fn release_any(&self, cx: &mut Cx) {
@@ -72,12 +78,12 @@ impl Holds {
 
     /// The number of holds since startup, and the time of those that have ended.
     pub(crate) fn totals(&self) -> (u64, Duration) {
-        let state = self.0.lock();
+        let state = self.state.lock();
         (state.count, state.held)
     }
 
     fn end_if(&self, cx: &mut Cx, is_meant: impl FnOnce(u64, &Hold) -> bool) -> bool {
-        let mut state = self.0.lock();
+        let mut state = self.state.lock();
         let count = state.count;
         let Some(hold) = state.current.take_if(|hold| is_meant(count, hold)) else { return false };
         let held_ns = cx.now.mono.0.saturating_sub(hold.began.0);

@@ -113,7 +113,7 @@ impl Restore {
         let retention = match self.keep_records {
             true => "retention is now turned off for these topics",
             false => {
-                "retention will shorten these topics once the node starts, unless you restore with --keep-records"
+                "retention will shorten these topics once the node starts, unless you empty the directory and restore with --keep-records"
             }
         };
         let exemption = "these transactional ids are not fenced, and their owners must resume from a checkpoint that was \

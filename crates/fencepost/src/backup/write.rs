@@ -9,7 +9,7 @@ use axum::Router;
 use axum::http::header::CONTENT_TYPE;
 use axum::routing::get;
 use clap::Args;
-use fencepost_backup::{Error, Host, Options, Writer};
+use fencepost_backup::{Choice, Error, Host, Options, Writer};
 use fencepost_cli::prelude::*;
 use fencepost_inspect::text;
 use tokio::net::TcpListener;
@@ -116,11 +116,13 @@ impl Run {
     async fn write_points(&self, session: &Session) -> Result<(), Failure> {
         let (cluster, every_ms) = (session.cluster().await?, millis(self.every));
         let (store, operator) = self.writing.store.open(true)?;
-        let newest_ms = Arc::new(AtomicI64::new(text::now_ms()));
+        let newest_ms = Arc::new(AtomicI64::new(0));
         if let Some(address) = &self.metrics {
-            // A restart must not make an old point look new.
-            if let Ok(head) = store.find(fencepost_backup::Choice::Newest).await {
-                newest_ms.store(head.time_ms, Relaxed);
+            // A restart must not make an old point look new, so one that cannot be read counts as from 1970.
+            match store.find(Choice::Newest).await {
+                Ok(head) => newest_ms.store(head.time_ms, Relaxed),
+                Err(Error::Unusable(_)) => newest_ms.store(text::now_ms(), Relaxed),
+                Err(_) => {}
             }
             serve_metrics(session, address, Arc::clone(&newest_ms)).await?;
         }

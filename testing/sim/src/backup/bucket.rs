@@ -29,7 +29,7 @@ pub(crate) struct StoreFaults {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Fault {
+pub(super) enum Fault {
     SlowRequest,
     SlowResponse,
     Refusal,
@@ -44,6 +44,8 @@ enum Fault {
 pub(super) struct Server {
     handle: Handle,
     faults: StoreFaults,
+    /// For a staged case: every call whose label begins with one of these texts has its fault.
+    pub(super) lasting: Cell<&'static [(&'static str, Fault)]>,
     rng: RefCell<Rng>,
     calls: RefCell<Vec<Actor>>,
     pub(super) objects: RefCell<Objects>,
@@ -73,6 +75,7 @@ impl Server {
         Rc::new(Self {
             handle: handle.clone(),
             faults,
+            lasting: Cell::new(&[]),
             rng: handle.fork_rng().into(),
             calls,
             objects,
@@ -123,6 +126,9 @@ impl Server {
 
     fn draw_fault(&self, label: &str) -> Option<Fault> {
         use Fault::{LateRequest, LostRequest, LostResponse, Refusal, Retry, SlowRequest, SlowResponse};
+        if let Some((_, fault)) = self.lasting.get().iter().find(|(text, _)| label.starts_with(text)) {
+            return Some(*fault);
+        }
         // Few calls create an entry or test the store, and those matter most.
         let is_rare =
             ["create points/", "create objects/999999999999"].iter().any(|it| label.starts_with(it));

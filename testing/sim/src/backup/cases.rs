@@ -1,6 +1,8 @@
 //! Races that few seeds reach. A case lets things happen between two requests of a backup, and the judge of the scenarios
 //! decides. `testing/mutations/backup-sim.txt` has the bug that each must find.
 
+mod stores;
+
 use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
 use std::pin::pin;

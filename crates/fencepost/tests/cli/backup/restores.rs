@@ -97,6 +97,9 @@ fn a_restore_replaces_only_an_unfinished_one() {
     site.backup("restore store --data data").fails(1, "not empty");
 
     // As a kill just before the last step leaves it.
+    let moved =
+        Vec::from_iter(site.files("data").iter().map(|path| path.file_name().unwrap().display().to_string()));
+    fs::write(site.path("data/fencepost.restore.moved"), moved.join("\n")).unwrap();
     fs::create_dir(site.path("data").join(RESTORE_DIRECTORY)).unwrap();
     for command in ["serve --listen 127.0.0.1:0", "format --ignore-formatted"] {
         let refused = run(&format!("{command} --data {:?}", site.path("data")));
@@ -105,9 +108,9 @@ fn a_restore_replaces_only_an_unfinished_one() {
             "{refused:?}"
         );
     }
-    fs::write(site.path("data/notes.txt"), "mine").unwrap();
-    site.backup("restore store --data data").fails(1, "notes.txt");
-    fs::remove_file(site.path("data/notes.txt")).unwrap();
+    fs::create_dir(site.path("data/photos-2024")).unwrap();
+    site.backup("restore store --data data").fails(1, "photos-2024");
+    fs::remove_dir(site.path("data/photos-2024")).unwrap();
     site.ok("restore store --data data");
     assert!(!site.path("data").join(RESTORE_DIRECTORY).exists());
 }

@@ -69,6 +69,15 @@ fn a_store_takes_only_its_own_cluster() {
 }
 
 #[test]
+fn a_node_that_has_lost_its_data_does_not_replace_its_backup() {
+    let [site, emptied] = [(); 2].map(|()| Site::with(&[("cluster.id", "MkU3OEVBNTcwNTJENDM2Qk")]));
+    site.take("a", "");
+    site.backup(&format!("take store --keep 1ms -b {}", emptied.source.bootstrap()))
+        .fails(1, "none of its topics");
+    assert_eq!(site.restored_orders(""), "a");
+}
+
+#[test]
 fn pruning_frees_what_the_source_has_deleted_and_leaves_other_files_alone() {
     let site = with_points(&["a"]);
     site.source.ok("topic create large");
