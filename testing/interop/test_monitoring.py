@@ -143,7 +143,7 @@ def test_the_rules_and_the_dashboard(lab, monkeypatch):
     target = f'127.0.0.1:{new_port()}'
     node = lab.broker(f'fencepost.metrics.listener={target}', 'transaction.partition.verification.enable=false')
     backup = f'127.0.0.1:{new_port()}'
-    lab.spawn([lab.executable, 'backup', 'run', lab.folder / 'store', '-b', node.address, '--metrics', backup])
+    lab.spawn([lab.executable, 'backup', 'run', lab.folder / 'store', '-b', node.bootstrap, '--metrics', backup])
     prometheus = Prometheus(lab, target, backup)
     check_all(prometheus, node.probe(), target)
     check_page(backup)

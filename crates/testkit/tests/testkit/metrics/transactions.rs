@@ -11,7 +11,7 @@ use fencepost_testkit::{Fault, TestBroker};
 use super::watch::{Moved, Watch};
 use crate::{begin, socket};
 
-pub const SCENES: &[fn(&mut Moved)] = &[a_slow_commit, aborts, hanging, sequences, limits, memory];
+pub const SCENES: &[fn(&mut Moved)] = &[a_slow_commit, aborts, hanging, sequences, limits, memory, a_backup];
 
 const MINUTE: Duration = Duration::from_secs(60);
 
@@ -195,4 +195,13 @@ fn memory(moved: &mut Moved) {
          fencepost_group_memory_max_bytes 4000
          fencepost_group_memory_refused_total 1",
     );
+}
+
+fn a_backup(moved: &mut Moved) {
+    let mut watch = Watch::start(TestBroker::builder(), moved);
+    let mut backup = socket(&watch.broker);
+    for subject in ["?hold", "?release"] {
+        backup.call(0, &requests::inquiry(subject));
+    }
+    watch.expect("fencepost_backup_holds_total 1\nfencepost_backup_held_seconds_total up");
 }

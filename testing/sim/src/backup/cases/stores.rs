@@ -44,7 +44,7 @@ fn packs_that_die_before_any_point_are_deleted() {
             case.append(super::MIDDLE);
             case.transfer(PLAIN, Dialect::V2);
         }
-        if requests == 60 {
+        if requests == 30 {
             case.relay();
         }
     });
