@@ -19,3 +19,5 @@ mod release_0_6_0;
 mod release_0_7_0;
 #[path = "../../releases/0.7.1/names.rs"]
 mod release_0_7_1;
+#[path = "../../releases/0.8.0/names.rs"]
+mod release_0_8_0;
