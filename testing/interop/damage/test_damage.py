@@ -30,6 +30,7 @@ from .broker import GROUPS, PARTITIONS, TOPICS, TRANSACTIONAL_IDS, Broker, Failu
 
 LOADED_S, FETCHES_MAX, CACHED_MAX = 3, 2_000, 512
 EPOCHS_OF_A_RESTART = 2
+RETRIES, RETRY_PAUSE_S = 20, 0.05
 DATA = r'(plain|transactional)-\d+/'
 ANY = r'(plain|transactional|__consumer_offsets|__transaction_state)-\d+/'
 KINDS = {
@@ -143,12 +144,17 @@ def take(data, at):
 def read(probe, topic, partition, isolation):
     """Everything that one reader gets: records by offset, and how it ended."""
     at, records, gone, fetches = 0, [], collections.defaultdict(list), 0
-    epochs = []
+    epochs, retries = [], 0
     while fetches < FETCHES_MAX:
         fetches += 1
         error, end, aborted, data = fetch(probe, topic, partition, at, isolation)
         if error == 'OFFSET_OUT_OF_RANGE' and not records:
             at += 1
+            continue
+        # Clients retry this. The read that first meets damage fails whole, and later ones get the batches before the damage.
+        if error == 'KAFKA_STORAGE_ERROR' and retries < RETRIES:
+            retries += 1
+            time.sleep(RETRY_PAUSE_S)
             continue
         if error != 'NONE':
             return dict(records=records, epochs=epochs, end=f'error {error}', next=at)
