@@ -57,7 +57,7 @@ pub mod prelude {
 
 pub use commands::fault::{DevState, Hung};
 #[doc(hidden)]
-pub use commands::{Replicate, SavedRecord, fault::DevNode};
+pub use commands::{Replicate, SavedFormat, SavedRecord, fault::DevNode};
 #[doc(hidden)]
 pub use decoding::Decoding;
 pub use fencepost_inspect::shape::OUTPUT_VERSION;

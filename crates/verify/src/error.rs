@@ -10,6 +10,12 @@ pub enum Error {
     /// The output does not fit in memory.
     #[error("the application wrote more than {0} MiB")]
     TooMuchOutput(usize),
+    /// What a command has printed does not fit in memory.
+    #[error("--setup, --in-command or --out-command printed more than fits in {0} MiB")]
+    TooMuchPrinted(usize),
+    /// The fixed port is taken, or not allowed.
+    #[error("cannot listen on --port {0}")]
+    Port(u16, #[source] std::io::Error),
     /// The broker did not start, or has failed.
     #[error(transparent)]
     Broker(#[from] fencepost_testkit::Error),

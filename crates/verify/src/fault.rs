@@ -46,6 +46,7 @@ pub enum Fault {
     Rebalance,
     BrokerRestart,
     BrokerCrash,
+    KillWhileWorking,
 }
 
 impl Fault {
@@ -56,7 +57,7 @@ impl Fault {
         let mut all = vec![Self::AbortedInput];
         all.extend(telling.iter().flat_map(kills));
         all.extend(WRITING.map(Self::AbortableError));
-        all.extend([Self::KillFirst, Self::AbortFirst]);
+        all.extend([Self::KillFirst, Self::AbortFirst, Self::KillWhileWorking]);
         all.extend([Self::KillAfterDelay, Self::Timeout, Self::Zombie, Self::ZombieInGroup, Self::Rebalance]);
         all.extend([Self::BrokerRestart, Self::BrokerCrash, Self::LateResponse, Self::Terminate]);
         all.extend(WRITING.map(Self::LostResponse));
@@ -74,17 +75,18 @@ impl Fault {
             Self::KillAfter(api) => format!("The application was {} after the broker had carried out its {}.", killed(api), api.name()),
             Self::KillAfterDelay => "A write was held up for some seconds, and then the application was killed.".into(),
             Self::KillFirst => "The application was killed before its first commit.".into(),
-Self::AbortFirst => "The first transaction failed with an error that calls for an abort.".into(),
-Self::Terminate => "The application got SIGTERM as it began to write.".into(),
+            Self::KillWhileWorking => "The application was killed several times, each time at another moment of its work.".into(),
+            Self::AbortFirst => "The first transaction failed with an error that calls for an abort.".into(),
+            Self::Terminate => "The application got SIGTERM as it began to work on some records.".into(),
             Self::AbortableError(api) => format!("One {} failed with an error that calls for an abort.", api.name()),
             Self::LostResponse(api) => format!("One {} was carried out, but its connection closed before the response.", api.name()),
             Self::LateResponse => "A commit succeeded, but its response took some seconds.".into(),
             Self::Timeout => "A transaction timed out just before its commit.".into(),
-            Self::Zombie => "The application was paused as it began to write, and woke beside a successor of the same name.".into(),
-            Self::ZombieInGroup => "The application was paused as it began to write, and woke after another instance had taken its partitions.".into(),
+            Self::Zombie => "The application was paused as it began to work on some records, and woke beside a successor of the same name.".into(),
+            Self::ZombieInGroup => "The application was paused as it began to work on some records, and woke after another instance had taken its partitions.".into(),
             Self::Rebalance => "A second instance joined the group while records arrived, and left again.".into(),
             Self::BrokerRestart => "The broker restarted while the application was idle.".into(),
-            Self::BrokerCrash => "The broker crashed before it had acknowledged a write, and started again.".into(),
+            Self::BrokerCrash => "The broker crashed before it had sent a response, and started again.".into(),
         }
     }
 }
@@ -97,6 +99,7 @@ impl fmt::Display for Fault {
             Self::KillAfter(api) => ("kill-after", Some(api)),
             Self::KillAfterDelay => ("kill-after-delay", None),
             Self::KillFirst => ("kill-first", None),
+            Self::KillWhileWorking => ("kill-while-working", None),
             Self::AbortFirst => ("abort-first", None),
             Self::Terminate => ("terminate", None),
             Self::AbortableError(api) => ("abortable-error", Some(api)),

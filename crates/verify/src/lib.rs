@@ -3,8 +3,9 @@
 //!
 //! ```text
 //! suite ─► run::script ─► Stage ─► keeper ─► application ─► Proxy ─► TestBroker
-//!   │                       └────── feeds the input, reads offsets and output ──┘
-//!   └────► judge: compare, story, report (no I/O)
+//!   │                       ├────── feeds the input, reads offsets and output ──┘
+//!   │                       └─────► keeper ─► the user's commands, for a database
+//!   └────► judge: compare, story, gaps, report (no I/O)
 //! ```
 //!
 //! Invariants
@@ -13,6 +14,8 @@
 //! - VF3: an input record has the same partition, offset and timestamp in every run.
 //! - VF4: runs share no broker, instance name or temporary directory, and a failure counts only if no other run was under way.
 //! - VF5: no descendant of the command outlives this process, however that ends.
+//! - VF6: a pass names what it has not seen.
+//! - VF7: no record is ever part of a command's text.
 #![doc(hidden)]
 #![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm))]
 
@@ -29,6 +32,6 @@ pub use fault::Fault;
 pub use input::{Input, Record};
 pub use judge::compare::Compare;
 pub use judge::report::{Case, Report, Status};
-pub use plan::Plan;
+pub use plan::{Plan, Surroundings};
 pub use run::keeper::{end_descendants, keep};
-pub use suite::{Progress, verify};
+pub use suite::{Progress, verify, verify_in};

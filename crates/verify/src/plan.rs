@@ -39,3 +39,28 @@ pub struct Plan {
     /// The command line that repeats a run, before and after its `--fault`.
     pub repeat: (String, String),
 }
+
+/// What the application has besides topics: a database, a web server, a fixed address.
+#[derive(Default)]
+#[non_exhaustive]
+pub struct Surroundings {
+    /// The arguments of [`Plan::keeper`] that precede a command.
+    pub keeper_arguments: Vec<OsString>,
+    /// A shell command that runs before the application.
+    pub setup: Option<String>,
+    /// A shell command that gets input on stdin.
+    pub in_command: Option<String>,
+    /// A shell command that prints the result so far.
+    pub out_command: Option<String>,
+    /// A port on which the application also reaches the broker.
+    pub port: Option<u16>,
+    /// Chooses the moments of `kill-while-working`.
+    pub seed: u32,
+}
+
+impl Surroundings {
+    /// Whether input or output bypasses Kafka. Offsets and requests then say little about the application's progress.
+    pub(crate) fn has_commands(&self) -> bool {
+        self.in_command.is_some() || self.out_command.is_some()
+    }
+}

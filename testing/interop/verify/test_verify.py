@@ -93,7 +93,7 @@ def test_a_pipeline_without_transactions_duplicates(lab):
 
 
 def test_the_python_example_passes(lab):
-    assert not missed(verify(lab, [sys.executable, '-B', EXAMPLES / 'python/shout.py']))
+    assert not missed(verify(lab, [sys.executable, '-B', EXAMPLES / 'python/shout.py'], '--strict'))
 
 
 def test_the_java_example_passes(lab):
@@ -106,7 +106,13 @@ def test_the_go_example_passes(lab):
 
 @pytest.mark.parametrize('protocol', ['classic', 'streams'])
 def test_kafka_streams_passes(lab, protocol):
-    assert not missed(verify(lab, java(lab, f'group.protocol={protocol}', 'WordCount'), '--compare=last'))
+    assert not missed(verify(lab, java(lab, f'group.protocol={protocol}', 'WordCount'), '--compare=last', '--strict'))
+
+
+def test_kafka_streams_is_told_its_own_setting(lab):
+    application = java(lab, 'processing.guarantee=at_least_once commit.interval.ms=100 statestore.cache.max.bytes=0', 'WordCount')
+    [run] = verify(lab, application, '--compare=last', '--fault=kill-before:OffsetCommit', code=1)
+    assert 'processing.guarantee' in run['likely_mistake'], run
 
 
 @pytest.mark.parametrize('traits', ['fan-out assign', 'batching random-id long-session', 'new-protocol'])

@@ -58,7 +58,7 @@ const LISTED: &[Part] = &[
     task("book", "book", 20, "The documentation site and its links").reads_documents(),
     interop("tools-full", 15),
     interop("examples-full", 15),
-    interop("verify-full", 60),
+    interop("verify-full", 120),
     interop("groups-tool", 10),
     interop("transactions-tool", 10),
     interop("delayed-requests", 15),

@@ -34,8 +34,9 @@ static PAGES: &[(&str, &str)] = &[
     ("backups", BACKUP),
     ("monitoring", MONITORING),
     ("security", SECURITY),
-    // `help backup` and `help cluster` are the help of those nouns.
+    // `help backup`, `help cluster` and `help verify` are the help of those commands.
     ("clusters", page!("cluster")),
+    ("verifying", page!("verify")),
     ("testing-with-fencepost", page!("testing-with-fencepost")),
     ("clients", page!("clients")),
     ("performance", page!("performance")),

@@ -35,7 +35,7 @@ mod wait;
 
 pub use reassign::Replicate;
 pub(crate) use reassign::file as plan_file;
-pub use traffic::saved::SavedRecord;
+pub use traffic::saved::{SavedFormat, SavedRecord};
 
 use crate::entry::{Entry, entry, program};
 

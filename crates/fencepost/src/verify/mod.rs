@@ -4,6 +4,7 @@ mod records;
 
 use std::ffi::OsString;
 use std::fs::{self, File};
+use std::hash::{BuildHasher, RandomState};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -11,10 +12,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use clap::Args;
+use clap::builder::NonEmptyStringValueParser;
 use fencepost_cli::prelude::*;
 use fencepost_inspect::text::shell_quote;
 use fencepost_testkit::TestBroker;
-use fencepost_verify::{Compare, Error, Fault, Plan, Progress, Report, Status};
+use fencepost_verify::{Compare, Error, Fault, Plan, Progress, Report, Status, Surroundings};
 
 use crate::lifecycle::Signals;
 use records::Source;
@@ -25,30 +27,47 @@ const KEEPER: &str = "verify-keeper";
 /// Command-line arguments.
 #[derive(Args)]
 pub struct Verify {
-    /// The topic that the application reads. Each of several gets all records.
-    #[arg(long = "in", value_name = "TOPIC", required = true, value_delimiter = ',')]
-    inputs: Vec<String>,
-    /// The topics that it writes its results to.
-    #[arg(long = "out", value_name = "TOPIC", required = true, value_delimiter = ',')]
-    outputs: Vec<String>,
     #[command(flatten)]
     source: Source,
+    /// The topics that it writes its results to.
+    #[arg(
+        long = "out",
+        value_name = "TOPIC",
+        required_unless_present = "out_command",
+        value_delimiter = ','
+    )]
+    outputs: Vec<String>,
+    /// Compare the lines of this shell command, which prints the result so far, such as the rows of a table.
+    #[arg(long, value_name = "CMD", value_parser = NonEmptyStringValueParser::new())]
+    out_command: Option<String>,
+    /// Run this shell command before the application, in each run.
+    #[arg(long, value_name = "CMD", value_parser = NonEmptyStringValueParser::new())]
+    setup: Option<String>,
+    /// Let an application with a fixed address reach the broker on this port of localhost. Runs then go one at a time.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
+    port: Option<u16>,
+    /// Exit with 5 if nothing was found, but the test is incomplete.
+    #[arg(long)]
+    strict: bool,
     /// What must be equal: whole records, the count of each key, JSON fields, or the last value of each key.
     #[arg(long, value_name = "records|key|field:NAME,…|last", default_value = "records")]
     compare: Compare,
     /// Try only these faults, such as kill-after:EndTxn.
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     fault: Vec<Fault>,
+    /// Chooses the moments of kill-while-working [default: a new one].
+    #[arg(long, value_name = "N")]
+    seed: Option<u32>,
     /// Go on after a stall or three failures.
     #[arg(long)]
     keep_going: bool,
-    /// How long the application may commit nothing. One that is slow without faults gets more.
+    /// How long the application may commit nothing, and a command may run. An application that is slow without faults gets more.
     #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = stall_timeout)]
     stall_timeout: Duration,
-    /// The most runs at once [default: 4, or 1 if the application starts slowly].
+    /// The most runs at once [default: 4, or 1 if the application starts slowly or may have a shared database].
     #[arg(long, short = 'j', value_name = "N", value_parser = clap::value_parser!(u16).range(1..=64))]
     jobs: Option<u16>,
-    /// Create another topic that the application needs.
+    /// Create another topic that the application needs. It is not compared.
     #[arg(long, value_name = "NAME[:PARTITIONS]", value_delimiter = ',', value_parser = crate::dev::topic)]
     topic: Vec<(String, i32)>,
     /// Set a broker property.
@@ -60,7 +79,7 @@ pub struct Verify {
     /// Keep what the application prints, in one file for each fault.
     #[arg(long, value_name = "DIR")]
     logs: Option<PathBuf>,
-    /// The application. It gets FENCEPOST_BROKERS, FENCEPOST_INSTANCE and FENCEPOST_STATE_DIR.
+    /// The application. It gets FENCEPOST_BROKERS, FENCEPOST_INSTANCE, FENCEPOST_PORT, FENCEPOST_STATE_DIR and FENCEPOST_RUN_DIR.
     #[arg(last = true, required = true, value_name = "COMMAND")]
     command: Vec<OsString>,
 }
@@ -71,27 +90,31 @@ impl Program for Verify {
         "Test that an application is exactly-once, by running it under faults",
     )
     .examples(&[
-        ("Test an application", "verify --in words --out shouts -- python shout.py"),
+        ("Test an application", "verify --strict --in words --out shouts -- python shout.py"),
         (
             "Test an aggregation with your own input",
-            "verify --in orders --out totals --records orders.ndjson --compare last -- java -jar totals.jar",
+            "verify --strict --in orders --out totals --records orders.ndjson --compare last -- java -jar totals.jar",
+        ),
+        (
+            "Test a sink by the rows of its database",
+            "verify --strict --in orders --setup ./empty-tables --out-command ./print-rows -- python sink.py",
         ),
         (
             "Repeat one fault, and keep the log",
-            "verify --in words --out shouts --fault zombie --logs logs -- ./shout",
+            "verify --strict --in words --out shouts --fault zombie --logs logs -- ./shout",
         ),
     ])
-    .prints::<Report>(&[Table::new("runs", "fault status finding missing duplicated unexpected duration_ms")])
+    .prints::<Report>(&[Table::new("runs", "fault status finding missing duplicated unexpected duration_ms"), Table::new("gaps", "INCOMPLETE=reason hint")])
     .offline();
 
     fn run(self, session: &Session) -> Result<(), Failure> {
         let plan = self.plan(session).map_err(|failure| failure.hint(HELP))?;
         let junit =
             self.junit.as_ref().map(|path| File::create(path).map_err(unwritable(path))).transpose()?;
-        let report = carry_out(session, &plan).map_err(failure);
+        let report = carry_out(session, &self.surroundings(), &plan).map_err(failure);
         if let Some((mut file, path)) = junit.zip(self.junit.as_ref()) {
             let report = report.clone().unwrap_or_else(|failure| Report::abandoned(failure.to_string()));
-            file.write_all(report.junit().as_bytes()).map_err(unwritable(path))?;
+            file.write_all(report.junit_with(self.strict).as_bytes()).map_err(unwritable(path))?;
         }
         let report = report?;
         let printed = match session.format() {
@@ -104,6 +127,11 @@ impl Program for Verify {
             Err(Failure::found("the application failed under faults")
                 .hint("add --logs DIR to the repeating command to see what it prints"))
         } else if report.verdict == Status::Passed {
+            match report.shortfall() {
+                Some((reason, hint)) if self.strict => return Err(Failure::undecided(reason).hint(hint)),
+                Some((reason, _)) => session.warn(format!("{reason}; --strict would exit with 5")),
+                None => {}
+            }
             printed
         } else {
             let (reason, hint) = report.doubt();
@@ -113,11 +141,22 @@ impl Program for Verify {
 }
 
 impl Verify {
+    fn surroundings(&self) -> Surroundings {
+        let mut surroundings = Surroundings::default();
+        surroundings.keeper_arguments = vec![KEEPER.into(), "--".into()];
+        surroundings.setup.clone_from(&self.setup);
+        surroundings.in_command.clone_from(&self.source.in_command);
+        surroundings.out_command.clone_from(&self.out_command);
+        surroundings.port = self.port;
+        surroundings.seed = self.seed.unwrap_or_else(|| RandomState::new().hash_one(0) as u32);
+        surroundings
+    }
+
     fn plan(&self, session: &Session) -> Result<Plan, Failure> {
         let further = self.topic.iter().map(|(name, _)| name);
         let mut names: Vec<_> = self
-            .inputs
-            .iter()
+            .source
+            .topics()
             .chain(further.filter(|it| !self.outputs.contains(it)))
             .chain(&self.outputs)
             .collect();
@@ -130,7 +169,7 @@ impl Verify {
         for (key, value) in parse::pairs(&self.settings)? {
             if key.ends_with("listeners") {
                 return Err(Failure::usage(format!(
-                    "{key} cannot be set: each process gets an address of its own"
+                    "{key} cannot be set: each process gets an address of its own, and --port adds a fixed one"
                 )));
             }
             broker = broker.set(key, value);
@@ -142,9 +181,9 @@ impl Verify {
             keeper: std::env::current_exe()?,
             arguments: [KEEPER.into(), "--".into()].into_iter().chain(self.command.clone()).collect(),
             broker,
-            input: self.source.read(session, self.inputs.clone())?,
+            input: self.source.read(session)?,
             outputs: self.outputs.clone(),
-            topics: self.topic.clone(),
+            topics: [self.topic.clone(), self.source.topics_of_command()].concat(),
             compare: self.compare.clone(),
             faults: self.fault.clone(),
             stall: self.stall_timeout,
@@ -156,12 +195,12 @@ impl Verify {
     }
 }
 
-fn carry_out(session: &Session, plan: &Plan) -> Result<Report, Error> {
+fn carry_out(session: &Session, surroundings: &Surroundings, plan: &Plan) -> Result<Report, Error> {
     let is_interrupted = Arc::new(AtomicBool::new(false));
     let flag = Arc::clone(&is_interrupted);
     let _listening = on_signal(move || flag.store(true, Ordering::SeqCst))?;
     let spinner = session.progress("Verifying", None);
-    fencepost_verify::verify(plan, &is_interrupted, &|progress| {
+    fencepost_verify::verify_in(surroundings, plan, &is_interrupted, &|progress| {
         spinner.suspend(|| match progress {
             Progress::Begun(what) => session.note(what),
             Progress::Judged(case, number, count) => {
@@ -186,7 +225,7 @@ fn repeat(arguments: impl Iterator<Item = OsString>) -> (String, String) {
     let mut words = arguments.map(|word| word.to_string_lossy().into_owned()).peekable();
     let mut before = Vec::new();
     while let Some(word) = words.next_if(|word| word != "--") {
-        if !matches!(word.split('=').next(), Some("--fault" | "--junit")) {
+        if !matches!(word.split('=').next(), Some("--fault" | "--junit" | "--seed")) {
             before.push(shell_quote(&word));
         } else if !word.contains('=') {
             words.next();
@@ -210,7 +249,10 @@ fn unwritable(path: &Path) -> impl Fn(io::Error) -> Failure {
 fn failure(error: Error) -> Failure {
     use fencepost_server::ServerError::Configuration;
     use fencepost_testkit::Error::{Invalid, Refused, Server};
-    let is_usage = matches!(error, Error::Broker(Invalid(_) | Refused { .. } | Server(Configuration(_))));
+    let is_usage = matches!(
+        error,
+        Error::Port(..) | Error::Broker(Invalid(_) | Refused { .. } | Server(Configuration(_)))
+    );
     let message = format!("{:#}", anyhow::Error::from(error));
     if is_usage { Failure::usage(message) } else { Failure::undecided(format!("cannot judge: {message}")) }
         .hint(HELP)

@@ -1,27 +1,34 @@
 //! The input of `fencepost verify`.
 
+use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, ValueEnum, value_parser};
-use fencepost_cli::SavedRecord;
 use fencepost_cli::prelude::*;
+use fencepost_cli::{SavedFormat, SavedRecord};
 use fencepost_inspect::text::now_ms;
 use fencepost_verify::{Input, Record};
 
-const FILE_BYTES_MAX: u64 = 16 << 20;
 const RECORDS_MAX: usize = 100_000;
 
 #[derive(Args)]
 pub(super) struct Source {
+    /// A topic that the application reads. Unless it has a file of its own, it gets all records that name no other.
+    #[arg(long = "in", value_name = "TOPIC[=FILE]", value_delimiter = ',', value_parser = topic)]
+    #[arg(required_unless_present = "in_command")]
+    inputs: Vec<(String, Option<PathBuf>)>,
+    /// Give each part of the input to this shell command, as lines on stdin, instead of writing it to a topic.
+    #[arg(long, value_name = "CMD", value_parser = NonEmptyStringValueParser::new())]
+    pub(super) in_command: Option<String>,
     /// Feed the lines of this file [default: generated JSON with id, key, amount and text].
     #[arg(long, value_name = "FILE")]
     records: Option<PathBuf>,
-    /// What a line is: a value, or a record as `consume -o ndjson` prints it [default: by the first line].
-    #[arg(long, short = 'i', value_name = "FORMAT", requires = "records")]
+    /// What a line is: a value, or a record in the JSON of `consume -o ndjson`, `kcat -J` or rpk [default: by the first line].
+    #[arg(long, short = 'i', value_name = "FORMAT")]
     input: Option<Lines>,
     /// Split each line into key and value at the first occurrence of this text; \t is a tab.
-    #[arg(long, short = 'K', value_name = "TEXT", requires = "records", conflicts_with = "input")]
+    #[arg(long, short = 'K', value_name = "TEXT", conflicts_with = "input")]
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     key_separator: Option<String>,
     /// The number of generated records.
@@ -41,60 +48,88 @@ enum Lines {
 }
 
 impl Source {
-    pub(super) fn read(&self, session: &Session, topics: Vec<String>) -> Result<Input, Failure> {
-        let partitions = self.partitions.into();
-        let Some(path) = &self.records else {
-            return Ok(Input::generated(topics, partitions, self.count as usize, now_ms()));
-        };
-        let input = self
-            .read_file(session, path)
-            .and_then(|records| Input::given(topics, partitions, records, now_ms()));
-        input.map_err(|reason| Failure::usage(format!("{}: {reason}", path.display())))
+    pub(super) fn topics(&self) -> impl Iterator<Item = &String> {
+        self.inputs.iter().map(|(name, _)| name)
     }
 
-    fn read_file(&self, session: &Session, path: &Path) -> Result<Vec<Record>, String> {
-        let text =
-            fencepost_input::text::read_file(path, FILE_BYTES_MAX).map_err(|error| error.to_string())?;
-        let lines = (1..).zip(text.lines()).filter(|(_, line)| !line.is_empty());
-        if lines.clone().count() > RECORDS_MAX {
-            return Err(format!("it has more than {RECORDS_MAX} records"));
-        }
-        let is_guessed = self.input.is_none()
-            && self.key_separator.is_none()
-            && lines.clone().next().is_some_and(|(_, line)| SavedRecord::parse(line).is_ok());
-        if is_guessed {
-            session.note("note: reading the lines as records with key and value; `--input lines` takes each as a value");
-        }
-        let parse = |line| {
-            if is_guessed || self.input == Some(Lines::Ndjson) {
-                saved(line)
-            } else {
-                self.split(line).map(Some)
+    /// The input topics that the input command fills, or has the application fill. They are only created.
+    pub(super) fn topics_of_command(&self) -> Vec<(String, i32)> {
+        let own = self.inputs.iter().filter(|(_, file)| file.is_none() && self.in_command.is_some());
+        own.map(|(name, _)| (name.clone(), self.partitions.into())).collect()
+    }
+
+    pub(super) fn read(&self, session: &Session) -> Result<Input, Failure> {
+        let fed = self.inputs.iter().filter(|(_, file)| file.is_some() || self.in_command.is_none());
+        let sharing =
+            Vec::from_iter(fed.clone().filter(|(_, file)| file.is_none()).map(|(name, _)| name.clone()));
+        let mut files = Vec::from_iter(
+            fed.clone().filter_map(|(name, file)| Some((std::slice::from_ref(name), file.as_ref()?))),
+        );
+        let mut input =
+            Input::new(fed.map(|(name, _)| name.clone()).collect(), self.partitions.into(), now_ms());
+        match (&self.records, !sharing.is_empty() || self.in_command.is_some()) {
+            (Some(path), true) => files.push((&sharing, path)),
+            (None, true) => input.generate(&sharing, self.count as usize),
+            (Some(_), false) => {
+                return Err(Failure::usage("no topic is left for --records: each has a file of its own"));
             }
-        };
-        lines
-            .filter_map(|(number, line)| {
-                parse(line).map_err(|reason| format!("line {number}: {reason}")).transpose()
-            })
-            .collect()
+            (None, false) => {}
+        }
+        if files.is_empty() && (self.input.is_some() || self.key_separator.is_some()) {
+            return Err(Failure::usage("--input and --key-separator need --records or --in TOPIC=FILE"));
+        }
+        for (topics, path) in files {
+            let added = self.read_file(session, path, topics).and_then(|records| input.add(records));
+            added.map_err(|reason| Failure::usage(format!("{}: {reason}", path.display())))?;
+        }
+        input.checked().map_err(Failure::usage)
     }
 
-    fn split(&self, line: &str) -> Result<Record, String> {
-        let Some(separator) = &self.key_separator else {
-            return Ok(Record { value: Some(line.into()), ..Record::default() });
+    /// Each record with the topics that get it. Without `topics`, the file is for the input command.
+    fn read_file<'a>(
+        &self,
+        session: &Session,
+        path: &Path,
+        topics: &'a [String],
+    ) -> Result<Vec<(&'a [String], Record)>, String> {
+        let format = match (self.input, &self.key_separator) {
+            (Some(Lines::Values), _) => SavedFormat::Lines,
+            (Some(Lines::Ndjson), _) => SavedFormat::Records,
+            // The command gets the lines as they are, and may split them itself.
+            (None, _) if topics.is_empty() => SavedFormat::Values,
+            (None, Some(separator)) => SavedFormat::Keyed(separator),
+            (None, None) => SavedFormat::Guessed,
         };
-        let (key, value) =
-            line.split_once(&separator.replace(r"\t", "\t")).ok_or("it lacks the key separator")?;
-        Ok(Record { key: Some(key.into()), value: Some(value.into()), ..Record::default() })
+        let name = path.display().to_string();
+        let file = File::open(if name == "-" { Path::new("/dev/stdin") } else { path })
+            .map_err(|error| error.to_string())?;
+        let saved = SavedRecord::read_all(session, &name, file, format)?;
+        if topics.is_empty()
+            && saved.iter().any(|it| it.value.as_ref().is_none_or(|value| value.contains(&b'\n')))
+        {
+            return Err("--in-command cannot get a value that is null or has several lines".into());
+        }
+        let named = || saved.iter().flat_map(|it| &it.topic);
+        if let Some(other) = named().find(|topic| !topics.contains(topic))
+            && (topics.len() > 1 || named().any(|topic| topics.contains(topic)))
+        {
+            session.warn(format!("{name}: the records of the topic {other} go to {}", topics.join(" and ")));
+        }
+        let route = |SavedRecord { topic, key, value, headers, timestamp_ms, partition, .. }| {
+            let own = topics.iter().find(|it| Some(*it) == topic.as_ref());
+            (
+                own.map_or(topics, std::slice::from_ref),
+                Record { key, value, headers, timestamp_ms, partition },
+            )
+        };
+        Ok(saved.into_iter().map(route).collect())
     }
 }
 
-fn saved(line: &str) -> Result<Option<Record>, String> {
-    Ok(SavedRecord::parse(line)?.map(|it| Record {
-        key: it.key,
-        value: it.value,
-        headers: it.headers,
-        timestamp_ms: it.timestamp_ms,
-        partition: it.partition,
-    }))
+fn topic(text: &str) -> Result<(String, Option<PathBuf>), &'static str> {
+    match text.split_once('=') {
+        Some(("", _) | (_, "")) => Err("expected TOPIC or TOPIC=FILE"),
+        Some((name, file)) => Ok((name.into(), Some(file.into()))),
+        None => Ok((text.into(), None)),
+    }
 }

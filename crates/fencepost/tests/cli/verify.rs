@@ -40,9 +40,14 @@ fn no_process_outlives_a_kill() {
 fn wrong_arguments_are_refused() {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, "a:1\nb\n").unwrap();
+    let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let records = format!("--records {}", file.path().display());
     for (options, message) in [
         ("-X num.partitions=x", "num.partitions"),
+        (&format!("--port {}", taken.local_addr().unwrap().port()), "cannot listen on --port"),
+        ("--in c=", "TOPIC=FILE"),
+        ("--in c=/no/such/file", "/no/such/file"),
+        ("-K :", "need --records"),
         ("--out a", "named twice"),
         ("--fault explode", "kill-after:EndTxn"),
         ("--compare field:", "field:NAME"),
@@ -51,5 +56,50 @@ fn wrong_arguments_are_refused() {
         (&format!("{records} -i ndjson"), "line 1"),
     ] {
         run(&format!("verify --in a --out b {options} -- true")).fails(2, message);
+    }
+}
+
+#[test]
+fn a_setup_that_fails_or_hangs_cannot_judge() {
+    for (script, limit, reason) in
+        [("exit 3", 60, "--setup exited with code 3"), ("sleep 600", 5, "--setup did not end in 5 s")]
+    {
+        let mut command = command(&format!("verify --in a --out b -o json --stall-timeout {limit}s --setup"));
+        command
+            .arg(format!("test -d \"$FENCEPOST_RUN_DIR\" && echo no table >&2; {script}"))
+            .args(["--", "true"]);
+        let ran = Ran::of(command.env("PATH", std::env::var("PATH").unwrap())).fails(5, reason);
+        assert_eq!(ran.data()["runs"][0]["log"][0], "no table");
+    }
+}
+
+/// VF7. The command fails, so that the report has what it got.
+#[test]
+fn records_reach_a_command_on_stdin() {
+    const LINE: &str = r#"'"; $(exit 9) `exit 9` {}"#;
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, format!("\u{feff}{LINE}\r\nb\r\nc")).unwrap();
+    let mut command =
+        command(&format!("verify --out b -o json --records {} --in-command", file.path().display()));
+    command.args(["cat; exit 4", "--", "true"]).env("PATH", std::env::var("PATH").unwrap());
+    let ran = Ran::of(&mut command).fails(5, "--in-command exited with code 4");
+    assert_eq!(ran.data()["runs"][0]["log"], serde_json::json!([LINE]));
+}
+
+#[test]
+fn a_file_that_is_nearly_one_of_records_is_named() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    for (text, words) in [
+        ("{\"key\":\"k\",\"value\":{\"n\":1}}", "must be a string"),
+        ("{\"key\":\"k\",\"value\":\"v\",\"colour\":1}", "unknown field `colour`"),
+        ("% Reached the end\n{\"key\":\"k\",\"value\":\"v\"}", "no file of records: line 1"),
+        ("topic,partition,key,value\na,0,k,v", "no file of records: line 1"),
+        ("{\"sale\": 1,\n \"shop\": 2}", "no file of records: line 1"),
+        ("[\n {\"value\":\"v\"}\n]", "one JSON array"),
+        ("{\n \"version\": 1, \"command\": \"consume\", \"data\": []\n}", "output of -o json"),
+        ("{\n \"a\": 1,\n \"b\": 2", "ends inside a JSON object"),
+    ] {
+        std::fs::write(&file, text).unwrap();
+        run(&format!("verify --in a --out b --records {} -- true", file.path().display())).fails(2, words);
     }
 }

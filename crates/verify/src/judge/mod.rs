@@ -2,6 +2,9 @@
 
 pub(crate) mod compare;
 pub(crate) mod evidence;
+pub(crate) mod gaps;
+mod mistakes;
+pub(crate) mod obstacles;
 pub(crate) mod report;
 pub(crate) mod story;
 #[cfg(test)]

@@ -5,6 +5,9 @@ use std::fmt::Display;
 use fencepost_inspect::text::escape;
 use serde::Serialize;
 
+use super::compare::Compare;
+use super::evidence::Hook;
+
 pub(crate) const NO_FAULT: &str = "none";
 
 /// How a run or the whole test has ended.
@@ -71,6 +74,21 @@ fencepost_inspect::view! {
         output_records: usize,
         /// One for each fault.
         runs: Vec<Case>,
+        /// For a test that has passed, `complete`, or `incomplete` if it has gaps.
+        coverage: Option<&'static str>,
+        /// The reasons for which a wrong application could have passed.
+        gaps: Vec<Gap>,
+        /// What the chosen comparison does not see.
+        not_compared: Option<String>,
+    }
+
+    pub(crate) struct Gap {
+        /// What the test has not seen.
+        pub(crate) reason: String,
+        /// How to complete it.
+        pub(crate) hint: String,
+        /// The last lines of an instance that could not start, or of a command that printed nothing new.
+        pub(crate) log: Vec<String>,
     }
 
     /// The result of one run.
@@ -103,10 +121,14 @@ fencepost_inspect::view! {
         pub(crate) log: Vec<String>,
         /// How long the run took.
         pub(crate) duration_ms: u64,
+        /// The option of a command that has failed. The log is then that command's.
+        pub(crate) command: Option<&'static str>,
+        /// The gaps of the whole test in one line, for the formats that have only the runs.
+        pub(crate) caveat: Option<String>,
     }
 
     pub(crate) struct Sample {
-        /// The output topic.
+        /// The output topic, or `--out-command`.
         pub(crate) topic: String,
         /// The start of the key.
         pub(crate) key: Option<String>,
@@ -125,7 +147,43 @@ impl Report {
     pub(crate) fn new(input_records: usize, output_records: usize, runs: Vec<Case>) -> Self {
         let occurs = |status: &Status| runs.iter().any(|run| run.status == *status);
         let verdict = [Status::Failed, Status::CannotJudge, Status::Passed].into_iter().find(occurs);
-        Self { verdict: verdict.unwrap_or(Status::CannotJudge), input_records, output_records, runs }
+        Self {
+            verdict: verdict.unwrap_or(Status::CannotJudge),
+            input_records,
+            output_records,
+            runs,
+            coverage: None,
+            gaps: Vec::new(),
+            not_compared: None,
+        }
+    }
+
+    /// Adds what a pass has not seen (VF6): these gaps, and the faults that were missed for a reason that the user can remove.
+    pub(crate) fn with_gaps(mut self, compare: &Compare, mut gaps: Vec<Gap>) -> Self {
+        self.not_compared =
+            compare.blind_spot().map(|what| format!("`--compare {compare}` does not see {what}"));
+        if self.verdict != Status::Passed {
+            return self;
+        }
+        for run in self.with(Status::NotHit) {
+            if let Some((reason, hint)) = run.reason.clone().zip(run.hint.clone())
+                && gaps.iter().all(|gap| gap.reason != reason)
+            {
+                gaps.push(Gap { reason, hint, log: run.log.clone() });
+            }
+        }
+        self.coverage = Some(if gaps.is_empty() { "complete" } else { "incomplete" });
+        self.gaps = gaps;
+        let caveat = self.shortfall().map(|(reason, hint)| format!("{reason}. To complete it, {hint}."));
+        self.runs.iter_mut().for_each(|run| run.caveat.clone_from(&caveat));
+        self
+    }
+
+    /// If the test has passed but is incomplete: why, and how to complete it.
+    pub fn shortfall(&self) -> Option<(String, String)> {
+        let (reasons, hints): (Vec<_>, Vec<_>) =
+            self.gaps.iter().map(|gap| (&*gap.reason, &*gap.hint)).unzip();
+        (!reasons.is_empty()).then(|| (format!("incomplete: {}", reasons.join("; ")), hints.join("; ")))
     }
 
     /// The result of a test that could not be carried out.
@@ -137,6 +195,7 @@ impl Report {
     pub fn doubt(&self) -> (&str, &str) {
         let run = self.with(Status::CannotJudge).next();
         let reason = run.and_then(|it| it.reason.as_deref()).unwrap_or("no fault was hit");
+        let run = run.or_else(|| self.with(Status::NotHit).find(|it| it.hint.is_some()));
         (
             reason,
             run.and_then(|it| it.hint.as_deref()).unwrap_or("--logs DIR keeps what the application prints"),
@@ -158,7 +217,15 @@ impl Report {
             }
             lines.push(String::new());
         }
-        lines.extend(self.with(Status::NotHit).map(Case::headline));
+        for run in self.with(Status::NotHit) {
+            lines.push(run.headline());
+            lines.extend(run.log.iter().filter(|_| self.gaps.is_empty()).map(|line| format!("    {line}")));
+        }
+        for gap in &self.gaps {
+            lines.push(format!("incomplete: {}", gap.reason));
+            lines.extend(gap.details().iter().map(|line| format!("  {line}")));
+        }
+        lines.extend(self.not_compared.iter().map(|it| format!("{it}.")));
         let counts = [Status::Passed, Status::Failed, Status::NotHit, Status::NotRun]
             .map(|status| format!("{} {}", self.with(status).count(), status.words()));
         lines.push(format!(
@@ -167,26 +234,48 @@ impl Report {
             self.output_records,
             counts.join(", ")
         ));
+        if !self.gaps.is_empty() {
+            lines.push("Nothing was found, but the test is incomplete.".into());
+        }
         lines.iter().map(|line| format!("{}\n", escape(line))).collect()
     }
 
-    /// One test suite, in which a fault that was not hit is skipped.
+    /// One test suite, in which a fault that was not hit is skipped, and so is a gap.
     pub fn junit(&self) -> String {
-        let count = |status| self.with(status).count();
+        self.junit_with(false)
+    }
+
+    /// With `is_strict`, a gap is an error.
+    pub fn junit_with(&self, is_strict: bool) -> String {
+        let of_gaps = if is_strict { Status::CannotJudge } else { Status::NotRun };
+        let count = |status| self.with(status).count() + if status == of_gaps { self.gaps.len() } else { 0 };
+        let gaps = (1..).zip(&self.gaps).map(|(number, gap)| {
+            let headline = format!("incomplete: {}", gap.reason);
+            testcase(&format!("incomplete-{number}"), 0, of_gaps, &headline, &gap.details())
+        });
         format!(
             "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<testsuites>\n\
              <testsuite name=\"fencepost verify\" tests=\"{}\" failures=\"{}\" errors=\"{}\" skipped=\"{}\">\n\
              {}</testsuite>\n</testsuites>\n",
-            self.runs.len(),
+            self.runs.len() + self.gaps.len(),
             count(Status::Failed),
             count(Status::CannotJudge),
             count(Status::NotHit) + count(Status::NotRun),
-            self.runs.iter().map(Case::junit).collect::<String>(),
+            self.runs.iter().map(Case::junit).chain(gaps).collect::<String>(),
         )
     }
 
     fn with(&self, status: Status) -> impl Iterator<Item = &Case> {
         self.runs.iter().filter(move |run| run.status == status)
+    }
+}
+
+impl Gap {
+    fn details(&self) -> Vec<String> {
+        let mut lines = Vec::from_iter((!self.log.is_empty()).then(|| "Its last lines:".to_owned()));
+        lines.extend(self.log.iter().map(|line| format!("  {line}")));
+        lines.push(format!("To complete the test, {}.", self.hint));
+        lines
     }
 }
 
@@ -207,6 +296,8 @@ impl Case {
             repeat: None,
             log: Vec::new(),
             duration_ms: 0,
+            command: None,
+            caveat: None,
         }
     }
 
@@ -234,11 +325,15 @@ impl Case {
         for Sample { topic, key, value, expected, found, at } in &self.records {
             let [key, value] = [key, value].map(|text| text.as_deref().unwrap_or("null"));
             let place = if at.is_empty() { format!("in {topic}") } else { format!("at {}", at.join(", ")) };
-            lines.push(format!("  {key} {value}"));
+            lines.push(if topic == Hook::Output.option() {
+                format!("  {value}")
+            } else {
+                format!("  {key} {value}")
+            });
             lines.push(format!("    expected {expected}, found {found} {place}"));
         }
         if !self.log.is_empty() {
-            lines.push("The application's last lines:".into());
+            lines.push(format!("The {}'s last lines:", self.command.map_or("application", |_| "command")));
             lines.extend(self.log.iter().map(|line| format!("  {line}")));
         }
         lines.extend(self.likely_mistake.iter().map(|it| format!("Likely mistake: {it}")));
@@ -247,22 +342,26 @@ impl Case {
     }
 
     fn junit(&self) -> String {
-        let element = |name: &str| {
-            let lines: Vec<_> = self.details().iter().chain(&self.hint).map(|line| xml(line)).collect();
-            format!("<{name} message=\"{}\">{}</{name}>", xml(&self.headline()), lines.join("\n"))
-        };
-        let result = match self.status {
-            Status::Passed => String::new(),
-            Status::Failed => element("failure"),
-            Status::CannotJudge => element("error"),
-            Status::NotHit | Status::NotRun => element("skipped"),
-        };
-        let seconds = self.duration_ms as f64 / 1000.0;
-        format!(
-            "<testcase classname=\"fencepost.verify\" name=\"{}\" time=\"{seconds}\">{result}</testcase>\n",
-            self.fault
-        )
+        let lines = Vec::from_iter(self.details().into_iter().chain(self.hint.clone()));
+        testcase(&self.fault, self.duration_ms, self.status, &self.headline(), &lines)
     }
+}
+
+fn testcase(name: &str, duration_ms: u64, status: Status, headline: &str, lines: &[String]) -> String {
+    let element = |name: &str| {
+        let lines: Vec<_> = lines.iter().map(|line| xml(line)).collect();
+        format!("<{name} message=\"{}\">{}</{name}>", xml(headline), lines.join("\n"))
+    };
+    let result = match status {
+        Status::Passed => String::new(),
+        Status::Failed => element("failure"),
+        Status::CannotJudge => element("error"),
+        Status::NotHit | Status::NotRun => element("skipped"),
+    };
+    let seconds = duration_ms as f64 / 1000.0;
+    format!(
+        "<testcase classname=\"fencepost.verify\" name=\"{name}\" time=\"{seconds}\">{result}</testcase>\n"
+    )
 }
 
 /// XML cannot hold control characters, not even as references.

@@ -3,9 +3,13 @@ use fencepost_client::types::TopicPartition;
 
 use super::compare::{Compare, Output};
 use super::evidence::{Evidence, Habits};
+use super::gaps;
+use super::obstacles::{unfit, unsteady};
 use super::report::{Case, Finding, Report, Status};
-use super::story::{judge, unfit, unsteady};
+use super::story::judge;
 use crate::fault::Fault;
+use crate::input::Input;
+use crate::input::tests::dump;
 
 const KILL: Fault = Fault::KillAfter(EndTxn);
 
@@ -26,6 +30,10 @@ fn committing(apis: &[ApiKey], words: &str) -> Evidence {
         is_hit: true,
         ..Evidence::default()
     }
+}
+
+fn input() -> Input {
+    Input::generated(vec!["in".into()], 3, 120, 0)
 }
 
 fn case(fault: Fault, found: &Evidence) -> Case {
@@ -119,21 +127,25 @@ fn uncommitted_input_is_not_lost() {
 fn unsteady_output_gets_the_comparison_that_fits() {
     for (first, second, better) in [
         (r#"a={"id":1,"t":1} a={"id":2,"t":2}"#, r#"a={"id":1,"t":3} a={"id":2,"t":4}"#, "field:id"),
+        (r#"a={"o":{"id":1,"t":1}}"#, r#"a={"o":{"id":1,"t":2}}"#, "field:o.id"),
         ("a=2 a=4", "a=1 a=2 a=4", "last"),
         ("a=x b=y", "a=p b=q", "key"),
     ] {
-        let hint = unsteady(&Compare::Records, &run(first), &run(second)).unwrap().hint.unwrap();
-        assert!(hint.contains(&format!("`--compare {better}`")), "{hint}");
+        let hint = unsteady(&Compare::Records, &input(), &run(first), &run(second)).unwrap().hint.unwrap();
+        assert!(hint.contains(&format!("`--compare {better}`, which does not see ")), "{hint}");
     }
 }
 
 #[test]
 fn a_reference_needs_something_to_compare() {
-    let reason =
-        |compare: &str, words| unfit(&compare.parse().unwrap(), &run(words)).and_then(|it| it.reason);
+    let reason = |compare: &str, words| {
+        unfit(&compare.parse().unwrap(), &input(), &run(words)).and_then(|it| it.reason)
+    };
     assert!(reason("records", "").unwrap().contains("no output"));
     assert!(reason("field:di", r#"a={"id":1}"#).unwrap().contains("`di`"));
     assert_eq!(reason("field:id", r#"a={"id":1}"#), None);
+    assert_eq!(reason("field:id", "a=\0\0\0\0\x06{\"id\":1}"), None);
+    assert!(reason("field:id", "a=\0\0\0\0\x06\x02").unwrap().contains("schema registry"));
 }
 
 #[test]
@@ -165,4 +177,115 @@ fn records_cannot_break_the_terminal_or_the_xml() {
 #[test]
 fn each_fault_can_be_named() {
     Fault::all().into_iter().for_each(|fault| assert_eq!(fault.to_string().parse(), Ok(fault)));
+}
+
+#[test]
+fn a_hint_names_the_cause() {
+    let cases: [(fn(&mut Evidence), &str); 8] = [
+        (|it| it.habits.apis.clear(), "raise --stall-timeout"),
+        (|it| it.habits.apis.clear(), "another broker"),
+        (|it| (it.habits, it.exits) = (Habits::default(), 3), "foreground"),
+        (|it| it.habits.changes_group = true, "fixed group.id"),
+        (|it| (it.fetched_input, it.fetched) = ([].into(), ["inn".into()].into()), "it reads inn"),
+        (|it| drop(it.fetched_input.pop_last()), "--partitions 1"),
+        (|it| it.written = ["oud".into()].into(), "it writes to oud"),
+        (|_| {}, "12 s of event time"),
+    ];
+    for (change, words) in cases {
+        let mut silent =
+            Evidence { fetched_input: (0..3).map(|at| TopicPartition::new("in", at)).collect(), ..run("") };
+        change(&mut silent);
+        let hint = unfit(&Compare::Records, &input(), &silent).unwrap().hint.unwrap();
+        assert!(hint.contains(words), "{hint}");
+    }
+}
+
+#[test]
+fn the_shape_of_the_application_chooses_the_remedy() {
+    let cases: [(fn(&mut Habits), &str); 5] = [
+        (|it| it.has_committed_part = true, "refused and not repeated"),
+        (|it| (it.is_streams, it.writes_plainly) = (true, true), "processing.guarantee"),
+        (|it| it.omits_group_metadata = true, "for each input partition"),
+        (|it| it.changes_group = true, "another group.id"),
+        (|it| it.is_fed_by_command = true, "sort -u"),
+    ];
+    for (change, words) in cases {
+        let mut found = run("a=1 a=2 a=2 a=3");
+        change(&mut found.habits);
+        let mistake = case(Fault::ZombieInGroup, &found).likely_mistake.unwrap();
+        assert!(mistake.contains(words), "{mistake}");
+    }
+}
+
+#[test]
+fn writes_to_the_input_are_no_duplicates() {
+    let mut found = run("a=1 a=1 a=2 a=3");
+    found.habits.writes_input = true;
+    assert_eq!(
+        case(KILL, &found).headline(),
+        "kill-after:EndTxn: cannot judge (the application writes to its input)"
+    );
+}
+
+#[test]
+fn printed_lines_are_compared_whole_beside_keys() {
+    let with_lines = |lines: [&'static str; 2]| {
+        [run("a=1").output, lines.map(|it| Output::printed(it.into())).into()].concat()
+    };
+    for compare in ["key", "last", "field:id"] {
+        let (expected, found) = (with_lines(["1", "9"]), with_lines(["2", "9"]));
+        assert_eq!(compare.parse::<Compare>().unwrap().mismatches(&expected, &found).len(), 2, "{compare}");
+    }
+}
+
+/// VF6.
+#[test]
+fn a_comparison_has_a_gap_where_it_could_see_more() {
+    let (first, second) = (run(r#"a={"id":1,"n":5,"t":1}"#).output, run(r#"a={"id":1,"n":5,"t":2}"#).output);
+    let has_gap = |compare: &str| gaps::of_comparison(&compare.parse().unwrap(), &first, &second).is_some();
+    assert_eq!(["key", "field:id", "field:id,n"].map(has_gap), [true, true, false]);
+    let is_blind = |lossy| gaps::of_last_values(&run("b=1 a=1 a=3").output, &run(lossy).output).is_some();
+    assert_eq!(["a=3", "a=2"].map(is_blind), [true, false]);
+}
+
+/// VF6.
+#[test]
+fn empty_and_unnamed_topics_are_gaps() {
+    let written =
+        ["out", "audit", "audit-changelog", "app-counts-changelog", "printed"].map(String::from).into();
+    let reference =
+        Evidence { groups: ["app".into()].into(), printed_topics: ["printed".into()].into(), ..run("a=1") };
+    let found = gaps::of_output(&["out".into(), "adit".into()], &written, &reference);
+    let topics =
+        found.iter().map(|it| it.reason.split("topic ").nth(1).unwrap().split([' ', ',']).next().unwrap());
+    assert_eq!(Vec::from_iter(topics), ["adit", "audit", "audit-changelog"]);
+    assert_eq!([input(), dump("aabbcc")].map(|it| gaps::of_input(&it).len()), [0, 1]);
+}
+
+/// VF6.
+#[test]
+fn every_output_says_that_a_pass_is_incomplete() {
+    let right = run("a=1 a=2 a=3");
+    let alone = Evidence { is_hit: false, idle_instance: Some(vec!["port in use".into()]), ..right.clone() };
+    let outputs = |zombie| {
+        let report = Report::new(3, 3, vec![case(KILL, &right), case(Fault::Zombie, zombie)])
+            .with_gaps(&Compare::Records, vec![]);
+        assert_eq!(report.verdict, Status::Passed);
+        let json = serde_json::to_value(&report).unwrap();
+        [
+            report.text(),
+            report.junit(),
+            report.junit_with(true),
+            json.to_string(),
+            json["runs"][1].to_string(),
+        ]
+    };
+    for text in outputs(&alone) {
+        assert!(
+            ["incomplete", "port in use", "FENCEPOST_PORT"].iter().all(|words| text.contains(words)),
+            "{text}"
+        );
+    }
+    assert!(outputs(&alone)[2].contains(r#"tests="3" failures="0" errors="1" skipped="1""#));
+    assert!(outputs(&right).iter().all(|text| !text.contains("incomplete")));
 }

@@ -8,7 +8,9 @@ use std::time::Duration;
 use std::{io, thread};
 
 use rustix::io::Errno;
-use rustix::process::{Pid, Signal, WaitOptions, getpid, kill_process, setsid, wait};
+use rustix::process::{Pid, Signal, WaitOptions, getpid, setsid, wait};
+
+use super::processes::signal_descendants;
 
 const KILL_PAUSE: Duration = Duration::from_millis(100);
 const KILLS_MAX: u32 = 300;
@@ -54,48 +56,4 @@ pub fn end_descendants() -> ! {
     }
     eprintln!("fencepost: a process of the application cannot be killed");
     std::process::exit(1)
-}
-
-/// Signals parents before their children, so that a wrapper cannot react to its child's fate.
-pub(super) fn signal_descendants(ancestor: Pid, signal: Signal) {
-    let mut others = processes();
-    let mut parents = vec![ancestor];
-    while let Some(next) = parents.pop() {
-        for (child, _) in others.extract_if(.., |(_, parent)| *parent == next) {
-            // It may have exited meanwhile.
-            let _ = kill_process(child, signal);
-            parents.push(child);
-        }
-    }
-}
-
-/// Each process, and its parent.
-#[cfg(target_os = "linux")]
-fn processes() -> Vec<(Pid, Pid)> {
-    let entries = std::fs::read_dir("/proc").into_iter().flatten().flatten();
-    let pids = entries.filter_map(|entry| Pid::from_raw(entry.file_name().to_str()?.parse().ok()?));
-    pids.filter_map(|pid| Some((pid, parent(pid)?))).collect()
-}
-
-#[cfg(not(target_os = "linux"))]
-fn processes() -> Vec<(Pid, Pid)> {
-    let mut ps = Command::new("/bin/ps");
-    ps.args(["-A", "-o", "pid=", "-o", "ppid="]).stdout(Stdio::piped());
-    let Ok(mut ps) = ps.spawn() else { return Vec::new() };
-    let table = ps.stdout.take().and_then(|out| io::read_to_string(out).ok()).unwrap_or_default();
-    // The keeper's other thread may have reaped it.
-    let _ = ps.wait();
-    let row = |line: &str| {
-        let mut pids = line.split_whitespace().map(|word| Pid::from_raw(word.parse().ok()?));
-        Some((pids.next()??, pids.next()??))
-    };
-    table.lines().filter_map(row).collect()
-}
-
-#[cfg(target_os = "linux")]
-fn parent(pid: Pid) -> Option<Pid> {
-    let stat = std::fs::read(format!("/proc/{}/stat", pid.as_raw_nonzero())).ok()?;
-    // The name, in parentheses, can hold anything. The state and the parent follow it.
-    let after_name = stat.rsplit(|byte| *byte == b')').next()?;
-    Pid::from_raw(str::from_utf8(after_name).ok()?.split_whitespace().nth(1)?.parse().ok()?)
 }

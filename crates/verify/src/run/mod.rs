@@ -1,7 +1,13 @@
 //! One run of the application, with a broker of its own.
 
+mod commands;
+pub(crate) mod entrance;
+mod job;
 pub(crate) mod keeper;
+mod kills;
+mod processes;
 mod proxy;
+mod refusals;
 pub(crate) mod script;
 mod stage;
 mod supervisor;

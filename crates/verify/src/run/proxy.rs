@@ -5,7 +5,8 @@
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::os::fd::{AsRawFd, RawFd};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::thread;
 
 use bytes::Bytes;
@@ -28,12 +29,15 @@ const FETCH_WAIT_MS_MAX: i32 = 100;
 /// Dropping it cuts the process off for good.
 pub(super) struct Proxy(Arc<Relay>);
 
+/// Takes the connections that a process has opened to another port than its own.
+pub(super) struct Door(Weak<Relay>);
+
 struct Relay {
     shared: Arc<Shared>,
     process: usize,
     address: SocketAddr,
     broker: SocketAddr,
-    clients: Mutex<BTreeMap<usize, Arc<TcpStream>>>,
+    clients: Mutex<BTreeMap<RawFd, Arc<TcpStream>>>,
 }
 
 impl Proxy {
@@ -55,6 +59,10 @@ impl Proxy {
         self.0.address
     }
 
+    pub(super) fn door(&self) -> Door {
+        Door(Arc::downgrade(&self.0))
+    }
+
     pub(super) fn disconnect(&self) {
         self.0.clients().values().for_each(|client| drop(client.shutdown(Shutdown::Both)));
     }
@@ -69,31 +77,45 @@ impl Drop for Proxy {
     }
 }
 
+impl Door {
+    pub(super) fn enter(&self, client: TcpStream) {
+        if let Some(relay) = self.0.upgrade() {
+            relay.take(client);
+        }
+    }
+}
+
 impl Relay {
-    fn clients(&self) -> MutexGuard<'_, BTreeMap<usize, Arc<TcpStream>>> {
+    fn clients(&self) -> MutexGuard<'_, BTreeMap<RawFd, Arc<TcpStream>>> {
         self.clients.lock().expect("no thread panics with the lock")
     }
 
     fn accept(self: Arc<Self>, listener: &TcpListener) {
-        for (number, client) in listener.incoming().enumerate() {
+        for client in listener.incoming() {
             if self.shared.admit(self.process, None).is_none() {
                 return;
             }
-            let Some(client) = client.ok().filter(|_| self.clients().len() < CONNECTIONS_MAX).map(Arc::new)
-            else {
-                continue;
-            };
-            let relay = Arc::clone(&self);
-            drop(thread::Builder::new().spawn(move || {
-                relay.clients().insert(number, Arc::clone(&client));
-                relay.serve(&client);
-                relay.clients().remove(&number);
-            }));
+            if let Ok(client) = client {
+                Arc::clone(&self).take(client);
+            }
         }
+    }
+
+    fn take(self: Arc<Self>, client: TcpStream) {
+        if self.clients().len() >= CONNECTIONS_MAX {
+            return;
+        }
+        let (number, client) = (client.as_raw_fd(), Arc::new(client));
+        drop(thread::Builder::new().spawn(move || {
+            self.clients().insert(number, Arc::clone(&client));
+            self.serve(&client);
+            self.clients().remove(&number);
+        }));
     }
 
     /// Here and below, `None` closes the connection.
     fn serve(&self, client: &TcpStream) -> Option<()> {
+        drop(self.shared.admit(self.process, None)?);
         let broker = TcpStream::connect(self.broker).ok()?;
         client.set_nodelay(true).and(broker.set_nodelay(true)).ok()?;
         loop {
@@ -121,9 +143,12 @@ impl Relay {
             encode_response(header.correlation_id, api, version, response).into_bytes()
         };
         self.shared.admit(self.process, None)?.note_request(self.process, &request);
+        self.shared.lock().habits.is_streams |= is_streams(header);
         let action = self.shared.lock().spring(self.process, Moment::Before(api), &request);
         if action == Some(Action::Refuse) {
-            return write_frame(client, &encode(&refusal(header, &request)?));
+            let response = refusal(header, &request)?;
+            self.shared.lock().note_refusals(&request, &response);
+            return write_frame(client, &encode(&response));
         }
         self.obey(Moment::Before(api), action)?;
         if let RequestBody::Fetch(fetch) = &mut request {
@@ -159,6 +184,7 @@ impl Relay {
         let mut has_failed = false;
         response.visit_error_codes(version, &mut |code| has_failed |= code != 0);
         let mut traffic = self.shared.lock();
+        traffic.note_refusals(request, response);
         traffic.note_response(self.process, request, response);
         if has_failed {
             None
@@ -197,14 +223,17 @@ fn readdress(response: &mut ResponseBody, port: i32) -> bool {
     true
 }
 
+fn is_streams(header: &RequestHeader) -> bool {
+    header.client_id.as_ref().is_some_and(|id| id.contains("-StreamThread-"))
+}
+
 /// An error that fails the transaction and blames no record, which an application could rightly skip.
 fn abortable_code(header: &RequestHeader, request: &RequestBody) -> ErrorCode {
-    // Kafka Streams shuts down on the other errors by design. On this one it aborts and goes on.
-    let is_streams = header.client_id.as_ref().is_some_and(|id| id.contains("-StreamThread-"));
     // Source: KIP-890, for the versions from which clients know TRANSACTION_ABORTABLE.
     match (request, header.api_version) {
         (RequestBody::TxnOffsetCommit(_), _) => ErrorCode::IllegalGeneration,
-        _ if is_streams => ErrorCode::InvalidProducerEpoch,
+        // Kafka Streams shuts down on the other errors by design. On this one it aborts and goes on.
+        _ if is_streams(header) => ErrorCode::InvalidProducerEpoch,
         (RequestBody::Produce(_), ..11) => ErrorCode::InvalidTxnState,
         (RequestBody::EndTxn(_), ..4) => ErrorCode::UnknownProducerId,
         _ => ErrorCode::TransactionAbortable,

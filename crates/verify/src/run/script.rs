@@ -1,39 +1,47 @@
 //! The course of a run: a wave of input, a second one that meets the fault, and a third.
 
+use std::cmp::Reverse;
 use std::time::{Duration, Instant};
 
 use fencepost_client::protocol::ApiKey;
 use fencepost_client::requests::Identity;
 use rustix::process::Signal;
 
+use super::kills::kill_while_working;
 pub(crate) use super::stage::Setting;
-use super::stage::{FAILURES_MAX, LULL, SECOND, Stage, Step, Stop};
+use super::stage::{FAILURES_MAX, FIRST, LULL, MOMENT, OTHER, SECOND, Stage, Step, Stop};
 use super::supervisor::new_name;
 use super::traffic::{Action, Gate, Moment, Trap};
 use crate::error::Error;
 use crate::fault::{Fault, STARTING};
 use crate::input::{Placed, WAVES, by_partition};
 use crate::judge::compare::Compare;
-use crate::judge::evidence::Evidence;
+use crate::judge::evidence::{Evidence, Hook};
 use crate::judge::report::NO_FAULT;
 
-/// The indexes of the instances.
-const FIRST: usize = 0;
-const OTHER: usize = 1;
-/// A silence that only confirms what the offsets say.
-const MOMENT: Duration = Duration::from_millis(150);
 /// During a rebalance, the input comes in this many parts, a [`MOMENT`] apart. They outlast the usual heartbeat interval.
 const TRICKLE_PARTS: usize = 30;
 
 /// Runs the application once. Without a fault but with a reference, the input comes in other batches and another order.
 pub(crate) fn run(setting: Setting<'_>, fault: Option<Fault>) -> Result<Evidence, Error> {
+    perform(setting, fault, 0)
+}
+
+/// Runs it without faults and without the first wave, to see whether the comparison notices a loss.
+pub(crate) fn run_with_loss(setting: Setting<'_>) -> Result<Evidence, Error> {
+    perform(Setting { reference: None, ..setting }, None, 1)
+}
+
+fn perform(setting: Setting<'_>, fault: Option<Fault>, waves: usize) -> Result<Evidence, Error> {
     let name = fault.map_or(NO_FAULT.into(), |fault| fault.to_string());
-    let mut script = Script { stage: Stage::new(setting, &name)?, waves: 0 };
+    let mut script = Script { stage: Stage::new(setting, &name)?, waves };
     match script.play(fault) {
-        Ok(()) => script.stage.into_evidence(None),
-        Err(Stop::Stall(reason)) => script.stage.into_evidence(Some(reason)),
-        Err(Stop::Error(error)) => Err(error),
+        Ok(()) => {}
+        Err(Stop::Stall(reason)) => script.stage.evidence.stall = Some(reason),
+        Err(Stop::Command(failure)) => script.stage.evidence.failed_command = Some(failure),
+        Err(Stop::Error(error)) => return Err(error),
     }
+    script.stage.into_evidence()
 }
 
 struct Script<'a> {
@@ -44,6 +52,8 @@ struct Script<'a> {
 
 impl<'a> Script<'a> {
     fn play(&mut self, fault: Option<Fault>) -> Step {
+        self.stage.commands.start(Hook::Setup, &[], None)?;
+        self.stage.until(|it| it.commands.running().is_none())?;
         let begun = Instant::now();
         // If the jump of the clock ended the session too, the rejoin would rewind for an application that does not.
         self.stage.shared.lock().has_long_sessions = fault == Some(Fault::Timeout);
@@ -89,7 +99,7 @@ impl<'a> Script<'a> {
 
     fn next_wave(&mut self) -> &'a [Placed] {
         self.waves += 1;
-        self.stage.setting.plan.input.wave(self.waves - 1)
+        &self.stage.setting.plan.input.waves[self.waves - 1]
     }
 
     fn feed(&mut self) -> Step {
@@ -100,50 +110,62 @@ impl<'a> Script<'a> {
     /// Faults change the batches and the order of partitions and topics. Output that depends on those must differ without faults too.
     fn feed_differently(&mut self) -> Step {
         let limit = SECOND + self.stage.setting.reference.map_or(Duration::ZERO, |it| it.latency * 2);
-        let mut topics = self.stage.setting.plan.input.topics.clone();
-        for records in by_partition(self.next_wave()).values().rev() {
-            for part in <[_; 2]>::from(records.split_at(1)) {
-                for topic in topics.chunks(1) {
-                    self.stage.feed_to(topic, part)?;
-                    self.stage.within(limit, |it| it.is_caught_up)?;
-                }
-                topics.reverse();
-            }
+        let wave = self.next_wave();
+        let mut partitions = Vec::from_iter(by_partition(wave));
+        partitions.sort_by_key(|(at, _)| Reverse(at.partition));
+        let lines = Vec::from_iter(wave.iter().filter(|it| it.at.is_none()).cloned());
+        let mut parts = Vec::from(<[_; 2]>::from(lines.split_at(lines.len().min(1))));
+        for topics in partitions.chunk_by(|(one, _), (next, _)| one.partition == next.partition) {
+            parts.extend(topics.iter().map(|(_, records)| &records[..1]));
+            parts.extend(topics.iter().rev().map(|(_, records)| &records[1..]));
+        }
+        let has_commands = self.stage.setting.surroundings.has_commands();
+        for part in parts.into_iter().filter(|part| !part.is_empty()) {
+            self.stage.feed(part)?;
+            self.stage.within(limit, |it| it.is_caught_up || (has_commands && it.has_reacted()))?;
         }
         Ok(())
     }
 
     /// Whether the application seems done with the input so far. An error here only moves the next wave.
     fn has_digested(&self) -> impl Fn(&Stage<'_>) -> bool + use<> {
+        let (Setting { reference, surroundings, .. }, wave) = (self.stage.setting, self.waves - 1);
         let milestone =
-            self.stage.setting.reference.and_then(|it| it.milestones.get(self.waves - 1).copied());
+            reference.and_then(|it| Some((*it.milestones.get(wave)?, *it.fingerprints.get(wave)?)));
+        let goes_by_output = reference.is_none() && surroundings.has_commands();
         move |it| {
-            let has_output = milestone.is_some_and(|count| it.topics.output.len() >= count);
+            let has_output = milestone
+                .is_some_and(|(count, printed)| it.topics.output.len() >= count && it.fingerprint == printed);
             if it.is_caught_up {
-                has_output || it.silence() >= MOMENT
-            } else {
-                it.has_fetched_all()
-                    && it.silence() >= if has_output && it.is_stable { MOMENT * 3 } else { it.lull() }
+                return has_output || it.silence() >= MOMENT;
             }
+            let rest = if has_output && it.is_stable {
+                MOMENT * 3
+            } else if goes_by_output && it.has_reacted() {
+                SECOND + it.evidence.latency * 2
+            } else {
+                it.lull()
+            };
+            it.has_fetched_all() && it.silence() >= rest
         }
     }
 
     fn digest(&mut self) -> Step {
         self.stage.until(self.has_digested())?;
         self.stage.evidence.milestones.push(self.stage.topics.output.len());
+        self.stage.evidence.fingerprints.push(self.stage.fingerprint);
         Ok(())
     }
 
     fn finish_reference(&mut self) -> Step {
         self.stage.until(|it| {
-            let is_atomic = it.shared.lock().habits.is_atomic();
-            match (it.is_caught_up, is_atomic) {
-                (true, true) => it.silence() >= SECOND,
-                (true, false) => it.silence() >= it.lull(),
-                (false, _) => {
-                    it.has_fetched_all() && it.is_stable && it.silence() >= it.lull().max(it.patience() / 3)
-                }
+            let habits = it.shared.lock().habits.clone();
+            if it.is_caught_up {
+                return it.silence() >= if habits.is_atomic() { SECOND } else { it.lull() };
             }
+            let is_done = habits.hides_progress() && it.has_reacted();
+            let rest = if is_done { it.lull() } else { it.lull().max(it.patience() / 3) };
+            it.has_fetched_all() && it.is_stable && it.silence() >= rest
         })
     }
 
@@ -152,13 +174,12 @@ impl<'a> Script<'a> {
         let compare = &self.stage.setting.plan.compare;
         let (mut compared, mut is_complete) = (None, false);
         self.stage.until(|it| {
-            let output = &it.topics.output;
             if it.silence() < MOMENT || !it.is_stable {
                 return false;
             }
-            if compared.replace(output.len()) != Some(output.len()) {
+            if compared.replace(it.changes) != Some(it.changes) {
                 is_complete =
-                    compare.mismatches(&reference.output, output).iter().all(|it| it.missing() == 0);
+                    compare.mismatches(&reference.output, &it.output()).iter().all(|it| it.missing() == 0);
             }
             let is_atomic = it.shared.lock().habits.is_atomic();
             let is_as_far = !reference.lag.is_empty() && it.lag() == reference.lag && it.has_fetched_all();
@@ -168,6 +189,13 @@ impl<'a> Script<'a> {
                 (false, true) => {
                     it.silence() >= if is_atomic { SECOND + reference.latency * 2 } else { it.lull() }
                 }
+                // An outbox may wait for the lease of a dead process to end.
+                (false, false) if reference.habits.is_fed_by_command => {
+                    it.has_reacted() && it.silence() >= it.patience() * 3 / 4
+                }
+                (false, false) if reference.habits.hides_progress() && it.has_reacted() => {
+                    it.has_fetched_all() && it.silence() >= (it.lull() * 2).min(it.patience() * 3 / 4)
+                }
                 (false, false) => is_as_far && it.silence() >= it.patience() * 3 / 4,
             }
         })
@@ -175,20 +203,25 @@ impl<'a> Script<'a> {
 
     fn inflict(&mut self, fault: Fault) -> Step {
         use Action::{Disconnect, Freeze, Hold, Refuse};
-        use Moment::{After, Before, FirstWrite};
+        use Moment::{After, Before};
+        let (before_work, in_work) = self.moments();
         match fault {
             Fault::AbortedInput => self.feed(),
             Fault::KillBefore(api) if STARTING.contains(&api) => self.kill_twice(Before(api)),
             Fault::KillAfter(api) if STARTING.contains(&api) => self.kill_twice(After(api)),
             Fault::KillBefore(api) => self.at(Trap(Before(api), Freeze), Self::kill),
             Fault::KillAfter(api) => self.at(Trap(After(api), Freeze), Self::kill),
-            Fault::KillFirst => self.at(Trap(FirstWrite, Freeze), Self::kill),
+            Fault::KillFirst => self.at(Trap(before_work, Freeze), Self::kill),
+            Fault::KillWhileWorking => {
+                let wave = self.next_wave();
+                kill_while_working(&mut self.stage, wave)
+            }
             Fault::AbortFirst => self.at(Trap(Before(ApiKey::Produce), Refuse), |_| Ok(())),
-            Fault::KillAfterDelay => self.at(Trap(FirstWrite, Hold), |script| {
+            Fault::KillAfterDelay => self.at(Trap(before_work, Hold), |script| {
                 script.stage.within(LULL, |it| it.lag().is_empty())?;
                 script.kill()
             }),
-            Fault::Terminate => self.at(Trap(FirstWrite, Hold), |script| {
+            Fault::Terminate => self.at(Trap(before_work, Hold), |script| {
                 script.terminate(FIRST)?;
                 script.stage.supervisor.instances[FIRST].is_restarted = true;
                 Ok(())
@@ -199,10 +232,10 @@ impl<'a> Script<'a> {
                 script.stage.within(LULL, |_| false).map(drop)
             }),
             Fault::Timeout => self.at(Trap(Before(ApiKey::EndTxn), Hold), Self::time_out),
-            Fault::Zombie => self.at(Trap(FirstWrite, Freeze), |script| {
+            Fault::Zombie => self.at(Trap(before_work, Freeze), |script| {
                 script.replace(script.stage.supervisor.instances[FIRST].name)
             }),
-            Fault::ZombieInGroup => self.at(Trap(FirstWrite, Freeze), |script| script.replace(new_name())),
+            Fault::ZombieInGroup => self.at(Trap(before_work, Freeze), |script| script.replace(new_name())),
             Fault::Rebalance => self.rebalance(),
             Fault::BrokerRestart => {
                 self.stage.evidence.is_hit = true;
@@ -210,9 +243,16 @@ impl<'a> Script<'a> {
                 self.stage.within(SECOND, |_| false)?;
                 self.feed()
             }
-            Fault::BrokerCrash => {
-                self.at(Trap(After(ApiKey::Produce), Hold), |script| script.restart_broker(true))
-            }
+            Fault::BrokerCrash => self.at(Trap(in_work, Hold), |script| script.restart_broker(true)),
+        }
+    }
+
+    /// When the application begins to handle records, and when it is in the middle of that. Of a sink we see only the Fetch.
+    fn moments(&self) -> (Moment, Moment) {
+        if self.stage.setting.reference.is_some_and(|it| it.habits.sends(ApiKey::Produce)) {
+            (Moment::FirstWrite, Moment::After(ApiKey::Produce))
+        } else {
+            (Moment::After(ApiKey::Fetch), Moment::After(ApiKey::Fetch))
         }
     }
 
@@ -224,6 +264,13 @@ impl<'a> Script<'a> {
             self.await_trap()?;
         }
         if self.disarm() {
+            // The fault spares the input command, unless that waits for the very request that is caught.
+            if self.stage.is_feeding() {
+                let usual = self.stage.setting.reference.map_or(Duration::ZERO, |it| it.input_took);
+                self.stage.within(SECOND * 2 + usual.max(self.stage.commands.input_took) * 4, |it| {
+                    !it.is_feeding()
+                })?;
+            }
             act(self)?;
             self.stage.shared.change(|traffic| traffic.held = None);
         }
@@ -266,20 +313,13 @@ impl<'a> Script<'a> {
     }
 
     fn kill(&mut self) -> Step {
-        self.stage.supervisor.instances[FIRST].kill();
-        self.forget_positions();
+        self.stage.kill();
         Ok(())
-    }
-
-    /// What a process had fetched says nothing about its successor.
-    fn forget_positions(&mut self) {
-        self.stage.shared.lock().positions.values_mut().for_each(|offset| *offset = 0);
-        self.stage.touch();
     }
 
     /// The requests of a start matter when there is something to recover.
     fn kill_twice(&mut self, moment: Moment) -> Step {
-        self.at(Trap(Moment::After(ApiKey::Produce), Action::Freeze), |script| {
+        self.at(Trap(self.moments().1, Action::Freeze), |script| {
             script.kill()?;
             script.set(Trap(moment, Action::Freeze));
             script.await_trap()?;
@@ -305,41 +345,73 @@ impl<'a> Script<'a> {
         zombie.signal(Signal::STOP);
         zombie.is_restarted = false;
         self.stage.paused = Some(peer);
-        self.forget_positions();
+        self.stage.forget_positions();
         self.stage.supervisor.add(name)?;
-        // A lock or a port that the zombie holds may rightly keep the successor from running.
-        self.stage.within(self.stage.patience(), |it| {
-            it.peer(OTHER, |it| it.has_fetched_input) || cannot_run(it)
-        })?;
-        self.stage.evidence.is_hit = self.stage.peer(OTHER, |it| it.has_fetched_input);
-        if self.stage.evidence.is_hit {
-            self.stage.within(self.stage.patience(), self.has_digested())?;
-            let ends = self.stage.peer(FIRST, |it| it.ends);
-            self.stage.paused = None;
-            self.stage.shared.change(|traffic| {
-                let gate = &mut traffic.peers[peer].gate;
-                if *gate == Gate::Frozen {
-                    *gate = Gate::Open;
-                }
-            });
-            self.stage.supervisor.instances[FIRST].signal(Signal::CONT);
-            let has_exited = |it: &Stage<'_>| !it.supervisor.instances[FIRST].is_running();
-            self.stage
-                .within(self.stage.lull(), |it| has_exited(it) || it.peer(FIRST, |it| it.ends > ends))?;
-            // After an abort, it may try the same records again.
-            self.stage.within(LULL / 2, has_exited)?;
-        } else {
+        // The successor and the commands may have to wait for a database's lock that the zombie holds.
+        let may_hold_lock = self.stage.setting.surroundings.has_commands();
+        let limit = match (self.stage.is_feeding(), may_hold_lock) {
+            (true, _) => SECOND,
+            (false, true) => self.stage.lull(),
+            (false, false) => self.stage.patience(),
+        };
+        let is_settled = |it: &Stage<'_>| it.has_started(OTHER) || cannot_run(it);
+        self.stage.within(limit, is_settled)?;
+        let mut has_started = self.stage.has_started(OTHER);
+        if has_started {
+            self.stage.evidence.is_hit = true;
+            self.stage.within(limit, self.has_digested())?;
+            self.wake_zombie()?;
+        } else if may_hold_lock {
+            self.stage.supervisor.instances[OTHER].failures = 0;
+            self.wake_zombie()?;
+            self.stage.within(self.stage.patience(), is_settled)?;
+            // The end of the zombie would also have freed a port.
+            let [zombie, successor] = [FIRST, OTHER].map(|index| &self.stage.supervisor.instances[index]);
+            has_started =
+                self.stage.has_started(OTHER) && (zombie.is_running() || successor.last_words.is_none());
+        }
+        self.note_second_instance(has_started);
+        self.stage.until(|it| !it.is_feeding())?;
+        if !has_started {
             self.stage.supervisor.instances[OTHER].kill();
+            self.stage.supervisor.instances[OTHER].failures = 0;
         }
         self.stage.supervisor.instances[FIRST].kill();
+        self.stage.paused = None;
         Ok(())
+    }
+
+    fn wake_zombie(&mut self) -> Step {
+        let (peer, ends) =
+            (self.stage.supervisor.instances[FIRST].peer, self.stage.peer(FIRST, |it| it.ends));
+        self.stage.paused = None;
+        self.stage.shared.change(|traffic| {
+            let gate = &mut traffic.peers[peer].gate;
+            if *gate == Gate::Frozen {
+                *gate = Gate::Open;
+            }
+        });
+        self.stage.supervisor.instances[FIRST].signal(Signal::CONT);
+        let has_exited = |it: &Stage<'_>| !it.supervisor.instances[FIRST].is_running();
+        self.stage.within(self.stage.lull(), |it| has_exited(it) || it.peer(FIRST, |it| it.ends > ends))?;
+        // After an abort, it may try the same records again.
+        self.stage.within(LULL / 2, has_exited).map(drop)
+    }
+
+    fn note_second_instance(&mut self, is_hit: bool) {
+        self.stage.evidence.is_hit = is_hit;
+        if !is_hit {
+            let last_words = self.stage.supervisor.instances[OTHER].last_words.clone();
+            self.stage.evidence.idle_instance =
+                Some(last_words.or_else(|| self.stage.supervisor.last_lines().ok()).unwrap_or_default());
+        }
     }
 
     /// Two instances need not make progress together: they may share a transactional id, and fence each other.
     fn rebalance(&mut self) -> Step {
         let wave = self.next_wave();
         let (during, after) = wave.split_at(wave.len() * 3 / 4);
-        let has_partitions = |it: &Stage<'_>| it.peer(OTHER, |it| it.has_fetched_input) || cannot_run(it);
+        let has_partitions = |it: &Stage<'_>| it.has_started(OTHER) || cannot_run(it);
         self.stage.supervisor.add(new_name())?;
         self.stage.within(self.stage.patience(), |it| {
             it.peer(OTHER, |it| it.has_asked_to_join) || cannot_run(it)
@@ -352,7 +424,7 @@ impl<'a> Script<'a> {
             self.stage
                 .within(self.stage.patience(), |it| it.peer(OTHER, |it| it.has_joined) || cannot_run(it))?;
         }
-        self.stage.evidence.is_hit = self.stage.peer(OTHER, |it| it.has_joined);
+        self.note_second_instance(self.stage.peer(OTHER, |it| it.has_joined));
         self.stage.within(self.stage.lull(), has_partitions)?;
         self.stage.feed(after)?;
         self.stage.within(self.stage.lull(), self.has_digested())?;
@@ -375,7 +447,7 @@ impl<'a> Script<'a> {
 fn is_ready_for_input(stage: &Stage<'_>) -> bool {
     let has_finished = stage.supervisor.exits > 0 && stage.supervisor.instances[FIRST].exit_code == 0;
     let is_watching = stage.peer(FIRST, |it| it.reading_since.is_some_and(|at| at.elapsed() > LULL));
-    stage.unread_partition().is_none() || has_finished || is_watching
+    (stage.unread_partition().is_none() || has_finished || is_watching) && stage.takes_input()
 }
 
 fn cannot_run(stage: &Stage<'_>) -> bool {

@@ -1,16 +1,26 @@
 //! The parts of a run, and the loop that keeps them going while a script waits.
 
+use std::cell::Cell;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use super::commands::Commands;
+use super::entrance::Entrance;
 use super::supervisor::Supervisor;
 use super::topics::{OUTPUT_MIB_MAX, Topics};
-use super::traffic::{Gate, LONG_SESSION, Peer, Shared};
+use super::traffic::{Gate, LONG_SESSION, Peer, Shared, TopicRef, find};
 use crate::error::Error;
 use crate::input::Placed;
-use crate::judge::evidence::{Evidence, Offsets};
-use crate::plan::Plan;
+use crate::judge::compare::Output;
+use crate::judge::evidence::{CommandFailure, Evidence, Habits, Hook, Offsets};
+use crate::plan::{Plan, Surroundings};
 
+/// The indexes of the instances.
+pub(super) const FIRST: usize = 0;
+pub(super) const OTHER: usize = 1;
+/// A silence that only confirms what the offsets say.
+pub(super) const MOMENT: Duration = Duration::from_millis(150);
 const TICK: Duration = Duration::from_millis(15);
 /// How often the topics are read if no request suggests a change.
 const LOOK_INTERVAL: Duration = Duration::from_millis(200);
@@ -28,6 +38,8 @@ const ENDLESS_FACTOR: u32 = 3;
 #[derive(Clone, Copy)]
 pub(crate) struct Setting<'a> {
     pub(crate) plan: &'a Plan,
+    pub(crate) surroundings: &'a Surroundings,
+    pub(crate) entrance: &'a Entrance,
     /// The first run without faults, unless this is it.
     pub(crate) reference: Option<&'a Evidence>,
     pub(crate) stall: Duration,
@@ -37,6 +49,7 @@ pub(crate) struct Setting<'a> {
 /// Why a script ends early.
 pub(super) enum Stop {
     Stall(String),
+    Command(CommandFailure),
     Error(Error),
 }
 
@@ -50,6 +63,8 @@ pub(super) type Step<T = ()> = Result<T, Stop>;
 
 pub(super) struct Stage<'a> {
     pub(super) setting: Setting<'a>,
+    /// Dropped before the supervisor's folder.
+    pub(super) commands: Commands<'a>,
     pub(super) supervisor: Supervisor<'a>,
     pub(super) topics: Topics<'a>,
     pub(super) shared: Arc<Shared>,
@@ -61,6 +76,16 @@ pub(super) struct Stage<'a> {
     pub(super) is_stable: bool,
     /// Whether the output is stable, and the offsets of all input are committed in every stage.
     pub(super) is_caught_up: bool,
+    /// The last lines of the output command, once it has succeeded.
+    printed: Option<Vec<Output>>,
+    /// What the comparison sees of them.
+    pub(super) fingerprint: u64,
+    /// How often the output has changed.
+    pub(super) changes: u64,
+    /// That number when input was last fed.
+    changes_when_fed: Option<u64>,
+    /// Whether the input command needs the application's own port.
+    has_web_port: Cell<bool>,
     begun: Instant,
     /// When the topics were last read, and the number of writes before that.
     looked: (Instant, u64),
@@ -76,10 +101,18 @@ impl<'a> Stage<'a> {
     pub(super) fn new(setting: Setting<'a>, name: &str) -> Result<Self, Error> {
         let (plan, now) = (setting.plan, Instant::now());
         let mut topics = Topics::start(plan)?;
-        let shared = Arc::new(Shared::new(topics.ids(&plan.input.topics)?, topics.ids(&plan.outputs)?));
-        let supervisor = Supervisor::new(plan, Arc::clone(&shared), topics.broker.address(), name)?;
+        let inputs = topics.ids(|name| plan.input.topics.contains(name))?;
+        let shared = Arc::new(Shared::new(inputs, topics.ids(|name| plan.outputs.contains(name))?));
+        let supervisor = Supervisor::new(setting, Arc::clone(&shared), topics.broker.address(), name)?;
+        let in_command = setting.surroundings.in_command.as_deref();
+        shared.change(|traffic| {
+            traffic.habits.is_fed_by_command = in_command.is_some();
+            traffic.habits.is_read_by_command = setting.surroundings.out_command.is_some();
+            traffic.habits.has_no_input_topic = plan.input.topics.is_empty();
+        });
         Ok(Self {
             setting,
+            commands: Commands::new(setting, supervisor.run_dir(), topics.broker.address())?,
             supervisor,
             topics,
             shared,
@@ -88,6 +121,11 @@ impl<'a> Stage<'a> {
             offsets: Offsets::new(),
             is_stable: true,
             is_caught_up: false,
+            printed: None,
+            fingerprint: 0,
+            changes: 0,
+            changes_when_fed: None,
+            has_web_port: Cell::new(in_command.is_some_and(|text| text.contains("FENCEPOST_PORT"))),
             begun: now,
             looked: (now, 0),
             changed_at: now,
@@ -96,29 +134,60 @@ impl<'a> Stage<'a> {
         })
     }
 
-    pub(super) fn into_evidence(self, stall: Option<String>) -> Result<Evidence, Error> {
-        let habits = self.shared.lock().habits.clone();
+    pub(super) fn into_evidence(mut self) -> Result<Evidence, Error> {
+        let ids = self.topics.ids(|_| true)?;
+        let names = |topics: &BTreeSet<TopicRef>| {
+            topics.iter().filter_map(|(id, name)| find(&ids, *id, name)).map(str::to_owned).collect()
+        };
+        let traffic = self.shared.lock();
         Ok(Evidence {
-            habits,
-            stall,
+            habits: Habits { changes_group: traffic.changes_group(), ..traffic.habits.clone() },
             lag: self.lag(),
             exits: self.supervisor.exits,
+            exit_code: self.supervisor.instances.first().map_or(0, |it| it.exit_code),
             duration: self.begun.elapsed(),
             log: self.supervisor.last_lines()?,
-            output: self.topics.output,
+            input_took: self.commands.input_took,
+            command_log: self.commands.log.clone(),
+            output: self.output(),
+            groups: traffic.groups.clone(),
+            fetched_input: traffic.positions.keys().cloned().collect(),
+            fetched: names(&traffic.fetched),
+            written: names(&traffic.written),
+            printed_topics: names(&self.commands.fetched_topics()),
+            uses_run_dir: self.supervisor.run_dir().read_dir().is_ok_and(|mut files| files.next().is_some()),
             ..self.evidence
         })
     }
 
+    /// The input command is still running when this returns, because it may wait for an application that a fault holds.
     pub(super) fn feed(&mut self, records: &[Placed]) -> Step {
-        self.feed_to(&self.setting.plan.input.topics, records)
-    }
-
-    pub(super) fn feed_to(&mut self, topics: &[String], records: &[Placed]) -> Step {
-        self.topics.feed(topics, records)?;
+        let values = records
+            .iter()
+            .filter(|it| it.at.is_none())
+            .map(|it| it.record.value.as_deref().unwrap_or_default());
+        let lines = Vec::from_iter(values.flat_map(|value| value.iter().chain(b"\n").copied()));
+        if !lines.is_empty() {
+            self.until(|it| !it.is_feeding() && it.takes_input())?;
+            self.shared.lock().has_delivered = true;
+            self.commands.start(Hook::Input, &lines, self.port())?;
+        }
+        self.topics.feed(records)?;
         self.is_caught_up = false;
+        self.changes_when_fed = Some(self.changes);
         self.touch();
         Ok(())
+    }
+
+    pub(super) fn kill(&mut self) {
+        self.supervisor.instances[FIRST].kill();
+        self.forget_positions();
+    }
+
+    /// What a process had fetched says nothing about its successor.
+    pub(super) fn forget_positions(&mut self) {
+        self.shared.lock().positions.values_mut().for_each(|offset| *offset = 0);
+        self.touch();
     }
 
     /// Starts the silence anew, because the application has something to react to.
@@ -135,14 +204,22 @@ impl<'a> Stage<'a> {
             if is_met(self) {
                 return Ok(());
             }
-            let cannot_run = !self.evidence.is_hit && self.supervisor.instances[0].failures >= FAILURES_MAX;
+            let cannot_run = !self.evidence.is_hit
+                && self.supervisor.instances.first().is_some_and(|it| it.failures >= FAILURES_MAX);
             if cannot_run || self.silence() > self.patience() {
                 return Err(Stop::Stall(self.standstill()));
             }
-            if self.consumed_at.elapsed() > self.patience() * ENDLESS_FACTOR {
-                return Err(Stop::Stall(
-                    "the application kept writing without committing any more input".into(),
-                ));
+            if !self.evidence.is_hit && self.supervisor.exits > 1 && self.shared.lock().changes_group() {
+                return Err(Stop::Stall("the application has another group.id at each start".into()));
+            }
+            // A command has limits of its own.
+            if self.known_at() > self.consumed_at + self.patience() * ENDLESS_FACTOR {
+                let reason = match self.printed {
+                    Some(_) => "the output did not come to rest",
+                    None => "the application kept writing without committing any more input",
+                };
+                self.evidence.is_restless = true;
+                return Err(Stop::Stall(reason.into()));
             }
             // It may rightly be waiting for the end of a session or a transaction that we could not tell was abandoned.
             if self.evidence.is_hit && !has_skipped_timeouts && self.silence() > self.patience() / 2 {
@@ -172,7 +249,47 @@ impl<'a> Stage<'a> {
 
     /// For how long nothing is known to have changed.
     pub(super) fn silence(&self) -> Duration {
-        self.looked.0.saturating_duration_since(self.changed_at)
+        self.known_at().saturating_duration_since(self.changed_at)
+    }
+
+    pub(super) fn output(&self) -> Vec<Output> {
+        [&self.topics.output[..], self.printed.as_deref().unwrap_or_default()].concat()
+    }
+
+    /// Whether the output has changed since the last input.
+    pub(super) fn has_reacted(&self) -> bool {
+        self.changes_when_fed != Some(self.changes)
+    }
+
+    pub(super) fn is_feeding(&self) -> bool {
+        self.commands.running() == Some(Hook::Input)
+    }
+
+    /// Whether the input command, if there is one, would find the application's web server or its tables.
+    pub(super) fn takes_input(&self) -> bool {
+        let is_ready = |index: usize| {
+            let instance = &self.supervisor.instances[index];
+            let is_batch_job = instance.last_words.is_some() && instance.exit_code == 0;
+            // Some create their producer only for the first record.
+            self.has_started(index)
+                || (!self.has_web_port.get() && (is_batch_job || instance.age() > Some(self.lull())))
+        };
+        self.setting.surroundings.in_command.is_none() || self.supervisor.serving().is_some_and(is_ready)
+    }
+
+    /// Whether the latest process of an instance is ready for work.
+    pub(super) fn has_started(&self, index: usize) -> bool {
+        if self.setting.surroundings.in_command.is_none() {
+            return self.peer(index, |it| it.has_fetched_input);
+        }
+        let instance = &self.supervisor.instances[index];
+        self.has_web_port.set(self.has_web_port.get() || instance.listens());
+        if self.has_web_port.get() {
+            return instance.listens();
+        }
+        let settling = MOMENT * 3 + self.setting.reference.map_or(SECOND, |it| it.startup / 4);
+        instance.is_running()
+            && self.peer(index, |it| it.connected_at.is_some_and(|at| at.elapsed() > settling))
     }
 
     /// A silence after which the application has probably done what it will do.
@@ -213,6 +330,16 @@ impl<'a> Stage<'a> {
             .map(|it| format!("{}/{}", it.topic, it.partition))
     }
 
+    /// The output is known as it was at this moment, or later.
+    fn known_at(&self) -> Instant {
+        let is_printed = self.setting.surroundings.out_command.is_some() && self.changes_when_fed.is_some();
+        if is_printed { self.looked.0.min(self.commands.read_at) } else { self.looked.0 }
+    }
+
+    fn port(&self) -> Option<u16> {
+        self.supervisor.serving().map(|index| self.supervisor.instances[index].port)
+    }
+
     /// Grows with a slow application, and on a busy machine.
     fn slowness(&self) -> Duration {
         let reference = self.setting.reference.unwrap_or(&self.evidence);
@@ -228,6 +355,8 @@ impl<'a> Stage<'a> {
                 "the application exited {} times in a row, last with code {}",
                 failing.failures, failing.exit_code
             )
+        } else if self.has_web_port.get() && !self.takes_input() {
+            format!("the application did not listen on 127.0.0.1 at FENCEPOST_PORT in {seconds} s")
         } else if self.shared.lock().habits.apis.is_empty() {
             format!("the application did not connect in {seconds} s")
         } else if let Some(partition) = self.unread_partition() {
@@ -237,12 +366,12 @@ impl<'a> Stage<'a> {
         }
     }
 
-    fn tick(&mut self) -> Result<(), Error> {
+    fn tick(&mut self) -> Step {
         if (self.setting.is_cancelled)() {
-            return Err(Error::Interrupted);
+            return Err(Error::Interrupted.into());
         }
         if self.shared.lock().produced_bytes > OUTPUT_MIB_MAX << 20 {
-            return Err(Error::TooMuchOutput(OUTPUT_MIB_MAX));
+            return Err(Error::TooMuchOutput(OUTPUT_MIB_MAX).into());
         }
         std::thread::sleep(TICK);
         self.supervisor.reap()?;
@@ -254,7 +383,46 @@ impl<'a> Stage<'a> {
             self.looked = (Instant::now(), writes);
             self.look()?;
         }
+        self.run_commands()
+    }
+
+    fn run_commands(&mut self) -> Step {
+        let traffic = self.shared.lock();
+        if self.paused.is_some() || traffic.held.is_some() {
+            self.commands.excuse();
+        }
+        drop(traffic);
+        if self.commands.running().is_some_and(|hook| hook != Hook::Output) {
+            self.touch();
+        }
+        let limit = self.setting.plan.stall + self.slowness();
+        if let Some(lines) = self.commands.poll(limit, self.lull().max(limit / 3))? {
+            let fingerprint = self.setting.plan.compare.fingerprint(&lines);
+            let is_empty = lines.is_empty();
+            let is_first = self.printed.replace(lines).is_none();
+            let has_changed = std::mem::replace(&mut self.fingerprint, fingerprint) != fingerprint;
+            self.evidence.has_printed_news |= has_changed && !is_first;
+            if has_changed && !(is_first && is_empty) {
+                self.note_output(self.commands.read_at);
+            }
+        }
+        if self.changes_when_fed.is_some() && self.commands.is_output_due(self.changed_at.elapsed()) {
+            self.commands.start(Hook::Output, &[], self.port())?;
+        }
         Ok(())
+    }
+
+    fn note_output(&mut self, seen_at: Instant) {
+        self.evidence.latency = self.evidence.latency.max(seen_at.saturating_duration_since(self.changed_at));
+        self.changed_at = Instant::now();
+        self.changes += 1;
+        if self.setting.surroundings.has_commands() {
+            self.forgive_failures();
+        }
+    }
+
+    fn forgive_failures(&mut self) {
+        self.supervisor.instances.iter_mut().filter(|it| it.is_running()).for_each(|it| it.failures = 0);
     }
 
     /// Reads the offsets first, so that the output has all that was committed with them.
@@ -270,10 +438,9 @@ impl<'a> Stage<'a> {
             self.lag().is_empty() && !(has_stages && self.topics.has_work_between_stages(&self.offsets)?);
         let count = self.topics.output.len();
         self.is_stable = self.topics.read_output()?;
-        self.is_caught_up = is_consumed && self.is_stable;
+        self.is_caught_up = is_consumed && self.is_stable && self.setting.surroundings.in_command.is_none();
         if self.topics.output.len() > count {
-            self.evidence.latency = self.evidence.latency.max(self.silence());
-            self.changed_at = Instant::now();
+            self.note_output(self.looked.0);
         }
         if has_committed {
             self.changed_at = Instant::now();
@@ -281,7 +448,7 @@ impl<'a> Stage<'a> {
         if self.consumed < consumed {
             self.consumed = consumed;
             self.touch();
-            self.supervisor.instances.iter_mut().filter(|it| it.is_running()).for_each(|it| it.failures = 0);
+            self.forgive_failures();
         }
         Ok(())
     }

@@ -105,16 +105,16 @@ impl<'a> Topics<'a> {
         Ok(())
     }
 
-    pub(super) fn ids(&mut self, names: &[String]) -> Result<BTreeMap<Uuid, String>, Error> {
+    pub(super) fn ids(
+        &mut self,
+        is_wanted: impl Fn(&String) -> bool,
+    ) -> Result<BTreeMap<Uuid, String>, Error> {
         let all = self.connection.call(&MetadataRequest { topics: None, ..Default::default() })?.topics;
-        Ok(all
-            .into_iter()
-            .filter_map(|it| Some((it.topic_id, it.name.filter(|name| names.contains(name))?)))
-            .collect())
+        Ok(all.into_iter().filter_map(|it| Some((it.topic_id, it.name.filter(&is_wanted)?))).collect())
     }
 
-    pub(super) fn feed(&mut self, topics: &[String], records: &[Placed]) -> Result<(), Error> {
-        let ends = self.write(topics, records, None)?;
+    pub(super) fn feed(&mut self, records: &[Placed]) -> Result<(), Error> {
+        let ends = self.write(records, None)?;
         self.fed.extend(ends);
         Ok(())
     }
@@ -122,9 +122,10 @@ impl<'a> Topics<'a> {
     /// Writes the aborted input, or else as many bare markers, since an application may copy offsets into its output (VF3).
     pub(super) fn write_gap(&mut self, has_records: bool) -> Result<(), Error> {
         let input = self.input;
-        let mut partitions: Vec<_> =
-            by_partition(&input.aborted).into_keys().flat_map(|index| input.partitions(index)).collect();
-        partitions.sort();
+        let partitions = Vec::from_iter(by_partition(&input.aborted).into_keys());
+        if partitions.is_empty() {
+            return Ok(());
+        }
         let mut producer = Identity::new(NAME);
         let given = self.connection.call_up_to(4, &producer.init_producer_id(TIMEOUT_MS))?;
         ClientError::check(ApiKey::InitProducerId, code(given.error_code))?;
@@ -135,7 +136,7 @@ impl<'a> Topics<'a> {
                 self.connection.call_up_to(ADD_PARTITIONS_VERSION, &producer.add_partitions(&partitions))?;
             ClientError::check(ApiKey::AddPartitionsToTxn, add_partitions_code(&added))?;
             if has_records {
-                self.write(&input.topics, &input.aborted, Some(&producer))?;
+                self.write(&input.aborted, Some(&producer))?;
             }
             let result = if has_records { TransactionResult::Abort } else { TransactionResult::Commit };
             let ended = self
@@ -290,25 +291,16 @@ impl<'a> Topics<'a> {
 
     /// Returns the offset after the last record in each partition. The partitions share requests, so that the application's
     /// batches span several.
-    fn write(
-        &mut self,
-        topics: &[String],
-        records: &[Placed],
-        producer: Option<&Identity>,
-    ) -> Result<Offsets, Error> {
+    fn write(&mut self, records: &[Placed], producer: Option<&Identity>) -> Result<Offsets, Error> {
         let mut queues: Vec<_> =
-            by_partition(records).into_iter().map(|(index, records)| (index, records, 0)).collect();
+            by_partition(records).into_iter().map(|(at, records)| (at, records, 0)).collect();
         let mut ends = Offsets::new();
         while !queues.is_empty() {
             let (mut batches, mut counts) = (BTreeMap::new(), BTreeMap::new());
-            for (index, records, sent) in &mut queues {
+            for (at, records, sent) in &mut queues {
                 let (bytes, count) = batch(records, *sent, producer);
-                batches.extend(
-                    topics
-                        .iter()
-                        .map(|topic| (TopicPartition::new(topic.as_str(), *index as i32), bytes.clone())),
-                );
-                counts.insert(*index as i32, count as i64);
+                batches.insert(at.clone(), bytes);
+                counts.insert(at.clone(), count as i64);
                 *sent += count;
             }
             queues.retain(|(_, records, sent)| *sent < records.len());
@@ -321,10 +313,8 @@ impl<'a> Topics<'a> {
             ClientError::check(ApiKey::Produce, produce_code(&response))?;
             for topic in response.responses {
                 for it in topic.partition_responses {
-                    ends.insert(
-                        TopicPartition::new(&*topic.name, it.index),
-                        it.base_offset + counts[&it.index],
-                    );
+                    let at = TopicPartition::new(&*topic.name, it.index);
+                    ends.insert(at.clone(), it.base_offset + counts[&at]);
                 }
             }
         }

@@ -9,12 +9,16 @@ use fencepost_client::protocol::messages::FetchRequest;
 use fencepost_client::protocol::{ApiKey, RequestBody, ResponseBody};
 use fencepost_client::types::{TopicPartition, Uuid};
 
+use super::refusals::Refusals;
 use crate::fault::STARTING;
 use crate::judge::evidence::{Habits, Offsets};
 
 /// The longest session that the broker allows by default. It outlasts every transaction timeout.
 pub(super) const LONG_SESSION: Duration = Duration::from_secs(30 * 60);
 const UNPOISONED: &str = "no thread panics with the lock";
+
+/// A message has either the id or the name of a topic, depending on its version.
+pub(super) type TopicRef = (Uuid, String);
 
 /// [`Traffic`] for several threads.
 pub(super) struct Shared {
@@ -61,6 +65,10 @@ pub(super) struct Traffic {
     pub(super) peers: Vec<Peer>,
     /// The groups for which offsets were sent.
     pub(super) groups: BTreeSet<String>,
+    pub(super) written: BTreeSet<TopicRef>,
+    /// Without the input.
+    pub(super) fetched: BTreeSet<TopicRef>,
+    refusals: Refusals,
     /// The process that has last initialized each transactional id.
     pub(super) owners: BTreeMap<String, usize>,
     /// The latest fetch offset in each input partition.
@@ -87,6 +95,9 @@ pub(super) struct Traffic {
 pub(super) struct Peer {
     pub(super) gate: Gate,
     pub(super) members: BTreeSet<Member>,
+    /// The groups for which it has sent offsets.
+    groups: BTreeSet<String>,
+    pub(super) connected_at: Option<Instant>,
     /// When it first asked for records or offsets, which an open transaction can hold back.
     pub(super) reading_since: Option<Instant>,
     pub(super) has_fetched_input: bool,
@@ -171,6 +182,7 @@ impl Traffic {
         let (habits, peer) = (&mut self.habits, &mut self.peers[process]);
         let span = |ms: i32| Duration::from_millis(ms.try_into().unwrap_or(0));
         habits.apis.insert(request.api_key());
+        peer.connected_at.get_or_insert_with(Instant::now);
         if matches!(request.api_key(), ApiKey::Fetch | ApiKey::OffsetFetch | ApiKey::ListOffsets) {
             peer.reading_since.get_or_insert_with(Instant::now);
         }
@@ -183,6 +195,7 @@ impl Traffic {
                 if let Some(id) = &it.transactional_id {
                     self.owners.insert(id.clone(), process);
                     self.orphans.remove(id);
+                    self.refusals.end(id);
                     habits.transaction_timeout =
                         habits.transaction_timeout.max(span(it.transaction_timeout_ms));
                 }
@@ -198,6 +211,9 @@ impl Traffic {
                 let batches =
                     it.topic_data.iter().flat_map(|it| &it.partition_data).flat_map(|it| &it.records);
                 self.produced_bytes += batches.map(|it| it.len()).sum::<usize>();
+                self.written.extend(it.topic_data.iter().map(|it| (it.topic_id, it.name.clone())));
+                habits.writes_input |=
+                    it.topic_data.iter().any(|it| find(&self.inputs, it.topic_id, &it.name).is_some());
                 habits.writes_plainly |= it.transactional_id.is_none()
                     && it
                         .topic_data
@@ -206,9 +222,11 @@ impl Traffic {
             }
             RequestBody::OffsetCommit(it) => {
                 self.groups.insert(it.group_id.clone());
+                peer.groups.insert(it.group_id.clone());
             }
             RequestBody::TxnOffsetCommit(it) => {
                 self.groups.insert(it.group_id.clone());
+                peer.groups.insert(it.group_id.clone());
                 habits.omits_group_metadata |= it.member_id.is_empty();
             }
             RequestBody::EndTxn(it) => {
@@ -224,6 +242,7 @@ impl Traffic {
         for topic in &request.topics {
             let Some(name) = find(&self.inputs, topic.topic_id, &topic.topic) else {
                 self.habits.reads_other_topics = true;
+                self.fetched.insert((topic.topic_id, topic.topic.clone()));
                 continue;
             };
             self.habits.reads_uncommitted |= request.isolation_level == 0;
@@ -231,6 +250,23 @@ impl Traffic {
             self.positions.extend(
                 topic.partitions.iter().map(|it| (TopicPartition::new(name, it.partition), it.fetch_offset)),
             );
+        }
+    }
+
+    /// Whether several processes have committed offsets, and no two of them for the same group.
+    pub(super) fn changes_group(&self) -> bool {
+        let counts = self.peers.iter().map(|it| it.groups.len()).filter(|count| *count > 0);
+        counts.clone().count() > 1 && counts.sum::<usize>() == self.groups.len()
+    }
+
+    pub(super) fn note_refusals(&mut self, request: &RequestBody, response: &ResponseBody) {
+        match (request, response) {
+            (RequestBody::Produce(asked), ResponseBody::Produce(it)) => self.refusals.note(asked, it),
+            (RequestBody::EndTxn(asked), ResponseBody::EndTxn(it)) if it.error_code == 0 => {
+                self.habits.has_committed_part |=
+                    self.refusals.end(&asked.transactional_id) && asked.committed;
+            }
+            _ => {}
         }
     }
 
@@ -273,7 +309,6 @@ impl Traffic {
     }
 }
 
-/// A message has either the id or the name of a topic, depending on its version.
-fn find<'a>(topics: &'a BTreeMap<Uuid, String>, id: Uuid, name: &str) -> Option<&'a str> {
+pub(super) fn find<'a>(topics: &'a BTreeMap<Uuid, String>, id: Uuid, name: &str) -> Option<&'a str> {
     topics.get(&id).or_else(|| topics.values().find(|known| *known == name)).map(String::as_str)
 }

@@ -16,6 +16,11 @@
       <artifactId>spring-boot-starter-kafka</artifactId>
       <version>${boot.version}</version>
     </dependency>
+    <dependency>
+      <groupId>org.springframework.boot</groupId>
+      <artifactId>spring-boot-starter-webmvc</artifactId>
+      <version>${boot.version}</version>
+    </dependency>
   </dependencies>
   <build>
     <directory>${output.directory}</directory>

@@ -2,6 +2,7 @@
 import collections
 import json
 import os
+import socket
 import sys
 import time
 import uuid
@@ -10,21 +11,28 @@ from collections.abc import Iterator
 from confluent_kafka import Consumer, KafkaException, Message, Producer, TopicPartition
 
 TRAITS = set(sys.argv[1:])
-PARTITIONS = range(3)
+PARTITIONS = range(1 if 'one-partition' in TRAITS else 3)
+TOPICS = ['words', 'names'] if 'join' in TRAITS else ['words']
+SCHEMA_ID = b'\0\0\0\0\6' if 'framed' in TRAITS else b''
 
 
 class Application:
     def __init__(self) -> None:
         brokers = os.environ['FENCEPOST_BROKERS']
+        self.web = socket.create_server(('127.0.0.1', int(os.environ['FENCEPOST_PORT']))) if 'web' in TRAITS else None
         self.producer = Producer({
             'bootstrap.servers': brokers,
             'transactional.id': str(uuid.uuid4()) if 'random-id' in TRAITS else os.environ['FENCEPOST_INSTANCE'],
             'connections.max.idle.ms': 0 if 'no-idle-limit' in TRAITS else 5_000,
         })
         self.producer.init_transactions()
+        if TRAITS & {'greets', 'audit'}:
+            plain = Producer({'bootstrap.servers': brokers})
+            plain.produce('words' if 'greets' in TRAITS else 'audit', '"hello"', partition=0)
+            plain.flush()
         self.consumer = Consumer({
             'bootstrap.servers': brokers,
-            'group.id': 'application',
+            'group.id': str(uuid.uuid4()) if 'random-group' in TRAITS else 'application',
             'group.protocol': 'consumer' if 'new-protocol' in TRAITS else 'classic',
             'isolation.level': 'read_uncommitted' if 'read-uncommitted' in TRAITS else 'read_committed',
             'enable.auto.commit': bool(TRAITS & {'auto-commit', 'auto-commit-too'}),
@@ -38,7 +46,7 @@ class Application:
         if 'assign' in TRAITS:
             self.consumer.assign([TopicPartition('words', index) for index in PARTITIONS])
         else:
-            self.consumer.subscribe(['words'], on_revoke=lambda *_: None if 'keeps-revoked' in TRAITS else self.batch.clear())
+            self.consumer.subscribe(TOPICS, on_revoke=lambda *_: None if 'keeps-revoked' in TRAITS else self.batch.clear())
         while True:
             deadline = time.monotonic() + (1.5 if 'batching' in TRAITS else 0.05)
             while time.monotonic() < deadline:
@@ -47,6 +55,8 @@ class Application:
                     self.batch.append(message)
             if self.batch:
                 self.transact()
+                if 'batch-job' in TRAITS:
+                    return
             self.batch.clear()
 
     def transact(self) -> None:
@@ -57,7 +67,7 @@ class Application:
         try:
             for message in self.batch:
                 for result in self.results(message):
-                    self.producer.produce('shouts', json.dumps(result), message.key())
+                    self.producer.produce('shouts', SCHEMA_ID + json.dumps(result).encode(), message.key())
             if not TRAITS & {'commit-before', 'commit-after', 'auto-commit'}:
                 self.producer.send_offsets_to_transaction(offsets, self.consumer.consumer_group_metadata())
             self.producer.commit_transaction()
@@ -74,6 +84,7 @@ class Application:
 
     def results(self, message: Message) -> Iterator[object]:
         record = json.loads(message.value() or b'')
+        assert 'join' not in TRAITS or record == message.topic()
         if 'memory' in TRAITS:
             self.counts[message.key()] += 1
             yield self.counts[message.key()]
@@ -87,8 +98,8 @@ class Application:
 
 def positions(messages: list[Message], distance: int) -> list[TopicPartition]:
     """The offset at this distance from each partition's last message."""
-    last = {message.partition() or 0: message.offset() or 0 for message in messages}
-    return [TopicPartition('words', index, offset + distance) for index, offset in last.items()]
+    last = {(message.topic() or '', message.partition() or 0): message.offset() or 0 for message in messages}
+    return [TopicPartition(topic, index, offset + distance) for (topic, index), offset in last.items()]
 
 
 if __name__ == '__main__':

@@ -29,7 +29,7 @@ pub(super) struct Record {
     timestamp: Option<i64>,
     pub(super) partition: Option<usize>,
     status: Option<Status>,
-    topic: Option<IgnoredAny>,
+    topic: Option<Value>,
     offset: Option<IgnoredAny>,
     tstype: Option<IgnoredAny>,
     #[serde(rename = "broker")]
@@ -94,6 +94,10 @@ impl Record {
             *bytes = restore(bytes)?.into();
         }
         Some(record)
+    }
+
+    pub(super) fn topic(&self) -> Option<&str> {
+        self.topic.as_ref()?.as_str()
     }
 
     pub(super) fn lacks_value(&self) -> bool {
