@@ -116,7 +116,8 @@ impl Inspector {
         let fate = match (transaction.state.as_str(), transaction.timeout_left_ms) {
             ("Ongoing", Some(_)) => "Its open transaction is aborted in all its partitions",
             ("Ongoing", None) => {
-                "Its open transaction is aborted, even if a checkpoint or a two-phase commit has prepared it"
+                "Its open transaction is aborted, even if a checkpoint or a two-phase commit has prepared it. Flink then loses that \
+                 output for good"
             }
             ("PrepareCommit", _) => "Its transaction is already decided and still commits",
             ("PrepareAbort" | "PrepareEpochFence", _) => "Its transaction is already being aborted",

@@ -25,7 +25,8 @@ impl Inspector {
             Verdict::Ongoing if it.timeout_left_ms.is_none() => step(
                 "live-transaction",
                 "Live transaction",
-                "It never times out, and a checkpoint may have prepared it. Restore its job, or commit it. Fencing loses its records.",
+                "It never times out, and a checkpoint may have prepared it. Restore its job, or commit it. Fencing loses its records, \
+                 and Flink does not write them again.",
                 vec![on_id("describe"), records, on_id("commit")],
             ),
             Verdict::Ongoing if it.is_producer_gone() => step(

@@ -31,8 +31,12 @@ pub(super) async fn abort(visit: &Visit) -> Result<Reply> {
         @if let Some(why) = &plan.needs_force { (notice(Tone::Bad, "This abort is not safe", sentence(why))) }
         @for warning in &plan.warnings { (notice(Tone::Warn, "Warning", sentence(warning))) }
         @if let Some(it) = &plan.transaction { (holder(it, visit.inspector.now_ms())) }
-        @if to_fence.is_some_and(|it| it.verdict == Verdict::Ongoing) {
-            p { "Fencing the producer aborts the whole transaction safely." }
+        @if let Some(live) = to_fence.filter(|it| it.verdict == Verdict::Ongoing) {
+            @if live.timeout_left_ms.is_some() {
+                p { "Fencing the producer aborts the whole transaction safely." }
+            } @else {
+                p { "It never times out, so restore its job or commit it. Fencing Flink loses the output that a checkpoint has prepared." }
+            }
         }
         form method="post" action="abort" {
             (hidden(&[("topic", &plan.topic), ("partition", &plan.partition), ("start_offset", &offset), ("producer_id", &plan.producer_id)]))

@@ -275,3 +275,13 @@ fn records_and_search_cover_a_whole_topic() {
         .has(&["reached the end", "item-50", "item-59"])
         .lacks("item-49");
 }
+
+#[test]
+fn fencing_a_transaction_that_never_times_out_is_not_called_safe() {
+    let exempt = builder().set("fencepost.transaction.never.expire.prefixes", "sink");
+    let site = Site::of(exempt.set("fencepost.console.access", "read-write"));
+    let mut sink = site.producer("sink");
+    write(&mut sink, &orders(0), "v");
+    site.page("abort?topic=orders&partition=0&start_offset=0").has(&["Flink loses"]).lacks("safely");
+    site.page("fence?id=sink").has(&["Flink then loses"]);
+}

@@ -110,3 +110,24 @@ fn a_socket_that_the_broker_closes_does_not() {
     broker.advance(Duration::from_secs(5)).unwrap();
     assert_eq!(broker.json("txn describe idle")["state"], "Ongoing");
 }
+
+#[test]
+fn no_command_offers_to_fence_a_sink_without_naming_the_loss() {
+    let broker = with_sinks();
+    drop(begin(&broker, "sink-1", 0));
+    await_disconnect(&broker, "sink-1");
+    for line in [
+        "txn abort orders/0 --start-offset 0 --yes",
+        "txn fence sink-1 --dry-run",
+        "txn who-holds",
+        "txn advise",
+        "doctor",
+    ] {
+        let run = broker.run(line);
+        let text = format!("{}{}", run.stdout, run.stderr);
+        assert!(
+            text.contains("Flink") && text.contains("loses") && !text.contains("safely"),
+            "{line}: {text}"
+        );
+    }
+}
