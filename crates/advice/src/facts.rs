@@ -87,6 +87,18 @@ rows! {
         sends_offsets: bool,
         /// Some of the topics that it writes.
         topics: Vec<String>,
+        /// How often it has asked to commit without a refused write.
+        partial_commits: i64,
+        /// When it last did.
+        partial_at_ms: i64,
+        /// Whether the broker aborted that transaction instead.
+        is_partial_aborted: bool,
+        /// The topic of that write.
+        refused_topic: String,
+        /// Its partition.
+        refused_partition: i64,
+        /// The name of its error code.
+        refused_with: String,
     }
 
     /// A new instance has taken over a transactional id.
@@ -101,6 +113,8 @@ rows! {
         from: String,
         /// The new one.
         to: String,
+        /// Whether the previous instance had already lost its epoch by a timeout.
+        follows_timeout: bool,
     }
 
     /// A coordinator or a leader has refused an epoch, which shows that its holder was still alive.
@@ -180,6 +194,8 @@ rows! {
         group: String,
         /// Whether it has a member id.
         is_member: bool,
+        /// How many members the group has, if this one sends offsets in transactions.
+        members: i64,
         /// The topic.
         topic: String,
         /// The transactional id that last sent its offsets.
@@ -193,6 +209,30 @@ rows! {
         /// When the second arrived. The first may only repeat the position of an idle consumer.
         second_at_ms: i64,
         /// When the last of them arrived.
+        last_at_ms: i64,
+    }
+
+    /// A transactional id that sends a group's offsets of a topic without a member id and generation (KIP-447).
+    Unfenced {
+        /// The group's coordinator.
+        broker: i64,
+        /// The producer.
+        who: Arc<Who>,
+        /// The id.
+        id: String,
+        /// The group.
+        group: String,
+        /// How many members it has.
+        members: i64,
+        /// The topic.
+        topic: String,
+        /// The first partition whose offset it sent.
+        partition: i64,
+        /// Whether it has sent that of another too.
+        has_several: bool,
+        /// A bit for each of those partitions below 48.
+        partitions: i64,
+        /// When it last sent any.
         last_at_ms: i64,
     }
 }
@@ -277,6 +317,7 @@ facts! {
     readers: Reader,
     subscribers: Subscriber,
     committers: Committer,
+    unfenced: Unfenced,
 }
 
 fn row(name: &str, fact: &impl Field) -> Events {

@@ -38,6 +38,8 @@ mistakes! {
     ProducerGone "producer-gone"
     OldProtocol "old-protocol"
     WeakTransactionLog "weak-transaction-log"
+    PartialCommit "partial-commit"
+    UnfencedOffsets "unfenced-offsets"
 }
 
 /// How much a finding matters, the worst first.

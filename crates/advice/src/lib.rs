@@ -28,7 +28,7 @@ mod wire;
 
 pub use facts::{
     Broker, Committer, Facts, Link, Lookup, Producer, Reader, Refusal, Subscriber, Takeover, TransactionLog,
-    Who,
+    Unfenced, Who,
 };
 pub use finding::{Finding, Level, Mistake};
 pub use notes::{Notes, Sender, Served};

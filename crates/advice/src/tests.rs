@@ -309,3 +309,58 @@ fn notes_are_bounded() {
     assert!(producers.len() <= 256 && stage.notes.has_dropped(stage.now_ms()));
     assert_eq!(producers.iter().find(|it| it.id == "steady").unwrap().transactions, 2_000);
 }
+
+/// Each row has the member id, the ids with the partitions whose offsets they send, and the level with whether it is a guess.
+#[test]
+fn an_id_for_each_partition_is_told_from_one_for_each_instance() {
+    for (member, commits, expected) in [
+        ("", [("app-0", 0), ("app-1", 0)], Some((Level::Warning, false))),
+        ("", [("app-0", 0), ("app-0", 1)], Some((Level::Warning, true))),
+        ("", [("left", 0), ("right", 1)], Some((Level::Warning, true))),
+        ("", [("in-0", 0), ("in-128", 128)], Some((Level::Note, true))),
+        ("m", [("app-0", 0), ("app-1", 0)], None),
+    ] {
+        let mut stage = Stage::default();
+        for (id, partition) in commits {
+            stage.commit("producer", ["g", member, "in"], Some(id), partition);
+        }
+        for (members, expected) in [(1, None), (2, expected)] {
+            let mut facts = stage.facts();
+            facts.unfenced.iter_mut().for_each(|it| it.members = members);
+            let found = advise(&facts, stage.now_ms(), &[]).first().map(|it| (it.level, it.is_guess));
+            assert_eq!(found, expected, "{commits:?}");
+        }
+    }
+}
+
+/// Two instances of franz-go time out in turn. So does a single slow one that is started again.
+#[test]
+fn a_shared_id_is_suspected_behind_timeouts() {
+    const SHARED: &str = "shared-id? timeout-too-short?";
+    for (members, other_id, times_out, expected) in [
+        (1, "x", [true, true, true], "timeout-too-short"),
+        (2, "y", [true, true, true], "timeout-too-short"),
+        (2, "x", [true, true, true], SHARED),
+        (1, "x", [false, true, true], SHARED),
+        (2, "x", [false, false, false], ""),
+    ] {
+        let mut stage = Stage::default();
+        stage.emit("x", &client("kgo", 1), Event::new(Kind::ProducerInitialized));
+        stage.commit("kgo", ["g", "a", "in"], Some("x"), 0);
+        stage.commit("kgo", ["g", "b", "in"], Some(other_id), 1);
+        for times_out in times_out {
+            let (app, started_ms) = (client("kgo", 1), stage.now_ms());
+            stage.elapsed_ms += 45_000;
+            if times_out {
+                stage.emit("x", &app, Event::new(Kind::TxnTimeoutAbort).with("started_at", started_ms));
+            }
+            stage.emit("x", &app, Event::new(Kind::ProducerFenced).with("request_epoch", stage.epoch));
+            stage.epoch += i16::from(times_out);
+            stage.emit("x", &app, Event::new(Kind::ProducerEpochBumped).with("why", "new_instance"));
+            stage.epoch += 1;
+        }
+        let mut facts = stage.facts();
+        facts.committers.iter_mut().for_each(|it| it.members = members);
+        assert_eq!(found(&facts, stage.now_ms()), expected, "{members} {other_id} {times_out:?}");
+    }
+}

@@ -111,6 +111,9 @@ impl Broker {
     /// Reports that a connection is closed, so that its Fetch stops waiting.
     pub fn disconnect(&self, now: Now, connection: &Connection) {
         self.node.health.clients.remove(connection.id);
+        if connection.is_franz_go() {
+            connection.uses.excuse_idle_close(now.mono);
+        }
         self.node.presence.close(now, connection.id, &connection.uses);
         self.kernel.enter(now, |cx| {
             connection.close(cx);
@@ -312,6 +315,7 @@ impl Drop for Broker {
             self.node.share_leader.clear();
             self.node.hanging.clear();
             self.node.departures.clear();
+            self.node.partial_commits.clear();
             self.node.trailing_markers.clear();
             self.node.coordinators.iter().rev().for_each(|coordinator| coordinator.resign_all(cx));
             self.node.replicas.clear(cx);

@@ -54,6 +54,7 @@ mod observe;
 mod presence;
 mod probe;
 mod quotas;
+mod recent;
 mod remedies;
 mod replication;
 mod settings;

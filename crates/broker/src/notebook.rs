@@ -90,6 +90,10 @@ impl ConnectionNotes {
             .is_some_and(|library| library.contains("rdkafka") || library.starts_with("confluent-kafka-"))
     }
 
+    pub(crate) fn is_franz_go(&self) -> bool {
+        self.library.get().is_some_and(|library| library.starts_with("kgo "))
+    }
+
     pub(crate) fn sender(&self, client: impl FnOnce() -> Arc<Client>) -> &Arc<Sender> {
         self.sender.get_or_init(|| Sender::new(client(), self.library.get().map_or("", String::as_str)))
     }

@@ -21,6 +21,8 @@ const CLOSED_MAX: usize = 16_384;
 const SIGHTINGS_MAX: usize = 16;
 /// A client may have closed a connection as idle if the producer has not used it for this long.
 const IDLE_MS_MIN: i64 = 500;
+/// franz-go closes a connection after 30 idle seconds by default, and older releases sooner.
+const REAPED_MS_MIN: i64 = 15_000;
 /// The client of a lookup that stands for several which were left out.
 const ANY_CLIENT: u64 = 0;
 
@@ -30,6 +32,7 @@ pub(crate) type Producer = (ProducerId, ProducerEpoch);
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum ClosedBy {
     Client,
+    /// Also stands for any other close that says nothing about the client.
     #[default]
     Broker,
 }
@@ -125,6 +128,16 @@ impl ConnectionUses {
         self.uses.lock().closed_by = ClosedBy::Client;
     }
 
+    /// For a client that opens no connection in place of an idle one. Its close of such a one must not count as its end.
+    pub(crate) fn excuse_idle_close(&self, now: Nanos) {
+        let mut uses = self.uses.lock();
+        let used_at =
+            uses.ids.iter().filter_map(|it| it.producer.map(|(_, at)| at).or(it.looked_up_at)).max();
+        if uses.closed_at.is_none() && used_at.is_some_and(|at| at.plus_ms(REAPED_MS_MIN) <= now) {
+            uses.closed_by = ClosedBy::Broker;
+        }
+    }
+
     /// Notes a request that names `id`. Returns false if it needs [`Presence::add`] instead.
     pub(crate) fn renew(&self, now: Nanos, id: &str, producer: Option<Producer>) -> bool {
         let id = clip(id);
@@ -167,7 +180,8 @@ impl Presence {
             uses.ids.sort_by_key(|it| it.producer.map(|(_, at)| at));
             table.by_id.remove(&(uses.ids.remove(0).id, connection));
         }
-        let mut new = Use { id: clip(id).into(), client: hash(client), producer: None, looked_up_at: None };
+        let mut new =
+            Use { id: clip(id).into(), client: client_hash(client), producer: None, looked_up_at: None };
         new.renew(now, producer);
         table.by_id.insert((Arc::clone(&new.id), connection), Arc::clone(shared));
         uses.ids.reserve_exact(1);
@@ -250,7 +264,7 @@ impl Presence {
 }
 
 /// FNV-1a, because brokers of different builds compare it.
-fn hash(client: &Client) -> u64 {
+pub(crate) fn client_hash(client: &Client) -> u64 {
     let text = format!("{} {} {}", client.peer.ip().to_canonical(), client.principal, client.id);
     text.bytes()
         .fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3))

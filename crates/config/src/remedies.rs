@@ -15,6 +15,7 @@ typed_config! {
         disconnect_grace_ms: i64 = "fencepost.transaction.abort.on.disconnect.grace.ms",
         never_expire: Prefixes = "fencepost.transaction.never.expire.prefixes",
         skip_markers: Prefixes = "fencepost.group.skip.markers.prefixes",
+        refuse_partial_commit: Prefixes = "fencepost.transaction.refuse.partial.commit.prefixes",
     }
 }
 

@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use fencepost_types::ProducerEpoch;
 
 use crate::event::{Event, Subject};
-use crate::kind::{Class, Kind};
+use crate::kind::{Class, Kind, Level};
 use crate::table::Table;
 
 /// The most transitions of one transactional id.
@@ -46,6 +46,10 @@ impl Journal {
             || (event.kind == Kind::ProducerEpochBumped && taken_by(&event).is_some())
         {
             self.causes.add(event.clone());
+        }
+        // The next few transactions would displace a partial commit before anyone has looked.
+        if event.level == Level::Warn && event.kind == Kind::TxnPrepared {
+            self.incidents.add(event.clone());
         }
         match event.kind.row().class {
             Class::Transition => self.transitions.add(event),

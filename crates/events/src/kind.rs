@@ -111,8 +111,9 @@ macro_rules! with_event_table {
             TxnPartitionAdded "txn.partition_added" Debug Transition [state partitions partition_count]
                 "partitions joined the transaction[: {partitions}]"
             TxnPrepared "txn.prepared" Info Transition
-                [result cause state new_epoch partitions partition_count records started_at duration_ms]
-                "the {result} was decided after {duration_ms} ms (cause: {cause})"
+                [result cause state new_epoch partitions partition_count records started_at duration_ms refused refused_with]
+                "the {result} was decided after {duration_ms} ms (cause: {cause})\
+                 [; partial-commit: the client asked to commit without a write that was refused with {refused_with}][ at {refused}]"
             TxnCompleted "txn.completed" Info Transition
                 [result cause state partitions partition_count records started_at duration_ms marker_ms visibility]
                 "the {result} is complete[; its markers took {marker_ms} ms][, so it became visible {visibility}]"

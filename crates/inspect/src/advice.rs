@@ -17,7 +17,7 @@ const STATE_TOPIC: &str = "__transaction_state";
 /// The most ids that are described on Kafka. Those with an open transaction come first.
 const DESCRIBED_IDS_MAX: usize = 10_000;
 /// What Kafka's protocol does not tell, and whether the rule finds anything without it.
-const UNTOLD: [(Mistake, bool, &str); 8] = [
+const UNTOLD: [(Mistake, bool, &str); 10] = [
     (Mistake::ReadsUncommitted, true, "isolation levels"),
     (Mistake::OffsetsOutsideTransaction, false, "how offsets are committed"),
     (Mistake::SharedId, false, "fencings"),
@@ -26,6 +26,8 @@ const UNTOLD: [(Mistake, bool, &str); 8] = [
     (Mistake::TimeoutTooShort, false, "durations"),
     (Mistake::ProducerGone, false, "connections"),
     (Mistake::OldProtocol, true, "the versions of clients"),
+    (Mistake::PartialCommit, false, "refused writes"),
+    (Mistake::UnfencedOffsets, false, "how offsets are committed"),
 ];
 
 impl Inspector {

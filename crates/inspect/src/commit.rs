@@ -143,7 +143,7 @@ impl Inspector {
         }
         let last = own().min_by_key(|row| row.get(2).and_then(|age_ms| age_ms.parse::<u64>().ok()));
         let was_evicted = last.is_some_and(|row| row.get(1) != Some(&"client"));
-        Ok(was_evicted.then_some("a broker closed the last connection of its producer, which may be alive"))
+        Ok(was_evicted.then_some("a broker closed the last connection of its producer, or franz-go closed it as idle, so it may be alive"))
     }
 }
 

@@ -6,10 +6,14 @@ use core::ops::Range;
 
 use super::{Notes, Sender};
 use crate::WINDOW_MS;
-use crate::facts::{Committer, Facts, Reader};
+use crate::facts::{Committer, Facts, Reader, Unfenced};
 
 /// The most ranges of offsets for one reader and topic.
 const RANGES_MAX: usize = 64;
+/// The most ids that send offsets without a member id, for one group, topic and host.
+const UNFENCED_MAX: usize = 8;
+/// The bits of [`Unfenced::partitions`]. The wire clamps larger numbers.
+const PARTITION_BITS: i32 = 48;
 
 /// A partition, and consecutive offsets that a reader got from it.
 pub type Served = (i32, Range<i64>);
@@ -31,6 +35,22 @@ pub(super) struct CommitterNote {
     /// Of the offsets of the last plain commit.
     sum: i64,
     heard_at_ms: i64,
+    unfenced: Vec<Unfenced>,
+}
+
+impl CommitterNote {
+    /// The entry of `id`, unless there is no room for it.
+    fn unfenced(&mut self, now_ms: i64, id: &str, partition: i32) -> Option<&mut Unfenced> {
+        if let Some(at) = self.unfenced.iter().position(|it| it.id == id) {
+            return self.unfenced.get_mut(at);
+        }
+        self.unfenced.retain(|it| now_ms - it.last_at_ms < WINDOW_MS);
+        if self.unfenced.len() == UNFENCED_MAX || fencepost_events::clip(id) != id {
+            return None;
+        }
+        self.unfenced.push(Unfenced { id: id.into(), partition: partition.into(), ..Unfenced::default() });
+        self.unfenced.last_mut()
+    }
 }
 
 impl Notes {
@@ -101,7 +121,10 @@ impl Notes {
         if sender.is_tool {
             return;
         }
+        let (mut lowest, mut highest, mut low_bits) = (i32::MAX, -1, 0_i64);
         let (partitions, sum) = offsets.fold((0_u128, 0_i64), |(partitions, sum), (partition, offset)| {
+            (lowest, highest) = (lowest.min(partition), highest.max(partition));
+            low_bits |= if (0..PARTITION_BITS).contains(&partition) { 1 << partition } else { 0 };
             (partitions | 1 << (partition & 127), sum.wrapping_add(offset))
         });
         self.committers.update(now_ms, &[group, topic, member, &sender.who.host], |note| {
@@ -111,6 +134,14 @@ impl Notes {
                 note.staged |= partitions;
                 if fact.id != id && fencepost_events::clip(id) == id {
                     fact.id = id.into();
+                }
+                if member.is_empty()
+                    && highest >= 0
+                    && let Some(it) = note.unfenced(now_ms, id, lowest)
+                {
+                    (it.who, it.last_at_ms) = (Arc::clone(&sender.who), now_ms);
+                    it.has_several |= lowest != highest || it.partition != i64::from(lowest);
+                    it.partitions |= low_bits;
                 }
                 return;
             }
@@ -132,7 +163,7 @@ impl Notes {
         });
     }
 
-    /// Adds the subscribers and the committers to `facts`.
+    /// Adds the subscribers and the committers to `facts`. The caller fills in the numbers of members.
     pub fn add_groups(&self, now_ms: i64, broker: i64, facts: &mut Facts) {
         for (names, (note, sender)) in self.subscribers.iter() {
             let mut fact = note.clone();
@@ -143,6 +174,14 @@ impl Notes {
         for (names, note) in self.committers.iter().filter(|(_, it)| now_ms - it.heard_at_ms < WINDOW_MS) {
             let (group, topic, is_member) = (names[0].into(), names[1].into(), !names[2].is_empty());
             facts.committers.push(Committer { broker, group, topic, is_member, ..note.fact.clone() });
+            for it in &note.unfenced {
+                facts.unfenced.push(Unfenced {
+                    broker,
+                    group: names[0].into(),
+                    topic: names[1].into(),
+                    ..it.clone()
+                });
+            }
         }
     }
 

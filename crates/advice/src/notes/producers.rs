@@ -4,7 +4,7 @@ use alloc::string::ToString;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use fencepost_events::{Event, Kind, Value};
+use fencepost_events::{Event, Kind, Level, Value};
 use fencepost_types::TransactionVersion;
 
 use super::{Notes, Sender};
@@ -123,13 +123,17 @@ impl ProducerNote {
 
     fn taken(&mut self, id: &str, event: &Event, epoch: i64) {
         let previous = self.holder.clone();
+        let follows_timeout = self.fact.timed_out_start_ms > 0 && self.fact.timed_out_epoch + 1 == epoch;
         self.started(event);
         // An instance that finds an open transaction bumps the epoch twice.
         if let Some((from, to)) =
             previous.zip(self.holder.as_ref()).filter(|(from, to)| !Arc::ptr_eq(from, to))
         {
             let (from, to) = (from.who.label(), to.who.label());
-            push(&mut self.takeovers, Takeover { id: id.into(), at_ms: event.at.0, epoch, from, to });
+            push(
+                &mut self.takeovers,
+                Takeover { id: id.into(), at_ms: event.at.0, epoch, from, to, follows_timeout },
+            );
         }
     }
 
@@ -147,6 +151,9 @@ impl ProducerNote {
 
     fn ended(&mut self, event: &Event) {
         self.hold(event);
+        if event.level == Level::Warn {
+            self.lacked_write(event);
+        }
         let (fact, now_ms) = (&mut self.fact, event.at.0);
         // An abort of nothing has no partitions.
         let Some(Value::Partitions(partitions)) = event.get("partitions") else { return };
@@ -175,6 +182,15 @@ impl ProducerNote {
         if duration_ms >= fact.slowest_ms {
             (fact.slowest_ms, self.slowest_at_ms) = (duration_ms, now_ms);
         }
+    }
+
+    fn lacked_write(&mut self, event: &Event) {
+        let Some(Value::Partitions(refused)) = event.get("refused") else { return };
+        let Some((name, code)) = refused.first().zip(event.word("refused_with")) else { return };
+        let fact = &mut self.fact;
+        (fact.partial_commits, fact.partial_at_ms) = (fact.partial_commits + 1, event.at.0);
+        (fact.refused_topic, fact.refused_partition) = (name.topic.to_string(), name.partition.0.into());
+        (fact.refused_with, fact.is_partial_aborted) = (code.into(), event.word("result") == Some("abort"));
     }
 
     fn timed_out(&mut self, event: &Event, epoch: i64) {

@@ -21,8 +21,10 @@ const JAVA_IDLE_MS: i64 = 530_000;
 const STREAMS_TIMEOUT_MS: i64 = 10_000;
 /// So many unused ids of one pattern are worth a note.
 const PILE_MIN: usize = 20;
-const STABLE_IDS: &str =
-    "Give each instance a transactional.id that it keeps over restarts, so that it fences its predecessor.";
+const OWN_IDS: &str = "Give each instance its own transactional.id, and do not restart one that was fenced by another. \
+     A client that sends offsets without group metadata needs an id for each input partition instead.";
+const STABLE_IDS: &str = "Give each instance a transactional.id that it keeps over restarts, so that it fences its predecessor. \
+     A client that sends offsets without group metadata needs one for each input partition instead.";
 
 pub(super) fn find(case: &Case) -> Vec<Finding> {
     let contested =
@@ -30,8 +32,9 @@ pub(super) fn find(case: &Case) -> Vec<Finding> {
     let contested = grouped(contested, |it| &it.id);
     let mut findings = Vec::new();
     for it in &case.facts.producers {
-        findings
-            .extend(contested.get(&it.id).and_then(|turns| shared_id(turns)).map(|found| found.about(it)));
+        let shared = contested.get(&it.id).and_then(|turns| shared_id(turns));
+        let shared = shared.or_else(|| shared_behind_timeouts(case.rivals.get(it.id.as_str())?));
+        findings.extend(shared.map(|found| found.about(it)));
         findings.extend(producer_gone(case, it));
     }
     let chosen = || case.producers().filter(|it| !it.who.is_streams() && !it.who.is_connect());
@@ -73,10 +76,22 @@ pub(crate) fn shared_id(turns: &[&Takeover]) -> Option<Finding> {
         turns.len(),
         span(last.at_ms - first.at_ms)
     );
-    let remedy =
-        "Give each instance its own transactional.id, and do not restart one that was fenced by another.";
-    let finding = Finding::new(Mistake::SharedId, evidence, remedy);
+    let finding = Finding::new(Mistake::SharedId, evidence, OWN_IDS);
     Some(Finding { is_guess: !is_certain, seen_at_ms: Some(last.at_ms), ..finding })
+}
+
+fn shared_behind_timeouts(turns: &[&Takeover]) -> Option<Finding> {
+    let (first, last) = (turns.first()?, turns.last()?);
+    let evidence = format!(
+        "The id had {} takeovers from live instances in {}, {} of them after a timeout, and the last by {}. Instances with one id \
+         time out in turn while their group waits for the one that has failed.",
+        turns.len(),
+        span(last.at_ms - first.at_ms),
+        turns.iter().filter(|it| it.follows_timeout).count(),
+        last.to
+    );
+    let finding = Finding::new(Mistake::SharedId, evidence, OWN_IDS);
+    Some(Finding { is_guess: true, seen_at_ms: Some(last.at_ms), ..finding })
 }
 
 impl Facts {
@@ -103,12 +118,13 @@ fn producer_gone(case: &Case, it: &Producer) -> Option<Finding> {
     let (outlook, remedy) = match it.timeout_ms {
         0 => (
             String::from("and it never times out"),
-            "Restart the application, which may still commit it. Otherwise decide with `fencepost txn commit` or `txn fence`.",
+            "Restart the application, which may still commit it. Otherwise decide with `fencepost txn commit` or `txn fence`. \
+             Fencing Flink loses the output that a checkpoint has prepared.",
         ),
         timeout_ms => (
             format!("until it times out in {}", span(it.open_since_ms + timeout_ms - case.now_ms)),
-            "Restart the application with the same id, or abort with `fencepost txn fence`, but never for Flink, which commits \
-             after its restart. fencepost.transaction.abort.on.disconnect.prefixes lets the broker abort.",
+            "Restart the application with the same id, or abort with `fencepost txn fence`, but never for Flink, which would lose \
+             the output that a checkpoint has prepared. fencepost.transaction.abort.on.disconnect.prefixes lets the broker abort.",
         ),
     };
     let evidence = format!(

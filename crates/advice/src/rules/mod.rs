@@ -1,10 +1,13 @@
 //! From facts to findings.
 
 mod cluster;
+mod commits;
 mod ids;
 mod offsets;
 mod readers;
+mod rivals;
 mod timeouts;
+mod unfenced;
 
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -12,7 +15,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use crate::WINDOW_MS;
-use crate::facts::{Facts, Producer};
+use crate::facts::{Facts, Producer, Takeover};
 use crate::finding::{Finding, Mistake};
 use crate::names::family;
 use crate::silence::Silence;
@@ -24,8 +27,17 @@ const SIMILAR_MAX: usize = 5;
 /// All findings, the worst first. Those that `silences` or a broker's setting cover are marked.
 pub fn advise(facts: &Facts, now_ms: i64, silences: &[Silence]) -> Vec<Finding> {
     let refused = facts.refusals.iter().map(|it| ((it.id.as_str(), it.epoch), it.at_ms)).collect();
-    let case = Case { facts, now_ms, refused, gone: facts.gone() };
-    let rules = [readers::find, offsets::find, ids::find, timeouts::find, cluster::find];
+    let mut case = Case { facts, now_ms, refused, gone: facts.gone(), rivals: BTreeMap::new() };
+    case.rivals = rivals::behind_timeouts(&case);
+    let rules = [
+        readers::find,
+        offsets::find,
+        ids::find,
+        timeouts::find,
+        cluster::find,
+        commits::find,
+        unfenced::find,
+    ];
     let mut findings: Vec<Finding> = rules.iter().flat_map(|rule| rule(&case)).collect();
     let settings = facts.brokers.iter().flat_map(|it| &it.silences);
     let settings: Vec<Silence> = settings.filter_map(|it| it.parse().ok()).collect();
@@ -43,6 +55,8 @@ struct Case<'a> {
     /// When an epoch of an id was refused.
     refused: BTreeMap<(&'a str, i64), i64>,
     gone: BTreeMap<&'a str, i64>,
+    /// See [`rivals::behind_timeouts`].
+    rivals: BTreeMap<&'a str, Vec<&'a Takeover>>,
 }
 
 impl Case<'_> {

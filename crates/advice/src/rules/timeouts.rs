@@ -59,7 +59,13 @@ fn too_short(case: &Case, it: &Producer) -> Option<Finding> {
     let advised_ms = advised_ms(needed_ms);
     let limit = if advised_ms > BROKER_LIMIT_MS { " if transaction.max.timeout.ms allows it" } else { "" };
     let remedy = format!("Set transaction.timeout.ms={advised_ms}{limit}, or do less in one transaction.");
-    Some(Finding { is_guess, ..Finding::new(Mistake::TimeoutTooShort, evidence, remedy) })
+    let has_rival = case.rivals.contains_key(it.id.as_str());
+    let remedy =
+        if has_rival { format!("Rule out shared-id first, which can cause this. {remedy}") } else { remedy };
+    Some(Finding {
+        is_guess: is_guess || has_rival,
+        ..Finding::new(Mistake::TimeoutTooShort, evidence, remedy)
+    })
 }
 
 fn too_long(it: &Producer) -> Option<Finding> {

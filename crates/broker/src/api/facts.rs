@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use fencepost_advice::{self as advice, Facts, Link, Lookup, Producer, Reader, Section, Served, Silence};
 use fencepost_engine::Edge;
+use fencepost_group::Group;
 use fencepost_transaction::{TransactionShard, TransactionState};
 use fencepost_types::{Nanos, Now, Offset, PartitionIndex, ProducerEpoch, ProducerId};
 
@@ -159,6 +160,13 @@ impl Report<'_> {
             notes.add_groups(own.now_ms, own.broker, facts);
             readers.extend(notes.readers(own.now_ms, own.broker));
         }
+        for it in facts.committers.iter_mut().filter(|it| !it.id.is_empty()) {
+            it.members = member_count(node, &it.group).unwrap_or(0) as i64;
+        }
+        facts.unfenced.retain_mut(|it| {
+            it.members = member_count(node, &it.group).unwrap_or(0) as i64;
+            it.members > 0
+        });
         let (image, steps_max) = (node.cluster.image(), ABORT_STEPS_MAX / readers.len().max(1));
         for (mut reader, served) in
             readers.into_iter().filter(|(it, _)| image.topic_by_name(&it.topic).is_some())
@@ -178,10 +186,16 @@ impl Report<'_> {
         let id = |name: &str| rights.allows(Right::TransactionalId(Describe), name);
         let topic = |name: &str| rights.allows(Right::Topic(Describe), name);
         let group = |name: &str| rights.allows(Right::Group(Describe), name);
-        let count = |it: &Facts| it.producers.len() + it.readers.len() + it.committers.len();
+        let count =
+            |it: &Facts| it.producers.len() + it.readers.len() + it.committers.len() + it.unfenced.len();
         let all = count(facts);
         facts.producers.retain(|it| id(&it.id));
         facts.producers.iter_mut().for_each(|it| it.topics.retain(|name| topic(name)));
+        for it in facts.producers.iter_mut().filter(|it| it.partial_commits > 0 && !topic(&it.refused_topic))
+        {
+            (it.refused_topic, it.refused_partition) = Default::default();
+        }
+        facts.unfenced.retain(|it| id(&it.id) && group(&it.group) && topic(&it.topic));
         facts.takeovers.retain(|it| id(&it.id));
         facts.refusals.retain(|it| id(&it.id));
         facts.lookups.retain(|it| id(&it.id));
@@ -205,10 +219,19 @@ impl Report<'_> {
 }
 
 fn names(facts: &Facts) -> impl Iterator<Item = &String> {
-    (facts.producers.iter().flat_map(|it| [&it.id, &it.who.client_id]))
+    (facts.producers.iter().flat_map(|it| [&it.id, &it.who.client_id, &it.refused_topic]))
+        .chain(facts.unfenced.iter().flat_map(|it| [&it.id, &it.who.client_id]))
         .chain(facts.readers.iter().flat_map(|it| [&it.topic, &it.who.client_id]))
         .chain(facts.subscribers.iter().map(|it| &it.group))
         .chain(facts.committers.iter().flat_map(|it| [&it.group, &it.topic, &it.who.client_id]))
+}
+
+/// The members of a group that this broker coordinates, as of its last completed rebalance.
+fn member_count(node: &Node, group: &str) -> Option<usize> {
+    node.groups.cell_for(group).ok()?.read(|shard| match shard.durable().groups.get(group)? {
+        Group::Classic(group) => Some(group.members.len()),
+        Group::Consumer(group) => Some(group.members.len()),
+    })
 }
 
 /// Returns false if the shard does not have the id.

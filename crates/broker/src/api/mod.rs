@@ -35,6 +35,7 @@ use crate::notebook::Notebook;
 use crate::presence::Presence;
 use crate::quotas::Quotas;
 use crate::remedies::departures::Departures;
+use crate::remedies::partial_commits::PartialCommits;
 use crate::remedies::trailing_markers::TrailingMarkers;
 use crate::replication::alter_partition::AlterPartitions;
 use crate::replication::fetcher::Fetchers;
@@ -85,6 +86,7 @@ pub(crate) struct Node {
     pub(crate) holds: Arc<Holds>,
     pub(crate) presence: Arc<Presence>,
     pub(crate) departures: Arc<Departures>,
+    pub(crate) partial_commits: Arc<PartialCommits>,
     pub(crate) trailing_markers: Arc<TrailingMarkers>,
     pub(crate) quotas: Arc<Quotas>,
     pub(crate) audit: Arc<Audit>,

@@ -34,6 +34,7 @@ use crate::notebook::{Notebook, check_silences};
 use crate::presence::Presence;
 use crate::quotas::Quotas;
 use crate::remedies::departures::Departures;
+use crate::remedies::partial_commits::PartialCommits;
 use crate::remedies::trailing_markers::TrailingMarkers;
 use crate::replication::alter_partition::AlterPartitions;
 use crate::replication::fetcher::Fetchers;
@@ -169,6 +170,7 @@ fn node(
         outboxes: Outboxes { markers: marker_outbox, verifications: coordinators.outbox.clone() },
         txn_peers: coordinators,
         departures: Departures::new(cx, &peers, transactions.clone(), presence.clone()),
+        partial_commits: PartialCommits::new(&peers, replicas.clone(), transactions.clone()),
         trailing_markers: TrailingMarkers::new(&peers, replicas.clone()),
         presence,
         quotas: Quotas::new(&cluster.config()),

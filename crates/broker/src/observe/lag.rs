@@ -157,8 +157,14 @@ impl Query<'_> {
         }
         self.limits.rows -= rows.len();
         if self.node.cluster.remedies().skip_markers.matches(group) {
+            let isolation = &self.node.trailing_markers.isolation;
+            let reads_committed = isolation.read_committed(&isolation.clients_of(group));
             for (name, committed, _) in &mut rows {
-                let past = self.node.replicas.get(name).and_then(|it| past_markers(&it, (*committed)?));
+                let past = self
+                    .node
+                    .replicas
+                    .get(name)
+                    .and_then(|it| past_markers(&it, (*committed)?, reads_committed));
                 *committed = past.map(|(offset, _)| offset).or(*committed);
             }
         }

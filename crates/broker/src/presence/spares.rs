@@ -11,7 +11,7 @@ use fencepost_events::Client;
 use fencepost_protocol::{ApiKey, RequestHeader};
 use fencepost_types::{Nanos, Now};
 
-use super::{ClosedBy, ConnectionUses, Presence, hash};
+use super::{ClosedBy, ConnectionUses, Presence, client_hash};
 
 /// Begins the ids under which spares are filed. A client that looks one up gains nothing that a spare would not give it.
 pub(super) const PREFIX: &str = "\u{1}spare-";
@@ -55,7 +55,7 @@ impl Presence {
         shared: &ConnectionUses,
         client: &Client,
     ) {
-        let (id, entry): (Arc<str>, _) = (spares_of(hash(client)).into(), Arc::default());
+        let (id, entry): (Arc<str>, _) = (spares_of(client_hash(client)).into(), Arc::default());
         let mut uses = shared.uses.lock();
         if uses.spare.is_none() && uses.closed_at.is_none() && shared.may_be_spare() {
             uses.spare =

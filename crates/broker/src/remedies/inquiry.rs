@@ -20,6 +20,11 @@ pub(crate) const CONNECTIONS: &str = "?connections";
 pub(crate) const METADATA: &str = "?metadata";
 /// The subject of [`super::trailing_markers`].
 pub(crate) const MARKERS: &str = "?markers";
+/// The same with the clients of the group. An older broker could not read them under [`MARKERS`].
+pub(crate) const SKIPPED: &str = "?skipped";
+/// The subjects of [`super::partial_commits`]: a leader's report, and a coordinator's check.
+pub(crate) const REFUSED: &str = "?refused";
+pub(crate) const REACHED: &str = "?reached";
 const NANOS_PER_MS: u64 = 1_000_000;
 
 /// The questions of one subject.

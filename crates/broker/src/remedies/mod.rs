@@ -2,4 +2,6 @@
 
 pub(crate) mod departures;
 pub(crate) mod inquiry;
+pub(crate) mod isolation;
+pub(crate) mod partial_commits;
 pub(crate) mod trailing_markers;

@@ -1,24 +1,30 @@
-//! Moves the committed offsets in an OffsetFetch response past the markers that directly follow them. The stored offsets stay
-//! as they are, and are what the client gets whenever a partition's leader cannot tell.
+//! Moves the committed offsets in an OffsetFetch response past the markers that directly follow them, and past aborted records
+//! if the group reads committed. The stored offsets stay as they are, and are what the client gets whenever a partition's
+//! leader cannot tell.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use fencepost_engine::{ConnectionId, Cx, Gather, Replica, Replicas};
+use fencepost_partition::AbortedTxn;
 use fencepost_protocol::messages::offset_fetch_response::Groups;
-use fencepost_records::Batch;
+use fencepost_records::{Batch, BatchHeader};
 use fencepost_storage::{LogRecords, LogSearch, ReadSlice, SearchStep};
 use fencepost_types::{BrokerId, LeaderEpoch, Offset, TopicPartition, Uuid};
 
-use super::inquiry::{Inquiry, MARKERS};
+use super::inquiry::{Inquiry, MARKERS, SKIPPED};
+use super::isolation::{CLIENTS_MAX, Isolation};
 use crate::cluster::batches::{Batches, Link};
 use crate::cluster::view::ClusterView;
 
 /// The bytes read at a time: about fifty markers.
 const READ_BYTES: usize = 4_096;
-/// The most such reads for one offset.
+/// The same within an aborted transaction. A larger batch is read whole there.
+const ABORTED_READ_BYTES: usize = 65_536;
+/// The most such reads for one offset, and about their most bytes.
 const READS_MAX: usize = 256;
+const BYTES_MAX: usize = 16 << 20;
 /// How long a response waits for the leaders and the disk.
 const WAIT_MS_MAX: i64 = 500;
 /// The most offsets that are being looked up at a time.
@@ -32,24 +38,31 @@ struct Lookup {
     name: TopicPartition,
     topic_id: Uuid,
     from: Position,
+    /// The clients of its group.
+    clients: Arc<[u64]>,
 }
 
 pub(crate) struct TrailingMarkers {
     cluster: Arc<ClusterView>,
     replicas: Arc<Replicas>,
+    pub(crate) isolation: Isolation,
     leaders: Arc<Batches<Inquiry>>,
+    /// For the lookups that name clients.
+    newer_leaders: Arc<Batches<Inquiry>>,
     lookups: AtomicUsize,
 }
 
 impl TrailingMarkers {
     pub(crate) fn new(link: &Link, replicas: Arc<Replicas>) -> Arc<Self> {
         let (cluster, leaders) = (Arc::clone(&link.cluster), Batches::new(Inquiry(MARKERS), link));
-        Arc::new(Self { cluster, replicas, leaders, lookups: AtomicUsize::new(0) })
+        let (isolation, newer_leaders) = (Isolation::default(), Batches::new(Inquiry(SKIPPED), link));
+        Arc::new(Self { cluster, replicas, isolation, leaders, newer_leaders, lookups: AtomicUsize::new(0) })
     }
 
     /// Drops the waiting questions, as the end of the process would.
     pub(crate) fn clear(&self) {
         self.leaders.clear();
+        self.newer_leaders.clear();
     }
 
     /// Continues with `group`, each offset moved past its markers.
@@ -77,13 +90,7 @@ impl TrailingMarkers {
             {
                 None => found.put(cx, slot, None),
                 Some((leader, lookup)) if leader == self.cluster.node_id => own.push((slot, lookup)),
-                Some((leader, lookup)) => {
-                    let (this, found) = (Arc::clone(&self), Arc::clone(&found));
-                    self.leaders.ask(cx, leader, lookup.question(), move |cx, reply| {
-                        this.lookups.fetch_sub(1, Ordering::Relaxed);
-                        found.put(cx, slot, reply.ok().flatten().and_then(|text| parse_position(&text)));
-                    });
-                }
+                Some((leader, lookup)) => self.ask(cx, leader, lookup, Arc::clone(&found), slot),
             }
         }
         found.fill_after(cx, WAIT_MS_MAX, |_| None);
@@ -103,16 +110,40 @@ impl TrailingMarkers {
         found.map(|(offset, epoch)| format!("{} {}", offset.0, epoch.0)).unwrap_or_default()
     }
 
+    fn ask(
+        self: &Arc<Self>,
+        cx: &mut Cx,
+        leader: BrokerId,
+        lookup: Lookup,
+        found: Arc<Gather<Option<Position>>>,
+        slot: usize,
+    ) {
+        let (this, names_clients) = (Arc::clone(self), !lookup.clients.is_empty());
+        let leaders = if names_clients { &self.newer_leaders } else { &self.leaders };
+        leaders.ask(cx, leader, lookup.question(), move |cx, reply| {
+            // An older release can still pass the markers.
+            if names_clients && reply == Ok(None) {
+                return this.ask(cx, leader, Lookup { clients: Arc::default(), ..lookup }, found, slot);
+            }
+            this.lookups.fetch_sub(1, Ordering::Relaxed);
+            found.put(cx, slot, reply.ok().flatten().and_then(|text| parse_position(&mut text.split(' '))));
+        });
+    }
+
     /// One entry for each row: its leader and its lookup, if it has both.
     fn lookups_for(&self, group: &Groups) -> Vec<Option<(BrokerId, Lookup)>> {
         let image = self.cluster.image();
+        let clients: Arc<[u64]> = self.isolation.clients_of(&group.group_id).into();
         let rows =
             group.topics.iter().flat_map(|topic| topic.partitions.iter().map(|row| (&topic.name, row)));
         rows.map(|(topic, row)| {
             let topic = image.topic_by_name(topic).filter(|_| row.committed_offset >= 0)?;
             let name = TopicPartition::new(topic.name.clone(), row.partition_index);
             let from = (Offset(row.committed_offset), LeaderEpoch(row.committed_leader_epoch));
-            Some((self.cluster.leader_of(&name)?, Lookup { name, topic_id: topic.id, from }))
+            Some((
+                self.cluster.leader_of(&name)?,
+                Lookup { name, topic_id: topic.id, from, clients: Arc::clone(&clients) },
+            ))
         })
         .collect()
     }
@@ -120,8 +151,9 @@ impl TrailingMarkers {
     fn look_up(&self, lookup: &Lookup) -> Option<Position> {
         let replica = self.replicas.get(&lookup.name).filter(|it| it.topic_id == lookup.topic_id)?;
         let (offset, epoch) = lookup.from;
+        let past = || past_markers(&replica, offset, self.isolation.read_committed(&lookup.clients));
         if epoch.0 < 0 {
-            return past_markers(&replica, offset).map(|(end, _)| (end, epoch));
+            return past().map(|(end, _)| (end, epoch));
         }
         // A consumer compares its offset with the end of its epoch to detect a truncation (KIP-320). So it needs the marker's
         // epoch, unless that would hide a real one.
@@ -129,35 +161,56 @@ impl TrailingMarkers {
         if logged.is_some_and(|logged| logged > epoch) {
             return None;
         }
-        past_markers(&replica, offset).map(|(end, of_marker)| (end, of_marker.max(epoch)))
+        past().map(|(end, of_marker)| (end, of_marker.max(epoch)))
     }
 }
 
-/// The end of the acknowledged markers that begin at `from` and leave no gap; `None` if there is none. It may wait for the disk.
-pub(crate) fn past_markers(replica: &Replica, from: Offset) -> Option<Position> {
-    let (mut at, mut found) = (from, None);
+/// The end of the acknowledged markers that begin at `from` and leave no gap; `None` if there is none. With `reads_committed`,
+/// aborted records count like markers. It may wait for the disk.
+pub(crate) fn past_markers(replica: &Replica, from: Offset, reads_committed: bool) -> Option<Position> {
+    let (mut at, mut found, mut bytes) = (from, None, 0);
+    let aborts =
+        |from, end| reads_committed.then(|| aborts_in(replica, from, end)).flatten().unwrap_or_default();
+    let end = replica.with(|state| state.log.high_watermark()).ok()?;
     for _ in 0..READS_MAX {
-        let Some(mut batches) = read(replica, at) else { break };
-        let before = at;
-        while let Ok(Some(batch)) = Batch::split_first(&mut batches) {
-            let header = batch.header();
-            if !header.is_control() || (header.base_offset, header.next_offset()) != (at, at.next()) {
+        if at >= end || bytes >= BYTES_MAX {
+            break;
+        }
+        let Some(mut batches) = read(replica, at, end, !aborts(at, at.next()).is_empty()) else { break };
+        bytes += batches.len();
+        let headers =
+            Vec::from_iter(std::iter::from_fn(|| Some(*Batch::split_first(&mut batches).ok()??.header())));
+        let Some(last) = headers.last() else { break };
+        let aborted = aborts(at, last.next_offset());
+        for header in &headers {
+            let is_skipped = header.is_control() || aborted.iter().any(|txn| is_part_of(header, txn));
+            if !is_skipped || !(header.base_offset..header.next_offset()).contains(&at) {
                 return found;
             }
-            at = at.next();
+            at = header.next_offset();
             found = Some((at, header.leader_epoch));
-        }
-        if at == before {
-            break;
         }
     }
     found
 }
 
-/// Some acknowledged batches, read without the replica's lock.
-fn read(replica: &Replica, from: Offset) -> Option<Bytes> {
-    let end = replica.with(|state| state.log.high_watermark()).ok()?;
-    let mut search = LogSearch::new(from, READ_BYTES, end, false, usize::MAX);
+/// The aborted transactions that overlap these offsets. One whose marker is not acknowledged still holds its readers.
+fn aborts_in(replica: &Replica, from: Offset, end: Offset) -> Option<Vec<AbortedTxn>> {
+    let found =
+        replica.with(|state| (state.log.try_aborted_transactions_in(from, end), state.log.high_watermark()));
+    let (aborted, high_watermark) = found.ok()?;
+    Some(aborted.ok()?.into_iter().filter(|txn| txn.last_offset < high_watermark).collect())
+}
+
+fn is_part_of(header: &BatchHeader, txn: &AbortedTxn) -> bool {
+    let is_within = (txn.first_offset..txn.last_offset).contains(&header.base_offset);
+    is_within && header.is_transactional() && header.producer_id == txn.producer_id
+}
+
+/// Some batches below `end`, read without the replica's lock.
+fn read(replica: &Replica, from: Offset, end: Offset, may_be_aborted: bool) -> Option<Bytes> {
+    let bytes_max = if may_be_aborted { ABORTED_READ_BYTES } else { READ_BYTES };
+    let mut search = LogSearch::new(from, bytes_max, end, may_be_aborted, usize::MAX);
     loop {
         match replica.with(|state| search.advance(&state.log)).ok()?.ok()? {
             SearchStep::Read => search.read(),
@@ -169,18 +222,21 @@ fn read(replica: &Replica, from: Offset) -> Option<Bytes> {
 
 impl Lookup {
     fn question(&self) -> String {
-        let Self { name, topic_id, from: (offset, epoch) } = self;
-        format!("{} {} {topic_id} {} {}", name.topic, name.partition.0, offset.0, epoch.0)
+        let Self { name, topic_id, from: (offset, epoch), clients } = self;
+        let place = format!("{} {} {topic_id} {} {}", name.topic, name.partition.0, offset.0, epoch.0);
+        clients.iter().fold(place, |line, client| format!("{line} {client}"))
     }
 
     fn parse(question: &str) -> Option<Self> {
-        let mut words = question.splitn(4, ' ');
+        let mut words = question.split(' ');
         let name = TopicPartition::new(words.next()?, words.next()?.parse::<i32>().ok()?);
-        Some(Self { name, topic_id: Uuid::parse(words.next()?)?, from: parse_position(words.next()?)? })
+        let (topic_id, from) = (Uuid::parse(words.next()?)?, parse_position(&mut words)?);
+        let clients = words.take(CLIENTS_MAX).map(|word| word.parse().ok()).collect::<Option<_>>()?;
+        Some(Self { name, topic_id, from, clients })
     }
 }
 
-fn parse_position(text: &str) -> Option<Position> {
-    let (offset, epoch) = text.split_once(' ')?;
+fn parse_position<'a>(words: &mut impl Iterator<Item = &'a str>) -> Option<Position> {
+    let (offset, epoch) = (words.next()?, words.next()?);
     Some((Offset(offset.parse().ok().filter(|it| *it >= 0)?), LeaderEpoch(epoch.parse().ok()?)))
 }

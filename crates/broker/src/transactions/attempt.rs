@@ -64,7 +64,7 @@ impl Attempt {
         cx.emit(Event { coordinator_partition: Some(cell.replica.name.partition), ..event });
     }
 
-    pub(super) fn rejected(&self, reason: &'static str, code: ErrorCode) -> Event {
+    pub(crate) fn rejected(&self, reason: &'static str, code: ErrorCode) -> Event {
         let event = match self.asked {
             Some(asked) => self.event(Kind::EndTxnRejected, code).with("asked", asked),
             None => self.event(Kind::TxnRejected, code),

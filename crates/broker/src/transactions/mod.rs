@@ -20,6 +20,7 @@ mod markers;
 pub(crate) mod order;
 pub(crate) mod peers;
 mod producer_ids;
+pub(crate) mod refused_writes;
 pub(crate) mod remote;
 mod stripes;
 mod transitions;
@@ -55,6 +56,7 @@ use completing::Completing;
 use log_search::LogSearches;
 use order::RequestOrder;
 use producer_ids::ProducerIds;
+use refused_writes::RefusedWrites;
 use remote::markers::Leaders;
 use visibility::Visibility;
 use witness::Watches;
@@ -73,6 +75,7 @@ pub(crate) struct TransactionHost {
     pub(crate) id_budget: IdBudget,
     pub(crate) memory: MemoryBudget,
     pub(crate) watches: Watches,
+    pub(crate) refused_writes: RefusedWrites,
     pub(crate) visibility: Arc<Visibility>,
     pub(crate) probe: ProbeSlot,
     /// Completions whose append has failed and waits for its retry.
@@ -100,6 +103,7 @@ impl TransactionHost {
             id_budget: IdBudget::default(),
             memory: MemoryBudget::new(MemoryLimits::TRANSACTIONAL_IDS_KEY),
             watches: Watches::default(),
+            refused_writes: RefusedWrites::default(),
             visibility: leaders.visibility(),
             probe: ProbeSlot::default(),
             completions_retried: AtomicUsize::new(0),
@@ -294,6 +298,7 @@ impl ShardHost for TransactionHost {
 
     fn resigned(cell: &Arc<TransactionCell>, cx: &mut Cx) {
         cell.host.id_budget.set_count(cell, 0);
+        cell.host.refused_writes.resign(cell.replica.name.partition);
         cell.host.completing.resume_all_of(cx, cell);
         cell.host.visibility.resigned(cx, cell);
     }

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use fencepost_engine::{Cx, ReplicaState};
-use fencepost_events::{Asker, Event, Kind, Level};
+use fencepost_events::{Asker, Event, Kind, Level, Value};
 use fencepost_transaction::{
     Request, TransactionRecord, TransactionShard, TransactionState, TransactionalId, TxnMetadata,
 };
@@ -72,6 +72,7 @@ impl Transition<'_> {
     }
 
     fn initialized(&self, after: &TxnMetadata) {
+        self.cell.host.refused_writes.end(self.before.producer_id);
         if after.producer_id != self.before.producer_id {
             self.rotated(after, self.cause());
         } else if after.producer_epoch != self.before.producer_epoch {
@@ -100,13 +101,17 @@ impl Transition<'_> {
                 .with("last_write_at", last_write_at);
             self.cx.emit(event.with("new_epoch", new_epoch).partitions(after.partitions.iter()));
         }
-        let event = self
+        let mut event = self
             .entered(Kind::TxnPrepared, after)
             .with("result", result)
             .with("cause", self.cause())
             .with("started_at", after.start)
             .with("duration_ms", duration_ms)
             .with("records", records);
+        if let Some(missing) = self.cell.host.refused_writes.end(self.before.producer_id) {
+            event = event.with("refused", Value::Partitions([missing.partition].into()));
+            event = Event { level: Level::Warn, ..event.with("refused_with", missing.code) };
+        }
         self.cx.emit(event.with("new_epoch", new_epoch).partitions(after.partitions.iter()));
         // Under version 2 every EndTxn bumps the epoch. That needs no event of its own.
         if new_epoch.is_some() && !matches!(self.request, Request::EndTxn(_)) {
@@ -153,6 +158,7 @@ impl Transition<'_> {
     }
 
     fn expired(&self) {
+        self.cell.host.refused_writes.end(self.before.producer_id);
         let event = self.event(Kind::IdExpired).with("idle_ms", self.ms_since(self.before.last_update));
         self.cx.emit(event.with("state", "Dead").with("setting", "transactional.id.expiration.ms"));
     }

@@ -2,11 +2,13 @@
 
 use std::rc::Rc;
 
-use fencepost_broker::advice::{Facts, Section, request};
+use fencepost_broker::advice::{Facts, Section, advise, request};
 use fencepost_config::OFFSETS_TOPIC;
 use fencepost_kit::requests::{commit_offset, fetch};
 use fencepost_kit::{Client, Cluster, Producer, World};
-use fencepost_protocol::messages::{CreateAclsRequest, FindCoordinatorRequest, create_acls_request};
+use fencepost_protocol::messages::{
+    ConsumerGroupHeartbeatRequest, CreateAclsRequest, FindCoordinatorRequest, create_acls_request,
+};
 use fencepost_types::ErrorCode;
 
 use crate::coordinators::{begun, coordinated, write};
@@ -159,4 +161,50 @@ fn facts_follow_the_acls() {
         world.client().call(3, &CreateAclsRequest { creations: vec![creation] });
         assert_eq!(seen(&alice), expected, "{name}");
     }
+}
+
+#[test]
+fn offsets_without_a_generation_matter_from_the_second_member_on() {
+    let (cluster, world) = (spread(&[]), World::new());
+    world.create_topic("t", 1);
+    for (coordinator, groups) in [(cluster.client(1), cluster.client(2)), (world.client(), world.client())] {
+        let producer = Producer::start(coordinator, "x");
+        for (member, expected) in [("a", false), ("b", true)] {
+            let join = ConsumerGroupHeartbeatRequest {
+                group_id: "g".into(),
+                member_id: member.into(),
+                rebalance_timeout_ms: 60_000,
+                subscribed_topic_names: Some(vec!["t".into()]),
+                topic_partitions: Some(Vec::new()),
+                ..Default::default()
+            };
+            assert_eq!(groups.call(1, &join).error_code, 0);
+            assert_eq!(
+                groups.call(5, &producer.offset_request("g", "t", 1)).topics[0].partitions[0].error_code,
+                0
+            );
+            producer.end(5, true);
+            let mut facts = Facts::default();
+            facts.add_wire(groups.call(0, &request(Section::ALL)).event_log.as_ref());
+            let findings = advise(&facts, groups.world().now().wall.0, &[]);
+            assert_eq!(findings.iter().any(|it| it.mistake.name() == "unfenced-offsets"), expected);
+        }
+    }
+    assert_eq!(found(&cluster), "unfenced-offsets@2");
+}
+
+/// Only the first takeover fences anyone. The second follows a timeout, whose victim only the leader has refused.
+#[test]
+fn rivals_that_time_out_show_a_shared_id() {
+    let cluster = spread(&[]);
+    let [fenced, slow] = [(); 2].map(|()| Producer::start_with(cluster.client(1), "x", 2_000));
+    assert_eq!(
+        [&slow, &fenced].map(|it| write(&cluster, it, 12, "v")),
+        [ErrorCode::None, ErrorCode::InvalidProducerEpoch]
+    );
+    cluster.advance_ms(3_000);
+    write(&cluster, &slow, 12, "late");
+    assert_eq!(found(&cluster), "timeout-too-short@1");
+    let _back = Producer::start_with(cluster.client(1), "x", 2_000);
+    assert_eq!(found(&cluster), "shared-id@1 timeout-too-short@1");
 }

@@ -21,6 +21,7 @@ mod lifecycle;
 mod lost_quorum;
 mod observer;
 mod outages;
+mod partial_commits;
 mod remedies;
 mod restarts;
 mod scrubbing;

@@ -3,7 +3,9 @@
 use std::rc::Rc;
 
 use fencepost_config::TRANSACTION_STATE_TOPIC;
-use fencepost_kit::requests::{commit_offset, committed_offset, committed_values, init, transaction_state};
+use fencepost_kit::requests::{
+    commit_offset, committed_offset, committed_values, fetch, init, transaction_state,
+};
 use fencepost_kit::{Client, Cluster, Producer, Verdict, World};
 use fencepost_protocol::messages::*;
 use fencepost_types::ErrorCode;
@@ -324,4 +326,83 @@ fn a_spare_from_before_the_setting_counts() {
     assert_eq!(state_later(&cluster, "x"), "Ongoing");
     spare.hang_up();
     assert_eq!(state_later(&cluster, "x"), "CompleteAbort");
+}
+
+/// franz-go opens no connection in place of an idle one. If it dies at work, it is gone like any other.
+#[test]
+fn an_idle_close_by_franz_go_proves_nothing() {
+    for (library, idle_ms, state) in
+        [("kgo", 30_000, "Ongoing"), ("kgo", 3_000, "CompleteAbort"), ("librdkafka", 30_000, "CompleteAbort")]
+    {
+        let hello = ApiVersionsRequest {
+            client_software_name: library.into(),
+            client_software_version: "1".into(),
+            ..Default::default()
+        };
+        let world = alone(&[(ABORT, "*")]);
+        let producer = open(&world, "x");
+        producer.client.call(3, &hello);
+        world.advance_ms(idle_ms);
+        producer.client.hang_up();
+        assert_eq!(state_after(&world, 3_000, "x"), state);
+
+        let (cluster, coordinator, leader) = spread();
+        coordinator.hang_up();
+        leader.call(3, &hello);
+        cluster.advance_ms(idle_ms);
+        leader.hang_up();
+        assert_eq!(state_later(&cluster, "x"), state);
+    }
+}
+
+/// The log has `aborted aborted(large) kept abort commit`, then `aborted abort` and an open record of the first producer.
+#[test]
+fn an_offset_passes_aborted_records_only_for_readers_of_committed() {
+    let world = alone(&[(SKIP, "*")]);
+    let aborted = open(&world, "aborted");
+    aborted.produce(12, "t", 0, &[&"v".repeat(100_000)]);
+    let kept = open(&world, "kept");
+    aborted.end(5, false);
+    kept.end(5, true);
+    aborted.produce(12, "t", 0, &["again"]);
+    aborted.end(5, false);
+    aborted.produce(12, "t", 0, &["open"]);
+    let [careful, careless, tool] =
+        ["careful", "careless", "tool"].map(|name| world.client().certified_as(name));
+    let reported = |client: &Client, group| {
+        [0, 2, 3].map(|offset| {
+            client.call(8, &commit_offset(group, offset));
+            committed_offset(&tool, group, "t", true).0
+        })
+    };
+    let (past_markers, past_aborted) = ([0, 2, 5], [2, 2, 7]);
+    assert_eq!(reported(&careful, "g"), past_markers, "its level is not known yet");
+    careful.call(12, &fetch("t", 0, 0, 1));
+    careless.call(12, &fetch("t", 0, 0, 0));
+    assert_eq!([reported(&careful, "g"), reported(&careless, "other")], [past_aborted, past_markers]);
+    assert_eq!(
+        world.broker().lag(Some("g"), Default::default()).groups[0].partitions[0].stable_lag(),
+        Some(0)
+    );
+    careless.call(12, &fetch("t", 0, 0, 1));
+    assert_eq!(reported(&careless, "g"), past_markers, "one member has read uncommitted");
+}
+
+/// Only the leader knows how the group's client fetches. A leader of an older release still passes the markers.
+#[test]
+fn the_leader_tells_whether_a_group_reads_committed() {
+    let cluster = coordinated(&[(SKIP, "g")]);
+    begun(&cluster, "kept").end(5, true);
+    begun(&cluster, "aborted").end(5, false);
+    cluster.advance_ms(1_000);
+    cluster.client(1).call(8, &commit_offset("g", 1));
+    let reported = || committed_offset(&cluster.client(1), "g", "t", true).0;
+    assert_eq!(reported(), 2);
+    cluster.client(3).call(12, &fetch("t", 0, 0, 1));
+    assert_eq!(reported(), 4);
+    cluster.intercept::<ListTransactionsRequest>(|it| {
+        let is_new = it.request.event_filter.as_ref().is_some_and(|filter| filter.names[0] == "?skipped");
+        if is_new { Verdict::Respond(ListTransactionsResponse::default()) } else { Verdict::Pass }
+    });
+    assert_eq!(reported(), 2);
 }

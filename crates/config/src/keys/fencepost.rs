@@ -92,6 +92,8 @@ pub(super) const KEYS: &[Key] = &[
         "Prefixes of the transactional ids whose open transaction is aborted when the producer has closed all its connections; * is all. Not for Flink's sink.").used(),
     key("fencepost.transaction.never.expire.prefixes", List, Some(""), Any, ClusterWide,
         "Prefixes of the transactional ids that never expire, and whose transactions neither time out nor are aborted on a disconnect; * is all.").used(),
+    key("fencepost.transaction.refuse.partial.commit.prefixes", List, Some(""), Any, ClusterWide,
+        "Prefixes of the transactional ids whose commit is refused if a write of the transaction was refused and not repeated; * is all.").used(),
     key("fencepost.transactional.ids.max", Long, Some("2000000"), AtLeast(1), ClusterWide,
         "Transactional ids that the coordinators of this broker remember together; beyond it new ones are refused.").used(),
     key("fencepost.transactional.ids.max.bytes", Long, None, AtLeast(1), ClusterWide,

@@ -183,6 +183,7 @@ pub(crate) fn fetch(node: &Node, cx: &mut Cx, exchange: Exchange, request: Fetch
         };
     }
     reading.bytes_min = reading.bytes_min.min(reading.bytes_max as u64);
+    notes::isolation(&node.trailing_markers.isolation, &exchange, &reading);
     let notebook = notes::begin(&node.notebook, &exchange, &reading, &wanted);
     let wanted = Arc::new(wanted);
     let changed = Vec::new();

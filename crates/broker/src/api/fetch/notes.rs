@@ -1,4 +1,4 @@
-//! What a consumer's Fetch adds to the notes for `fencepost txn advise`.
+//! What a consumer's Fetch adds to the notes for `fencepost txn advise`, and to those for the remedies.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -10,6 +10,18 @@ use super::read::{Outcome, Part, Read};
 use super::{Reading, Wanted};
 use crate::api::request::exchange::Exchange;
 use crate::notebook::Notebook;
+use crate::remedies::isolation::Isolation;
+
+/// Notes a consumer's isolation level.
+#[inline]
+pub(super) fn isolation(known: &Isolation, exchange: &Exchange, reading: &Reading) {
+    let reads_committed = reading.isolation == FetchIsolation::TxnCommitted;
+    if (reads_committed || reading.isolation == FetchIsolation::HighWatermark)
+        && exchange.connection.fetch_counts.is_due(reads_committed)
+    {
+        known.note_fetch(&exchange.client(), reads_committed);
+    }
+}
 
 /// Notes a request. Returns the notebook if its response has to be noted too.
 pub(super) fn begin(

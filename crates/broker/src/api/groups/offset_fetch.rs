@@ -31,7 +31,7 @@ pub(crate) fn offset_fetch(node: &Node, cx: &mut Cx, exchange: Exchange, request
     groups.iter_mut().for_each(limit_duplicate_partitions);
     let (count, connection) = (groups.len(), exchange.connection.id);
     let rights = Arc::new(node.rights(cx, &exchange));
-    let sender = Arc::clone(exchange.noted_sender());
+    let (sender, client) = (Arc::clone(exchange.noted_sender()), exchange.client());
     let gather = Gather::new(cx, count, move |_, groups: Vec<Groups>| {
         exchange.respond(response(version, groups));
     });
@@ -45,6 +45,10 @@ pub(crate) fn offset_fetch(node: &Node, cx: &mut Cx, exchange: Exchange, request
         let (job, ask) = GroupFetch::resolve(&node.cluster, &rights, version, wanted, require_stable);
         let skips = node.cluster.remedies().skip_markers.matches(&ask.group);
         let markers = skips.then(|| Arc::clone(&node.trailing_markers));
+        // Only a tool asks for all offsets.
+        if ask.topics.is_some() {
+            node.trailing_markers.isolation.note_use(&client, &ask.group);
+        }
         node.notebook.note_offset_fetch(cx, &sender, &ask);
         node.groups.query(cx, &Arc::clone(&ask.group), freshness, ask, move |cx, reply| {
             match reply.map_err(|error| error.code()).and_then(|reply| size.admit(reply)) {

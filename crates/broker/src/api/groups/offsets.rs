@@ -32,6 +32,10 @@ pub(crate) fn offset_commit(node: &Node, cx: &mut Cx, exchange: Exchange, reques
     if known.is_empty() {
         return exchange.respond(committed(places.filled(Ok(Vec::new()))));
     }
+    // A coordinator that has taken over sees only the commits.
+    if node.cluster.remedies().skip_markers.matches(&request.group_id) {
+        node.trailing_markers.isolation.note_use(&exchange.client(), &request.group_id);
+    }
     node.notebook.note_commit(cx, &exchange, [&request.group_id, &request.member_id], None, &known);
     let group_id = request.group_id.clone();
     let ask = group::OffsetCommit {

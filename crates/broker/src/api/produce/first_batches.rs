@@ -20,9 +20,7 @@ use fencepost_storage::StorageError;
 use fencepost_types::{PartitionIndex, ProducerEpoch, ProducerId, Sequence, TopicPartition, Uuid};
 
 use crate::cluster::appliers::{Applier, Change};
-
-/// Each table remembers at least this many of its newest entries, and at most twice as many.
-const REMEMBERED: usize = 8_192;
+use crate::recent::{REMEMBERED, Recent};
 
 /// What this broker has seen of producers outside their partitions' logs.
 pub(crate) struct FirstBatches {
@@ -189,31 +187,6 @@ fn digest(name: impl Hash) -> Digest {
     let mut hasher = DefaultHasher::new();
     name.hash(&mut hasher);
     hasher.finish()
-}
-
-/// A map that forgets its older half when it is full.
-struct Recent<K, V> {
-    newer: BTreeMap<K, V>,
-    older: BTreeMap<K, V>,
-}
-
-impl<K, V> Default for Recent<K, V> {
-    fn default() -> Self {
-        Self { newer: BTreeMap::new(), older: BTreeMap::new() }
-    }
-}
-
-impl<K: Ord, V: Copy> Recent<K, V> {
-    fn insert(&mut self, key: K, value: V) {
-        if self.newer.len() >= REMEMBERED {
-            self.older = std::mem::take(&mut self.newer);
-        }
-        self.newer.insert(key, value);
-    }
-
-    fn get(&self, key: &K) -> Option<V> {
-        self.newer.get(key).or_else(|| self.older.get(key)).copied()
-    }
 }
 
 impl<K: Ord> Recent<K, Refused> {

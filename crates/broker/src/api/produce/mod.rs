@@ -7,6 +7,8 @@
 //! Source: wire-apis §5, producer-state §2, cluster §12.3, KIP-890.
 
 pub(crate) mod first_batches;
+mod refusals;
+pub(crate) mod refused_batches;
 mod results;
 
 use std::collections::VecDeque;
@@ -31,6 +33,7 @@ use super::request::rights::{Operation::Write, Right, Rights};
 use super::request::weight::{COMPRESSION_WEIGHT, PLAIN_BYTES_LIGHT_MAX, span_of_records};
 use crate::cluster::session::Lease;
 use crate::presence::Producer;
+use crate::remedies::partial_commits::{PartialCommits, Report};
 use crate::transactions::peers::{AddOrVerify, Verdict};
 use crate::transactions::remote::verification::Coordinators;
 use first_batches::{Admission, FirstBatches, Sent};
@@ -63,6 +66,8 @@ pub(crate) fn produce(node: &Node, cx: &mut Cx, exchange: Exchange, request: Pro
         timeout_ms: i64::from(request.timeout_ms),
         results: Results::of(Arc::clone(&node.cluster), &request),
         first_batches: Arc::clone(&node.first_batches),
+        partial_commits: matches!(checked, Ok(Some(_))).then(|| Arc::clone(&node.partial_commits)),
+        reports: Vec::new(),
         ready: VecDeque::new(),
         appended: Vec::new(),
     };
@@ -82,6 +87,8 @@ pub(crate) fn produce(node: &Node, cx: &mut Cx, exchange: Exchange, request: Pro
                     &topic.name,
                     PartitionIndex(data.index),
                 ));
+                let named = (id, topic.name.as_str(), PartitionIndex(data.index));
+                job.note_unresolved(node, named, data.records.as_ref(), ErrorCode::NotLeaderOrFollower);
             }
         }
         job.results.all(ErrorCode::NotLeaderOrFollower);
@@ -103,6 +110,9 @@ struct ProduceJob {
     timeout_ms: i64,
     results: Results,
     first_batches: Arc<FirstBatches>,
+    /// `None` unless the request is transactional, and its client may write with that id.
+    partial_commits: Option<Arc<PartialCommits>>,
+    reports: Vec<Report>,
     /// The parts that have passed the steps so far. A request can name very many, so all steps share this one queue.
     ready: VecDeque<Part>,
     appended: Vec<Appended>,
@@ -153,6 +163,7 @@ impl ProduceJob {
                         let (connection, index) = (self.exchange.connection.id, PartitionIndex(data.index));
                         let sent = Sent::of(connection, records.as_ref(), id, &topic.name, index);
                         self.first_batches.note_refused(sent.filter(|_| code.is_retriable()));
+                        self.note_unresolved(node, (id, &topic.name, index), records.as_ref(), code);
                         self.results.put(slot, PartitionResult::refused(code));
                     }
                 }
@@ -164,15 +175,17 @@ impl ProduceJob {
     /// successor at any moment, even `acks=1` waits for them, if the high watermark can move at all.
     fn keep_followed(&mut self, cx: &Cx, span_ms: i64) {
         self.has_lease = false;
-        self.ready.retain(|part| {
+        let mut ready = std::mem::take(&mut self.ready);
+        ready.retain(|part| {
             let is_followed =
                 part.replica.with(|state| !state.has_followers() || state.is_followed(cx.now.mono, span_ms));
             if is_followed == Ok(false) {
-                self.first_batches.note_refused(part.sent(&self.exchange));
-                self.results.put(part.slot, PartitionResult::refused(ErrorCode::NotLeaderOrFollower));
+                self.note_refusal(part, ErrorCode::NotLeaderOrFollower);
+                self.refuse(part, PartitionResult::refused(ErrorCode::NotLeaderOrFollower));
             }
             is_followed != Ok(false)
         });
+        self.ready = ready;
     }
 
     /// Step 2: asks the coordinator about the partitions in which the producer's transaction is not yet open.
@@ -182,7 +195,10 @@ impl ProduceJob {
         for _ in 0..self.ready.len() {
             let Some(part) = self.ready.pop_front() else { break };
             match part.start_verification(cx, &self.asker) {
-                Err(code) => self.refuse(&part, PartitionResult::refused(code)),
+                Err(code) => {
+                    self.note_refusal(&part, code);
+                    self.refuse(&part, PartitionResult::refused(code));
+                }
                 Ok(None) => self.verified(cx, peers, part, Ok(())),
                 Ok(guard) => guarded.push(Part { guard, ..part }),
             }
@@ -228,7 +244,11 @@ impl ProduceJob {
         if let Some((reason, (id, epoch, _))) = reason.zip(part.transactional) {
             cx.emit(part.replica.rejection(&self.asker, (id, epoch), reason, code));
         }
-        self.results.put(part.slot, unverified(version, code));
+        let result = unverified(version, code);
+        if !is_doubtful {
+            self.note_refusal(&part, result.code);
+        }
+        self.results.put(part.slot, result);
     }
 
     /// Step 4: validates and appends the ready parts.
@@ -271,7 +291,11 @@ impl ProduceJob {
         } else {
             part.append(cx, self)
         };
-        part.replica.traffic.count_produce(bytes, appended.as_ref().err().map(|result| result.code));
+        let refusal = appended.as_ref().err().map(|result| result.code);
+        part.replica.traffic.count_produce(bytes, refusal);
+        if refusal.is_some() || self.exchange.connection.refused_batches.has_had_any() {
+            self.note_append(&part, refusal.unwrap_or(ErrorCode::None));
+        }
         match appended {
             Ok(appended) => self.appended.push(appended),
             Err(result) => self.refuse(&part, result),
@@ -307,6 +331,9 @@ impl ProduceJob {
 
     /// Step 5: lets the connection's next Produce start, and responds when every appended part is acknowledged.
     fn wait(self, cx: &mut Cx) {
+        if !self.reports.is_empty() {
+            return self.report(cx);
+        }
         let Self { mut exchange, acks, has_lease, timeout_ms, mut results, ready, mut appended, .. } = self;
         drop(ready);
         exchange.pass_turn(cx);

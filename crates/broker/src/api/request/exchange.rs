@@ -22,10 +22,12 @@ use fencepost_types::wire::Writer;
 
 use super::frame::Frame;
 use crate::access::listeners::Listener;
+use crate::api::produce::refused_batches::RefusedBatches;
 use crate::notebook::ConnectionNotes;
 use crate::presence::ConnectionUses;
 use crate::probe::RequestProbe;
 use crate::quotas::{LastAccounts, ThreadTime};
+use crate::remedies::isolation::FetchCounts;
 
 /// The most queued pieces of heavy work of one connection: a batch that has its turn, a Produce that is being decoded,
 /// and one other request.
@@ -220,6 +222,8 @@ pub struct Connection {
     pub(in crate::api) fetch_session: Lock<Option<Weak<dyn Any + Send + Sync>>>,
     pub(crate) uses: Arc<ConnectionUses>,
     pub(in crate::api) notes: ConnectionNotes,
+    pub(in crate::api) refused_batches: RefusedBatches,
+    pub(in crate::api) fetch_counts: FetchCounts,
     order: Lock<Order>,
     /// Whether `order.works` is above 0 or the connection is muted, readable without the lock.
     is_at_work: AtomicBool,
@@ -270,6 +274,8 @@ impl Connection {
             fetch_session,
             uses: Arc::default(),
             notes: ConnectionNotes::default(),
+            refused_batches: RefusedBatches::default(),
+            fetch_counts: FetchCounts::default(),
             order,
             is_at_work,
         })
@@ -295,6 +301,10 @@ impl Connection {
     /// closed it, which says nothing about the client.
     pub fn note_closed_by_client(&self) {
         self.uses.note_closed_by_client();
+    }
+
+    pub(crate) fn is_franz_go(&self) -> bool {
+        self.notes.is_franz_go()
     }
 
     pub(crate) fn is_librdkafka(&self) -> bool {

@@ -12,7 +12,7 @@ use crate::api::request::exchange::Exchange;
 use crate::api::request::rights::{CLUSTER, Operation, Right};
 use crate::cluster::batches::KEYS_MAX;
 use crate::health::report::HEALTH;
-use crate::remedies::inquiry::{self, CONNECTIONS, MARKERS, METADATA};
+use crate::remedies::inquiry::{self, CONNECTIONS, MARKERS, METADATA, REACHED, REFUSED, SKIPPED};
 
 /// The response, if `request` is an inquiry.
 pub(super) fn response(
@@ -22,7 +22,7 @@ pub(super) fn response(
     request: &ListTransactionsRequest,
 ) -> Option<ListTransactionsResponse> {
     let (subject, questions) = request.event_filter.as_ref()?.names.split_first()?;
-    if ![CONNECTIONS, MARKERS, METADATA, HEALTH].contains(&subject.as_str()) {
+    if ![CONNECTIONS, MARKERS, METADATA, HEALTH, REACHED, REFUSED, SKIPPED].contains(&subject.as_str()) {
         return None;
     }
     let (rights, of_brokers) = (node.rights(cx, exchange), Right::Cluster(Operation::ClusterAction));
@@ -42,7 +42,17 @@ pub(super) fn response(
         if subject == METADATA {
             return rights.require(of_brokers, CLUSTER).map(|()| node.cluster.image().offset().0.to_string());
         }
-        if subject == MARKERS {
+        if subject == REFUSED {
+            return rights
+                .require(of_brokers, CLUSTER)
+                .map(|()| node.partial_commits.reply_to_report(cx.now, question));
+        }
+        if subject == REACHED {
+            return rights
+                .require(of_brokers, CLUSTER)
+                .map(|()| node.partial_commits.reply_to_check(cx.now, question));
+        }
+        if subject == MARKERS || subject == SKIPPED {
             return rights.require(of_brokers, CLUSTER).map(|()| node.trailing_markers.reply(question));
         }
         let (id, producer) = inquiry::parse_question(question).ok_or(ErrorCode::InvalidRequest)?;

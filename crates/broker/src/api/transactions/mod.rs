@@ -28,14 +28,17 @@ use fencepost_types::{ErrorCode, ProducerEpoch, ProducerId, TransactionResult, T
 use super::request::exchange::Exchange;
 use super::request::rights::{CLUSTER, Operation, Right, Rights};
 use super::{Node, forward};
+use crate::remedies::partial_commits::Ruling;
 use crate::transactions::asks::Initialized;
 use crate::transactions::attempt::Attempt;
-use crate::transactions::cell_for_id;
 use crate::transactions::order::is_doubtful;
 use crate::transactions::peers::{AddOrVerify, Verdict, add_or_verify};
+use crate::transactions::{TransactionCell, cell_for_id};
 
 /// How the default client id of Java's admin client begins. Nothing else tells its `fenceProducers` from a new instance.
 const ADMIN_CLIENT_PREFIX: &str = "adminclient-";
+/// From this version on EndTxn can return TRANSACTION_ABORTABLE (KIP-890).
+const ABORTABLE_FROM: i16 = 4;
 
 /// Assigns a producer its id and epoch.
 ///
@@ -157,9 +160,45 @@ pub(crate) fn end_txn(node: &Node, cx: &mut Cx, exchange: Exchange, request: End
     if is_old && is_doubtful(&node.transactions, exchange.connection.id, producer, &Step::End) {
         return respond_end(exchange, Err(attempt.doubtful(cx)));
     }
-    let commit = request.committed.then(|| Arc::clone(&cell));
+    if !(request.committed && cell.host.refused_writes.has_any()) {
+        return decide_end(cx, exchange, &cell, attempt, ask);
+    }
+    node.partial_commits.check(cx, Arc::clone(&cell), &ask.clone(), move |cx, ruling| match ruling {
+        Ruling::Commit => decide_end(cx, exchange, &cell, attempt, ask),
+        Ruling::Abort => abort_instead(cx, exchange, &cell, attempt, ask),
+        Ruling::Retry => {
+            cx.emit(attempt.rejected("write_unchecked", ErrorCode::ConcurrentTransactions));
+            respond_end(exchange, Err(ErrorCode::ConcurrentTransactions));
+        }
+    });
+}
+
+/// Refuses a commit. The abort makes that last over a failover, and frees the readers of a client that now gives up. The
+/// client's own abort then counts as a retry.
+fn abort_instead(
+    cx: &mut Cx,
+    exchange: Exchange,
+    cell: &Arc<TransactionCell>,
+    attempt: Attempt,
+    ask: EndTxn,
+) {
+    let knows_abortable = exchange.version() >= ABORTABLE_FROM;
+    let code = if knows_abortable { ErrorCode::TransactionAbortable } else { ErrorCode::InvalidTxnState };
+    let rejection = attempt.rejected("partial_commit", code);
+    attempt.call(cx, cell, EndTxn { result: TransactionResult::Abort, ..ask }, move |cx, aborted| {
+        if aborted.is_ok() {
+            cx.emit(rejection);
+        }
+        respond_end(exchange, aborted.and(Err(code)));
+    });
+}
+
+#[inline]
+fn decide_end(cx: &mut Cx, exchange: Exchange, cell: &Arc<TransactionCell>, attempt: Attempt, ask: EndTxn) {
+    let is_old = ask.transaction_version == TransactionVersion::V0;
+    let commit = ask.result.is_commit().then(|| Arc::clone(cell));
     let id = Arc::clone(&ask.transactional_id);
-    attempt.call(cx, &cell, ask, move |cx, ended| {
+    attempt.call(cx, cell, ask, move |cx, ended| {
         // The next transaction sends its coordinator nothing before its end.
         if !is_old && let Ok(next) = ended {
             exchange.connection.uses.renew(cx.now.mono, &id, Some(next));

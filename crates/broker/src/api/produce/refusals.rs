@@ -1,0 +1,95 @@
+//! Collects what a transactional Produce has to [report to its coordinator](crate::remedies::partial_commits).
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use fencepost_engine::Cx;
+use fencepost_metadata::is_valid_topic_name;
+use fencepost_records::BatchHeader;
+use fencepost_types::{ErrorCode, PartitionIndex, TopicPartition, Uuid};
+
+use super::{IMPLICIT_ADD_FROM, Part, ProduceJob};
+use crate::api::Node;
+use crate::remedies::partial_commits::Report;
+use crate::transactions::refused_writes::{PARTITIONS_MAX, RefusedWrite, is_final};
+
+impl ProduceJob {
+    /// Notes a refusal for a partition that has no replica here. A request names its topic by id, or else by name.
+    #[cold]
+    pub(super) fn note_unresolved(
+        &mut self,
+        node: &Node,
+        (id, name, index): (Option<Uuid>, &str, PartitionIndex),
+        records: Option<&Bytes>,
+        code: ErrorCode,
+    ) {
+        let topic = match id {
+            _ if self.partial_commits.is_none() => None,
+            Some(id) => node.cluster.image().topic_name(id),
+            None => is_valid_topic_name(name).then(|| name.into()),
+        };
+        if let Some(topic) = topic {
+            self.note(&TopicPartition { topic, partition: index }, records, code, false);
+        }
+    }
+
+    /// Notes a refusal before the append.
+    #[cold]
+    pub(super) fn note_refusal(&mut self, part: &Part, code: ErrorCode) {
+        self.note(&part.replica.name, part.records.as_ref(), code, false);
+    }
+
+    /// Notes the result of an append that has failed, or that follows a refusal on its connection.
+    #[cold]
+    pub(super) fn note_append(&mut self, part: &Part, code: ErrorCode) {
+        let Some(records) = part.records.as_ref().filter(|_| part.transactional.is_some()) else { return };
+        let is_replaced = self.exchange.connection.refused_batches.follow(&part.replica.name, records, code);
+        if is_replaced || !code.is_none() {
+            self.note(&part.replica.name, Some(records), code, is_replaced);
+        }
+    }
+
+    /// Sends the reports, and then waits as any request does.
+    #[cold]
+    pub(super) fn report(mut self, cx: &mut Cx) {
+        let reports = std::mem::take(&mut self.reports);
+        // The client of a closed connection has not seen the refusal, and may be in its next transaction.
+        match self.partial_commits.take().filter(|_| !self.exchange.connection.is_closed()) {
+            Some(partial_commits) => {
+                self.exchange.pass_turn(cx);
+                partial_commits.report(cx, reports, move |cx| self.wait(cx));
+            }
+            None => self.wait(cx),
+        }
+    }
+
+    fn note(
+        &mut self,
+        partition: &TopicPartition,
+        records: Option<&Bytes>,
+        code: ErrorCode,
+        is_replaced: bool,
+    ) {
+        let (Some(partial_commits), Some(id)) = (&self.partial_commits, &self.asker.transactional_id) else {
+            return;
+        };
+        let header = records.and_then(|records| BatchHeader::parse(records).ok());
+        let is_numbered = |it: &BatchHeader| it.base_sequence.0 >= 0 && it.last_offset_delta >= 0;
+        let Some(header) = header.filter(|it| it.is_transactional() && is_numbered(it)) else { return };
+        let is_version_2 = self.exchange.version() >= IMPLICIT_ADD_FROM;
+        let is_stray =
+            !is_version_2 && matches!(code, ErrorCode::TransactionAbortable | ErrorCode::InvalidTxnState);
+        // Refusals that clients retry must leave room for the others.
+        let reports_max = if is_final(code) || is_replaced { 2 * PARTITIONS_MAX } else { PARTITIONS_MAX };
+        if self.reports.len() < reports_max && !is_stray && (is_replaced || partial_commits.follows(id, code))
+        {
+            let (partition, last_sequence) = (partition.clone(), header.last_sequence());
+            self.reports.push(Report {
+                id: Arc::clone(id),
+                producer: (header.producer_id, header.producer_epoch),
+                is_version_2,
+                write: RefusedWrite { partition, last_sequence, code, is_replaced },
+            });
+        }
+    }
+}

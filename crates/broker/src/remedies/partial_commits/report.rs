@@ -1,0 +1,62 @@
+//! What a leader tells a coordinator about a batch, and what the coordinator asks back. Both are one line of an inquiry.
+
+use std::sync::Arc;
+
+use fencepost_metadata::is_valid_topic_name;
+use fencepost_types::{ErrorCode, ProducerEpoch, ProducerId, Sequence, TopicPartition};
+
+use crate::presence::Producer;
+use crate::transactions::refused_writes::RefusedWrite;
+
+/// A batch that was refused, or that has taken the sequence of one.
+pub(crate) struct Report {
+    pub(crate) id: Arc<str>,
+    pub(crate) producer: Producer,
+    /// Whether the request was of transaction version 2.
+    pub(crate) is_version_2: bool,
+    pub(crate) write: RefusedWrite,
+}
+
+/// One sequence of a producer in a partition.
+pub(super) struct Place {
+    pub(super) partition: TopicPartition,
+    pub(super) producer: Producer,
+    pub(super) sequence: Sequence,
+}
+
+impl Report {
+    pub(super) fn parse(line: &str) -> Option<Self> {
+        let mut words = line.splitn(9, ' ');
+        let Place { partition, producer, sequence } = Place::parse(&mut words)?;
+        let code = ErrorCode::from_code(words.next()?.parse().ok()?)?;
+        let (is_replaced, is_version_2) = (words.next()?.parse().ok()?, words.next()?.parse().ok()?);
+        let write = RefusedWrite { partition, last_sequence: sequence, code, is_replaced };
+        Some(Self { id: words.next()?.into(), producer, is_version_2, write })
+    }
+
+    pub(super) fn line(&self) -> String {
+        let Self { id, producer, is_version_2, write } = self;
+        let place = Place::of(*producer, write).line();
+        format!("{place} {} {} {is_version_2} {id}", write.code.code(), write.is_replaced)
+    }
+}
+
+impl Place {
+    pub(super) fn of(producer: Producer, write: &RefusedWrite) -> Self {
+        Self { partition: write.partition.clone(), producer, sequence: write.last_sequence }
+    }
+
+    pub(super) fn parse<'a>(words: &mut impl Iterator<Item = &'a str>) -> Option<Self> {
+        let topic = words.next().filter(|name| is_valid_topic_name(name))?;
+        Some(Self {
+            partition: TopicPartition::new(topic, words.next()?.parse::<i32>().ok()?),
+            producer: (ProducerId(words.next()?.parse().ok()?), ProducerEpoch(words.next()?.parse().ok()?)),
+            sequence: Sequence(words.next()?.parse().ok()?),
+        })
+    }
+
+    pub(super) fn line(&self) -> String {
+        let Self { partition, producer: (producer_id, epoch), sequence } = self;
+        format!("{} {} {producer_id} {epoch} {}", partition.topic, partition.partition.0, sequence.0)
+    }
+}

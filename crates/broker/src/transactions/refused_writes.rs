@@ -1,0 +1,148 @@
+//! What a coordinator remembers of the writes that leaders have refused, until their transaction is decided.
+//!
+//! Refusals are added and ended under the lock of the transaction's shard, so none outlives its transaction.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use fencepost_engine::Lock;
+use fencepost_partition::is_before;
+use fencepost_types::{ErrorCode, Nanos, PartitionIndex, ProducerId, Sequence, TopicPartition};
+
+/// The most transactions with refusals, and the most partitions of each. Refusals that clients retry make room first.
+const TRANSACTIONS_MAX: usize = 1_024;
+pub(crate) const PARTITIONS_MAX: usize = 32;
+
+/// What one partition has refused of one transaction.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct RefusedWrite {
+    pub(crate) partition: TopicPartition,
+    /// The partition has all the refused records once it has reached this sequence.
+    pub(crate) last_sequence: Sequence,
+    pub(crate) code: ErrorCode,
+    /// Whether the producer has given a refused sequence to another record, so that reaching it proves nothing.
+    pub(crate) is_replaced: bool,
+}
+
+/// Whether the same batch would be refused again. A gap in the sequences closes when an earlier batch is retried.
+pub(crate) fn is_final(code: ErrorCode) -> bool {
+    !code.is_none() && !code.is_retriable() && code != ErrorCode::OutOfOrderSequenceNumber
+}
+
+#[derive(Default)]
+pub(crate) struct RefusedWrites {
+    by_producer: Lock<BTreeMap<ProducerId, Entry>>,
+    /// Spares every commit the lock while nothing is refused.
+    has_any: AtomicBool,
+}
+
+struct Entry {
+    shard: PartitionIndex,
+    since: Nanos,
+    writes: Vec<RefusedWrite>,
+    /// The write that the latest commit was found to lack.
+    missing: Option<RefusedWrite>,
+}
+
+impl RefusedWrites {
+    #[inline]
+    pub(crate) fn has_any(&self) -> bool {
+        self.has_any.load(Ordering::Acquire)
+    }
+
+    /// Takes in a leader's report. One without an error code only says that a sequence was replaced.
+    pub(crate) fn add(&self, now: Nanos, shard: PartitionIndex, producer_id: ProducerId, new: RefusedWrite) {
+        self.change(|all| {
+            if !all.contains_key(&producer_id) {
+                if new.code.is_none() {
+                    return;
+                }
+                if all.len() >= TRANSACTIONS_MAX
+                    && let Some((&least, _)) = all.iter().min_by_key(|(_, it)| (it.has_final(), it.since))
+                {
+                    all.remove(&least);
+                }
+            }
+            let empty = Entry { shard, since: now, writes: Vec::new(), missing: None };
+            all.entry(producer_id).or_insert(empty).add(new);
+        });
+    }
+
+    pub(crate) fn of(&self, producer_id: ProducerId) -> Vec<RefusedWrite> {
+        self.by_producer.lock().get(&producer_id).map(|it| it.writes.clone()).unwrap_or_default()
+    }
+
+    /// Keeps the result of a commit's check for the event of the decision.
+    pub(crate) fn set_missing(&self, producer_id: ProducerId, missing: Option<RefusedWrite>) {
+        if let Some(entry) = self.by_producer.lock().get_mut(&producer_id) {
+            entry.missing = missing;
+        }
+    }
+
+    /// Forgets a transaction that is over. Returns the write that its commit was found to lack.
+    #[inline]
+    pub(super) fn end(&self, producer_id: ProducerId) -> Option<RefusedWrite> {
+        if self.has_any() { self.change(|all| all.remove(&producer_id)?.missing) } else { None }
+    }
+
+    /// Another coordinator may end these transactions, and below version 2 the next ones have the same epoch.
+    pub(super) fn resign(&self, shard: PartitionIndex) {
+        if self.has_any() {
+            self.change(|all| all.retain(|_, it| it.shard != shard));
+        }
+    }
+
+    #[cold]
+    fn change<T>(&self, change: impl FnOnce(&mut BTreeMap<ProducerId, Entry>) -> T) -> T {
+        let mut all = self.by_producer.lock();
+        let result = change(&mut all);
+        self.has_any.store(!all.is_empty(), Ordering::Release);
+        result
+    }
+}
+
+impl Entry {
+    fn add(&mut self, new: RefusedWrite) {
+        if let Some(known) = self.writes.iter_mut().find(|it| it.partition == new.partition) {
+            // A leader does not know where a transaction ends, so the replaced batch may be of an earlier one.
+            known.is_replaced |= new.is_replaced && is_final(known.code);
+            if !new.code.is_none() && is_before(known.last_sequence, new.last_sequence) {
+                known.last_sequence = new.last_sequence;
+            }
+            if is_final(new.code) {
+                known.code = new.code;
+            }
+        } else if !new.code.is_none() {
+            self.writes.push(RefusedWrite { is_replaced: false, ..new });
+        }
+        self.writes.sort_by_key(|it| !is_final(it.code));
+        self.writes.truncate(PARTITIONS_MAX);
+    }
+
+    fn has_final(&self) -> bool {
+        self.writes.first().is_some_and(|it| is_final(it.code))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Neither many partitions nor many transactions with retriable refusals displace a final one.
+    #[test]
+    fn the_table_is_bounded() {
+        let table = RefusedWrites::default();
+        let add = |producer: usize, partition: usize, code| {
+            let partition = TopicPartition::new("t", partition as i32);
+            let write = RefusedWrite { partition, last_sequence: Sequence(0), code, is_replaced: false };
+            table.add(Nanos(producer as u64), PartitionIndex(0), ProducerId(producer as i64), write);
+        };
+        (0..PARTITIONS_MAX).for_each(|partition| add(0, partition, ErrorCode::NotLeaderOrFollower));
+        add(0, PARTITIONS_MAX, ErrorCode::MessageTooLarge);
+        (1..=TRANSACTIONS_MAX).for_each(|producer| add(producer, 0, ErrorCode::NotLeaderOrFollower));
+        assert_eq!([0, 1, 2].map(|id| table.of(ProducerId(id)).len()), [PARTITIONS_MAX, 0, 1]);
+        assert_eq!(table.of(ProducerId(0))[0].code, ErrorCode::MessageTooLarge);
+        table.resign(PartitionIndex(0));
+        assert!(!table.has_any());
+    }
+}
