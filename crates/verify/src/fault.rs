@@ -47,9 +47,15 @@ pub enum Fault {
     BrokerRestart,
     BrokerCrash,
     KillWhileWorking,
+    KillDuringInput,
+    RefusedWrite,
 }
 
 impl Fault {
+    /// These run only if they are named. A right application passes the first only with an input command that retries, and
+    /// may rightly set aside what the second refuses.
+    pub(crate) const ON_REQUEST: [Self; 2] = [Self::KillDuringInput, Self::RefusedWrite];
+
     /// All faults, beginning with those that expose the common mistakes.
     pub(crate) fn all() -> Vec<Self> {
         let kills = |api: &ApiKey| [Self::KillBefore(*api), Self::KillAfter(*api)];
@@ -62,6 +68,7 @@ impl Fault {
         all.extend([Self::BrokerRestart, Self::BrokerCrash, Self::LateResponse, Self::Terminate]);
         all.extend(WRITING.map(Self::LostResponse));
         all.extend(others.iter().chain(&STARTING).flat_map(kills));
+        all.extend(Self::ON_REQUEST);
         all
     }
 
@@ -73,9 +80,11 @@ impl Fault {
             Self::AbortedInput => "The input had an aborted transaction.".into(),
             Self::KillBefore(api) => format!("The application was {} before its {} reached the broker.", killed(api), api.name()),
             Self::KillAfter(api) => format!("The application was {} after the broker had carried out its {}.", killed(api), api.name()),
-            Self::KillAfterDelay => "A write was held up for some seconds, and then the application was killed.".into(),
+            Self::KillAfterDelay => "The application was kept waiting or busy for some seconds, and then killed.".into(),
             Self::KillFirst => "The application was killed before its first commit.".into(),
             Self::KillWhileWorking => "The application was killed several times, each time at another moment of its work.".into(),
+            Self::KillDuringInput => "The application was killed several times while --in-command was running.".into(),
+            Self::RefusedWrite => "One Produce outside a transaction failed with an error that clients do not retry.".into(),
             Self::AbortFirst => "The first transaction failed with an error that calls for an abort.".into(),
             Self::Terminate => "The application got SIGTERM as it began to work on some records.".into(),
             Self::AbortableError(api) => format!("One {} failed with an error that calls for an abort.", api.name()),
@@ -100,6 +109,8 @@ impl fmt::Display for Fault {
             Self::KillAfterDelay => ("kill-after-delay", None),
             Self::KillFirst => ("kill-first", None),
             Self::KillWhileWorking => ("kill-while-working", None),
+            Self::KillDuringInput => ("kill-during-input", None),
+            Self::RefusedWrite => ("refused-write", None),
             Self::AbortFirst => ("abort-first", None),
             Self::Terminate => ("terminate", None),
             Self::AbortableError(api) => ("abortable-error", Some(api)),

@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use crate::error::Error;
 use crate::fault::Fault;
-use crate::judge::compare::Compare;
 use crate::judge::evidence::Evidence;
 use crate::judge::gaps;
 use crate::judge::obstacles::{OWN_INPUT, unfit, unsteady};
@@ -57,9 +56,23 @@ pub fn verify_in(
         None => Entrance::default(),
     };
     let is_cancelled = &|| is_interrupted.load(SeqCst);
-    let setting = Setting { plan, surroundings, entrance, reference: None, stall: plan.stall, is_cancelled };
+    let names_port = surroundings.in_command.as_ref().is_some_and(|text| text.contains("FENCEPOST_PORT"));
+    let has_web_port = &AtomicBool::new(names_port);
+    let setting = Setting {
+        plan,
+        surroundings,
+        entrance,
+        has_web_port,
+        reference: None,
+        stall: plan.stall,
+        is_cancelled,
+    };
     show(Progress::Begun("running without faults"));
-    let reference = run(setting, None)?;
+    let mut reference = run(setting, None)?;
+    if reference.failed_command.is_some() && has_web_port.load(SeqCst) != names_port {
+        show(Progress::Begun("running again, and waiting for the application's port"));
+        reference = run(setting, None)?;
+    }
     let report = |runs| Report::new(plan.input.count, reference.output.len(), runs);
     if let Some(case) = unfit(&plan.compare, &plan.input, &reference) {
         return Ok(report(vec![case]));
@@ -87,13 +100,9 @@ pub fn verify_in(
     written.retain(|name| !named.contains(name));
     gaps.extend(gaps::of_output(&plan.outputs, &written, &reference));
     gaps.extend(gaps::of_comparison(&plan.compare, &reference.output, &second.output));
-    let skips_records = plan.compare == Compare::Last
-        && plan.compare.counted(&reference.output).len() < reference.output.len();
-    if report.verdict == Status::Passed && skips_records {
-        show(Progress::Begun(
-            "running without the first records, to see whether the last values show a loss",
-        ));
-        gaps.extend(gaps::of_last_values(&reference.output, &run_with_loss(setting)?.output));
+    if report.verdict == Status::Passed && gaps::may_hide_loss(&plan.compare, &plan.input, &reference) {
+        show(Progress::Begun("running without the first records, to see whether a loss would show"));
+        gaps.extend(gaps::of_overwriting(&plan.compare, &reference, &run_with_loss(setting)?.output));
     }
     Ok(report.with_gaps(&plan.compare, gaps))
 }
@@ -103,6 +112,7 @@ fn faults_for(surroundings: &Surroundings, reference: &Evidence) -> Vec<Fault> {
     let is_optional =
         |fault| surroundings.has_commands() || matches!(fault, Fault::KillBefore(_) | Fault::KillAfter(_));
     let mut faults = Fault::all();
+    faults.retain(|fault| !Fault::ON_REQUEST.contains(fault));
     faults.retain(|fault| !(is_optional(*fault) && reference.habits.immunity(*fault).is_some()));
     faults
 }

@@ -19,6 +19,7 @@ pytestmark = pytest.mark.only_ours
 EXAMPLES = ROOT / 'examples/python'
 VARIANT = f'python {pathlib.Path(__file__).parent}/programs/with_database.py'
 POSTGRESQL = '17.6'
+POST = 'curl -fsS --noproxy 127.0.0.1 --data-binary @- "http://127.0.0.1:$FENCEPOST_PORT"'
 # The commands of the page: the sink and the outbox on SQLite, and then on PostgreSQL.
 COMMANDS = re.findall(r'^fencepost verify (?:.*\\\n)+.*', (ROOT / 'examples/README.md').read_text(), re.MULTILINE)
 
@@ -70,9 +71,43 @@ def test_another_right_application_passes(lab, shape, kind):
     check_passed(verify(lab, 'sqlite', shape, kind=kind))
 
 
+def placing(by):
+    return lambda command: command.replace('python outbox.py place', by)
+
+
 def test_input_over_http_passes(lab):
-    post = 'curl -fsS --noproxy 127.0.0.1 --data-binary @- "http://127.0.0.1:$FENCEPOST_PORT"'
-    check_passed(verify(lab, 'sqlite', 'outbox', kind='web', edit=lambda command: command.replace('python outbox.py place', post)))
+    check_passed(verify(lab, 'sqlite', 'outbox', kind='web', edit=placing(POST)))
+
+
+def test_a_script_waits_for_a_web_server_that_starts_late(lab):
+    (lab.folder / 'post').write_text(POST)
+    verify(lab, 'sqlite', 'outbox', '--fault kill-before:Produce', 'late-web', edit=placing(f'sh {lab.folder}/post'))
+
+
+@pytest.mark.parametrize('shape, kind, fault, code', [
+    ('outbox', 'web', 'kill-during-input', 0),
+    ('outbox', 'dual-write', 'kill-during-input', 1),
+    ('outbox', None, 'refused-write', 0),
+    ('outbox', 'careless', 'refused-write', 1),
+    ('outbox', 'careless', 'kill-after-delay', 1),
+    ('outbox', 'leader', 'zombie', 0),
+    ('sink', 'auto-commit', 'kill-after-delay', 1),
+])
+def test_one_fault_decides(lab, shape, kind, fault, code):
+    place = f'{POST} --retry 30 --retry-delay 1 --retry-all-errors' if fault == 'kill-during-input' else 'python outbox.py place'
+    [run] = verify(lab, 'sqlite', shape, f'--fault {fault} --stall-timeout 20s', kind, code, placing(place))
+    assert bool(run['missing']) == bool(code) and run['finding'] != 'stall', run
+
+
+def test_a_topic_that_the_command_fills_meets_the_faults(lab):
+    options = '--in-command "fencepost produce orders" --fault kill-before:OffsetCommit --stall-timeout 20s'
+    [run] = verify(lab, 'sqlite', 'sink', options, 'no-deduplication', code=1)
+    assert 'Deduplicate' in run['likely_mistake'], run
+
+
+def test_rows_that_are_overwritten_leave_the_test_incomplete(lab):
+    [run] = verify(lab, 'sqlite', 'sink', '--fault kill-after:Fetch', 'overwriting', code=5)
+    assert 'later records overwrite it' in run['caveat'], run
 
 
 @pytest.mark.parametrize('database', ['sqlite', 'postgresql'])
@@ -105,5 +140,6 @@ def test_a_database_that_keeps_the_rows_of_an_earlier_run_cannot_be_judged(lab):
 
 @pytest.mark.parametrize('ending, words', [('exit 3', 'exited with code 3'), ('sleep 600', 'did not end')])
 def test_an_output_command_that_fails_cannot_judge(lab, ending, words):
-    [run] = verify(lab, 'sqlite', 'sink', '--stall-timeout 5s', code=5, edit=lambda command: command.replace('balances"', f'balance"; {ending}'))
+    failing = f'balance" -cmd ".timeout 60000"; {ending}'
+    [run] = verify(lab, 'sqlite', 'sink', '--stall-timeout 15s', code=5, edit=lambda command: command.replace('balances"', failing))
     assert run['reason'].startswith(f'--out-command {words}') and 'no such table' in ''.join(run['log']), run

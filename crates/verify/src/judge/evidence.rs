@@ -17,6 +17,7 @@ pub(crate) struct Habits {
     pub(crate) apis: BTreeSet<ApiKey>,
     pub(crate) is_fed_by_command: bool,
     pub(crate) is_read_by_command: bool,
+    /// All of its input comes from the command.
     pub(crate) has_no_input_topic: bool,
     pub(crate) writes_plainly: bool,
     pub(crate) writes_input: bool,
@@ -81,8 +82,12 @@ impl Habits {
             {
                 Some(format!("the application sends no {}", api.name()))
             }
-            Fault::AbortedInput if self.has_no_input_topic => Some("the input is not in a topic".into()),
-            Fault::KillAfterDelay if !self.sends(ApiKey::Produce) => {
+            Fault::AbortedInput if self.has_no_input_topic => {
+                Some("the input comes from --in-command".into())
+            }
+            Fault::KillDuringInput if !self.is_fed_by_command => Some("there is no --in-command".into()),
+            Fault::KillAfterDelay if self.sends(ApiKey::OffsetCommit) => None,
+            Fault::KillAfterDelay | Fault::RefusedWrite if !self.sends(ApiKey::Produce) => {
                 Some("the application sends no Produce".into())
             }
             Fault::ZombieInGroup | Fault::Rebalance if !self.joins_group() => {

@@ -6,6 +6,7 @@ use super::compare::{Compare, Output, steady_fields};
 use super::evidence::Evidence;
 use super::obstacles::{NO_NEWS, SAME_DATABASE};
 use super::report::Gap;
+use super::story::READ_COMMITTED;
 use crate::input::Input;
 
 const PRINT_STEADY_PARTS: &str =
@@ -46,6 +47,12 @@ pub(crate) fn of_output(outputs: &[String], written: &BTreeSet<String>, referenc
     if reference.habits.is_read_by_command && !reference.has_printed_news {
         gaps.push(Gap { log: reference.command_log.clone(), ..gap(NO_NEWS, SAME_DATABASE) });
     }
+    if reference.habits.has_no_input_topic && reference.habits.reads_uncommitted {
+        gaps.push(gap(
+            "it reads with read_uncommitted, and --in-command gives it no aborted records",
+            READ_COMMITTED,
+        ));
+    }
     if reference.habits.has_committed_part {
         gaps.push(gap(
             "even without faults, a transaction was committed after a write that was refused and not repeated",
@@ -79,8 +86,30 @@ pub(crate) fn of_comparison(compare: &Compare, first: &[Output], second: &[Outpu
     }
 }
 
+/// Whether later input could overwrite what a fault has done. That is worth a run for [`of_overwriting`].
+pub(crate) fn may_hide_loss(compare: &Compare, input: &Input, reference: &Evidence) -> bool {
+    let lines = reference.output.iter().filter(|it| it.is_printed()).count();
+    (reference.has_printed_news && lines < input.count)
+        || compare.counted(&reference.output).len() < reference.output.len()
+}
+
 /// The last value of a sum shows every loss, and that of a copy shows none. `lossy` is the output without the first wave.
-pub(crate) fn of_last_values(reference: &[Output], lossy: &[Output]) -> Option<Gap> {
+pub(crate) fn of_overwriting(compare: &Compare, reference: &Evidence, lossy: &[Output]) -> Vec<Gap> {
+    let mut gaps =
+        Vec::from_iter(of_last_values(&reference.output, lossy).filter(|_| *compare == Compare::Last));
+    let mismatches = compare.mismatches(&reference.output, lossy);
+    if reference.has_printed_news
+        && !mismatches.iter().flat_map(|it| it.expected.iter().chain(&it.found)).any(|it| it.is_printed())
+    {
+        gaps.push(gap(
+            "what --out-command prints stays the same when input is lost, because later records overwrite it",
+            "print something that each record changes, or give --records in which most keys occur only once",
+        ));
+    }
+    gaps
+}
+
+pub(super) fn of_last_values(reference: &[Output], lossy: &[Output]) -> Option<Gap> {
     let mismatches = Compare::Last.mismatches(reference, lossy);
     let is_blind = |topic: &&str| {
         let own = Vec::from_iter(reference.iter().filter(|it| *it.topic == **topic).cloned());

@@ -42,7 +42,18 @@ pub(super) fn mistake(
         _ if run.habits.is_streams && !sends(ApiKey::EndTxn) && !is_in_database => {
             "Kafka Streams runs at least once. Set processing.guarantee=exactly_once_v2."
         }
-        _ if is_in_database => in_sink(fault, finding, reference.habits.commits_offsets()),
+        _ if fault == Fault::KillDuringInput => {
+            "A request is stored in several steps, or its repeat is stored again. Write the row and its event in one database transaction, and drop repeats by their id. --in-command must repeat each request that fails."
+        }
+        _ if run.habits.is_fed_by_command
+            && finding == Finding::Loss
+            && fault == Fault::KillBefore(ApiKey::Produce) =>
+        {
+            in_outbox(finding)
+        }
+        _ if is_in_database && sends(ApiKey::Fetch) => {
+            in_sink(fault, finding, reference.habits.commits_offsets())
+        }
         _ if run.habits.is_fed_by_command && !reference.habits.commits_offsets() => in_outbox(finding),
         _ if run.habits.writes_plainly || (run.habits.is_read_by_command && !sends(ApiKey::EndTxn)) => {
             "Output is written outside a transaction. Set transactional.id, and commit the output and the offsets together."
@@ -111,7 +122,8 @@ fn cause_of_duplicates(fault: Fault, run: &Evidence) -> &'static str {
 fn in_outbox(finding: Finding) -> &'static str {
     if finding == Finding::Loss {
         "An event is marked as sent, or its request is answered, before the broker has acknowledged it. Store it first, \
-         send it, wait for the acknowledgement, and only then mark it."
+         send it, wait for the acknowledgement, and only then mark it. If it only waits for a lease to end, \
+         shorten the lease or raise --stall-timeout."
     } else {
         "An event is sent again after a crash, as every outbox must. Give it an id that stays, let its readers drop \
          repeats, and compare what they keep: --out-command 'fencepost consume TOPIC --exit | sort -u'."
@@ -120,15 +132,14 @@ fn in_outbox(finding: Finding) -> &'static str {
 
 fn in_sink(fault: Fault, finding: Finding, commits_offsets: bool) -> &'static str {
     match (fault, finding) {
-        (Fault::KillFirst, Finding::Loss | Finding::WrongResult) if !commits_offsets => STARTS_AT_END,
-        (Fault::KillFirst, Finding::Loss) => STARTS_AT_END,
+        (Fault::KillFirst, Finding::Loss | Finding::WrongResult) => STARTS_AT_END,
         (Fault::Zombie | Fault::ZombieInGroup | Fault::Rebalance, _) if !commits_offsets => {
             "A former owner of the partition still writes to the database. Check the stored offset in the transaction \
              that changes the data, and skip a record below it."
         }
         _ if !commits_offsets => {
             "The offsets are stored apart from the data, or not at all. Write both in one database transaction, and \
-             start from the stored offsets."
+             start from the stored offsets. If it stores only full batches, let it also store them after a pause."
         }
         (_, Finding::Loss) => {
             "A record's offset or id is committed before its data. Write the id and the data in one database \

@@ -79,7 +79,9 @@ pub(crate) fn unsteady(
             better.blind_spot().unwrap_or_default()
         ),
         None if first.habits.is_read_by_command => {
-            format!("leave times and generated ids out of the lines; {SAME_DATABASE}")
+            format!(
+                "leave times and generated ids out of the lines; if it stores only full batches, choose a --count that fills them; {SAME_DATABASE}"
+            )
         }
         None => format!(
             "{COMPARISONS}; output that depends on the order between partitions needs --partitions 1; keep local state in \
@@ -93,8 +95,11 @@ pub(super) fn failed_command(fault: impl Display, run: &Evidence) -> Option<Case
     let CommandFailure { hook, what, log } = run.failed_command.clone()?;
     let hint = match hook {
         Hook::Setup => "it must exit with 0, and start any server in the background",
+        Hook::Input | Hook::Output if log.iter().any(|line| line.contains("database is locked")) => {
+            "it must wait for the database's lock, as with `sqlite3 -cmd '.timeout 60000'`"
+        }
         Hook::Input => {
-            "it must read its lines from stdin, wait for a database's lock, repeat a request that a kill has cut, and exit with 0"
+            "it must read its lines from stdin, and exit with 0; a request that a fault cuts must be repeated, as with `curl --retry 30 --retry-delay 1 --retry-all-errors`"
         }
         Hook::Output => {
             "it must print the result so far and exit with 0, also if there is none; `fencepost consume` needs --exit"

@@ -167,9 +167,13 @@ impl Report {
         }
         for run in self.with(Status::NotHit) {
             if let Some((reason, hint)) = run.reason.clone().zip(run.hint.clone())
-                && gaps.iter().all(|gap| gap.reason != reason)
+                && gaps.iter().all(|gap| gap.hint != hint)
             {
-                gaps.push(Gap { reason, hint, log: run.log.clone() });
+                gaps.push(Gap {
+                    reason: format!("{} was not hit: {reason}", run.fault),
+                    hint,
+                    log: run.log.clone(),
+                });
             }
         }
         self.coverage = Some(if gaps.is_empty() { "complete" } else { "incomplete" });

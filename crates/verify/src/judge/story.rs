@@ -1,6 +1,7 @@
 //! Judges a run by its output.
 
 use bytes::Bytes;
+use fencepost_client::protocol::ApiKey::{EndTxn, OffsetCommit, Produce};
 
 use super::compare::{Compare, Mismatch};
 use super::evidence::Evidence;
@@ -12,7 +13,9 @@ use crate::fault::Fault;
 /// The most records shown of each kind: missing, duplicated and unexpected.
 const SAMPLES_MAX: usize = 3;
 const SHOWN_BYTES_MAX: usize = 200;
-const READ_COMMITTED: &str = "set isolation.level=read_committed";
+const SHORT_INTERVALS: &str =
+    "let it poll, flush and commit at least every few seconds, and give it input that it does not filter out";
+pub(super) const READ_COMMITTED: &str = "set isolation.level=read_committed";
 const OWN_PORT: &str = "let each instance listen on the free port in FENCEPOST_PORT, as in `sh -c './app --port $FENCEPOST_PORT'`, \
                         and keep its local files in FENCEPOST_STATE_DIR";
 
@@ -29,14 +32,20 @@ pub(crate) fn judge(compare: &Compare, fault: Fault, reference: &Evidence, run: 
         if run.is_hit && !is_untested {
             return case;
         }
-        let hint =
-            if is_untested { Some(READ_COMMITTED) } else { run.idle_instance.as_ref().map(|_| OWN_PORT) };
+        let is_decisive = matches!(fault, Fault::KillBefore(api) | Fault::KillAfter(api) if [Produce, OffsetCommit, EndTxn].contains(&api));
+        let hint = if is_untested {
+            Some(READ_COMMITTED)
+        } else if is_decisive {
+            Some(SHORT_INTERVALS)
+        } else {
+            run.idle_instance.as_ref().map(|_| OWN_PORT)
+        };
         let log = run.idle_instance.clone().unwrap_or_default();
         return Case { status: Status::NotHit, hint: hint.map(Into::into), log, ..case }
             .because(miss(fault, run));
     }
-    if run.habits.writes_input {
-        return own_input(fault);
+    if reference.habits.writes_input {
+        return with_records(own_input(fault), &mismatches);
     }
     case.reason.clone_from(&run.stall);
     if run.stall.is_some() {

@@ -221,8 +221,10 @@ fn the_shape_of_the_application_chooses_the_remedy() {
 fn writes_to_the_input_are_no_duplicates() {
     let mut found = run("a=1 a=1 a=2 a=3");
     found.habits.writes_input = true;
+    assert_eq!(case(KILL, &found).status, Status::Failed, "it does so only after a fault");
+    let reference = Evidence { habits: found.habits.clone(), ..run("a=1 a=2 a=3") };
     assert_eq!(
-        case(KILL, &found).headline(),
+        judge(&Compare::Records, KILL, &reference, &found).headline(),
         "kill-after:EndTxn: cannot judge (the application writes to its input)"
     );
 }
@@ -288,4 +290,13 @@ fn every_output_says_that_a_pass_is_incomplete() {
     }
     assert!(outputs(&alone)[2].contains(r#"tests="3" failures="0" errors="1" skipped="1""#));
     assert!(outputs(&right).iter().all(|text| !text.contains("incomplete")));
+}
+
+/// VF6.
+#[test]
+fn a_missed_kill_at_the_commit_is_a_gap() {
+    let right = run("a=1 a=2 a=3");
+    let runs = vec![case(Fault::Zombie, &right), case(KILL, &Evidence { is_hit: false, ..right })];
+    let (reason, _) = Report::new(3, 3, runs).with_gaps(&Compare::Records, vec![]).shortfall().unwrap();
+    assert!(reason.contains("kill-after:EndTxn was not hit"), "{reason}");
 }

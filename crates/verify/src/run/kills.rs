@@ -60,12 +60,14 @@ impl Stopwatch {
     }
 }
 
-pub(super) fn kill_while_working(stage: &mut Stage<'_>, wave: &[Placed]) -> Step {
+/// With `cuts_input`, the work begins with the input command, and not after it.
+pub(super) fn kill_while_working(stage: &mut Stage<'_>, wave: &[Placed], cuts_input: bool) -> Step {
     let surroundings = stage.setting.surroundings;
     let kills = if surroundings.has_commands() { KILLS_WITH_DATABASE } else { KILLS_WITH_TOPICS };
     let count = wave.len().min(kills + 1);
     let mut parts = (0..count).map(|at| &wave[at * wave.len() / count..(at + 1) * wave.len() / count]);
     let latency = stage.setting.reference.map_or(MOMENT, |it| it.latency);
+    let span = if cuts_input { stage.commands.input_took } else { latency };
 
     let (mut idle_rates, mut work) = ([0.0; 3], [0.0; 3]);
     if count > 1
@@ -75,11 +77,15 @@ pub(super) fn kill_while_working(stage: &mut Stage<'_>, wave: &[Placed]) -> Step
         let idle = Stopwatch::start(stage, idle_rates);
         stage.within(MOMENT * 4, |_| false)?;
         idle_rates = CLOCKS.map(|clock| idle.read(clock) / idle.read(Clock::Time));
-        let watch = deliver(stage, part, idle_rates)?;
-        settle(stage, latency)?;
+        let watch = deliver(stage, part, idle_rates, cuts_input)?;
+        if cuts_input {
+            stage.until(|it| !it.is_feeding())?;
+        } else {
+            settle(stage, latency)?;
+        }
         work = CLOCKS.map(|clock| watch.read(clock));
     }
-    work[Clock::Time as usize] = latency.as_secs_f64();
+    work[Clock::Time as usize] = span.as_secs_f64();
 
     let drawn = BuildHasherDefault::<DefaultHasher>::default().hash_one(surroundings.seed);
     let mut fractions = [drawn as f64 / u64::MAX as f64; 3];
@@ -91,9 +97,9 @@ pub(super) fn kill_while_working(stage: &mut Stage<'_>, wave: &[Placed]) -> Step
         };
         let fraction = &mut fractions[clock as usize];
         *fraction = (*fraction + GOLDEN_RATIO).fract();
-        let watch = deliver(stage, part, idle_rates)?;
+        let watch = deliver(stage, part, idle_rates, cuts_input)?;
         while watch.read(clock) < *fraction * work[clock as usize]
-            && watch.begun.elapsed() < MOMENT + latency * 2
+            && watch.begun.elapsed() < MOMENT + span * 2
             && !(stage.setting.is_cancelled)()
         {
             std::thread::sleep(POLL);
@@ -110,12 +116,24 @@ pub(super) fn kill_while_working(stage: &mut Stage<'_>, wave: &[Placed]) -> Step
 }
 
 /// Feeds the records. The clocks start when the application can see them.
-fn deliver(stage: &mut Stage<'_>, records: &[Placed], idle_rates: [f64; 3]) -> Step<Stopwatch> {
-    let by_command = stage.setting.surroundings.in_command.is_some();
-    stage.shared.lock().held = (!by_command).then_some(Moment::After(ApiKey::Fetch));
+fn deliver(
+    stage: &mut Stage<'_>,
+    records: &[Placed],
+    idle_rates: [f64; 3],
+    cuts_input: bool,
+) -> Step<Stopwatch> {
+    if cuts_input {
+        return stage.feed(records).map(|()| Stopwatch::start(stage, idle_rates));
+    }
+    stage.shared.lock().held = Some(Moment::After(ApiKey::Fetch));
     stage.feed(records)?;
-    // A kill must not fail the user's command.
-    stage.until(|it| !it.is_feeding())?;
+    stage.spare_input()?;
+    stage.until(|it| {
+        if it.is_feeding() {
+            it.shared.change(|traffic| traffic.held = None);
+        }
+        !it.is_feeding()
+    })?;
     let watch = Stopwatch::start(stage, idle_rates);
     stage.shared.change(|traffic| traffic.held = None);
     Ok(watch)

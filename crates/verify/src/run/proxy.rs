@@ -145,7 +145,7 @@ impl Relay {
         self.shared.admit(self.process, None)?.note_request(self.process, &request);
         self.shared.lock().habits.is_streams |= is_streams(header);
         let action = self.shared.lock().spring(self.process, Moment::Before(api), &request);
-        if action == Some(Action::Refuse) {
+        if matches!(action, Some(Action::Refuse | Action::RefusePlain)) {
             let response = refusal(header, &request)?;
             self.shared.lock().note_refusals(&request, &response);
             return write_frame(client, &encode(&response));
@@ -231,6 +231,7 @@ fn is_streams(header: &RequestHeader) -> bool {
 fn abortable_code(header: &RequestHeader, request: &RequestBody) -> ErrorCode {
     // Source: KIP-890, for the versions from which clients know TRANSACTION_ABORTABLE.
     match (request, header.api_version) {
+        (RequestBody::Produce(it), _) if it.transactional_id.is_none() => ErrorCode::UnknownServerError,
         (RequestBody::TxnOffsetCommit(_), _) => ErrorCode::IllegalGeneration,
         // Kafka Streams shuts down on the other errors by design. On this one it aborts and goes on.
         _ if is_streams(header) => ErrorCode::InvalidProducerEpoch,

@@ -1,6 +1,7 @@
 //! The course of a run: a wave of input, a second one that meets the fault, and a third.
 
 use std::cmp::Reverse;
+use std::sync::atomic::Ordering::SeqCst;
 use std::time::{Duration, Instant};
 
 use fencepost_client::protocol::ApiKey;
@@ -38,7 +39,15 @@ fn perform(setting: Setting<'_>, fault: Option<Fault>, waves: usize) -> Result<E
     match script.play(fault) {
         Ok(()) => {}
         Err(Stop::Stall(reason)) => script.stage.evidence.stall = Some(reason),
-        Err(Stop::Command(failure)) => script.stage.evidence.failed_command = Some(failure),
+        Err(Stop::Command(failure)) => {
+            // The first input may have come before a web server that we did not know of. If so, the suite begins again.
+            if failure.hook == Hook::Input && setting.reference.is_none() {
+                let listens = |it: &Stage<'_>| it.supervisor.instances[FIRST].listens();
+                let _ = script.stage.within(script.stage.lull(), |it| listens(it) || it.supervisor.exits > 0);
+                setting.has_web_port.fetch_or(listens(&script.stage), SeqCst);
+            }
+            script.stage.evidence.failed_command = Some(failure);
+        }
         Err(Stop::Error(error)) => return Err(error),
     }
     script.stage.into_evidence()
@@ -185,6 +194,14 @@ impl<'a> Script<'a> {
             let is_as_far = !reference.lag.is_empty() && it.lag() == reference.lag && it.has_fetched_all();
             match (is_complete, it.is_caught_up) {
                 (true, true) => true,
+                // The end of a short lease may bring repeats, which an output topic would show.
+                (true, false)
+                    if reference.habits.is_fed_by_command
+                        && it.evidence.is_hit
+                        && !it.topics.output.is_empty() =>
+                {
+                    it.silence() >= it.lull()
+                }
                 (true, false) => it.has_fetched_all() && it.silence() >= SECOND,
                 (false, true) => {
                     it.silence() >= if is_atomic { SECOND + reference.latency * 2 } else { it.lull() }
@@ -212,13 +229,17 @@ impl<'a> Script<'a> {
             Fault::KillBefore(api) => self.at(Trap(Before(api), Freeze), Self::kill),
             Fault::KillAfter(api) => self.at(Trap(After(api), Freeze), Self::kill),
             Fault::KillFirst => self.at(Trap(before_work, Freeze), Self::kill),
-            Fault::KillWhileWorking => {
+            Fault::KillWhileWorking | Fault::KillDuringInput => {
                 let wave = self.next_wave();
-                kill_while_working(&mut self.stage, wave)
+                kill_while_working(&mut self.stage, wave, fault == Fault::KillDuringInput)
             }
             Fault::AbortFirst => self.at(Trap(Before(ApiKey::Produce), Refuse), |_| Ok(())),
+            Fault::RefusedWrite => self.at(Trap(Before(ApiKey::Produce), Action::RefusePlain), |_| Ok(())),
+            Fault::KillAfterDelay if before_work != Moment::FirstWrite => self.kill_at_auto_commit(),
             Fault::KillAfterDelay => self.at(Trap(before_work, Hold), |script| {
-                script.stage.within(LULL, |it| it.lag().is_empty())?;
+                script
+                    .stage
+                    .within(LULL, |it| it.setting.surroundings.in_command.is_none() && it.lag().is_empty())?;
                 script.kill()
             }),
             Fault::Terminate => self.at(Trap(before_work, Hold), |script| {
@@ -264,13 +285,7 @@ impl<'a> Script<'a> {
             self.await_trap()?;
         }
         if self.disarm() {
-            // The fault spares the input command, unless that waits for the very request that is caught.
-            if self.stage.is_feeding() {
-                let usual = self.stage.setting.reference.map_or(Duration::ZERO, |it| it.input_took);
-                self.stage.within(SECOND * 2 + usual.max(self.stage.commands.input_took) * 4, |it| {
-                    !it.is_feeding()
-                })?;
-            }
+            self.stage.spare_input()?;
             act(self)?;
             self.stage.shared.change(|traffic| traffic.held = None);
         }
@@ -282,6 +297,7 @@ impl<'a> Script<'a> {
         traffic.trap = Some(trap);
         traffic.caught = None;
         traffic.has_delivered = false;
+        traffic.has_run_command = false;
     }
 
     fn await_trap(&mut self) -> Step {
@@ -315,6 +331,28 @@ impl<'a> Script<'a> {
     fn kill(&mut self) -> Step {
         self.stage.kill();
         Ok(())
+    }
+
+    /// A sink's writes cannot be held up. So the input trickles, and the sink has records in hand when its offsets are committed.
+    fn kill_at_auto_commit(&mut self) -> Step {
+        self.set(Trap(Moment::After(ApiKey::OffsetCommit), Action::Freeze));
+        let (wave, is_caught) = (self.next_wave(), |it: &Stage<'_>| it.shared.lock().caught.is_some());
+        let mut parts =
+            wave.chunks(wave.len().div_ceil((LULL.as_millis() / MOMENT.as_millis()) as usize).max(1));
+        while !is_caught(&self.stage)
+            && let Some(part) = parts.next()
+        {
+            self.stage.feed(part)?;
+            self.stage.within(MOMENT, is_caught)?;
+        }
+        if !is_caught(&self.stage) {
+            self.await_trap()?;
+        }
+        if self.disarm() {
+            self.stage.spare_input()?;
+            self.stage.kill();
+        }
+        self.stage.feed(&Vec::from_iter(parts.flatten().cloned()))
     }
 
     /// The requests of a start matter when there is something to recover.
@@ -364,6 +402,11 @@ impl<'a> Script<'a> {
         } else if may_hold_lock {
             self.stage.supervisor.instances[OTHER].failures = 0;
             self.wake_zombie()?;
+            // A standby that waits for a leader's lock takes over only when the leader has gone.
+            if self.stage.supervisor.instances[OTHER].last_words.is_none() && !self.stage.has_started(OTHER) {
+                self.stage.until(|it| !it.is_feeding())?;
+                self.stage.supervisor.instances[FIRST].kill();
+            }
             self.stage.within(self.stage.patience(), is_settled)?;
             // The end of the zombie would also have freed a port.
             let [zombie, successor] = [FIRST, OTHER].map(|index| &self.stage.supervisor.instances[index]);

@@ -1,8 +1,8 @@
 //! The parts of a run, and the loop that keeps them going while a script waits.
 
-use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::{Duration, Instant};
 
 use super::commands::Commands;
@@ -40,6 +40,8 @@ pub(crate) struct Setting<'a> {
     pub(crate) plan: &'a Plan,
     pub(crate) surroundings: &'a Surroundings,
     pub(crate) entrance: &'a Entrance,
+    /// Whether the application is known to listen on its own port, which the input command then waits for.
+    pub(crate) has_web_port: &'a AtomicBool,
     /// The first run without faults, unless this is it.
     pub(crate) reference: Option<&'a Evidence>,
     pub(crate) stall: Duration,
@@ -84,8 +86,6 @@ pub(super) struct Stage<'a> {
     pub(super) changes: u64,
     /// That number when input was last fed.
     changes_when_fed: Option<u64>,
-    /// Whether the input command needs the application's own port.
-    has_web_port: Cell<bool>,
     begun: Instant,
     /// When the topics were last read, and the number of writes before that.
     looked: (Instant, u64),
@@ -125,7 +125,6 @@ impl<'a> Stage<'a> {
             fingerprint: 0,
             changes: 0,
             changes_when_fed: None,
-            has_web_port: Cell::new(in_command.is_some_and(|text| text.contains("FENCEPOST_PORT"))),
             begun: now,
             looked: (now, 0),
             changed_at: now,
@@ -169,13 +168,23 @@ impl<'a> Stage<'a> {
         let lines = Vec::from_iter(values.flat_map(|value| value.iter().chain(b"\n").copied()));
         if !lines.is_empty() {
             self.until(|it| !it.is_feeding() && it.takes_input())?;
-            self.shared.lock().has_delivered = true;
+            self.shared.lock().has_run_command = true;
             self.commands.start(Hook::Input, &lines, self.port())?;
         }
         self.topics.feed(records)?;
         self.is_caught_up = false;
         self.changes_when_fed = Some(self.changes);
         self.touch();
+        Ok(())
+    }
+
+    /// Lets the input command end before a fault, unless it seems to wait for a request that we hold.
+    pub(super) fn spare_input(&mut self) -> Step {
+        let usual =
+            self.setting.reference.map_or(Duration::ZERO, |it| it.input_took).max(self.commands.input_took);
+        if self.is_feeding() {
+            self.within(SECOND * 2 + usual * 4, |it| !it.is_feeding())?;
+        }
         Ok(())
     }
 
@@ -272,7 +281,8 @@ impl<'a> Stage<'a> {
             let is_batch_job = instance.last_words.is_some() && instance.exit_code == 0;
             // Some create their producer only for the first record.
             self.has_started(index)
-                || (!self.has_web_port.get() && (is_batch_job || instance.age() > Some(self.lull())))
+                || (!self.setting.has_web_port.load(SeqCst)
+                    && (is_batch_job || instance.age() > Some(self.lull())))
         };
         self.setting.surroundings.in_command.is_none() || self.supervisor.serving().is_some_and(is_ready)
     }
@@ -283,8 +293,8 @@ impl<'a> Stage<'a> {
             return self.peer(index, |it| it.has_fetched_input);
         }
         let instance = &self.supervisor.instances[index];
-        self.has_web_port.set(self.has_web_port.get() || instance.listens());
-        if self.has_web_port.get() {
+        self.setting.has_web_port.fetch_or(instance.listens(), SeqCst);
+        if self.setting.has_web_port.load(SeqCst) {
             return instance.listens();
         }
         let settling = MOMENT * 3 + self.setting.reference.map_or(SECOND, |it| it.startup / 4);
@@ -355,7 +365,7 @@ impl<'a> Stage<'a> {
                 "the application exited {} times in a row, last with code {}",
                 failing.failures, failing.exit_code
             )
-        } else if self.has_web_port.get() && !self.takes_input() {
+        } else if self.setting.has_web_port.load(SeqCst) && !self.takes_input() {
             format!("the application did not listen on 127.0.0.1 at FENCEPOST_PORT in {seconds} s")
         } else if self.shared.lock().habits.apis.is_empty() {
             format!("the application did not connect in {seconds} s")

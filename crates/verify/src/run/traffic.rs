@@ -84,6 +84,8 @@ pub(super) struct Traffic {
     pub(super) trap: Option<Trap>,
     /// Whether input was delivered since the trap was set.
     pub(super) has_delivered: bool,
+    /// Whether the input command was started since then.
+    pub(super) has_run_command: bool,
     /// The process that has sprung the trap.
     pub(super) caught: Option<usize>,
     pub(super) held: Option<Moment>,
@@ -144,6 +146,8 @@ pub(super) enum Action {
     Disconnect,
     /// The proxy responds with an abortable error.
     Refuse,
+    /// It responds to a Produce outside a transaction with an error that is not retried.
+    RefusePlain,
 }
 
 impl Traffic {
@@ -154,9 +158,15 @@ impl Traffic {
         let is_write =
             matches!(now, Moment::Before(AddPartitionsToTxn | AddOffsetsToTxn | Produce | TxnOffsetCommit));
         let is_due = moment == now || (moment == Moment::FirstWrite && is_write);
-        let has_work = self.has_delivered || STARTING.contains(&request.api_key());
+        let needs_fetch = matches!(request.api_key(), ApiKey::Fetch | ApiKey::OffsetCommit);
+        let has_work = self.has_delivered
+            || (self.has_run_command && !needs_fetch)
+            || STARTING.contains(&request.api_key());
         let is_suitable = match request {
             RequestBody::EndTxn(end) => end.committed,
+            RequestBody::Produce(produce) if action == Action::RefusePlain => {
+                produce.transactional_id.is_none() && produce.acks != 0
+            }
             RequestBody::Produce(produce) => action != Action::Refuse || produce.transactional_id.is_some(),
             _ => true,
         };
@@ -175,6 +185,7 @@ impl Traffic {
     pub(super) fn note_request(&mut self, process: usize, request: &RequestBody) {
         // A second consumer that restores state may commit as it likes.
         if let RequestBody::OffsetCommit(commit) = request
+            && !self.habits.is_fed_by_command
             && commit.topics.iter().all(|it| find(&self.inputs, it.topic_id, &it.name).is_none())
         {
             return;
@@ -242,6 +253,9 @@ impl Traffic {
         for topic in &request.topics {
             let Some(name) = find(&self.inputs, topic.topic_id, &topic.topic) else {
                 self.habits.reads_other_topics = true;
+                // What the input command is given may arrive in any topic.
+                self.habits.reads_uncommitted |=
+                    self.habits.is_fed_by_command && request.isolation_level == 0;
                 self.fetched.insert((topic.topic_id, topic.topic.clone()));
                 continue;
             };
@@ -292,8 +306,9 @@ impl Traffic {
                 peer.has_joined |= it.error_code == 0;
             }
             (_, ResponseBody::Fetch(it)) => {
-                let inputs =
-                    it.responses.iter().filter(|it| find(&self.inputs, it.topic_id, &it.topic).is_some());
+                let inputs = it.responses.iter().filter(|it| {
+                    self.habits.is_fed_by_command || find(&self.inputs, it.topic_id, &it.topic).is_some()
+                });
                 self.has_delivered |= inputs
                     .flat_map(|it| &it.partitions)
                     .flat_map(|it| &it.records)
