@@ -1,13 +1,17 @@
 """Stages each finding of `fencepost txn advise` with librdkafka and with Java, on three brokers and on Apache Kafka."""
+import asyncio
+import contextlib
 import json
 import subprocess
 import time
 import uuid
 
 import pytest
+from aiokafka import AIOKafkaConsumer, AIOKafkaProducer, TopicPartition
 from confluent_kafka import Consumer, KafkaException, Producer
+from fencepost_harness import programs
 from fencepost_harness.cluster import OFFSETS, REPLICATED, STATE
-from fencepost_harness.paths import INTEROP
+from fencepost_harness.paths import CACHE, INTEROP
 from fencepost_harness.session import create_internal_topics
 from fencepost_harness.waiting import until
 
@@ -220,6 +224,47 @@ def test_an_old_client_is_a_note(lab, language):
     stage.do('write old out', 'commit old')
     stage.finds('old-protocol', language.library, transactional_id='old', level='note')
     assert stage.run('txn advise').returncode == 0
+
+
+@pytest.mark.check('offsets without a generation')
+@pytest.mark.only_ours
+def test_aiokafka_needs_an_id_for_each_partition(lab):
+    stage = Stage(lab, Python, lab.broker().bootstrap)
+    assert stage.run('topic create in --partitions 2').returncode == 0
+
+    async def send_offset(name, partition):
+        async with AIOKafkaProducer(bootstrap_servers=stage.bootstrap, transactional_id=name) as producer, producer.transaction():
+            await producer.send_offsets_to_transaction({TopicPartition('in', partition): 0}, 'app')
+
+    async def run():
+        async with contextlib.AsyncExitStack() as members:
+            for number in range(2):
+                await members.enter_async_context(AIOKafkaConsumer('in', bootstrap_servers=stage.bootstrap, group_id='app', enable_auto_commit=False))
+                await send_offset(f'app-{number}', number)
+            await asyncio.to_thread(stage.finds, 'unfenced-offsets', group_id='app', level='note')
+            await send_offset('app-0', 1)
+            await asyncio.to_thread(stage.finds, 'unfenced-offsets', 'for each input partition', group_id='app', level='warning', guess=False)
+
+    asyncio.run(run())
+
+
+@pytest.mark.check('a shared id with franz-go')
+@pytest.mark.only_ours
+def test_two_copies_of_franz_go_share_an_id(lab):
+    stage = Stage(lab, Python, lab.broker().bootstrap)
+    assert [stage.run(f'topic create {topic} --partitions 2').returncode for topic in ('in', 'out')] == [0, 0]
+    command = [programs.go(INTEROP / 'matrix/go/rival', CACHE / 'matrix/go/rival'), stage.bootstrap]
+    copies = [lab.spawn(command) for _ in range(2)]
+
+    def supervise():
+        copies[:] = [copy if copy.poll() is None else lab.spawn(command) for copy in copies]
+        for partition in range(2):
+            stage.run(f'produce in/{partition} v')
+        return 'shared-id' in stage.warnings()
+
+    until('shared-id', supervise, 2 * PATIENCE_S)
+    print(stage.run('txn advise').stdout)
+    assert 'input partition' in stage.finds('shared-id', transactional_id='shared')['remedy']
 
 
 @pytest.mark.check('findings on Apache Kafka')

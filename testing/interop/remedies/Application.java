@@ -32,6 +32,7 @@ final class Application {
                 case "begin" -> producer.beginTransaction();
                 case "write" -> producer.send(new ProducerRecord<>(name, 0, null, "value")).get();
                 case "commit" -> producer.commitTransaction();
+                case "abort" -> producer.abortTransaction();
                 default -> reply = consume(bootstrap, name);
             }
             System.out.println(reply);

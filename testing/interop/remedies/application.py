@@ -29,6 +29,8 @@ def main(bootstrap: str, name: str, *settings: str) -> None:
             producer.flush()
         elif command == 'commit':
             producer.commit_transaction()
+        elif command == 'abort':
+            producer.abort_transaction()
         print(consume(bootstrap, name) if command == 'consume' else 'done', flush=True)
 
 

@@ -12,6 +12,7 @@ SETTINGS = {
     'fencepost.transaction.abort.on.disconnect.prefixes': 'app-,sink-',
     'fencepost.transaction.never.expire.prefixes': 'sink-',
     'fencepost.group.skip.markers.prefixes': 'lean-',
+    'fencepost.transaction.refuse.partial.commit.prefixes': 'whole-',
 }
 # Far longer than a test waits.
 LONG = 'transaction.timeout.ms=900000'
@@ -127,3 +128,6 @@ def test_a_group_that_has_read_everything_has_no_lag(site):
         assert do(application, 'begin', 'write', 'commit', 'consume') == f'read {offset}'
     arguments = '--bootstrap-server', site.coordinator.bootstrap, '--describe', '--group', application.name
     until('no lag', lambda: matches(site.lab.release().tool('consumer-groups', *arguments), r' 0 +4 +4 +0 '))
+    do(application, 'begin', 'write', 'abort')
+    until('no lag after an abort', lambda: matches(site.lab.release().tool('consumer-groups', *arguments), r' 0 +6 +6 +0 '))
+    assert do(application, 'begin', 'write', 'commit', 'consume') == 'read 6'
