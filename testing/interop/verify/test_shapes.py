@@ -73,6 +73,14 @@ def test_the_mistakes_of_aiokafka_are_named(lab, traits, fault, words):
     assert words in run['likely_mistake'], run
 
 
+def test_a_commit_without_a_record_that_is_too_large_is_named(lab):
+    save(lab, 'records', ['a', 'b', 'c' * 2000])
+    (lab.folder / 'setup').write_text(f'{lab.executable} config set --topic shouts max.message.bytes=1000')
+    (lab.folder / 'setup').chmod(0o755)
+    [gap] = verify(lab, f'{AIOKAFKA} careless', f'--strict {KILL} --partitions=1 --records=records --setup=./setup', 5)['gaps']
+    assert 'refused and not repeated' in gap['reason'], gap
+
+
 def test_a_fixed_address_meets_the_same_faults(lab):
     port = new_port()
     fixed, options = f'FENCEPOST_BROKERS=localhost:{port} {PYTHON}', f'--strict --port={port} {KILL},zombie,broker-restart'

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::compare::{Compare, Output, steady_fields};
 use super::evidence::Evidence;
-use super::obstacles::{NO_NEWS, SAME_DATABASE};
+use super::obstacles::{AWAIT_SENDS, NO_NEWS, PARTIAL_COMMIT, SAME_DATABASE};
 use super::report::Gap;
 use super::story::READ_COMMITTED;
 use crate::input::Input;
@@ -54,10 +54,7 @@ pub(crate) fn of_output(outputs: &[String], written: &BTreeSet<String>, referenc
         ));
     }
     if reference.habits.has_committed_part {
-        gaps.push(gap(
-            "even without faults, a transaction was committed after a write that was refused and not repeated",
-            "await the result of each send before the commit, and abort if one has failed",
-        ));
+        gaps.push(gap(PARTIAL_COMMIT, AWAIT_SENDS));
     }
     gaps
 }

@@ -18,6 +18,10 @@ const FIXED_ADDRESS: &str = "it must connect to the address in FENCEPOST_BROKERS
                              with a fixed address it may have processed the records of another broker";
 pub(super) const SAME_DATABASE: &str = "let --out-command read what the application writes, and start each run empty: keep the \
                                         database in FENCEPOST_RUN_DIR, or empty it with --setup";
+pub(super) const PARTIAL_COMMIT: &str =
+    "even without faults, a transaction was committed after a write that was refused and not repeated";
+pub(super) const AWAIT_SENDS: &str =
+    "await the result of each send before the commit, and abort if one has failed";
 pub(super) const NO_NEWS: &str = "what --out-command prints did not change during a run";
 
 /// Why a run without faults cannot be the reference.
@@ -69,6 +73,7 @@ pub(crate) fn unsteady(
         return unfit(compare, input, second);
     }
     let hint = match Compare::suggest(&first.output, &second.output) {
+        _ if first.habits.has_committed_part => format!("{PARTIAL_COMMIT}; {AWAIT_SENDS}"),
         _ if first.holds_input_back() && first.lag != second.lag => {
             "it leaves the last records uncommitted; choose a --count that fills its batches".into()
         }
@@ -139,7 +144,9 @@ fn cause(input: &Input, run: &Evidence) -> String {
             _ => format!("the command must stay in the foreground; {FIXED_ADDRESS}"),
         };
     }
-    if run.habits.changes_group {
+    if run.habits.has_committed_part {
+        format!("{PARTIAL_COMMIT}; {AWAIT_SENDS}")
+    } else if run.habits.changes_group {
         "give it a fixed group.id; with a changing group, each start reads the input again".into()
     } else if is_failing {
         "see its last lines; --records FILE gives it input that it understands, and --topic and --setup what else it needs".into()

@@ -147,7 +147,7 @@ impl Relay {
         let action = self.shared.lock().spring(self.process, Moment::Before(api), &request);
         if matches!(action, Some(Action::Refuse | Action::RefusePlain)) {
             let response = refusal(header, &request)?;
-            self.shared.lock().note_refusals(&request, &response);
+            self.shared.lock().note_refusals(&request, &response, true);
             return write_frame(client, &encode(&response));
         }
         self.obey(Moment::Before(api), action)?;
@@ -184,7 +184,7 @@ impl Relay {
         let mut has_failed = false;
         response.visit_error_codes(version, &mut |code| has_failed |= code != 0);
         let mut traffic = self.shared.lock();
-        traffic.note_refusals(request, response);
+        traffic.note_refusals(request, response, false);
         traffic.note_response(self.process, request, response);
         if has_failed {
             None

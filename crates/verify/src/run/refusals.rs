@@ -1,4 +1,4 @@
-//! Notices a commit of which the broker, or a fault, has refused a part.
+//! Notices a commit of which a fault has refused a part. The broker never sees such a write.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +14,7 @@ use super::traffic::TopicRef;
 pub(super) struct Refusals(BTreeMap<String, BTreeSet<(TopicRef, i32, i32)>>);
 
 impl Refusals {
-    pub(super) fn note(&mut self, request: &ProduceRequest, response: &ProduceResponse) {
+    pub(super) fn note(&mut self, request: &ProduceRequest, response: &ProduceResponse, is_fault: bool) {
         let Some(id) = &request.transactional_id else { return };
         for topic in &request.topic_data {
             let answers = response
@@ -34,7 +34,7 @@ impl Refusals {
                 if answer.error_code == 0 || code(answer.error_code) == ErrorCode::DuplicateSequenceNumber {
                     // A retry or a split keeps the sequences.
                     lacking.retain(|it| !batch.contains(it));
-                } else {
+                } else if is_fault {
                     lacking.insert(batch.into_inner().0);
                 }
             }

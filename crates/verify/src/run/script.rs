@@ -22,6 +22,9 @@ use crate::judge::report::NO_FAULT;
 
 /// During a rebalance, the input comes in this many parts, a [`MOMENT`] apart. They outlast the usual heartbeat interval.
 const TRICKLE_PARTS: usize = 30;
+/// The default interval in most clients.
+const AUTO_COMMIT_S: u64 = 5;
+const AUTO_COMMIT_KILLS: usize = 3;
 
 /// Runs the application once. Without a fault but with a reference, the input comes in other batches and another order.
 pub(crate) fn run(setting: Setting<'_>, fault: Option<Fault>) -> Result<Evidence, Error> {
@@ -333,26 +336,32 @@ impl<'a> Script<'a> {
         Ok(())
     }
 
-    /// A sink's writes cannot be held up. So the input trickles, and the sink has records in hand when its offsets are committed.
+    /// A sink's writes cannot be held up. So input trickles when auto-commit is due, and the sink then has records in hand.
     fn kill_at_auto_commit(&mut self) -> Step {
-        self.set(Trap(Moment::After(ApiKey::OffsetCommit), Action::Freeze));
-        let (wave, is_caught) = (self.next_wave(), |it: &Stage<'_>| it.shared.lock().caught.is_some());
-        let mut parts =
-            wave.chunks(wave.len().div_ceil((LULL.as_millis() / MOMENT.as_millis()) as usize).max(1));
-        while !is_caught(&self.stage)
-            && let Some(part) = parts.next()
-        {
-            self.stage.feed(part)?;
-            self.stage.within(MOMENT, is_caught)?;
+        let (wave, mut is_hit) = (self.next_wave(), false);
+        let is_caught = |it: &Stage<'_>| it.shared.lock().caught.is_some();
+        let is_soon = |since: Instant| (since.elapsed().as_secs() + 1).is_multiple_of(AUTO_COMMIT_S);
+        for round in wave.chunks(wave.len().div_ceil(AUTO_COMMIT_KILLS).max(1)) {
+            self.stage
+                .within(self.stage.lull(), |it| it.peer(FIRST, |it| it.connected_at.is_some_and(is_soon)))?;
+            self.set(Trap(Moment::After(ApiKey::OffsetCommit), Action::Freeze));
+            let mut parts = round.chunks(round.len().div_ceil(TRICKLE_PARTS / 2));
+            while !is_caught(&self.stage)
+                && let Some(part) = parts.next()
+            {
+                self.stage.feed(part)?;
+                self.stage.within(MOMENT, is_caught)?;
+            }
+            self.stage.within(self.stage.lull(), is_caught)?;
+            if self.disarm() {
+                self.stage.spare_input()?;
+                self.stage.kill();
+                is_hit = true;
+            }
+            self.stage.evidence.is_hit = is_hit;
+            self.stage.feed(&Vec::from_iter(parts.flatten().cloned()))?;
         }
-        if !is_caught(&self.stage) {
-            self.await_trap()?;
-        }
-        if self.disarm() {
-            self.stage.spare_input()?;
-            self.stage.kill();
-        }
-        self.stage.feed(&Vec::from_iter(parts.flatten().cloned()))
+        Ok(())
     }
 
     /// The requests of a start matter when there is something to recover.

@@ -5,6 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::{Duration, Instant};
 
+use fencepost_testkit::LogLine;
+
 use super::commands::Commands;
 use super::entrance::Entrance;
 use super::supervisor::Supervisor;
@@ -138,7 +140,10 @@ impl<'a> Stage<'a> {
         let names = |topics: &BTreeSet<TopicRef>| {
             topics.iter().filter_map(|(id, name)| find(&ids, *id, name)).map(str::to_owned).collect()
         };
-        let traffic = self.shared.lock();
+        let mut traffic = self.shared.lock();
+        // The proxies know only the refusals of faults.
+        let is_partial = |it: &LogLine| it.field("refused").is_some() && it.field("result") == Some("commit");
+        traffic.habits.has_committed_part |= self.topics.broker.events("txn.prepared").iter().any(is_partial);
         Ok(Evidence {
             habits: Habits { changes_group: traffic.changes_group(), ..traffic.habits.clone() },
             lag: self.lag(),

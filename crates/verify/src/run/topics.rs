@@ -18,7 +18,7 @@ use fencepost_client::types::{
     TransactionVersion, Uuid,
 };
 use fencepost_client::{ClientError, CommittedRecord, Connection, Options, producer};
-use fencepost_testkit::TestBroker;
+use fencepost_testkit::{Level, TestBroker};
 
 use super::traffic::Member;
 use crate::error::Error;
@@ -70,7 +70,7 @@ struct Fetched {
 impl<'a> Topics<'a> {
     pub(super) fn start(plan: &'a Plan) -> Result<Self, Error> {
         let count = plan.input.partition_count as i32;
-        let mut builder = plan.broker.clone().capture(None);
+        let mut builder = plan.broker.clone().capture(Some(Level::WARN));
         for (key, value) in SETTINGS.into_iter().chain([("num.partitions", &*count.to_string())]) {
             if builder.get(key).is_none() {
                 builder = builder.set(key, value);

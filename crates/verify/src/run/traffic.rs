@@ -273,9 +273,11 @@ impl Traffic {
         counts.clone().count() > 1 && counts.sum::<usize>() == self.groups.len()
     }
 
-    pub(super) fn note_refusals(&mut self, request: &RequestBody, response: &ResponseBody) {
+    pub(super) fn note_refusals(&mut self, request: &RequestBody, response: &ResponseBody, is_fault: bool) {
         match (request, response) {
-            (RequestBody::Produce(asked), ResponseBody::Produce(it)) => self.refusals.note(asked, it),
+            (RequestBody::Produce(asked), ResponseBody::Produce(it)) => {
+                self.refusals.note(asked, it, is_fault)
+            }
             (RequestBody::EndTxn(asked), ResponseBody::EndTxn(it)) if it.error_code == 0 => {
                 self.habits.has_committed_part |=
                     self.refusals.end(&asked.transactional_id) && asked.committed;

@@ -4,7 +4,7 @@ import os
 import sys
 import traceback
 
-from aiokafka import AIOKafkaConsumer, AIOKafkaProducer  # type: ignore[import-untyped, unused-ignore]
+from aiokafka import AIOKafkaConsumer, AIOKafkaProducer
 
 
 async def copy(brokers: str) -> None:
