@@ -232,7 +232,9 @@ rows! {
         has_several: bool,
         /// A bit for each of those partitions below 48.
         partitions: i64,
-        /// When it last sent any.
+        /// When it first sent any.
+        first_at_ms: i64,
+        /// When it last did.
         last_at_ms: i64,
     }
 }

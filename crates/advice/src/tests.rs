@@ -318,6 +318,9 @@ fn an_id_for_each_partition_is_told_from_one_for_each_instance() {
         ("", [("app-0", 0), ("app-0", 1)], Some((Level::Warning, true))),
         ("", [("left", 0), ("right", 1)], Some((Level::Warning, true))),
         ("", [("in-0", 0), ("in-128", 128)], Some((Level::Note, true))),
+        ("", [("app-1", 0), ("app-0", 0)], Some((Level::Warning, false))),
+        ("", [("app-1", 0), ("in-0", 0)], Some((Level::Note, true))),
+        ("", [("in-0", 0), ("app-1", 0)], Some((Level::Warning, false))),
         ("m", [("app-0", 0), ("app-1", 0)], None),
     ] {
         let mut stage = Stage::default();
@@ -362,5 +365,7 @@ fn a_shared_id_is_suspected_behind_timeouts() {
         let mut facts = stage.facts();
         facts.committers.iter_mut().for_each(|it| it.members = members);
         assert_eq!(found(&facts, stage.now_ms()), expected, "{members} {other_id} {times_out:?}");
+        stage.elapsed_ms += WINDOW_MS;
+        assert!(stage.facts().takeovers.is_empty(), "old takeovers reach no rule");
     }
 }

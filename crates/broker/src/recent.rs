@@ -2,23 +2,23 @@
 
 use std::collections::BTreeMap;
 
-/// Each table remembers at least this many of its newest entries, and at most twice as many.
+/// By default a table remembers at least this many of its newest entries, and at most twice as many.
 pub(crate) const REMEMBERED: usize = 8_192;
 
-pub(crate) struct Recent<K, V> {
+pub(crate) struct Recent<K, V, const KEPT: usize = REMEMBERED> {
     newer: BTreeMap<K, V>,
     older: BTreeMap<K, V>,
 }
 
-impl<K, V> Default for Recent<K, V> {
+impl<K, V, const KEPT: usize> Default for Recent<K, V, KEPT> {
     fn default() -> Self {
         Self { newer: BTreeMap::new(), older: BTreeMap::new() }
     }
 }
 
-impl<K: Ord, V: Copy> Recent<K, V> {
+impl<K: Ord, V: Copy, const KEPT: usize> Recent<K, V, KEPT> {
     pub(crate) fn insert(&mut self, key: K, value: V) {
-        if self.newer.len() >= REMEMBERED {
+        if self.newer.len() >= KEPT {
             self.older = std::mem::take(&mut self.newer);
         }
         self.newer.insert(key, value);

@@ -38,7 +38,8 @@ impl Inspector {
             Verdict::Ongoing => step(
                 "live-transaction",
                 "Live transaction",
-                "The producer can still commit. Fix the application, or fence it to abort the whole transaction now.",
+                "The producer can still commit. Fix the application, or fence it to abort the whole transaction now. \
+                 Fencing Flink loses the output that a checkpoint has prepared.",
                 vec![on_id("describe"), on_id("fence")],
             ),
             Verdict::Completing => step(
@@ -79,7 +80,8 @@ impl Inspector {
             Verdict::Hanging => step(
                 "hanging-transaction",
                 "Hanging transaction",
-                "No coordinator will end it. Look at its records, stop or fence its producer, then abort it.",
+                "No coordinator will end it. Look at its records, stop or fence its producer, then abort it. \
+                 Fencing Flink loses the output that a checkpoint has prepared.",
                 vec![
                     records,
                     on_id("fence").filter(|_| it.needs_fencing()),

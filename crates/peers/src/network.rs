@@ -74,6 +74,8 @@ impl Channel {
     pub const HEALTH: Self = Self::Fetcher(u16::MAX - 4);
     /// Questions that only Fencepost can answer.
     pub const INQUIRIES: Self = Self::SideFetcher(u16::MAX - 1);
+    /// Those about refused writes. A producer waits for them, so they must not queue behind reads of the disk.
+    pub const REFUSALS: Self = Self::SideFetcher(u16::MAX - 3);
     /// A share partition's dead letters.
     pub const DEAD_LETTERS: Self = Self::SideFetcher(u16::MAX - 2);
     /// Requests to share coordinators. A response waits for its slowest log, so there are several.
@@ -99,7 +101,7 @@ impl Channel {
             | Self::Internal
             | Self::Forwarding => node.to_string(),
             Self::REVIEWS | Self::LOG_SEARCH => format!("broker-{node}-txn-reviewer"),
-            Self::INQUIRIES => format!("broker-{node}-inquirer"),
+            Self::INQUIRIES | Self::REFUSALS => format!("broker-{node}-inquirer"),
             Self::MENDING => format!("broker-{node}-mender"),
             Self::WATCH => format!("broker-{node}-watcher"),
             Self::HEALTH => "fencepost-health".to_owned(),

@@ -16,12 +16,13 @@ const LISTED_MAX: usize = 200;
 /// A longer command is left out, because half of it could do something else.
 const COMMAND_BYTES_MAX: usize = 900;
 
-const HELP: [(&str, &str); 11] = [
+const HELP: [(&str, &str); 12] = [
     ("↑ ↓ j k", "Select a row, or scroll. Also PgUp, PgDn, Home and End."),
     ("Tab 1 2 3", "Choose a table."),
     ("Enter d", "Describe the row."),
     ("a", "Abort: a holder in its partition, or a whole transaction."),
     ("f", "Fence the producer, which aborts its whole transaction."),
+    ("", "Flink then loses what a checkpoint has prepared."),
     ("/", "Filter all tables. Esc clears the filter."),
     ("Space", "Pause or resume."),
     ("q Ctrl-C", "Quit."),
@@ -184,7 +185,7 @@ fn confirm_abort(plan: AbortPlan) -> Dialog {
         dialog.paragraph(Style::new().red().bold(), &format_args!("NOT SAFE: {why}."));
     }
     if plan.transaction.as_ref().is_some_and(|it| it.timeout_left_ms.is_some()) {
-        dialog.line(Style::new(), &"To abort the whole transaction safely, press Esc and then f.");
+        dialog.line(Style::new(), &"To abort it all, press Esc and then f. Flink loses that output.");
     }
     let word = if plan.needs_force.is_some() { "force" } else { "abort" };
     Dialog { question: Some((word, Task::Abort(Box::new(plan)))), ..dialog }

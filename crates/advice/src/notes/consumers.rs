@@ -48,7 +48,12 @@ impl CommitterNote {
         if self.unfenced.len() == UNFENCED_MAX || fencepost_events::clip(id) != id {
             return None;
         }
-        self.unfenced.push(Unfenced { id: id.into(), partition: partition.into(), ..Unfenced::default() });
+        self.unfenced.push(Unfenced {
+            id: id.into(),
+            partition: partition.into(),
+            first_at_ms: now_ms,
+            ..Unfenced::default()
+        });
         self.unfenced.last_mut()
     }
 }

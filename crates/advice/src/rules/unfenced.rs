@@ -10,6 +10,7 @@ use alloc::vec::Vec;
 use super::{Case, grouped};
 use crate::facts::Unfenced;
 use crate::finding::{Finding, Level, Mistake};
+use crate::names::family;
 
 const REMEDY: &str = "Pass the consumer's group metadata with the offsets. If the client takes only a group id, as aiokafka and KafkaJS do, \
                       use a transactional.id for each input partition, and initialize it when the partition is assigned.";
@@ -19,8 +20,10 @@ pub(super) fn find(case: &Case) -> Vec<Finding> {
     grouped(contested, |it| &it.group).into_values().map(|senders| of_group(&senders)).collect()
 }
 
-fn of_group(senders: &[&Unfenced]) -> Finding {
-    for of_topic in grouped(senders, |it| &it.topic).values() {
+fn of_group(all: &[&Unfenced]) -> Finding {
+    // The id that sent last has no successor, so one remains.
+    let senders = Vec::from_iter(all.iter().copied().filter(|old| !all.iter().any(|new| succeeds(new, old))));
+    for of_topic in grouped(&senders, |it| &it.topic).values() {
         for it in of_topic {
             if let Some(other) =
                 of_topic.iter().find(|other| other.id != it.id && other.partitions & it.partitions != 0)
@@ -36,7 +39,7 @@ fn of_group(senders: &[&Unfenced]) -> Finding {
             }
         }
     }
-    if let Some(it) = senders.iter().find(|it| it.has_several || !names_its_partition(it)) {
+    if let Some(it) = senders.iter().find(|it| !is_for_one_partition(it)) {
         let sign =
             "The id does not seem to belong to one input partition, so the next owner would not fence it.";
         return Finding { is_guess: true, ..finding(it, sign) };
@@ -45,8 +48,16 @@ fn of_group(senders: &[&Unfenced]) -> Finding {
     Finding { level: Level::Note, is_guess: true, ..finding(senders[0], sign) }
 }
 
-fn names_its_partition(it: &Unfenced) -> bool {
-    it.id.split(|c: char| !c.is_ascii_digit()).any(|number| number.parse() == Ok(it.partition))
+/// Whether the application has given up `old` for an id for each partition. Ids of one pattern are rather two instances.
+fn succeeds(new: &Unfenced, old: &Unfenced) -> bool {
+    let is_later = old.last_at_ms < new.first_at_ms.min(new.last_at_ms);
+    let overlaps = new.partitions & old.partitions != 0 && new.topic == old.topic;
+    is_later && overlaps && is_for_one_partition(new) && family(&new.id) != family(&old.id)
+}
+
+fn is_for_one_partition(it: &Unfenced) -> bool {
+    !it.has_several
+        && it.id.split(|c: char| !c.is_ascii_digit()).any(|number| number.parse() == Ok(it.partition))
 }
 
 fn finding(it: &Unfenced, sign: &str) -> Finding {

@@ -57,8 +57,9 @@ impl Link {
 /// A fenced broker may never respond.
 impl Applier for Link {
     fn apply(&self, _: &mut Cx, change: &Change) -> Result<(), StorageError> {
+        let channels = [Channel::REVIEWS, Channel::LOG_SEARCH, Channel::INQUIRIES, Channel::REFUSALS];
         for &broker in &change.fenced {
-            self.disconnect(broker, &[Channel::REVIEWS, Channel::LOG_SEARCH, Channel::INQUIRIES]);
+            self.disconnect(broker, &channels);
         }
         Ok(())
     }
@@ -70,9 +71,12 @@ pub(crate) trait Question: Send + Sync + 'static {
     type Reply: Clone + Send + 'static;
     type Request: Request + Send + Sync + 'static;
     const VERSIONS: RangeInclusive<i16>;
-    const CHANNEL: Channel = Channel::REVIEWS;
     /// The pause after a request that was not full.
     const PAUSE_MS: i64 = 100;
+
+    fn channel(&self) -> Channel {
+        Channel::REVIEWS
+    }
 
     fn request(&self, keys: &[Self::Key]) -> Self::Request;
 
@@ -130,7 +134,7 @@ impl<Q: Question> Batches<Q> {
         drop(waiting);
         let keys: Vec<_> = asked.keys().cloned().collect();
         let (request, batches) = (self.question.request(&keys), Arc::clone(&self));
-        self.link.call(cx, broker, Q::CHANNEL, request, Q::VERSIONS, move |cx, response| {
+        self.link.call(cx, broker, self.question.channel(), request, Q::VERSIONS, move |cx, response| {
             batches.end(cx, broker, asked, response.map(|response| Q::replies(&keys, response)));
         });
     }

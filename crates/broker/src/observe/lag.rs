@@ -12,7 +12,7 @@ use fencepost_types::{ErrorCode, Offset, TopicPartition};
 use super::readings::{Standing, standing};
 use crate::api::Node;
 use crate::broker::Broker;
-use crate::remedies::trailing_markers::past_markers;
+use crate::remedies::trailing_markers::{SkipBudget, past_markers};
 
 /// Batches counted before the replica's lock is released.
 const BATCHES_AT_ONCE: usize = 256;
@@ -103,7 +103,8 @@ impl PartitionLag {
 impl Broker {
     /// The lag of `group`, or of every group that has offsets, as far as this broker alone knows it. Blocks on file reads.
     pub fn lag(&self, group: Option<&str>, limits: LagLimits) -> LagReport {
-        let mut query = Query { node: &self.node, limits, is_complete: true };
+        let mut query =
+            Query { node: &self.node, limits, is_complete: true, skip_budget: Default::default() };
         LagReport { groups: query.own_groups(group), is_complete: query.is_complete }
     }
 }
@@ -116,6 +117,7 @@ pub(super) struct Query<'a> {
     pub(super) node: &'a Node,
     pub(super) limits: LagLimits,
     pub(super) is_complete: bool,
+    pub(super) skip_budget: SkipBudget,
 }
 
 impl Query<'_> {
@@ -164,7 +166,7 @@ impl Query<'_> {
                     .node
                     .replicas
                     .get(name)
-                    .and_then(|it| past_markers(&it, (*committed)?, reads_committed));
+                    .and_then(|it| past_markers(&it, (*committed)?, reads_committed, &self.skip_budget));
                 *committed = past.map(|(offset, _)| offset).or(*committed);
             }
         }

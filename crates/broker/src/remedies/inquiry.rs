@@ -36,9 +36,12 @@ impl Question for Inquiry {
     type Reply = Option<String>;
     type Request = ListTransactionsRequest;
     const VERSIONS: RangeInclusive<i16> = 0..=2;
-    const CHANNEL: Channel = Channel::INQUIRIES;
     // A client may wait for the reply.
     const PAUSE_MS: i64 = 0;
+
+    fn channel(&self) -> Channel {
+        if matches!(self.0, REFUSED | REACHED) { Channel::REFUSALS } else { Channel::INQUIRIES }
+    }
 
     fn request(&self, questions: &[String]) -> Self::Request {
         let names = [&[self.0.to_owned()], questions].concat();

@@ -10,17 +10,21 @@ use fencepost_engine::Lock;
 use fencepost_events::Client;
 
 use crate::presence::client_hash;
-use crate::recent::Recent;
+use crate::recent::{REMEMBERED, Recent};
 
 /// The most clients of one group. The one that was first seen longest ago makes room.
 pub(super) const CLIENTS_MAX: usize = 16;
+/// The locks that the groups are spread over. They are noted without the remedy too, so that it applies at once when it is set.
+const STRIPES: usize = 32;
+
+/// By a hash of the group's name, which can be long. The newest client comes first.
+type Groups = Recent<u64, [Option<u64>; CLIENTS_MAX], { REMEMBERED / STRIPES }>;
 
 #[derive(Default)]
 pub(crate) struct Isolation {
     /// Whether each client has only ever read committed. Programs can share a client id, so one exception is never forgiven.
     clients: Lock<Recent<u64, bool>>,
-    /// By a hash of the group's name, which can be long. The newest client comes first.
-    groups: Lock<Recent<u64, [Option<u64>; CLIENTS_MAX]>>,
+    groups: [Lock<Groups>; STRIPES],
 }
 
 /// Counts a connection's fetches of each isolation level.
@@ -45,7 +49,8 @@ impl Isolation {
 
     /// Notes that a client has fetched or committed the offsets of a group.
     pub(crate) fn note_use(&self, client: &Client, group: &str) {
-        let (client, group, mut groups) = (Some(client_hash(client)), digest(group), self.groups.lock());
+        let (client, group) = (Some(client_hash(client)), digest(group));
+        let mut groups = self.stripe(group).lock();
         let mut clients = groups.get(&group).unwrap_or_default();
         if !clients.contains(&client) {
             clients.rotate_right(1);
@@ -56,13 +61,18 @@ impl Isolation {
 
     /// The clients of a group that this broker coordinates.
     pub(crate) fn clients_of(&self, group: &str) -> Vec<u64> {
-        self.groups.lock().get(&digest(group)).into_iter().flatten().flatten().collect()
+        let group = digest(group);
+        self.stripe(group).lock().get(&group).into_iter().flatten().flatten().collect()
     }
 
     /// Whether some of these have fetched here, and none of them uncommitted. The others may be tools, or read elsewhere.
     pub(crate) fn read_committed(&self, clients: &[u64]) -> bool {
         let known = self.clients.lock();
         clients.iter().filter_map(|it| known.get(it)).reduce(|all, it| all && it).unwrap_or(false)
+    }
+
+    fn stripe(&self, group: u64) -> &Lock<Groups> {
+        &self.groups[group as usize % STRIPES]
     }
 }
 

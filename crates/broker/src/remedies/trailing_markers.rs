@@ -3,14 +3,14 @@
 //! leader cannot tell.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use fencepost_engine::{ConnectionId, Cx, Gather, Replica, Replicas};
 use fencepost_partition::AbortedTxn;
 use fencepost_protocol::messages::offset_fetch_response::Groups;
 use fencepost_records::{Batch, BatchHeader};
-use fencepost_storage::{LogRecords, LogSearch, ReadSlice, SearchStep};
+use fencepost_storage::{AbortSearch, LogRecords, LogSearch, SearchStep};
 use fencepost_types::{BrokerId, LeaderEpoch, Offset, TopicPartition, Uuid};
 
 use super::inquiry::{Inquiry, MARKERS, SKIPPED};
@@ -22,9 +22,10 @@ use crate::cluster::view::ClusterView;
 const READ_BYTES: usize = 4_096;
 /// The same within an aborted transaction. A larger batch is read whole there.
 const ABORTED_READ_BYTES: usize = 65_536;
-/// The most such reads for one offset, and about their most bytes.
+/// The most such reads for one offset.
 const READS_MAX: usize = 256;
-const BYTES_MAX: usize = 16 << 20;
+/// About the most bytes that one [`SkipBudget`] allows.
+const ABORTED_BYTES_MAX: usize = 16 << 20;
 /// How long a response waits for the leaders and the disk.
 const WAIT_MS_MAX: i64 = 500;
 /// The most offsets that are being looked up at a time.
@@ -40,6 +41,12 @@ struct Lookup {
     from: Position,
     /// The clients of its group.
     clients: Arc<[u64]>,
+}
+
+/// What one request has read among aborted records. Once it is spent, offsets pass only markers.
+#[derive(Default)]
+pub(crate) struct SkipBudget {
+    spent_bytes: AtomicUsize,
 }
 
 pub(crate) struct TrailingMarkers {
@@ -71,10 +78,14 @@ impl TrailingMarkers {
         cx: &mut Cx,
         connection: ConnectionId,
         mut group: Groups,
+        budget: Arc<SkipBudget>,
         then: impl FnOnce(&mut Cx, Groups) + Send + 'static,
     ) {
         let lookups = self.lookups_for(&group);
+        let is_awaited = Arc::new(AtomicBool::new(true));
+        let awaits = Arc::clone(&is_awaited);
         let found = Gather::new(cx, lookups.len(), move |cx, found: Vec<Option<Position>>| {
+            awaits.store(false, Ordering::Relaxed);
             for (row, found) in group.topics.iter_mut().flat_map(|topic| &mut topic.partitions).zip(found) {
                 if let Some((offset, epoch)) = found {
                     (row.committed_offset, row.committed_leader_epoch) = (offset.0, epoch.0);
@@ -97,7 +108,9 @@ impl TrailingMarkers {
         if !own.is_empty() {
             cx.disk_work(connection, move |cx| {
                 for (slot, lookup) in own {
-                    found.put(cx, slot, self.look_up(&lookup));
+                    if is_awaited.load(Ordering::Relaxed) {
+                        found.put(cx, slot, self.look_up(&lookup, &budget));
+                    }
                     self.lookups.fetch_sub(1, Ordering::Relaxed);
                 }
             });
@@ -105,8 +118,8 @@ impl TrailingMarkers {
     }
 
     /// Replies to another broker with `OFFSET LEADER_EPOCH`, or with nothing. It may wait for the disk.
-    pub(crate) fn reply(&self, question: &str) -> String {
-        let found = Lookup::parse(question).and_then(|lookup| self.look_up(&lookup));
+    pub(crate) fn reply(&self, question: &str, budget: &SkipBudget) -> String {
+        let found = Lookup::parse(question).and_then(|lookup| self.look_up(&lookup, budget));
         found.map(|(offset, epoch)| format!("{} {}", offset.0, epoch.0)).unwrap_or_default()
     }
 
@@ -148,10 +161,10 @@ impl TrailingMarkers {
         .collect()
     }
 
-    fn look_up(&self, lookup: &Lookup) -> Option<Position> {
+    fn look_up(&self, lookup: &Lookup, budget: &SkipBudget) -> Option<Position> {
         let replica = self.replicas.get(&lookup.name).filter(|it| it.topic_id == lookup.topic_id)?;
         let (offset, epoch) = lookup.from;
-        let past = || past_markers(&replica, offset, self.isolation.read_committed(&lookup.clients));
+        let past = || past_markers(&replica, offset, self.isolation.read_committed(&lookup.clients), budget);
         if epoch.0 < 0 {
             return past().map(|(end, _)| (end, epoch));
         }
@@ -167,21 +180,28 @@ impl TrailingMarkers {
 
 /// The end of the acknowledged markers that begin at `from` and leave no gap; `None` if there is none. With `reads_committed`,
 /// aborted records count like markers. It may wait for the disk.
-pub(crate) fn past_markers(replica: &Replica, from: Offset, reads_committed: bool) -> Option<Position> {
-    let (mut at, mut found, mut bytes) = (from, None, 0);
-    let aborts =
-        |from, end| reads_committed.then(|| aborts_in(replica, from, end)).flatten().unwrap_or_default();
+pub(crate) fn past_markers(
+    replica: &Replica,
+    from: Offset,
+    reads_committed: bool,
+    budget: &SkipBudget,
+) -> Option<Position> {
+    let (mut at, mut found, mut may_be_aborted) = (from, None, false);
     let end = replica.with(|state| state.log.high_watermark()).ok()?;
     for _ in 0..READS_MAX {
-        if at >= end || bytes >= BYTES_MAX {
+        if at >= end {
             break;
         }
-        let Some(mut batches) = read(replica, at, end, !aborts(at, at.next()).is_empty()) else { break };
-        bytes += batches.len();
+        let with_aborts = reads_committed && budget.spent_bytes.load(Ordering::Relaxed) < ABORTED_BYTES_MAX;
+        let Some((mut batches, aborts)) = read(replica, at, end, with_aborts && may_be_aborted) else {
+            break;
+        };
+        let aborted = with_aborts.then(|| aborted_below(replica, aborts, end)).flatten().unwrap_or_default();
+        if !aborted.is_empty() {
+            budget.spent_bytes.fetch_add(batches.len(), Ordering::Relaxed);
+        }
         let headers =
             Vec::from_iter(std::iter::from_fn(|| Some(*Batch::split_first(&mut batches).ok()??.header())));
-        let Some(last) = headers.last() else { break };
-        let aborted = aborts(at, last.next_offset());
         for header in &headers {
             let is_skipped = header.is_control() || aborted.iter().any(|txn| is_part_of(header, txn));
             if !is_skipped || !(header.base_offset..header.next_offset()).contains(&at) {
@@ -190,16 +210,20 @@ pub(crate) fn past_markers(replica: &Replica, from: Offset, reads_committed: boo
             at = header.next_offset();
             found = Some((at, header.leader_epoch));
         }
+        let was_large_read = may_be_aborted;
+        may_be_aborted = aborted.iter().any(|txn| (txn.first_offset..txn.last_offset).contains(&at));
+        if headers.is_empty() && (was_large_read || !may_be_aborted) {
+            break;
+        }
     }
     found
 }
 
-/// The aborted transactions that overlap these offsets. One whose marker is not acknowledged still holds its readers.
-fn aborts_in(replica: &Replica, from: Offset, end: Offset) -> Option<Vec<AbortedTxn>> {
-    let found =
-        replica.with(|state| (state.log.try_aborted_transactions_in(from, end), state.log.high_watermark()));
-    let (aborted, high_watermark) = found.ok()?;
-    Some(aborted.ok()?.into_iter().filter(|txn| txn.last_offset < high_watermark).collect())
+/// Reads the indexes without the replica's lock. A transaction whose marker is not below `end` still holds its readers.
+fn aborted_below(replica: &Replica, mut search: AbortSearch, end: Offset) -> Option<Vec<AbortedTxn>> {
+    search.read();
+    let aborted = replica.with(|state| search.finish(&state.log)).ok()?.ok()??;
+    Some(aborted.into_iter().filter(|txn| txn.last_offset < end).collect())
 }
 
 fn is_part_of(header: &BatchHeader, txn: &AbortedTxn) -> bool {
@@ -207,15 +231,25 @@ fn is_part_of(header: &BatchHeader, txn: &AbortedTxn) -> bool {
     is_within && header.is_transactional() && header.producer_id == txn.producer_id
 }
 
-/// Some batches below `end`, read without the replica's lock.
-fn read(replica: &Replica, from: Offset, end: Offset, may_be_aborted: bool) -> Option<Bytes> {
+/// Some batches below `end`, read without the replica's lock, and the search for their aborted transactions.
+fn read(replica: &Replica, from: Offset, end: Offset, may_be_aborted: bool) -> Option<(Bytes, AbortSearch)> {
     let bytes_max = if may_be_aborted { ABORTED_READ_BYTES } else { READ_BYTES };
     let mut search = LogSearch::new(from, bytes_max, end, may_be_aborted, usize::MAX);
     loop {
-        match replica.with(|state| search.advance(&state.log)).ok()?.ok()? {
-            SearchStep::Read => search.read(),
-            SearchStep::Found(ReadSlice { records: LogRecords::Held(bytes), .. }) => return Some(bytes),
-            SearchStep::Found(_) | SearchStep::Outdated => return None,
+        let step = replica.with(|state| match search.advance(&state.log).ok()? {
+            SearchStep::Read => Some(None),
+            SearchStep::Found(mut slice) => {
+                // The slice is empty if the batch at `from` is too large.
+                slice.next_offset = slice.next_offset.max(from.next());
+                let aborts = AbortSearch::new(&state.log, from, &slice);
+                Some(Some((slice.records, aborts)))
+            }
+            SearchStep::Outdated => None,
+        });
+        match step.ok()?? {
+            None => search.read(),
+            Some((LogRecords::Held(bytes), aborts)) => return Some((bytes, aborts)),
+            Some(_) => return None,
         }
     }
 }

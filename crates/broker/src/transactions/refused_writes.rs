@@ -3,7 +3,7 @@
 //! Refusals are added and ended under the lock of the transaction's shard, so none outlives its transaction.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use fencepost_engine::Lock;
 use fencepost_partition::is_before;
@@ -12,6 +12,8 @@ use fencepost_types::{ErrorCode, Nanos, PartitionIndex, ProducerId, Sequence, To
 /// The most transactions with refusals, and the most partitions of each. Refusals that clients retry make room first.
 const TRANSACTIONS_MAX: usize = 1_024;
 pub(crate) const PARTITIONS_MAX: usize = 32;
+/// The size of the filter of producer ids: two bits for each transaction that the table can hold.
+const FILTER_WORDS: usize = 2 * TRANSACTIONS_MAX / 64;
 
 /// What one partition has refused of one transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,8 +34,8 @@ pub(crate) fn is_final(code: ErrorCode) -> bool {
 #[derive(Default)]
 pub(crate) struct RefusedWrites {
     by_producer: Lock<BTreeMap<ProducerId, Entry>>,
-    /// Spares every commit the lock while nothing is refused.
-    has_any: AtomicBool,
+    /// Has the [bit](filter_bit) of each producer in the table, which spares the commits of the others its lock.
+    filter: [AtomicU64; FILTER_WORDS],
 }
 
 struct Entry {
@@ -45,9 +47,11 @@ struct Entry {
 }
 
 impl RefusedWrites {
+    /// False only if the producer has no refusal. It takes no lock.
     #[inline]
-    pub(crate) fn has_any(&self) -> bool {
-        self.has_any.load(Ordering::Acquire)
+    pub(crate) fn may_have(&self, producer_id: ProducerId) -> bool {
+        let (word, bit) = filter_bit(producer_id);
+        self.filter[word].load(Ordering::Acquire) & bit != 0
     }
 
     /// Takes in a leader's report. One without an error code only says that a sequence was replaced.
@@ -82,23 +86,29 @@ impl RefusedWrites {
     /// Forgets a transaction that is over. Returns the write that its commit was found to lack.
     #[inline]
     pub(super) fn end(&self, producer_id: ProducerId) -> Option<RefusedWrite> {
-        if self.has_any() { self.change(|all| all.remove(&producer_id)?.missing) } else { None }
+        if self.may_have(producer_id) { self.change(|all| all.remove(&producer_id)?.missing) } else { None }
     }
 
     /// Another coordinator may end these transactions, and below version 2 the next ones have the same epoch.
     pub(super) fn resign(&self, shard: PartitionIndex) {
-        if self.has_any() {
-            self.change(|all| all.retain(|_, it| it.shard != shard));
-        }
+        self.change(|all| all.retain(|_, it| it.shard != shard));
     }
 
     #[cold]
     fn change<T>(&self, change: impl FnOnce(&mut BTreeMap<ProducerId, Entry>) -> T) -> T {
         let mut all = self.by_producer.lock();
         let result = change(&mut all);
-        self.has_any.store(!all.is_empty(), Ordering::Release);
+        let mut words = [0; FILTER_WORDS];
+        all.keys().copied().map(filter_bit).for_each(|(word, bit)| words[word] |= bit);
+        self.filter.iter().zip(words).for_each(|(word, bits)| word.store(bits, Ordering::Release));
         result
     }
+}
+
+/// The index of a word, and one bit in it.
+fn filter_bit(producer_id: ProducerId) -> (usize, u64) {
+    let id = producer_id.0.unsigned_abs() as usize;
+    (id / 64 % FILTER_WORDS, 1 << (id % 64))
 }
 
 impl Entry {
@@ -142,7 +152,8 @@ mod tests {
         (1..=TRANSACTIONS_MAX).for_each(|producer| add(producer, 0, ErrorCode::NotLeaderOrFollower));
         assert_eq!([0, 1, 2].map(|id| table.of(ProducerId(id)).len()), [PARTITIONS_MAX, 0, 1]);
         assert_eq!(table.of(ProducerId(0))[0].code, ErrorCode::MessageTooLarge);
+        assert_eq!([0, 1, 2].map(|id| table.may_have(ProducerId(id))), [true, false, true]);
         table.resign(PartitionIndex(0));
-        assert!(!table.has_any());
+        assert!(!table.may_have(ProducerId(0)));
     }
 }

@@ -2,13 +2,15 @@
 
 use std::rc::Rc;
 
+use bytes::Bytes;
 use fencepost_broker::advice::{Facts, Mistake, Section, advise, request};
 use fencepost_config::TRANSACTION_STATE_TOPIC;
-use fencepost_kit::requests::{fetch, inquiry, produce, transaction_state};
+use fencepost_kit::requests::{commit_offset, committed_offset, fetch, inquiry, produce, transaction_state};
 use fencepost_kit::{Client, Cluster, Producer, Verdict, World, batch, values_of};
 use fencepost_protocol::messages::list_transactions_request::EventFilter;
 use fencepost_protocol::messages::*;
-use fencepost_types::ErrorCode;
+use fencepost_records::{BatchBuilder, Compression, CompressionType};
+use fencepost_types::{ErrorCode, LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence};
 
 use crate::coordinators::coordinated;
 
@@ -74,6 +76,10 @@ impl Scene {
         let values = Vec::from_iter(sizes.iter().map(|size| "v".repeat(*size)));
         let (values, now) = (Vec::from_iter(values.iter().map(String::as_str)), self.leader.world().now());
         let records = batch(self.producer.id.get(), sequence, true, now.wall, &values);
+        self.send(id, topic, records)
+    }
+
+    fn send(&self, id: &str, topic: &str, records: Bytes) -> ErrorCode {
         let response =
             self.leader.call(self.produce_version(), &produce(Some(id), -1, vec![(topic, 0, records)]));
         ErrorCode::from_code(response.responses[0].partition_responses[0].error_code).unwrap()
@@ -353,7 +359,7 @@ fn a_stranger_cannot_spoil_a_commit() {
     assert_eq!(scene.write_as("own", "small", 0, &[1]), ErrorCode::TopicAuthorizationFailed);
     for subject in ["?refused", "?reached", "?skipped"] {
         let mut forged = inquiry(subject);
-        let line = format!("small 0 {} 0 0 10 false true x", scene.producer.id.get().0);
+        let line = format!("small 0 {} 0 0 10 false true 0 x", scene.producer.id.get().0);
         forged.event_filter.as_mut().unwrap().names.push(line);
         assert_eq!(scene.leader.call(0, &forged).error_code, ErrorCode::ClusterAuthorizationFailed.code());
     }
@@ -366,4 +372,82 @@ fn a_stranger_cannot_spoil_a_commit() {
     for text in [evidence(&scene.leader), history(&scene.leader)] {
         assert!(text.contains("TOPIC_AUTHORIZATION_FAILED") && !text.contains("small"), "{text}");
     }
+}
+
+/// By its size alone, the refused batch could inflate to tens of megabytes.
+#[test]
+fn compressed_batches_are_compared_by_content() {
+    let noise = String::from_iter((0..8_000_u64).map(|it| it.wrapping_pow(9).to_string()));
+    for (first, later_ms, is_whole) in [("same", 5, true), ("other", 0, false)] {
+        let scene = Scene::alone(&[(REFUSE, "*")], true);
+        scene.begin();
+        let ((id, epoch), now) = (scene.producer.id.get(), scene.leader.world().now().wall);
+        let write = |time, values: [&str; 2]| {
+            let mut builder = BatchBuilder::new(Offset(0), LeaderEpoch::NONE)
+                .producer(ProducerId(id), ProducerEpoch(epoch), Sequence(0))
+                .transactional(true)
+                .compression(Compression::new(CompressionType::Gzip));
+            for value in values {
+                builder.append(time, None, Some(value.as_bytes()), &[]);
+            }
+            scene.send("x", "small", builder.build().unwrap().into_bytes())
+        };
+        assert_eq!(write(now, ["same", &noise]), ErrorCode::MessageTooLarge);
+        assert_eq!(write(now.plus(later_ms), [first, "shorter"]), OK);
+        assert_eq!(scene.end(true) == OK, is_whole, "{first}");
+    }
+}
+
+/// The leader gets no response or an error, and its request arrives during the next transaction.
+#[test]
+fn a_late_report_does_not_count_for_the_next_transaction() {
+    let failure =
+        ListTransactionsResponse { error_code: ErrorCode::NetworkException.code(), ..Default::default() };
+    let is_report = |request: &ListTransactionsRequest| {
+        request.event_filter.as_ref().is_some_and(|it| it.names[0] == "?refused")
+    };
+    for verdict in [Verdict::Lose, Verdict::Respond(failure)] {
+        let scene = Scene::spread(&[(REFUSE, "*")], false);
+        let cluster = scene.cluster();
+        scene.begin();
+        cluster.intercept::<ListTransactionsRequest>(move |it| {
+            if is_report(&it.request) { verdict.clone() } else { Verdict::Pass }
+        });
+        assert_eq!([scene.write(0, &[2_000]), scene.end(false)], [ErrorCode::MessageTooLarge, OK]);
+        scene.begin();
+        let late =
+            cluster.seen::<ListTransactionsRequest>().into_iter().find(|it| is_report(&it.request)).unwrap();
+        assert_eq!(cluster.client(1).call(0, &late.request).error_code, 0);
+        assert_eq!(scene.end(true), OK);
+    }
+}
+
+#[test]
+fn only_the_same_record_makes_up_for_a_refusal_at_verification() {
+    for (size, is_whole) in [(1, true), (2, false)] {
+        let scene = Scene::spread(&[(REFUSE, "*")], true);
+        scene.begin();
+        let error_code = ErrorCode::InvalidTxnState.code();
+        let mut once = Some(AddPartitionsToTxnResponse { error_code, ..Default::default() });
+        scene.cluster().intercept::<AddPartitionsToTxnRequest>(move |_| {
+            once.take().map_or(Verdict::Pass, Verdict::Respond)
+        });
+        assert_eq!([scene.write(0, &[1]), scene.write(0, &[size])], [ErrorCode::InvalidTxnState, OK]);
+        assert_eq!(scene.end(true) == OK, is_whole);
+    }
+}
+
+#[test]
+fn a_check_does_not_wait_behind_a_question_about_offsets() {
+    let scene = Scene::spread(&[(REFUSE, "*"), ("fencepost.group.skip.markers.prefixes", "g")], true);
+    let cluster = scene.cluster();
+    cluster.intercept::<ListTransactionsRequest>(|it| {
+        let reads = it.request.event_filter.as_ref().is_some_and(|filter| filter.names[0] == "?skipped");
+        if reads { Verdict::Hold } else { Verdict::Pass }
+    });
+    scene.begin();
+    cluster.client(1).call(8, &commit_offset("g", 0));
+    assert_eq!(committed_offset(&cluster.client(1), "g", "t", true).0, 0);
+    scene.write(0, &[2_000]);
+    scene.assert_commit_is_refused();
 }

@@ -406,3 +406,19 @@ fn the_leader_tells_whether_a_group_reads_committed() {
     });
     assert_eq!(reported(), 2);
 }
+
+/// Two groups stand before the same 10 MB of aborted records.
+#[test]
+fn the_offsets_of_one_request_share_a_budget_for_aborted_records() {
+    let world = alone(&[(SKIP, "*")]);
+    let (aborted, client) = (open(&world, "aborted"), world.client());
+    (0..10).for_each(|_| aborted.produce(12, "t", 0, &[&"v".repeat(1_000_000)]));
+    aborted.end(5, false);
+    client.call(12, &fetch("t", 0, 0, 1));
+    for group in ["g", "h"] {
+        client.call(8, &commit_offset(group, 1));
+        assert_eq!(committed_offset(&client, group, "t", true).0, 12);
+    }
+    let groups = world.broker().lag(None, Default::default()).groups;
+    assert_eq!(Vec::from_iter(groups.iter().map(|it| it.partitions[0].lag())), [Some(0), Some(4)]);
+}

@@ -33,7 +33,7 @@ pub(super) async fn abort(visit: &Visit) -> Result<Reply> {
         @if let Some(it) = &plan.transaction { (holder(it, visit.inspector.now_ms())) }
         @if let Some(live) = to_fence.filter(|it| it.verdict == Verdict::Ongoing) {
             @if live.timeout_left_ms.is_some() {
-                p { "Fencing the producer aborts the whole transaction safely." }
+                p { "Fencing the producer aborts the whole transaction, but Flink then loses the output that a checkpoint has prepared." }
             } @else {
                 p { "It never times out, so restore its job or commit it. Fencing Flink loses the output that a checkpoint has prepared." }
             }

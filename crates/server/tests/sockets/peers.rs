@@ -168,6 +168,7 @@ fn each_channel_has_a_connection_of_its_own() {
         Channel::WATCH,
         Channel::HEALTH,
         Channel::INQUIRIES,
+        Channel::REFUSALS,
         Channel::DEAD_LETTERS,
     ];
     let all = [&named[..], &Channel::SHARE_STATE].concat();

@@ -36,6 +36,7 @@ pub(crate) fn offset_fetch(node: &Node, cx: &mut Cx, exchange: Exchange, request
         exchange.respond(response(version, groups));
     });
     let size = ResponseSize::new(version, |response: &mut OffsetFetchResponse| &mut response.groups);
+    let mut budget = None;
     for (at, wanted) in groups.into_iter().enumerate() {
         if let Err(code) = rights.require(Right::Group(Describe), &wanted.group_id) {
             gather.put(cx, at, failed(version, wanted, code));
@@ -44,7 +45,9 @@ pub(crate) fn offset_fetch(node: &Node, cx: &mut Cx, exchange: Exchange, request
         let (gather, size) = (Arc::clone(&gather), Arc::clone(&size));
         let (job, ask) = GroupFetch::resolve(&node.cluster, &rights, version, wanted, require_stable);
         let skips = node.cluster.remedies().skip_markers.matches(&ask.group);
-        let markers = skips.then(|| Arc::clone(&node.trailing_markers));
+        let markers = skips.then(|| {
+            (Arc::clone(&node.trailing_markers), Arc::clone(budget.get_or_insert_with(Arc::default)))
+        });
         // Only a tool asks for all offsets.
         if ask.topics.is_some() {
             node.trailing_markers.isolation.note_use(&client, &ask.group);
@@ -55,8 +58,10 @@ pub(crate) fn offset_fetch(node: &Node, cx: &mut Cx, exchange: Exchange, request
                 Ok(topics) => {
                     let group = size.count(job.fetched(topics));
                     match markers {
-                        Some(markers) => {
-                            markers.skip(cx, connection, group, move |cx, group| gather.put(cx, at, group))
+                        Some((markers, budget)) => {
+                            markers.skip(cx, connection, group, budget, move |cx, group| {
+                                gather.put(cx, at, group)
+                            })
                         }
                         None => gather.put(cx, at, group),
                     }

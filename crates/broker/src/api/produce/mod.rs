@@ -101,7 +101,7 @@ pub(crate) fn produce(node: &Node, cx: &mut Cx, exchange: Exchange, request: Pro
     job.verify(cx, &node.txn_peers);
 }
 
-/// One Produce request on its way into the logs. A partition that fails gets its result at once and takes no further step.
+/// One Produce request on its way into the logs. A partition that fails gets its result at once and is not appended.
 struct ProduceJob {
     exchange: Exchange,
     asker: Asker,
@@ -128,6 +128,8 @@ struct Part {
     transactional: Option<(ProducerId, ProducerEpoch, Sequence)>,
     /// A guard holds only in its tenure: a follower that truncates its log numbers the guards anew.
     guard: Option<(VerificationGuard, Tenure)>,
+    /// Set if the coordinator has refused it for good. The append step then only notes its content.
+    refusal: Option<ErrorCode>,
 }
 
 /// A part that is in the log. Its result holds once `end_offset` is acknowledged within `tenure`.
@@ -156,9 +158,14 @@ impl ProduceJob {
                 });
                 let (transactional, records) = (transactional_producer(data.records.as_ref()), data.records);
                 match found {
-                    Ok(replica) => {
-                        self.ready.push_back(Part { slot, replica, records, transactional, guard: None })
-                    }
+                    Ok(replica) => self.ready.push_back(Part {
+                        slot,
+                        replica,
+                        records,
+                        transactional,
+                        guard: None,
+                        refusal: None,
+                    }),
                     Err(code) => {
                         let (connection, index) = (self.exchange.connection.id, PartitionIndex(data.index));
                         let sent = Sent::of(connection, records.as_ref(), id, &topic.name, index);
@@ -245,10 +252,11 @@ impl ProduceJob {
             cx.emit(part.replica.rejection(&self.asker, (id, epoch), reason, code));
         }
         let result = unverified(version, code);
-        if !is_doubtful {
-            self.note_refusal(&part, result.code);
-        }
+        let code = result.code;
         self.results.put(part.slot, result);
+        if !is_doubtful {
+            self.note_unverified(part, code);
+        }
     }
 
     /// Step 4: validates and appends the ready parts.
@@ -282,6 +290,10 @@ impl ProduceJob {
     /// Appends one ready part. Returns false if there was none.
     fn append_next(&mut self, cx: &mut Cx) -> bool {
         let Some(part) = self.ready.pop_front() else { return false };
+        if let Some(code) = part.refusal {
+            self.note_append(&part, code);
+            return true;
+        }
         let bytes = part.records.as_ref().map_or(0, Bytes::len);
         // As in Kafka these checks follow the verification, so a partition that was added stays in its transaction.
         let appended = if !matches!(self.acks, -1..=1) {

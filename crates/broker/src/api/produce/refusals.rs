@@ -39,6 +39,16 @@ impl ProduceJob {
         self.note(&part.replica.name, part.records.as_ref(), code, false);
     }
 
+    /// Notes a refusal by the coordinator. After a final one, other records may take the sequence.
+    #[cold]
+    pub(super) fn note_unverified(&mut self, part: Part, code: ErrorCode) {
+        if is_final(code) && !self.is_stray(code) {
+            self.ready.push_back(Part { refusal: Some(code), ..part });
+        } else {
+            self.note_refusal(&part, code);
+        }
+    }
+
     /// Notes the result of an append that has failed, or that follows a refusal on its connection.
     #[cold]
     pub(super) fn note_append(&mut self, part: &Part, code: ErrorCode) {
@@ -77,11 +87,11 @@ impl ProduceJob {
         let is_numbered = |it: &BatchHeader| it.base_sequence.0 >= 0 && it.last_offset_delta >= 0;
         let Some(header) = header.filter(|it| it.is_transactional() && is_numbered(it)) else { return };
         let is_version_2 = self.exchange.version() >= IMPLICIT_ADD_FROM;
-        let is_stray =
-            !is_version_2 && matches!(code, ErrorCode::TransactionAbortable | ErrorCode::InvalidTxnState);
         // Refusals that clients retry must leave room for the others.
         let reports_max = if is_final(code) || is_replaced { 2 * PARTITIONS_MAX } else { PARTITIONS_MAX };
-        if self.reports.len() < reports_max && !is_stray && (is_replaced || partial_commits.follows(id, code))
+        if self.reports.len() < reports_max
+            && !self.is_stray(code)
+            && (is_replaced || partial_commits.follows(id, code))
         {
             let (partition, last_sequence) = (partition.clone(), header.last_sequence());
             self.reports.push(Report {
@@ -91,5 +101,11 @@ impl ProduceJob {
                 write: RefusedWrite { partition, last_sequence, code, is_replaced },
             });
         }
+    }
+
+    /// Whether `code` says that the batch belongs to no open transaction.
+    fn is_stray(&self, code: ErrorCode) -> bool {
+        self.exchange.version() < IMPLICIT_ADD_FROM
+            && matches!(code, ErrorCode::TransactionAbortable | ErrorCode::InvalidTxnState)
     }
 }

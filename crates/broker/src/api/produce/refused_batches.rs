@@ -10,16 +10,13 @@ use bytes::Bytes;
 use fencepost_engine::Lock;
 use fencepost_partition::is_before;
 use fencepost_records::Batch;
-use fencepost_records::compression::inflated_bytes_max;
-use fencepost_types::{ErrorCode, Millis, Sequence, TopicPartition};
+use fencepost_types::{ErrorCode, Sequence, TopicPartition};
 
 use crate::presence::Producer;
 use crate::transactions::refused_writes::is_final;
 
 /// The most batches that are remembered of one connection. The oldest makes room.
 const BATCHES_MAX: usize = 16;
-/// A batch that may inflate beyond this is not opened, and is known only by its first timestamp.
-const PLAIN_BYTES_MAX: usize = 8 << 20;
 
 /// For each producer and partition, the first batch on one connection that was refused for good.
 #[derive(Default)]
@@ -29,13 +26,8 @@ struct Refused {
     partition: TopicPartition,
     producer: Producer,
     base_sequence: Sequence,
-    first: FirstRecord,
-}
-
-struct FirstRecord {
-    /// Of its key and value.
-    digest: Option<u64>,
-    timestamp: Millis,
+    /// See [`first_digest`].
+    first: Option<u64>,
 }
 
 impl RefusedBatches {
@@ -45,22 +37,19 @@ impl RefusedBatches {
     }
 
     /// Takes in a transactional batch and its result. Returns whether it puts another record in the place of a refused one.
+    /// It may decompress the batch, so it belongs in the append step, which gives heavy records to a worker.
     pub(super) fn follow(&self, partition: &TopicPartition, records: &Bytes, code: ErrorCode) -> bool {
         let Ok(Some(batch)) = Batch::split_first(&mut records.clone()) else { return false };
         let header = batch.header();
         let (producer, base_sequence) = ((header.producer_id, header.producer_epoch), header.base_sequence);
         let earlier = self.take(partition, producer);
-        let is_replaced = earlier.as_ref().is_some_and(|it| {
-            it.base_sequence == base_sequence && it.first.differs(&FirstRecord::of(&batch))
-        });
+        let is_replaced = earlier
+            .as_ref()
+            .is_some_and(|it| it.base_sequence == base_sequence && differs(it.first, first_digest(&batch)));
         // The batches that were in flight behind a refused one are refused too, and its sequence is still free.
         let still_first = earlier.filter(|it| !code.is_none() && is_before(it.base_sequence, base_sequence));
-        let new = || Refused {
-            partition: partition.clone(),
-            producer,
-            base_sequence,
-            first: FirstRecord::of(&batch),
-        };
+        let new =
+            || Refused { partition: partition.clone(), producer, base_sequence, first: first_digest(&batch) };
         if let Some(refused) = still_first.or_else(|| is_final(code).then(new)) {
             let mut all = self.0.get_or_init(Box::default).lock();
             all.truncate(BATCHES_MAX - 1);
@@ -76,20 +65,14 @@ impl RefusedBatches {
     }
 }
 
-impl FirstRecord {
-    fn of(batch: &Batch) -> Self {
-        let is_small = |codec| inflated_bytes_max(codec, &batch.payload()) <= PLAIN_BYTES_MAX;
-        let record =
-            batch.compression().is_ok_and(is_small).then(|| batch.records().ok()?.next()?.ok()).flatten();
-        Self {
-            digest: record
-                .map(|it| BuildHasherDefault::<DefaultHasher>::default().hash_one((it.key, it.value))),
-            timestamp: batch.header().base_timestamp,
-        }
-    }
+/// A hash of the first record's key and value; `None` if the batch is malformed or exceeds the limit of [`Batch::records`].
+/// The timestamp is left out, because an application that sends a record again may give it a new one.
+fn first_digest(batch: &Batch) -> Option<u64> {
+    let record = batch.records().ok()?.next()?.ok()?;
+    Some(BuildHasherDefault::<DefaultHasher>::default().hash_one((record.key, record.value)))
+}
 
-    /// An application that sends a record again may give it a new timestamp, so the content decides where it is known.
-    fn differs(&self, other: &Self) -> bool {
-        self.digest.zip(other.digest).map_or(self.timestamp != other.timestamp, |(own, other)| own != other)
-    }
+/// Unknown content may be the same.
+fn differs(refused: Option<u64>, next: Option<u64>) -> bool {
+    refused.zip(next).is_some_and(|(refused, next)| refused != next)
 }

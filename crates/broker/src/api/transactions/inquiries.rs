@@ -13,6 +13,7 @@ use crate::api::request::rights::{CLUSTER, Operation, Right};
 use crate::cluster::batches::KEYS_MAX;
 use crate::health::report::HEALTH;
 use crate::remedies::inquiry::{self, CONNECTIONS, MARKERS, METADATA, REACHED, REFUSED, SKIPPED};
+use crate::remedies::trailing_markers::SkipBudget;
 
 /// The response, if `request` is an inquiry.
 pub(super) fn response(
@@ -34,7 +35,7 @@ pub(super) fn response(
         }
         return Some(node.health.report(cx.now.mono).into_wire());
     }
-    let mut ids = BTreeSet::new();
+    let (mut ids, budget) = (BTreeSet::new(), SkipBudget::default());
     let replies = questions.iter().map(|question| {
         if questions.len() > KEYS_MAX {
             return Err(ErrorCode::InvalidRequest);
@@ -53,7 +54,9 @@ pub(super) fn response(
                 .map(|()| node.partial_commits.reply_to_check(cx.now, question));
         }
         if subject == MARKERS || subject == SKIPPED {
-            return rights.require(of_brokers, CLUSTER).map(|()| node.trailing_markers.reply(question));
+            return rights
+                .require(of_brokers, CLUSTER)
+                .map(|()| node.trailing_markers.reply(question, &budget));
         }
         let (id, producer) = inquiry::parse_question(question).ok_or(ErrorCode::InvalidRequest)?;
         if !rights.allows(of_brokers, CLUSTER) {

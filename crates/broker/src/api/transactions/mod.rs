@@ -160,7 +160,7 @@ pub(crate) fn end_txn(node: &Node, cx: &mut Cx, exchange: Exchange, request: End
     if is_old && is_doubtful(&node.transactions, exchange.connection.id, producer, &Step::End) {
         return respond_end(exchange, Err(attempt.doubtful(cx)));
     }
-    if !(request.committed && cell.host.refused_writes.has_any()) {
+    if !(request.committed && cell.host.refused_writes.may_have(ask.producer_id)) {
         return decide_end(cx, exchange, &cell, attempt, ask);
     }
     node.partial_commits.check(cx, Arc::clone(&cell), &ask.clone(), move |cx, ruling| match ruling {

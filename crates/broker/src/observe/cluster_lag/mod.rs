@@ -42,7 +42,8 @@ pub struct ClusterLag {
 impl Broker {
     /// [`Self::lag`] with what the other brokers know. Blocks on file reads, and on `calls`.
     pub fn cluster_lag(&self, wanted: LagGroups<'_>, limits: LagLimits, calls: PeerCalls<'_>) -> ClusterLag {
-        let mut query = Query { node: &self.node, limits, is_complete: true };
+        let mut query =
+            Query { node: &self.node, limits, is_complete: true, skip_budget: Default::default() };
         let mut survey =
             Survey { node: &self.node, calls, silent: BTreeSet::new(), missing: BTreeSet::new() };
         let name = match wanted {

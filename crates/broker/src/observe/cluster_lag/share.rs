@@ -34,7 +34,7 @@ impl Broker {
         rows.truncate(rows_max);
         rows.sort_unstable_by(|a, b| (&a.0, &a.1).cmp(&(&b.0, &b.1)));
         let limits = LagLimits { batches_per_partition: 0, batches: 0, rows: rows_max };
-        let mut query = Query { node, limits, is_complete };
+        let mut query = Query { node, limits, is_complete, skip_budget: Default::default() };
         let groups = rows.chunk_by(|a, b| a.0 == b.0).map(|rows| GroupLag {
             group: rows[0].0.to_string(),
             partitions: rows

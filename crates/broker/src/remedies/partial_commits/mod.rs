@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use fencepost_engine::{Cx, Gather, Replicas};
 use fencepost_partition::is_before;
 use fencepost_transaction::{EndTxn, TransactionState};
-use fencepost_types::{BrokerId, ErrorCode, Now};
+use fencepost_types::{BrokerId, ErrorCode, Millis, Now};
 
 use super::inquiry::{Inquiry, REACHED, REFUSED};
 use crate::cluster::batches::{Batches, Link};
@@ -25,6 +25,9 @@ pub(crate) use report::Report;
 
 /// How long a response waits for another broker.
 const WAIT_MS_MAX: i64 = 1_000;
+/// How far two brokers' clocks may differ. A refusal's own transaction began before it, and one that has overtaken its report
+/// began at least [`WAIT_MS_MAX`] after it.
+const SKEW_MS_MAX: i64 = WAIT_MS_MAX / 2;
 /// The most bytes of questions that wait for other brokers, and what each costs beside its text.
 const WAITING_BYTES_MAX: usize = 4 << 20;
 const QUESTION_BYTES: usize = 256;
@@ -93,13 +96,16 @@ impl PartialCommits {
             let log = self.transactions.partition_for(&report.id).ok();
             match log.and_then(|log| self.cluster.leader_of(&log)).filter(|it| *it != self.cluster.node_id) {
                 Some(coordinator) => {
-                    let delivered = Arc::clone(&delivered);
-                    self.ask(cx, &self.coordinators, coordinator, report.line(), move |cx, _| {
-                        delivered.put(cx, slot, ())
+                    let (delivered, line) = (Arc::clone(&delivered), report.line(cx.now.wall));
+                    self.ask(cx, &self.coordinators, coordinator, line, move |cx, reply| {
+                        // A failed request may still arrive. Below version 2, only the full wait tells it from the next transaction's.
+                        if reply.is_ok() || report.is_version_2 {
+                            delivered.put(cx, slot, ());
+                        }
                     });
                 }
                 None => {
-                    self.take(cx.now, report);
+                    self.take(cx.now, report, cx.now.wall);
                     delivered.put(cx, slot, ());
                 }
             }
@@ -109,8 +115,8 @@ impl PartialCommits {
 
     /// Takes another broker's report. The reply is empty.
     pub(crate) fn reply_to_report(&self, now: Now, line: &str) -> String {
-        if let Some(report) = Report::parse(line) {
-            self.take(now, report);
+        if let Some((report, at)) = Report::parse(line) {
+            self.take(now, report, at);
         }
         String::new()
     }
@@ -178,7 +184,7 @@ impl PartialCommits {
         config.refuse_partial_commit.matches(id) && !config.never_expire.matches(id)
     }
 
-    fn take(&self, now: Now, Report { id, producer, is_version_2, write }: Report) {
+    fn take(&self, now: Now, Report { id, producer, is_version_2, write }: Report, at: Millis) {
         let Ok(cell) = self.transactions.cell_for(&id) else { return };
         cell.read(|shard| {
             // The leader has checked only the right to use the id. Anyone can put another's producer id into a batch.
@@ -187,7 +193,8 @@ impl PartialCommits {
             // Below version 2 the epoch does not tell a late batch of an earlier transaction, but the client adds first.
             let is_added =
                 txn.state == TransactionState::Ongoing && txn.partitions.contains(&write.partition);
-            if is_version_2 || is_added {
+            let had_begun = txn.start.0 <= at.0.saturating_add(SKEW_MS_MAX);
+            if is_version_2 || (is_added && had_begun) {
                 cell.host.refused_writes.add(now.mono, cell.replica.name.partition, producer.0, write);
             }
         });

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use fencepost_metadata::is_valid_topic_name;
-use fencepost_types::{ErrorCode, ProducerEpoch, ProducerId, Sequence, TopicPartition};
+use fencepost_types::{ErrorCode, Millis, ProducerEpoch, ProducerId, Sequence, TopicPartition};
 
 use crate::presence::Producer;
 use crate::transactions::refused_writes::RefusedWrite;
@@ -25,19 +25,21 @@ pub(super) struct Place {
 }
 
 impl Report {
-    pub(super) fn parse(line: &str) -> Option<Self> {
-        let mut words = line.splitn(9, ' ');
+    /// The report, and its time by the leader's clock.
+    pub(super) fn parse(line: &str) -> Option<(Self, Millis)> {
+        let mut words = line.splitn(10, ' ');
         let Place { partition, producer, sequence } = Place::parse(&mut words)?;
         let code = ErrorCode::from_code(words.next()?.parse().ok()?)?;
         let (is_replaced, is_version_2) = (words.next()?.parse().ok()?, words.next()?.parse().ok()?);
         let write = RefusedWrite { partition, last_sequence: sequence, code, is_replaced };
-        Some(Self { id: words.next()?.into(), producer, is_version_2, write })
+        let at = Millis(words.next()?.parse().ok()?);
+        Some((Self { id: words.next()?.into(), producer, is_version_2, write }, at))
     }
 
-    pub(super) fn line(&self) -> String {
+    pub(super) fn line(&self, at: Millis) -> String {
         let Self { id, producer, is_version_2, write } = self;
         let place = Place::of(*producer, write).line();
-        format!("{place} {} {} {is_version_2} {id}", write.code.code(), write.is_replaced)
+        format!("{place} {} {} {is_version_2} {} {id}", write.code.code(), write.is_replaced, at.0)
     }
 }
 

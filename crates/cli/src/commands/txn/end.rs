@@ -113,7 +113,7 @@ fn refusal(inspector: &Inspector, abort: &AbortPlan, why: &str) -> Failure {
             inspector.command_on(&["txn", "commit"], id, &[])
         ),
         Some(id) => format!(
-            "`{}` aborts the whole transaction safely",
+            "`{}` aborts the whole transaction, but Flink then loses the output that a checkpoint has prepared",
             inspector.command_on(&["txn", "fence"], id, &[])
         ),
         None => "see `fencepost help runbook`".to_owned(),
@@ -129,7 +129,7 @@ pub struct Fence {
 
 impl Command for Fence {
     const SPEC: Spec =
-        Spec::new("txn fence", "Fence a producer, which aborts its open transaction in all partitions")
+        Spec::new("txn fence", "Fence a producer and abort its transaction; Flink loses that output")
             .aliases(&["forceTerminateTransaction", "--forceTerminateTransaction"])
             .examples(&[("End a stalled producer's transaction now", "txn fence billing-1")])
             .prints::<Fenced>(&[Table::new(
