@@ -66,7 +66,7 @@ const LISTED: &[Part] = &[
     interop("full-disk", 10),
     interop("dump", 15),
     interop("overtaking-commit", 15),
-    interop("remedies", 20),
+    interop("remedies", 40),
     interop("advise", 30),
     interop("connect", 30).scaled("--rounds", 3),
     interop("spring", 30).scaled("--rounds", 3),
