@@ -33,13 +33,19 @@ def test_a_stopped_copy_passes(drill):
 
 
 def test_a_live_copy_fails(drill):
-    """The pause stands for the time that `cp -r` spends on large logs."""
-    files = set(drill.source[0].data.iterdir())
+    """The pause stands for the time that `cp -r` spends on large logs.
+
+    Each half is copied between transactions. An open one could hang in the copy for ever, and hide the records that the judge must find.
+    """
+    [source] = drill.source
+    files = set(source.data.iterdir())
     late = {path for path in files if path.name.startswith(('debits-', 'counted-'))}
     drill.restored.data.mkdir()
     for paths in (files - late, late):
-        drill.applications.flow()
+        drill.applications.kill()
+        drill.end_transactions(source.bootstrap)
         # It may complain of files that vanish.
         subprocess.run(['cp', '-r', *sorted(paths), drill.restored.data], check=False)
+        drill.applications.start(source.bootstrap)
     drill.destroy()
     assert drill.faults(start_copy(drill)).keys() >= {'torn transfers', 'counted: too many', 'counts: missing'}

@@ -7,7 +7,6 @@ use fencepost_kit::{TestDisk, World};
 
 use super::{Case, PLAIN};
 use crate::backup::bucket::{Fault, entry_name};
-use crate::cast::producer::Dialect;
 
 /// Each batch gets a pack of its own.
 fn small_packs(keep_ms: Option<i64>) -> Options {
@@ -32,17 +31,17 @@ fn a_store_that_takes_no_pack_uses_up_the_patience() {
     assert!(case.stage.handle.elapsed_ms() < 10_000);
 }
 
-/// A commit spoils each cut, while the plain group's input is copied and purged.
+/// Writes to a guarded topic spoil each cut, while that topic is copied and purged.
 #[test]
 fn packs_that_die_before_any_point_are_deleted() {
     let mut options = small_packs(None);
     options.save_every_ms = 0;
+    options.guarded = vec![super::MIDDLE.into()];
     let (case, mut requests) = (Case::alone(options), 0);
     case.take_with(|_| {
         requests += 1;
         if requests < 60 {
             case.append(super::MIDDLE);
-            case.transfer(PLAIN, Dialect::V2);
         }
         if requests == 30 {
             case.relay();
@@ -50,7 +49,7 @@ fn packs_that_die_before_any_point_are_deleted() {
     });
     let needed = case.run(fencepost_backup::verify(&case.site.store())).unwrap().objects;
     let stored = case.site.server.objects.borrow().keys().filter(|name| name.starts_with("objects/")).count();
-    assert!(case.stage.handle.notebook().count("backup: merging") > 0);
+    assert!(case.stage.handle.notebook().count("backup: merging") > 0, "no pack died in {requests} requests");
     assert_eq!(stored as u64, needed);
 }
 
