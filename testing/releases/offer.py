@@ -203,5 +203,12 @@ def load(file: Path) -> Offer:
 
 def missing(recorded: Offer, today: Offer, excused: Offer) -> list[str]:
     """What is gone. An excuse of `*` covers its whole subject."""
-    gone = {subject: items - today[subject] - excused[subject] for subject, items in recorded.items() if "*" not in excused[subject]}
+    gone = {subject: {it for it in items - excused[subject] if not is_offered(it, today[subject])}
+            for subject, items in recorded.items() if "*" not in excused[subject]}
     return [f"{subject}: {' '.join(sorted(items))}" for subject, items in gone.items() if items]
+
+
+def is_offered(item: str, today: set[str]) -> bool:
+    """A command may come to require fewer arguments, but never more."""
+    name, _, count = item.partition("=")
+    return item in today or (name == "required" and any(f"required={fewer}" in today for fewer in range(int(count))))
