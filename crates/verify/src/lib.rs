@@ -21,6 +21,7 @@
 
 mod error;
 mod fault;
+mod hook;
 mod input;
 mod judge;
 mod plan;

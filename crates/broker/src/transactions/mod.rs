@@ -20,6 +20,7 @@ mod markers;
 pub(crate) mod order;
 pub(crate) mod peers;
 mod producer_ids;
+pub(crate) mod refused_batches;
 pub(crate) mod refused_writes;
 pub(crate) mod remote;
 mod stripes;

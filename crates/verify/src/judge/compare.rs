@@ -9,7 +9,7 @@ use std::sync::{Arc, LazyLock};
 use bytes::Bytes;
 use serde_json::Value;
 
-use super::evidence::Hook;
+use crate::hook::Hook;
 
 /// What a registry's serializer puts before a value: a zero, and an id of four bytes, or of eight in Apicurio 2.
 const FRAME_BYTES: [usize; 2] = [5, 9];

@@ -8,6 +8,7 @@ use fencepost_client::types::TopicPartition;
 
 use super::compare::Output;
 use crate::fault::Fault;
+use crate::hook::Hook;
 
 pub(crate) type Offsets = BTreeMap<TopicPartition, i64>;
 
@@ -94,24 +95,6 @@ impl Habits {
                 Some("the application joins no group".into())
             }
             _ => None,
-        }
-    }
-}
-
-/// A shell command of the user.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Hook {
-    Setup,
-    Input,
-    Output,
-}
-
-impl Hook {
-    pub(crate) const fn option(self) -> &'static str {
-        match self {
-            Self::Setup => "--setup",
-            Self::Input => "--in-command",
-            Self::Output => "--out-command",
         }
     }
 }

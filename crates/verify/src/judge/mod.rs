@@ -6,6 +6,7 @@ pub(crate) mod gaps;
 mod mistakes;
 pub(crate) mod obstacles;
 pub(crate) mod report;
+mod samples;
 pub(crate) mod story;
 #[cfg(test)]
 mod tests;

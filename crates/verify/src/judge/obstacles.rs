@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 use std::fmt::Display;
 
 use super::compare::{Compare, Output};
-use super::evidence::{CommandFailure, Evidence, Hook};
+use super::evidence::{CommandFailure, Evidence};
 use super::report::{Case, NO_FAULT, Status};
-use super::story::with_records;
+use super::samples::with_records;
+use crate::hook::Hook;
 use crate::input::Input;
 
 pub(crate) const OWN_INPUT: &str = "the application writes to its input";

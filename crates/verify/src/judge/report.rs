@@ -6,7 +6,7 @@ use fencepost_inspect::text::escape;
 use serde::Serialize;
 
 use super::compare::Compare;
-use super::evidence::Hook;
+use crate::hook::Hook;
 
 pub(crate) const NO_FAULT: &str = "none";
 

@@ -1,18 +1,15 @@
 //! Judges a run by its output.
 
-use bytes::Bytes;
 use fencepost_client::protocol::ApiKey::{EndTxn, OffsetCommit, Produce};
 
-use super::compare::{Compare, Mismatch};
+use super::compare::Compare;
 use super::evidence::Evidence;
 use super::mistakes::mistake;
 use super::obstacles::{failed_command, own_input};
-use super::report::{Case, Finding, Sample, Status};
+use super::report::{Case, Finding, Status};
+use super::samples::with_records;
 use crate::fault::Fault;
 
-/// The most records shown of each kind: missing, duplicated and unexpected.
-const SAMPLES_MAX: usize = 3;
-const SHOWN_BYTES_MAX: usize = 200;
 const SHORT_INTERVALS: &str =
     "let it poll, flush and commit at least every few seconds, and give it input that it does not filter out";
 pub(super) const READ_COMMITTED: &str = "set isolation.level=read_committed";
@@ -106,34 +103,4 @@ fn miss(fault: Fault, run: &Evidence) -> &'static str {
         Fault::Timeout => "no transaction was open that could time out",
         _ => "the request that it waits for did not come",
     }
-}
-
-pub(super) fn with_records(mut case: Case, mismatches: &[Mismatch<'_>]) -> Case {
-    let mut tally = |count: &dyn Fn(&Mismatch<'_>) -> usize| {
-        case.records.extend(mismatches.iter().filter(|it| count(it) > 0).take(SAMPLES_MAX).map(sample));
-        mismatches.iter().map(count).sum()
-    };
-    case.missing = tally(&|it| it.missing());
-    case.duplicated = tally(&|it| it.duplicated());
-    case.unexpected = tally(&|it| it.unexpected());
-    case
-}
-
-fn sample(mismatch: &Mismatch<'_>) -> Sample {
-    let record = mismatch.found.last().or(mismatch.expected.last()).expect("the counts differ");
-    let places = mismatch.found.iter().filter(|it| !it.is_printed()).take(SAMPLES_MAX);
-    Sample {
-        topic: record.topic.to_string(),
-        key: record.key.as_ref().map(shown),
-        value: record.value.as_ref().map(shown),
-        expected: mismatch.expected.len(),
-        found: mismatch.found.len(),
-        at: places.map(|it| format!("{}/{}@{}", it.topic, it.partition, it.offset)).collect(),
-    }
-}
-
-fn shown(bytes: &Bytes) -> String {
-    let text = str::from_utf8(bytes).map_or_else(|_| bytes.escape_ascii().to_string(), str::to_owned);
-    let end = text.floor_char_boundary(SHOWN_BYTES_MAX);
-    if end < text.len() { format!("{}…", &text[..end]) } else { text }
 }

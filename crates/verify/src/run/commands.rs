@@ -14,12 +14,13 @@ use bytes::Bytes;
 use super::entrance::Role;
 use super::job::Job;
 use super::proxy::Proxy;
-use super::stage::{Setting, Step, Stop};
+use super::setting::{Setting, Step, Stop};
 use super::topics::OUTPUT_MIB_MAX;
 use super::traffic::{Peer, Shared, TopicRef};
 use crate::error::Error;
+use crate::hook::Hook;
 use crate::judge::compare::Output;
-use crate::judge::evidence::{CommandFailure, Hook};
+use crate::judge::evidence::CommandFailure;
 
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 

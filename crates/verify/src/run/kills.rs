@@ -10,7 +10,8 @@ use fencepost_client::protocol::ApiKey;
 use rustix::process::{Pid, Signal};
 
 use super::processes::{processor_ns, signal_all, written_bytes};
-use super::stage::{FIRST, MOMENT, Stage, Step};
+use super::setting::Step;
+use super::stage::{FIRST, MOMENT, Stage};
 use super::traffic::Moment;
 use crate::input::Placed;
 

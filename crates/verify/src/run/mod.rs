@@ -9,6 +9,7 @@ mod processes;
 mod proxy;
 mod refusals;
 pub(crate) mod script;
+mod setting;
 mod stage;
 mod supervisor;
 mod topics;

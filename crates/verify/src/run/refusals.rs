@@ -5,13 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use fencepost_client::protocol::messages::{ProduceRequest, ProduceResponse};
 use fencepost_client::records::BatchHeader;
 use fencepost_client::requests::code;
-use fencepost_client::types::ErrorCode;
-
-use super::traffic::TopicRef;
+use fencepost_client::types::{ErrorCode, Uuid};
 
 /// For each transactional id, the topic, partition and first sequence of the batches that its transaction lacks.
 #[derive(Default)]
-pub(super) struct Refusals(BTreeMap<String, BTreeSet<(TopicRef, i32, i32)>>);
+pub(super) struct Refusals(BTreeMap<String, BTreeSet<((Uuid, String), i32, i32)>>);
 
 impl Refusals {
     pub(super) fn note(&mut self, request: &ProduceRequest, response: &ProduceResponse, is_fault: bool) {

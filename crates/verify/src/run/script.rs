@@ -9,15 +9,17 @@ use fencepost_client::requests::Identity;
 use rustix::process::Signal;
 
 use super::kills::kill_while_working;
-pub(crate) use super::stage::Setting;
-use super::stage::{FAILURES_MAX, FIRST, LULL, MOMENT, OTHER, SECOND, Stage, Step, Stop};
+pub(crate) use super::setting::Setting;
+use super::setting::{Step, Stop};
+use super::stage::{FAILURES_MAX, FIRST, LULL, MOMENT, OTHER, SECOND, Stage};
 use super::supervisor::new_name;
 use super::traffic::{Action, Gate, Moment, Trap};
 use crate::error::Error;
 use crate::fault::{Fault, STARTING};
+use crate::hook::Hook;
 use crate::input::{Placed, WAVES, by_partition};
 use crate::judge::compare::Compare;
-use crate::judge::evidence::{Evidence, Hook};
+use crate::judge::evidence::Evidence;
 use crate::judge::report::NO_FAULT;
 
 /// During a rebalance, the input comes in this many parts, a [`MOMENT`] apart. They outlast the usual heartbeat interval.

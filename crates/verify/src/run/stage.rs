@@ -2,21 +2,21 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::sync::atomic::Ordering::SeqCst;
 use std::time::{Duration, Instant};
 
 use fencepost_testkit::LogLine;
 
 use super::commands::Commands;
-use super::entrance::Entrance;
+use super::setting::{Setting, Step, Stop};
 use super::supervisor::Supervisor;
 use super::topics::{OUTPUT_MIB_MAX, Topics};
 use super::traffic::{Gate, LONG_SESSION, Peer, Shared, TopicRef, find};
 use crate::error::Error;
+use crate::hook::Hook;
 use crate::input::Placed;
 use crate::judge::compare::Output;
-use crate::judge::evidence::{CommandFailure, Evidence, Habits, Hook, Offsets};
-use crate::plan::{Plan, Surroundings};
+use crate::judge::evidence::{Evidence, Habits, Offsets};
 
 /// The indexes of the instances.
 pub(super) const FIRST: usize = 0;
@@ -35,35 +35,6 @@ const BROKER_SESSION_MAX: Duration = Duration::from_secs(60);
 pub(super) const FAILURES_MAX: u32 = 3;
 /// How many times its patience a wait lasts if the application writes on without consuming anything.
 const ENDLESS_FACTOR: u32 = 3;
-
-/// The circumstances of a run.
-#[derive(Clone, Copy)]
-pub(crate) struct Setting<'a> {
-    pub(crate) plan: &'a Plan,
-    pub(crate) surroundings: &'a Surroundings,
-    pub(crate) entrance: &'a Entrance,
-    /// Whether the application is known to listen on its own port, which the input command then waits for.
-    pub(crate) has_web_port: &'a AtomicBool,
-    /// The first run without faults, unless this is it.
-    pub(crate) reference: Option<&'a Evidence>,
-    pub(crate) stall: Duration,
-    pub(crate) is_cancelled: &'a (dyn Fn() -> bool + Sync),
-}
-
-/// Why a script ends early.
-pub(super) enum Stop {
-    Stall(String),
-    Command(CommandFailure),
-    Error(Error),
-}
-
-impl<E: Into<Error>> From<E> for Stop {
-    fn from(error: E) -> Self {
-        Self::Error(error.into())
-    }
-}
-
-pub(super) type Step<T = ()> = Result<T, Stop>;
 
 pub(super) struct Stage<'a> {
     pub(super) setting: Setting<'a>,

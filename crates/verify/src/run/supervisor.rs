@@ -18,7 +18,7 @@ use tempfile::TempDir;
 use super::entrance::Role;
 use super::processes::{descendants, signal_all};
 use super::proxy::Proxy;
-use super::stage::Setting;
+use super::setting::Setting;
 use super::traffic::{Peer, Shared};
 
 const BACKOFF: Duration = Duration::from_millis(200);

@@ -8,7 +8,6 @@
 
 pub(crate) mod first_batches;
 mod refusals;
-pub(crate) mod refused_batches;
 mod results;
 
 use std::collections::VecDeque;

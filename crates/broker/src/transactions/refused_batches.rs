@@ -32,13 +32,13 @@ struct Refused {
 
 impl RefusedBatches {
     #[inline]
-    pub(super) fn has_had_any(&self) -> bool {
+    pub(crate) fn has_had_any(&self) -> bool {
         self.0.get().is_some()
     }
 
     /// Takes in a transactional batch and its result. Returns whether it puts another record in the place of a refused one.
     /// It may decompress the batch, so it belongs in the append step, which gives heavy records to a worker.
-    pub(super) fn follow(&self, partition: &TopicPartition, records: &Bytes, code: ErrorCode) -> bool {
+    pub(crate) fn follow(&self, partition: &TopicPartition, records: &Bytes, code: ErrorCode) -> bool {
         let Ok(Some(batch)) = Batch::split_first(&mut records.clone()) else { return false };
         let header = batch.header();
         let (producer, base_sequence) = ((header.producer_id, header.producer_epoch), header.base_sequence);
