@@ -192,6 +192,13 @@ impl Broker {
         self.kernel.enter(now, task);
     }
 
+    /// For the testkit: no sync acknowledges a write to `topics` until a later call leaves them out.
+    #[doc(hidden)]
+    pub fn stall_topics(&self, now: Now, topics: &[&str]) {
+        let topics = topics.iter().map(|topic| (*topic).into()).collect();
+        self.kernel.enter(now, |cx| self.node.replicas.stall_topics(cx, topics));
+    }
+
     /// Whether a replica waits for [`Self::sync_next`].
     pub fn has_dirty(&self) -> bool {
         self.node.replicas.dirty_count() > 0

@@ -81,7 +81,6 @@ impl Builder {
     }
 
     /// With [`Self::data`], commits through one journal as `fencepost serve` does, instead of syncing each log by itself.
-    /// A paused coordinator then holds up all writes.
     pub fn journal(self) -> Self {
         Self { has_journal: true, ..self }
     }

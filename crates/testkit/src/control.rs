@@ -106,7 +106,7 @@ impl Control {
                 return Err(Error::Invalid("the clock cannot be more than a hundred years ahead".into()));
             }
             tracing::info!(by = %humantime::format_duration(span), "advancing the clock");
-            time::advance(&running.broker, &self.0.clock.hold(), &running.faults, span);
+            time::advance(&running.broker, &self.0.clock.hold(), span);
             Ok(())
         })
     }
@@ -121,8 +121,8 @@ impl Control {
         }
         self.operate(|running| {
             let clock = self.0.clock.hold();
-            time::settle(&running.broker, &clock, &running.faults);
-            running.faults.inject(fault)
+            time::settle(&running.broker, &clock);
+            running.faults.inject(&running.broker, clock.now(), fault)
         })
     }
 
@@ -147,11 +147,7 @@ impl Control {
     /// Errors: there is no such partition, or the transaction coordinator is paused.
     pub fn hang_partition(&self, topic: &str, partition: i32) -> Result<HangingTransaction, Error> {
         self.operate(|Running { broker, faults, hangs }| {
-            if faults
-                .list()
-                .iter()
-                .any(|fault| faults.holds_syncs_of(fault, Coordinator::Transaction.topic()))
-            {
+            if faults.is_paused(Coordinator::Transaction) {
                 return Err(Error::Invalid(
                     "no transaction can begin while its coordinator is paused".into(),
                 ));
@@ -161,7 +157,7 @@ impl Control {
             faults.lose_markers_of(Some(producer.producer_id.0));
             let first_offset = write_and_abort(&client, &producer, TopicPartition::new(topic, partition));
             faults.lose_markers_of(None);
-            time::settle(broker, &self.0.clock.hold(), faults);
+            time::settle(broker, &self.0.clock.hold());
             Ok(HangingTransaction {
                 transactional_id: producer.transactional_id,
                 producer_id: producer.producer_id.0,
@@ -213,7 +209,7 @@ impl Control {
         self.operate(|Running { broker, faults, .. }| {
             let clock = self.0.clock.hold();
             faults.clear(broker, clock.now(), name);
-            time::settle(broker, &clock, faults);
+            time::settle(broker, &clock);
             Ok(())
         })
     }

@@ -8,7 +8,6 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender};
 use std::time::{Duration, Instant};
 
 use fencepost_broker::{Broker, Listener, MarkerPeers, Respond, SyncRound};
-use fencepost_config::BrokerConfig;
 use fencepost_engine::Lock;
 use fencepost_server::{
     Format, Harness, Hooks, Server, ServerError, ServerSettings, StartOptions, Tracer, format_disk, open_disk,
@@ -164,9 +163,7 @@ impl Supervisor {
             && let Some(running) = &*self.control.0.running.lock()
         {
             // With a journal, the decision would have shared the sync of its markers.
-            let clock = self.control.0.clock.hold();
-            faults.clear(&running.broker, clock.now(), Some("pause-coordinator"));
-            time::settle(&running.broker, &clock, faults);
+            time::settle(&running.broker, &self.control.0.clock.hold());
         }
         self.end();
         if faults.crash.get().is_none() {
@@ -188,9 +185,8 @@ impl Supervisor {
     }
 
     fn start(&mut self) -> Result<Addresses, Error> {
-        let has_journal = BrokerConfig::from_static(&self.plan.settings.broker.statics).journal_bytes > 0;
         let (control, faults) =
-            (self.control.clone(), Arc::new(Faults::new(Arc::clone(&self.has_lost_commit), has_journal)));
+            (self.control.clone(), Arc::new(Faults::new(Arc::clone(&self.has_lost_commit))));
         let (log, clock) = (control.0.log.clone(), control.0.clock.clone());
         let mut runtime = tokio::runtime::Builder::new_multi_thread();
         runtime.worker_threads(NETWORK_THREADS).enable_all().on_thread_start(move || log.capture_thread());
@@ -292,7 +288,7 @@ impl Hooks for Seams {
     }
 
     fn sync(&self, round: SyncRound) -> Option<SyncRound> {
-        self.faults.admit_sync(round)
+        Some(round)
     }
 
     fn failed(&self, message: &str) {

@@ -37,6 +37,7 @@ pub(crate) mod role;
 pub(crate) mod scan;
 pub(crate) mod set;
 pub(crate) mod space;
+mod stalls;
 pub(crate) mod stragglers;
 mod sync;
 mod sync_queue;

@@ -17,6 +17,7 @@ use super::directory::{Directory, DirectoryWatcher};
 use super::leading::IsrHost;
 use super::open_txns::TxnWatcher;
 use super::producer_budget::ProducerBudget;
+use super::stalls::Stalls;
 use super::stragglers::Stragglers;
 use super::traffic::Traffic;
 use super::{Replica, ReplicaState};
@@ -44,6 +45,7 @@ pub struct Replicas {
     pub producer_budget: ProducerBudget,
     /// The brokers that the leaders among them find slow.
     pub stragglers: Stragglers,
+    pub(super) stalls: Stalls,
     /// Which directory the next sync round is looked for in first.
     pub(super) sync_turn: AtomicUsize,
     /// Whether the checkpoint files still have entries of deleted partitions.
@@ -107,6 +109,7 @@ impl Replicas {
             directory_watcher: OnceLock::new(),
             producer_budget,
             stragglers: Stragglers::default(),
+            stalls: Stalls::default(),
             sync_turn: AtomicUsize::new(0),
             has_stale_checkpoints: Lock::default(),
             deletions: Lock::default(),
@@ -187,6 +190,17 @@ impl Replicas {
     /// Whether `name` is among [`Self::damaged`].
     pub fn is_damaged(&self, name: &TopicPartition) -> bool {
         self.members().damaged.contains(name)
+    }
+
+    /// Stalls exactly these topics, which need not exist yet. The others acknowledge what has become durable meanwhile.
+    #[doc(hidden)]
+    pub fn stall_topics(&self, cx: &mut Cx, topics: Vec<TopicName>) {
+        for replica in self.stalls.replace(topics).iter().flat_map(|topic| self.of_topic(topic)) {
+            replica.visit(|state| {
+                let durable_end = state.log.durable_end();
+                replica.acknowledge_synced(cx, state, durable_end);
+            });
+        }
     }
 
     /// Ends every wait and forgets every replica, without touching the disk.

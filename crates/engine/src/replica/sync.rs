@@ -82,6 +82,10 @@ impl Replica {
     /// such append is acknowledged before that is durable. This says nothing about followers:
     /// [`wait_for`](fencepost_coordinator::ordering::wait_for) decides whether a step may rely on it.
     pub fn precedes(&self, later: &Self) -> bool {
+        // The later log would be acknowledged, and so give effect to what this one still holds back.
+        if self.set.stalls.contains(&self.name.topic) {
+            return false;
+        }
         let directory = self.directory();
         // In this order: the guard must outlast the moment at which the journal has the records.
         self.with(|state| self.directory() == directory && state.log.is_journaled()) == Ok(true)
@@ -232,7 +236,7 @@ impl Replica {
         let mut state = self.state.lock();
         if let Some(ticket) = ticket {
             let durable_end = state.log.mark_synced(ticket);
-            self.advance_own_end(cx, &mut state, durable_end);
+            self.acknowledge_synced(cx, &mut state, durable_end);
         }
         state.following.wake(cx);
         state.sync.wake_flushes(cx);
@@ -242,6 +246,13 @@ impl Replica {
         }
         if std::mem::take(&mut state.sync.phase) == SyncPhase::RunningAndDirty {
             self.queue(cx, &mut state);
+        }
+    }
+
+    /// Acknowledges what a sync has made durable, unless the topic is stalled.
+    pub(super) fn acknowledge_synced(self: &Arc<Self>, cx: &mut Cx, state: &mut ReplicaState, end: Offset) {
+        if !self.set.stalls.contains(&self.name.topic) {
+            self.advance_own_end(cx, state, end);
         }
     }
 
@@ -261,7 +272,7 @@ impl Replica {
             assert!(state.sync.awaits_commit, "{} waits for a commit once", self.name);
             state.sync.awaits_commit = false;
             let durable_end = state.log.mark_committed();
-            self.advance_own_end(cx, state, durable_end);
+            self.acknowledge_synced(cx, state, durable_end);
             state.following.wake(cx);
             state.sync.wake_flushes(cx);
             if durable_end < state.log.log_end_offset() && state.log.is_journaled() {

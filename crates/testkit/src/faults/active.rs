@@ -5,11 +5,11 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use fencepost_broker::{Broker, Outcome, Respond, SyncRound};
+use fencepost_broker::{Broker, Outcome, Respond};
 use fencepost_client::types::Now;
 use fencepost_engine::{Lock, Task};
 
-use super::fault::Fault;
+use super::fault::{Coordinator, Fault};
 use crate::error::Error;
 
 /// The most faults in effect at once.
@@ -19,8 +19,6 @@ const FAULTS_MAX: usize = 64;
 pub(crate) struct Faults {
     /// Whether a commit marker has been lost, in this run or an earlier one.
     pub(super) has_lost_commit: Arc<AtomicBool>,
-    /// Whether the logs share their syncs.
-    has_journal: bool,
     pub(super) state: Lock<State>,
     /// Set when a fault crashes the broker, to the time until its restart. No response or marker leaves it after that.
     pub(crate) crash: OnceLock<Duration>,
@@ -33,8 +31,6 @@ pub(super) struct State {
     /// The markers held back, each with the name of its fault. At most one for each partition of a completing transaction.
     pub(super) markers: BTreeMap<u64, (&'static str, Task)>,
     pub(super) markers_held: u64,
-    /// At most one for each partition, and two for a journal.
-    syncs: Vec<SyncRound>,
     /// The producer whose markers are lost, whatever the faults are.
     pub(super) hanging_producer_id: Option<i64>,
 }
@@ -54,20 +50,22 @@ impl State {
 }
 
 impl Faults {
-    pub(crate) fn new(has_lost_commit: Arc<AtomicBool>, has_journal: bool) -> Self {
-        Self { has_lost_commit, has_journal, state: Lock::default(), crash: OnceLock::new() }
+    pub(crate) fn new(has_lost_commit: Arc<AtomicBool>) -> Self {
+        Self { has_lost_commit, state: Lock::default(), crash: OnceLock::new() }
     }
 
-    pub(crate) fn inject(&self, mut fault: Fault) -> Result<(), Error> {
+    pub(crate) fn inject(&self, broker: &Broker, now: Now, mut fault: Fault) -> Result<(), Error> {
         if fault.countdown() == Some(&mut 0) {
             return Err(Error::Invalid(format!("{fault} is invalid: counting begins at 1")));
         }
-        let active = &mut self.state.lock().active;
-        if active.len() >= FAULTS_MAX {
+        let mut state = self.state.lock();
+        if state.active.len() >= FAULTS_MAX {
             return Err(Error::Invalid(format!("{FAULTS_MAX} faults are already in effect; clear some")));
         }
         tracing::warn!(%fault, "a fault was injected");
-        active.push(fault);
+        state.active.push(fault);
+        drop(state);
+        self.stall_paused(broker, now);
         Ok(())
     }
 
@@ -81,12 +79,9 @@ impl Faults {
         let mut state = self.state.lock();
         state.active.retain(|fault| !ends(fault.name()));
         let markers: Vec<_> = state.markers.extract_if(.., |_, (fault, _)| ends(fault)).collect();
-        let syncs = std::mem::take(&mut state.syncs);
         drop(state);
         markers.into_iter().for_each(|(_, (_, write))| broker.run(now, write));
-        for round in syncs.into_iter().filter_map(|round| self.admit_sync(round)) {
-            broker.finish_sync(round, || now);
-        }
+        self.stall_paused(broker, now);
     }
 
     /// Drops what is held back, which would keep the parts of a crashed broker alive.
@@ -100,19 +95,15 @@ impl Faults {
         self.state.lock().hanging_producer_id = producer_id;
     }
 
-    /// With a journal, the pause of either coordinator holds every log.
-    pub(crate) fn holds_syncs_of(&self, fault: &Fault, topic: &str) -> bool {
-        matches!(fault, Fault::PauseCoordinator(of) if self.has_journal || of.topic() == topic)
+    pub(crate) fn is_paused(&self, coordinator: Coordinator) -> bool {
+        self.state.lock().active.contains(&Fault::PauseCoordinator(coordinator))
     }
 
-    /// Returns the round, unless it could make the records of a paused coordinator durable.
-    pub(crate) fn admit_sync(&self, round: SyncRound) -> Option<SyncRound> {
-        let (mut state, topic) = (self.state.lock(), &*round.partition().topic);
-        if state.hit(&|fault| self.holds_syncs_of(fault, topic)).is_none() {
-            return Some(round);
-        }
-        state.syncs.push(round);
-        None
+    /// Stalls the logs of the paused coordinators, and releases those of the others.
+    fn stall_paused(&self, broker: &Broker, now: Now) {
+        let paused =
+            [Coordinator::Transaction, Coordinator::Group].into_iter().filter(|it| self.is_paused(*it));
+        broker.stall_topics(now, &Vec::from_iter(paused.map(Coordinator::topic)));
     }
 
     /// Decorates the way back of the request in `frame`.

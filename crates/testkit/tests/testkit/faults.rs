@@ -3,9 +3,8 @@
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
-use fencepost_client::protocol::messages::{DescribeProducersRequest, describe_producers_request};
 use fencepost_client::types::{ErrorCode, Millis, TransactionResult::Commit};
-use fencepost_kit::{PATIENCE, batch, requests, single_batch};
+use fencepost_kit::{PATIENCE, requests, single_batch};
 use fencepost_testkit::{Coordinator, Error, Fault, TestBroker};
 
 use crate::{NOTHING, begin, broker, commit, settle, socket, state, visible};
@@ -177,33 +176,49 @@ fn a_decision_in_the_journal_is_paused_and_survives_the_crash() {
     assert_eq!([visible(&broker, 0), visible(&broker, 1)], [["a", "b"], ["a", "b"]]);
 }
 
-/// The journal's commit is held back, so the write stays unsynced however much time passes.
+/// A plain write and an offset commit take the paused decision to the disk with them. It still has no effect until the fault
+/// is cleared or a crash ends it.
 #[test]
-fn time_passes_while_a_write_waits_for_a_paused_journal() {
-    let data = tempfile::tempdir().unwrap();
-    let broker = TestBroker::builder().data(data.path()).journal().topic("t", 1).start().unwrap();
-    let mut client = socket(&broker);
-    assert_eq!(client.write("t", 0, single_batch(Millis(-1), None, b"x")), 0);
-    broker.inject(Fault::PauseCoordinator(Coordinator::Transaction)).unwrap();
-    client.send(9, &requests::produce(None, 0, vec![("t", 0, batch((7, 0), 0, false, Millis(-1), &["x"]))]));
-    let topics = vec![describe_producers_request::Topics { name: "t".into(), partition_indexes: vec![0] }];
-    let (describe, mut observer, begun) =
-        (DescribeProducersRequest { topics, ..Default::default() }, socket(&broker), Instant::now());
-    while observer.call(0, &describe).topics[0].partitions[0].active_producers.is_empty() {
-        assert!(begun.elapsed() < PATIENCE);
+fn unrelated_writes_pass_a_paused_decision_in_the_journal() {
+    for crashes in [false, true] {
+        let data = tempfile::tempdir().unwrap();
+        let builder = TestBroker::builder().data(data.path()).journal();
+        let broker = builder.topic("t", 2).topic("other", 1).start().unwrap();
+        // Once the journal guards these logs, markers would be appended without waiting for their decision.
+        commit(&broker, "a");
+        let (end, mut client) = (begin(&broker, "a").identity().end_txn(Commit), socket(&broker));
+        broker.inject(Fault::PauseCoordinator(Coordinator::Transaction)).unwrap();
+        client.send(5, &end);
+        let (mut other, begun) = (socket(&broker), Instant::now());
+        while broker.log().iter().filter(|it| it.field("event") == Some("txn.prepared")).count() < 2 {
+            assert!(begun.elapsed() < PATIENCE);
+        }
+        assert_eq!(other.write("other", 0, single_batch(Millis(-1), None, b"x")), 0);
+        assert_eq!(other.call(8, &requests::commit_offset("g", 1)).topics[0].partitions[0].error_code, 0);
+        broker.advance(Duration::from_secs(5)).unwrap();
+        assert_eq!((visible(&broker, 0).len(), client.has_answer()), (1, false));
+        if crashes {
+            broker.crash().unwrap();
+            broker.restart().unwrap();
+        }
+        broker.clear_faults().unwrap();
+        assert_eq!([visible(&broker, 0), visible(&broker, 1)], [["a", "a"], ["a", "a"]]);
     }
-    broker.advance(Duration::from_secs(5)).unwrap();
-    assert_eq!(visible(&broker, 0), ["x"]);
-    broker.clear_faults().unwrap();
-    assert_eq!(visible(&broker, 0), ["x", "x"]);
 }
 
+/// Transactions share the journal with an offset commit that waits.
 #[test]
-fn no_partition_is_hung_beside_a_paused_journal() {
+fn transactions_pass_a_paused_group_coordinator_in_the_journal() {
     let data = tempfile::tempdir().unwrap();
-    let broker = TestBroker::builder().data(data.path()).journal().topic("t", 1).start().unwrap();
+    let broker = TestBroker::builder().data(data.path()).journal().topic("t", 2).start().unwrap();
     broker.inject(Fault::PauseCoordinator(Coordinator::Group)).unwrap();
-    assert!(matches!(broker.hang_partition("t", 0), Err(Error::Invalid(_))));
+    let mut client = socket(&broker);
+    client.send(8, &requests::commit_offset("g", 1));
+    commit(&broker, "a");
+    broker.hang_partition("t", 1).unwrap();
+    assert_eq!((visible(&broker, 0).len(), client.has_answer()), (1, false));
+    broker.clear_faults().unwrap();
+    assert!(client.read_frame().is_some());
 }
 
 /// Only the n-th write of the chosen topic fails, and it leaves nothing behind.
