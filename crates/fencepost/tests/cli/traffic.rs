@@ -192,3 +192,19 @@ fn a_prebuilt_load_notices_records_that_it_did_not_write() {
     let said = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.code() == Some(1) && said.contains("t-0 ends at offset"), "{said}");
 }
+
+/// An input that is empty, too short or too long commits nothing, and leaves no transaction open.
+#[test]
+fn an_import_commits_only_the_expected_count() {
+    let broker = Broker::start();
+    let import = |text| {
+        broker.run_with_file("produce t --transactional-id import --expect-count 2 --from-file file", text)
+    };
+    import("").fails(1, "the input has 0");
+    import("a\n").fails(1, "the transaction is aborted");
+    import("a\nb\nc\n").fails(1, "the input has 3");
+    import("d\ne\n").ok();
+    broker.ok("wait lso t");
+    assert_eq!(broker.ok("consume t -e"), "d\ne\n");
+    broker.run("produce t a --expect-count 1").fails(2, "--transactional-id");
+}

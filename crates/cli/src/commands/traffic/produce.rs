@@ -91,6 +91,9 @@ pub(crate) struct Produce {
     /// Write all records in one transaction. This fences any running producer with the same id.
     #[arg(long, value_name = "ID", add = complete::transactional_ids())]
     transactional_id: Option<String>,
+    /// Abort the transaction unless the input has exactly this many records, so that half an import is not committed.
+    #[arg(long, value_name = "N", requires = "transactional_id")]
+    expect_count: Option<u64>,
     /// What to do with the transaction at the end of the input.
     #[arg(long, default_value = "commit", requires = "transactional_id")]
     end: End,

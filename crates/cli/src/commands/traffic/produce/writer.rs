@@ -112,6 +112,13 @@ impl Writer<'_> {
         if self.indented.is_open() {
             return Err(Failure::found(format!("line {}: the input ends inside a JSON object", self.lines)));
         }
+        // A program that dies closes its pipe just as one that is done.
+        if let Some(expected) = command.expect_count.filter(|expected| *expected != self.records) {
+            let what = format!("--expect-count is {expected}, but the input has {}", self.records);
+            return Err(
+                Failure::found(what).hint("nothing was committed; check the program that wrote the input")
+            );
+        }
         Ok(())
     }
 
