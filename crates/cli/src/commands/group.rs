@@ -26,6 +26,9 @@ const GROUPS: Table = Table::new(
      +coordinator +assignor MEMBERS=#members",
 );
 
+/// The most groups whose lag `group list` explains one by one.
+const LAG_NOTES_MAX: usize = 5;
+
 #[derive(Args)]
 pub(super) struct List {}
 
@@ -42,17 +45,17 @@ impl Command for List {
         if !disabled.is_empty() {
             session.note(format!("note: the lag of {disabled} is unknown, because {}", share::OFF));
         }
-        let noted: Vec<_> = view
-            .groups
-            .iter()
-            .filter(|it| !it.is_disabled() && it.lag_note().is_some())
-            .map(|it| &it.group_id)
-            .collect();
-        if let Some(first) = noted.first() {
-            let command = session.inspector().await?.command_on(&["group", "describe"], first, &[]);
+        let enabled = view.groups.iter().filter(|it| !it.is_disabled());
+        let noted: Vec<_> = enabled.filter_map(|it| Some((&it.group_id, it.lag_note()?))).collect();
+        let (explained, others) = noted.split_at(noted.len().min(LAG_NOTES_MAX));
+        for (group, note) in explained {
+            session.note(format!("note: the total lag of {group} is {note}"));
+        }
+        if let Some((next, _)) = others.first() {
+            let command = session.inspector().await?.command_on(&["group", "describe"], next, &[]);
             session.note(format!(
-                "note: the lag of {} is not what is left to read; `{command}` says why",
-                listed(&noted)
+                "note: the lag of {} also differs from the number of unread records; see `{command}`",
+                listed(others.iter().map(|(group, _)| group))
             ));
         }
         Ok(())

@@ -37,5 +37,29 @@ fn each_lag_that_misleads_has_a_note() {
         ran.stderr.contains("partial: it leaves out the partitions") && !ran.stderr.contains("holds back"),
         "{ran:?}"
     );
-    assert!(broker.run("group list").stderr.contains("the lag of g is not"));
+    assert!(broker.run("group list").stderr.contains("the total lag of g is partial"));
+}
+
+/// The count is exact only if every partition's is.
+#[test]
+fn a_total_says_how_many_of_its_offsets_are_records() {
+    let broker = Broker::start();
+    for line in [
+        "produce mixed 1 2 3 --transactional-id a",
+        "produce mixed 4 5 --transactional-id a --end abort",
+        "produce marker 1 --transactional-id a",
+        "produce plain 1 2",
+        "produce open 1 2 --transactional-id b --end open",
+        "wait lso mixed",
+        "wait lso marker",
+        "group seek exact mixed open --to 0 -y",
+        "group seek exact marker --to 1 -y",
+        "group seek bounded mixed plain open --to 1 -y",
+    ] {
+        broker.ok(line);
+    }
+    let notes = broker.run("group list").stderr;
+    assert!(notes.contains("of exact is 10 offsets, of which 3 are records"), "{notes}");
+    assert!(notes.contains("of bounded is 8 offsets, of which at most 4 are records"), "{notes}");
+    assert!(broker.run("group describe exact").stderr.contains("10 offsets, of which 3 are records"));
 }

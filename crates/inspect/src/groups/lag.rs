@@ -18,6 +18,8 @@ use crate::view::{Group, GroupOffset, Scope};
 const LISTING_BYTES_MAX: usize = 2 << 20;
 /// Marks the note about partitions that have no row.
 const UNLISTED: &str = "with records and no commit";
+/// Begins a note whose count of records is an upper bound.
+const AT_MOST: &str = "at most ";
 const UNKNOWN_LAG: i64 = -1;
 
 impl Inspector {
@@ -96,8 +98,42 @@ impl Group {
                 counted(uncounted, "partition")
             ));
         }
-        let noted = self.offsets.iter().filter(|it| it.note.is_some()).count() as i64;
-        (noted > 0).then(|| format!("not what is left to read in {}", counted(noted, "partition")))
+        self.offsets.iter().any(|it| it.note.is_some()).then(|| self.offsets_and_records())
+    }
+
+    /// The total lag to the high watermark, beside the number of records in it.
+    fn offsets_and_records(&self) -> String {
+        let readable = || self.offsets.iter().map(readable);
+        let records = readable().map(|(count, _)| count).fold(0, i64::saturating_add);
+        let bound = if readable().all(|(_, is_exact)| is_exact) { "" } else { AT_MOST };
+        let mut text = format!(
+            "{}, of which {bound}{records} {} that the group can read now",
+            counted(self.lag_to_high_watermark, "offset"),
+            if records == 1 { "is a record" } else { "are records" }
+        );
+        let past = self.offsets.iter().filter(|it| it.committed_offset > it.high_watermark).count() as i64;
+        if past > 0 {
+            text += &format!("; its offset is past the end of {}", counted(past, "partition"));
+        }
+        text
+    }
+}
+
+/// How many records of a row can be read now, and whether that is exact or an upper bound. Only the note has the count,
+/// because a new field would break the programs that construct a [`GroupOffset`].
+fn readable(row: &GroupOffset) -> (i64, bool) {
+    let lag = row.lag_to_high_watermark.unwrap_or(0);
+    // A row also lacks a note if its offsets were not examined.
+    let Some(note) = row.note.as_ref().filter(|_| row.committed_offset <= row.last_stable_offset) else {
+        return (lag, lag == 0);
+    };
+    let bounded = note.strip_prefix(AT_MOST);
+    match bounded.unwrap_or(note).split_once(' ').map(|(count, rest)| (count.parse(), rest)) {
+        Some((Ok(count), rest)) if bounded.is_some() || rest.starts_with("record") => {
+            (count, bounded.is_none())
+        }
+        // The other notes count markers, or offsets behind an open transaction.
+        _ => (0, true),
     }
 }
 
@@ -164,7 +200,7 @@ fn note(lag: i64, deleted: i64, undecided: i64, unread: &Unread) -> Option<Strin
         (markers, if markers == 1 { "marker" } else { "markers" }),
     ];
     let parts = parts.iter().filter(|(count, _)| *count > 0).map(|(count, what)| format!("{count} {what}"));
-    let bound = if unread.uncounted() > 0 { "at most " } else { "" };
+    let bound = if unread.uncounted() > 0 { AT_MOST } else { "" };
     Some(format!("{bound}{} left; {}", counted(left, "record"), Vec::from_iter(parts.chain(held)).join(", ")))
 }
 
