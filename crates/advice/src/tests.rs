@@ -369,3 +369,15 @@ fn a_shared_id_is_suspected_behind_timeouts() {
         assert!(stage.facts().takeovers.is_empty(), "old takeovers reach no rule");
     }
 }
+
+#[test]
+fn the_old_protocol_is_noted_once_for_each_library() {
+    let producers =
+        [("billing", "sarama"), ("orders", "librdkafka"), ("shipping", "sarama")].map(|(id, library)| {
+            let who = Arc::new(Who { host: "10.0.0.1".into(), library: library.into(), ..Who::default() });
+            Producer { id: id.into(), who, version: 1, ..Producer::default() }
+        });
+    let facts = Facts { producers: producers.into(), ..Facts::default() };
+    assert_eq!(found(&facts, 0), "old-protocol old-protocol");
+    assert!(advise(&facts, 0, &[])[1].evidence.contains("2 transactional ids"));
+}

@@ -123,7 +123,7 @@ impl Front {
             (_, Kind::JsonOnly, None) | (_, Kind::Change, Some(_)) => return Err(unknown()),
             (_, Kind::Change, None) if !self.may_change => {
                 let message = "This console is read-only. A broker offers changes with \
-                    fencepost.console.access=read-write, and `fencepost console` with --read-write.";
+                    fencepost.console.access=read-write, and the command fencepost console with --read-write.";
                 return Err(Problem::new(StatusCode::FORBIDDEN, message));
             }
             (&Method::POST, Kind::Change, None) => Wants::Change,
@@ -151,7 +151,7 @@ impl Front {
             return Ok(());
         }
         let message = "The console is not served under this host name. Use its IP address, or add the name to \
-            fencepost.console.hosts (for `fencepost console`: --host).";
+            fencepost.console.hosts (for the command fencepost console: --host).";
         Err(Problem::new(StatusCode::MISDIRECTED_REQUEST, message))
     }
 }

@@ -186,7 +186,7 @@ impl Connector for OwnBroker {
                     // Any other kind would be retried, as for a broker that is down.
                     Err(why) => Err(io::Error::new(
                         io::ErrorKind::InvalidData,
-                        format!("{why}; use `fencepost console`"),
+                        format!("{why}; use the command fencepost console"),
                     )),
                 };
             }

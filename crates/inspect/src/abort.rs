@@ -207,12 +207,12 @@ fn objection(it: &OpenTransaction, omissions: &Omissions, result: TransactionRes
     }
     if result.is_commit() {
         let finding =
-            it.hanging_remedy.as_ref().map_or("no finding".to_owned(), |it| format!("the finding `{it}`"));
+            it.hanging_remedy.as_ref().map_or("no finding".to_owned(), |it| format!("the finding {it}"));
         return (!it.is_committed())
             .then(|| format!("there is no proof of a commit: the broker has {finding}"));
     }
     let remedy = it.hanging_remedy.as_ref().filter(|_| it.may_be_committed())?;
-    Some(format!("an abort may lose a commit: the broker's finding is `{remedy}`"))
+    Some(format!("an abort may lose a commit: the broker's finding is {remedy}"))
 }
 
 fn warnings(plan: &AbortPlan, result: TransactionResult) -> Vec<String> {

@@ -118,12 +118,12 @@ fn producer_gone(case: &Case, it: &Producer) -> Option<Finding> {
     let (outlook, remedy) = match it.timeout_ms {
         0 => (
             String::from("and it never times out"),
-            "Restart the application, which may still commit it. Otherwise decide with `fencepost txn commit` or `txn fence`. \
+            "Restart the application, which may still commit it. Otherwise decide with the command fencepost txn commit or txn fence. \
              Fencing Flink loses the output that a checkpoint has prepared.",
         ),
         timeout_ms => (
             format!("until it times out in {}", span(it.open_since_ms + timeout_ms - case.now_ms)),
-            "Restart the application with the same id, or abort with `fencepost txn fence`, but never for Flink, which would lose \
+            "Restart the application with the same id, or abort with the command fencepost txn fence, but never for Flink, which would lose \
              the output that a checkpoint has prepared. fencepost.transaction.abort.on.disconnect.prefixes lets the broker abort.",
         ),
     };

@@ -82,19 +82,25 @@ impl Case<'_> {
 
 /// What similar findings share.
 fn kin(it: &Finding) -> Option<String> {
-    match &it.who {
-        Some(who) if it.mistake == Mistake::OldProtocol => Some(who.library.clone()),
-        _ => it.id.as_deref().map(family),
+    if it.mistake == Mistake::OldProtocol {
+        return Some(it.who.as_ref().map(|who| who.library.clone()).unwrap_or_default());
     }
+    it.id.as_deref().map(family)
 }
 
 fn summarized(mut similar: Vec<Finding>) -> Vec<Finding> {
     similar.sort_by(|a, b| a.id.cmp(&b.id));
-    if similar.len() > SIMILAR_MAX && similar[0].id.is_some() {
-        let more = similar.len() - 1;
-        similar.truncate(1);
-        similar[0].evidence += &format!(" So it is with {more} more ids.");
-    }
+    let count = similar.len();
+    // It is the library that needs an upgrade, however many ids use it.
+    let summary = if count > 1 && similar[0].mistake == Mistake::OldProtocol {
+        format!(" This concerns {count} transactional ids, which the command fencepost txn clients lists.")
+    } else if count > SIMILAR_MAX && similar[0].id.is_some() {
+        format!(" So it is with {} more ids.", count - 1)
+    } else {
+        return similar;
+    };
+    similar.truncate(1);
+    similar[0].evidence += &summary;
     similar
 }
 
