@@ -32,6 +32,7 @@ mod properties;
 mod random;
 mod recover;
 mod repair;
+mod restored;
 mod serve;
 mod verify;
 
@@ -56,6 +57,7 @@ const COMMANDS: &[Entry] = &[
     program::<format::FormatArguments>(),
     program::<dump_log::DumpLogArguments>(),
     program::<repair::RepairArguments>(),
+    program::<restored::MarkRestored>(),
     program::<config_doc::ConfigDoc>(),
 ];
 

@@ -2,6 +2,7 @@
 import copy
 import random
 import shutil
+import subprocess
 import time
 
 import confluent_kafka
@@ -216,7 +217,7 @@ def shows_reassignment(source, target):
         target.await_metric(name, lambda lag: lag > 0)
 
 
-def test_eligible_leaders(shared):
+def test_eligible_leaders(lab, shared):
     """The last follower to leave the ISR is elected after a clean stop, and not after a crash that may have lost records."""
     cluster, java, ours, other = shared()
     for topic, leave in (('stopped', ours.stop), ('killed', ours.kill)):
@@ -228,7 +229,7 @@ def test_eligible_leaders(shared):
         leave()
         cluster.shows('topics', f'--describe --topic {topic}', rf'\sElr: {ours.id}\s')
         if topic == 'killed' and not ours.is_java:
-            (ours.data / 'fencepost.incarnation').unlink()
+            subprocess.run([lab.executable, 'log-dir', 'mark-restored', '--data', ours.data], check=True)
         java.kill()
         other.start()
         cluster.await_state(topic, leader=None)

@@ -21,6 +21,7 @@ mod records;
 mod releases;
 mod repair;
 mod replicas;
+mod restored;
 mod saved;
 mod schemas;
 mod share;
