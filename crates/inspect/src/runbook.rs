@@ -23,8 +23,8 @@ impl Inspector {
         };
         match it.verdict {
             Verdict::Ongoing if it.timeout_left_ms.is_none() => step(
-                "live-transaction",
-                "Live transaction",
+                "transaction-without-a-timeout",
+                "Transaction without a timeout",
                 "It never times out, and a checkpoint may have prepared it. Restore its job, or commit it. Fencing loses its records, \
                  and Flink does not write them again.",
                 vec![on_id("describe"), records, on_id("commit")],

@@ -21,6 +21,13 @@ const OPEN_STATES: [&str; 4] = ["Ongoing", "PrepareCommit", "PrepareAbort", "Pre
 /// The timeout of a transaction under two-phase commit, which never times out. Source: KIP-939.
 const NO_TIMEOUT_MS: i32 = i32::MAX;
 
+impl Transaction {
+    /// Whether its `timeout_ms` is no duration, but the value that stands for no timeout.
+    pub fn never_times_out(&self) -> bool {
+        self.timeout_ms == NO_TIMEOUT_MS
+    }
+}
+
 /// The transactional ids of some producer ids.
 pub(crate) struct Owners {
     pub ids: BTreeMap<i64, String>,

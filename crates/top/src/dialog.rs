@@ -250,9 +250,11 @@ impl Dialog {
         self.fact("Producer", &format_args!("{}, epoch {}", it.producer_id, it.producer_epoch));
         self.fact("Last client", &or_dash(it.last_client.as_ref()));
         self.fact("Open for", &or_dash(it.age_ms.map(duration)));
-        self.fact(
-            "Time left",
-            &format_args!("{} of {}", time_left(it.timeout_left_ms), duration(it.timeout_ms.into())),
-        );
+        let left = if it.never_times_out() {
+            "no timeout".to_owned()
+        } else {
+            format!("{} of {}", time_left(it.timeout_left_ms), duration(it.timeout_ms.into()))
+        };
+        self.fact("Time left", &left);
     }
 }

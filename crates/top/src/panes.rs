@@ -162,7 +162,7 @@ fn open_row(it: &Transaction) -> Row {
     let cells = vec![
         text(&it.transactional_id),
         or_dash(it.age_ms.map(duration)),
-        time_left(it.timeout_left_ms),
+        if it.never_times_out() { "forever".to_owned() } else { time_left(it.timeout_left_ms) },
         text(&it.state),
         text(&it.producer_id),
         text(&it.producer_epoch),

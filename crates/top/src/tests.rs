@@ -32,6 +32,7 @@ impl Desk {
         let broker = TestBroker::builder()
             .topic("orders", 2)
             .set("fencepost.hanging.transactions", "off")
+            .set("fencepost.transaction.never.expire.prefixes", "sink")
             .start()
             .unwrap();
         broker.hang_partition("orders", 0).unwrap();
@@ -185,4 +186,12 @@ fn new_and_recreated_partitions_do_not_distort_rates() {
         found.iter().map(|it| (&*it.topic, it.written_per_s, it.released_per_s, it.undecided)),
     );
     assert_eq!(found, [("b", Some(10.0), Some(1.5), 17), ("a", None, None, 0)]);
+}
+
+#[tokio::test]
+async fn an_id_that_never_times_out_shows_no_duration() {
+    let mut desk = Desk::new("sink").await;
+    desk.shows(&["sink", "forever"]);
+    desk.press("\td").await;
+    desk.shows(&["Time left", "no timeout"]);
 }

@@ -31,6 +31,10 @@ impl Cells {
         if column.is_count {
             return values.len().to_string();
         }
+        // A view has no value or Kafka's largest for a transactional id that never times out. Source: KIP-939.
+        if column.path == "timeout_ms" && values.iter().all(|it| it.as_i64() == Some(i32::MAX.into())) {
+            return "no timeout".to_owned();
+        }
         let is_free_form = matches!(fields::follow(self.shape, column.path), Some((Shape::Any, _)));
         let is_partition = |value: &&Value| value["topic"].is_string() && value["partition"].is_number();
         if self.is_terminal && !is_free_form && values.first().is_some_and(is_partition) {

@@ -93,7 +93,10 @@ pub(super) async fn partition(visit: &Visit) -> Result<Reply> {
 
 fn held(visit: &Visit, it: &HeldPartition, now_ms: i64) -> Markup {
     let ((tone, title), step) = (verdict(it.holder.verdict), &it.next_step);
-    let to_fence = it.holder.transactional_id.as_deref().filter(|_| it.holder.fencing_helps());
+    // The step for a transaction without a timeout advises against fencing, so only the page of its id offers that.
+    let may_be_prepared = it.holder.verdict == Verdict::Ongoing && it.holder.timeout_left_ms.is_none();
+    let to_fence =
+        it.holder.transactional_id.as_deref().filter(|_| it.holder.fencing_helps() && !may_be_prepared);
     let reason =
         HangingReason::ALL.iter().find(|known| it.holder.hanging_reason.as_deref() == Some(known.name()));
     let remedy = Remedy::ALL.iter().find(|known| it.holder.hanging_remedy.as_deref() == Some(known.name()));

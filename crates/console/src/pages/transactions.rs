@@ -174,6 +174,9 @@ fn events(url: &Url, view: &Events) -> Markup {
 }
 
 fn timeout_left(it: &Transaction) -> Markup {
+    if it.never_times_out() {
+        return plain(&"no timeout");
+    }
     html! {
         @if it.timeout_left_ms.is_some_and(|left| left < 0) { (badge(Tone::Warn, "overdue")) } @else { (duration(it.timeout_left_ms)) }
         small { "of " (text::duration(it.timeout_ms.into())) }

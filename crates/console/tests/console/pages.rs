@@ -284,4 +284,28 @@ fn fencing_a_transaction_that_never_times_out_is_not_called_safe() {
     write(&mut sink, &orders(0), "v");
     site.page("abort?topic=orders&partition=0&start_offset=0").has(&["Flink loses"]).lacks("safely");
     site.page("fence?id=sink").has(&["Flink then loses"]);
+    site.page("partition?topic=orders&partition=0")
+        .has(&["Runbook: Transaction without a timeout", "txn commit sink"])
+        .lacks("Fence the producer");
+    for path in ["transactions", "transaction?id=sink"] {
+        site.page(path).has(&["no timeout"]).lacks("24d 20h");
+    }
+}
+
+#[test]
+fn a_total_lag_is_given_in_offsets_and_records() {
+    let site = Site::of(builder());
+    let mut producer = site.producer("p");
+    write(&mut producer, &orders(0), "v");
+    producer.send_offsets("billing", &[(orders(0), Offset(0))]).unwrap();
+    producer.end(Commit).unwrap();
+    site.0.advance(Duration::ZERO).unwrap();
+    site.page("group?id=billing").has(&["The total is 2 offsets, of which 1 is a record"]);
+}
+
+#[test]
+fn a_refusal_names_a_command_without_markdown() {
+    let site = Site::of(builder());
+    site.post("fence", &[OWN_ORIGIN], "id=p").has(&["fencepost console"]).lacks("`");
+    site.get("", &["Host: other.example"]).has(&["fencepost console"]).lacks("`");
 }

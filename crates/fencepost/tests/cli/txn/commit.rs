@@ -36,6 +36,8 @@ fn a_commit_has_safeguards() {
     let live = begin(&broker, "sink-live", 3);
     drop((sink, begin(&broker, "plain", 1), begin(&broker, "sink-torn", 2)));
     ["sink-1", "plain", "sink-torn"].iter().for_each(|id| await_disconnect(&broker, id));
+    let advice = broker.run("txn advise").stdout;
+    assert!(advice.contains("txn commit") && !advice.contains('`'), "{advice}");
     broker.ok("txn abort orders/2 --start-offset 0 --yes --force");
     broker.run("txn commit sink-live --yes").fails(1, "still connected");
     broker.run("txn commit plain --yes").fails(1, "stopped halfway");
@@ -130,4 +132,20 @@ fn no_command_offers_to_fence_a_sink_without_naming_the_loss() {
             "{line}: {text}"
         );
     }
+}
+
+// People see the same words in every table, and programs the values that earlier releases gave.
+#[test]
+fn an_id_that_never_times_out_shows_no_timeout() {
+    let broker = with_sinks();
+    let _open = (begin(&broker, "sink-1", 0), begin(&broker, "plain", 1));
+    for line in ["txn describe sink-1", "txn list -o wide", "txn clients", "txn who-holds"] {
+        let table = broker.ok(line);
+        assert_eq!(table.matches("no timeout").count(), 1, "{line}: {table}");
+    }
+    assert_eq!(broker.json("txn describe sink-1")["timeout_ms"], i32::MAX);
+    assert_eq!(broker.json("txn clients")["clients"][1]["timeout_ms"], Value::Null);
+    assert!(broker.ok("txn list -o csv").contains("2147483647"));
+    let held = broker.json("txn who-holds orders/0");
+    assert_eq!(held["partitions"][0]["next_step"]["anchor"], "transaction-without-a-timeout");
 }
