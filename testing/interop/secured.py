@@ -34,7 +34,7 @@ def base64url(data):
 class Issuer:
     """An identity provider: an RSA key, its key set at `url`, and a token for the user."""
 
-    def __init__(self, folder):
+    def __init__(self, folder: pathlib.Path) -> None:
         openssl(folder, 'genrsa -out issuer.key 2048')
         modulus = bytes.fromhex(openssl(folder, 'rsa -in issuer.key -noout -modulus').decode().split('=')[1])
         key = {'kty': 'RSA', 'kid': 'test', 'use': 'sig', 'alg': 'RS256', 'n': base64url(modulus), 'e': 'AQAB'}
@@ -48,7 +48,7 @@ class Issuer:
         self.environment = {'JAVA_TOOL_OPTIONS': f'-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls={self.url},{self.token_url}'}
 
 
-def free_ports(count):
+def free_ports(count: int) -> list[int]:
     return [new_port() for _ in range(count)]
 
 

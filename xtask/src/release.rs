@@ -42,6 +42,7 @@ const SELECTION: &[(&str, f64)] = &[
     ("share-kills", 0.1),
     ("mutate-changed", 1.0),
     ("api", 1.0),
+    ("released-docs", 1.0),
     ("conformance", 1.0),
     ("conformance-secure", 1.0),
     ("matrix", 1.0),
@@ -238,7 +239,10 @@ mod tests {
         };
         assert_eq!(again(Sources { commit: "later".into(), ..before.clone() }), [ADVISORIES]);
         let after_a_document = again(Sources { documents: "other".into(), ..before.clone() });
-        assert_eq!(after_a_document, [ADVISORIES, "ci", "conformance", "matrix", "packages"]);
+        assert_eq!(
+            after_a_document,
+            [ADVISORIES, "ci", "released-docs", "conformance", "matrix", "packages"]
+        );
         assert_eq!(again(Sources { code: "other".into(), ..before }).len(), jobs.len() - 1);
     }
 

@@ -56,6 +56,7 @@ const LISTED: &[Part] = &[
     .reads_documents(),
     task("api", "check api", 60, "The public interface of the crates against the last release").computes(),
     task("book", "book", 20, "The documentation site and its links").reads_documents(),
+    interop("released-docs", 30).reads_documents(),
     interop("tools-full", 15),
     interop("examples-full", 15),
     interop("verify-full", 120),
