@@ -14,7 +14,10 @@ use fencepost_client::protocol::messages::fetch_response::Partitions;
 use fencepost_records::{Batches, Record};
 
 use crate::limits::SCHEMAS_MAX;
+use crate::unframed;
 use crate::view::Decoded;
+
+const PARTS: [&str; 2] = ["key", "value"];
 
 /// How a record names its schema.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -30,6 +33,42 @@ pub enum SchemaId {
 pub trait Schema: Send + Sync {
     /// Turns what follows a schema id into one line of JSON. Errors: why the bytes do not fit.
     fn to_json(&self, bytes: &[u8]) -> Result<String, String>;
+
+    /// The same, with what else the schema can tell.
+    fn read(&self, bytes: &[u8]) -> Result<Reading, String> {
+        self.to_json(bytes).map(|json| Reading::new(json, None))
+    }
+}
+
+/// What a schema makes of a key or value.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Reading {
+    /// One line of JSON.
+    pub json: String,
+    /// The name of its Avro type or Protobuf message, or the title of its JSON Schema.
+    pub type_name: Option<String>,
+    /// Why the JSON may not be what the writer meant.
+    pub warning: Option<String>,
+}
+
+impl Reading {
+    /// One without a warning.
+    pub fn new(json: String, type_name: Option<String>) -> Self {
+        Self { json, type_name, warning: None }
+    }
+}
+
+/// What is known of the key or the value of a record.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Part {
+    /// `None` if it names no schema.
+    pub decoded: Option<Decoded>,
+    /// As in [`Reading`].
+    pub type_name: Option<String>,
+    /// As in [`Reading`], or why no schema was found for binary data.
+    pub warning: Option<String>,
 }
 
 /// A schema, or why the registry's answer gives none.
@@ -39,31 +78,60 @@ pub type Found = Result<Arc<dyn Schema>, String>;
 pub trait Registry: Send + Sync {
     /// Errors: the registry cannot be reached, or refuses the caller.
     fn find(&self, id: SchemaId) -> Pin<Box<dyn Future<Output = Result<Found, String>> + Send + '_>>;
+
+    /// The same for the records of a subject, such as `orders-value`. Ids are unique only within a context, and the
+    /// registry finds the context by the subject.
+    fn find_for(
+        &self,
+        id: SchemaId,
+        _subject: &str,
+    ) -> Pin<Box<dyn Future<Output = Result<Found, String>> + Send + '_>> {
+        self.find(id)
+    }
 }
 
 /// The schemas for the records of one Fetch response. The default decodes nothing.
 #[derive(Default)]
 pub struct Decoder {
-    schemas: BTreeMap<SchemaId, Found>,
+    /// For the keys and for the values.
+    schemas: [BTreeMap<SchemaId, Found>; 2],
+    /// Whether binary data without a schema deserves a warning.
+    expects_schemas: bool,
     outage: Option<String>,
 }
 
 impl Decoder {
-    /// Looks up the schemas of the records at `offsets`. It reads no further batch after `bytes_max` plain bytes.
+    /// Like [`Self::load_of`] without a topic, so that ids are those of the registry's default context.
     pub async fn load(
         registry: &dyn Registry,
         answer: &Partitions,
         offsets: Range<i64>,
         bytes_max: usize,
     ) -> Self {
-        let mut decoder = Self::default();
-        for id in named_in(answer, offsets, bytes_max) {
-            let found = match &decoder.outage {
-                Some(why) => Err(why.clone()),
-                None => registry.find(id).await,
-            };
-            let found = found.unwrap_or_else(|why| Err(decoder.outage.insert(why).clone()));
-            decoder.schemas.insert(id, found);
+        Self::load_of(registry, None, answer, offsets, bytes_max).await
+    }
+
+    /// Looks up the schemas of the records at `offsets`. It reads no further batch after `bytes_max` plain bytes.
+    pub async fn load_of(
+        registry: &dyn Registry,
+        topic: Option<&str>,
+        answer: &Partitions,
+        offsets: Range<i64>,
+        bytes_max: usize,
+    ) -> Self {
+        // Kafka's internal topics have binary formats of their own.
+        let mut decoder =
+            Self { expects_schemas: topic.is_some_and(|it| !it.starts_with("__")), ..Self::default() };
+        for (at, ids) in named_in(answer, offsets, bytes_max).into_iter().enumerate() {
+            for id in ids {
+                let found = match (&decoder.outage, topic) {
+                    (Some(why), _) => Err(why.clone()),
+                    (None, Some(topic)) => registry.find_for(id, &format!("{topic}-{}", PARTS[at])).await,
+                    (None, None) => registry.find(id).await,
+                };
+                let found = found.unwrap_or_else(|why| Err(decoder.outage.insert(why).clone()));
+                decoder.schemas[at].insert(id, found);
+            }
         }
         decoder
     }
@@ -75,22 +143,41 @@ impl Decoder {
 
     /// The decoded key and value. Each is `None` if it names no schema.
     pub fn decode(&self, record: &Record) -> [Option<Decoded>; 2] {
-        if self.schemas.is_empty() {
-            return [None, None];
+        self.read(record).map(|part| part.decoded)
+    }
+
+    /// The same, with their types and warnings.
+    pub fn read(&self, record: &Record) -> [Part; 2] {
+        if !self.expects_schemas && self.schemas.iter().all(BTreeMap::is_empty) {
+            return Default::default();
         }
-        frames(record).map(|frame| {
-            let (id, bytes) = frame?;
-            let json = match self.schemas.get(&id) {
-                Some(found) => found.clone().and_then(|schema| schema.to_json(&bytes.concat())),
-                None => Err(format!("the records around it name more than {SCHEMAS_MAX} schemas")),
-            };
-            Some(Decoded { schema_id: id.to_string(), error: json.as_ref().err().cloned(), json: json.ok() })
+        let frames = frames(record);
+        std::array::from_fn(|at| match (&frames[at], [&record.key, &record.value][at]) {
+            (Some((id, bytes)), _) => self.part(at, *id, &bytes.concat()),
+            (None, Some(bytes)) if self.expects_schemas => {
+                Part { warning: unframed::warning(record, PARTS[at], bytes), ..Part::default() }
+            }
+            (None, _) => Part::default(),
         })
+    }
+
+    fn part(&self, at: usize, id: SchemaId, bytes: &[u8]) -> Part {
+        let reading = match self.schemas[at].get(&id) {
+            Some(found) => found.clone().and_then(|schema| schema.read(bytes)),
+            None => Err(format!("the records around it name more than {SCHEMAS_MAX} schemas")),
+        };
+        let decoded = |json, error| Some(Decoded { schema_id: id.to_string(), json, error });
+        match reading {
+            Ok(Reading { json, type_name, warning }) => {
+                Part { decoded: decoded(Some(json), None), type_name, warning }
+            }
+            Err(why) => Part { decoded: decoded(None, Some(why)), ..Part::default() },
+        }
     }
 }
 
 /// Keys and values have a limit each, because keys that are plain numbers can look like many ids.
-fn named_in(answer: &Partitions, offsets: Range<i64>, bytes_max: usize) -> Vec<SchemaId> {
+fn named_in(answer: &Partitions, offsets: Range<i64>, bytes_max: usize) -> [Vec<SchemaId>; 2] {
     let (mut named, mut spent_bytes) = ([Vec::new(), Vec::new()], 0);
     // The reader of the records reports a damaged batch.
     for batch in Batches::new(answer.records.clone().unwrap_or_default().into_bytes()).map_while(Result::ok) {
@@ -110,7 +197,7 @@ fn named_in(answer: &Partitions, offsets: Range<i64>, bytes_max: usize) -> Vec<S
             }
         }
     }
-    named.concat()
+    named
 }
 
 /// For the key and the value: the id, what follows it in a header, and the rest.

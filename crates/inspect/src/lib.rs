@@ -43,6 +43,7 @@ mod staged;
 mod stuck;
 pub mod text;
 mod transactions;
+mod unframed;
 pub mod units;
 mod verdict;
 pub mod view;

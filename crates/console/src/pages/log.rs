@@ -80,7 +80,7 @@ pub(super) async fn records(visit: &Visit) -> Result<Reply> {
     let (url, only_visible) = (&visit.url, visit.url.is("visible"));
     let (partition, window, source) =
         asked(visit, "txn records", ROWS_MAX, only_visible.then_some("--visible").as_slice()).await?;
-    let mut view = visit.inspector.records(&partition, window).await?;
+    let (mut view, undecoded) = visit.inspector.records_and_undecoded(&partition, window).await?;
     view.records.retain(|it| it.visible || !only_visible);
     if visit.wants_json() {
         return source.json(&view);
@@ -106,6 +106,7 @@ pub(super) async fn records(visit: &Visit) -> Result<Reply> {
             (jump(url, "visible"))
             div.steps { (switch(url, "visible", "Everything", "What read_committed sees")) (pan(url, &view.extent, window)) }
         }
+        @if let Some(first) = &undecoded { (notice(Tone::Warn, "Some records could not be decoded", prose(first))) }
         (table)
     };
     visit.partition_page(&partition, &about(&view.extent), &source, body)

@@ -2,7 +2,7 @@
 
 use fencepost_inspect::limits::RECORD_BYTES_MAX;
 use fencepost_inspect::text;
-use fencepost_inspect::view::{Content, Decoded, WholeRecord};
+use fencepost_inspect::view::{Content, WholeRecord};
 use maud::{Markup, html};
 
 use crate::html::content::{self, Form};
@@ -29,11 +29,6 @@ pub(super) async fn one(visit: &Visit) -> Result<Reply> {
     if visit.url.is("download") {
         return download(&view, field, content);
     }
-    let decoded = match field {
-        "key" => view.decoded_key.as_ref(),
-        "value" => view.decoded_value.as_ref(),
-        _ => None,
-    };
     let headers: Vec<_> = view.headers.iter().enumerate().collect();
     let headers =
         Table::new("Headers", "Header|Value", "It has no headers.").show(&visit.url, &headers, |(at, it)| {
@@ -53,7 +48,7 @@ pub(super) async fn one(visit: &Visit) -> Result<Reply> {
             }
         }
         @match content {
-            Some(content) => (pane(visit, &own, field, &title, content, decoded)),
+            Some(content) => (pane(visit, &own, field, &title, content, &view)),
             None => { h2 { (title) } p.empty { "It is null." } }
         }
     };
@@ -114,14 +109,12 @@ fn preview(content: Option<&Content>, whole: &Url) -> Markup {
     html! { code { (shown) } @if !is_all { small { a href=(whole) { "open " (text::size(content.size_bytes as i64)) } } } }
 }
 
-fn pane(
-    visit: &Visit,
-    own: &Url,
-    field: &str,
-    title: &str,
-    content: &Content,
-    decoded: Option<&Decoded>,
-) -> Markup {
+fn pane(visit: &Visit, own: &Url, field: &str, title: &str, content: &Content, view: &WholeRecord) -> Markup {
+    let (decoded, type_name, warning) = match field {
+        "key" => (view.decoded_key.as_ref(), &view.key_type, &view.key_warning),
+        "value" => (view.decoded_value.as_ref(), &view.value_type, &view.value_warning),
+        _ => (None, &None, &None),
+    };
     let url = own.with("field", &field);
     let json = decoded.and_then(|it| it.json.as_ref());
     let forms = if json.is_some() { &[Form::Json, Form::Hex, Form::Text] } else { Form::of(&content.data.0) };
@@ -133,12 +126,17 @@ fn pane(
     html! {
         div.tools {
             h2 { (title) }
-            span.summary.dim { (text::size(content.size_bytes as i64)) @if let Some(it) = decoded { ", schema " (it.schema_id) } }
+            span.summary.dim {
+                (text::size(content.size_bytes as i64))
+                @if let Some(it) = decoded { ", schema " (it.schema_id) }
+                @if let Some(it) = type_name { ", type " (name(it)) }
+            }
             @if field != "value" { a.button href=(own) { "Back to the value" } }
             (choices("toggle", "Show as", &links))
             @if !content.truncated { a.button href=(url.with("download", &true)) { "Download" } }
         }
         @if let Some(why) = decoded.and_then(|it| it.error.as_ref()) { (notice(Tone::Warn, "It cannot be decoded", prose(why))) }
+        @if let Some(why) = warning { (notice(Tone::Warn, "An application may read it differently", prose(why))) }
         @if content.truncated {
             (notice(Tone::Warn, "This is only the beginning", html! {
                 "The console keeps " (text::size(RECORD_BYTES_MAX as i64)) " of a record. " code { "fencepost consume" } " prints all of it."

@@ -2,19 +2,20 @@
 
 use fencepost_records::Record as Stored;
 
+use crate::decoding::Part;
 use crate::limits::{CONTEXT_CHARS_MAX, HEADERS_MAX, RECORD_BYTES_MAX};
-use crate::view::{Content, Data, Decoded, Header, Outcome, Partition, Record, WholeRecord};
+use crate::view::{Content, Data, Header, Outcome, Partition, Record, WholeRecord};
 
 /// A record as it is stored, with its key and value as their schemas decode them.
 pub(super) struct Contents {
     pub stored: Stored,
-    pub decoded: [Option<Decoded>; 2],
+    pub parts: [Part; 2],
 }
 
 impl Contents {
     /// The JSON of the key and of the value.
     pub fn json(&self) -> [Option<&[u8]>; 2] {
-        self.decoded.each_ref().map(|it| Some(it.as_ref()?.json.as_ref()?.as_bytes()))
+        self.parts.each_ref().map(|it| Some(it.decoded.as_ref()?.json.as_ref()?.as_bytes()))
     }
 }
 
@@ -50,7 +51,7 @@ pub(super) fn find(contents: &Contents, text: &str) -> Option<Hit> {
 
 /// `record` with its contents. The value comes last, so that a huge one does not crowd out the rest.
 pub(super) fn whole(partition: &Partition, record: &Record, contents: Contents) -> WholeRecord {
-    let Contents { stored, decoded: [decoded_key, decoded_value] } = contents;
+    let Contents { stored, parts: [of_key, of_value] } = contents;
     let is_control =
         matches!(record.outcome, Outcome::CommitMarker | Outcome::AbortMarker | Outcome::Control);
     let mut budget = Budget { left_bytes: RECORD_BYTES_MAX };
@@ -73,8 +74,12 @@ pub(super) fn whole(partition: &Partition, record: &Record, contents: Contents) 
         value: stored.value.as_deref().filter(|_| !is_control).map(|bytes| budget.take(bytes)),
         header_count: stored.headers.iter().len(),
         headers,
-        decoded_key,
-        decoded_value,
+        decoded_key: of_key.decoded,
+        decoded_value: of_value.decoded,
+        key_type: of_key.type_name,
+        value_type: of_value.type_name,
+        key_warning: of_key.warning,
+        value_warning: of_value.warning,
     }
 }
 

@@ -34,9 +34,20 @@ use scan::{Purpose, Scan};
 impl Inspector {
     /// The records and markers of a window, each with its outcome. Needs READ on the topic.
     pub async fn records(&self, partition: &Partition, window: Window) -> Result<Records> {
+        Ok(self.records_and_undecoded(partition, window).await?.0)
+    }
+
+    /// The same, with the first record that could not be decoded in full, and why.
+    pub async fn records_and_undecoded(
+        &self,
+        partition: &Partition,
+        window: Window,
+    ) -> Result<(Records, Option<String>)> {
         let extent = self.extent(partition, window.from, window.count.min(RECORDS_MAX)).await?;
-        let (extent, records) = self.scan(extent, Purpose::Records).await?.into_records();
-        Ok(Records { at_ms: now_ms(), extent, records })
+        let mut scan = self.scan(extent, Purpose::Records).await?;
+        let undecoded = scan.undecoded.take();
+        let (extent, records) = scan.into_records();
+        Ok((Records { at_ms: now_ms(), extent, records }, undecoded))
     }
 
     /// The record at an offset, with its headers and its outcome. Needs READ on the topic.
@@ -157,7 +168,9 @@ impl Inspector {
             let answers = self.cluster.fetch_at_most(&position, isolation, 0, FETCH_BYTES_MAX).await;
             let answer = only(answers, ApiKey::Fetch)?;
             if let Some(registry) = &self.registry {
-                scan.decoder = Decoder::load(&**registry, &answer, at..end_offset, WINDOW_BYTES_MAX).await;
+                let topic = Some(&*key[0].topic);
+                scan.decoder =
+                    Decoder::load_of(&**registry, topic, &answer, at..end_offset, WINDOW_BYTES_MAX).await;
             }
             scan.read(answer)
                 .map_err(|source| ClientError::Records { partition: key[0].to_string(), source })?;

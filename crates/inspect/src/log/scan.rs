@@ -276,11 +276,14 @@ impl<'a> Scan<'a> {
 
     /// Decoding can cost far more than the size of a batch suggests, so the window ends with the record that crosses a limit.
     fn contents(&mut self, header: &BatchHeader, offset: i64, stored: fencepost_records::Record) -> Contents {
-        let decoded = if header.is_control() { [None, None] } else { self.decoder.decode(&stored) };
-        for it in decoded.iter().flatten() {
-            self.decoding_since.get_or_insert_with(Instant::now);
-            self.json_bytes += it.json.as_ref().map_or(0, String::len);
-            if let (None, Some(why)) = (&self.undecoded, &it.error) {
+        let parts = if header.is_control() { Default::default() } else { self.decoder.read(&stored) };
+        for part in &parts {
+            if let Some(it) = &part.decoded {
+                self.decoding_since.get_or_insert_with(Instant::now);
+                self.json_bytes += it.json.iter().chain(&part.type_name).map(String::len).sum::<usize>();
+            }
+            let error = part.decoded.as_ref().and_then(|it| it.error.as_ref());
+            if let (None, Some(why)) = (&self.undecoded, error.or(part.warning.as_ref())) {
                 let Extent { topic, partition, .. } = &self.extent;
                 self.undecoded = Some(format!("offset {offset} of {topic}/{partition}: {why}"));
             }
@@ -290,7 +293,7 @@ impl<'a> Scan<'a> {
         {
             self.extent.end_offset = offset + 1;
         }
-        Contents { stored, decoded }
+        Contents { stored, parts }
     }
 
     /// Gives each record the outcome of its transaction.

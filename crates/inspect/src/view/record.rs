@@ -47,6 +47,14 @@ crate::view! {
         pub decoded_key: Option<Decoded>,
         /// The same for the value.
         pub decoded_value: Option<Decoded>,
+        /// The decoded key's Avro type or Protobuf message, or the title of its JSON Schema.
+        pub key_type: Option<String>,
+        /// The same for the value.
+        pub value_type: Option<String>,
+        /// Why the decoded key may not be what its writer meant, or why no schema was found for it.
+        pub key_warning: Option<String>,
+        /// The same for the value.
+        pub value_warning: Option<String>,
     }
 
     /// A key or value that names a schema.
@@ -69,7 +77,7 @@ crate::view! {
         pub records: Vec<TopicRecord>,
         /// The offsets that they cover in each partition.
         pub extents: Vec<Extent>,
-        /// The first record that was read and names a schema, but could not be decoded, and why.
+        /// The first record that was read and could not be decoded in full, and why.
         pub undecoded: Option<String>,
         /// What could not be read.
         pub omissions: Vec<Omission>,
@@ -117,7 +125,7 @@ crate::view! {
         pub searched: Vec<Extent>,
         /// What a search of a whole topic has left, because it reached a limit.
         pub unsearched: Vec<Extent>,
-        /// The first record that names a schema but was searched only as bytes, and why.
+        /// The first record that was searched without being decoded in full, and why.
         pub undecoded: Option<String>,
         /// The partitions that could not be searched.
         pub omissions: Vec<Omission>,
