@@ -2,51 +2,57 @@
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
 use fencepost_inspect::decoding::{Found, Registry, SchemaId};
 
-use crate::avro::Avro;
-use crate::client::{Client, Fault, Sources};
-use crate::json::Json;
-use crate::limits::{CACHE_BYTES_MAX, FAILURE_TIME};
-use crate::protobuf::Protobuf;
+use crate::client::Client;
+use crate::limits::{CACHE_BYTES_MAX, FAILURE_TIME, MESSAGE_CHARS_MAX};
+use crate::options::Options;
+use crate::schema::compile;
+use crate::sources::{Fault, Lookup};
 
 /// The estimated size of an entry without its texts.
 const ENTRY_BYTES: usize = 16 << 10;
-/// A parser's message can quote the whole schema.
-const MESSAGE_CHARS_MAX: usize = 400;
+
+/// An id and the subject that it was asked for with, because each context of a registry has ids of its own.
+type Key = (SchemaId, Option<String>);
 
 pub(crate) struct Cache {
     client: Client,
+    options: Options,
     state: Mutex<State>,
 }
 
 #[derive(Default)]
 struct State {
-    schemas: BTreeMap<SchemaId, (Instant, Found)>,
+    schemas: BTreeMap<Key, (Instant, Found)>,
     bytes: usize,
     outage: Option<(Instant, String)>,
 }
 
 impl Cache {
-    pub(crate) fn new(client: Client) -> Self {
-        Self { client, state: Mutex::default() }
+    pub(crate) fn new(client: Client, options: Options) -> Self {
+        Self { client, options, state: Mutex::default() }
     }
 
-    fn known(&self, id: SchemaId) -> Option<Result<Found, String>> {
+    fn known(&self, key: &Key) -> Option<Result<Found, String>> {
         let state = self.state();
-        match (state.schemas.get(&id), &state.outage) {
+        match (state.schemas.get(key), &state.outage) {
             (Some((at, found)), _) if found.is_ok() || at.elapsed() < FAILURE_TIME => Some(Ok(found.clone())),
             (_, Some((at, why))) if at.elapsed() < FAILURE_TIME => Some(Err(why.clone())),
             _ => None,
         }
     }
 
-    async fn load(&self, id: SchemaId) -> Result<Found, String> {
-        let (found, bytes) = match self.client.sources(id).await {
-            Ok(sources) => (compile(&sources), sources.bytes()),
+    async fn get(&self, key: Key) -> Result<Found, String> {
+        if let Some(known) = self.known(&key) {
+            return known;
+        }
+        let id = key.0;
+        let (found, bytes) = match self.load(id, key.1.as_deref()).await {
+            Ok(loaded) => loaded,
             Err(Fault::Schema(why)) => (Err(why), 0),
             Err(Fault::Outage(why)) => {
                 self.state().outage = Some((Instant::now(), why.clone()));
@@ -59,8 +65,25 @@ impl Cache {
             *state = State::default();
         }
         state.bytes += ENTRY_BYTES + bytes;
-        state.schemas.insert(id, (Instant::now(), found.clone()));
+        state.schemas.insert(key, (Instant::now(), found.clone()));
         Ok(found)
+    }
+
+    /// The schema, and the size of its texts.
+    async fn load(&self, id: SchemaId, subject: Option<&str>) -> Result<(Found, usize), Fault> {
+        let mut lookup = Lookup { client: &self.client, id, subject, format: None };
+        let sources = lookup.sources().await?;
+        let found = compile(id, &sources, &self.options);
+        if found.is_err() && sources.format == "PROTOBUF" {
+            // The registry's parser takes texts that ours refuses, and most registries can give its result.
+            lookup.format = Some("serialized");
+            if let Ok(sources) = lookup.sources().await
+                && let Ok(schema) = compile(id, &sources, &self.options)
+            {
+                return Ok((Ok(schema), sources.bytes()));
+            }
+        }
+        Ok((found, sources.bytes()))
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -70,18 +93,14 @@ impl Cache {
 
 impl Registry for Cache {
     fn find(&self, id: SchemaId) -> Pin<Box<dyn Future<Output = Result<Found, String>> + Send + '_>> {
-        match self.known(id) {
-            Some(known) => Box::pin(std::future::ready(known)),
-            None => Box::pin(self.load(id)),
-        }
+        Box::pin(self.get((id, None)))
     }
-}
 
-pub(crate) fn compile(sources: &Sources) -> Found {
-    Ok(match sources.format.as_str() {
-        "AVRO" => Arc::new(Avro::new(sources)?),
-        "PROTOBUF" => Arc::new(Protobuf::new(sources)?),
-        "JSON" => Arc::new(Json),
-        other => return Err(format!("the format {other} is not supported")),
-    })
+    fn find_for(
+        &self,
+        id: SchemaId,
+        subject: &str,
+    ) -> Pin<Box<dyn Future<Output = Result<Found, String>> + Send + '_>> {
+        Box::pin(self.get((id, Some(subject.to_owned()))))
+    }
 }

@@ -1,13 +1,14 @@
-//! Gets the text of a schema, and of all that it refers to. Source: Confluent Schema Registry API.
+//! Sends requests to the registry, with its login. Source: Confluent Schema Registry API.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use fencepost_client::web::reqwest::{self, StatusCode, Url};
+use fencepost_client::web::reqwest::{self, RequestBuilder, StatusCode, Url};
 use fencepost_client::{Config, web};
-use fencepost_inspect::decoding::SchemaId;
-use serde::Deserialize;
+use serde::de::DeserializeOwned;
 
-use crate::limits::{REFERENCES_MAX, REQUEST_TIME_MAX, SCHEMA_BYTES_MAX};
+use crate::limits::{REQUEST_TIME_MAX, SCHEMA_BYTES_MAX};
+use crate::options::TokenSource;
 
 const PREFIX: &str = "schema.registry.";
 /// The properties that Confluent Cloud wants as headers beside a token.
@@ -21,45 +22,28 @@ pub(crate) struct Client {
     urls: Vec<Url>,
     /// Without [`PREFIX`], which is optional.
     properties: BTreeMap<String, String>,
+    tokens: Option<Arc<dyn TokenSource>>,
 }
 
-/// A schema as text.
-pub(crate) struct Sources {
-    pub(crate) format: String,
-    pub(crate) root: String,
-    /// By the name under which they are referred to.
-    pub(crate) references: BTreeMap<String, String>,
+/// Why a request has no usable answer.
+pub(crate) struct Failure {
+    /// That of the last response.
+    pub(crate) status: Option<StatusCode>,
+    pub(crate) why: String,
 }
 
-pub(crate) enum Fault {
-    /// Other schemas would fail too.
-    Outage(String),
-    Schema(String),
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct Registered {
-    schema: String,
-    schema_type: Option<String>,
-    references: Option<VecDeque<Reference>>,
-}
-
-#[derive(Deserialize)]
-struct Reference {
-    name: String,
-    subject: String,
-    version: i32,
-}
-
-impl Sources {
-    pub(crate) fn bytes(&self) -> usize {
-        self.root.len() + self.references.iter().map(|(name, text)| name.len() + text.len()).sum::<usize>()
+impl From<String> for Failure {
+    fn from(why: String) -> Self {
+        Self { status: None, why }
     }
 }
 
 impl Client {
-    pub(crate) fn new(urls: &str, properties: &[(String, String)]) -> Result<Self, String> {
+    pub(crate) fn new(
+        urls: &str,
+        properties: &[(String, String)],
+        tokens: Option<Arc<dyn TokenSource>>,
+    ) -> Result<Self, String> {
         let url =
             |text: &str| Url::parse(text.trim()).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
         let urls: Option<Vec<Url>> = urls.split(',').map(url).collect();
@@ -72,7 +56,7 @@ impl Client {
         let tls = Config::from_properties(&properties).map_err(|error| invalid(error.to_string()))?.tls;
         let http = web::builder(&tls.unwrap_or_default()).map_err(invalid)?;
         // A proxy could read a login that travels without TLS, and cannot reach this machine.
-        let has_login = properties.iter().any(|(key, _)| key.contains(".auth."));
+        let has_login = tokens.is_some() || properties.iter().any(|(key, _)| key.contains(".auth."));
         let is_direct = |url: &Url| {
             matches!(url.host_str(), Some("localhost" | "127.0.0.1" | "[::1]"))
                 || (url.scheme() == "http" && (has_login || url.authority().contains('@')))
@@ -82,82 +66,98 @@ impl Client {
         Ok(Self {
             http,
             urls,
+            tokens,
             properties: properties.into_iter().filter(|(_, value)| !value.is_empty()).collect(),
         })
     }
 
-    pub(crate) async fn sources(&self, id: SchemaId) -> Result<Sources, Fault> {
-        let kind = if matches!(id, SchemaId::Guid(_)) { "guids" } else { "ids" };
-        let root = self.get(&["schemas", kind, &id.to_string()], None).await?;
-        let root = root.ok_or_else(|| Fault::Schema("the registry does not have it".to_owned()))?;
-        let format = root.schema_type.unwrap_or_else(|| "AVRO".to_owned());
-        let mut wanted = root.references.filter(|_| format != "JSON").unwrap_or_default();
-        let mut sources = Sources { format, root: root.schema, references: BTreeMap::new() };
-        while let Some(Reference { name, subject, version }) = wanted.pop_front() {
-            let version = if version < 0 { "latest".to_owned() } else { version.to_string() };
-            // Old records outlive the deletion of their subjects.
-            let found = self.get(&["subjects", &subject, "versions", &version], Some("deleted=true")).await?;
-            let missing =
-                || Fault::Schema(format!("the registry lacks version {version} of its reference {subject}"));
-            let found = found.ok_or_else(missing)?;
-            sources.references.insert(name, found.schema);
-            wanted.extend(found.references.unwrap_or_default());
-            wanted.retain(|it| !sources.references.contains_key(&it.name));
-            let bytes = sources.bytes()
-                + wanted.iter().map(|it| size_of_val(it) + it.name.len() + it.subject.len()).sum::<usize>();
-            if sources.references.len() > REFERENCES_MAX || bytes > SCHEMA_BYTES_MAX {
-                return Err(Fault::Schema(format!(
-                    "it has more than {REFERENCES_MAX} references or {SCHEMA_BYTES_MAX} bytes"
-                )));
-            }
-        }
-        Ok(sources)
+    /// Whether the address ends in `/contexts/NAME`, so that the registry applies that context to every request.
+    pub(crate) fn has_context(&self) -> bool {
+        self.urls.iter().all(|url| url.path().contains("/contexts/"))
     }
 
-    async fn get(&self, path: &[&str], query: Option<&str>) -> Result<Option<Registered>, Fault> {
-        let mut failures = Vec::new();
+    /// `None` if the registry does not have it. A parameter without a value is left out.
+    pub(crate) async fn get<T: DeserializeOwned>(
+        &self,
+        path: &[&str],
+        query: &[(&str, Option<&str>)],
+    ) -> Result<Option<T>, Failure> {
+        let (mut reasons, mut status) = (Vec::new(), None);
         for base in &self.urls {
             let mut url = base.clone();
             url.path_segments_mut().expect("an HTTP URL has a path").pop_if_empty().extend(path);
-            url.set_query(query);
-            match self.request(url).await {
-                Ok(found) => return Ok(found),
-                Err(why) => failures
-                    .push(format!("the schema registry {}: {why}", base.origin().ascii_serialization())),
+            url.set_query(None);
+            for (name, value) in query {
+                if let Some(value) = value {
+                    url.query_pairs_mut().append_pair(name, value);
+                }
             }
+            let failure = match self.request(url).await {
+                Ok(found) => return Ok(found),
+                Err(failure) => failure,
+            };
+            status = failure.status.or(status);
+            reasons.push(format!(
+                "the schema registry {}: {}",
+                base.origin().ascii_serialization(),
+                failure.why
+            ));
         }
-        Err(Fault::Outage(failures.join("; ")))
+        Err(Failure { status, why: reasons.join("; ") })
     }
 
-    async fn request(&self, url: Url) -> Result<Option<Registered>, String> {
+    async fn request<T: DeserializeOwned>(&self, url: Url) -> Result<Option<T>, Failure> {
         let has_login = !url.username().is_empty();
         let mut request =
             self.http.get(url).header("Accept", "application/vnd.schemaregistry.v1+json, application/json");
-        request = match ["bearer.auth.token", "basic.auth.user.info"]
-            .map(|key| self.properties.get(key).filter(|_| !has_login))
-        {
-            [Some(token), _] => request.bearer_auth(token),
-            [None, Some(login)] => {
-                let (user, password) = login.split_once(':').unzip();
-                request.basic_auth(user.unwrap_or(login), password)
-            }
-            [None, None] => request,
-        };
+        if !has_login {
+            request = self.with_login(request).await?;
+        }
         for (key, header) in HEADERS {
             if let Some(value) = self.properties.get(key) {
                 request = request.header(header, value);
             }
         }
         let response = request.send().await.map_err(web::describe)?;
-        match response.status() {
+        let status = response.status();
+        let answer = match status {
             StatusCode::NOT_FOUND => Ok(None),
-            status @ (StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) => Err(format!(
-                "{status}; a login is read from the URL, or from the property basic.auth.user.info or bearer.auth.token"
-            )),
-            status if !status.is_success() => Err(status.to_string()),
+            StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => Err(format!("{status}; {}", self.advice())),
+            _ if !status.is_success() => Err(status.to_string()),
             _ => serde_json::from_slice(&web::body(response, SCHEMA_BYTES_MAX).await?)
                 .map(Some)
                 .map_err(|_| "its answer is not a schema".to_owned()),
+        };
+        answer.map_err(|why| Failure { status: Some(status), why })
+    }
+
+    async fn with_login(&self, request: RequestBuilder) -> Result<RequestBuilder, String> {
+        if let Some(token) = self.properties.get("bearer.auth.token") {
+            return Ok(request.bearer_auth(token));
+        }
+        if let Some(tokens) = &self.tokens {
+            return Ok(request.bearer_auth(tokens.token().await?));
+        }
+        let Some(login) = self.properties.get("basic.auth.user.info") else { return Ok(request) };
+        let (user, password) = login.split_once(':').unzip();
+        Ok(request.basic_auth(user.unwrap_or(login), password))
+    }
+
+    /// What to tell a user whom the registry has refused.
+    fn advice(&self) -> String {
+        if self.tokens.is_some() {
+            return "check the OAuth client's rights, bearer.auth.scope, and on Confluent Cloud \
+                    bearer.auth.logical.cluster and bearer.auth.identity.pool.id"
+                .to_owned();
+        }
+        let usual = "a login is read from the URL, or from the property basic.auth.user.info, \
+                     bearer.auth.token or bearer.auth.issuer.endpoint.url";
+        let unsupported = self.properties.get("bearer.auth.credentials.source").filter(|source| {
+            !["STATIC_TOKEN", "OAUTHBEARER", "SASL_OAUTHBEARER_INHERIT"].contains(&&*source.to_uppercase())
+        });
+        match unsupported {
+            Some(source) => format!("bearer.auth.credentials.source={source} is not supported; {usual}"),
+            None => usual.to_owned(),
         }
     }
 }

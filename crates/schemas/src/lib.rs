@@ -1,13 +1,14 @@
 //! Decodes Avro, Protobuf and JSON through a schema registry with Confluent's API.
 //!
 //! ```text
-//! inspect::decoding ─► cache ─► client: a schema and its references ─► avro, protobuf, json ─► one line of JSON
+//! inspect::decoding ─► cache ─► sources: a schema and its references ─► avro, protobuf, json ─► one line of JSON
 //! ```
 //!
 //! Invariants
 //! - SC1: no record and no schema makes it allocate or recurse beyond the limits in `limits.rs`.
 //! - SC2: bytes that the schema does not explain are reported, never dropped.
 //! - SC3: no message has a password or a token.
+//! - SC4: a result that may not be what the writer meant comes with a warning.
 
 #![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm))]
 
@@ -18,13 +19,18 @@ mod client;
 pub mod fuzzing;
 mod json;
 mod limits;
+mod options;
 mod protobuf;
+mod rules;
+mod schema;
+mod sources;
 #[cfg(test)]
 mod tests;
 
 use std::sync::Arc;
 
 use fencepost_inspect::decoding::Registry;
+pub use options::{Options, TokenSource};
 
 /// The stack that a thread needs to decode, which is what a main thread has. Without optimization, the Avro library takes about
 /// half of it for the deepest value.
@@ -35,5 +41,15 @@ pub const STACK_BYTES: usize = 8 << 20;
 ///
 /// Errors: a URL or a property is invalid.
 pub fn registry(urls: &str, properties: &[(String, String)]) -> Result<Arc<dyn Registry>, String> {
-    Ok(Arc::new(cache::Cache::new(client::Client::new(urls, properties)?)))
+    registry_with(urls, properties, Options::default())
+}
+
+/// Like [`registry`], with options.
+pub fn registry_with(
+    urls: &str,
+    properties: &[(String, String)],
+    options: Options,
+) -> Result<Arc<dyn Registry>, String> {
+    let client = client::Client::new(urls, properties, options.tokens.clone())?;
+    Ok(Arc::new(cache::Cache::new(client, options)))
 }

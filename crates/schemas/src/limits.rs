@@ -20,3 +20,7 @@ pub(crate) const JSON_BYTES_MAX: usize = 16 << 20;
 pub(crate) const DEPTH_MAX: usize = 100;
 /// The digits of a decimal, which take quadratic time to print.
 pub(crate) const DECIMAL_DIGITS_MAX: usize = 1_000;
+/// The branches of an Avro union that are compared for each value. In a larger union, every named type is labelled.
+pub(crate) const COMPARED_BRANCHES_MAX: usize = 64;
+/// A message that quotes from a schema.
+pub(crate) const MESSAGE_CHARS_MAX: usize = 400;

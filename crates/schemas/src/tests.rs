@@ -1,17 +1,19 @@
 //! Schemas and data that no serializer writes. The tests of the command line have the bytes of Confluent's serializers.
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use prost_reflect::prost::Message;
-use prost_reflect::prost_types::Any;
+use prost_reflect::prost_types::{Any, FileDescriptorProto};
+use prost_reflect::{DynamicMessage, ReflectMessage};
+use serde_json::json;
 
-use crate::cache::compile;
-use crate::client::Sources;
+use crate::fuzzing::compile;
 
 fn decode(format: &str, root: &str, references: &[(&str, &str)], bytes: &[u8]) -> String {
-    let references = references.iter().map(|(name, text)| (name.to_string(), text.to_string())).collect();
-    let (sources, bytes) =
-        (Sources { format: format.to_owned(), root: root.to_owned(), references }, bytes.to_vec());
+    let read =
+        || compile(format, root, references)?.read(bytes).map(|it| it.json + &it.warning.unwrap_or_default());
     let thread = std::thread::Builder::new().stack_size(crate::STACK_BYTES);
-    let decoded = thread.spawn(move || compile(&sources)?.to_json(&bytes)).unwrap().join().unwrap();
+    let decoded = std::thread::scope(|scope| thread.spawn_scoped(scope, read).unwrap().join().unwrap());
     decoded.unwrap_or_else(|why| format!("error: {why}"))
 }
 
@@ -29,7 +31,10 @@ fn avro_schemas_are_read_as_leniently_as_registries_take_them() {
         )
     };
     let references = [("a", &*record("A")), ("b", &*record("B"))];
-    assert_eq!(decode("AVRO", r#"["my-shop.A","my-shop.B"]"#, &references, &[2, 2]), r#"{"u":"L"}"#);
+    assert_eq!(
+        decode("AVRO", r#"["my-shop.A","my-shop.B"]"#, &references, &[2, 2]),
+        r#"{"@type":"my-shop.B","u":"L"}"#
+    );
     assert_eq!(decode("AVRO", r#"{"type":"string","logicalType":"uuid"}"#, &[], b"\x02x"), r#""x""#);
     assert_eq!(decode("AVRO", r#""double""#, &[], &f64::NEG_INFINITY.to_le_bytes()), r#""-Infinity""#);
     assert_fails(decode("AVRO", r#""shop.Missing""#, &[], &[]), "shop.Missing is not defined");
@@ -99,4 +104,116 @@ fn protobuf_that_is_cut_unknown_too_large_or_too_deep_is_reported() {
     assert_fails(node(&(0..51).fold(Vec::new(), wrap)), "deeper");
     let circle = r#"import "a.proto";"#;
     assert_fails(decode("PROTOBUF", circle, &[("a.proto", circle)], &[0]), "imports itself");
+}
+
+#[test]
+fn a_branch_of_a_union_is_named_only_if_it_could_be_taken_for_another() {
+    let record = json!({ "type": "record", "name": "a.R", "fields": [] });
+    let enums = json!([
+        { "type": "enum", "name": "A", "symbols": ["X"] },
+        { "type": "enum", "name": "B", "symbols": ["X", "Y"] },
+    ]);
+    let date = json!({ "type": "int", "logicalType": "date" });
+    for (schema, bytes, expected) in [
+        (json!(["null", "string", record]), &b"\x04"[..], "{}"),
+        (json!([{ "type": "map", "values": "int" }, record]), b"\x02", r#"{"@type":"a.R"}"#),
+        (enums.clone(), b"\x02\0", r#"{"@type":"B","value":"X"}"#),
+        (enums, b"\x02\x02", r#""Y""#),
+        (json!(["string", "bytes"]), b"\0\x02a", r#""a""#),
+        (json!(["string", "bytes"]), b"\x02\x02a", r#"{"@type":"bytes","value":"YQ=="}"#),
+        (json!(["long", date]), b"\x02\x02", r#"{"@type":"date","value":1}"#),
+        (json!(["null", date]), b"\x02\x02", "1"),
+        (json!({ "type": "long", "logicalType": "date" }), b"\x02", "1"),
+    ] {
+        assert_eq!(decode("AVRO", &schema.to_string(), &[], bytes), expected);
+    }
+}
+
+/// SC4.
+#[test]
+fn a_decimal_alone_may_lack_its_length() {
+    let schema = r#"{"type":"bytes","logicalType":"decimal","precision":9,"scale":2}"#;
+    assert_eq!(decode("AVRO", schema, &[], &[125]), r#""1.25""#);
+    assert!(decode("AVRO", schema, &[], &[2, 125]).contains("taken as its length"));
+}
+
+#[test]
+fn the_text_of_an_edition_is_read_with_its_features() {
+    let schema = r#"// It's a comment.
+        edition = "2024"; import option "missing.proto";
+        option features.message_encoding = DELIMITED;
+        export message M {
+          reserved old, older;
+          int32 explicit = 1 [default = -1, json_name = "local enum a//"];
+          int32 implicit = 2 [features = { field_presence: IMPLICIT }];
+          M child = 3;
+          map<int32, M> by_id = 4;
+          local enum E { option features.enum_type = CLOSED; ONE = 1; }
+          E e = 5;
+        }"#;
+    let bytes = [0, 8, 0, 16, 0, 27, 40, 1, 28, 34, 4, 8, 7, 18, 0, 40, 9];
+    let expected = r#"{"local enum a//":0,"child":{"e":"ONE"},"byId":{"7":{}},"e":9}"#;
+    assert_eq!(decode("PROTOBUF", schema, &[], &bytes), expected);
+    assert_fails(decode("PROTOBUF", &schema.replace("2024", "2099"), &[], &bytes), "edition 2099");
+}
+
+#[test]
+fn the_descriptor_of_an_edition_is_read_with_its_features() {
+    let options = json!({ "features": { "messageEncoding": "DELIMITED" } });
+    let field = json!({ "name": "m", "number": 1, "typeName": ".M", "options": options });
+    let message = json!({ "name": "M", "field": [field] });
+    let file = json!({ "syntax": "editions", "edition": "EDITION_2023", "messageType": [message] });
+    let file = DynamicMessage::deserialize(FileDescriptorProto::default().descriptor(), file).unwrap();
+    assert_eq!(decode("PROTOBUF", &STANDARD.encode(file.encode_to_vec()), &[], &[0, 11, 12]), r#"{"m":{}}"#);
+}
+
+#[test]
+fn a_schema_may_have_its_own_version_of_a_built_in_file() {
+    let own = "package google.protobuf; message Timestamp { optional int32 n = 3; } message FileOptions {}";
+    assert_eq!(decode("PROTOBUF", own, &[], &[0, 24, 1]), r#"{"n":1}"#);
+    let root = r#"import "google/protobuf/descriptor.proto";
+        extend google.protobuf.Newer { optional int32 x = 1000; }
+        message M { optional google.protobuf.Timestamp t = 1; }"#;
+    assert_eq!(
+        decode("PROTOBUF", root, &[("google/protobuf/descriptor.proto", own)], &[0, 10, 0]),
+        r#"{"t":{}}"#
+    );
+}
+
+#[test]
+fn options_that_the_parser_refuses_do_not_matter() {
+    let schema = "message M { option (low) = -inf; extensions 5 [verification = UNVERIFIED]; }
+        extend M { optional group G = 5 { optional int32 n = 1; } }";
+    assert_eq!(decode("PROTOBUF", schema, &[], &[0, 43, 8, 1, 44]), r#"{"[g]":{"n":1}}"#);
+}
+
+#[test]
+fn floats_that_json_lacks_are_not_lost() {
+    let schema = r#"syntax = "proto3"; import "google/protobuf/wrappers.proto";
+        message M { google.protobuf.FloatValue a = 1; float b = 2; }"#;
+    let bytes = [&[0, 10, 5, 13][..], &f32::NAN.to_le_bytes(), &[21], &(-0f32).to_le_bytes()].concat();
+    assert_eq!(decode("PROTOBUF", schema, &[], &bytes), r#"{"a":"NaN","b":-0.0}"#);
+}
+
+/// SC4.
+#[test]
+fn a_path_that_two_messages_have_is_settled_by_the_bytes_or_reported() {
+    let schema = r#"syntax = "proto3";
+        message M { map<int32, int32> m = 1; message A { int32 a = 1; } message B { int32 b = 2; } }"#;
+    assert_eq!(decode("PROTOBUF", schema, &[], &[4, 0, 2, 8, 1]), r#"{"a":1}"#);
+    assert_eq!(decode("PROTOBUF", schema, &[], &[4, 0, 2, 16, 1]), r#"{"b":1}"#);
+    assert!(decode("PROTOBUF", schema, &[], &[4, 0, 2]).contains("shown as M.B, but may be M.A"));
+}
+
+#[test]
+fn a_message_may_be_named_as_by_apicurio() {
+    let schema = "message A {} message B { optional int32 a_b = 1; optional int32 aB = 2; }";
+    assert_eq!(decode("PROTOBUF", schema, &[], b"\x03\x0a\x01B\x08\x01"), r#"{"a_b":1}"#);
+}
+
+#[test]
+fn a_malformed_map_is_refused() {
+    let schema = "message M { repeated E e = 1; message E { option map_entry = true; } }";
+    assert_fails(decode("PROTOBUF", schema, &[], &[0, 10, 0]), "entry of a map");
+    assert_fails(decode("PROTOBUF", NODE, &[], &[0, 24, 0]), "not a map");
 }

@@ -1,0 +1,95 @@
+//! Decodes Protobuf, as the message of its schema that a record names.
+
+mod editions;
+mod files;
+mod mapping;
+mod simplify;
+mod survey;
+mod text;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use fencepost_inspect::decoding::Reading;
+use prost_reflect::prost::Message;
+use prost_reflect::prost::encoding::decode_varint;
+use prost_reflect::prost_types::FileDescriptorProto;
+use prost_reflect::{DescriptorPool, MessageDescriptor};
+
+use crate::limits::DEPTH_MAX;
+use crate::sources::Sources;
+
+const ROOT: &str = "(schema)";
+const NO_MESSAGE: &str = "it names a message that its schema does not have";
+
+pub(crate) struct Protobuf {
+    pool: DescriptorPool,
+    root: FileDescriptorProto,
+    is_text: bool,
+    shows_defaults: bool,
+}
+
+impl Protobuf {
+    pub(crate) fn new(sources: &Sources, shows_defaults: bool) -> Result<Self, String> {
+        // Not the library's global pool, because a schema may bring its own version of a file in there.
+        let (mut pool, root) = (DescriptorPool::new(), files::parse(ROOT, &sources.root)?);
+        files::add(&mut pool, root.clone(), sources, &mut Vec::new())?;
+        Ok(Self { pool, root, is_text: STANDARD.decode(&sources.root).is_err(), shows_defaults })
+    }
+
+    pub(crate) fn read(&self, bytes: &[u8]) -> Result<Reading, String> {
+        let read = |message: &MessageDescriptor, bytes| mapping::read(message, bytes, self.shows_defaults);
+        if let Some((message, bytes)) = self.named(bytes) {
+            return Ok(read(&message, bytes)?.reading);
+        }
+        let (path, bytes) = path(bytes).ok_or(NO_MESSAGE)?;
+        // Java counts the messages in the text. Clients that go by descriptors count the entries of maps too.
+        let (likely, other) = match [self.at(&path, !self.is_text), self.at(&path, self.is_text)] {
+            [Some(likely), Some(other)] if likely != other => (likely, other),
+            [one, same] => return Ok(read(&one.or(same).ok_or(NO_MESSAGE)?, bytes)?.reading),
+        };
+        let chosen = match (read(&likely, bytes), read(&other, bytes)) {
+            (Ok(mut first), Ok(second)) if first.is_complete == second.is_complete => {
+                first.reading.warning = Some(format!(
+                    "it is shown as {}, but may be {}, because clients number nested messages differently",
+                    likely.full_name(),
+                    other.full_name()
+                ));
+                first
+            }
+            (first, Ok(second)) if first.is_err() || second.is_complete => second,
+            (first, _) => first?,
+        };
+        Ok(chosen.reading)
+    }
+
+    /// Apicurio's serializer writes the name of the message in place of its path.
+    fn named<'a>(&self, mut bytes: &'a [u8]) -> Option<(MessageDescriptor, &'a [u8])> {
+        let name = String::decode_length_delimited(&mut bytes).ok().filter(|name| !name.is_empty())?;
+        let index = self.root.message_type.iter().position(|it| it.name() == name)?;
+        Some((self.at(&[index], true)?, bytes))
+    }
+
+    fn at(&self, path: &[usize], counts_map_entries: bool) -> Option<MessageDescriptor> {
+        let (mut name, mut messages) = (self.root.package().to_owned(), &self.root.message_type);
+        for &index in path {
+            let mut counted = messages
+                .iter()
+                .filter(|it| counts_map_entries || !it.options.as_ref().is_some_and(|it| it.map_entry()));
+            let message = counted.nth(index)?;
+            (name, messages) = (format!("{name}.{}", message.name()), &message.nested_type);
+        }
+        self.pool.get_message_by_name(name.trim_start_matches('.')).filter(|it| !it.is_map_entry())
+    }
+}
+
+/// Splits off the path to the message in its file: a count, and as many indexes. An empty path means the first message.
+fn path(mut bytes: &[u8]) -> Option<(Vec<usize>, &[u8])> {
+    let mut next = || {
+        decode_varint(&mut bytes).ok().filter(|zigzag| zigzag % 2 == 0).map(|zigzag| (zigzag / 2) as usize)
+    };
+    let path = match next().filter(|count| *count <= DEPTH_MAX)? {
+        0 => vec![0],
+        count => (0..count).map(|_| next()).collect::<Option<_>>()?,
+    };
+    Some((path, bytes))
+}
