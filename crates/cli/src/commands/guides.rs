@@ -25,6 +25,7 @@ static PAGES: &[(&str, &str)] = &[
     ("first-steps", page!("first-steps")),
     ("guarantees", GUARANTEES),
     ("cli", CLI),
+    ("decoding", page!("decoding")),
     ("console", CONSOLE),
     ("share-groups", page!("share-groups")),
     ("runbook", RUNBOOK),
