@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use fencepost_inspect::Inspector;
 use fencepost_inspect::decoding::Registry;
+use fencepost_schemas::Options;
 
 use crate::failure::Failure;
 use crate::session::Session;
@@ -17,6 +18,12 @@ pub struct Decoding {
     /// Show keys and values as they are stored, whatever the properties say.
     #[arg(long, conflicts_with = "schema_registry")]
     pub(crate) no_decode: bool,
+    /// Show each decoded key and value in an object with its schema id and its type.
+    #[arg(long, conflicts_with = "no_decode")]
+    show_schema: bool,
+    /// Also show the Protobuf fields that are zero, false or empty.
+    #[arg(long, conflicts_with = "no_decode")]
+    show_defaults: bool,
     #[arg(long, hide = true, conflicts_with = "no_decode")]
     use_schema_registry: bool,
 }
@@ -24,7 +31,20 @@ pub struct Decoding {
 impl Decoding {
     /// The session's inspector, with the registry.
     pub async fn inspector(&self, session: &Session) -> Result<Inspector, Failure> {
-        Ok(session.inspector().await?.with_registry(self.registry(session)?))
+        let (inspector, registry) = (session.inspector().await?, self.registry(session)?);
+        if registry.is_some() {
+            self.announce(session)?;
+        }
+        Ok(inspector.with_registry(registry))
+    }
+
+    /// Tells a user who may not expect it that a file has turned decoding on.
+    pub(crate) fn announce(&self, session: &Session) -> Result<(), Failure> {
+        if !self.is_asked_for() && session.settings()?.has_registry_from_file() {
+            session
+                .note("note: decoding through the file's schema.registry.url; --no-decode keeps the bytes");
+        }
+        Ok(())
     }
 
     /// Whether an option asks for decoding, and not only a property.
@@ -36,8 +56,11 @@ impl Decoding {
         if self.no_decode {
             return Ok(None);
         }
-        match session.settings()?.registry(self.schema_registry.as_deref())? {
-            None if self.use_schema_registry => {
+        let mut options = Options::default();
+        options.shows_schema = self.show_schema;
+        options.shows_defaults = self.show_defaults;
+        match session.settings()?.registry(self.schema_registry.as_deref(), options)? {
+            None if self.use_schema_registry || self.show_schema || self.show_defaults => {
                 Err(Failure::usage("no schema registry is named").hint("add --schema-registry URL"))
             }
             registry => Ok(registry),

@@ -90,6 +90,11 @@ impl Command for Record {
                 session.warn(format!("cannot decode the {part}: {why}"));
             }
         }
+        for (part, warning) in [("key", &view.key_warning), ("value", &view.value_warning)] {
+            if let Some(why) = warning {
+                session.warn(format!("the {part}: {why}"));
+            }
+        }
         let of_headers = view.headers.iter().flat_map(|it| it.value.iter().chain([&it.key]));
         let is_cut = view.key.iter().chain(&view.value).chain(of_headers).any(|it| it.truncated);
         if is_cut || view.headers.len() < view.header_count {

@@ -74,7 +74,7 @@ impl Printer {
     }
 
     pub(crate) fn item(&mut self, json: serde_json::Result<String>) -> Result<(), Failure> {
-        let text = self.text.item(value(json)?)?;
+        let text = self.text.item(&json.map_err(io::Error::from)?)?;
         self.write(text.as_bytes())
     }
 
@@ -152,19 +152,22 @@ impl Renderer {
         })
     }
 
-    fn item(&mut self, item: Value) -> io::Result<String> {
+    /// JSON is passed on as text, because parsing it would round the numbers in a record.
+    fn item(&mut self, json: &str) -> io::Result<String> {
         let is_first = !std::mem::replace(&mut self.is_streaming, true);
+        let item = || serde_json::from_str::<Value>(json);
         Ok(match self.format {
-            Format::Table | Format::Wide => self.layout.item(&self.spec, &item, is_first),
+            Format::Table | Format::Wide => self.layout.item(&self.spec, &item()?, is_first),
             Format::Json if is_first => {
-                let (command, item) = (self.spec.path, compact_json(&item));
+                let (command, item) = (self.spec.path, printable_json(json));
                 format!("{{\"version\":{OUTPUT_VERSION},\"command\":\"{command}\",\"data\":[\n{item}")
             }
-            Format::Json => format!(",\n{}", compact_json(&item)),
+            Format::Json => format!(",\n{}", printable_json(json)),
+            Format::Ndjson if fields::row(&self.spec).0.is_empty() => printable_json(json) + "\n",
             Format::Yaml if !is_first => {
-                yaml_serde::to_string(&Value::Sequence(vec![item])).map_err(io::Error::other)?
+                yaml_serde::to_string(&Value::Sequence(vec![item()?])).map_err(io::Error::other)?
             }
-            Format::Yaml | Format::Ndjson | Format::Csv => self.view(&Value::Sequence(vec![item]))?,
+            Format::Yaml | Format::Ndjson | Format::Csv => self.view(&Value::Sequence(vec![item()?]))?,
         })
     }
 }

@@ -74,7 +74,7 @@ fn hostile_values_are_harmless() {
 fn a_stream_equals_its_list() {
     let stream = |format| {
         let mut renderer = Renderer::new(SPEC, format, false);
-        rows().map(|row| renderer.item(value(serde_json::to_string(&row)).unwrap()).unwrap()).concat()
+        rows().map(|row| renderer.item(&serde_json::to_string(&row).unwrap()).unwrap()).concat()
     };
     for format in [Format::Table, Format::Ndjson, Format::Yaml, Format::Csv] {
         assert_eq!(stream(format), render(format, &rows()));
@@ -103,7 +103,7 @@ fn a_narrow_screen_cuts_no_name() {
     );
     assert_eq!(text, expected);
     let mut stream = on_screen(36);
-    let items = rows.map(|row| stream.item(value(serde_json::to_string(&row)).unwrap()).unwrap());
+    let items = rows.map(|row| stream.item(&serde_json::to_string(&row).unwrap()).unwrap());
     assert_eq!(items.concat(), expected);
 }
 

@@ -7,6 +7,7 @@ mod foreign;
 mod indirect;
 mod oauth;
 mod records;
+mod registry_login;
 
 use std::path::Path;
 use std::time::Duration;

@@ -21,12 +21,13 @@ use tokio::time::{sleep, timeout};
 const TOKEN: &str = "sasl.oauthbearer.token";
 pub(super) const URL: &str = "sasl.oauthbearer.token.endpoint.url";
 /// Java's name and librdkafka's.
-const ID: [&str; 2] = ["sasl.oauthbearer.client.credentials.client.id", "sasl.oauthbearer.client.id"];
-const SECRET: [&str; 2] =
+pub(super) const ID: [&str; 2] =
+    ["sasl.oauthbearer.client.credentials.client.id", "sasl.oauthbearer.client.id"];
+pub(super) const SECRET: [&str; 2] =
     ["sasl.oauthbearer.client.credentials.client.secret", "sasl.oauthbearer.client.secret"];
-const SCOPE: &str = "sasl.oauthbearer.scope";
+pub(super) const SCOPE: &str = "sasl.oauthbearer.scope";
 const URLENCODE: &str = "sasl.oauthbearer.header.urlencode";
-const AUTHORITIES: &str = "https.ca.location";
+pub(super) const AUTHORITIES: &str = "https.ca.location";
 /// librdkafka needs `oidc` here to use the endpoint.
 const METHOD: &str = "sasl.oauthbearer.method";
 pub(super) const KEYS: [&str; 9] =
@@ -39,8 +40,7 @@ const RETRY_PAUSES: [Duration; 3] =
 /// The cluster that the properties describe. If they name a token endpoint and no token, each login has a valid token from there.
 pub(super) fn cluster(mut properties: Vec<(String, String)>) -> Result<Cluster, ClientError> {
     let given = Given::new(properties.clone());
-    let url = given.get(&[URL], &["oauth.token.endpoint.uri"]);
-    let Some(url) = url.filter(|_| given.get(&[TOKEN], &[]).is_none()) else {
+    let Some(url) = given.url().filter(|_| given.get(&[TOKEN], &[]).is_none()) else {
         return Cluster::from_properties(&properties);
     };
     let random = generate::<[u8; 24]>(&SystemRandom::new());
@@ -52,35 +52,41 @@ pub(super) fn cluster(mut properties: Vec<(String, String)>) -> Result<Cluster, 
     if !matches!(config.sasl, Some(Sasl::OAuthBearer { .. })) {
         return Ok(cluster);
     }
-    let connector = WithTokens {
-        inner: cluster.connector(),
-        placeholder,
-        endpoint: given.endpoint(url).map_err(ClientError::Config)?,
-        // A silent provider must not pass for a silent broker.
-        time_max: config.connect_timeout.min(config.api_timeout).mul_f64(0.8),
-        cached: Mutex::default(),
-    };
+    // A silent provider must not pass for a silent broker.
+    let time_max = config.connect_timeout.min(config.api_timeout).mul_f64(0.8);
+    let tokens = given.tokens(url, time_max).map_err(ClientError::Config)?;
+    let connector = WithTokens { inner: cluster.connector(), placeholder, tokens };
     Ok(Cluster::with_connector(config, Arc::new(connector)))
 }
 
 /// The properties, and the options of their login module. Those that begin with `oauth.` are Strimzi's.
-struct Given {
+pub(super) struct Given {
     properties: Vec<(String, String)>,
     module: LoginModule,
+    /// The TLS properties for the provider, unless the others have any.
+    pub(super) tls: Vec<(String, String)>,
 }
 
 impl Given {
-    fn new(properties: Vec<(String, String)>) -> Self {
+    pub(super) fn new(properties: Vec<(String, String)>) -> Self {
         let jaas = properties.iter().rfind(|(key, _)| key == "sasl.jaas.config");
         // The client reports a malformed one.
         let module = jaas.and_then(|(_, text)| LoginModule::parse(text.trim()).ok()).unwrap_or_default();
-        Self { properties, module }
+        Self { properties, module, tls: Vec::new() }
     }
 
-    fn get(&self, keys: &[&str], options: &[&str]) -> Option<&str> {
+    pub(super) fn get(&self, keys: &[&str], options: &[&str]) -> Option<&str> {
         let own = self.properties.iter().rfind(|(key, _)| keys.contains(&key.as_str()));
         let own = own.map(|(_, value)| value.trim()).filter(|value| !value.is_empty());
         own.or_else(|| options.iter().find_map(|name| self.module.option(name)))
+    }
+
+    pub(super) fn url(&self) -> Option<&str> {
+        self.get(&[URL], &["oauth.token.endpoint.uri"])
+    }
+
+    pub(super) fn tokens(&self, url: &str, time_max: Duration) -> Result<Tokens, String> {
+        Ok(Tokens { endpoint: self.endpoint(url)?, time_max, cached: Mutex::default() })
     }
 
     fn endpoint(&self, url: &str) -> Result<Endpoint, String> {
@@ -114,7 +120,10 @@ impl Given {
         let tls = options.filter(|(key, _)| key.starts_with("ssl."));
         let tls = tls.chain(self.get(&[AUTHORITIES], &[]).map(|path| ("ssl.ca.location", path)));
         let tls: Vec<_> = tls.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
-        let tls = Config::from_properties(&tls).map_err(|error| error.to_string())?.tls.unwrap_or_default();
+        let tls = Config::from_properties(if tls.is_empty() { &self.tls } else { &tls })
+            .map_err(|error| error.to_string())?
+            .tls
+            .unwrap_or_default();
         let mut builder = web::builder(&tls)?.redirect(Policy::none()).pool_max_idle_per_host(0);
         if url.scheme() == "http" {
             // A proxy could read the secret.
@@ -132,6 +141,11 @@ struct WithTokens {
     inner: Arc<dyn Connector>,
     /// The configured token. It is random, because the console's visitors log in over this connector with tokens of their own.
     placeholder: String,
+    tokens: Tokens,
+}
+
+/// Keeps a token, and renews it in time.
+pub(super) struct Tokens {
     endpoint: Endpoint,
     time_max: Duration,
     cached: Mutex<Option<Token>>,
@@ -164,15 +178,15 @@ impl Connector for WithTokens {
 
     fn bearer_token<'a>(&'a self, configured: &'a str) -> FetchingToken<'a> {
         if configured == self.placeholder {
-            Box::pin(self.token())
+            Box::pin(self.tokens.current())
         } else {
             self.inner.bearer_token(configured)
         }
     }
 }
 
-impl WithTokens {
-    async fn token(&self) -> Result<String, String> {
+impl Tokens {
+    pub(super) async fn current(&self) -> Result<String, String> {
         match &self.endpoint {
             Endpoint::File(path) => text::read_file(path, text::FILE_BYTES_MAX)
                 .map(|token| token.trim().to_owned())

@@ -2,10 +2,12 @@
 
 use std::sync::Arc;
 
+use fencepost_client::config::is_secret;
 use fencepost_input::{environment, is_provider_key};
 use fencepost_inspect::decoding::Registry;
+use fencepost_schemas::Options;
 
-use super::{Setting, Settings};
+use super::{Setting, Settings, registry_login};
 use crate::failure::Failure;
 
 /// The names of each property of a producer. The code uses the first.
@@ -83,9 +85,11 @@ impl Settings {
         super::indirect::resolve(properties, &environment().collect()).map_err(Failure::usage)
     }
 
-    /// Whether the registry is named by a file that other clients share.
+    /// Whether the registry is named by a file, which someone else may have written.
     pub(crate) fn has_registry_from_file(&self) -> bool {
-        self.all.iter().any(|it| it.key == REGISTRY_URL && it.origin.starts_with("--command-config"))
+        let is_file =
+            |origin: &str| origin.starts_with("--command-config") || origin.starts_with("project file ");
+        self.all.iter().any(|it| it.key == REGISTRY_URL && is_file(&it.origin))
     }
 
     /// The warnings for those that `command` does not read. Files and contexts are shared between commands, so theirs count
@@ -106,7 +110,11 @@ impl Settings {
 
     /// The schema registry at `url`, or else the one that the properties name. Credentials in a context or a project's file
     /// go only to the registry that is stored with them (CL5).
-    pub(crate) fn registry(&self, url: Option<&str>) -> Result<Option<Arc<dyn Registry>>, Failure> {
+    pub(crate) fn registry(
+        &self,
+        url: Option<&str>,
+        mut options: Options,
+    ) -> Result<Option<Arc<dyn Registry>>, Failure> {
         let is_stored = |key: &str| {
             let found = self.all.iter().find(|it| it.key == key);
             found
@@ -117,8 +125,15 @@ impl Settings {
             properties.iter().find(|(key, _)| key == REGISTRY_URL).map(|(_, url)| url.trim().to_owned());
         let Some(url) = url.or(named.as_deref()).filter(|url| !url.is_empty()) else { return Ok(None) };
         let is_stored_one = is_stored(REGISTRY_URL) && named.as_deref() == Some(url);
-        let properties =
-            self.resolved_alone(|key| is_of_registry(key) && (is_stored_one || !is_stored(key)))?;
-        fencepost_schemas::registry(url, &properties).map(Some).map_err(Failure::usage)
+        let has_other_issuer =
+            self.all.iter().any(|it| it.key.ends_with(registry_login::ISSUER) && !is_stored(&it.key));
+        let may_send =
+            |key: &str| !is_stored(key) || (is_stored_one && !(has_other_issuer && is_secret(key)));
+        let mut properties = self.resolved_alone(|key| is_of_registry(key) && may_send(key))?;
+        let inherited =
+            self.resolved_alone(|key| registry_login::inherits(&properties, key) && may_send(key))?;
+        options.tokens = registry_login::tokens(&properties, &inherited).map_err(Failure::usage)?;
+        properties.extend(registry_login::user_info(&properties, &inherited));
+        fencepost_schemas::registry_with(url, &properties, options).map(Some).map_err(Failure::usage)
     }
 }

@@ -1,5 +1,7 @@
 //! Records that Confluent's Python serializers wrote, decoded through a mock of the registry.
 
+mod field;
+
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::sync::LazyLock;

@@ -88,10 +88,8 @@ impl Consume {
             printer.follow_deserializers(registry.is_some(), self.decoding.is_asked_for())?;
         }
         registry.take_if(|_| !printer.uses_schemas.contains(&true));
-        if registry.is_some() && !self.decoding.is_asked_for() && session.settings()?.has_registry_from_file()
-        {
-            session
-                .note("note: decoding through the file's schema.registry.url; --no-decode keeps the bytes");
+        if registry.is_some() {
+            self.decoding.announce(session)?;
         }
         Ok((printer, registry))
     }

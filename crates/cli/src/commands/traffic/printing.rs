@@ -1,5 +1,7 @@
 //! How `consume` prints a record: decoded or not, by a format string or as a row.
 
+mod exact;
+
 use std::collections::BTreeSet;
 use std::io::{self, IsTerminal};
 
@@ -18,6 +20,7 @@ use super::pattern::{Line, Pattern};
 use super::properties::{self, LineProperties, class};
 use super::reader::name;
 use crate::prelude::*;
+use exact::Exact;
 
 /// The warnings about records that could not be decoded.
 const WARNINGS_MAX: usize = 10;
@@ -103,9 +106,9 @@ fencepost_inspect::view! {
 #[serde(untagged)]
 enum Data {
     Plain(Value),
-    /// It keeps the bytes, so that `produce` can copy the record. Unlike serde_json's value, this one keeps its order.
+    /// It keeps the bytes, so that `produce` can copy the record.
     Decoded {
-        decoded: yaml_serde::Value,
+        decoded: Exact,
         base64: String,
     },
 }
@@ -123,6 +126,8 @@ pub(super) struct Printer<'a> {
     numbers: [Option<Number>; 2],
     pub(super) uses_schemas: [bool; 2],
     warned_of: BTreeSet<String>,
+    /// The warnings that are not failures. They have a limit of their own, so that failures cannot crowd them out.
+    cautioned_of: BTreeSet<String>,
     /// The keys and values that should have been decoded, and were printed as they are stored.
     undecoded: u64,
 }
@@ -149,6 +154,7 @@ impl<'a> Printer<'a> {
                 appearance.decode_only.is_empty() || appearance.decode_only.iter().any(|it| it == part)
             }),
             warned_of: BTreeSet::new(),
+            cautioned_of: BTreeSet::new(),
             undecoded: 0,
         })
     }
@@ -234,7 +240,7 @@ impl<'a> Printer<'a> {
         match self.session.format() {
             Format::Table | Format::Wide | Format::Csv => Data::Plain(json.into()),
             Format::Json | Format::Ndjson | Format::Yaml => Data::Decoded {
-                decoded: serde_json::from_str(&json).unwrap_or_else(|_| json.into()),
+                decoded: Exact { json, is_for_yaml: self.session.format() == Format::Yaml },
                 base64: STANDARD.encode(bytes.unwrap_or_default()),
             },
         }
@@ -247,27 +253,34 @@ impl<'a> Printer<'a> {
         it: &Classified,
         decoder: &Decoder,
     ) -> [Option<String>; 2] {
-        let mut by_schema = decoder.decode(&it.record);
+        let mut by_schema = decoder.read(&it.record);
         std::array::from_fn(|at| {
             let bytes = [&it.record.key, &it.record.value][at].as_deref()?;
+            let place = || format!("the {} at offset {} of {}", PARTS[at], it.offset, name(partition));
             let decoded = match self.numbers[at] {
                 Some(number) => {
                     number(bytes).ok_or_else(|| format!("its deserializer cannot read {} bytes", bytes.len()))
                 }
                 None if !self.uses_schemas[at] => return None,
-                None => by_schema[at].take().map(|it| it.json.ok_or(it.error.unwrap_or_default()))?,
+                None => {
+                    let part = std::mem::take(&mut by_schema[at]);
+                    if let Some(why) = part.warning.filter(|why| is_news(&mut self.cautioned_of, why)) {
+                        self.session.warn(format!("{}: {why}", place()));
+                    }
+                    part.decoded.map(|it| it.json.ok_or(it.error.unwrap_or_default()))?
+                }
             };
             if let Err(why) = &decoded {
                 self.undecoded += 1;
-                if self.warned_of.len() < WARNINGS_MAX && self.warned_of.insert(why.clone()) {
-                    let (part, offset) = (PARTS[at], it.offset);
-                    self.session.warn(format!(
-                        "cannot decode the {part} at offset {offset} of {}: {why}",
-                        name(partition)
-                    ));
+                if is_news(&mut self.warned_of, why) {
+                    self.session.warn(format!("cannot decode {}: {why}", place()));
                 }
             }
             decoded.ok()
         })
     }
+}
+
+fn is_news(told: &mut BTreeSet<String>, why: &str) -> bool {
+    told.len() < WARNINGS_MAX && told.insert(why.to_owned())
 }

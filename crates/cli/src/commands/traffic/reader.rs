@@ -262,7 +262,7 @@ impl Reader {
                 continue;
             }
             let end = if self.follows { Offset(i64::MAX) } else { self.ends[&partition] };
-            let decoder = decoder(self.registry.as_deref(), &answer, from.0..end.0).await?;
+            let decoder = decoder(self.registry.as_deref(), &partition, &answer, from.0..end.0).await?;
             let mut flow = ControlFlow::Continue(());
             let next = classify(&answer, from, &mut |record| {
                 if record.offset >= end {
@@ -296,11 +296,12 @@ impl Reader {
 
 pub(super) async fn decoder(
     registry: Option<&dyn Registry>,
+    partition: &TopicPartition,
     answer: &Partitions,
     offsets: std::ops::Range<i64>,
 ) -> Result<Decoder, Failure> {
     let Some(registry) = registry else { return Ok(Decoder::default()) };
-    let decoder = Decoder::load(registry, answer, offsets, usize::MAX).await;
+    let decoder = Decoder::load_of(registry, Some(&*partition.topic), answer, offsets, usize::MAX).await;
     match decoder.outage() {
         Some(why) => Err(Failure::local(why).hint("--no-decode prints the records as they are stored")),
         None => Ok(decoder),

@@ -89,7 +89,7 @@ impl Output<'_> {
             aborted_transactions: None,
             ..Default::default()
         };
-        let (decoder, decoded) = match decoder(self.registry.as_deref(), &records, offsets).await {
+        let (decoder, decoded) = match decoder(self.registry.as_deref(), partition, &records, offsets).await {
             Ok(decoder) => (decoder, Ok(())),
             Err(outage) if self.delivery_limit.is_reached(fetched) => {
                 self.session.warn("printing records as they are stored, because they will not come again");

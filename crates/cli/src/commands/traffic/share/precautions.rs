@@ -84,7 +84,7 @@ pub(super) async fn require_schemas(
             }
             if seen < count { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         });
-        decoder(Some(registry), &answer, start.0..end.0).await?;
+        decoder(Some(registry), &partition, &answer, start.0..end.0).await?;
     }
     Ok(())
 }
