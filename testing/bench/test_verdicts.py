@@ -4,7 +4,7 @@ import platform
 from unittest import mock
 
 import pytest
-from fencepost_bench import counts, failover_page, in_memory, limits, machine, memory, page, results, sustained, table, terminal, ticker, warming
+from fencepost_bench import counts, everyday_page, failover_page, in_memory, limits, machine, memory, page, results, sustained, table, terminal, ticker, warming
 from fencepost_bench.rows import BY_NAME, ROWS
 
 LIMITS = {'round_trip_us': 10, 'sync_us': 240, 'socket_mb_s': 4000, 'file_mb_s': 2000}
@@ -54,10 +54,13 @@ def test_a_process_that_ends_counts_only_with_its_new_work():
     assert machine.ticks_between(before, {1: machine.Ticks(6, 0)}) == 1
 
 
-def test_a_slower_catch_up_is_named_as_a_loss(found):
-    for side, seconds in (('fencepost', 4), ('kafka', 2)):
-        found['parts']['sustained']['samples'][side][0]['catch_up_s'] = seconds
-    assert 'catches up sooner with Kafka' in ' '.join(page.text(found).split())
+def test_the_everyday_rows_come_first_with_both_durabilities_and_the_library(found):
+    sides = {'kafka': (1000, 2), 'fencepost': (1250, 0.5), 'fencepost-fsync': (900, 0.7), 'earlier-fsync': (1000, 1)}
+    found['parts']['gzip'] = part(**{side: [{'records_per_second': rate, 'record_cpu_us': us, 'library_us': 0.3}] for side, (rate, us) in sides.items()})
+    text = ' '.join(page.text(found).split())
+    assert text.index('| 1,000 | 1,250 | 1.25 | 900 | 0.90 |') < text.index('| 2.0 | 0.50 | 0.25 | 0.30 | 0.70 |') < text.index('`txn-1`')
+    assert 'faster than a Fencepost that does in `gzip`.' in text
+    assert terminal.slower(found) == ['gzip-fsync (0.90)']
 
 
 def warmed(slices, bound_s):
@@ -93,13 +96,6 @@ def test_a_stall_in_one_round_shows_in_the_tails(found):
     assert '| 2.0 / – | 4.0 / – | 40 / – | 6.0 / – | 60 / – |' in page.text(found)
 
 
-def test_the_page_says_when_the_consumer_caught_up_only_after_the_write(found):
-    assert 'only after' not in page.text(found)
-    found['parts']['sustained'] = part(fencepost=[{'caught_up_late': late} for late in (1, 0, 1)], kafka=[{'caught_up_late': 0}])
-    text = ' '.join(page.text(found).split())
-    assert 'With Fencepost, the consumer caught up only after the write had ended in 2 of 3 rounds.' in text and 'With Kafka, the' not in text
-
-
 @pytest.mark.parametrize(('controller', 'limit', 'usage', 'unlimited'), [
     ('', 'memory.max', 'memory.current', 'max'), ('memory', 'memory.limit_in_bytes', 'memory.usage_in_bytes', 2 ** 63)])
 def test_the_limit_of_an_outer_cgroup_caps_the_touched_memory(tmp_path, controller, limit, usage, unlimited):
@@ -117,7 +113,7 @@ def test_the_limit_of_an_outer_cgroup_caps_the_touched_memory(tmp_path, controll
 def test_the_page_says_where_the_warm_up_hit_its_bound(found):
     assert 'No row hit it' in ' '.join(page.text(found).split())
     found['parts']['small']['warm_up'] = {'seconds': 9, 'is_steady': False}
-    assert 'may lower their ratios:** `small`.' in page.text(found)
+    assert '| `small` † |' in page.text(found) and '† Kafka was still' in page.text(found)
 
 
 def test_a_higher_latency_and_a_lower_rate_are_both_slower(found):
@@ -148,11 +144,11 @@ def test_each_target_of_the_metadata_log_can_be_missed():
 
 
 def test_only_the_marked_paragraph_of_the_readme_changes(found):
-    readme = page.with_figures('a\n<!-- figures: begin -->\nstale\n<!-- figures: end -->\nb\n', found)
-    assert readme.startswith('a\n<!-- figures: begin -->\n\nOn 2 cores') and readme.endswith('\n\n<!-- figures: end -->\nb\n')
-    assert 'stale' not in readme and '47 ms (Kafka: 4,170)' in ' '.join(readme.split())
+    readme = everyday_page.with_figures('a\n<!-- figures: begin -->\nstale\n<!-- figures: end -->\nb\n', found)
+    assert readme.startswith('a\n<!-- figures: begin -->\n\n| On 2 cores') and readme.endswith('\n\n<!-- figures: end -->\nb\n')
+    assert 'stale' not in readme and '| 47 | 4,170 |' in readme
     with pytest.raises(AssertionError, match='figures: begin'):
-        page.with_figures('no markers', found)
+        everyday_page.with_figures('no markers', found)
 
 
 def test_one_durable_producer_waits_for_the_disk_and_many_for_the_processors():
@@ -205,6 +201,6 @@ def test_the_failover_page_shows_ranges_losses_and_a_busy_machine():
              'cost': {'txn-1-default-operations_per_second': [900], 'txn-1-off-operations_per_second': [1000]}}
     found = {'machine': 'a machine', 'kafka_version': '4.4.0', 'rounds': 3, 'kafka_warm_up_s': 60, 'parts': parts, 'foreign_shares': {'kafka': 0.01}}
     text = failover_page.text(found)
-    for cells in ('| 0.40 (0.30–2.5) | 9.8 |', '| 3.0 | **2.0** |', 'lack | 0 | – |', '| 900 | 1,000 | 0.90 |'):
+    for cells in ('| 0.40 (0.30–2.5) | 9.8 |', '| 3.0 | **2.0** |', 'lack | 0 | – |', '1 producer | 0.90 | no |'):
         assert cells in text
     assert 'no verdict' not in text and 'no verdict' in failover_page.text(found | {'foreign_shares': {'kafka': 0.3}})

@@ -24,7 +24,7 @@ SPAN = r'\d+(\.\d+)? ?(ms|s|m|h|d)\b'
 VARYING = [(r'\d{4}-\d\d-\d\dT[\d:.]+Z|\b\d{13}\b', 'TIME'), (r'(?<=[\w\]]):\d{4,5}\b', ':PORT'), (rf'(?<![\w.]){SPAN}( {SPAN})?', 'SPAN'),
            (r'\(in SPAN\)', '(SPAN ago)'), (r'\s+', ' ')]
 # The benchmarks write this page, and its commands are those benchmarks.
-GENERATED = 'performance.md'
+GENERATED = ('performance.md', 'measurements.md')
 # A broker that the page starts on the default ports gets the mapped ones.
 WRAPPER = '''#!/bin/sh
 case " $* " in
@@ -91,7 +91,7 @@ def pages_of(tree: pathlib.Path, only: str | None) -> list[pathlib.Path]:
     if only:
         return [tree / only]
     part = (tree / 'docs/SUMMARY.md').read_text().split('\n# Manual\n')[1].split('\n# ')[0]
-    return [tree / 'README.md', *(tree / 'docs' / name for name in re.findall(r'\]\((.*)\)', part) if name != GENERATED)]
+    return [tree / 'README.md', *(tree / 'docs' / name for name in re.findall(r'\]\((.*)\)', part) if name not in GENERATED)]
 
 
 def substitute(text: str, words: dict[str, str]) -> str:

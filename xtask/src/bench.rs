@@ -60,11 +60,11 @@ pub enum Name {
     Start,
     /// The table's rows for back-to-back transactions of three clients.
     Txn,
-    /// Pauses when a broker fails, and the cost of visible commits, for docs/performance.md. Needs root.
+    /// Pauses when a broker fails, and the cost of visible commits, for docs/measurements.md. Needs root.
     Failover,
-    /// Pauses of producers when a broker falls silent, for docs/performance.md.
+    /// Pauses of producers when a broker falls silent, for docs/measurements.md.
     Silence,
-    /// What a backup loses and costs, and the rates and memory of copy and restore, for docs/performance.md.
+    /// What a backup loses and costs, and the rates and memory of copy and restore, for docs/measurements.md.
     Backup,
     /// Decisions among 100,000 ACLs, beside a naive model.
     Authorizer,

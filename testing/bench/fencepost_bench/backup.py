@@ -25,7 +25,7 @@ from fencepost_harness.waiting import WAIT_S, background, equal, until
 from . import machine
 from .brokers import Brokers
 from .loads import load
-from .page import PAGE, number, paragraph, table
+from .markdown import SECTIONS_PAGE, number, paragraph, table
 from .results import Sample
 
 # `bench load` needs a topic to itself. It has a partition for each producer, and the second topic has the rest.
@@ -260,8 +260,8 @@ def main() -> int:
         print(f'{"OK" if is_met else "MISSED"} {what}: {figure}; the goal is {goal}')
     if options.quick:
         return 0
-    pages.write_section(paths.ROOT / PAGE, 'backup', section)
-    print(f'bench: {PAGE} is written')
+    pages.write_section(paths.ROOT / SECTIONS_PAGE, 'backup', section)
+    print(f'bench: {SECTIONS_PAGE} is written')
     return int(not all(is_met for *_, is_met in goals(found, sizes)))
 
 

@@ -21,6 +21,8 @@ class Brokers:
 
     nodes: list[Node]
     folder: pathlib.Path
+    # The address of the TLS listener, if there is one. `ca.crt` in the folder vouches for it.
+    tls_bootstrap: str = ''
     topics: set[str] = dataclasses.field(default_factory=set)
 
     @property

@@ -13,10 +13,11 @@ import traceback
 from fencepost_harness import pages, paths
 from fencepost_harness.release import NEWEST, Release
 
-from . import failover_page, machine, page
+from . import failover_page, machine
 from .failover_page import COST, COST_ROWS, PARTS, ROUND_S, Measured
 from .lab import Lab
 from .loads import Loads
+from .markdown import SECTIONS_PAGE
 from .outages import Figures, Outages, kafkas_timing
 from .results import FENCEPOST, FOREIGN_SHARE_MAX, KAFKA
 
@@ -58,8 +59,7 @@ def cost(loads: Loads, folder: pathlib.Path, rounds: int) -> Figures:
             for setting in itertools.islice(itertools.cycle(['default', 'off', 'off', 'default']), 2 * rounds):
                 with kafkas_timing(brokers.nodes) if setting == 'off' else contextlib.nullcontext():
                     sample = loads.sample(row, brokers, ROUND_S)
-                for figure in ('operations_per_second', 'p50_us'):
-                    figures.setdefault(f'{name}-{setting}-{figure}', []).append(sample[figure])
+                figures.setdefault(f'{name}-{setting}-operations_per_second', []).append(sample['operations_per_second'])
             brokers.delete_topics()
     return figures
 
@@ -108,12 +108,12 @@ def main() -> int:
     text = failover_page.text(found)
     print(f'\n{text}\n\nbench: the results are in {saved}')
     if missing := [part for part in PARTS if part not in found['parts']]:
-        print(f'bench: {page.PAGE} is unchanged; missing or failed: {", ".join(missing)}')
+        print(f'bench: {SECTIONS_PAGE} is unchanged; missing or failed: {", ".join(missing)}')
     elif max(found['foreign_shares'].values()) > FOREIGN_SHARE_MAX and not options.render:
-        print(f'bench: NO VERDICT: the machine was too busy, so {page.PAGE} is unchanged')
+        print(f'bench: NO VERDICT: the machine was too busy, so {SECTIONS_PAGE} is unchanged')
     else:
-        pages.write_section(paths.ROOT / page.PAGE, 'failover', text)
-        print(f'bench: {page.PAGE} is written')
+        pages.write_section(paths.ROOT / SECTIONS_PAGE, 'failover', text)
+        print(f'bench: {SECTIONS_PAGE} is written')
     return int(bool(missing) or any(found['parts'][FENCEPOST].get('lost', [])))
 
 

@@ -1,13 +1,13 @@
-"""The sections of docs/performance.md that failover.py measures."""
-import dataclasses
+"""The sections of docs/measurements.md that failover.py measures."""
 import statistics
 from typing import TypedDict
 
 from .lab import FLUSH, SHORT_BACK_OFF
+from .markdown import MISSING, number, paragraph, table
 from .outages import COMMITS, LEADERLESS_S, STAGGER_S, VISIBILITY, Figures
-from .page import MISSING, SIDES, number, paragraph, table
+from .page import SIDES
 from .results import FENCEPOST, FOREIGN_SHARE_MAX, KAFKA
-from .rows import BY_NAME, Setup
+from .rows import BY_NAME
 from .ticker import PAUSE_MS
 
 COST = 'cost'
@@ -21,7 +21,7 @@ OUTAGE_ROWS = {
     'SIGKILL-java': 'The longest pause of the Java producer meanwhile, s',
     'SIGTERM-in-sync': 'SIGTERM and a restart at once: until the broker is in sync, s',
     'SIGTERM-java': 'The longest pause of the Java producer meanwhile, s',
-    'leaderless': 'All die with `fsync`, and two return: partitions without a leader',
+    'leaderless': 'All three brokers sync to disk and are killed, and only two are restarted: partitions without a leader',
     'serving': 'From the start of those two until a commit, s',
     'lost': 'Committed records that they lack',
     'full-java': "A leader's disk fills: longest pause of the Java producer, s",
@@ -36,7 +36,7 @@ COST_ROWS = {
     'fsync-txn-1': (BY_NAME['fsync-txn-1'], 'One node, `fsync`, 1 producer'),
     'fsync-txn-64': (BY_NAME['fsync-txn-64'], 'One node, `fsync`, 64 producers'),
     'replicated-txn': (BY_NAME['replicated-txn'], 'Three brokers, `page-cache`, 1 Java producer'),
-    'replicated-txn-64': (dataclasses.replace(BY_NAME['txn-64'], setup=Setup.CLUSTER), 'Three brokers, `page-cache`, 64 producers'),
+    'replicated-txn-64': (BY_NAME['replicated-txn-64'], 'Three brokers, `page-cache`, 64 producers'),
 }
 
 
@@ -53,20 +53,23 @@ class Measured(TypedDict):
 
 def text(found: Measured) -> str:
     is_disturbed = any(share > FOREIGN_SHARE_MAX for share in found['foreign_shares'].values())
+    outages = [_outage(found, name) for name in OUTAGE_ROWS]
     return '\n\n'.join([
         '## When a broker fails',
         paragraph(f'`cargo xtask bench failover` measures this section and the next. Three Fencepost brokers and three of Apache Kafka '
                   f'{found["kafka_version"]} took turns on one machine: {found["machine"]}. '
-                  'Less is better. A figure with a range is a median, and bold marks where Kafka is ahead.'),
+                  'Less is better. A figure with a range is a median.' + ' Bold marks where Kafka is ahead.' * any('**' in row[-1] for row in outages)),
         *['**Other work disturbed these measurements, so they allow no verdict.**'] * is_disturbed,
-        table(['', 'Fencepost', 'Kafka'], [_outage(found, name) for name in OUTAGE_ROWS]),
+        table(['', 'Fencepost', 'Kafka'], outages),
         '\n'.join(paragraph(point, '- ') for point in _method(found)),
         '## What visible commits cost',
         paragraph(f"By default a commit returns once readers can see it. `{VISIBILITY}=0` turns that off, which is Kafka's timing. "
                   f'The commit request above then takes {_cell(found, FENCEPOST, "off-commit")} ms instead of {_cell(found, FENCEPOST, "default-commit")}, '
                   f'and the reader misses {_cell(found, FENCEPOST, "off-missed")} of {COMMITS} commits.'),
-        table(['One-record transactions', 'A second, on', 'A second, off', 'Ratio', 'Median ms, on / off'], [_cost(found, name) for name in COST_ROWS]),
-        paragraph(f'The loads are those of [the first table](#throughput). The same brokers ran {found["rounds"]} rounds of {ROUND_S:g} s with each setting, '
+        table(['One-record transactions', 'Rate with visible commits, divided by the rate without', 'The rounds overlap'],
+              [_cost(found, name) for name in COST_ROWS]),
+        paragraph(f'The loads are those of [the performance page](performance.md#throughput). '
+                  f'The same brokers ran {found["rounds"]} rounds of {ROUND_S:g} s with each setting, '
                   "in turns. These producers begin their next transaction at once, and that waits for the previous one's markers with either setting."),
     ])
 
@@ -101,9 +104,9 @@ def _outage(found: Measured, name: str) -> list[str]:
 def _cost(found: Measured, name: str) -> list[str]:
     rates = [f'{name}-{setting}-operations_per_second' for setting in ('default', 'off')]
     on, off = (_median(found, COST, rate) for rate in rates)
-    latencies_us = [_median(found, COST, f'{name}-{setting}-p50_us') for setting in ('default', 'off')]
-    return [COST_ROWS[name][1], *(_cell(found, COST, rate) for rate in rates), f'{on / off:.2f}' if on and off else MISSING,
-            ' / '.join(number(latency and latency / 1000) for latency in latencies_us)]
+    rounds = [found['parts'].get(COST, {}).get(rate, [0]) for rate in rates]
+    overlap = max(map(min, rounds)) <= min(map(max, rounds))
+    return [COST_ROWS[name][1], f'{on / off:.2f}' if on and off else MISSING, 'yes' if overlap else 'no']
 
 
 def _median(found: Measured, part: str, name: str) -> float | None:

@@ -9,7 +9,7 @@ from typing import Any
 
 from fencepost_harness import paths
 
-from .page import number, paragraph, table
+from .markdown import number, paragraph, table
 
 # Whether each is met, by its description.
 Targets = dict[str, bool]
@@ -83,7 +83,8 @@ def main() -> int:
     options = parser.parse_args()
     print(f'Machine: {options.machine}.\n')
     if options.name == 'authorizer':
-        command = ['cargo', 'bench', '--quiet', '--manifest-path=testing/bench/Cargo.toml', f'--target-dir={paths.CACHE.parent}/criterion-build']
+        command = ['cargo', 'bench', '--quiet', '--bench=authorizer', '--manifest-path=testing/bench/Cargo.toml',
+                   f'--target-dir={paths.CACHE.parent}/criterion-build']
         subprocess.run(command, cwd=paths.ROOT, env=os.environ | {'CRITERION_HOME': str(options.scratch)}, check=True)
         targets = authorizer(options.scratch)
     elif options.name == 'compaction':

@@ -8,6 +8,7 @@ import sys
 import time
 
 from fencepost_harness import paths
+from fencepost_harness.certificates import make_certificates
 from fencepost_harness.client import check
 from fencepost_harness.cluster import REPLICATED, STATE, Cluster
 from fencepost_harness.lab import NO_DELAY
@@ -18,7 +19,7 @@ from fencepost_harness.waiting import WAIT_S, equal, until
 from . import machine, warming
 from .brokers import Brokers
 from .loads import Loads
-from .results import EARLIER, KAFKA, Sample, WarmUp
+from .results import EARLIER, KAFKA, SYNCING, Sample, WarmUp
 from .rows import BULK, BY_NAME, CLUSTER_BROKERS, Row, Setup
 
 # Fencepost's default.
@@ -42,6 +43,8 @@ WARM_UP_FACTORS = {Setup.PAGE_CACHE: 1, Setup.DEFAULT_BACK_OFF: 0.5, Setup.CLUST
 ROW_WARM_UP_SHARE = 0.3
 # These rows run code that no earlier row has run, or run it too seldom to reach the compilers' thresholds soon.
 SLOW_ROW_SHARES = {'share-1': 0.75, 'share-16': 0.4, 'default-txn-1': 0.4, 'rdkafka-copy': 0.5, 'fsync-rdkafka-copy': 0.5}
+# These loads run the same code as a row that spends most of its time on the disk.
+STAND_INS = {'sustained': BULK, 'catch-up': BY_NAME['fetch']}
 
 
 class Lab:
@@ -67,6 +70,8 @@ class Lab:
     def brokers(self, side: str, row: Row) -> Brokers:
         is_kafka = side == KAFKA
         setup = KAFKAS_SETUP.get(row.setup, row.setup) if is_kafka else row.setup
+        if side.endswith(SYNCING):
+            setup = Setup.CLUSTER_FSYNC if setup.is_cluster else Setup.FSYNC
         if side in self.running:
             running, brokers, _ = self.running[side]
             if running is not setup or not all(node.alive() for node in brokers.nodes):
@@ -85,7 +90,7 @@ class Lab:
     def warm_kafka(self, row: Row) -> WarmUp:
         setup, brokers, _ = self.running[KAFKA]
         bound_s = self.kafka_warm_up_s * WARM_UP_FACTORS[setup] * SLOW_ROW_SHARES.get(row.name, ROW_WARM_UP_SHARE)
-        return warming.warm(self.loads, BULK if row.mode == 'sustained' else row, brokers, bound_s)
+        return warming.warm(self.loads, STAND_INS.get(row.mode, row), brokers, bound_s)
 
     def start_up(self, side: str) -> Sample:
         """The time to the first commit on a new directory, and the memory of an idle broker."""
@@ -110,8 +115,12 @@ class Lab:
         stack.callback(shutil.rmtree, folder, ignore_errors=True)
         return folder
 
-    def _node(self, side: str, folder: pathlib.Path, stack: contextlib.ExitStack, *settings: str) -> Node:
-        node = stack.enter_context(Node(self.executables[side], folder / 'data', *settings, port=new_port(), log=self.folder / f'{side}.log'))
+    def _node(self, side: str, folder: pathlib.Path, stack: contextlib.ExitStack, *settings: str, port: int = 0) -> Node:
+        executable = self.executables[side.removesuffix(SYNCING)]
+        node = stack.enter_context(Node(executable, folder / 'data', *settings, port=port or new_port(), log=self.folder / f'{side}.log'))
+        if port and side != KAFKA:
+            # The settings name its listeners.
+            node.command = [word for word in node.command if word not in ('--listen', node.bootstrap)]
         node.spawn()
         node.wait_for_ready_line()
 
@@ -129,10 +138,12 @@ class Lab:
         elif setup is not Setup.DEFAULT_BACK_OFF:
             settings += [SHORT_BACK_OFF, SEND_BUFFER]
         if not setup.is_cluster:
-            return Brokers([self._node(side, folder, stack, *settings)], folder)
-        if side == EARLIER:
+            port, tls_port = new_port(), new_port()
+            settings += with_tls(folder, port, tls_port, has_controller=side == KAFKA)
+            return Brokers([self._node(side, folder, stack, *settings, port=port)], folder, f'127.0.0.1:{tls_port}')
+        if side.startswith(EARLIER):
             settings.append(COORDINATORS)
-        cluster = Cluster(self.kafka, self.executables[side], folder, REPLICATED)
+        cluster = Cluster(self.kafka, self.executables[side.removesuffix(SYNCING)], folder, REPLICATED)
         stack.callback(self._keep_logs, side, cluster)
         stack.callback(cluster.close)
         cluster.start_quorum(1)
@@ -151,6 +162,16 @@ class Lab:
         for name, share in FIRST_LOADS.items():
             warming.warm(self.loads, BY_NAME[name], brokers, began + share * bound_s - time.monotonic())
             brokers.delete_topics()
+
+
+def with_tls(folder: pathlib.Path, port: int, tls_port: int, has_controller: bool = False) -> list[str]:
+    """Makes certificates in `folder`, and returns the settings for one listener without TLS and one with it."""
+    folder.mkdir(parents=True, exist_ok=True)
+    make_certificates(folder, 'broker')
+    listeners = f'PLAINTEXT://127.0.0.1:{port},SSL://127.0.0.1:{tls_port}'
+    controller = f',CONTROLLER://127.0.0.1:{new_port()}' if has_controller else ''
+    return [f'listeners={listeners}{controller}', f'advertised.listeners={listeners}', 'ssl.keystore.type=PEM', f'ssl.keystore.location={folder}/broker.pem',
+            'listener.security.protocol.map=PLAINTEXT:PLAINTEXT,SSL:SSL,CONTROLLER:PLAINTEXT']
 
 
 def set_flush_interval(node: Node, messages: int) -> None:

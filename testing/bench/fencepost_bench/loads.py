@@ -1,5 +1,6 @@
 """Puts the load of a row on brokers. Each measurement checks the log against what was acknowledged."""
 import dataclasses
+import functools
 import json
 import os
 import pathlib
@@ -10,7 +11,7 @@ import threading
 from fencepost_harness.release import Release
 from fencepost_harness.waiting import WAIT_S, equal, until
 
-from . import librdkafka, machine, memory, sustained, syncs
+from . import libraries, librdkafka, machine, memory, sustained, syncs
 from .brokers import Brokers, ClientFailed
 from .results import Sample
 from .rows import BULK, CLUSTER_BROKERS, RECORDS_PER_S, WRITTEN_BYTES_MAX, Client, Row
@@ -53,12 +54,21 @@ class JavaClient:
 
     def measure(self, row: Row, brokers: Brokers, topic: str, warm_up_s: float, seconds: float) -> Sample:
         first = brokers.offsets(topic)
-        print(row.mode, brokers.bootstrap, topic, row.size, warm_up_s, seconds, row.operations_max, RECORDS_PER_S, file=self.process.stdin, flush=True)
+        words: list[object] = [row.mode, brokers.bootstrap, topic, row.size, warm_up_s, seconds, row.operations_max, RECORDS_PER_S]
+        if row.stream:
+            words += [row.batch, row.stream.codec, row.stream.consumers]
+            if row.stream.has_tls:
+                words[1] = brokers.tls_bootstrap
+                words.append(brokers.folder / 'ca.crt')
+        print(*words, sep='\t', file=self.process.stdin, flush=True)
         equal(self._line(WAIT_S), 'warm')
         before_s = machine.processor_s(brokers.pids)
         sample: Sample = json.loads(self._line(seconds + WAIT_S))
         sample['broker_cpu_us'] = 1e6 * (machine.processor_s(brokers.pids) - before_s) / sample['operations']
         sample['operations_per_second'] = sample['operations'] / sample['seconds']
+        if row.stream:
+            # Its consumers have counted the records.
+            return sample | {'records_per_second': sample['operations_per_second'] * row.batch, 'record_cpu_us': sample['broker_cpu_us'] / row.batch}
         sample['megabytes_per_second'] = sample['operations_per_second'] * row.size / 1e6
         until('the acknowledged offsets', lambda: equal(brokers.offsets(topic) - first, sample['offsets']))
         return sample
@@ -99,12 +109,14 @@ class Loads:
         try:
             topic = self._topic(row, brokers)
             os.sync()
-            if row.is_bulk and row.mode == 'produce' and not is_warm_up:
+            if (row.stream or (row.is_bulk and row.mode == 'produce')) and not is_warm_up:
                 memory.touch(min(WRITTEN_BYTES_MAX, WRITTEN_BYTES_PER_S_MAX * seconds))
             machine.reset_peak_memory(brokers.pids)
-            warm_up_s = CROWDED_WARM_UP_S if row.mode == 'txn' and row.clients > 1 else WARM_UP_S
+            warm_up_s = CROWDED_WARM_UP_S if row.stream or (row.mode == 'txn' and row.clients > 1) else WARM_UP_S
             sample = self._run(row, brokers, topic, min(seconds, warm_up_s), seconds)
-            keeps_topic = not row.is_bulk or row.mode == 'fetch'
+            if row.stream and not is_warm_up:
+                sample['library_us'] = libraries.record_us(row.stream, brokers, topic)
+            keeps_topic = row.mode == 'fetch' or not (row.is_bulk or (row.stream and row.stream.codec == 'none'))
             return sample | {'peak_mib': max(machine.memory_mib([pid], 'VmHWM') for pid in brokers.pids)}
         finally:
             if not keeps_topic:
@@ -125,15 +137,21 @@ class Loads:
             return self.java.measure(row, brokers, topic, warm_up_s, seconds)
         if row.client is Client.LIBRDKAFKA:
             return librdkafka.measure(row, brokers, topic, warm_up_s, seconds)
+        write = functools.partial(self._fill, row, brokers, topic, SUSTAINED_S_MAX)
         if row.mode == 'sustained':
-            return sustained.measure(row, brokers, topic, seconds, lambda batches: self._fill(row, brokers, topic, SUSTAINED_S_MAX, batches))
+            return sustained.measure_write(row, seconds, write)
+        if row.mode == 'catch-up':
+            paced = dataclasses.replace(row, mode='produce', depth=1)
+            return sustained.measure_read(row, brokers, topic, seconds, write,
+                                          lambda rate, for_s: self._prebuilt(paced, brokers, topic, 0, for_s, 0, f'--rate={rate}'))
         return self._prebuilt(row, brokers, topic, warm_up_s, seconds, row.operations_max if row.mode == 'produce' else 0)
 
     def _topic(self, row: Row, brokers: Brokers) -> str:
         if not brokers.topics:
             self.topics_made += 1
             topic = f'{row.name}.{self.topics_made}'
-            brokers.create(topic, {Client.PREBUILT: row.clients, Client.JAVA: CLUSTER_BROKERS, Client.LIBRDKAFKA: librdkafka.PARTITIONS}[row.client])
+            partitions = {Client.PREBUILT: row.clients, Client.JAVA: CLUSTER_BROKERS, Client.LIBRDKAFKA: librdkafka.PARTITIONS}[row.client]
+            brokers.create(topic, row.stream.partitions if row.stream else partitions)
             if row.mode in FILLED_BATCHES:
                 self._fill(row, brokers, topic, self.fill_s, FILLED_BATCHES[row.mode])
         [topic] = brokers.topics
@@ -142,9 +160,11 @@ class Loads:
     def _fill(self, row: Row, brokers: Brokers, topic: str, seconds_max: float, batches: int) -> Sample:
         return self._prebuilt(dataclasses.replace(row, mode='produce', depth=BULK.depth), brokers, topic, 0, seconds_max, batches)
 
-    def _prebuilt(self, row: Row, brokers: Brokers, topic: str, warm_up_s: float, seconds: float, operations_max: int) -> Sample:
-        options = [f'--mode={row.mode}', f'--clients={row.clients}', f'--depth={row.depth}', f'--batch={row.batch}', f'--size={row.size}',
+    def _prebuilt(self, row: Row, brokers: Brokers, topic: str, warm_up_s: float, seconds: float, operations_max: int, *more: str) -> Sample:
+        options = [f'--mode={row.mode}', f'--clients={row.clients}', f'--batch={row.batch}', f'--size={row.size}',
                    f'--warm-up={round(warm_up_s * 1000)}ms', f'--duration={round(seconds * 1000)}ms', *(f'--pid={pid}' for pid in brokers.pids)]
+        if row.depth > 1:
+            options.append(f'--depth={row.depth}')
         if operations_max:
             options.append(f'--operations={operations_max}')
-        return load(self.executable, brokers.bootstrap, topic, *options, limit_s=seconds + 2 * WAIT_S)
+        return load(self.executable, brokers.bootstrap, topic, *options, *more, limit_s=seconds + 2 * WAIT_S)

@@ -24,7 +24,8 @@ def cores() -> int:
 
 
 def processor_s(pids: Iterable[int]) -> float:
-    return sum(int(ticks) for pid in pids for ticks in _stat(pid)[OWN_TIMES]) / TICKS_PER_S
+    """Reads the clocks that clock_getcpuclockid(3) names. A broker may use only a few of the ticks of /proc in a round."""
+    return sum(time.clock_gettime(~pid << 3 | 2) for pid in pids)
 
 
 def compilers_s(pids: Iterable[int]) -> dict[int, float]:

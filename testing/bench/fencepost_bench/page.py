@@ -1,29 +1,22 @@
 """Writes docs/performance.md, its plot, and the README's figures."""
 import pathlib
-import re
-import statistics
-import textwrap
 
-from . import limits, memory, plot, results, sustained, warming
+from . import everyday_page, limits, memory, plot, results, sustained, warming
 from .lab import FIRST_LOADS, FLUSH, ROW_WARM_UP_SHARE, SHORT_BACK_OFF, SLOW_ROW_SHARES, WARM_UP_FACTORS
-from .results import FENCEPOST, KAFKA, LIMITS, SAME_FOR_FENCEPOST, START, Results
-from .rows import AT_FIXED_RATE, AT_FULL_LOAD, BY_NAME, LATENCY_ROUNDS, RECORDS_PER_S, ROWS, WRITTEN_BYTES_MAX, Row, Setup
+from .markdown import MISSING, PAGE, SECTIONS_PAGE, STILL_WARMING, label, number, paragraph, rate_cell, table
+from .results import FENCEPOST, KAFKA, LIMITS, START, SYNCING, Results
+from .rows import AT_FIXED_RATE, AT_FULL_LOAD, BY_NAME, EVERYDAY, LATENCY_ROUNDS, RECORDS_PER_S, ROWS, WRITTEN_BYTES_MAX, Row, Setup
 
-PAGE = 'docs/performance.md'
 PLOT = 'docs/performance.svg'
-README_FIGURES = re.compile(r'(?<=<!-- figures: begin -->\n).*?(?=<!-- figures: end -->)', re.DOTALL)
-# What follows this line is kept.
-RECORDED = '<!-- `cargo xtask bench` writes all above this line. `cargo xtask interop cluster --record` adds its reports below. -->\n'
-LINE_CHARS = 150
 SIDES = (FENCEPOST, KAFKA)
-MISSING = '–'
 LIMIT_NAMES = {'round_trip_us': 'A round trip over loopback, µs', 'sync_us': 'Overwriting a page of a file and syncing it, µs',
                'socket_mb_s': 'A copy through a loopback socket, MB/s', 'file_mb_s': 'A copy into the page cache, MB/s'}
 START_NAMES = {'port_ms': 'Process start to an open port, ms', 'commit_ms': 'Process start to the first committed transaction, ms',
                'idle_mib': 'Resident memory when idle, MiB'}
-SUSTAINED_NAMES = {'acknowledged_mb_s': 'Written until the last acknowledgement, MB/s', 'megabytes_per_second': 'Written until all is on disk, MB/s',
-                   'max_us': "A round's slowest write, ms", 'catch_up_mb_s': 'Read while behind, MB/s',
-                   'catch_up_s': 'Until the consumer has caught up, s', 'seconds': 'Until all is on disk, s'}
+DISK_NAMES = {('sustained', 'acknowledged_mb_s'): '`sustained`: written until the last acknowledgement, MB/s',
+              ('sustained', 'max_us'): "`sustained`: a round's slowest write, ms",
+              ('catch-up', 'writer_mb_s'): '`catch-up`: the rate that the writer kept, MB/s',
+              ('catch-up', 'max_us'): "`catch-up`: a round's slowest write, ms"}
 OTHER_COMMANDS = {
     '`fencepost bench load`': 'Any of these loads, on your own cluster',
     '`cargo xtask bench scale`': 'Time and heap for partitions, connections, groups, transactional ids, log size, segments and topics, at growing sizes',
@@ -43,18 +36,9 @@ OTHER_COMMANDS = {
 
 def write(found: Results, root: pathlib.Path) -> None:
     plot.draw(found, root / PLOT)
-    recorded = (root / PAGE).read_text().partition(RECORDED)[2]
-    (root / PAGE).write_text(text(found) + RECORDED + recorded)
+    (root / PAGE).write_text(text(found))
     readme = root / 'README.md'
-    readme.write_text(with_figures(readme.read_text(), found))
-
-
-def number(value: float | None) -> str:
-    """At most three significant digits."""
-    if value is None:
-        return MISSING
-    rounded = float(f'{value:.3g}')
-    return f'{rounded:,.{0 if rounded >= 10 else 1 if rounded >= 1 else 2}f}'
+    readme.write_text(everyday_page.with_figures(readme.read_text(), found))
 
 
 def share_of_limit(found: Results, row: Row) -> str:
@@ -65,44 +49,29 @@ def share_of_limit(found: Results, row: Row) -> str:
     return f'{reached / limits.operations_per_second(row, best, found["cores"]):.0%}' if reached and best else MISSING
 
 
-def with_figures(readme: str, found: Results) -> str:
-    def both(part: str, figure: str, unit: str = '') -> str:
-        ours = number(results.median(found, part, FENCEPOST, figure))
-        return f'{ours}{unit} (Kafka: {number(results.median(found, part, KAFKA, figure))})'
-    rate = 'operations_per_second'
-    figures = paragraph(
-        f'On {found["cores"]} cores, beside a warm and tuned Apache Kafka {found["kafka_version"]}: '
-        f'without syncing to disk (`page-cache`), one Java producer commits {both("java-txn", rate, " transactions a second")}, '
-        f'and {both("replicated-txn", rate)} with three replicas. With the default of one node, `fsync`, and Kafka syncing too, it commits '
-        f'{both("fsync-java-txn", rate)}. 64 producers of `fencepost bench load` reach {both("txn-64", rate)} without syncing. '
-        f'The lead is small for librdkafka, at {both("rdkafka-txn", rate)}, and for large batches: '
-        f'the Java client writes {both("java-bulk", "megabytes_per_second", " MB/s")}. '
-        'A new broker commits its first transaction after '
-        f'{both(START, "commit_ms", " ms")} and idles in {both(START, "idle_mib", " MiB")}. [Performance]({PAGE}) has the method and all rows.')
-    changed, count = README_FIGURES.subn(lambda _: f'\n{figures}\n\n', readme)
-    assert count == 1, 'README.md needs the lines <!-- figures: begin --> and <!-- figures: end --> once'
-    return changed
-
-
 def text(found: Results) -> str:
     blocks = [
         '# Performance',
         paragraph(f'Fencepost and Apache Kafka {found["kafka_version"]} took turns on one machine, which also ran the clients: {found["machine"]}. '
-                   'Absolute figures differ between machines, so compare the ratios.'),
+                   'One run of `cargo xtask bench` has written this whole page. Absolute figures differ between machines, so compare the ratios. '
+                   f'± is half the range of the rounds. {_losses(found)}'),
         *_warnings(found),
-        f"![Each row's rate and processor cost, relative to Kafka]({pathlib.Path(PLOT).name})",
+        *everyday_page.section(found),
         '## Throughput',
-        paragraph('A rate is in transactions or requests a second, unless it has a unit. ± is half the range of the rounds. '
-                   f'The last column is Fencepost\'s share of the machine\'s [limit](#the-machines-limits). {_losses(found)}'),
+        paragraph('These loads use small transactions or clients that cost little, so they show the limits of the broker itself. A rate is in transactions '
+                  "or requests a second, unless it has a unit. The last column compares Fencepost with an estimate of what [the machine](#the-machines-limits) "
+                  'allows if each request takes a round trip of its own. It can exceed 100%, because pipelined requests share their packets.'),
         table(['Row', 'Load', 'Fencepost', 'Kafka', 'Ratio', 'Of the limit'], [_throughput(found, row) for row in AT_FULL_LOAD], text_columns=2),
+        *_notes(found),
+        f"![Each row's rate and processor cost, relative to Kafka]({pathlib.Path(PLOT).name})",
         '## Latency, processor time and memory',
         paragraph("Each cell is Fencepost / Kafka. Latency is that of one operation at full load, so it includes the wait behind the others. Processor time "
-                   'is that of all brokers, and memory that of the largest. An operation of `java-bulk` is one record. '
+                   'is that of all brokers, and memory that of the largest. An operation of `java-bulk` is one record, and one of `catch-up` is 1 MiB. '
                    'In a round of fewer than 100 operations, the 99th percentile is the slowest one.'),
         table(['Row', 'Median, ms', '99th percentile, ms', 'Processor time for an operation, µs', 'Peak memory of a broker, MiB'],
               [[f'`{row.name}`', *_pairs(found, row, 'p50_us', 'p99_us', 'broker_cpu_us', 'peak_mib')] for row in AT_FULL_LOAD]),
         *_latency(found),
-        *_long_write(found),
+        *_disk(found),
         *_syncs(found),
         '## Start',
         paragraph("Each broker starts on a new directory with its default settings, which for Fencepost include `fsync`. "
@@ -113,14 +82,15 @@ def text(found: Results) -> str:
         table(['On one core, without a broker', 'Best round'], [[about, number(_best_limits(found).get(name))] for name, about in LIMIT_NAMES.items()]),
         paragraph("A row's limit is the rate of a client and a broker that do nothing else: a round trip for each request and each follower, a copy through "
                    'the socket, a copy into the page cache for a write, and in the `fsync` rows a sync for each request, shared by all that are in flight. '
-                   'A transaction is two requests. It is an estimate: a broker that answers several requests in one packet can pass it.'),
+                   'A transaction is two requests.'),
         '## Method',
         _method(found),
         '## Other measurements',
-        'These commands print their own figures. Each script starts with its usage, and `cargo xtask bench scripts` gives each a short run.',
+        paragraph(f'[Another page]({pathlib.Path(SECTIONS_PAGE).name}) has the figures for failures of brokers, backups and streams groups. These commands '
+                  'print their own. Each script starts with its usage, and `cargo xtask bench scripts` gives each a short run.'),
         table(['Command', 'Measures'], [[command, about] for command, about in OTHER_COMMANDS.items()], text_columns=2),
     ]
-    return '\n\n'.join(blocks) + '\n\n'
+    return '\n\n'.join(blocks) + '\n'
 
 
 def _best_limits(found: Results) -> dict[str, float]:
@@ -130,28 +100,32 @@ def _best_limits(found: Results) -> dict[str, float]:
 
 def _warnings(found: Results) -> list[str]:
     warnings = {'Other work disturbed these measurements, so they allow no verdict': results.disturbed(found),
-                'These measurements are incomplete': results.incomplete(found),
-                "Kafka's warm-up hit its bound in these rows, so a longer one may lower their ratios": results.still_warming(found)}
+                'These measurements are incomplete': results.incomplete(found)}
     return [paragraph(f'**{warning}:** {_listed(names)}.') for warning, names in warnings.items() if names]
 
 
 def _losses(found: Results) -> str:
     lost = [row.name for row in ROWS if (results.lead(found, row) or 1) < 1]
     sentences = [f'Kafka is faster in {_listed(lost)}.'] if lost else []
-    if (results.ratio(found, 'sustained', 'catch_up_s') or 1) > 1:
-        sentences.append('The consumer of `sustained` catches up sooner with Kafka.')
+    if lost := [row.name for row in EVERYDAY if (results.ratio(found, row.name, results.rate(row), of=FENCEPOST + SYNCING) or 1) < 1]:
+        sentences.append(f'A Kafka that does not sync is faster than a Fencepost that does in {_listed(lost)}.')
     return ' '.join(sentences)
 
 
+def _notes(found: Results) -> list[str]:
+    notes = [
+        "The `rdkafka-` rows measure the client's timer more than the broker. TIMER",
+        'With many producers, one sync serves dozens of requests and the processors set the rate. So `fsync-txn-64` costs about as much as `txn-64`, and '
+        'either can come out ahead: the speed of the machine drifts between two rows, which is why only the sides of one row take turns.',
+    ]
+    if results.still_warming(found):
+        notes.append(f'{STILL_WARMING} Kafka was still getting faster at the end of its warm-up for this row, so its best may be higher.')
+    return list(map(paragraph, notes))
+
+
 def _throughput(found: Results, row: Row) -> list[str]:
-    def cell(side: str) -> str:
-        rates = results.values(found, row.name, side, results.rate(row))
-        if not rates:
-            return f'as `{SAME_FOR_FENCEPOST[row.name]}`' if side == FENCEPOST and row.name in SAME_FOR_FENCEPOST else MISSING
-        middle = statistics.median(rates)
-        spread = f' ±{(max(rates) - min(rates)) / 2 / middle:.0%}' if len(rates) > 1 else ''
-        return f'{number(middle)}{row.unit}{spread}'
-    return [f'`{row.name}`', row.about, *map(cell, SIDES), number(results.ratio(found, row.name, results.rate(row))), share_of_limit(found, row)]
+    return [label(found, row), row.about, *(rate_cell(found, row, side, row.unit) for side in SIDES),
+            number(results.ratio(found, row.name, results.rate(row))), share_of_limit(found, row)]
 
 
 def _sides(found: Results, name: str, figure: str) -> list[str]:
@@ -176,21 +150,19 @@ def _latency(found: Results) -> list[str]:
                   'stall also counts against the records that it holds up. The median of the rounds hides a rare stall, so each tail also has its '
                   'worst round, which the percentile of all records together cannot exceed. Each cell is Fencepost / Kafka.'),
         table(['Row', 'Brokers', 'Median, ms', '99th percentile, ms', 'In the worst round', '99.9th percentile, ms', 'In the worst round'],
-              [[f'`{row.name}`', row.about, *_pairs(found, row, 'p50_us'), *tail(row, 'p99_us'), *tail(row, 'p999_us')] for row in AT_FIXED_RATE],
+              [[label(found, row), row.about, *_pairs(found, row, 'p50_us'), *tail(row, 'p99_us'), *tail(row, 'p999_us')] for row in AT_FIXED_RATE],
               text_columns=2),
     ]
 
 
-def _long_write(found: Results) -> list[str]:
+def _disk(found: Results) -> list[str]:
     gigabytes = sustained.written_bytes(found['method']['seconds']) / 1e9
-    late = {side: results.values(found, 'sustained', side, 'caught_up_late') for side in SIDES}
     return [
-        '## A long write',
-        paragraph(f'In `sustained`, a topic has {gigabytes * sustained.BACKLOG_SHARE:.2g} GB that are not in the page cache. The producers of `bulk` add '
-                  f'{gigabytes:.2g} GB at full speed, and the file system is then synced. Meanwhile a raw client in Python reads the topic from its start.'),
-        table(['', 'Fencepost', 'Kafka'], [[about, *_sides(found, 'sustained', figure)] for figure, about in SUSTAINED_NAMES.items()]),
-        *(f'With {side.title()}, the consumer caught up only after the write had ended in {sum(rounds):.0f} of {len(rounds)} rounds.'
-          for side, rounds in late.items() if any(rounds)),
+        '## The disk',
+        paragraph(f'In `sustained`, the producers of `bulk` write {gigabytes:.2g} GB at full speed, and the file system is then synced. In `catch-up`, a topic '
+                  f'has {gigabytes:.2g} GB that are not in the page cache. A raw client in Python reads it from its start, while a writer adds '
+                  f'{sustained.WRITER_MB_S} MB/s on either side. The rates of both rows are in [the table above](#throughput).'),
+        table(['', 'Fencepost', 'Kafka'], [[about, *_sides(found, name, figure)] for (name, figure), about in DISK_NAMES.items()]),
     ]
 
 
@@ -206,10 +178,9 @@ def _syncs(found: Results) -> list[str]:
 def _method(found: Results) -> str:
     method = found['method']
     points = [
-        f'`cargo xtask bench` measures all of this and writes this page. '
         f'A figure is the median of {method["rounds"]} rounds of {method["seconds"]:g} s, each after '
         f'a short warm-up. A round ends early once it has written {WRITTEN_BYTES_MAX / 1e9:g} GB, '
-        'so without `fsync` only `sustained` measures the disk. Each round starts with another side.',
+        'so without `fsync` only `sustained` and `catch-up` measure the disk. Each round starts with another side.',
         'A virtual machine may hand free memory back to its host, and the next write to it is slow. So before each measured bulk write of either side, '
         f'{memory.MARGIN:g} times the memory that it can fill is touched and freed, if that much is available.',
         f"A new Kafka runs {_listed(list(FIRST_LOADS))}, and before each row that row's load, in ever longer slices. It is warm when "
@@ -218,7 +189,7 @@ def _method(found: Results) -> str:
         f'{warming.COMPILING_SHARE_MAX:.0%} of that time. The bound is {method["kafka_warm_up_s"]:g} s at first and '
         f'{method["kafka_warm_up_s"] * ROW_WARM_UP_SHARE:.0f} s for a row, or up to {method["kafka_warm_up_s"] * max(SLOW_ROW_SHARES.values()):.0f} s '
         f'for one that warms slowly. Three brokers get {WARM_UP_FACTORS[Setup.CLUSTER]:g} times as much. '
-        f'{"The top of this page names the rows that" if results.still_warming(found) else "No row"} hit it.',
+        f'{f"{STILL_WARMING} marks the rows that" if results.still_warming(found) else "No row"} hit it.',
         'Kafka has a 1 GiB heap. Like Fencepost, it leaves the size of send buffers to '
         f'the system. It has `{SHORT_BACK_OFF}`. With the default of 20 ms, '
         'a transaction often waits that long for the previous one to complete; `default-txn-1` shows the effect, after a shorter warm-up.',
@@ -230,26 +201,15 @@ def _method(found: Results) -> str:
         f'connection and partition. Producers are idempotent and use `acks=all`. Outside transactions they have {BY_NAME["bulk"].depth} requests in flight. '
         f'A record has {BY_NAME["small"].size} bytes, or 1 KiB in the rows in MB/s. '
         'Transactions use version 2. Consumers read cached data with `read_committed`.',
-        'The Java producer writes to three partitions, with `linger.ms=0` for transactions and `batch.size=131072` otherwise.',
-        'librdkafka speaks the older transaction protocol. It waits 1 ms between two AddPartitionsToTxn requests, so one producer stays below 1,000 '
-        'transactions a second on any broker. When it sends an offset while the previous transaction is still completing, it backs off.',
+        'Outside the everyday loads, the Java producer writes to three partitions, with `linger.ms=0` for transactions and `batch.size=131072` otherwise.',
+        'librdkafka speaks the older transaction protocol. When it sends an offset while the previous transaction is still completing, it backs off.',
         f'A share consumer has a partition of its own. Each ShareFetch accepts the previous records and acquires {BY_NAME["share-1"].batch} more, '
         f'of {BY_NAME["share-1"].size} bytes each. A round ends early if a partition is used up.',
         'With three replicas, each side has three brokers, `min.insync.replicas=2` and one Apache Kafka controller.',
-        "After each round, the partitions' end offsets must match what was acknowledged.",
+        "After each round, the partitions' end offsets, or the records that the consumers have read, must match what was acknowledged.",
     ]
     return '\n'.join(paragraph(point, '- ') for point in points)
 
 
 def _listed(names: list[str]) -> str:
     return ', '.join(f'`{name}`' for name in names)
-
-
-def paragraph(words: str, bullet: str = '') -> str:
-    return textwrap.fill(words, LINE_CHARS, initial_indent=bullet, subsequent_indent=' ' * len(bullet), break_long_words=False, break_on_hyphens=False)
-
-
-def table(head: list[str], rows: list[list[str]], text_columns: int = 1) -> str:
-    rule = '|' + '---|' * text_columns + '---:|' * (len(head) - text_columns)
-    lines = [f'| {" | ".join(cells)} |' for cells in (head, *rows)]
-    return '\n'.join([lines[0], rule, *lines[1:]])

@@ -3,7 +3,7 @@ import pathlib
 
 from . import results
 from .results import Results
-from .rows import AT_FULL_LOAD
+from .rows import AT_FULL_LOAD, EVERYDAY
 
 BETTER = '#2a7f62'
 WORSE = '#c0452c'
@@ -14,7 +14,7 @@ def draw(found: Results, path: pathlib.Path) -> None:
     import matplotlib
     from matplotlib.figure import Figure
 
-    rates = {row.name: ratio for row in AT_FULL_LOAD if (ratio := results.ratio(found, row.name, results.rate(row)))}
+    rates = {row.name: ratio for row in EVERYDAY + AT_FULL_LOAD if (ratio := results.ratio(found, row.name, results.rate(row)))}
     savings = {name: 1 / ratio for name in rates if (ratio := results.ratio(found, name, 'broker_cpu_us'))}
     panels = {'Rate (Kafka = 1)': rates, 'Operations for each processor second (Kafka = 1)': savings}
     # Text stays text, and the same results give the same file.

@@ -9,6 +9,8 @@ from .rows import ROWS, Row
 FENCEPOST = 'fencepost'
 KAFKA = 'kafka'
 EARLIER = 'earlier'
+# Follows the name of a build that syncs in an everyday row. That side takes its turns with the two that do not.
+SYNCING = '-fsync'
 LIMITS = 'limits'
 START = 'start'
 PARTS = (LIMITS, START, *(row.name for row in ROWS))
@@ -16,6 +18,7 @@ PARTS = (LIMITS, START, *(row.name for row in ROWS))
 SAME_FOR_FENCEPOST = {'default-txn-1': 'txn-1'}
 # Above this share of the processors, other work decides the result.
 FOREIGN_SHARE_MAX = 0.1
+RATES = {'share': 'records_per_second', 'stream': 'records_per_second', 'latency': 'p50_us'}
 
 Sample = dict[str, float]
 
@@ -71,16 +74,16 @@ def median(results: Results, part: str, side: str, figure: str) -> float | None:
     return statistics.median(found) if found else None
 
 
-def ratio(results: Results, part: str, figure: str, to: str = KAFKA) -> float | None:
-    """Fencepost's median as a multiple of another side's."""
-    ours = median(results, SAME_FOR_FENCEPOST.get(part, part), FENCEPOST, figure)
+def ratio(results: Results, part: str, figure: str, to: str = KAFKA, of: str = FENCEPOST) -> float | None:
+    """One side's median as a multiple of another's."""
+    ours = median(results, SAME_FOR_FENCEPOST.get(part, part), of, figure)
     theirs = median(results, part, to, figure)
     return ours / theirs if ours and theirs else None
 
 
 def rate(row: Row) -> str:
     """The figure that says how fast a row is."""
-    return 'megabytes_per_second' if row.is_bulk else {'share': 'records_per_second', 'latency': 'p50_us'}.get(row.mode, 'operations_per_second')
+    return 'megabytes_per_second' if row.is_bulk else RATES.get(row.mode, 'operations_per_second')
 
 
 def lead(results: Results, row: Row, to: str = KAFKA) -> float | None:
@@ -97,7 +100,7 @@ def still_warming(results: Results) -> list[str]:
 def incomplete(results: Results) -> list[str]:
     """The parts that are missing or have failed. The earlier build is not needed."""
     parts = results['parts']
-    return [name for name in PARTS if name not in parts or parts[name]['errors'].keys() - {EARLIER}]
+    return [name for name in PARTS if name not in parts or parts[name]['errors'].keys() - {EARLIER, EARLIER + SYNCING}]
 
 
 def disturbed(results: Results) -> list[str]:

@@ -9,6 +9,8 @@ CLUSTER_BROKERS = 3
 # The rate of the latency rows, and the length of their rounds as a multiple of the usual one.
 RECORDS_PER_S = 1000
 LATENCY_ROUNDS = 5
+# The length of the rounds of a Java client that keeps the processors busy, and so varies more.
+STREAM_ROUNDS = 2
 
 
 class Setup(enum.Enum):
@@ -37,8 +39,21 @@ class Client(enum.Enum):
 
 
 @dataclasses.dataclass(frozen=True)
+class Stream:
+    """How an everyday load writes and reads its records."""
+
+    codec: str = 'lz4'
+    partitions: int = 12
+    consumers: int = 1
+    has_tls: bool = False
+
+
+@dataclasses.dataclass(frozen=True)
 class Row:
-    """`mode` and the numbers after it are the options of `fencepost bench load`. The modes `latency`, `copy` and `sustained` are this package's."""
+    """`mode` and the numbers after it are the options of `fencepost bench load`.
+
+    The modes `latency`, `copy`, `sustained`, `catch-up` and `stream` are this package's. In `stream`, `batch` counts the records of a transaction.
+    """
 
     name: str
     about: str
@@ -49,6 +64,7 @@ class Row:
     batch: int = 1
     size: int = 100
     client: Client = Client.PREBUILT
+    stream: Stream | None = None
 
     @property
     def is_java(self) -> bool:
@@ -61,7 +77,7 @@ class Row:
     @property
     def unit(self) -> str:
         """What follows its main figure. Operations a second need nothing."""
-        return ' MB/s' if self.is_bulk else {'share': ' records/s', 'latency': ' µs'}.get(self.mode, '')
+        return ' MB/s' if self.is_bulk else {'share': ' records/s', 'stream': ' records/s', 'latency': ' µs'}.get(self.mode, '')
 
     @property
     def is_bulk(self) -> bool:
@@ -81,9 +97,18 @@ class Row:
         return WRITTEN_BYTES_MAX // self.replicas // self.operation_bytes
 
 
+def _everyday(name: str, about: str, stream: Stream, records: int = 5000, setup: Setup = Setup.PAGE_CACHE) -> Row:
+    return Row(name, about, setup, 'stream', batch=records, size=300, client=Client.JAVA, stream=stream)
+
+
+CODECS = ('lz4', 'snappy', 'zstd', 'gzip')
 BULK = Row('bulk', '2 producers, batches of 128 KiB', Setup.PAGE_CACHE, 'produce', clients=2, depth=5, batch=128, size=1024)
 # Rows that can use the same brokers follow each other.
 ROWS = (
+    *(_everyday(codec, f'Compressed with {codec}', Stream(codec)) for codec in CODECS),
+    _everyday('tls', 'TLS, uncompressed, two consumers', Stream('none', consumers=2, has_tls=True)),
+    _everyday('partitions', 'lz4, 500 partitions, 2,000 records in a transaction', Stream(partitions=500), records=2000),
+    _everyday('consumers', 'lz4, 20 consumers, 24 records in a transaction', Stream(consumers=20), records=24),
     Row('txn-1', '1 producer, one-record transactions', Setup.PAGE_CACHE, 'txn'),
     Row('txn-64', '64 producers, one-record transactions', Setup.PAGE_CACHE, 'txn', clients=64),
     Row('small', '16 producers, one record in each request', Setup.PAGE_CACHE, 'produce', clients=16, depth=5),
@@ -97,7 +122,8 @@ ROWS = (
     Row('rdkafka-copy', 'The same with a consumed offset in each', Setup.PAGE_CACHE, 'copy', client=Client.LIBRDKAFKA),
     Row('share-1', '1 share consumer', Setup.PAGE_CACHE, 'share', batch=500, size=10),
     Row('share-16', '16 share consumers', Setup.PAGE_CACHE, 'share', clients=16, batch=500, size=10),
-    dataclasses.replace(BULK, name='sustained', about='`bulk` [to the disk](#a-long-write), beside a consumer', mode='sustained'),
+    dataclasses.replace(BULK, name='sustained', about='`bulk`, until all is [on the disk](#the-disk)', mode='sustained'),
+    dataclasses.replace(BULK, name='catch-up', about='1 consumer reads [from the disk](#the-disk), beside a writer', mode='catch-up'),
     Row('fsync-txn-1', '`txn-1`, synced to disk', Setup.FSYNC, 'txn'),
     Row('fsync-txn-64', '`txn-64`, synced to disk', Setup.FSYNC, 'txn', clients=64),
     Row('fsync-small', '`small`, synced to disk', Setup.FSYNC, 'produce', clients=16, depth=5),
@@ -107,11 +133,14 @@ ROWS = (
     Row('default-txn-1', "`txn-1`, with Kafka's default back-off", Setup.DEFAULT_BACK_OFF, 'txn'),
     dataclasses.replace(BULK, name='replicated-bulk', about='3 producers, batches of 128 KiB, three replicas', setup=Setup.CLUSTER, clients=3),
     Row('replicated-txn', '`java-txn`, three replicas', Setup.CLUSTER, 'txn', client=Client.JAVA),
+    Row('replicated-txn-64', '`txn-64`, three replicas', Setup.CLUSTER, 'txn', clients=64),
+    _everyday('replicated-lz4', 'lz4, three replicas', Stream(), setup=Setup.CLUSTER),
     Row('replicated-latency', 'Three replicas', Setup.CLUSTER, 'latency', client=Client.JAVA),
     Row('replicated-fsync-1', '`replicated-txn`; only Fencepost syncs', Setup.CLUSTER_FSYNC, 'txn', client=Client.JAVA),
     Row('replicated-fsync-12', '12 producers as in `txn-64`, three replicas; only Fencepost syncs', Setup.CLUSTER_FSYNC, 'txn', clients=12),
     Row('replicated-fsync-64', '`txn-64`, three replicas; only Fencepost syncs', Setup.CLUSTER_FSYNC, 'txn', clients=64),
 )
 BY_NAME = {row.name: row for row in ROWS}
+EVERYDAY = [row for row in ROWS if row.stream]
 AT_FIXED_RATE = [row for row in ROWS if row.mode == 'latency']
-AT_FULL_LOAD = [row for row in ROWS if row.mode != 'latency']
+AT_FULL_LOAD = [row for row in ROWS if row.mode != 'latency' and not row.stream]

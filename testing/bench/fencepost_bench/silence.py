@@ -16,7 +16,7 @@ from fencepost_harness.waiting import until
 
 from .lab import SHORT_BACK_OFF
 from .outages import Figures
-from .page import PAGE, number, paragraph, table
+from .markdown import SECTIONS_PAGE, number, paragraph, table
 from .ticker import JAVA, LIBRDKAFKA, Ticker, longest_pause_s
 
 # Those of docs/clients.md.
@@ -107,8 +107,8 @@ def main() -> None:
         ours = measure(kafka, options.executable, options.scratch / 'fencepost', options.rounds)
         theirs = measure(kafka, paths.KAFKA, options.scratch / 'kafka', options.rounds)
     section = text(ours, theirs, options.machine)
-    pages.write_section(paths.ROOT / PAGE, 'silence', section)
-    print(f'\n{section}\n\nbench: {PAGE} is written')
+    pages.write_section(paths.ROOT / SECTIONS_PAGE, 'silence', section)
+    print(f'\n{section}\n\nbench: {SECTIONS_PAGE} is written')
 
 
 if __name__ == '__main__':

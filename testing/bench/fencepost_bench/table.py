@@ -12,12 +12,13 @@ from collections.abc import Callable, Iterator
 from fencepost_harness import paths
 from fencepost_harness.release import NEWEST, Release
 
-from . import limits, machine, page, results, syncs, terminal
+from . import libraries, limits, machine, page, results, syncs, terminal
 from .brokers import Brokers, ClientFailed
 from .lab import Lab
 from .loads import Loads
-from .results import EARLIER, FENCEPOST, KAFKA, LIMITS, PARTS, START, Method, Part, Results, Sample
-from .rows import BY_NAME, LATENCY_ROUNDS, Row, Setup
+from .markdown import PAGE
+from .results import EARLIER, FENCEPOST, KAFKA, LIMITS, PARTS, START, SYNCING, Method, Part, Results, Sample
+from .rows import BY_NAME, EVERYDAY, LATENCY_ROUNDS, STREAM_ROUNDS, Row, Setup
 
 FULL = Method(rounds=3, seconds=2, kafka_warm_up_s=80)
 QUICK = Method(rounds=1, seconds=1, kafka_warm_up_s=15)
@@ -53,9 +54,10 @@ class Run:
                 samples[0]['idle_mib'] = self.lab.idle_mib(side)
 
     def _row(self, row: Row) -> None:
-        seconds = self.method['seconds'] * (LATENCY_ROUNDS if row.mode == 'latency' else 1)
+        seconds = self.method['seconds'] * {'latency': LATENCY_ROUNDS, 'stream': STREAM_ROUNDS}.get(row.mode, 1)
         brokers = {}
-        for side in self.lab.executables:
+        syncing = [side + SYNCING for side in self.lab.executables if side != KAFKA and row.stream]
+        for side in [*self.lab.executables, *syncing]:
             # Fencepost has no back-off, so this row would repeat txn-1.
             if side == KAFKA or row.setup is not Setup.DEFAULT_BACK_OFF:
                 with self._guarded(side):
@@ -74,7 +76,7 @@ class Run:
                 # The Java client now and then sends EndTxn before its record, and fails.
                 print(f'bench: {row.name}, {side}, once more: {error}', flush=True)
                 return self.lab.loads.sample(row, brokers[side], seconds, is_warm_up)
-        if row.is_java and FENCEPOST in brokers and row.mode not in self.warm_java_modes:
+        if row.is_java and FENCEPOST in brokers and (row.stream or row.mode not in self.warm_java_modes):
             self.warm_java_modes.add(row.mode)
             with self._guarded(FENCEPOST):
                 sample(FENCEPOST, JAVA_WARM_UP_ROUNDS * self.method['seconds'], is_warm_up=True)
@@ -89,7 +91,7 @@ class Run:
             except (AssertionError, OSError):
                 traceback.print_exc()
                 self.lab.end(side)
-            if side != KAFKA and (not row.setup.is_cluster or side in self.part['errors']):
+            if side != KAFKA and (not row.setup.is_cluster or side in syncing or side in self.part['errors']):
                 self.lab.end(side)
 
     def _rounds(self, sides: list[str], sample: Callable[[str], Sample]) -> None:
@@ -130,6 +132,9 @@ def measure(options: argparse.Namespace, found: Results, saved: pathlib.Path) ->
         del executables[KAFKA]
     if options.earlier:
         executables[EARLIER] = options.earlier
+    if not options.only or any(row.name in options.only for row in EVERYDAY):
+        # It is built before any broker runs.
+        libraries.program()
     with contextlib.ExitStack() as stack:
         kafka = stack.enter_context(contextlib.closing(Release(NEWEST, options.scratch / 'java.log')))
         loads = stack.enter_context(contextlib.closing(Loads(options.executable, kafka, FILL_ROUNDS * found['method']['seconds'])))
@@ -194,9 +199,9 @@ def main() -> int:
         print(f'bench: NO VERDICT: the machine was too busy; measure again with --only {",".join(disturbed)}')
     if options.render or not (only_prints or options.quick or incomplete or disturbed):
         page.write(found, paths.ROOT)
-        print(f"bench: {page.PAGE}, {page.PLOT} and the README's figures are written")
+        print(f"bench: {PAGE}, {page.PLOT} and the README's figures are written")
     elif not (only_prints or options.quick):
-        print(f'bench: {page.PAGE} is unchanged; --render writes it all the same')
+        print(f'bench: {PAGE} is unchanged; --render writes it all the same')
     return int(bool(failed) and not options.render)
 
 

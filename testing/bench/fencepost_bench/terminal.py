@@ -1,10 +1,11 @@
 """The results as a developer sees them, with the earlier build."""
 from . import results
-from .page import number, share_of_limit
-from .results import EARLIER, FENCEPOST, KAFKA, START, Results
-from .rows import BY_NAME, ROWS
+from .markdown import number
+from .page import share_of_limit
+from .results import EARLIER, FENCEPOST, KAFKA, START, SYNCING, Results
+from .rows import BY_NAME, EVERYDAY, ROWS
 
-DETAILS = {'latency': ['p99_us', 'p999_us'], 'sustained': ['acknowledged_mb_s', 'catch_up_mb_s', 'catch_up_s', 'caught_up_late']}
+DETAILS = {'latency': ['p99_us', 'p999_us'], 'sustained': ['acknowledged_mb_s'], 'catch-up': ['writer_mb_s'], 'stream': ['record_cpu_us']}
 
 
 def progress(found: Results, name: str) -> str:
@@ -41,12 +42,14 @@ def table(found: Results) -> str:
 
 
 def slower(found: Results) -> list[str]:
-    leads = {(START, 'commit_ms'): 1 / (results.ratio(found, START, 'commit_ms', EARLIER) or 1)}
-    leads |= {(row.name, results.rate(row)): results.lead(found, row, EARLIER) or 1 for row in ROWS}
+    leads = {(START, 'commit_ms', ''): 1 / (results.ratio(found, START, 'commit_ms', EARLIER) or 1)}
+    leads |= {(row.name, results.rate(row), ''): results.lead(found, row, EARLIER) or 1 for row in ROWS}
+    for row in EVERYDAY:
+        leads[row.name, results.rate(row), SYNCING] = results.ratio(found, row.name, results.rate(row), EARLIER + SYNCING, FENCEPOST + SYNCING) or 1
     words = []
-    for (name, figure), lead in leads.items():
+    for (name, figure, suffix), lead in leads.items():
         if lead < 1:
-            ours, theirs = (results.values(found, name, side, figure) for side in (FENCEPOST, EARLIER))
+            ours, theirs = (results.values(found, name, side + suffix, figure) for side in (FENCEPOST, EARLIER))
             overlap = max(ours) >= min(theirs) and max(theirs) >= min(ours)
-            words.append(f'{name} ({lead:.2f}{", but the rounds overlap" if overlap else ""})')
+            words.append(f'{name}{suffix} ({lead:.2f}{", but the rounds overlap" if overlap else ""})')
     return words

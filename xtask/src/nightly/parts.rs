@@ -125,7 +125,7 @@ const LISTED: &[Part] = &[
         .alone()
         .reads_documents(),
     // The benchmarks publish their figures, so the effort does not shrink them.
-    task("bench", "bench", 90, "The table of docs/performance.md, against Kafka").alone(),
+    task("bench", "bench", 120, "The table of docs/performance.md, against Kafka").alone(),
     task("bench-start", "bench start", 45, "Start time and memory, against Kafka").alone().within("bench"),
     task("bench-txn", "bench txn", 90, "Transactions per second, against Kafka").alone().within("bench"),
     task(

@@ -173,6 +173,9 @@ fn a_prebuilt_load_writes_what_it_reports() {
     assert_eq!(load("p -c 3 --partitions 2 --depth 5 --batch 7 -n 100")["records"], 700);
     assert!(broker.ok("consume p -e").lines().count() >= 700);
 
+    let paced = load("paced -c 2 --rate 50 -n 21");
+    assert!(paced["seconds"].as_f64().unwrap() > 0.2, "{paced}");
+
     // Each Fetch gets all of the partition, and the next one starts over.
     assert_eq!(load("t --mode fetch -n 4")["records"], 24);
     let idle = load("wide --mode idle --partitions 5 -n 4");

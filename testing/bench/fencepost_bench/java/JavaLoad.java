@@ -10,8 +10,9 @@ import org.apache.kafka.common.serialization.ByteArraySerializer;
 /**
  * The Java client of the table. One process serves all measurements, so that it stays warm.
  *
- * <p>For each input line {@code txn|produce|latency BOOTSTRAP TOPIC VALUE_BYTES WARM_UP_S SECONDS OPERATIONS_MAX RATE} it prints {@code warm} after
- * the warm-up, and then the figures as JSON. Only {@code latency} keeps to the rate. An exception prints a line that starts with {@code failed}.
+ * <p>For each input line {@code txn|produce|latency|stream BOOTSTRAP TOPIC VALUE_BYTES WARM_UP_S SECONDS OPERATIONS_MAX RATE}, with tabs between
+ * the words, it prints {@code warm} after the warm-up, and then the figures as JSON. Only {@code latency} keeps to the rate.
+ * An exception prints a line that starts with {@code failed}.
  */
 final class JavaLoad {
     private static final int LATENCIES_MAX = 2_000_000;
@@ -36,7 +37,7 @@ final class JavaLoad {
     public static void main(String[] arguments) {
         for (Scanner lines = new Scanner(System.in); lines.hasNextLine();) {
             try {
-                measure(lines.nextLine().split(" "));
+                measure(lines.nextLine().split("\t"));
             } catch (Exception e) {
                 e.printStackTrace();
                 System.out.println("failed: " + e.toString().replace('\n', ' '));
@@ -45,6 +46,10 @@ final class JavaLoad {
     }
 
     private static void measure(String[] words) throws Exception {
+        if (words[0].equals("stream")) {
+            StreamLoad.measure(words);
+            return;
+        }
         boolean transacts = !words[0].equals("produce");
         Map<String, Object> settings = new HashMap<>(Map.of("bootstrap.servers", words[1]));
         settings.putAll(transacts ? Map.of("transactional.id", words[2], "linger.ms", 0) : Map.of("batch.size", 131_072));

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::num::NonZeroU64;
+use std::num::{NonZeroU32, NonZeroU64};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -111,6 +111,9 @@ pub(crate) struct Load {
     /// Stop after this many measured operations, if that is sooner.
     #[arg(long, short = 'n', value_name = "N")]
     operations: Option<NonZeroU64>,
+    /// Begin at most this many operations a second, over all clients. It applies to `--mode produce` and `txn`.
+    #[arg(long, value_name = "N", conflicts_with = "depth")]
+    rate: Option<NonZeroU32>,
     /// Report the processor time of this broker process on the same Linux machine. Repeat it for a cluster.
     #[arg(long, value_name = "PID")]
     pid: Vec<u32>,
@@ -149,7 +152,7 @@ impl Command for Load {
             share::create_group(&cluster, &share_group, &partitions).await?;
         }
         let interrupted = interruption(true)?;
-        let window = Arc::new(Window::new(self.operations));
+        let window = Arc::new(Window::new(self.operations, self.rate));
         let mut running = JoinSet::new();
         let start = || running.extend(clients.into_iter().map(|client| client.run(Arc::clone(&window))));
         let loaded = self.measure(session, &window, start, interrupted).await;
@@ -181,6 +184,9 @@ impl Load {
         }
         if self.depth > 1 && self.mode != Mode::Produce {
             return Err(Failure::usage("--depth applies only to --mode produce"));
+        }
+        if self.rate.is_some() && !self.writes() {
+            return Err(Failure::usage("--rate applies only to --mode produce and txn"));
         }
         if cluster.config().sasl.is_some() {
             return Err(Failure::usage("`bench load` does not log in with SASL")

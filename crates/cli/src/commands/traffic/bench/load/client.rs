@@ -156,7 +156,7 @@ impl Writer {
         let mut sequence = Sequence(0);
         let mut written = 0;
         loop {
-            while in_flight.len() < depth && !window.is_closed() {
+            while in_flight.len() < depth && window.admits().await {
                 in_flight.push_back(Instant::now());
                 leader.send(self.frame.with_sequence(sequence)).await?;
                 sequence = sequence.plus(batch.record_count);
@@ -177,7 +177,7 @@ impl Writer {
     ) -> Result<i64, ClientError> {
         let batch = *self.frame.header();
         let mut written = 0;
-        while !window.is_closed() {
+        while window.admits().await {
             let started = Instant::now();
             loop {
                 leader.send(self.frame.with_sequence(Sequence(0))).await?;

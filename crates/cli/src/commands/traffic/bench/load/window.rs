@@ -1,11 +1,12 @@
 //! The time in which operations count. The clients run before it opens, and stop when it closes.
 
-use std::num::NonZeroU64;
+use std::num::{NonZeroU32, NonZeroU64};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use tokio::sync::Notify;
+use tokio::sync::{self, Notify};
+use tokio::time::{Interval, interval};
 
 use crate::commands::traffic::bench::{Measured, Meter};
 
@@ -15,11 +16,15 @@ pub(super) struct Window {
     meter: Mutex<Option<Meter>>,
     is_closed: AtomicBool,
     closing: Notify,
+    /// The clients queue for its ticks.
+    pace: Option<sync::Mutex<Interval>>,
 }
 
 impl Window {
-    pub(super) fn new(operations_max: Option<NonZeroU64>) -> Self {
+    pub(super) fn new(operations_max: Option<NonZeroU64>, per_second: Option<NonZeroU32>) -> Self {
+        let period = per_second.map(|rate| (Duration::from_secs(1) / rate.get()).max(Duration::from_nanos(1)));
         Self {
+            pace: period.map(|period| sync::Mutex::new(interval(period))),
             operations_max: operations_max.map_or(u64::MAX, u64::from),
             meter: Mutex::default(),
             is_closed: AtomicBool::new(false),
@@ -29,6 +34,17 @@ impl Window {
 
     pub(super) fn open(&self, meter: Meter) {
         *self.meter() = Some(meter);
+    }
+
+    /// Waits until the rate allows another operation. Returns false once the window is closed.
+    pub(super) async fn admits(&self) -> bool {
+        if let Some(pace) = &self.pace {
+            let mut pace = pace.lock().await;
+            if !self.is_closed() {
+                pace.tick().await;
+            }
+        }
+        !self.is_closed()
     }
 
     /// Counts an operation that has just ended, if the window is open.
