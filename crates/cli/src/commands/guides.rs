@@ -41,6 +41,7 @@ static PAGES: &[(&str, &str)] = &[
     ("testing-with-fencepost", page!("testing-with-fencepost")),
     ("clients", page!("clients")),
     ("performance", page!("performance")),
+    ("measurements", page!("measurements")),
     ("limits", page!("limits")),
     ("rights", page!("rights")),
     ("glossary", page!("design/glossary")),
