@@ -140,7 +140,7 @@ impl Lookup<'_> {
         // The default context sorts first.
         let context = places.iter().flatten().map(Place::context).min()?;
         if places.iter().flatten().any(|it| it.context() != context) {
-            warnings.push(format!("several contexts have it, and its references are from `{context}`"));
+            warnings.push(format!("several contexts have it, and its references are from {context}"));
         }
         (context != DEFAULT_CONTEXT).then(|| context.to_owned())
     }

@@ -91,7 +91,7 @@ impl Fault {
             Self::LostResponse(api) => format!("One {} was carried out, but its connection closed before the response.", api.name()),
             Self::LateResponse => "A commit succeeded, but its response took some seconds.".into(),
             Self::Timeout => "A transaction timed out just before its commit.".into(),
-            Self::Zombie => "The application was paused as it began to work on some records, and woke beside a successor of the same name.".into(),
+            Self::Zombie => "The application was paused as it began to work on some records, and woke beside a successor with the same FENCEPOST_INSTANCE.".into(),
             Self::ZombieInGroup => "The application was paused as it began to work on some records, and woke after another instance had taken its partitions.".into(),
             Self::Rebalance => "A second instance joined the group while records arrived, and left again.".into(),
             Self::BrokerRestart => "The broker restarted while the application was idle.".into(),

@@ -200,7 +200,7 @@ impl Suite<'_> {
             "the application has a race, or its copies share a file, a port or a database; --jobs 1 rules out the latter".into(),
         );
         Ok(Case { status: Status::CannotJudge, finding: None, hint, ..suspicion }
-            .because("the output was wrong beside other runs, but not alone"))
+            .because("the output was wrong while other faults ran in parallel, but right when this fault ran by itself"))
     }
 
     fn record(&mut self, index: usize, case: Case) {

@@ -115,7 +115,7 @@ fn feeds(flows: &Flows, producer: &Producer, topic: &String) -> bool {
 
 fn mixed(it: &Committer) -> Finding {
     let evidence = format!(
-        "It sends its offsets of topic {} in transactions, and also commits them plainly. Such a commit stays when the transaction \
+        "It sends its offsets of topic {} in transactions, and also commits them outside a transaction. Such a commit stays when the transaction \
          aborts, so input is lost.",
         it.topic
     );
@@ -125,7 +125,7 @@ fn mixed(it: &Committer) -> Finding {
 
 fn in_step(it: &Committer, producer: &Producer) -> Finding {
     let evidence = format!(
-        "It commits its offsets of topic {} plainly. The producer has the same host and library, works at the same times, and sent \
+        "It commits its offsets of topic {} outside a transaction. The producer has the same host and library, works at the same times, and sent \
          no offsets in {} transactions. If they are one application, a crash repeats or loses records.",
         it.topic, producer.transactions
     );

@@ -24,7 +24,7 @@ const FREE_BYTES_MIN: u64 = 1 << 30;
 
 fencepost_inspect::view! {
     struct Finding {
-        /// `connection`, `advertised`, `brokers`, `readiness`, `partitions`, `transactions`, `applications`, `share-groups`, `clock`, `disk`, `settings`, `hanging`, `fsync` or `files`.
+        /// `connection`, `advertised`, `brokers`, `readiness`, `partitions`, `transactions`, `coordinators`, `applications`, `share-groups`, `clock`, `disk`, `settings`, `hanging`, `fsync` or `files`.
         check: &'static str,
         /// `ok`, `warning`, `failed`, or `skipped` if it could not be checked.
         status: &'static str,
