@@ -9,6 +9,7 @@ use std::rc::Rc;
 use std::task::Poll;
 
 use fencepost_backup::{Options, verify};
+use fencepost_config::{OFFSETS_TOPIC, ResourceType, TRANSACTION_STATE_TOPIC};
 use fencepost_kit::Rng;
 
 use super::bank::{ACCOUNTS, habits, settings};
@@ -85,6 +86,13 @@ pub(super) fn run_in_cluster(seed: u64, trace: Trace) -> Summary {
     // A point needs every partition online and every broker in agreement.
     world.respite_ms_max.set(2_000);
     world.create_internal_topics();
+    if is_lossy {
+        // These faults can take the disk of any partition's last in-sync replica, and no operator comes.
+        let (key, value) = world.election_rule();
+        for topic in [OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC] {
+            world.cluster.set_config(ResourceType::TOPIC.0, topic, key, value);
+        }
+    }
     let stage = Stage::new(Handle::Cluster(Rc::clone(&world)));
 
     let mut actors = workload(&stage, &mut rng, is_lossy);
