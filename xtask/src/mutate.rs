@@ -235,6 +235,8 @@ mod tests {
         for mutation in read_lists().unwrap() {
             wrong.extend(mutation.edits(workspace::root()).err().map(|error| error.to_string()));
             for test in &mutation.tests {
+                let manifest = read(&format!("{}/Cargo.toml", test.directory()));
+                assert!(manifest.contains(&format!("name = \"{}\"", test.package())), "{test}");
                 let head =
                     test.title().map_or(format!("fn {}(", test.function()), |title| format!("== {title}\n"));
                 wrong.extend(

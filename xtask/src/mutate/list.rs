@@ -112,7 +112,10 @@ impl Test {
 
     /// `fencepost-transaction` of `crates/transaction/src/…`.
     pub fn package(&self) -> String {
-        format!("fencepost-{}", self.parts()[1])
+        match self.parts()[1] {
+            "fencepost" => "fencepost".to_owned(),
+            directory => format!("fencepost-{directory}"),
+        }
     }
 
     /// The title, if this is a transcript. A single test runs all transcripts and reports those that differ.
