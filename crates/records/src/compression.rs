@@ -23,6 +23,8 @@ mod encoder;
 #[cfg(feature = "compression")]
 mod lz4;
 #[cfg(feature = "compression")]
+mod plain;
+#[cfg(feature = "compression")]
 mod snappy;
 #[cfg(feature = "compression")]
 mod window;
@@ -70,7 +72,7 @@ pub fn decompress(codec: CompressionType, payload: &[u8]) -> Result<Vec<u8>, Com
     match codec {
         CompressionType::None => Ok(payload.to_vec()),
         #[cfg(feature = "compression")]
-        _ => decoder::Decoder::new(codec, payload)?.read_all(DECOMPRESSED_BATCH_BYTES_MAX),
+        _ => decoder::Decoder::new(codec, payload)?.for_stored(true).read_all(DECOMPRESSED_BATCH_BYTES_MAX),
         #[cfg(not(feature = "compression"))]
         _ => Err(CompressionError::Unsupported),
     }
@@ -85,17 +87,29 @@ pub fn walk(
     record_bytes_max: i32,
     visit: impl FnMut(RecordShape),
 ) -> Result<(), RecordError> {
+    walk_as(true, codec, payload, count, record_bytes_max, visit)
+}
+
+/// Unless `is_stored`, the payload must also be one that Kafka's Java client can read.
+pub(crate) fn walk_as(
+    is_stored: bool,
+    codec: CompressionType,
+    payload: &[u8],
+    count: i32,
+    record_bytes_max: i32,
+    visit: impl FnMut(RecordShape),
+) -> Result<(), RecordError> {
     match codec {
         CompressionType::None => walk::walk(payload, count, visit),
         #[cfg(feature = "compression")]
         _ => {
             let decoder = decoder::Decoder::new(codec, payload).map_err(RecordError::Compression)?;
-            let mut window = window::Window::new(decoder, |_: &[u8]| ());
+            let mut window = window::Window::new(decoder.for_stored(is_stored), |_: &[u8]| ());
             walk::walk_source(&mut window, count, record_bytes_max, visit)
         }
         #[cfg(not(feature = "compression"))]
         _ => {
-            let _ = (count, record_bytes_max, visit);
+            let _ = (is_stored, count, record_bytes_max, visit);
             Err(RecordError::Compression(CompressionError::Unsupported))
         }
     }

@@ -13,7 +13,7 @@ use crate::header::{BatchError, BatchHeader, HEADER_BYTES, LOG_OVERHEAD_BYTES, T
 mod records;
 mod refusal;
 
-use records::{MaxTimestamp, RecordChecks};
+use records::{RecordChecks, Summary};
 pub use refusal::{AppendRefusal, RECORD_REFUSALS_MAX, RecordFault, RecordRefusal};
 
 /// The first version of Produce that supports zstd. Source: KIP-110.
@@ -76,6 +76,7 @@ pub struct ValidatedBatch {
     header: BatchHeader,
     payload: Bytes,
     max_timestamp_offset_delta: Option<i32>,
+    plain_bytes: usize,
 }
 
 impl ValidatedBatch {
@@ -92,6 +93,12 @@ impl ValidatedBatch {
     /// Bytes that go to the log.
     pub fn total_bytes(&self) -> usize {
         self.header.total_bytes()
+    }
+
+    /// The decompressed size of its records, without their length prefixes.
+    #[doc(hidden)]
+    pub fn plain_bytes(&self) -> usize {
+        self.plain_bytes
     }
 
     /// The offset delta of the first record with the maximum timestamp. `None` where no record has a timestamp; 0 under
@@ -154,21 +161,26 @@ pub fn validate(
     let codec = check_codec(&batch, origin)?;
     let checks = RecordChecks::new(batch.header(), rules, origin, now);
     let mut header = *batch.header();
-    let (payload, max_timestamp) = match target_compression(&header, codec, rules) {
+    let (payload, summary) = match target_compression(&header, codec, rules) {
         None => (batch.payload(), check_records(&batch, codec, checks)?),
         Some(target) => {
-            let (payload, max_timestamp) = recompress(&batch, codec, target, checks, rules, origin)?;
+            let (payload, summary) = recompress(&batch, codec, target, checks, rules, origin)?;
             header.attributes = header.attributes.with_compression(target.codec);
             header.batch_length = (HEADER_BYTES - LOG_OVERHEAD_BYTES + payload.len()) as i32;
-            (payload, max_timestamp)
+            (payload, summary)
         }
     };
     header.attributes = header.attributes.with_timestamp_type(rules.timestamp_type);
-    header.max_timestamp = max_timestamp.timestamp;
+    header.max_timestamp = summary.timestamp;
     if header != *batch.header() {
         header.crc = header.compute_crc(&payload);
     }
-    Ok(ValidatedBatch { header, payload, max_timestamp_offset_delta: max_timestamp.offset_delta })
+    Ok(ValidatedBatch {
+        header,
+        payload,
+        max_timestamp_offset_delta: summary.offset_delta,
+        plain_bytes: summary.plain_bytes,
+    })
 }
 
 /// Check 1: exactly one batch of magic 2. A trailing partial batch is dropped.
@@ -259,10 +271,10 @@ fn check_records(
     batch: &Batch,
     codec: CompressionType,
     mut checks: RecordChecks,
-) -> Result<MaxTimestamp, AppendRefusal> {
+) -> Result<Summary, AppendRefusal> {
     let (count, record_bytes_max) = (batch.header().record_count, checks.record_bytes_max());
     let payload = &batch.bytes()[HEADER_BYTES..];
-    compression::walk(codec, payload, count, record_bytes_max, |record| checks.see(record))
+    compression::walk_as(false, codec, payload, count, record_bytes_max, |record| checks.see(record))
         .map_err(AppendRefusal::Malformed)?;
     checks.finish()
 }
@@ -275,7 +287,7 @@ fn recompress(
     mut checks: RecordChecks,
     rules: &AppendRules,
     origin: AppendOrigin,
-) -> Result<(Bytes, MaxTimestamp), AppendRefusal> {
+) -> Result<(Bytes, Summary), AppendRefusal> {
     let (count, record_bytes_max) = (batch.header().record_count, checks.record_bytes_max());
     let payload = &batch.bytes()[HEADER_BYTES..];
     let batch_bytes_max = match origin {
@@ -286,11 +298,11 @@ fn recompress(
     let see = |record| checks.see(record);
     let repacked = compression::repack(codec, payload, target, bytes_max, count, record_bytes_max, see)
         .map_err(AppendRefusal::Malformed)?;
-    let max_timestamp = checks.finish()?;
+    let summary = checks.finish()?;
     match repacked {
         Repacked::Payload(packed) => {
             check_size(HEADER_BYTES + packed.len(), rules, origin)?;
-            Ok((packed.into(), max_timestamp))
+            Ok((packed.into(), summary))
         }
         Repacked::TooLarge(bytes) => {
             let bytes = HEADER_BYTES + bytes;

@@ -79,6 +79,8 @@ pub fn walk(payload: &[u8], count: i32, visit: impl FnMut(RecordShape)) -> Resul
 pub(crate) trait Source {
     /// Bytes consumed so far.
     fn position(&self) -> u64;
+    /// The next bytes, as far as they are in memory.
+    fn at_hand(&self) -> &[u8];
     /// Whether no byte is left.
     fn is_at_end(&mut self) -> Result<bool, RecordError>;
     /// The next byte.
@@ -95,6 +97,11 @@ struct SliceSource<'a> {
 impl Source for SliceSource<'_> {
     fn position(&self) -> u64 {
         self.at as u64
+    }
+
+    #[inline]
+    fn at_hand(&self) -> &[u8] {
+        &self.bytes[self.at..]
     }
 
     fn is_at_end(&mut self) -> Result<bool, RecordError> {
@@ -128,6 +135,13 @@ pub(crate) fn walk_source(
         return Err(RecordError::NegativeCount(count));
     }
     for index in 0..count {
+        // Most records lie within one piece, where the position can stay in a register. The others, and all faults, are read again.
+        let mut near = SliceSource { bytes: source.at_hand(), at: 0 };
+        if let Ok(record) = walk_record(&mut near, index, record_bytes_max) {
+            source.skip(near.position())?;
+            visit(record);
+            continue;
+        }
         if source.is_at_end()? {
             return Err(RecordError::TooFew { expected: count, found: index });
         }
@@ -136,6 +150,7 @@ pub(crate) fn walk_source(
     if source.is_at_end()? { Ok(()) } else { Err(RecordError::TrailingBytes) }
 }
 
+#[inline(always)]
 fn walk_record(
     source: &mut impl Source,
     index: i32,
@@ -172,7 +187,7 @@ fn walk_record(
 }
 
 /// Skips a length-prefixed field and returns whether it is non-null. Any negative length is null, as Kafka reads it.
-#[inline]
+#[inline(always)]
 fn skip_field(source: &mut impl Source, end: u64) -> Result<bool, RecordError> {
     let length = varint(source)?;
     if length < 0 {
@@ -185,7 +200,7 @@ fn skip_field(source: &mut impl Source, end: u64) -> Result<bool, RecordError> {
     Ok(true)
 }
 
-#[inline]
+#[inline(always)]
 fn varint(source: &mut impl Source) -> Result<i32, RecordError> {
     let first = source.byte()?;
     if first < 0x80 {
@@ -202,7 +217,7 @@ fn varint(source: &mut impl Source) -> Result<i32, RecordError> {
     Err(RecordError::VarintTooLong)
 }
 
-#[inline]
+#[inline(always)]
 fn varlong(source: &mut impl Source) -> Result<i64, RecordError> {
     let mut raw = 0;
     for at in 0..VARLONG_BYTES_MAX {

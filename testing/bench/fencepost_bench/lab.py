@@ -118,9 +118,6 @@ class Lab:
     def _node(self, side: str, folder: pathlib.Path, stack: contextlib.ExitStack, *settings: str, port: int = 0) -> Node:
         executable = self.executables[side.removesuffix(SYNCING)]
         node = stack.enter_context(Node(executable, folder / 'data', *settings, port=port or new_port(), log=self.folder / f'{side}.log'))
-        if port and side != KAFKA:
-            # The settings name its listeners.
-            node.command = [word for word in node.command if word not in ('--listen', node.bootstrap)]
         node.spawn()
         node.wait_for_ready_line()
 

@@ -52,9 +52,9 @@ class JavaClient:
         self.process.kill()
         self.process.wait()
 
-    def measure(self, row: Row, brokers: Brokers, topic: str, warm_up_s: float, seconds: float) -> Sample:
+    def measure(self, row: Row, brokers: Brokers, topic: str, warm_up_s: float, seconds: float, operations_max: int = 0) -> Sample:
         first = brokers.offsets(topic)
-        words: list[object] = [row.mode, brokers.bootstrap, topic, row.size, warm_up_s, seconds, row.operations_max, RECORDS_PER_S]
+        words: list[object] = [row.mode, brokers.bootstrap, topic, row.size, warm_up_s, seconds, operations_max or row.operations_max, RECORDS_PER_S]
         if row.stream:
             words += [row.batch, row.stream.codec, row.stream.consumers]
             if row.stream.has_tls:
@@ -122,13 +122,15 @@ class Loads:
             if not keeps_topic:
                 brokers.delete_topics()
 
-    def count_syncs(self, row: Row, brokers: Brokers, seconds: float) -> float:
-        """The syncs of all brokers for one transaction. Counting slows every system call a little, so it gets a round of its own."""
+    def count_calls(self, row: Row, brokers: Brokers, seconds: float) -> Sample:
+        """The calls of all brokers for one transaction. Counting slows every system call a little, so it gets a round of its own."""
         topic = self._topic(row, brokers)
         first = brokers.offsets(topic)
-        count = syncs.during(brokers.pids, lambda: self._run(row, brokers, topic, min(seconds, WARM_UP_S), seconds))
+        counts = syncs.during(brokers.pids, lambda: self._run(row, brokers, topic, min(seconds, WARM_UP_S), seconds))
+        assert counts['syncs'] or not row.setup.syncs, 'no sync was counted'
         # Each transaction has left a record and a marker, also those outside the measured time.
-        return count / ((brokers.offsets(topic) - first) / 2)
+        transactions = (brokers.offsets(topic) - first) / 2
+        return {figure: count / transactions for figure, count in counts.items()}
 
     def _run(self, row: Row, brokers: Brokers, topic: str, warm_up_s: float, seconds: float) -> Sample:
         if row.is_java:

@@ -1,7 +1,7 @@
 """Writes docs/performance.md, its plot, and the README's figures."""
 import pathlib
 
-from . import everyday_page, limits, memory, plot, results, sustained, warming
+from . import everyday_page, limits, memory, plot, results, sustained, syncs, warming
 from .lab import FIRST_LOADS, FLUSH, ROW_WARM_UP_SHARE, SHORT_BACK_OFF, SLOW_ROW_SHARES, WARM_UP_FACTORS
 from .markdown import MISSING, PAGE, SECTIONS_PAGE, STILL_WARMING, label, number, paragraph, rate_cell, table
 from .results import FENCEPOST, KAFKA, LIMITS, START, SYNCING, Results
@@ -114,7 +114,10 @@ def _losses(found: Results) -> str:
 
 def _notes(found: Results) -> list[str]:
     notes = [
-        "The `rdkafka-` rows measure the client's timer more than the broker. TIMER",
+        "The `rdkafka-` rows measure the client's timer more than the broker. librdkafka waits 1 ms before it adds a partition to a transaction, and "
+        'rounds what is left of that wait up to a whole millisecond whenever a response wakes it. In `rdkafka-copy`, the responses for the offset arrive '
+        'during that wait. A quick one prolongs it, and one that comes just after the millisecond does not. So a broker that syncs can get a higher rate '
+        'than one that does not.',
         'With many producers, one sync serves dozens of requests and the processors set the rate. So `fsync-txn-64` costs about as much as `txn-64`, and '
         'either can come out ahead: the speed of the machine drifts between two rows, which is why only the sides of one row take turns.',
     ]
@@ -168,10 +171,12 @@ def _disk(found: Results) -> list[str]:
 
 def _syncs(found: Results) -> list[str]:
     return [
-        '## Syncs',
-        paragraph("`perf` counts the sync calls of all Fencepost brokers in one more round, which includes the producers' start."),
-        table(['Row', 'Brokers', 'Producers', 'Syncs for a transaction'],
-              [[f'`{row.name}`', str(row.replicas), str(row.clients), _sides(found, row.name, 'syncs')[0]] for row in ROWS if row.counts_syncs]),
+        '## Syncs and other calls',
+        paragraph("`perf` counts these for all Fencepost brokers together, in one more round that includes the producers' start. "
+                  'Each figure is for one transaction. A context switch is a thread that goes to sleep or is preempted.'),
+        table(['Row', 'Brokers', 'Producers', 'Syncs', 'Writes to files', 'Writes to sockets', 'Context switches'],
+              [[f'`{row.name}`', str(row.replicas), str(row.clients), *(_sides(found, row.name, figure)[0] for figure in (*syncs.CALLS, 'switches'))]
+               for row in ROWS if row.counts_calls]),
     ]
 
 

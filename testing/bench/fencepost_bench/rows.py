@@ -71,8 +71,8 @@ class Row:
         return self.client is Client.JAVA
 
     @property
-    def counts_syncs(self) -> bool:
-        return self.setup.syncs and self.mode == 'txn' and self.client is not Client.LIBRDKAFKA
+    def counts_calls(self) -> bool:
+        return self.setup is not Setup.DEFAULT_BACK_OFF and self.mode == 'txn' and self.client is not Client.LIBRDKAFKA
 
     @property
     def unit(self) -> str:

@@ -55,13 +55,15 @@ def measure_read(row: Row, brokers: Brokers, topic: str, round_s: float, write: 
     writing = background(lambda: pace(round(WRITER_MB_S * 1e6 / row.operation_bytes), WRITER_START_S + WRITER_ROUNDS * round_s))
     try:
         time.sleep(WRITER_START_S)
+        first = brokers.offsets(topic)
         began, before_s = time.monotonic(), machine.processor_s(brokers.pids)
         read_bytes = _read(brokers, topic, row.clients, lambda so_far: so_far >= backlog or writing.done())
         seconds, used_s = time.monotonic() - began, machine.processor_s(brokers.pids) - before_s
+        added_bytes = (brokers.offsets(topic) - first) * row.size
     finally:
         writer = writing.result()
     return {'megabytes_per_second': read_bytes / 1e6 / seconds, 'broker_cpu_us': 1e6 * used_s / (read_bytes / FETCH_BYTES),
-            'writer_mb_s': writer['megabytes_per_second'], 'max_us': writer['max_us']}
+            'writer_mb_s': added_bytes / 1e6 / seconds, 'max_us': writer['max_us']}
 
 
 def _evict(brokers: Brokers, topic: str) -> None:

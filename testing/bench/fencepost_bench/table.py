@@ -81,10 +81,10 @@ class Run:
             with self._guarded(FENCEPOST):
                 sample(FENCEPOST, JAVA_WARM_UP_ROUNDS * self.method['seconds'], is_warm_up=True)
         self._rounds(list(brokers), sample)
-        if row.counts_syncs and syncs.can_count():
+        if row.counts_calls and syncs.can_count():
             for side in self.part['samples'].keys() - {KAFKA}:
                 with self._guarded(side):
-                    self.part['samples'][side][0]['syncs'] = self.lab.loads.count_syncs(row, brokers[side], seconds)
+                    self.part['samples'][side][0] |= self.lab.loads.count_calls(row, brokers[side], seconds)
         for side in brokers:
             try:
                 brokers[side].delete_topics()

@@ -7,11 +7,15 @@ import contextlib
 import pathlib
 import shutil
 import subprocess
-from collections.abc import Sequence
 
 from fencepost_harness.cluster import REPLICATED, Cluster
-from fencepost_harness.process import Node
+from fencepost_harness.process import Node, new_port
 from fencepost_harness.release import NEWEST, Release
+
+from .brokers import Brokers
+from .lab import with_tls
+from .loads import JavaClient
+from .rows import EVERYDAY
 
 # The arguments of `fencepost bench load`, and the number of operations.
 LOADS = {
@@ -25,20 +29,25 @@ LOADS = {
     'idle --mode=idle --partitions=50': 1000,
 }
 RECORDS = 10_000
+# Of each everyday load.
+TRANSACTIONS = 15
 COMMAND_S = 300
 
 
 class Training:
     """`scale` multiplies every number of operations."""
 
-    def __init__(self, executable: pathlib.Path, scale: float) -> None:
+    def __init__(self, executable: pathlib.Path, scale: float, kafka: Release, java: JavaClient) -> None:
+        self.kafka = kafka
+        self.java = java
         self.executable = executable
         self.scale = scale
 
     def standalone(self, folder: pathlib.Path, setting: str) -> None:
-        with Node(self.executable, folder / 'data', setting) as node:
+        port, tls_port = new_port(), new_port()
+        with Node(self.executable, folder / 'data', setting, *with_tls(folder, port, tls_port), port=port) as node:
             node.start()
-            self.exercise([node])
+            self.exercise(Brokers([node], folder, f'127.0.0.1:{tls_port}'))
             # A start that has logs to load.
             node.start()
             node.stop()
@@ -47,14 +56,14 @@ class Training:
             self.run('dump-log', '--print-data-log', f'--output={form}', node.data / 'one-0', node.data / '__cluster_metadata-0')
 
     def replicated(self, folder: pathlib.Path, setting: str) -> None:
-        with contextlib.closing(Release(NEWEST, folder / 'java.log')) as kafka, \
-                contextlib.closing(Cluster(kafka, self.executable, folder / 'cluster', REPLICATED)) as cluster:
+        with contextlib.closing(Cluster(self.kafka, self.executable, folder / 'cluster', REPLICATED)) as cluster:
             cluster.start_quorum(1)
-            self.exercise(cluster.start(*(cluster.broker(number, setting, 'default.replication.factor=3') for number in (1, 2, 3))))
+            nodes = cluster.start(*(cluster.broker(number, setting, 'default.replication.factor=3') for number in (1, 2, 3)))
+            self.exercise(Brokers(list(nodes), folder))
 
-    def exercise(self, nodes: Sequence[Node]) -> None:
+    def exercise(self, brokers: Brokers) -> None:
         """Runs the loads and the client tools, and stops the brokers."""
-        options = [f'--brokers={nodes[0].bootstrap}', '--timeout=2m']
+        options = [f'--brokers={brokers.bootstrap}', '--timeout=2m']
         for arguments, operations in LOADS.items():
             self.run('bench', 'load', *arguments.split(), '--yes', '--warm-up=0s', '--duration=2m', f'--operations={self.scaled(operations)}', *options)
         self.run('topic', 'create', 'lines', *options)
@@ -63,7 +72,11 @@ class Training:
             self.run('produce', 'lines', '-K:', f'--compression={codec}', '--batch-bytes=16384', '--transactional-id=lines', *options, stdin=lines)
         for command in ('consume lines many --exit --group=readers', 'consume lines --exit --output=ndjson', 'txn list', 'group describe readers'):
             self.run(*command.split(), *options)
-        for node in nodes:
+        for row in EVERYDAY:
+            if row.stream and row.replicas == len(brokers.nodes):
+                brokers.create(row.name, row.stream.partitions)
+                self.java.measure(row, brokers, row.name, 0, COMMAND_S, self.scaled(TRANSACTIONS))
+        for node in brokers.nodes:
             node.stop()
 
     def scaled(self, count: int) -> int:
@@ -80,14 +93,17 @@ def main() -> None:
     parser.add_argument('--scratch', type=pathlib.Path, required=True)
     parser.add_argument('--scale', type=float, default=1)
     options = parser.parse_args()
-    training = Training(options.executable.resolve(), options.scale)
-    for setup in (training.standalone, training.replicated):
-        for durability in ('page-cache', 'fsync'):
-            folder = options.scratch.resolve() / f'{setup.__name__}-{durability}'
-            print(f'training: {folder.name}', flush=True)
-            folder.mkdir(parents=True)
-            setup(folder, f'fencepost.durability={durability}')
-            shutil.rmtree(folder)
+    scratch = options.scratch.resolve()
+    scratch.mkdir(parents=True, exist_ok=True)
+    with contextlib.closing(Release(NEWEST, scratch / 'java.log')) as kafka, contextlib.closing(JavaClient(kafka)) as java:
+        training = Training(options.executable.resolve(), options.scale, kafka, java)
+        for setup in (training.standalone, training.replicated):
+            for durability in ('page-cache', 'fsync'):
+                folder = scratch / f'{setup.__name__}-{durability}'
+                print(f'training: {folder.name}', flush=True)
+                folder.mkdir()
+                setup(folder, f'fencepost.durability={durability}')
+                shutil.rmtree(folder)
 
 
 if __name__ == '__main__':

@@ -103,7 +103,7 @@ const KIT: &str = "fencepost-kit";
 const CODEGEN: &str = "fencepost-codegen";
 
 /// What the core crates may take from others; the engine may also log, swap pointers and compute digests.
-const CORE_TAKES: [&str; 14] = [
+const CORE_TAKES: [&str; 16] = [
     "ring",
     "subtle",
     "base64",
@@ -112,7 +112,9 @@ const CORE_TAKES: [&str; 14] = [
     "thiserror",
     "crc32c",
     "flate2",
+    "lz4",
     "lz4_flex",
+    "memchr",
     "rpds",
     "snap",
     "zstd",

@@ -4,6 +4,7 @@ use std::rc::Rc;
 
 use fencepost_broker::BrokerState;
 use fencepost_config::TRANSACTION_STATE_TOPIC;
+use fencepost_kit::requests::{marker, write_markers};
 use fencepost_kit::{Cluster, CrashModel, Producer, QUORUM, Verdict};
 use fencepost_protocol::messages::{
     BrokerHeartbeatRequest, BrokerRegistrationRequest, FetchRequest, InitProducerIdRequest,
@@ -286,6 +287,20 @@ fn a_late_heartbeat_makes_no_leader_of_a_short_log() {
     cluster.run_until(|| cluster.isr("t", 0) == [1, 2]);
     cluster.advance_ms(1_000);
     assert_eq!(cluster.values("t", 0), ["a"]);
+}
+
+/// The notes wait in memory, but not beyond the acknowledgement.
+#[test]
+fn every_replica_notes_its_end_before_an_acknowledgement() {
+    let cluster = three(&[]);
+    let call = cluster.client(1).send(1, &write_markers(vec![marker((7, 0), false, 0, &[("t", 0)])]));
+    cluster.run_until(|| call.is_done());
+    let noted = [1, 2, 3].map(|id| cluster.disk(id, 0).content("fencepost.log-ends").last().copied());
+    assert_eq!(noted, [Some(2); 3]);
+
+    [2, 3].into_iter().for_each(|id| cluster.kill(id));
+    assert_eq!(cluster.produce("t", 0, 1, &["b"]), 0);
+    assert_eq!(cluster.disk(1, 0).content("fencepost.log-ends").last(), Some(&3));
 }
 
 /// A replica that left this broker and comes back need not reach the end that it had.

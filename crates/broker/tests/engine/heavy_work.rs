@@ -140,6 +140,24 @@ fn connections_take_turns() {
     assert_eq!(rows(&one.response()), [(0, 1)]);
 }
 
+/// Only gzip does not tell its size beforehand. Its ordinary batches share one piece of work.
+#[test]
+fn an_everyday_request_changes_threads_at_most_once() {
+    use CompressionType::{Gzip, Lz4, Snappy, Zstd};
+    let world = World::new();
+    world.create_topic("t", 12);
+    world.hold_works();
+    let value: String = (0..5_000).map(|number| format!("\"id\":{},", number * 7_919 % 99_991)).collect();
+    for (codec, pieces) in [(Lz4, 0), (Snappy, 0), (Zstd, 0), (Gzip, 1)] {
+        let (client, batch) = (world.client(), packed(&world, codec, value.as_bytes()));
+        let call =
+            client.send(9, &produce(None, -1, (0..12).map(|index| ("t", index, batch.clone())).collect()));
+        assert_eq!(std::iter::from_fn(|| world.work_one()).count(), pieces, "{codec}");
+        world.settle();
+        assert!(rows(&call.response()).iter().all(|(code, _)| *code == 0));
+    }
+}
+
 /// The batches of an idempotent producer stay in the order of their sequences, whichever of them are heavy.
 #[test]
 fn sequences_keep_their_order() {

@@ -125,6 +125,7 @@ impl Replica {
         let mut state = self.state.lock();
         let Some(position) = state.position(leader_epoch) else { return Readiness::Gone };
         if !self.sync_if_due(cx, &mut state) {
+            state.log.acknowledge_end();
             return Readiness::Ready(position);
         }
         state.following.after_sync = Some(retry());

@@ -68,7 +68,9 @@ impl Directory {
             return refuse("it is a broker's; `fencepost cluster grow` turns a single node into a cluster");
         }
         if has(SETTINGS_FILE) && !has(LOG) {
-            return refuse(&format!("it has lost {LOG}, and must not vote again; empty it, and do not restore an older copy"));
+            return refuse(&format!(
+                "it has lost {LOG}, and must not vote again; empty it, and do not restore an older copy"
+            ));
         }
         let meta = read_meta(&self.path)?;
         if let Some(id) = settings.properties.get(CLUSTER_ID).filter(|id| *id != meta.cluster_id) {

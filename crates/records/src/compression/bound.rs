@@ -9,6 +9,8 @@ const GZIP_RATIO_MAX: usize = 1_032;
 const LZ4_RATIO_MAX: usize = 255;
 /// A Snappy copy element takes three bytes and writes at most 64.
 const SNAPPY_RATIO_MAX: usize = 22;
+/// The blocks of a larger LZ4 or Snappy payload are not counted.
+const COUNTED_BYTES_MAX: usize = 2 << 20;
 /// The maximum decompressed size of a Zstandard block. Source: RFC 8878 §3.1.1.2.3.
 const ZSTD_BLOCK_BYTES_MAX: usize = 128 * 1024;
 const ZSTD_MAGIC: u32 = 0xfd2f_b528;
@@ -18,7 +20,11 @@ const ZSTD_CHECKSUM_BYTES: usize = 4;
 /// An upper bound on the bytes that decompressing a payload produces before it succeeds or fails. Unrecognized framing
 /// gives `usize::MAX`.
 pub fn inflated_bytes_max(codec: CompressionType, payload: &[u8]) -> usize {
-    let by_ratio = |ratio: usize| payload.len().saturating_mul(ratio);
+    let by_ratio = |ratio: usize| {
+        // Empty blocks take time too, and so does counting them.
+        let counted = (payload.len() <= COUNTED_BYTES_MAX).then(|| by_blocks(codec, payload)).flatten();
+        counted.unwrap_or(usize::MAX).clamp(payload.len(), payload.len().saturating_mul(ratio))
+    };
     match codec {
         CompressionType::None => payload.len(),
         CompressionType::Gzip => by_ratio(GZIP_RATIO_MAX),
@@ -26,6 +32,21 @@ pub fn inflated_bytes_max(codec: CompressionType, payload: &[u8]) -> usize {
         CompressionType::Lz4 => by_ratio(LZ4_RATIO_MAX),
         CompressionType::Zstd => zstd_bytes_max(payload).unwrap_or(usize::MAX),
     }
+}
+
+/// The ratios alone would make every ordinary batch look a hundred times its size.
+#[cfg(feature = "compression")]
+fn by_blocks(codec: CompressionType, payload: &[u8]) -> Option<usize> {
+    match codec {
+        CompressionType::Snappy => super::snappy::plain_bytes_max(payload),
+        CompressionType::Lz4 => super::lz4::Frame::new(payload)?.plain_bytes_max(),
+        CompressionType::None | CompressionType::Gzip | CompressionType::Zstd => None,
+    }
+}
+
+#[cfg(not(feature = "compression"))]
+fn by_blocks(_: CompressionType, _: &[u8]) -> Option<usize> {
+    None
 }
 
 /// The sum over all blocks; `None` if the framing is invalid.
@@ -120,6 +141,21 @@ mod tests {
                     let bound = inflated_bytes_max(codec, &payload);
                     assert!(bound >= plain.len(), "{codec} {level:?}: {bound} for {} bytes", plain.len());
                 }
+            }
+        }
+    }
+
+    /// Otherwise an everyday request would go to a worker thread.
+    #[test]
+    fn the_bound_of_a_codec_with_blocks_is_close() {
+        let empty =
+            [Compression::new(CompressionType::Snappy).compress(&[]).unwrap(), [0, 0, 0, 1, 0].repeat(99)]
+                .concat();
+        assert_eq!(inflated_bytes_max(CompressionType::Snappy, &empty), empty.len());
+        for plain in plains().into_iter().filter(|plain| plain.len() < COUNTED_BYTES_MAX) {
+            for codec in [CompressionType::Lz4, CompressionType::Snappy] {
+                let bound = inflated_bytes_max(codec, &Compression::new(codec).compress(&plain).unwrap());
+                assert!(bound <= plain.len() + 65_536, "{codec}: {bound} for {} bytes", plain.len());
             }
         }
     }

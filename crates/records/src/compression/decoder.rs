@@ -5,6 +5,7 @@ use std::io::Read;
 use alloc::vec::Vec;
 use flate2::bufread::MultiGzDecoder;
 
+use super::plain::Plain;
 use super::{CompressionError, CompressionType, lz4, snappy, zstd};
 
 /// Maximum decompressed bytes requested from gzip or zstd at a time. Small payloads use less.
@@ -48,14 +49,23 @@ impl<'a> Decoder<'a> {
         })
     }
 
+    /// Lets it read all that any release has accepted.
+    pub(super) fn for_stored(mut self, is_stored: bool) -> Self {
+        if let Stream::Lz4(frame) = &mut self.stream {
+            frame.is_stored = is_stored;
+        }
+        self
+    }
+
     /// Appends the next piece to `out`. At the end of the payload it appends nothing and returns false.
-    pub(super) fn read_piece(&mut self, out: &mut Vec<u8>) -> Result<bool, CompressionError> {
+    pub(super) fn read_piece(&mut self, out: &mut Plain) -> Result<bool, CompressionError> {
         let corrupt = CompressionError::Corrupt(self.codec);
         match &mut self.stream {
-            Stream::Gzip(decoder) => read_some(decoder, out, self.piece_bytes).ok_or(corrupt),
+            Stream::Gzip(decoder) => {
+                Ok(out.append(self.piece_bytes, |room| fill(decoder, room)).ok_or(corrupt)? > 0)
+            }
             Stream::Zstd(frames) => {
-                out.reserve(self.piece_bytes);
-                frames.read_some(out).ok_or(corrupt)
+                Ok(out.append(self.piece_bytes, |room| frames.read_some(room)).ok_or(corrupt)? > 0)
             }
             Stream::Lz4(frame) => frame.read_block(out).ok_or(corrupt),
             Stream::Snappy(blocks) => match blocks.next_block().ok_or(corrupt)? {
@@ -67,21 +77,19 @@ impl<'a> Decoder<'a> {
 
     /// Decompresses the rest of the payload, failing above `bytes_max`.
     pub(super) fn read_all(mut self, bytes_max: usize) -> Result<Vec<u8>, CompressionError> {
-        let mut out = Vec::new();
+        let mut out = Plain::default();
         while self.read_piece(&mut out)? {
-            if out.len() > bytes_max {
+            if out.bytes().len() > bytes_max {
                 return Err(CompressionError::TooLarge { bytes_max });
             }
         }
-        Ok(out)
+        Ok(out.into_vec())
     }
 }
 
-/// Reads up to a piece; `Some(false)` at the end, `None` on an error.
-fn read_some(reader: &mut impl Read, out: &mut Vec<u8>, piece_bytes: usize) -> Option<bool> {
-    let before = out.len();
-    out.resize(before + piece_bytes, 0);
-    let mut filled = before;
+/// Reads until `out` is full or the payload ends. Returns the number of bytes, or `None` on an error.
+fn fill(reader: &mut impl Read, out: &mut [u8]) -> Option<usize> {
+    let mut filled = 0;
     while filled < out.len() {
         match reader.read(&mut out[filled..]) {
             Ok(0) => break,
@@ -90,6 +98,5 @@ fn read_some(reader: &mut impl Read, out: &mut Vec<u8>, piece_bytes: usize) -> O
             Err(_) => return None,
         }
     }
-    out.truncate(filled);
-    Some(filled > before)
+    Some(filled)
 }

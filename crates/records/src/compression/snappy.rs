@@ -3,6 +3,8 @@
 
 use alloc::vec::Vec;
 
+use super::plain::Plain;
+
 const MAGIC: [u8; 8] = [0x82, b'S', b'N', b'A', b'P', b'P', b'Y', 0];
 const VERSION: i32 = 1;
 const HEADER_BYTES: usize = 16;
@@ -68,13 +70,19 @@ impl<'a> Block<'a> {
     }
 
     /// Appends the decompressed bytes to `out`.
-    pub(super) fn read(&self, out: &mut Vec<u8>) -> Option<()> {
-        let before = out.len();
-        out.resize(before + self.plain_bytes, 0);
-        let written = snap::raw::Decoder::new().decompress(self.raw, &mut out[before..]).ok()?;
-        out.truncate(before + written);
-        Some(())
+    pub(super) fn read(&self, out: &mut Plain) -> Option<()> {
+        out.append(self.plain_bytes, |room| snap::raw::Decoder::new().decompress(self.raw, room).ok())
+            .map(drop)
     }
+}
+
+/// The sum of the sizes that the blocks declare, which none may exceed; `None` if the framing is invalid.
+pub(super) fn plain_bytes_max(payload: &[u8]) -> Option<usize> {
+    let (mut blocks, mut bytes) = (Blocks::new(payload)?, 0_usize);
+    while let Some(block) = blocks.next_block()? {
+        bytes = bytes.checked_add(block.plain_bytes)?;
+    }
+    Some(bytes)
 }
 
 fn skip_header(stream: &[u8]) -> Option<&[u8]> {

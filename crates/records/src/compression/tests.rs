@@ -166,6 +166,36 @@ fn lz4_frames_that_java_refuses() {
     assert_eq!(read(CompressionType::Lz4, &large), refused, "block above 64 KiB");
 }
 
+/// The library has one loop for the end of a block and another for the rest. Each is tried on a buffer that has been used.
+#[test]
+fn an_lz4_match_at_offset_zero_is_refused() {
+    for (tail_bytes, offset) in [(15, 1), (15, 0), (200, 1), (200, 0)] {
+        let tail = vec![b'b'; usize::from(tail_bytes)];
+        let block =
+            [&[0x1f, b'a', 1, 0, 255, 3, 0x10, b'c', offset, 0, 0xf0, tail_bytes - 15], &tail[..]].concat();
+        let head = [0x04, 0x22, 0x4d, 0x18, 0x60, 0x40, 0x82];
+        let frame = [&head[..], &(block.len() as u32).to_le_bytes(), &block, &[0; 4]].concat();
+        let mut used = plain::Plain::default();
+        used.append(1_000, |room| {
+            room.fill(7);
+            Some(0)
+        });
+        let read = lz4::Frame::new(&frame).unwrap().read_block(&mut used);
+        assert_eq!(read.is_some(), offset > 0, "{tail_bytes}");
+    }
+}
+
+/// Java cannot read a block with fewer than five bytes after its last match.
+#[test]
+fn an_lz4_block_that_ends_too_soon_is_refused_unless_it_is_stored() {
+    // One record, whose value is an `a` and a match of eight more.
+    let frame = hex::decode("04224d186040820c000000741e0000000112610100100000000000").unwrap();
+    let walked = |is_stored| walk_as(is_stored, CompressionType::Lz4, &frame, 1, i32::MAX, |_| ());
+    assert_eq!(walked(false), Err(RecordError::Compression(CompressionError::Corrupt(CompressionType::Lz4))));
+    assert_eq!(walked(true), Ok(()));
+    assert!(read(CompressionType::Lz4, &frame).unwrap().ends_with(b"aaaaaaaaa\0"));
+}
+
 /// Block checksums are verified, but the content checksum is not (storage-formats §5).
 #[test]
 fn lz4_checksums() {

@@ -37,27 +37,21 @@ impl<'a> Frames<'a> {
         Some(Self { context: Some(context), payload, at: 0, inside_frame: false })
     }
 
-    /// Decompresses into the spare capacity of `out`. Returns `Some(false)` at the end, and `None` if a frame is
-    /// invalid or truncated.
-    pub(super) fn read_some(&mut self, out: &mut Vec<u8>) -> Option<bool> {
-        let before = out.len();
-        while out.len() == before {
-            if self.at == self.payload.len() && !self.inside_frame {
-                return Some(false);
-            }
+    /// Decompresses into `out`. Returns the number of bytes, which is 0 only at the end, or `None` if a frame is invalid or
+    /// truncated.
+    pub(super) fn read_some(&mut self, out: &mut [u8]) -> Option<usize> {
+        let mut output = OutBuffer::around(out);
+        while output.pos() == 0 && (self.at < self.payload.len() || self.inside_frame) {
             let mut input = InBuffer::around(&self.payload[self.at..]);
-            let bytes_wanted = {
-                let mut output = OutBuffer::around_pos(out, before);
-                self.context.as_mut()?.decompress_stream(&mut output, &mut input).ok()?
-            };
+            let bytes_wanted = self.context.as_mut()?.decompress_stream(&mut output, &mut input).ok()?;
             let taken = input.pos();
             self.at += taken;
             self.inside_frame = bytes_wanted != 0;
-            if self.inside_frame && taken == 0 && out.len() == before {
+            if self.inside_frame && taken == 0 && output.pos() == 0 {
                 return None;
             }
         }
-        Some(true)
+        Some(output.pos())
     }
 }
 

@@ -8,12 +8,13 @@ use super::{AppendOrigin, AppendRules};
 use crate::header::{BatchHeader, TimestampType};
 use crate::walk::RecordShape;
 
-/// The largest timestamp of a batch and where it is.
+/// The largest timestamp of a batch, where it is, and the size of the records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct MaxTimestamp {
+pub(super) struct Summary {
     pub(super) timestamp: Millis,
     /// `None` where no record has a timestamp.
     pub(super) offset_delta: Option<i32>,
+    pub(super) plain_bytes: usize,
 }
 
 /// The validation state accumulated over the records of one batch.
@@ -26,7 +27,7 @@ pub(super) struct RecordChecks {
     record_count: i32,
     earliest: Millis,
     latest: Millis,
-    max: MaxTimestamp,
+    summary: Summary,
     wrong_offset_delta: Option<RecordShape>,
     record_bytes_max: i32,
     refused: Vec<RecordRefusal>,
@@ -46,7 +47,7 @@ impl RecordChecks {
             record_count: header.record_count,
             earliest: Millis(now.0.saturating_sub(rules.timestamp_before_max_ms)),
             latest: now.plus(rules.timestamp_after_max_ms),
-            max: MaxTimestamp { timestamp: Millis::NONE, offset_delta: None },
+            summary: Summary { timestamp: Millis::NONE, offset_delta: None, plain_bytes: 0 },
             wrong_offset_delta: None,
             record_bytes_max: if is_client { rules.record_bytes_max } else { i32::MAX },
             refused: Vec::new(),
@@ -69,9 +70,10 @@ impl RecordChecks {
             self.wrong_offset_delta = self.wrong_offset_delta.or(Some(record));
         }
         let timestamp = Millis(self.base_timestamp.0.wrapping_add(record.timestamp_delta));
-        if timestamp > self.max.timestamp {
-            self.max = MaxTimestamp { timestamp, offset_delta: Some(record.index) };
+        if timestamp > self.summary.timestamp {
+            self.summary = Summary { timestamp, offset_delta: Some(record.index), ..self.summary };
         }
+        self.summary.plain_bytes += record.body_bytes as usize;
         if let AppendOrigin::Client { .. } = self.origin
             && let Some(fault) = self.fault(record, timestamp)
         {
@@ -104,8 +106,8 @@ impl RecordChecks {
         }
     }
 
-    /// Finishes validation and returns the maximum timestamp for the header.
-    pub(super) fn finish(self) -> Result<MaxTimestamp, AppendRefusal> {
+    /// Finishes validation.
+    pub(super) fn finish(self) -> Result<Summary, AppendRefusal> {
         if let Some(record) = self.wrong_offset_delta {
             return Err(AppendRefusal::OffsetDelta { index: record.index, found: record.offset_delta });
         }
@@ -118,8 +120,10 @@ impl RecordChecks {
             });
         }
         Ok(match self.rules.timestamp_type {
-            TimestampType::CreateTime => self.max,
-            TimestampType::LogAppendTime => MaxTimestamp { timestamp: self.now, offset_delta: Some(0) },
+            TimestampType::CreateTime => self.summary,
+            TimestampType::LogAppendTime => {
+                Summary { timestamp: self.now, offset_delta: Some(0), ..self.summary }
+            }
         })
     }
 }

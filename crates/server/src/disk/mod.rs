@@ -250,6 +250,7 @@ impl DiskFile for RealFile {
     fn write_at(&self, position: u64, slices: &[&[u8]]) -> DiskResult<()> {
         match slices {
             // An append, which should not allocate.
+            [bytes] => self.write_all(position, &mut [IoSlice::new(bytes)]),
             [header, payload] => self.write_all(position, &mut [IoSlice::new(header), IoSlice::new(payload)]),
             _ => {
                 self.write_all(position, &mut Vec::from_iter(slices.iter().map(|slice| IoSlice::new(slice))))

@@ -5,6 +5,7 @@
 //! A connection submits at most `WORKS_OF_A_CONNECTION_MAX` jobs and is not read while any is pending, so the
 //! number of connections bounds the queue.
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Condvar, PoisonError};
 
@@ -20,6 +21,11 @@ const WORKERS_MIN: usize = 2;
 const WORKERS_MAX: usize = 16;
 /// Maximum number of queued jobs. It is never exceeded, because a connection with pending jobs is not read.
 const QUEUE_MAX: usize = CONNECTIONS_MAX * WORKS_OF_A_CONNECTION_MAX;
+
+thread_local! {
+    /// The connection of the short job that this thread runs, until that job has queued another.
+    static SERVED: Cell<Option<ConnectionId>> = const { Cell::new(None) };
+}
 
 /// The queues that the threads share.
 #[derive(Default)]
@@ -120,16 +126,23 @@ impl Workers {
             // No thread is left to run it, so its request gets no response.
             return drop(work);
         }
+        let (span, connection) = (work.span, work.connection);
         queue.push(work);
         drop(queue);
-        // Wake all threads, because one of them runs only short jobs.
-        self.wanted.notify_all();
+        match span {
+            // A request that is done batch by batch needs no second thread: this one looks at the queue next.
+            Span::Short if SERVED.take() == Some(connection) => {}
+            Span::Short => self.wanted.notify_one(),
+            // One of the threads runs only short jobs.
+            Span::Long => self.wanted.notify_all(),
+        }
     }
 
     /// A worker's main loop.
     pub(crate) fn run(&self, does: Does, clock: &Clock, pulse: &Pulse) {
         while let Some(work) = self.next(does) {
             let _steady = clock.steady();
+            SERVED.set((work.span == Span::Short).then_some(work.connection));
             pulse.step(|| work.run(clock.now()));
         }
     }
@@ -141,6 +154,9 @@ impl Workers {
                 return None;
             }
             if let Some(work) = queue.pop(does) {
+                if queue.short.count > 0 {
+                    self.wanted.notify_one();
+                }
                 return Some(work);
             }
             queue = self.wanted.wait(queue).unwrap_or_else(PoisonError::into_inner);
@@ -162,6 +178,8 @@ impl Workers {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use fencepost_types::Now;
 
     use super::*;
@@ -187,6 +205,24 @@ mod tests {
             order(&mut queues, Does::Any).into_iter().map(|(connection, _)| connection).collect();
         assert_eq!(order, [1, 2, 3, 1, 2, 1]);
         assert_eq!((queues.short.count, queues.long.count), (0, 0));
+    }
+
+    /// The next piece of a request wakes no thread. If its own thread turns to a long job, another takes the piece.
+    #[test]
+    fn a_piece_that_is_left_behind_wakes_a_thread() {
+        let (workers, (sender, taken)) = (Workers::default(), std::sync::mpsc::channel());
+        let work = |connection, span| Work::new(ConnectionId(connection), span, Now::default(), |_| {});
+        workers.push(work(1, Span::Long));
+        std::thread::scope(|scope| {
+            scope.spawn(|| sender.send(workers.next(Does::Short).map(|work| work.connection)));
+            assert!(taken.recv_timeout(Duration::from_millis(50)).is_err());
+            SERVED.set(Some(ConnectionId(2)));
+            workers.push(work(2, Span::Short));
+            let own = workers.next(Does::Any).map(|work| work.span);
+            let other = taken.recv_timeout(Duration::from_secs(30));
+            workers.stop();
+            assert_eq!((own, other), (Some(Span::Long), Ok(Some(ConnectionId(2)))));
+        });
     }
 
     /// The short-job thread takes no long job, and a general thread starves neither kind.

@@ -16,7 +16,7 @@ use crate::segment::Segment;
 /// Bytes read at a time to check the headers of small batches.
 const WINDOW_BYTES: usize = 256 * 1024;
 /// Batches of this average size get a short read each, which is cheaper than copying their records.
-const LARGE_BATCH_BYTES: usize = 32 * 1024;
+const LARGE_BATCH_BYTES: usize = 8 * 1024;
 /// That read also covers a few transaction markers and the header behind them.
 const GLIMPSE_BYTES: usize = 512;
 

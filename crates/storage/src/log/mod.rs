@@ -206,9 +206,24 @@ impl Log {
     }
 
     /// Must follow each change of the log end, before that is acknowledged.
-    pub(crate) fn note_end(&self) {
-        if let Some(slot) = &self.end_slot {
+    pub(crate) fn note_end(&mut self) {
+        if let Some(slot) = &mut self.end_slot {
             slot.note(self.log_end_offset);
+        }
+    }
+
+    /// [`Self::note_end`] for an append. The high watermark or [`Self::acknowledge_end`] has the note written.
+    fn note_end_later(&mut self) {
+        if let Some(slot) = &mut self.end_slot {
+            slot.defer(self.log_end_offset);
+        }
+    }
+
+    /// Must precede an acknowledgement above the high watermark: a follower's Fetch, or the response to `acks=1`.
+    #[doc(hidden)]
+    pub fn acknowledge_end(&mut self) {
+        if let Some(slot) = &mut self.end_slot {
+            slot.cover(self.log_end_offset);
         }
     }
 
@@ -218,6 +233,9 @@ impl Log {
         self.high_watermark = bounded.max(self.high_watermark).min(self.log_end_offset);
         self.producers.on_high_watermark(self.high_watermark);
         self.unreplicated.forget_below(self.high_watermark);
+        if let Some(slot) = &mut self.end_slot {
+            slot.cover(self.high_watermark);
+        }
     }
 
     /// Replaces the configuration, effective from the next append.

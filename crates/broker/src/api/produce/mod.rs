@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use fencepost_config::is_internal;
-use fencepost_engine::{Cx, Gather, Mark, Replica, Tenure};
+use fencepost_engine::{Cx, Gather, Mark, Replica, Span, Tenure};
 use fencepost_events::Asker;
 use fencepost_partition::VerificationGuard;
 use fencepost_protocol::messages::ProduceRequest;
@@ -29,7 +29,9 @@ use fencepost_types::{ErrorCode, Offset, PartitionIndex, ProducerEpoch, Producer
 use super::Node;
 use super::request::exchange::Exchange;
 use super::request::rights::{Operation::Write, Right, Rights};
-use super::request::weight::{COMPRESSION_WEIGHT, PLAIN_BYTES_LIGHT_MAX, span_of_records};
+use super::request::weight::{
+    COMPRESSION_WEIGHT, PLAIN_BYTES_LIGHT_MAX, span_of_records, weight_of_validated,
+};
 use crate::cluster::session::Lease;
 use crate::presence::Producer;
 use crate::remedies::partial_commits::{PartialCommits, Report};
@@ -139,6 +141,8 @@ struct Appended {
     end_offset: Offset,
     /// Whether followers must acknowledge it.
     is_replicated: bool,
+    /// [`Part::weight`], now that the size is known.
+    weight: usize,
     result: PartitionResult,
 }
 
@@ -275,12 +279,16 @@ impl ProduceJob {
     fn append_on_worker(mut self, cx: &Cx) {
         let span = span_of_records(self.ready.front().map_or(0, Part::weight));
         Arc::clone(&self.exchange.connection).work(cx, span, move |cx| {
-            let mut weight = 0_usize;
-            while self.append_next(cx) {
-                weight = weight.saturating_add(self.ready.front().map_or(0, Part::weight));
-                if weight > PLAIN_BYTES_LIGHT_MAX {
+            let mut spent = 0_usize;
+            while let Some(part) = self.ready.front() {
+                let (weight, appended) = (part.weight(), self.appended.len());
+                if spent > PLAIN_BYTES_LIGHT_MAX || (spent > 0 && span_of_records(weight) == Span::Long) {
                     return self.append_on_worker(cx);
                 }
+                self.append_next(cx);
+                // The bound of a gzip batch is 200 times its usual size. A piece for each would also cost a sync for each.
+                spent =
+                    spent.saturating_add(self.appended.get(appended).map_or(weight, |it| it.weight).max(1));
             }
             self.wait(cx);
         });
@@ -447,6 +455,9 @@ impl Part {
         }
         let (guard, tenure) = guard.map_or((None, tenure), |(guard, tenure)| (Some(guard), tenure));
         let outcome = replica.append_as_leader(cx, tenure, &batch, guard, Some(asker)).map_err(result)?;
+        if acks != ACKS_ALL {
+            replica.with(|state| state.log.acknowledge_end()).map_err(result)?;
+        }
         let (base_offset, last_offset, log_append_time) = match outcome {
             AppendOutcome::Appended(new) => (new.base_offset, new.last_offset, new.log_append_time),
             AppendOutcome::Duplicate { base_offset, last_offset, log_append_time } => {
@@ -454,7 +465,8 @@ impl Part {
             }
         };
         let result = PartitionResult { base_offset, log_append_time, ..result(ErrorCode::None) };
-        Ok(Appended { slot, replica, tenure, end_offset: last_offset.next(), is_replicated, result })
+        let weight = weight_of_validated(header.as_ref().unwrap_or(batch.header()), &batch);
+        Ok(Appended { slot, replica, tenure, end_offset: last_offset.next(), is_replicated, weight, result })
     }
 
     fn sent(&self, exchange: &Exchange) -> Option<Sent> {

@@ -3,6 +3,7 @@
 use fencepost_config::ResourceType;
 use fencepost_engine::Span;
 use fencepost_protocol::{ApiKey, RequestBody};
+use fencepost_records::{BatchHeader, CompressionType, ValidatedBatch};
 
 use crate::api::Node;
 use crate::remedies::inquiry;
@@ -17,6 +18,8 @@ const PRODUCE_FRAME_BYTES_LIGHT_MAX: usize = 1024 * 1024 + 64 * 1024;
 pub(crate) const PLAIN_BYTES_LIGHT_MAX: usize = 4 * 1024 * 1024;
 /// The approximate cost of compressing records, relative to validating them.
 pub(crate) const COMPRESSION_WEIGHT: usize = 64;
+/// A compressed byte counts as at least this many, because even blocks without content take time to decode.
+const STORED_BYTE_WEIGHT: usize = 16;
 /// The most uncompressed record bytes whose validation counts as short work.
 const PLAIN_BYTES_SHORT_MAX: usize = 64 * 1024 * 1024;
 /// The largest frame whose decoding and handling count as short work.
@@ -41,6 +44,14 @@ pub(crate) fn span_of_frame(bytes: usize) -> Span {
 /// How long it takes to validate records of this weight.
 pub(crate) fn span_of_records(weight: usize) -> Span {
     if weight <= PLAIN_BYTES_SHORT_MAX { Span::Short } else { Span::Long }
+}
+
+/// What it has cost to turn the batch with the header `sent` into `batch`, in uncompressed bytes.
+pub(crate) fn weight_of_validated(sent: &BatchHeader, batch: &ValidatedBatch) -> usize {
+    let is_recompressed = sent.compression() != batch.header().compression();
+    let plain = batch.plain_bytes().saturating_mul(if is_recompressed { COMPRESSION_WEIGHT } else { 1 });
+    let is_compressed = sent.compression() != Some(CompressionType::None);
+    plain.max(if is_compressed { sent.total_bytes() * STORED_BYTE_WEIGHT } else { 0 })
 }
 
 /// A heartbeat is heavy if it brings a pattern to compile and match.

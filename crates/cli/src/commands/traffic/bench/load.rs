@@ -111,7 +111,7 @@ pub(crate) struct Load {
     /// Stop after this many measured operations, if that is sooner.
     #[arg(long, short = 'n', value_name = "N")]
     operations: Option<NonZeroU64>,
-    /// Begin at most this many operations a second, over all clients. It applies to `--mode produce` and `txn`.
+    /// Begin this many operations a second on average, over all clients. It applies to `--mode produce` and `txn`.
     #[arg(long, value_name = "N", conflicts_with = "depth")]
     rate: Option<NonZeroU32>,
     /// Report the processor time of this broker process on the same Linux machine. Repeat it for a cluster.

@@ -22,7 +22,8 @@ pub(super) struct Window {
 
 impl Window {
     pub(super) fn new(operations_max: Option<NonZeroU64>, per_second: Option<NonZeroU32>) -> Self {
-        let period = per_second.map(|rate| (Duration::from_secs(1) / rate.get()).max(Duration::from_nanos(1)));
+        let period =
+            per_second.map(|rate| (Duration::from_secs(1) / rate.get()).max(Duration::from_nanos(1)));
         Self {
             pace: period.map(|period| sync::Mutex::new(interval(period))),
             operations_max: operations_max.map_or(u64::MAX, u64::from),
