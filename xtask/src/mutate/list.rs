@@ -155,8 +155,8 @@ impl Test {
             *last = Path::new(*last).file_stem().and_then(|stem| stem.to_str()).unwrap_or(last);
         }
         modules.pop_if(|last| matches!(*last, "mod" | "main" | "lib"));
-        let is_inline =
-            parts[2] == "src" && !modules.contains(&"tests") && modules.first() != Some(&"tables");
+        let is_of_tests = modules.iter().any(|module| matches!(*module, "tests" | "cases"));
+        let is_inline = parts[2] == "src" && !is_of_tests && modules.first() != Some(&"tables");
         if is_inline {
             modules.push("tests");
         }
