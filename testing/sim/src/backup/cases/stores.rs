@@ -1,5 +1,7 @@
 //! Stores that keep failing, or that change under a process.
 
+use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::Arc;
 
 use fencepost_backup::{Choice, Error, Options, Restore};
@@ -27,8 +29,13 @@ fn a_store_that_takes_no_pack_uses_up_the_patience() {
     let case = Case::alone(small_packs(None));
     (0..10).for_each(|_| case.append(PLAIN));
     case.site.server.lasting.set(&[("create objects/0", Fault::LostRequest)]);
-    assert!(matches!(case.run(case.process.borrow_mut().take(3_000, 0)), Err(Error::Outage(_))));
-    assert!(case.stage.handle.elapsed_ms() < 10_000);
+    let mut process = case.process.borrow_mut();
+    let mut taking = pin!(process.take(3_000, 0));
+    let taken = case.run(poll_fn(|context| {
+        assert!(case.stage.handle.elapsed_ms() < 10_000, "it does not give up");
+        taking.as_mut().poll(context)
+    }));
+    assert!(matches!(taken, Err(Error::Outage(_))));
 }
 
 /// Writes to a guarded topic spoil each cut, while that topic is copied and purged.
