@@ -46,6 +46,8 @@ pub trait Schema: Send + Sync {
 pub struct Reading {
     /// One line of JSON.
     pub json: String,
+    /// The JSON without the schema id and the types, if the user has asked to add those. A search reads this one.
+    pub plain_json: Option<String>,
     /// The name of its Avro type or Protobuf message, or the title of its JSON Schema.
     pub type_name: Option<String>,
     /// Why the JSON may not be what the writer meant.
@@ -55,7 +57,7 @@ pub struct Reading {
 impl Reading {
     /// One without a warning.
     pub fn new(json: String, type_name: Option<String>) -> Self {
-        Self { json, type_name, warning: None }
+        Self { json, plain_json: None, type_name, warning: None }
     }
 }
 
@@ -65,6 +67,8 @@ impl Reading {
 pub struct Part {
     /// `None` if it names no schema.
     pub decoded: Option<Decoded>,
+    /// As in [`Reading`].
+    pub(crate) plain_json: Option<String>,
     /// As in [`Reading`].
     pub type_name: Option<String>,
     /// As in [`Reading`], or why no schema was found for binary data.
@@ -168,8 +172,8 @@ impl Decoder {
         };
         let decoded = |json, error| Some(Decoded { schema_id: id.to_string(), json, error });
         match reading {
-            Ok(Reading { json, type_name, warning }) => {
-                Part { decoded: decoded(Some(json), None), type_name, warning }
+            Ok(Reading { json, plain_json, type_name, warning }) => {
+                Part { decoded: decoded(Some(json), None), plain_json, type_name, warning }
             }
             Err(why) => Part { decoded: decoded(None, Some(why)), ..Part::default() },
         }

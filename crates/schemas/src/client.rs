@@ -8,7 +8,7 @@ use fencepost_client::{Config, web};
 use serde::de::DeserializeOwned;
 
 use crate::limits::{REQUEST_TIME_MAX, SCHEMA_BYTES_MAX};
-use crate::options::TokenSource;
+use crate::options::{Options, TokenSource};
 
 const PREFIX: &str = "schema.registry.";
 /// The properties that Confluent Cloud wants as headers beside a token.
@@ -23,6 +23,7 @@ pub(crate) struct Client {
     /// Without [`PREFIX`], which is optional.
     properties: BTreeMap<String, String>,
     tokens: Option<Arc<dyn TokenSource>>,
+    login_problem: Option<String>,
 }
 
 /// Why a request has no usable answer.
@@ -42,7 +43,7 @@ impl Client {
     pub(crate) fn new(
         urls: &str,
         properties: &[(String, String)],
-        tokens: Option<Arc<dyn TokenSource>>,
+        options: &Options,
     ) -> Result<Self, String> {
         let url =
             |text: &str| Url::parse(text.trim()).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
@@ -56,7 +57,7 @@ impl Client {
         let tls = Config::from_properties(&properties).map_err(|error| invalid(error.to_string()))?.tls;
         let http = web::builder(&tls.unwrap_or_default()).map_err(invalid)?;
         // A proxy could read a login that travels without TLS, and cannot reach this machine.
-        let has_login = tokens.is_some() || properties.iter().any(|(key, _)| key.contains(".auth."));
+        let has_login = options.tokens.is_some() || properties.iter().any(|(key, _)| key.contains(".auth."));
         let is_direct = |url: &Url| {
             matches!(url.host_str(), Some("localhost" | "127.0.0.1" | "[::1]"))
                 || (url.scheme() == "http" && (has_login || url.authority().contains('@')))
@@ -66,7 +67,8 @@ impl Client {
         Ok(Self {
             http,
             urls,
-            tokens,
+            tokens: options.tokens.clone(),
+            login_problem: options.login_problem.clone(),
             properties: properties.into_iter().filter(|(_, value)| !value.is_empty()).collect(),
         })
     }
@@ -145,6 +147,9 @@ impl Client {
 
     /// What to tell a user whom the registry has refused.
     fn advice(&self) -> String {
+        if let Some(problem) = &self.login_problem {
+            return problem.clone();
+        }
         if self.tokens.is_some() {
             return "check the OAuth client's rights, bearer.auth.scope, and on Confluent Cloud \
                     bearer.auth.logical.cluster and bearer.auth.identity.pool.id"

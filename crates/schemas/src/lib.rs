@@ -50,6 +50,6 @@ pub fn registry_with(
     properties: &[(String, String)],
     options: Options,
 ) -> Result<Arc<dyn Registry>, String> {
-    let client = client::Client::new(urls, properties, options.tokens.clone())?;
+    let client = client::Client::new(urls, properties, &options)?;
     Ok(Arc::new(cache::Cache::new(client, options)))
 }

@@ -14,6 +14,8 @@ pub struct Options {
     pub shows_schema: bool,
     /// Where to get bearer tokens, unless the URL has a login or `bearer.auth.token` is set.
     pub tokens: Option<Arc<dyn TokenSource>>,
+    /// Why a login that the properties ask for cannot be used. It is reported if the registry refuses a request.
+    pub login_problem: Option<String>,
 }
 
 /// A source of bearer tokens, which is asked before each request.

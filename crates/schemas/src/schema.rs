@@ -47,7 +47,7 @@ impl Schema for Compiled {
 
     fn read(&self, bytes: &[u8]) -> Result<Reading, String> {
         let mut reading = match &self.format {
-            Format::Avro(it) => it.read(bytes),
+            Format::Avro(it) => it.read(bytes, self.shows_schema),
             Format::Protobuf(it) => it.read(bytes),
             Format::Json(it) => it.read(bytes),
         }?;
@@ -57,7 +57,8 @@ impl Schema for Compiled {
         reading.warning = (!warnings.is_empty()).then(|| format!("schema {id}: {}", warnings.join("; ")));
         if self.shows_schema {
             let name = json::write(&reading.type_name)?;
-            reading.json = format!(r#"{{"schema_id":"{id}","type":{name},"value":{}}}"#, reading.json);
+            let wrapped = format!(r#"{{"schema_id":"{id}","type":{name},"value":{}}}"#, reading.json);
+            reading.plain_json.get_or_insert(std::mem::replace(&mut reading.json, wrapped));
         }
         Ok(reading)
     }

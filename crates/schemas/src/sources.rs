@@ -15,6 +15,13 @@ use crate::rules::RuleSet;
 const DEFAULT_CONTEXT: &str = ".";
 /// Old records outlive the deletion of their subjects.
 const WITH_DELETED: (&str, Option<&str>) = ("deleted", Some("true"));
+/// How registries and their proxies refuse a subject, although they may answer for the id alone.
+const REFUSALS: [StatusCode; 4] = [
+    StatusCode::BAD_REQUEST,
+    StatusCode::UNAUTHORIZED,
+    StatusCode::FORBIDDEN,
+    StatusCode::UNPROCESSABLE_ENTITY,
+];
 
 /// A schema as text.
 pub(crate) struct Sources {
@@ -108,7 +115,7 @@ impl Lookup<'_> {
         if let Some(subject) = self.subject {
             match self.client.get(&path, &[("subject", Some(subject)), format]).await {
                 Ok(None) => {}
-                Err(Failure { status: Some(StatusCode::FORBIDDEN | StatusCode::BAD_REQUEST), .. }) => {
+                Err(Failure { status: Some(status), .. }) if REFUSALS.contains(&status) => {
                     warnings.push(format!(
                         "the registry refuses the subject {subject}, so the schema may be of another context"
                     ))

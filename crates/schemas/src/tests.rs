@@ -113,10 +113,13 @@ fn a_branch_of_a_union_is_named_only_if_it_could_be_taken_for_another() {
         { "type": "enum", "name": "A", "symbols": ["X"] },
         { "type": "enum", "name": "B", "symbols": ["X", "Y"] },
     ]);
+    let decimal = json!({ "type": "bytes", "logicalType": "decimal", "precision": 4, "scale": 2 });
     let date = json!({ "type": "int", "logicalType": "date" });
     for (schema, bytes, expected) in [
         (json!(["null", "string", record]), &b"\x04"[..], "{}"),
         (json!([{ "type": "map", "values": "int" }, record]), b"\x02", r#"{"@type":"a.R"}"#),
+        (json!(["string", enums[0]]), b"\x02\0", r#""X""#),
+        (json!(["string", decimal]), b"\x02\x02\x05", r#""0.05""#),
         (enums.clone(), b"\x02\0", r#"{"@type":"B","value":"X"}"#),
         (enums, b"\x02\x02", r#""Y""#),
         (json!(["string", "bytes"]), b"\0\x02a", r#""a""#),
@@ -133,7 +136,11 @@ fn a_branch_of_a_union_is_named_only_if_it_could_be_taken_for_another() {
 #[test]
 fn a_decimal_alone_may_lack_its_length() {
     let schema = r#"{"type":"bytes","logicalType":"decimal","precision":9,"scale":2}"#;
-    assert_eq!(decode("AVRO", schema, &[], &[125]), r#""1.25""#);
+    let read = |bytes: &[u8]| decode("AVRO", schema, &[], bytes);
+    assert_fails(read(b"hello"), "at most 9 digits");
+    assert_eq!(read(&[8, 1, 0, 0, 0]), r#""167772.16""#);
+    assert!(read(&[8, 127, 0, 0, 0]).contains("more digits than the precision"));
+    assert!(read(&[125]).starts_with(r#""1.25""#) && read(&[125]).contains("lacks the length"));
     assert!(decode("AVRO", schema, &[], &[2, 125]).contains("taken as its length"));
 }
 
@@ -216,4 +223,18 @@ fn a_malformed_map_is_refused() {
     let schema = "message M { repeated E e = 1; message E { option map_entry = true; } }";
     assert_fails(decode("PROTOBUF", schema, &[], &[0, 10, 0]), "entry of a map");
     assert_fails(decode("PROTOBUF", NODE, &[], &[0, 24, 0]), "not a map");
+}
+
+#[test]
+fn a_duration_with_mixed_signs_is_refused() {
+    let schema =
+        r#"import "google/protobuf/duration.proto"; message M { optional google.protobuf.Duration d = 1; }"#;
+    let read = |seconds, nanos| {
+        let duration = prost_reflect::prost_types::Duration { seconds, nanos };
+        decode("PROTOBUF", schema, &[], &[vec![0, 10], duration.encode_length_delimited_to_vec()].concat())
+    };
+    assert_fails(read(1, -1), "different signs");
+    assert_fails(read(-1, 1), "different signs");
+    assert_eq!(read(-1, -1), r#"{"d":"-1.000000001s"}"#);
+    assert_eq!(read(0, -1), r#"{"d":"-0.000000001s"}"#);
 }

@@ -48,6 +48,7 @@ impl Command for Records {
         if let Some(first) = &view.undecoded {
             session.warn(format!("some records could not be decoded, such as {first}"));
         }
+        warn_of_doubt(session, view.warning.as_deref());
         if let Some(offsets) = view.earlier(",") {
             session.hint(format!("--before {offsets} shows earlier records"));
         }
@@ -151,6 +152,7 @@ impl Command for Search {
         if let Some(first) = &view.undecoded {
             session.warn(format!("some records were searched without decoding, such as {first}"));
         }
+        warn_of_doubt(session, view.warning.as_deref());
         session.require_complete(&view.omissions)
     }
 }
@@ -242,5 +244,11 @@ impl Search {
             ));
         }
         Ok(view)
+    }
+}
+
+fn warn_of_doubt(session: &Session, first: Option<&str>) {
+    if let Some(first) = first {
+        session.warn(format!("some records may not read as their writers meant, such as {first}"));
     }
 }

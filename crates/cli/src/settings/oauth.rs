@@ -18,7 +18,7 @@ use serde_json::Value;
 use tokio::sync::Mutex;
 use tokio::time::{sleep, timeout};
 
-const TOKEN: &str = "sasl.oauthbearer.token";
+pub(super) const TOKEN: &str = "sasl.oauthbearer.token";
 pub(super) const URL: &str = "sasl.oauthbearer.token.endpoint.url";
 /// Java's name and librdkafka's.
 pub(super) const ID: [&str; 2] =

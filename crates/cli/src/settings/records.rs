@@ -80,9 +80,13 @@ impl Settings {
 
     /// A shared file may refer to what only its application has, so each property is resolved only if it is needed.
     fn resolved_alone(&self, is_needed: impl Fn(&str) -> bool) -> Result<Vec<(String, String)>, Failure> {
+        self.try_resolve(is_needed).map_err(Failure::usage)
+    }
+
+    fn try_resolve(&self, is_needed: impl Fn(&str) -> bool) -> Result<Vec<(String, String)>, String> {
         let mut properties = self.properties();
         properties.retain(|(key, _)| is_needed(key) || is_provider_key(key));
-        super::indirect::resolve(properties, &environment().collect()).map_err(Failure::usage)
+        super::indirect::resolve(properties, &environment().collect())
     }
 
     /// Whether the registry is named by a file, which someone else may have written.
@@ -130,10 +134,18 @@ impl Settings {
         let may_send =
             |key: &str| !is_stored(key) || (is_stored_one && !(has_other_issuer && is_secret(key)));
         let mut properties = self.resolved_alone(|key| is_of_registry(key) && may_send(key))?;
-        let inherited =
-            self.resolved_alone(|key| registry_login::inherits(&properties, key) && may_send(key))?;
-        options.tokens = registry_login::tokens(&properties, &inherited).map_err(Failure::usage)?;
-        properties.extend(registry_login::user_info(&properties, &inherited));
+        let inherited = self.try_resolve(|key| registry_login::inherits(&properties, key) && may_send(key));
+        let tokens = inherited.and_then(|inherited| {
+            properties.extend(registry_login::fixed_token(&properties, &inherited));
+            let tokens = registry_login::tokens(&properties, &inherited);
+            properties.extend(registry_login::user_info(&properties, &inherited));
+            tokens
+        });
+        match tokens {
+            Ok(tokens) => options.tokens = tokens,
+            // The registry may be open, or take another login of the same file.
+            Err(why) => options.login_problem = Some(why),
+        }
         fencepost_schemas::registry_with(url, &properties, options).map(Some).map_err(Failure::usage)
     }
 }

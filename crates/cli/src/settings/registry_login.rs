@@ -13,6 +13,7 @@ use super::oauth::{self, Given, Tokens};
 pub(super) const ISSUER: &str = "bearer.auth.issuer.endpoint.url";
 const ID: &str = "bearer.auth.client.id";
 const SECRET: &str = "bearer.auth.client.secret";
+const TOKEN: &str = "bearer.auth.token";
 const USER_INFO: &str = "basic.auth.user.info";
 const BASIC_SOURCE: &str = "basic.auth.credentials.source";
 const BEARER_SOURCE: &str = "bearer.auth.credentials.source";
@@ -43,6 +44,14 @@ pub(super) fn user_info(own: &[Property], inherited: &[Property]) -> Option<Prop
     Some((USER_INFO.to_owned(), format!("{user}:{password}")))
 }
 
+/// The same for the brokers' fixed token. As for the brokers, it takes precedence over their token endpoint.
+pub(super) fn fixed_token(own: &[Property], inherited: &[Property]) -> Option<Property> {
+    if !is(own, BEARER_SOURCE, BEARER_INHERITED) || get(own, TOKEN).or(get(own, ISSUER)).is_some() {
+        return None;
+    }
+    Some((TOKEN.to_owned(), get(inherited, oauth::TOKEN)?.to_owned()))
+}
+
 /// `None` unless the properties ask for OAuth. Errors: they are incomplete or invalid.
 pub(super) fn tokens(
     own: &[Property],
@@ -50,9 +59,7 @@ pub(super) fn tokens(
 ) -> Result<Option<Arc<dyn TokenSource>>, String> {
     let is_inherited = is(own, BEARER_SOURCE, BEARER_INHERITED);
     let is_implied = get(own, ISSUER).is_some() && get(own, BEARER_SOURCE).or(get(own, USER_INFO)).is_none();
-    if get(own, "bearer.auth.token").is_some()
-        || !(is_inherited || is_implied || is(own, BEARER_SOURCE, "OAUTHBEARER"))
-    {
+    if get(own, TOKEN).is_some() || !(is_inherited || is_implied || is(own, BEARER_SOURCE, "OAUTHBEARER")) {
         return Ok(None);
     }
     let needs = |key| format!("the schema registry's OAuth login needs {key}");

@@ -80,7 +80,7 @@ pub(super) async fn records(visit: &Visit) -> Result<Reply> {
     let (url, only_visible) = (&visit.url, visit.url.is("visible"));
     let (partition, window, source) =
         asked(visit, "txn records", ROWS_MAX, only_visible.then_some("--visible").as_slice()).await?;
-    let (mut view, undecoded) = visit.inspector.records_and_undecoded(&partition, window).await?;
+    let (mut view, [undecoded, warning]) = visit.inspector.records_and_problems(&partition, window).await?;
     view.records.retain(|it| it.visible || !only_visible);
     if visit.wants_json() {
         return source.json(&view);
@@ -107,6 +107,7 @@ pub(super) async fn records(visit: &Visit) -> Result<Reply> {
             div.steps { (switch(url, "visible", "Everything", "What read_committed sees")) (pan(url, &view.extent, window)) }
         }
         @if let Some(first) = &undecoded { (notice(Tone::Warn, "Some records could not be decoded", prose(first))) }
+        @if let Some(first) = &warning { (notice(Tone::Warn, "Some records may not read as their writers meant", prose(first))) }
         (table)
     };
     visit.partition_page(&partition, &about(&view.extent), &source, body)
@@ -165,6 +166,7 @@ pub(super) fn matches(url: &Url, view: &Search, wanted: &str) -> Markup {
     });
     html! {
         @if let Some(first) = &view.undecoded { (notice(Tone::Warn, "Some records were searched without decoding", prose(first))) }
+        @if let Some(first) = &view.warning { (notice(Tone::Warn, "Some records may not read as their writers meant", prose(first))) }
         (table)
     }
 }

@@ -44,6 +44,7 @@ pub(super) async fn records(visit: &Visit) -> Result<Reply> {
     let body = html! {
         (omissions(&view.omissions))
         @if let Some(first) = &view.undecoded { (notice(Tone::Warn, "Some records could not be decoded", prose(first))) }
+        @if let Some(first) = &view.warning { (notice(Tone::Warn, "Some records may not read as their writers meant", prose(first))) }
         div.tools {
             (form(url, &["topic"], field(url, "at", "Before time (UTC)", Some(TIME_EXAMPLE)), "Show"))
             @match &earlier {

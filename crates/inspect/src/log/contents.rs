@@ -28,7 +28,9 @@ pub(super) struct Hit {
 
 /// The first place of `text`. The stored bytes are searched after their JSON, because JSON escapes some characters.
 pub(super) fn find(contents: &Contents, text: &str) -> Option<Hit> {
-    let (stored, [key, value]) = (&contents.stored, contents.json());
+    let (stored, shown) = (&contents.stored, contents.json());
+    let [key, value] =
+        [0, 1].map(|at| contents.parts[at].plain_json.as_deref().map(str::as_bytes).or(shown[at]));
     let within = |found_in, bytes: Option<&[u8]>| {
         let all = String::from_utf8_lossy(bytes?);
         let (before, after) = all.split_once(text)?;

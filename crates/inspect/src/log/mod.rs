@@ -34,20 +34,20 @@ use scan::{Purpose, Scan};
 impl Inspector {
     /// The records and markers of a window, each with its outcome. Needs READ on the topic.
     pub async fn records(&self, partition: &Partition, window: Window) -> Result<Records> {
-        Ok(self.records_and_undecoded(partition, window).await?.0)
+        Ok(self.records_and_problems(partition, window).await?.0)
     }
 
-    /// The same, with the first record that could not be decoded in full, and why.
-    pub async fn records_and_undecoded(
+    /// The same, with `undecoded` and then `warning`, as [`TopicRecords`](crate::view::TopicRecords) has them.
+    pub async fn records_and_problems(
         &self,
         partition: &Partition,
         window: Window,
-    ) -> Result<(Records, Option<String>)> {
+    ) -> Result<(Records, [Option<String>; 2])> {
         let extent = self.extent(partition, window.from, window.count.min(RECORDS_MAX)).await?;
         let mut scan = self.scan(extent, Purpose::Records).await?;
-        let undecoded = scan.undecoded.take();
+        let problems = [scan.undecoded.take(), scan.warning.take()];
         let (extent, records) = scan.into_records();
-        Ok((Records { at_ms: now_ms(), extent, records }, undecoded))
+        Ok((Records { at_ms: now_ms(), extent, records }, problems))
     }
 
     /// The record at an offset, with its headers and its outcome. Needs READ on the topic.

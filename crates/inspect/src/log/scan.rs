@@ -53,6 +53,8 @@ pub(super) struct Scan<'a> {
     pub decoder: Decoder,
     /// The first record that its schema did not decode, and why.
     pub undecoded: Option<String>,
+    /// The first record that has a warning, and that warning.
+    pub warning: Option<String>,
 }
 
 impl<'a> Scan<'a> {
@@ -72,6 +74,7 @@ impl<'a> Scan<'a> {
             stored: Vec::new(),
             decoder: Decoder::default(),
             undecoded: None,
+            warning: None,
         };
         scan.open.extend(open.into_iter().map(|it| (it.producer_id, it)));
         scan
@@ -111,7 +114,7 @@ impl<'a> Scan<'a> {
 
     pub fn into_search(mut self) -> Search {
         let text = if let Purpose::Search(text) = self.purpose { text } else { "" };
-        let undecoded = self.undecoded.take();
+        let (undecoded, warning) = (self.undecoded.take(), self.warning.take());
         let (extent, found) = self.into_stored();
         let matches = found.into_iter().filter_map(|(record, stored)| {
             let Hit { found_in, before, after } = contents::find(&stored, text)?;
@@ -121,6 +124,7 @@ impl<'a> Scan<'a> {
             matches: matches.collect(),
             searched: vec![extent.clone()],
             undecoded,
+            warning,
             ..Search::new(extent)
         }
     }
@@ -280,12 +284,20 @@ impl<'a> Scan<'a> {
         for part in &parts {
             if let Some(it) = &part.decoded {
                 self.decoding_since.get_or_insert_with(Instant::now);
-                self.json_bytes += it.json.iter().chain(&part.type_name).map(String::len).sum::<usize>();
+                self.json_bytes += it
+                    .json
+                    .iter()
+                    .chain(&part.plain_json)
+                    .chain(&part.type_name)
+                    .map(String::len)
+                    .sum::<usize>();
             }
             let error = part.decoded.as_ref().and_then(|it| it.error.as_ref());
-            if let (None, Some(why)) = (&self.undecoded, error.or(part.warning.as_ref())) {
-                let Extent { topic, partition, .. } = &self.extent;
-                self.undecoded = Some(format!("offset {offset} of {topic}/{partition}: {why}"));
+            for (first, why) in [(&mut self.undecoded, error), (&mut self.warning, part.warning.as_ref())] {
+                if let Some(why) = why {
+                    let Extent { topic, partition, .. } = &self.extent;
+                    first.get_or_insert_with(|| format!("offset {offset} of {topic}/{partition}: {why}"));
+                }
             }
         }
         if self.json_bytes >= WINDOW_BYTES_MAX

@@ -72,7 +72,7 @@ impl Inspector {
             let ends = self.offsets_at(&extents, time_ms).await?;
             extents.iter_mut().zip(ends).for_each(|(it, end)| it.end_offset = end);
         }
-        let (began, mut newest, mut undecoded) = (Instant::now(), Vec::new(), None);
+        let (began, mut newest, mut undecoded, mut warning) = (Instant::now(), Vec::new(), None, None);
         for at in 0..extents.len() {
             let extent = &mut extents[at];
             let end = before.get(extent.partition as usize).unwrap_or(&i64::MAX);
@@ -83,7 +83,7 @@ impl Inspector {
                 omissions.add(what, "there was no time left to read it".to_owned(), None);
                 continue;
             }
-            let records = self.read_back(extent, count, &mut undecoded).await;
+            let records = self.read_back(extent, count, &mut undecoded, &mut warning).await;
             let records = records.inspect_err(|error| omissions.partition(&key(extent), error));
             // A record is at least as new as those before it, even if its timestamp is old or missing.
             let mut rank_ms = i64::MIN;
@@ -104,6 +104,7 @@ impl Inspector {
             records: records.collect(),
             extents,
             undecoded,
+            warning,
             omissions: omissions.0,
         })
     }
@@ -114,6 +115,7 @@ impl Inspector {
         extent: &mut Extent,
         count: usize,
         undecoded: &mut Option<String>,
+        warning: &mut Option<String>,
     ) -> Result<Vec<Record>, ClientError> {
         let (mut records, mut end_offset, mut step) = (Vec::new(), extent.end_offset, count as i64);
         for _ in 0..LOOKS_BACK_MAX {
@@ -126,6 +128,7 @@ impl Inspector {
             while window.from_offset < end_offset {
                 let mut scan = self.scan_some(&window, Purpose::Records).await?;
                 *undecoded = undecoded.take().or(scan.undecoded.take());
+                *warning = warning.take().or(scan.warning.take());
                 let (read, some) = scan.into_records();
                 window.from_offset = read.end_offset;
                 found.extend(some);
@@ -197,6 +200,7 @@ impl Search {
             searched: Vec::new(),
             unsearched: Vec::new(),
             undecoded: None,
+            warning: None,
             omissions: Vec::new(),
         }
     }
@@ -214,6 +218,7 @@ impl Search {
         self.extent = self.searched[0].clone();
         self.matches.extend(found.matches);
         self.undecoded = self.undecoded.take().or(found.undecoded);
+        self.warning = self.warning.take().or(found.warning);
     }
 }
 

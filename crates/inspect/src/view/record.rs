@@ -77,8 +77,10 @@ crate::view! {
         pub records: Vec<TopicRecord>,
         /// The offsets that they cover in each partition.
         pub extents: Vec<Extent>,
-        /// The first record that was read and could not be decoded in full, and why.
+        /// The first record that was read and names a schema, but could not be decoded, and why.
         pub undecoded: Option<String>,
+        /// The first record whose JSON may not be what its writer meant, or that is binary and names no schema, and why.
+        pub warning: Option<String>,
         /// What could not be read.
         pub omissions: Vec<Omission>,
     }
@@ -125,8 +127,10 @@ crate::view! {
         pub searched: Vec<Extent>,
         /// What a search of a whole topic has left, because it reached a limit.
         pub unsearched: Vec<Extent>,
-        /// The first record that was searched without being decoded in full, and why.
+        /// The first record that names a schema but was searched only as bytes, and why.
         pub undecoded: Option<String>,
+        /// The first record whose JSON may not be what its writer meant, or that is binary and names no schema, and why.
+        pub warning: Option<String>,
         /// The partitions that could not be searched.
         pub omissions: Vec<Omission>,
     }

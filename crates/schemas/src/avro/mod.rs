@@ -7,19 +7,22 @@ mod types;
 use apache_avro::reader::datum::GenericDatumReader;
 use apache_avro::schema::ResolvedSchema;
 use apache_avro::types::Value;
-use apache_avro::{Decimal, Schema, util};
+use apache_avro::{BigDecimal, Decimal, Schema, util};
 use fencepost_inspect::decoding::Reading;
 use serde_json::Value as Json;
 
 use crate::json;
-use crate::limits::{DEPTH_MAX, VALUE_BYTES_MAX};
+use crate::limits::{DECIMAL_DIGITS_MAX, DEPTH_MAX, VALUE_BYTES_MAX};
 use crate::sources::Sources;
 use linker::{Linker, Originals};
 use mapping::Typed;
 use types::Types;
 
-const UNSURE_LENGTH: &str =
-    "the first byte of the decimal is taken as its length, which Confluent's serializers do not write";
+const UNSURE_LENGTH: &str = "the first byte of the decimal is taken as its length, as Avro specifies; the number is \
+    wrong if its writer leaves the length out, as Confluent's serializers do";
+const NO_LENGTH: &str =
+    "the decimal lacks the length that Avro specifies, so all its bytes are taken as the number";
+const TOO_LONG: &str = "the decimal has more digits than the precision of its schema";
 
 pub(crate) struct Avro {
     schema: Schema,
@@ -40,24 +43,33 @@ impl Avro {
         Ok(Self { schema: schema.map_err(|error| error.to_string())?, originals: linker.originals })
     }
 
-    pub(crate) fn read(&self, bytes: &[u8]) -> Result<Reading, String> {
+    pub(crate) fn read(&self, bytes: &[u8], shows_schema: bool) -> Result<Reading, String> {
         let schema = &self.schema;
         let resolved = ResolvedSchema::new(schema).map_err(|error| error.to_string())?;
         let mut warning = None;
         // Confluent's serializers leave out the length if the whole value is bytes.
         let value = if matches!(schema, Schema::Bytes) {
             Value::Bytes(bytes.to_vec())
-        } else if matches!(schema, Schema::Decimal(_)) && schema.name().is_none() && !bytes.is_empty() {
-            let with_length = self.decode(&resolved, bytes);
-            warning = with_length.is_ok().then(|| UNSURE_LENGTH.to_owned());
-            with_length.or_else(|why| Decimal::new(bytes).map(Value::Decimal).map_err(|_| why))?
+        } else if let Schema::Decimal(kind) = schema
+            && schema.name().is_none()
+            && !bytes.is_empty()
+        {
+            let (value, doubt) = lone_decimal(self.decode(&resolved, bytes), bytes, kind.precision.get())?;
+            warning = doubt.map(str::to_owned);
+            value
         } else {
             self.decode(&resolved, bytes)?
         };
-        let types = Types { definitions: resolved.get_names(), originals: &self.originals };
+        let types =
+            Types { definitions: resolved.get_names(), originals: &self.originals, shows_schema: false };
         let typed = Typed { value: &value, schema, types: &types };
         let mut reading = Reading::new(json::write(&typed)?, Some(typed.type_name().to_owned()));
         reading.warning = warning;
+        if shows_schema {
+            let types = Types { shows_schema, ..types };
+            let labelled = json::write(&Typed { value: &value, schema, types: &types })?;
+            reading.plain_json = Some(std::mem::replace(&mut reading.json, labelled));
+        }
         Ok(reading)
     }
 
@@ -71,5 +83,31 @@ impl Avro {
             return Err(format!("it has {} bytes more than its Avro schema describes", bytes.len()));
         }
         Ok(value)
+    }
+}
+
+/// A decimal that is the whole key or value, with its warning. Some writers put its length first, and some do not.
+fn lone_decimal(
+    standard: Result<Value, String>,
+    bytes: &[u8],
+    precision: usize,
+) -> Result<(Value, Option<&'static str>), String> {
+    if bytes.len() > DECIMAL_DIGITS_MAX {
+        return standard.map(|value| (value, None));
+    }
+    let fits = |value: &Value| {
+        let Value::Decimal(number) = value else { return false };
+        BigDecimal::new(number.clone().into(), 0).digits() <= precision as u64
+    };
+    let bare = Decimal::new(bytes).ok().map(Value::Decimal).filter(fits);
+    match (standard, bare) {
+        // Valid Avro has always been decoded, and most small numbers have both readings.
+        (Ok(value), Some(bare)) if value != bare => Ok((value, Some(UNSURE_LENGTH))),
+        (Ok(value), _) if fits(&value) => Ok((value, None)),
+        (Ok(value), _) => Ok((value, Some(TOO_LONG))),
+        (Err(_), Some(bare)) => Ok((bare, Some(NO_LENGTH))),
+        (Err(_), None) => {
+            Err(format!("it is not a decimal of at most {precision} digits, with or without a length"))
+        }
     }
 }

@@ -10,6 +10,8 @@ use crate::limits::COMPARED_BRANCHES_MAX;
 pub(super) struct Types<'a> {
     pub(super) definitions: &'a NamesRef<'a>,
     pub(super) originals: &'a Originals,
+    /// Whether to label also the values that mean what they seem to, such as a symbol or a decimal beside a string.
+    pub(super) shows_schema: bool,
 }
 
 /// What the values of a type look like in JSON.
@@ -39,12 +41,20 @@ impl<'a> Types<'a> {
         let is_plain =
             matches!(schema, Schema::String | Schema::Int | Schema::Long | Schema::Float | Schema::Double)
                 || matches!(value, Value::Map(entries) if !entries.contains_key("@type"));
-        if is_plain || look == Look::Other {
+        let is_literal = matches!(schema, Schema::Decimal(_) | Schema::BigDecimal | Schema::Uuid(_));
+        if is_plain || look == Look::Other || (is_literal && !self.shows_schema) {
             return false;
         }
         let is_alike = |other: &Schema| match (value, other) {
             (Value::Enum(_, symbol), Schema::Enum(_)) => {
                 self.original(other).is_some_and(|it| it.symbols.contains(symbol))
+            }
+            (Value::Enum(..), _)
+            | (Value::Bytes(_), Schema::Fixed(_))
+            | (Value::Fixed(..), Schema::Bytes)
+                if !self.shows_schema =>
+            {
+                false
             }
             _ => describe(other).1 == look,
         };

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use fencepost_inspect::decoding::Reading;
-use prost_reflect::prost_types::Any;
+use prost_reflect::prost_types::{Any, Duration};
 use prost_reflect::{DescriptorPool, DynamicMessage, Kind, MessageDescriptor, ReflectMessage, Value};
 use serde::ser::{Error, SerializeMap};
 use serde::{Serialize, Serializer};
@@ -120,6 +120,9 @@ impl Typed<'_> {
     fn message<S: Serializer>(&self, message: &DynamicMessage, out: S) -> Result<S::Ok, S::Error> {
         let descriptor = message.descriptor();
         match (form(&descriptor), descriptor.get_field(1)) {
+            (Form::ByLibrary, _) if has_mixed_signs(message) => {
+                Err(S::Error::custom("the seconds and the nanos of a Duration have different signs"))
+            }
             (Form::ByLibrary, _) => message.serialize(out),
             (Form::Any, _) => self.any(&message.transcode_to().map_err(S::Error::custom)?, out),
             (Form::Wrapper, Some(field)) => {
@@ -177,6 +180,12 @@ impl Typed<'_> {
         }
         object.end()
     }
+}
+
+/// Such a `Duration` is invalid, and the library would write another value.
+fn has_mixed_signs(message: &DynamicMessage) -> bool {
+    message.descriptor().full_name() == "google.protobuf.Duration"
+        && message.transcode_to::<Duration>().is_ok_and(|it| it.seconds.signum() * i64::from(it.nanos) < 0)
 }
 
 /// Writers store a negative zero, although it equals zero.

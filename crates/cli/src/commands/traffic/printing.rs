@@ -2,7 +2,7 @@
 
 mod exact;
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::io::{self, IsTerminal};
 
 use base64::Engine;
@@ -125,9 +125,9 @@ pub(super) struct Printer<'a> {
     /// For the key and the value.
     numbers: [Option<Number>; 2],
     pub(super) uses_schemas: [bool; 2],
-    warned_of: BTreeSet<String>,
+    warned_of: Warnings,
     /// The warnings that are not failures. They have a limit of their own, so that failures cannot crowd them out.
-    cautioned_of: BTreeSet<String>,
+    cautioned_of: Warnings,
     /// The keys and values that should have been decoded, and were printed as they are stored.
     undecoded: u64,
 }
@@ -153,8 +153,8 @@ impl<'a> Printer<'a> {
             uses_schemas: PARTS.map(|part| {
                 appearance.decode_only.is_empty() || appearance.decode_only.iter().any(|it| it == part)
             }),
-            warned_of: BTreeSet::new(),
-            cautioned_of: BTreeSet::new(),
+            warned_of: Warnings::default(),
+            cautioned_of: Warnings::default(),
             undecoded: 0,
         })
     }
@@ -264,7 +264,9 @@ impl<'a> Printer<'a> {
                 None if !self.uses_schemas[at] => return None,
                 None => {
                     let part = std::mem::take(&mut by_schema[at]);
-                    if let Some(why) = part.warning.filter(|why| is_news(&mut self.cautioned_of, why)) {
+                    if let Some(why) = &part.warning
+                        && self.cautioned_of.admits(self.session, without_schema_id(why), why)
+                    {
                         self.session.warn(format!("{}: {why}", place()));
                     }
                     part.decoded.map(|it| it.json.ok_or(it.error.unwrap_or_default()))?
@@ -272,7 +274,7 @@ impl<'a> Printer<'a> {
             };
             if let Err(why) = &decoded {
                 self.undecoded += 1;
-                if is_news(&mut self.warned_of, why) {
+                if self.warned_of.admits(self.session, why, why) {
                     self.session.warn(format!("cannot decode {}: {why}", place()));
                 }
             }
@@ -281,6 +283,46 @@ impl<'a> Printer<'a> {
     }
 }
 
-fn is_news(told: &mut BTreeSet<String>, why: &str) -> bool {
-    told.len() < WARNINGS_MAX && told.insert(why.to_owned())
+/// A run that fails has printed records too.
+impl Drop for Printer<'_> {
+    fn drop(&mut self) {
+        match self.warned_of.hidden + self.cautioned_of.hidden {
+            0 => {}
+            1 => self.session.warn("1 more warning about decoding was not shown"),
+            count => self.session.warn(format!("{count} more warnings about decoding were not shown")),
+        }
+    }
+}
+
+/// Lets one warning through for each cause, up to a limit.
+#[derive(Default)]
+struct Warnings {
+    /// The text that was shown for each cause.
+    shown: BTreeMap<String, String>,
+    /// The keys and values whose warning has none of these texts.
+    hidden: u64,
+    has_overflowed: bool,
+}
+
+impl Warnings {
+    fn admits(&mut self, session: &Session, cause: &str, text: &str) -> bool {
+        if let Some(shown) = self.shown.get(cause) {
+            self.hidden += u64::from(shown != text);
+            return false;
+        }
+        if self.shown.len() < WARNINGS_MAX {
+            self.shown.insert(cause.to_owned(), text.to_owned());
+            return true;
+        }
+        self.hidden += 1;
+        // A run that follows a topic may never reach its end.
+        if !std::mem::replace(&mut self.has_overflowed, true) {
+            session.warn("more records have other problems with decoding, which are only counted");
+        }
+        false
+    }
+}
+
+fn without_schema_id(why: &str) -> &str {
+    why.strip_prefix("schema ").and_then(|rest| rest.split_once(": ")).map_or(why, |(_, cause)| cause)
 }

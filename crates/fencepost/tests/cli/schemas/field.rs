@@ -58,6 +58,9 @@ fn serve(listener: &TcpListener) {
         let is_known = matches!(header("authorization: "), Some("Basic YW5uOnB3" | "Bearer issued"));
         let (status, body) = match answer(target.trim_start_matches("/guarded")) {
             _ if target.starts_with("/guarded") && !is_known => (401, json!({})),
+            _ if target.contains("subject=refused-") => {
+                (target.split('-').nth(1).unwrap().parse().unwrap(), json!({}))
+            }
             Some(body) => (200, body),
             None => (404, json!({})),
         };
@@ -93,6 +96,8 @@ fn answer(target: &str) -> Option<Value> {
         "9" => ruled("encodingRules", "ENCRYPT_PAYLOAD"),
         "10" => protobuf("message M { oneof empty {} }"),
         "10?format=serialized" => protobuf("IgMKAU0="),
+        "11" => avro(json!(["string", { "type": "enum", "name": "Suit", "symbols": ["CLUB"] }])),
+        id if matches!(id.parse::<u8>(), Ok(20..32)) => ruled("domainRules", "ENCRYPT"),
         _ => return None,
     })
 }
@@ -196,11 +201,12 @@ fn a_login_comes_from_a_provider_or_from_that_of_the_brokers() {
         "{source}=OAUTHBEARER -X bearer.auth.issuer.endpoint.url={issuer} -X bearer.auth.client.id=ann"
     );
     field.prints(&format!("{oauth} -X bearer.auth.client.secret=pw"), r#"{"number":1}"#);
-    field.consume(&oauth).fails(2, "needs bearer.auth.client.secret");
+    field.consume(&oauth).fails(1, "needs bearer.auth.client.secret");
     let ran = field.consume(&format!("{oauth} -X bearer.auth.client.secret=hush")).fails(1, "no token from");
     assert!(!ran.stderr.contains("hush"), "{ran:?}");
     field.consume(&format!("{source}=CUSTOM")).fails(1, "CUSTOM is not supported");
     for inherited in [
+        format!("{source}=SASL_OAUTHBEARER_INHERIT -X sasl.oauthbearer.token=issued"),
         "-X basic.auth.credentials.source=SASL_INHERIT -X sasl.username=ann -X sasl.password=pw".to_owned(),
         format!(
             "{source}=SASL_OAUTHBEARER_INHERIT -X sasl.oauthbearer.token.endpoint.url={issuer} \
@@ -227,4 +233,78 @@ fn a_file_that_turns_decoding_on_is_announced() {
             "{command}"
         );
     }
+}
+
+#[test]
+fn warnings_that_are_not_shown_are_counted() {
+    let field = Field::new("t", INVOICE);
+    // Twelve schemas have the same rule, and twelve are missing.
+    let mut lines: Vec<u8> = (20..44).flat_map(|id| [0, 0, 0, 0, id, 0, b'\n']).collect();
+    lines.extend(b"\x01\xff\n");
+    produce(&field.broker, "t --raw", &lines).ok();
+    let said = field.consume("-f %o").stderr;
+    assert_eq!(said.lines().filter(|it| it.contains("encrypted")).count(), 1, "{said}");
+    assert!(said.contains("no schema in a known way") && said.contains("only counted"), "{said}");
+    assert!(said.contains("13 more warnings"), "{said}");
+}
+
+#[test]
+fn a_warning_does_not_hide_a_failure() {
+    let field = Field::new("t", b"\0\0\0\0\x08\x02x");
+    produce(&field.broker, "t --file -", b"\0\0\0\0\x63\0").ok();
+    let has_both = |text: &str| text.contains("encrypted") && text.contains("does not have it");
+    for command in ["records t", "search t --text x", "search t/0 --text x"] {
+        let ran = field.broker.run(&format!("topic {command} -o json --schema-registry {}", field.url));
+        assert!(has_both(&ran.stderr), "{ran:?}");
+        let view = ran.data();
+        assert!(view["undecoded"].as_str().unwrap().starts_with("offset 1 "), "{view}");
+        assert!(view["warning"].as_str().unwrap().starts_with("offset 0 "), "{view}");
+    }
+    let console = Console::start(&field.broker, &format!("--schema-registry {}", field.url));
+    for path in ["records?topic=t", "records?topic=t&partition=0"] {
+        assert!(has_both(&console.get(path, "").1), "{path}");
+    }
+}
+
+#[test]
+fn a_search_ignores_what_show_schema_adds() {
+    let field = Field::new("t", b"\0\0\0\0\x0b\x02\0");
+    field.prints("", r#""CLUB""#);
+    assert!(field.consume("--show-schema").ok().contains(r#"{"@type":"Suit","value":"CLUB"}"#));
+    for (text, count) in [("schema_id", 0), ("Suit", 0), ("value", 0), ("CLUB", 1)] {
+        let line =
+            format!("topic search t --text {text} --show-schema -o json --schema-registry {}", field.url);
+        let view = field.broker.run(&line).data();
+        assert_eq!(view["matches"].as_array().unwrap().len(), count, "{text}");
+    }
+}
+
+#[test]
+fn a_refused_subject_is_given_up_with_a_warning() {
+    for topic in ["refused-401", "refused-403", "refused-422"] {
+        let ran = Field::new(topic, INVOICE).consume("");
+        assert!(ran.stderr.contains("refuses the subject"), "{ran:?}");
+        assert!(ran.ok().contains("number"));
+    }
+}
+
+#[test]
+fn an_incomplete_login_does_not_matter_if_the_registry_answers() {
+    let (mut field, oauth) = (Field::new("t", INVOICE), "-X bearer.auth.credentials.source=OAUTHBEARER");
+    field.prints(oauth, r#"{"number":1}"#);
+    field.url += "/guarded";
+    field.prints(&format!("{oauth} -X basic.auth.user.info=ann:pw"), r#"{"number":1}"#);
+}
+
+#[test]
+fn a_counted_import_refuses_a_pipe_that_ends_inside_a_line() {
+    let (broker, file) = (Broker::start(), tempfile::NamedTempFile::new().unwrap());
+    let import = "t --transactional-id x --expect-count 2";
+    produce(&broker, import, b"a\nhal").fails(1, "line 2 ends without its delimiter");
+    produce(&broker, &format!("{import} -D ::"), b"a::b:").fails(1, "line 2 ends without its delimiter");
+    produce(&broker, import, b"c\r\nd\r\n").ok();
+    std::fs::write(&file, "e\nf").unwrap();
+    broker.run(&format!("produce {import} --from-file {}", file.path().display())).ok();
+    broker.ok("wait lso t");
+    assert_eq!(broker.ok("consume t -e"), "c\nd\ne\nf\n");
 }

@@ -37,6 +37,11 @@ fn open(path: Option<&Path>) -> Result<Box<dyn Read + Send>, Failure> {
     }
 }
 
+/// Whether the input is a file on a disk, and not a pipe whose writer can die in the middle of a line.
+fn is_regular_file(path: Option<&Path>) -> bool {
+    path.filter(|path| *path != Path::new("-")).unwrap_or(Path::new("/dev/stdin")).is_file()
+}
+
 fn read_whole(path: &Path) -> Result<Vec<u8>, Failure> {
     let mut bytes = Vec::new();
     match open(Some(path))?.take(LINE_BYTES_MAX as u64 + 1).read_to_end(&mut bytes) {
@@ -131,6 +136,8 @@ impl Writer<'_> {
         }
         let mut interrupted = std::pin::pin!(interruption(self.command.transactional_id.is_some())?);
         let delimiter = command.line_end();
+        let needs_delimiter =
+            command.expect_count.is_some() && !is_typed && !is_regular_file(command.from_file.as_deref());
         let mut blocks =
             read_blocks(open(command.from_file.as_deref())?, !command.reads_text(), delimiter.clone());
         loop {
@@ -146,6 +153,13 @@ impl Writer<'_> {
                 block = next => block,
             };
             let Some(block) = block.transpose()? else { return Ok(()) };
+            // An unfinished line comes as a block of its own.
+            if needs_delimiter && !block.ends_with(&delimiter) {
+                let what =
+                    format!("line {} ends without its delimiter, so it may be cut off", self.lines + 1);
+                let hint = "nothing was committed; with --expect-count, a pipe must end its last line too";
+                return Err(Failure::found(what).hint(hint));
+            }
             for line in lines(&block, &delimiter) {
                 self.add(line).await?;
                 if command.count.is_some_and(|count| self.records == count.get()) {
