@@ -1,9 +1,10 @@
 """Transactions whose coordinator and partition leaders are on different brokers."""
 import itertools
+import subprocess
 
 import pytest
 from fencepost_harness.cluster import OFFSETS, STATE
-from fencepost_harness.waiting import equal, matches, until
+from fencepost_harness.waiting import WAIT_S, equal, matches, until
 
 import kprobe as k
 
@@ -41,6 +42,25 @@ def test_java_coordinator(lab, shared):
     same_producers(cluster, 'transacted')
     cluster.shows('transactions', 'list', rf'^mixed\s+{java.id}\s.*Complete')
     lab.note(str(load))
+
+
+@pytest.mark.newest
+@pytest.mark.only_ours
+def test_tools_without_controllers(lab):
+    """The tools blame the controllers, and `doctor` still checks the transactions."""
+    cluster = lab.cluster()
+    [broker] = cluster.start(cluster.broker(11))
+    for controller in cluster.controllers:
+        controller.kill()
+
+    def run(*words):
+        return subprocess.run([cluster.executable, *words, '-b', broker.bootstrap, '--timeout=3s', '-o', 'csv'], capture_output=True, text=True, timeout=WAIT_S)
+    report = run('doctor').stdout
+    assert 'hanging,ok' in report and 'partitions,ok' in report, report
+    matches(report, 'clock,warning,.*to the controllers')
+    quorum = run('cluster', 'quorum')
+    assert quorum.returncode == 3 and 'to the controllers' in quorum.stderr, quorum
+    broker.kill()
 
 
 def test_coordinators(lab):

@@ -9,6 +9,9 @@ use fencepost_client::types::Uuid;
 
 use crate::prelude::*;
 
+pub(super) const SILENT_CONTROLLERS: &str =
+    "the broker passes this request to the controllers; check that a majority of them is running";
+
 fencepost_inspect::view! {
     struct Replica {
         /// Its `node.id`.
@@ -37,7 +40,16 @@ impl Command for Quorum {
             partitions: vec![Default::default()],
         };
         let request = DescribeQuorumRequest { topics: vec![topic] };
-        let response = session.cluster().await?.call_checked(&Target::Any, &request, error_code).await?;
+        let cluster = session.cluster().await?;
+        // A broker answers this by itself, so a silence afterwards is that of the controllers.
+        cluster.metadata(Some(&[])).await?;
+        let response =
+            match cluster.call_checked(&Target::Any, &request, error_code).await.map_err(Failure::from) {
+                Err(failure) if failure.exit() == Exit::Unreachable => {
+                    return Err(failure.hint(SILENT_CONTROLLERS));
+                }
+                response => response?,
+            };
         let mut rows = Vec::new();
         for log in response.topics.iter().flat_map(|topic| &topic.partitions) {
             let mut add = |role, node_id, directory_id: Uuid, end_offset: i64| {

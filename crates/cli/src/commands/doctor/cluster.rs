@@ -15,6 +15,7 @@ use futures_util::future::join_all;
 use super::{Finding, brokers, settings, share, transactions};
 use crate::commands::change::{self, listed};
 use crate::commands::health::{self, PROBE_TIME_MAX};
+use crate::commands::quorum::SILENT_CONTROLLERS;
 use crate::prelude::*;
 use crate::settings::files;
 
@@ -54,7 +55,7 @@ pub(super) async fn check(
     let or_skipped = |check, found: Result<Finding, Failure>| {
         found.unwrap_or_else(|failure| Finding::skipped(check, failure.to_string()))
     };
-    findings.push(or_skipped("clock", clock(cluster).await));
+    let clock_at = findings.len();
     findings.push(or_skipped("partitions", partitions(&inspector).await));
     findings.push(transactions::log(&inspector).await);
     findings.extend(share::state_topic(&inspector, size).await);
@@ -72,6 +73,10 @@ pub(super) async fn check(
                 .map(|check| Finding::skipped(check, "needs every broker".to_owned())),
         );
     }
+    // This goes last: while no controller responds, it holds up the requests behind it.
+    let clock = clock(cluster).await;
+    let is_silent = clock.as_ref().is_err_and(|failure| failure.exit() == Exit::Unreachable);
+    findings.insert(clock_at, or_skipped("clock", clock).warn_if(is_silent, SILENT_CONTROLLERS));
     Ok(local)
 }
 

@@ -41,7 +41,11 @@ const WARNINGS: &[(&str, &str, &str)] = &[
         "share.coordinator.state.topic.replication.factor",
         "the topic of share groups cannot meet its minimum",
     ),
-    ("min.insync.replicas", "default.replication.factor", "new topics cannot meet their minimum"),
+    (
+        "min.insync.replicas",
+        "default.replication.factor",
+        "new topics cannot meet their minimum, unless the controllers of a cluster have a higher default.replication.factor",
+    ),
     (
         "transaction.max.timeout.ms",
         "transactional.id.expiration.ms",
