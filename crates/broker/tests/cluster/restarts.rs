@@ -292,15 +292,18 @@ fn a_late_heartbeat_makes_no_leader_of_a_short_log() {
 /// The notes wait in memory, but not beyond the acknowledgement.
 #[test]
 fn every_replica_notes_its_end_before_an_acknowledgement() {
-    let cluster = three(&[]);
+    let cluster = three(&[NO_FENCING]);
     let call = cluster.client(1).send(1, &write_markers(vec![marker((7, 0), false, 0, &[("t", 0)])]));
     cluster.run_until(|| call.is_done());
-    let noted = [1, 2, 3].map(|id| cluster.disk(id, 0).content("fencepost.log-ends").last().copied());
-    assert_eq!(noted, [Some(2); 3]);
+    let noted = |id| cluster.disk(id, 0).content("fencepost.log-ends").last().copied();
+    assert_eq!([1, 2, 3].map(noted), [Some(2); 3]);
 
-    [2, 3].into_iter().for_each(|id| cluster.kill(id));
+    // The high watermark stands still now, so it cannot be what has the notes written.
+    cluster.kill(3);
     assert_eq!(cluster.produce("t", 0, 1, &["b"]), 0);
-    assert_eq!(cluster.disk(1, 0).content("fencepost.log-ends").last(), Some(&3));
+    cluster.advance_ms(50);
+    assert_eq!(cluster.node(1).standing("t", 0).high_watermark.0, 2);
+    assert_eq!([1, 2].map(noted), [Some(3); 2]);
 }
 
 /// A replica that left this broker and comes back need not reach the end that it had.
