@@ -166,7 +166,7 @@ fn lz4_frames_that_java_refuses() {
     assert_eq!(read(CompressionType::Lz4, &large), refused, "block above 64 KiB");
 }
 
-/// The library has one loop for the end of a block and another for the rest. Each is tried on a buffer that has been used.
+/// The buffer has been used, so the zeros that the check looks for must come from the library.
 #[test]
 fn an_lz4_match_at_offset_zero_is_refused() {
     for (tail_bytes, offset) in [(15, 1), (15, 0), (200, 1), (200, 0)] {
