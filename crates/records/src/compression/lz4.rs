@@ -8,6 +8,7 @@ use alloc::vec::Vec;
 use lz4_flex::frame::{BlockMode, BlockSize, FrameEncoder, FrameInfo};
 use twox_hash::XxHash32;
 
+use super::bound::LZ4_RATIO_MAX;
 use super::plain::Plain;
 
 const MAGIC: [u8; 4] = [0x04, 0x22, 0x4d, 0x18];
@@ -20,8 +21,6 @@ const CONTENT_CHECKSUM: u8 = 0b0000_0100;
 /// The reserved bit and the dictionary id flag. Dictionaries are not supported.
 const REFUSED: u8 = 0b0000_0011;
 const BLOCK_IS_PLAIN: u32 = 1 << 31;
-/// A byte of a length adds at most 255 bytes.
-const RATIO_MAX: usize = 255;
 
 /// A frame that is being read.
 pub(super) struct Frame<'a> {
@@ -85,7 +84,7 @@ impl<'a> Frame<'a> {
         if self.block_checksum && self.take_u32()? != XxHash32::oneshot(0, block) {
             return None;
         }
-        let written = out.append(self.block_bytes_max.min(length * RATIO_MAX), |room| {
+        let written = out.append(self.block_bytes_max.min(length * LZ4_RATIO_MAX), |room| {
             if word & BLOCK_IS_PLAIN == 0 {
                 return match ::lz4::block::decompress_to_buffer(block, Some(room.len() as i32), room) {
                     Err(_) if self.is_stored => lz4_flex::block::decompress_into(block, room).ok(),
