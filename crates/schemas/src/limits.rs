@@ -8,6 +8,8 @@ pub(crate) const REQUEST_TIME_MAX: Duration = Duration::from_secs(10);
 pub(crate) const SCHEMA_BYTES_MAX: usize = 4 << 20;
 /// The direct and indirect references of a schema.
 pub(crate) const REFERENCES_MAX: usize = 256;
+/// The contexts that are searched for another schema with the same id, which takes a request for each.
+pub(crate) const CONTEXTS_MAX: usize = 32;
 /// The cache starts anew when the texts of its schemas exceed this.
 pub(crate) const CACHE_BYTES_MAX: usize = 16 << 20;
 /// How long an outage, or an id without a usable schema, is remembered.

@@ -9,7 +9,7 @@ use fencepost_inspect::decoding::SchemaId;
 use serde::Deserialize;
 
 use crate::client::{Client, Failure};
-use crate::limits::{REFERENCES_MAX, SCHEMA_BYTES_MAX};
+use crate::limits::{CONTEXTS_MAX, REFERENCES_MAX, SCHEMA_BYTES_MAX};
 use crate::rules::RuleSet;
 
 const DEFAULT_CONTEXT: &str = ".";
@@ -86,6 +86,11 @@ impl Lookup<'_> {
         let mut warnings = Vec::new();
         let root = self.root(&mut warnings).await?;
         let root = root.ok_or_else(|| Fault::Schema("the registry does not have it".to_owned()))?;
+        if let Some(doubt) = self.doubt(&root).await {
+            warnings.push(format!(
+                "{doubt}, so this may be the wrong one; name the context by adding /contexts/NAME to the registry's URL"
+            ));
+        }
         let rules = root.rule_set.unwrap_or_default();
         if let Some(why) = rules.obstacle() {
             return Err(Fault::Schema(why));
@@ -127,17 +132,56 @@ impl Lookup<'_> {
         self.client.get(&path, &[format]).await
     }
 
-    /// Asks for the schema's context, which older registries do not send with the schema.
-    async fn context(&self, warnings: &mut Vec<String>) -> Option<String> {
+    /// Why the id could mean another schema than `root`. The registry answers from the first context in which the subject has
+    /// the id, or else from the default one, and does not say that it had a choice.
+    async fn doubt(&self, root: &Registered) -> Option<String> {
+        if matches!(self.id, SchemaId::Guid(_)) || self.client.has_context() {
+            return None;
+        }
+        // Registries without contexts answer this with all kinds of errors.
+        let mut others: Vec<String> = self.client.get(&["contexts"], &[]).await.ok()??;
+        others.retain(|context| context != DEFAULT_CONTEXT);
+        if others.is_empty() {
+            return None;
+        }
+        let places = self.places().await.ok().flatten().unwrap_or_default();
+        let mut subjects = places.iter().flat_map(|it| &it.subject).chain(&root.subject);
+        // If the topic's subject has the id, only a subject of the same name is as likely. An empty one matches any.
+        let subject =
+            self.subject.filter(|wanted| subjects.any(|it| unqualified(it) == *wanted)).unwrap_or("");
+        if others.len() > CONTEXTS_MAX {
+            return subject.is_empty().then(|| "other contexts may have a schema with this id".to_owned());
+        }
         let id = self.id.to_string();
-        let places: Result<Option<Vec<Place>>, _> = if matches!(self.id, SchemaId::Guid(_)) {
+        for context in others {
+            let subject = format!(":{context}:{subject}");
+            let query = [("subject", Some(&*subject)), ("format", self.format)];
+            match self.client.get::<Registered>(&["schemas", "ids", &id], &query).await {
+                Ok(Some(other)) if other.schema != root.schema => {
+                    return Some(format!("the context {context} has a different schema with this id"));
+                }
+                // A user has no rights in the contexts of other teams.
+                Ok(_) | Err(Failure { status: Some(StatusCode::FORBIDDEN), .. }) => {}
+                Err(_) => return Some(format!("the context {context} cannot be searched for this id")),
+            }
+        }
+        None
+    }
+
+    async fn places(&self) -> Result<Option<Vec<Place>>, Failure> {
+        let id = self.id.to_string();
+        if matches!(self.id, SchemaId::Guid(_)) {
             self.client.get(&["schemas", "guids", &id, "ids"], &[]).await
         } else {
             self.client
                 .get(&["schemas", "ids", &id, "versions"], &[("subject", self.subject), WITH_DELETED])
                 .await
-        };
-        let Ok(places) = places else {
+        }
+    }
+
+    /// Asks for the schema's context, which older registries do not send with the schema.
+    async fn context(&self, warnings: &mut Vec<String>) -> Option<String> {
+        let Ok(places) = self.places().await else {
             warnings.push(
                 "the registry does not tell its context, so its references are from the default one"
                     .to_owned(),
@@ -209,6 +253,11 @@ impl From<Failure> for Fault {
 fn context_of(subject: &str) -> Option<&str> {
     let (context, _) = subject.strip_prefix(':')?.split_once(':')?;
     context.starts_with('.').then_some(context)
+}
+
+/// `orders-value` for the subject `:.eu:orders-value`.
+fn unqualified(subject: &str) -> &str {
+    subject.strip_prefix(":.").and_then(|rest| rest.split_once(':')).map_or(subject, |(_, name)| name)
 }
 
 /// A reference that names no context is in that of the schema which has it.

@@ -54,7 +54,7 @@ fn serve(listener: &TcpListener) {
         reader
             .read_exact(&mut vec![0; header("content-length: ").map_or(0, |it| it.parse().unwrap())])
             .unwrap();
-        let target = head[0].split(' ').nth(1).unwrap();
+        let target = head[0].split(' ').nth(1).unwrap().replace("%3A", ":");
         let is_known = matches!(header("authorization: "), Some("Basic YW5uOnB3" | "Bearer issued"));
         let (status, body) = match answer(target.trim_start_matches("/guarded")) {
             _ if target.starts_with("/guarded") && !is_known => (401, json!({})),
@@ -97,6 +97,19 @@ fn answer(target: &str) -> Option<Value> {
         "10" => protobuf("message M { oneof empty {} }"),
         "10?format=serialized" => protobuf("IgMKAU0="),
         "11" => avro(json!(["string", { "type": "enum", "name": "Suit", "symbols": ["CLUB"] }])),
+        "/contexts" => json!([".", ".eu"]),
+        "12" | "12?subject=named-value" | "12?subject=twice-value" | "12?subject=t-value" | "13" => {
+            avro(number("Invoice", "number"))
+        }
+        "/contexts/.eu/schemas/ids/12" | "12?subject=:.eu:" | "12?subject=:.eu:twice-value" => {
+            avro(number("Reading", "celsius"))
+        }
+        "13?subject=:.eu:" | "14" | "/many/schemas/ids/14" => avro(number("Invoice", "number")),
+        "14?subject=:.eu:" => json!("no schema"),
+        "/many/contexts" => (0..33).map(|number| format!(".team{number}")).collect(),
+        id if id.starts_with("12/versions") => {
+            json!([{ "subject": "named-value" }, { "subject": "twice-value" }])
+        }
         id if matches!(id.parse::<u8>(), Ok(20..32)) => ruled("domainRules", "ENCRYPT"),
         _ => return None,
     })
@@ -112,6 +125,32 @@ fn an_id_is_looked_up_in_the_context_of_its_subject() {
     produce(&field.broker, "other --file -", INVOICE).ok();
     let both = field.consume("other").ok();
     assert!(both.contains("number") && both.contains("celsius"), "{both}");
+}
+
+#[test]
+fn an_id_that_could_be_of_another_context_gets_a_warning() {
+    let (contested, copied) = (b"\0\0\0\0\x0c\x02", b"\0\0\0\0\x0d\x02");
+    for topic in ["t", "unknown", "twice"] {
+        let mut field = Field::new(topic, contested);
+        for said in [field.consume("").stderr, field.page()] {
+            assert!(said.contains("the context .eu has a different schema"), "{topic}: {said}");
+        }
+        field.url += "/contexts/.eu";
+        field.prints("", r#"{"celsius":1}"#);
+    }
+    Field::new("named", contested).prints("", r#"{"number":1}"#);
+    Field::new("t", copied).prints("", r#"{"number":1}"#);
+}
+
+#[test]
+fn contexts_that_are_not_searched_get_a_warning() {
+    let mut field = Field::new("t", b"\0\0\0\0\x0e\x02");
+    for (path, warning) in [("", ".eu cannot be searched"), ("/many", "other contexts may have")] {
+        field.url += path;
+        let ran = field.consume("");
+        assert!(ran.stderr.contains(warning), "{ran:?}");
+        assert_eq!(ran.ok(), "{\"number\":1}\n");
+    }
 }
 
 #[test]
