@@ -34,6 +34,9 @@ mod zstd;
 pub use crate::codec::{CompressionError, CompressionType};
 pub use bound::inflated_bytes_max;
 
+/// A byte of an LZ4 length adds at most 255 bytes.
+const LZ4_RATIO_MAX: usize = 255;
+
 /// A codec and its compression level.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Compression {

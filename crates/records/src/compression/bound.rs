@@ -1,12 +1,10 @@
 //! Bounds a payload's decompressed size from its framing alone, so that the broker can choose a thread for validation
 //! without decompressing.
 
-use super::CompressionType;
+use super::{CompressionType, LZ4_RATIO_MAX};
 
 /// DEFLATE writes at most 258 bytes for two bits. Source: zlib's technical details.
 const GZIP_RATIO_MAX: usize = 1_032;
-/// A byte of an LZ4 length adds at most 255 bytes.
-pub(super) const LZ4_RATIO_MAX: usize = 255;
 /// A Snappy copy element takes three bytes and writes at most 64.
 const SNAPPY_RATIO_MAX: usize = 22;
 /// The blocks of a larger LZ4 or Snappy payload are not counted.

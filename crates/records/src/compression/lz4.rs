@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 use lz4_flex::frame::{BlockMode, BlockSize, FrameEncoder, FrameInfo};
 use twox_hash::XxHash32;
 
-use super::bound::LZ4_RATIO_MAX;
+use super::LZ4_RATIO_MAX;
 use super::plain::Plain;
 
 const MAGIC: [u8; 4] = [0x04, 0x22, 0x4d, 0x18];
