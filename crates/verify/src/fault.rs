@@ -26,7 +26,7 @@ pub(crate) const STARTING: [ApiKey; 6] = [
 ];
 const WRITING: [ApiKey; 3] = [ApiKey::TxnOffsetCommit, ApiKey::Produce, ApiKey::EndTxn];
 
-/// What happens to the application in one run. [`Self::story`] describes each.
+/// What happens to the application in one run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Fault {

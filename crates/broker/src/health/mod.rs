@@ -60,7 +60,7 @@ pub(crate) struct Health {
 #[derive(Default)]
 struct State {
     handovers: Handovers,
-    /// [`Peers::alive`] as of the last image.
+    /// The other brokers that are not fenced, as of the last image.
     alive: Vec<BrokerId>,
     knows_followers: bool,
     is_surveying: bool,

@@ -51,7 +51,7 @@ impl Peers {
         });
     }
 
-    /// Asks all of [`Self::alive`] at once.
+    /// Asks all other brokers that are not fenced, at once.
     pub(super) fn survey(
         &self,
         cx: &mut Cx,
