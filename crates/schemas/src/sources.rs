@@ -138,7 +138,7 @@ impl Lookup<'_> {
         if matches!(self.id, SchemaId::Guid(_)) || self.client.has_context() {
             return None;
         }
-        // Registries without contexts answer this with all kinds of errors.
+        // A registry without contexts need not answer this with 404.
         let mut others: Vec<String> = self.client.get(&["contexts"], &[]).await.ok()??;
         others.retain(|context| context != DEFAULT_CONTEXT);
         if others.is_empty() {
