@@ -11,7 +11,7 @@ use crate::client::Client;
 use crate::limits::{CACHE_BYTES_MAX, FAILURE_TIME, MESSAGE_CHARS_MAX};
 use crate::options::Options;
 use crate::schema::compile;
-use crate::sources::{Fault, Lookup};
+use crate::sources::{Contexts, Fault, Lookup};
 
 /// The estimated size of an entry without its texts.
 const ENTRY_BYTES: usize = 16 << 10;
@@ -21,6 +21,7 @@ type Key = (SchemaId, Option<String>);
 
 pub(crate) struct Cache {
     client: Client,
+    contexts: Contexts,
     options: Options,
     state: Mutex<State>,
 }
@@ -34,7 +35,7 @@ struct State {
 
 impl Cache {
     pub(crate) fn new(client: Client, options: Options) -> Self {
-        Self { client, options, state: Mutex::default() }
+        Self { client, contexts: Contexts::default(), options, state: Mutex::default() }
     }
 
     fn known(&self, key: &Key) -> Option<Result<Found, String>> {
@@ -71,7 +72,7 @@ impl Cache {
 
     /// The schema, and the size of its texts.
     async fn load(&self, id: SchemaId, subject: Option<&str>) -> Result<(Found, usize), Fault> {
-        let mut lookup = Lookup { client: &self.client, id, subject, format: None };
+        let mut lookup = Lookup { client: &self.client, contexts: &self.contexts, id, subject, format: None };
         let sources = lookup.sources().await?;
         let found = compile(id, &sources, &self.options);
         if found.is_err() && sources.format == "PROTOBUF" {

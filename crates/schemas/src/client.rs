@@ -33,6 +33,16 @@ pub(crate) struct Failure {
     pub(crate) why: String,
 }
 
+impl Failure {
+    /// Whether the registry might answer the same request later.
+    pub(crate) fn is_transient(&self) -> bool {
+        self.status.is_none_or(|status| {
+            matches!(status, StatusCode::REQUEST_TIMEOUT | StatusCode::TOO_MANY_REQUESTS)
+                || (status.is_server_error() && status != StatusCode::NOT_IMPLEMENTED)
+        })
+    }
+}
+
 impl From<String> for Failure {
     fn from(why: String) -> Self {
         Self { status: None, why }
@@ -48,7 +58,11 @@ impl Client {
         let url =
             |text: &str| Url::parse(text.trim()).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
         let urls: Option<Vec<Url>> = urls.split(',').map(url).collect();
-        let urls = urls.ok_or("the schema registry's address is not a URL with http:// or https://")?;
+        let mut urls = urls.ok_or("the schema registry's address is not a URL with http:// or https://")?;
+        // The default context is named `.`, which a URL's parser drops. The registry also takes it between colons.
+        for url in urls.iter_mut().filter(|url| url.path().ends_with("/contexts/")) {
+            url.set_path(&format!("{}:.:", url.path()));
+        }
         let plain = |(key, value): &(String, String)| {
             (key.trim_start_matches(PREFIX).to_owned(), value.trim().to_owned())
         };

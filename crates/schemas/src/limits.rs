@@ -10,6 +10,10 @@ pub(crate) const SCHEMA_BYTES_MAX: usize = 4 << 20;
 pub(crate) const REFERENCES_MAX: usize = 256;
 /// The contexts that are searched for another schema with the same id, which takes a request for each.
 pub(crate) const CONTEXTS_MAX: usize = 32;
+/// That search asks no further context after this time, because records wait for it.
+pub(crate) const SEARCH_TIME_MAX: Duration = Duration::from_secs(10);
+/// How long the list of contexts is remembered.
+pub(crate) const CONTEXTS_TIME: Duration = Duration::from_secs(10);
 /// The cache starts anew when the texts of its schemas exceed this.
 pub(crate) const CACHE_BYTES_MAX: usize = 16 << 20;
 /// How long an outage, or an id without a usable schema, is remembered.

@@ -46,11 +46,16 @@ impl Schema for Compiled {
     }
 
     fn read(&self, bytes: &[u8]) -> Result<Reading, String> {
-        let mut reading = match &self.format {
+        let reading = match &self.format {
             Format::Avro(it) => it.read(bytes, self.shows_schema),
             Format::Protobuf(it) => it.read(bytes),
             Format::Json(it) => it.read(bytes),
-        }?;
+        };
+        // A warning about the schema may be the reason why the bytes do not fit it.
+        let explained = |why: String| {
+            self.warnings.iter().fold(why, |why, it| format!("{why}; {it:.MESSAGE_CHARS_MAX$}"))
+        };
+        let mut reading = reading.map_err(explained)?;
         let id = self.id;
         let warnings = self.warnings.iter().chain(&reading.warning);
         let warnings: Vec<_> = warnings.map(|it| format!("{it:.MESSAGE_CHARS_MAX$}")).collect();

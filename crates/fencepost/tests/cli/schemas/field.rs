@@ -2,6 +2,7 @@
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpListener;
+use std::time::Duration;
 
 use serde_json::{Value, json};
 
@@ -56,9 +57,13 @@ fn serve(listener: &TcpListener) {
             .unwrap();
         let target = head[0].split(' ').nth(1).unwrap().replace("%3A", ":");
         let is_known = matches!(header("authorization: "), Some("Basic YW5uOnB3" | "Bearer issued"));
+        if target.starts_with("/slow") && target.contains("subject=:") {
+            std::thread::sleep(Duration::from_secs(1));
+        }
         let (status, body) = match answer(target.trim_start_matches("/guarded")) {
             _ if target.starts_with("/guarded") && !is_known => (401, json!({})),
-            _ if target.contains("subject=refused-") => {
+            _ if target == "/schemas/ids/15?subject=:.eu:" => (403, json!({})),
+            _ if target.contains("subject=refused-") || target.ends_with("-list/contexts") => {
                 (target.split('-').nth(1).unwrap().parse().unwrap(), json!({}))
             }
             Some(body) => (200, body),
@@ -104,7 +109,19 @@ fn answer(target: &str) -> Option<Value> {
         "/contexts/.eu/schemas/ids/12" | "12?subject=:.eu:" | "12?subject=:.eu:twice-value" => {
             avro(number("Reading", "celsius"))
         }
-        "13?subject=:.eu:" | "14" | "/many/schemas/ids/14" => avro(number("Invoice", "number")),
+        "13?subject=:.eu:" | "14" | "15" => avro(number("Invoice", "number")),
+        path if path.ends_with("/schemas/ids/14") => avro(number("Invoice", "number")),
+        "16?subject=t-value" => json!({ "schema": "\"int\"", "subject": ":.us:t-value" }),
+        "16?subject=:.eu:" => avro(number("Reading", "celsius")),
+        "17" | "17?subject=:.eu:" => return answer("7?subject=eu-value"),
+        "18" | "18?subject=:.eu:" => {
+            json!({ "schema": "\"Way\"", "references": [{ "name": "Way", "subject": ":.eu:way", "version": 1 }] })
+        }
+        "/many/schemas/ids/16?subject=t-value" => return answer("16?subject=t-value"),
+        "/contexts/:.:/schemas/ids/12" => return answer("12"),
+        "/apicurio/contexts" => json!([":.:"]),
+        path if path.starts_with("/apicurio/schemas/ids/14?subject=:") => json!("no schema"),
+        "/slow/contexts" => (0..20).map(|number| format!(".team{number}")).collect(),
         "14?subject=:.eu:" => json!("no schema"),
         "/many/contexts" => (0..33).map(|number| format!(".team{number}")).collect(),
         id if id.starts_with("12/versions") => {
@@ -145,11 +162,58 @@ fn an_id_that_could_be_of_another_context_gets_a_warning() {
 #[test]
 fn contexts_that_are_not_searched_get_a_warning() {
     let mut field = Field::new("t", b"\0\0\0\0\x0e\x02");
-    for (path, warning) in [("", ".eu cannot be searched"), ("/many", "other contexts may have")] {
-        field.url += path;
+    let root = field.url.clone();
+    for (path, warning) in [
+        ("", ".eu cannot be searched"),
+        ("/many", "other contexts may have"),
+        ("/status-503-list", "failed to list its contexts"),
+        ("/status-429-list", "failed to list its contexts"),
+        ("/slow", "takes too long"),
+    ] {
+        field.url = format!("{root}{path}");
         let ran = field.consume("");
         assert!(ran.stderr.contains(warning), "{ran:?}");
         assert_eq!(ran.ok(), "{\"number\":1}\n");
+    }
+}
+
+#[test]
+fn contexts_that_are_not_the_users_get_no_warning() {
+    let mut field = Field::new("t", b"\0\0\0\0\x0e\x02");
+    let root = field.url.clone();
+    for status in [403, 404, 405, 501] {
+        field.url = format!("{root}/status-{status}-list");
+        field.prints("", r#"{"number":1}"#);
+    }
+    let (forbidden, of_another_subject) = (b"\0\0\0\0\x0f\x02", b"\0\0\0\0\x10\x02");
+    Field::new("t", forbidden).prints("", r#"{"number":1}"#);
+    let mut field = Field::new("t", of_another_subject);
+    field.prints("", "1");
+    field.url += "/many";
+    field.prints("", "1");
+}
+
+#[test]
+fn the_default_context_can_be_named_and_is_not_searched() {
+    for (id, path) in [(12, "/contexts/."), (12, "/contexts/:.:"), (14, "/apicurio")] {
+        let mut field = Field::new("t", &[0, 0, 0, 0, id, 2]);
+        field.url += path;
+        field.prints("", r#"{"number":1}"#);
+    }
+}
+
+#[test]
+fn contexts_are_compared_with_their_references() {
+    let said = Field::new("t", &[0, 0, 0, 0, 17, 2]).consume("").stderr;
+    assert!(said.contains("the context .eu has a different schema"), "{said}");
+    Field::new("t", &[0, 0, 0, 0, 18, 2]).prints("", r#"{"km":1}"#);
+}
+
+#[test]
+fn bytes_that_do_not_fit_name_the_other_context() {
+    let field = Field::new("t", &[0, 0, 0, 0, 12, 0x80]);
+    for said in [field.consume("").stderr, field.page()] {
+        assert!(said.contains("the context .eu has a different schema"), "{said}");
     }
 }
 

@@ -2,14 +2,17 @@
 //!
 //! Source: Confluent Schema Registry API, and "Schema contexts".
 
+mod search;
+
 use std::collections::{BTreeMap, VecDeque};
 
 use fencepost_client::web::reqwest::StatusCode;
 use fencepost_inspect::decoding::SchemaId;
+pub(crate) use search::Contexts;
 use serde::Deserialize;
 
 use crate::client::{Client, Failure};
-use crate::limits::{CONTEXTS_MAX, REFERENCES_MAX, SCHEMA_BYTES_MAX};
+use crate::limits::{REFERENCES_MAX, SCHEMA_BYTES_MAX};
 use crate::rules::RuleSet;
 
 const DEFAULT_CONTEXT: &str = ".";
@@ -37,6 +40,7 @@ pub(crate) struct Sources {
 #[derive(Clone, Copy)]
 pub(crate) struct Lookup<'a> {
     pub(crate) client: &'a Client,
+    pub(crate) contexts: &'a Contexts,
     pub(crate) id: SchemaId,
     /// The registry looks for a context in which this subject has the id.
     pub(crate) subject: Option<&'a str>,
@@ -86,11 +90,6 @@ impl Lookup<'_> {
         let mut warnings = Vec::new();
         let root = self.root(&mut warnings).await?;
         let root = root.ok_or_else(|| Fault::Schema("the registry does not have it".to_owned()))?;
-        if let Some(doubt) = self.doubt(&root).await {
-            warnings.push(format!(
-                "{doubt}, so this may be the wrong one; name the context by adding /contexts/NAME to the registry's URL"
-            ));
-        }
         let rules = root.rule_set.unwrap_or_default();
         if let Some(why) = rules.obstacle() {
             return Err(Fault::Schema(why));
@@ -106,6 +105,11 @@ impl Lookup<'_> {
         }
         let mut sources = Sources { format, root: root.schema, references: BTreeMap::new(), warnings };
         self.add_references(&mut sources, qualified(references, context.as_deref())?).await?;
+        if let Some(doubt) = self.doubt(&sources, root.subject.as_deref()).await {
+            sources.warnings.push(format!(
+                "{doubt}, so this may be the wrong one; name the context by adding /contexts/NAME to the registry's URL"
+            ));
+        }
         Ok(sources)
     }
 
@@ -130,42 +134,6 @@ impl Lookup<'_> {
         }
         self.subject = None;
         self.client.get(&path, &[format]).await
-    }
-
-    /// Why the id could mean another schema than `root`. The registry answers from the first context in which the subject has
-    /// the id, or else from the default one, and does not say that it had a choice.
-    async fn doubt(&self, root: &Registered) -> Option<String> {
-        if matches!(self.id, SchemaId::Guid(_)) || self.client.has_context() {
-            return None;
-        }
-        // A registry without contexts need not answer this with 404.
-        let mut others: Vec<String> = self.client.get(&["contexts"], &[]).await.ok()??;
-        others.retain(|context| context != DEFAULT_CONTEXT);
-        if others.is_empty() {
-            return None;
-        }
-        let places = self.places().await.ok().flatten().unwrap_or_default();
-        let mut subjects = places.iter().flat_map(|it| &it.subject).chain(&root.subject);
-        // If the topic's subject has the id, only a subject of the same name is as likely. An empty one matches any.
-        let subject =
-            self.subject.filter(|wanted| subjects.any(|it| unqualified(it) == *wanted)).unwrap_or("");
-        if others.len() > CONTEXTS_MAX {
-            return subject.is_empty().then(|| "other contexts may have a schema with this id".to_owned());
-        }
-        let id = self.id.to_string();
-        for context in others {
-            let subject = format!(":{context}:{subject}");
-            let query = [("subject", Some(&*subject)), ("format", self.format)];
-            match self.client.get::<Registered>(&["schemas", "ids", &id], &query).await {
-                Ok(Some(other)) if other.schema != root.schema => {
-                    return Some(format!("the context {context} has a different schema with this id"));
-                }
-                // A user has no rights in the contexts of other teams.
-                Ok(_) | Err(Failure { status: Some(StatusCode::FORBIDDEN), .. }) => {}
-                Err(_) => return Some(format!("the context {context} cannot be searched for this id")),
-            }
-        }
-        None
     }
 
     async fn places(&self) -> Result<Option<Vec<Place>>, Failure> {
@@ -253,11 +221,6 @@ impl From<Failure> for Fault {
 fn context_of(subject: &str) -> Option<&str> {
     let (context, _) = subject.strip_prefix(':')?.split_once(':')?;
     context.starts_with('.').then_some(context)
-}
-
-/// `orders-value` for the subject `:.eu:orders-value`.
-fn unqualified(subject: &str) -> &str {
-    subject.strip_prefix(":.").and_then(|rest| rest.split_once(':')).map_or(subject, |(_, name)| name)
 }
 
 /// A reference that names no context is in that of the schema which has it.
