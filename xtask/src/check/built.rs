@@ -36,13 +36,9 @@ pub fn fuzz_targets() -> Result<()> {
         let mut clippy = tools::command("clippy-driver");
         clippy.args(["--edition=2024", "--emit=metadata", "-Dwarnings", file]).args(arguments);
         clippy.env("CLIPPY_CONF_DIR", workspace::root().join("testing/fuzz"));
-        clippy
-            .arg("--out-dir")
-            .arg(&scratch)
-            .arg("-L")
-            .arg(&scratch)
-            .arg("-L")
-            .arg(workspace::target_dir().join("debug/deps"));
+        clippy.arg("--out-dir").arg(&scratch).arg("-L").arg(&scratch);
+        // Only for indirect dependencies, because `cargo xtask check fuzz` leaves the real libfuzzer_sys there.
+        clippy.arg(format!("-Ldependency={}", workspace::target_dir().join("debug/deps").display()));
         tools::run(clippy.args(dependencies.iter().map(|(name, file)| format!("--extern={name}={file}"))))
     };
     lint("testing/lint/libfuzzer_sys.rs", &["--crate-type=lib"])?;
