@@ -53,7 +53,7 @@ def text(found: Results) -> str:
     blocks = [
         '# Performance',
         paragraph(f'Fencepost and Apache Kafka {found["kafka_version"]} took turns on one machine, which also ran the clients: {found["machine"]}. '
-                   'One run of `cargo xtask bench` has written this whole page. Absolute figures differ between machines, so compare the ratios. '
+                   '`cargo xtask bench` has written this whole page, for one build of Fencepost. Absolute figures differ between machines, so compare the ratios. '
                    f'± is half the range of the rounds. {_losses(found)}'),
         *_warnings(found),
         *everyday_page.section(found),
@@ -118,8 +118,8 @@ def _notes(found: Results) -> list[str]:
         'rounds what is left of that wait up to a whole millisecond whenever a response wakes it. In `rdkafka-copy`, the responses for the offset arrive '
         'during that wait. A quick one prolongs it, and one that comes just after the millisecond does not. So a broker that syncs can get a higher rate '
         'than one that does not.',
-        'With many producers, one sync serves dozens of requests and the processors set the rate. So `fsync-txn-64` costs about as much as `txn-64`, and '
-        'either can come out ahead: the speed of the machine drifts between two rows, which is why only the sides of one row take turns.',
+        'Only the sides of one row take turns, and the speed of the machine drifts between two rows. With many producers, several transactions share '
+        'each sync, so on a fast disk that drift can put `fsync-txn-64` ahead of `txn-64`.',
     ]
     if results.still_warming(found):
         notes.append(f'{STILL_WARMING} Kafka was still getting faster at the end of its warm-up for this row, so its best may be higher.')
