@@ -53,7 +53,8 @@ def text(found: Results) -> str:
     blocks = [
         '# Performance',
         paragraph(f'Fencepost and Apache Kafka {found["kafka_version"]} took turns on one machine, which also ran the clients: {found["machine"]}. '
-                   '`cargo xtask bench` has written this whole page, for one build of Fencepost. Absolute figures differ between machines, so compare the ratios. '
+                   '`cargo xtask bench` has written this whole page, for one build of Fencepost. '
+                   'Absolute figures differ between machines, so compare the ratios. '
                    f'± is half the range of the rounds. {_losses(found)}'),
         *_warnings(found),
         *everyday_page.section(found),
