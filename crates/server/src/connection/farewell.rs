@@ -37,6 +37,10 @@ impl Stop {
         Self(told)
     }
 
+    pub(crate) fn has_begun(&self) -> bool {
+        *self.0.borrow()
+    }
+
     /// Resolves once the shutdown has begun or the server has been dropped.
     pub(crate) async fn begun(&mut self) {
         let _ = self.0.wait_for(|begun| *begun).await;

@@ -233,6 +233,10 @@ async fn read_requests(
                 return End::Abrupt(why);
             }
         }
+        // The caller sees the stop only when this loop waits, which it need not do while requests keep arriving.
+        if service.stop.has_begun() {
+            return End::Stopped;
+        }
         let is_large = frame.len() > READ_AHEAD_BYTES;
         let mut place = outbox.reserve(is_fetch(&frame), timing.clone());
         {

@@ -2,7 +2,7 @@
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
-use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::sync::{Arc, Condvar, Mutex};
 
 use axum::{Extension, Router};
@@ -28,6 +28,7 @@ struct Gate {
     disk: MemoryDisk,
     closed_at: Mutex<Option<&'static str>>,
     moved: Condvar,
+    has_held: AtomicBool,
     usable_bytes: AtomicU64,
 }
 
@@ -39,7 +40,9 @@ impl Gate {
 
     fn pass(&self, place: &str) -> &MemoryDisk {
         let is_closed = |at: &mut Option<&str>| {
-            at.is_some_and(|at| place.starts_with(at) && !place.ends_with(".metadata"))
+            let holds = at.is_some_and(|at| place.starts_with(at) && !place.ends_with(".metadata"));
+            self.has_held.fetch_or(holds, SeqCst);
+            holds
         };
         drop(self.moved.wait_timeout_while(self.closed_at.lock().unwrap(), PATIENCE * 2, is_closed));
         &self.disk
@@ -115,6 +118,7 @@ impl Stage {
             disk: MemoryDisk::new(),
             closed_at: Mutex::new(None),
             moved: Condvar::new(),
+            has_held: AtomicBool::new(false),
             usable_bytes: AtomicU64::new(1 << 30),
         });
         let [kafka, admin] = free_ports(host);
@@ -222,6 +226,24 @@ fn a_stuck_loop_fails_liveness() {
             stage.probes() == [200; 3]
         });
     }
+}
+
+/// The shutdown begins while a network thread is between two requests that have arrived together.
+#[test]
+fn a_busy_connection_takes_no_request_after_the_stop() {
+    let stage = Stage::new("127.0.57.20");
+    let server = stage.runtime.block_on(stage.start("")).unwrap();
+    let mut client = SocketClient::connect(stage.kafka);
+    assert_eq!(client.create_topic("t", 1), 0);
+    stage.gate.close(Some("request"));
+    let (request, _) = client.encode(9, &produce("t", 0, batch(b"v")));
+    client.send_bytes(&request.repeat(2));
+    eventually(|| stage.gate.has_held.load(SeqCst));
+    let stopping = stage.runtime.spawn(server.stop());
+    eventually(|| TcpStream::connect(stage.kafka).is_err());
+    stage.gate.close(None);
+    assert_eq!(std::iter::from_fn(|| client.read_frame()).count(), 1);
+    stage.runtime.block_on(stopping).unwrap().unwrap();
 }
 
 /// A full disk fails readiness until there is room again, which takes no traffic to find out.
