@@ -63,6 +63,7 @@ fn serve(listener: &TcpListener) {
         let (status, body) = match answer(target.trim_start_matches("/guarded")) {
             _ if target.starts_with("/guarded") && !is_known => (401, json!({})),
             _ if target == "/schemas/ids/15?subject=:.eu:" => (403, json!({})),
+            _ if target == "/schemas/ids/19?subject=:.eu:" => (401, json!({})),
             _ if target.contains("subject=refused-") || target.ends_with("-list/contexts") => {
                 (target.split('-').nth(1).unwrap().parse().unwrap(), json!({}))
             }
@@ -109,7 +110,7 @@ fn answer(target: &str) -> Option<Value> {
         "/contexts/.eu/schemas/ids/12" | "12?subject=:.eu:" | "12?subject=:.eu:twice-value" => {
             avro(number("Reading", "celsius"))
         }
-        "13?subject=:.eu:" | "14" | "15" => avro(number("Invoice", "number")),
+        "13?subject=:.eu:" | "14" | "15" | "19" => avro(number("Invoice", "number")),
         path if path.ends_with("/schemas/ids/14") => avro(number("Invoice", "number")),
         "16?subject=t-value" => json!({ "schema": "\"int\"", "subject": ":.us:t-value" }),
         "16?subject=:.eu:" => avro(number("Reading", "celsius")),
@@ -185,8 +186,10 @@ fn contexts_that_are_not_the_users_get_no_warning() {
         field.url = format!("{root}/status-{status}-list");
         field.prints("", r#"{"number":1}"#);
     }
-    let (forbidden, of_another_subject) = (b"\0\0\0\0\x0f\x02", b"\0\0\0\0\x10\x02");
-    Field::new("t", forbidden).prints("", r#"{"number":1}"#);
+    let (forbidden, unauthorized, of_another_subject) = (15, 19, b"\0\0\0\0\x10\x02");
+    for id in [forbidden, unauthorized] {
+        Field::new("t", &[0, 0, 0, 0, id, 2]).prints("", r#"{"number":1}"#);
+    }
     let mut field = Field::new("t", of_another_subject);
     field.prints("", "1");
     field.url += "/many";
