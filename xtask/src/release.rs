@@ -4,6 +4,7 @@
 
 mod record;
 
+use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -73,6 +74,9 @@ pub struct Release {
     /// Start further parts after one has failed.
     #[arg(long)]
     keep_going: bool,
+    /// How many parts that mostly wait run at once. Parts that measure time always run alone.
+    #[arg(long, default_value = "1")]
+    jobs: NonZeroUsize,
     /// Leave out the advisories, on a machine that cannot reach their database. The record says so.
     #[arg(long)]
     without_advisories: bool,
@@ -119,7 +123,7 @@ pub fn run(options: &Release) -> Result<Summary> {
         executable: given.clone(),
         results: &results,
         seed,
-        lanes: 1,
+        lanes: options.jobs.get(),
         deadline,
         keeps_going: options.keep_going,
         report: &|| reports::write(name, &text()).map(drop),
