@@ -21,3 +21,5 @@ mod release_0_7_0;
 mod release_0_7_1;
 #[path = "../../releases/0.8.0/names.rs"]
 mod release_0_8_0;
+#[path = "../../releases/0.9.0/names.rs"]
+mod release_0_9_0;
