@@ -109,6 +109,11 @@ impl<'a> Scan<'a> {
         Self { order: Some(Order { from: base, end, previous: None }), ..self }
     }
 
+    /// Begins again at `position`, as [`Self::within`] these offsets. What is in the buffer is not read again.
+    pub(crate) fn restart(&mut self, position: u64, base: Offset, end: Offset) {
+        (self.position, self.order) = (position, Some(Order { from: base, end, previous: None }));
+    }
+
     /// The next batch header. Returns `None` at the end, or at an invalid batch, in which case [`Self::position`] is
     /// below the end. As in Kafka, a magic byte above 2 is read as 2; the checksum does not cover it.
     pub(crate) fn next(&mut self) -> DiskResult<Option<PlacedBatch>> {

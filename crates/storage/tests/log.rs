@@ -8,12 +8,13 @@ use common::*;
 use fencepost_kit::TestDisk;
 use fencepost_partition::MarkerRefusal;
 use fencepost_records::{
-    AppendOrigin, AppendRules, Batch, BatchBuilder, Batches, TimestampType, ValidatedBatch, validate,
+    AppendOrigin, AppendRules, Batch, BatchBuilder, Batches, HEADER_BYTES, TimestampType, ValidatedBatch,
+    validate,
 };
 use fencepost_storage::{
-    AppendError, AppendOutcome, CleanupPolicy, Disk, FetchedBatches, FlushScope, Log, LogConfig, LogRecords,
-    LogSearch, MarkerAppend, MemoryDisk, ReadError, ReadSlice, Recovery, RetentionReason, SearchStep,
-    StorageError,
+    AppendError, AppendOutcome, BatchListing, CleanupPolicy, Disk, FetchedBatches, FlushScope, Log,
+    LogConfig, LogRecords, LogSearch, MarkerAppend, MemoryDisk, ReadError, ReadSlice, Recovery,
+    RetentionReason, SearchStep, StorageError,
 };
 use fencepost_types::{
     CoordinatorEpoch, ErrorCode, LeaderEpoch, Millis, Offset, ProducerEpoch, ProducerId, Sequence,
@@ -688,4 +689,97 @@ fn a_former_leader_forgets_the_batches_that_it_has_truncated() {
     let records = successor.log.read(Offset(0), 9000, end, true).unwrap().records;
     former.log.append_as_follower(at(T), &FetchedBatches::check(records, EPOCH)).unwrap();
     assert_eq!(from_memory(&former.log, 0, 9000, end.0), None);
+}
+
+/// Appends two batches and a marker, and returns the offset after them.
+fn append_transaction(log: &mut Log, producer_id: i64, value_bytes: usize) -> Offset {
+    let (producer_id, producer_epoch) = (ProducerId(producer_id), ProducerEpoch(0));
+    for sequence in 0..2 {
+        let mut builder = BatchBuilder::new(Offset(0), LeaderEpoch::NONE)
+            .producer(producer_id, producer_epoch, Sequence(sequence))
+            .transactional(true);
+        builder.append(Millis(T), None, Some(&vec![b'v'; value_bytes]), &[]);
+        log.append_as_leader(at(T), &validated(builder), EPOCH, None, false).unwrap();
+    }
+    let marker = MarkerAppend {
+        producer_id,
+        producer_epoch,
+        result: TransactionResult::Commit,
+        coordinator_epoch: CoordinatorEpoch(0),
+        transaction_version: None,
+    };
+    log.append_marker(at(T), marker, EPOCH).unwrap();
+    log.log_end_offset()
+}
+
+/// A log with one transaction for each size of values, and the offsets after them.
+fn with_transactions<const N: usize>(disk: &TestDisk, value_bytes: [usize; N]) -> (Log, [Offset; N]) {
+    let shared: Arc<dyn Disk> = Arc::new(disk.clone());
+    let mut log = Log::open(shared, partition("t-0"), ID, LogConfig::default(), clean(), at(T)).unwrap();
+    let ends = std::array::from_fn(|at| append_transaction(&mut log, at as i64, value_bytes[at]));
+    (log, ends)
+}
+
+/// The number of reads that `act` takes, and their bytes.
+fn reads_of(disk: &TestDisk, act: impl FnOnce()) -> (usize, usize) {
+    let before = (disk.faults.reads(), disk.faults.read_bytes());
+    act();
+    (disk.faults.reads() - before.0, disk.faults.read_bytes() - before.1)
+}
+
+/// A reader that keeps up needs no search, and of what follows its bound it reads one header.
+#[test]
+fn the_newest_batches_are_read_without_a_search() {
+    let disk = TestDisk::new();
+    let (log, [first, small, large, _]) = with_transactions(&disk, [20_000, 1_000, 20_000, 20_000]);
+    let held = log.read(first, 1 << 20, small, true).unwrap().records;
+    assert_eq!(Batches::new(held.clone()).count(), 3);
+    let read = reads_of(&disk, || drop(log.read(first, 1 << 20, small, true).unwrap()));
+    assert_eq!(read, (1, held.len() + HEADER_BYTES));
+
+    let (reads, bytes) =
+        reads_of(&disk, || assert_eq!(log.find(small, 1 << 20, large, true, 0).unwrap().next_offset, large));
+    assert!(reads == 3 && bytes < 2_000, "{reads} reads of {bytes} bytes for three headers");
+}
+
+/// What the log remembers of its newest batches never stands in for the headers in the file.
+#[test]
+fn a_flipped_offset_or_length_among_the_newest_batches_is_not_served() {
+    const FILE: &str = "t-0/00000000000000000000.log";
+    const OFFSET_AND_LENGTH_BYTES: usize = 12;
+    let disk = TestDisk::new();
+    let (log, [_, bound, _]) = with_transactions(&disk, [40, 45, 1_400]);
+    let original = disk.content(FILE);
+    let mut starts = vec![0];
+    for batch in &batches_of(&disk, FILE)[..bound.0 as usize] {
+        starts.push(starts[starts.len() - 1] + batch.bytes().len());
+    }
+    for damaged in 0..bound.0 as usize {
+        for bit in 0..8 * OFFSET_AND_LENGTH_BYTES {
+            let flip = || disk.flip_bits(FILE, starts[damaged] + bit / 8, 1 << (bit % 8));
+            flip();
+            for from in 0..=damaged {
+                let place = format!("batch {damaged}, bit {bit}, read from {from}");
+                match read_both(&log, Offset(from as i64), 1 << 20, bound, true) {
+                    Err(ReadError::Storage(StorageError::Corrupt { .. })) => {}
+                    Err(error) => panic!("{place}: {error}"),
+                    Ok(slice) => {
+                        assert!(from < damaged, "{place}: there is no error");
+                        assert_eq!(slice.records, original[starts[from]..starts[damaged]], "{place}");
+                    }
+                }
+            }
+            flip();
+        }
+    }
+}
+
+/// The search for a listing's first batch has read that batch's header, and the listing goes on from there.
+#[test]
+fn a_listing_does_not_read_its_first_header_twice() {
+    let disk = TestDisk::new();
+    let (log, [end]) = with_transactions(&disk, [100]);
+    let mut listing = BatchListing::begin(&log, Offset(1)..end, end, 1 << 20).unwrap().unwrap();
+    assert_eq!(reads_of(&disk, || listing.read()).0, 1);
+    assert_eq!(Vec::from_iter(listing.headers().map(|header| header.base_offset.0)), [1, 2]);
 }

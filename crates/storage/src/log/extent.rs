@@ -66,11 +66,38 @@ pub(super) struct Wanted {
     pub(super) end_bound: Offset,
     /// A batch with a higher leader epoch is damaged; the checksum does not cover that field.
     pub(super) epoch_max: LeaderEpoch,
-    pub(super) first: PlacedBatch,
+    pub(super) first: FirstBatch,
     /// The maximum number of bytes to read.
     pub(super) available: usize,
     /// Whether to read only emptied batches, or only others.
     pub(super) is_one_run: bool,
+}
+
+/// The batch with which a range begins. A read fails if the file shows another one.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct FirstBatch {
+    pub(super) position: u64,
+    pub(super) bytes: usize,
+    pub(super) base_offset: Offset,
+    pub(super) is_emptied: bool,
+}
+
+impl From<PlacedBatch> for FirstBatch {
+    fn from(PlacedBatch { position, header, .. }: PlacedBatch) -> Self {
+        let (bytes, base_offset) = (header.total_bytes(), header.base_offset);
+        Self { position, bytes, base_offset, is_emptied: is_emptied(&header) }
+    }
+}
+
+impl FirstBatch {
+    pub(super) fn end(&self) -> u64 {
+        self.position + self.bytes as u64
+    }
+
+    fn matches(&self, header: &BatchHeader) -> bool {
+        (header.base_offset, header.total_bytes()) == (self.base_offset, self.bytes)
+            && header.last_offset_delta >= 0
+    }
 }
 
 /// Whether a cleaner has removed all its records. The size shows that the count is not merely damaged.
@@ -104,17 +131,33 @@ impl Extent {
         entry: Option<OffsetEntry>,
         offset: Offset,
     ) -> Result<Option<PlacedBatch>, Fault> {
+        self.find_batch_with(&mut Scan::search(file, self.first_position, self.bytes), entry, offset)
+    }
+
+    /// [`Self::find_batch`] for a caller that goes on with the buffer of `scan`.
+    pub(super) fn find_batch_with(
+        &self,
+        scan: &mut Scan<'_>,
+        entry: Option<OffsetEntry>,
+        offset: Offset,
+    ) -> Result<Option<PlacedBatch>, Fault> {
         if let Some(entry) = entry.filter(|entry| entry.position as u64 >= self.first_position) {
             if entry.position as u64 >= self.bytes && self.ends_at_damage {
                 return Err(Fault::NoBatchAt(self.bytes));
             }
             let named = self.base_offset.plus(i64::from(entry.relative_offset));
-            let mut scan = self.ordered_search_from(file, entry.position as u64);
+            self.restart(scan, entry.position as u64);
             if let Some(first) = scan.next()?.filter(|first| first.header.last_offset() == named) {
                 return self.walk_to(scan, Some(first), offset);
             }
         }
-        self.walk_to(self.ordered_search_from(file, self.first_position), None, offset)
+        self.restart(scan, self.first_position);
+        self.walk_to(scan, None, offset)
+    }
+
+    /// Whether all of `batch` lies between the known damage.
+    pub(super) fn contains(&self, batch: &FirstBatch) -> bool {
+        self.first_position <= batch.position && batch.end() <= self.bytes
     }
 
     /// Reads the whole batches of the range.
@@ -135,8 +178,9 @@ impl Extent {
         })
     }
 
-    fn ordered_search_from<'a>(&self, file: &'a dyn DiskFile, position: u64) -> Scan<'a> {
-        Scan::search(file, position, self.bytes).within(self.base_offset, self.end_offset)
+    /// Makes `scan` go on at `position`, and stop at a batch that is out of order.
+    pub(super) fn restart(&self, scan: &mut Scan<'_>, position: u64) {
+        scan.restart(position, self.base_offset, self.end_offset);
     }
 
     /// Scans headers up to the batch for `offset`. Headers are not verified, and the checksum would not cover the base
@@ -144,7 +188,7 @@ impl Extent {
     /// valid checksum, and the batch after it must not overlap its successor.
     fn walk_to(
         &self,
-        mut scan: Scan<'_>,
+        scan: &mut Scan<'_>,
         first: Option<PlacedBatch>,
         offset: Offset,
     ) -> Result<Option<PlacedBatch>, Fault> {
@@ -200,7 +244,7 @@ impl Extent {
             };
             // The checksum does not cover the base offset, so a client could not detect this corruption.
             let goes_on = match previous {
-                None => true,
+                None => wanted.first.matches(&header),
                 Some(previous) if header.base_offset == previous.next_offset() || previous == header => true,
                 Some(previous) if header.base_offset < previous.next_offset() => false,
                 Some(_) => {
@@ -219,7 +263,7 @@ impl Extent {
             if header.total_bytes() > wanted.available - whole {
                 break;
             }
-            if wanted.is_one_run && is_emptied(&header) != is_emptied(&wanted.first.header) {
+            if wanted.is_one_run && is_emptied(&header) != wanted.first.is_emptied {
                 (slice.end_position, slice.ends_run) = (position, true);
                 break;
             }
@@ -258,7 +302,7 @@ impl Headers<'_> {
             return Ok(None);
         }
         if at + HEADER_BYTES > self.buffer_at + self.buffered {
-            let average = at.checked_div(self.count).unwrap_or(self.wanted.first.header.total_bytes());
+            let average = at.checked_div(self.count).unwrap_or(self.wanted.first.bytes);
             let bytes = left.min(if average >= LARGE_BATCH_BYTES { GLIMPSE_BYTES } else { WINDOW_BYTES });
             self.buffer.resize(self.buffer.len().max(bytes), 0);
             let position = self.wanted.first.position + at as u64;

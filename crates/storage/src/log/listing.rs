@@ -28,7 +28,6 @@ pub struct BatchListing {
     bytes_max: usize,
     file: Arc<dyn DiskFile>,
     extent: Extent,
-    segment_end: Offset,
     entries: Lookup<OffsetEntry>,
     epoch_max: LeaderEpoch,
     lease: Lease,
@@ -56,7 +55,6 @@ impl BatchListing {
             bytes_max,
             file: Arc::clone(&segment.log),
             extent: Extent::of(segment, wanted.start),
-            segment_end: segment.end_offset,
             entries: entries_around(segment, wanted.start),
             epoch_max: log.epochs.latest().unwrap_or(LeaderEpoch(i32::MAX)),
             lease: log.lease.clone(),
@@ -120,13 +118,14 @@ impl BatchListing {
 
     fn walk(&mut self, file: &dyn DiskFile) -> Result<(), Fault> {
         self.batches.clear();
-        let Some(first) = self.extent.find_batch(file, self.entries.before, self.wanted.start)? else {
+        let mut scan = Scan::search(file, 0, self.extent.bytes);
+        let Some(first) = self.extent.find_batch_with(&mut scan, self.entries.before, self.wanted.start)?
+        else {
             self.next_offset = self.end_bound;
             return Ok(());
         };
         self.next_offset = first.header.base_offset.min(self.end_bound);
-        let mut scan = Scan::search(file, first.position, self.extent.bytes)
-            .within(self.extent.base_offset, self.segment_end);
+        self.extent.restart(&mut scan, first.position);
         let mut next = scan.next()?;
         while let Some(batch) = next.filter(|batch| batch.header.last_offset() < self.end_bound) {
             if batch.header.leader_epoch > self.epoch_max {

@@ -2,10 +2,11 @@
 
 use std::collections::VecDeque;
 
+use fencepost_records::HEADER_BYTES;
 use fencepost_types::Offset;
 
 use super::Log;
-use super::extent::{Extent, entries_around};
+use super::extent::{Extent, FirstBatch, entries_around};
 use super::read::find_batch;
 use crate::cached_reads::without_waiting;
 use crate::error::ReadError;
@@ -44,6 +45,30 @@ impl KnownPositions {
             self.newest.pop_front();
         }
         self.newest.push_back(batch);
+    }
+
+    /// The batch of `segment` that begins at `offset`, if it is among the newest and has records.
+    pub(super) fn batch_at(&self, segment: &Segment, offset: Offset) -> Option<FirstBatch> {
+        let at = self.index_of(segment, offset)?;
+        let next = self.newest.get(at + 1).filter(|next| next.segment_base == segment.base_offset);
+        let position = self.newest[at].position;
+        let bytes = next.map_or(segment.bytes, |next| next.position).checked_sub(position)? as usize;
+        (bytes > HEADER_BYTES).then_some(FirstBatch {
+            position,
+            bytes,
+            base_offset: offset,
+            is_emptied: false,
+        })
+    }
+
+    /// Where in `segment` the batch at `offset` begins, if it is among the newest.
+    pub(super) fn position_in(&self, segment: &Segment, offset: Offset) -> Option<u64> {
+        self.index_of(segment, offset).map(|at| self.newest[at].position)
+    }
+
+    fn index_of(&self, segment: &Segment, offset: Offset) -> Option<usize> {
+        let at = self.newest.binary_search_by_key(&offset, |batch| batch.offset).ok()?;
+        (self.newest[at].segment_base == segment.base_offset).then_some(at)
     }
 }
 

@@ -9,10 +9,11 @@
 use std::sync::Arc;
 
 use bytes::BytesMut;
+use fencepost_records::HEADER_BYTES;
 use fencepost_types::{LeaderEpoch, Offset};
 
 use super::Log;
-use super::extent::{Extent, Fault, Wanted, entries_around, is_emptied};
+use super::extent::{Extent, Fault, FirstBatch, Wanted, entries_around, is_emptied};
 use super::slice::{LogRecords, ReadSlice};
 use crate::cached_reads::without_waiting;
 use crate::disk::{DiskFile, FilePart, Lease};
@@ -71,6 +72,9 @@ struct Probe {
     file: Arc<dyn DiskFile>,
     extent: Extent,
     entries: Lookup<OffsetEntry>,
+    /// The batch at `offset`, and the position of the end bound, if the log remembers appending them.
+    known_first: Option<FirstBatch>,
+    known_end: Option<u64>,
     epoch_max: LeaderEpoch,
     lease: Lease,
     is_replicated: bool,
@@ -140,12 +144,15 @@ impl LogSearch {
             return Ok(SearchStep::Found(self.emptied.take().unwrap_or_else(|| log.nothing_at(offset))));
         };
         let min_one_message = self.limits.min_one_message || self.emptied.is_some();
+        let (extent, known) = (Extent::of(segment, offset), &log.known_positions);
         self.probe = Some(Probe {
             offset,
             limits: Limits { min_one_message, ..self.limits },
             file: Arc::clone(&segment.log),
-            extent: Extent::of(segment, offset),
+            extent,
             entries: entries_around(segment, offset),
+            known_first: known.batch_at(segment, offset).filter(|batch| extent.contains(batch)),
+            known_end: known.position_in(segment, end_bound),
             epoch_max: log.epochs.latest().unwrap_or(LeaderEpoch(i32::MAX)),
             lease: log.lease.clone(),
             is_replicated: log.config.is_replicated,
@@ -213,14 +220,28 @@ impl Probe {
     }
 
     fn read(&self, file: &dyn DiskFile) -> Probed {
+        // A reader that keeps up needs no search. If the file is not as the log remembers it, the search finds where the damage begins.
+        match self.known_first.map(|first| self.read_from(file, first, self.known_end)) {
+            None | Some(Err(Fault::NoBatchAt(_))) => {}
+            Some(probed) => return probed,
+        }
+        let first = self.extent.find_batch(file, self.entries.before, self.offset)?;
+        first.map_or(Ok(None), |first| self.read_from(file, first.into(), None))
+    }
+
+    fn read_from(&self, file: &dyn DiskFile, first: FirstBatch, known_end: Option<u64>) -> Probed {
         let Self { offset, extent, epoch_max, .. } = *self;
         let Limits { bytes_max, end_bound, min_one_message, held_bytes_max } = self.limits;
-        let Some(first) = extent.find_batch(file, self.entries.before, offset)? else { return Ok(None) };
-        let limit = if min_one_message { bytes_max.max(first.header.total_bytes()) } else { bytes_max };
-        let available = (extent.bytes - first.position).min(limit as u64) as usize;
+        let limit = if min_one_message { bytes_max.max(first.bytes) } else { bytes_max };
+        // Of the batches beyond the bound, only the first header is needed: it confirms the length of the batch before it.
+        let end = known_end.map_or(extent.bytes, |end| extent.bytes.min(end + HEADER_BYTES as u64));
+        let available = (end - first.position).min(limit as u64) as usize;
         let wanted =
             Wanted { offset, end_bound, epoch_max, first, available, is_one_run: self.skips_emptied };
         let slice = self.read_range(file, &wanted)?;
+        if let Some(end) = known_end.filter(|end| first.position + slice.records.bytes() as u64 > *end) {
+            return Err(Fault::NoBatchAt(end));
+        }
         if !(slice.ends_run && slice.has_records && slice.records.bytes() < held_bytes_max) {
             return Ok(Some(slice));
         }
