@@ -5,11 +5,15 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::time::{Duration, Instant};
 
+use fencepost_broker::Lock;
+
 /// A read from memory takes less than this, plus a nanosecond for each byte.
 const FAST_READ_MAX: Duration = Duration::from_micros(300);
 /// The slowness from which no read counts as one from memory. A single slow read may only have been preempted.
 const SLOW_FROM: u8 = 3;
 const SLOWNESS_MAX: u8 = 8;
+/// For how long a part of a file counts as cached without asking again. A mistake only leaves some pages in the cache.
+const WARM_FOR: Duration = Duration::from_secs(1);
 
 /// The page cache of one log directory.
 #[derive(Debug, Default)]
@@ -19,6 +23,23 @@ pub(crate) struct PageCache {
     slowness: AtomicU8,
     /// Set once the system has refused to tell which pages it has.
     is_opaque: AtomicBool,
+    last_warm: LastWarm,
+}
+
+/// The inode and position that were last found cached, and when. Asking costs more than one of the many reads that follow there.
+#[derive(Debug, Default)]
+struct LastWarm(Lock<Option<((u64, u64), Instant)>>);
+
+impl LastWarm {
+    #[cfg_attr(not(target_os = "linux"), allow(dead_code, reason = "only Linux can ask"))]
+    fn is_warm(&self, place: (u64, u64), now: Instant, ask: impl FnOnce() -> bool) -> bool {
+        if self.0.lock().is_some_and(|(last, at)| last == place && now < at + WARM_FOR) {
+            return true;
+        }
+        let is_warm = ask();
+        *self.0.lock() = is_warm.then_some((place, now));
+        is_warm
+    }
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -50,7 +71,7 @@ impl PageCache {
 
     /// Fills `buffer`, and keeps its pages only where the file was cached before. After false, an ordinary read must follow.
     pub(crate) fn read_uncached(&self, file: &File, position: u64, buffer: &mut [u8]) -> bool {
-        system::read_uncached(file, self.file_system, position, buffer)
+        system::read_uncached(file, self.file_system, &self.last_warm, position, buffer)
     }
 
     /// Whether [`Self::holds`] can be true.
@@ -97,13 +118,14 @@ mod system {
     use std::fs::File;
     use std::io::{self, IoSliceMut};
     use std::os::fd::AsRawFd;
-    use std::os::unix::fs::FileExt;
+    use std::os::unix::fs::{FileExt, MetadataExt};
     use std::path::Path;
+    use std::time::Instant;
 
     use rustix::fs::{Advice, fadvise};
     use rustix::io::{ReadWriteFlags, preadv2};
 
-    use super::FileSystem;
+    use super::{FileSystem, LastWarm};
 
     /// The number of cachestat(2), which Linux has since 6.5.
     const CACHESTAT: libc::c_long = 451;
@@ -138,13 +160,19 @@ mod system {
         preadv2(file, &mut [IoSliceMut::new(buffer)], position, flags).ok()
     }
 
-    pub(super) fn read_uncached(file: &File, on: FileSystem, position: u64, buffer: &mut [u8]) -> bool {
+    pub(super) fn read_uncached(
+        file: &File,
+        on: FileSystem,
+        last: &LastWarm,
+        position: u64,
+        buffer: &mut [u8],
+    ) -> bool {
         // Read-ahead belongs to the open file, and the consumers need theirs.
         let Ok(own) = File::open(format!("/proc/self/fd/{}", file.as_raw_fd())) else { return false };
         let _ = fadvise(&own, 0, None, Advice::Random);
         let units =
             (position - position % UNIT_BYTES..position + buffer.len() as u64).step_by(UNIT_BYTES as usize);
-        let cold = Vec::from_iter(units.filter(|unit| !is_warm(&own, on, *unit)));
+        let cold = Vec::from_iter(units.filter(|unit| !is_warm(&own, on, last, *unit)));
         let evict = || {
             for unit in &cold {
                 let _ = fadvise(&own, *unit, std::num::NonZeroU64::new(UNIT_BYTES), Advice::DontNeed);
@@ -158,12 +186,14 @@ mod system {
     }
 
     /// Whether a read at `position` can load no page. Without cachestat, that is assumed for the end of a file that is being written.
-    fn is_warm(file: &File, on: FileSystem, position: u64) -> bool {
+    fn is_warm(file: &File, on: FileSystem, last: &LastWarm, position: u64) -> bool {
         let Ok(metadata) = file.metadata() else { return false };
         let rest = metadata.len().saturating_sub(position);
-        is_cached(file, on, position, rest.clamp(1, READ_AHEAD_BYTES_MAX) as usize).unwrap_or_else(|_| {
-            let age = metadata.modified().ok().and_then(|at| at.elapsed().ok());
-            rest <= READ_AHEAD_BYTES_MAX && age.is_none_or(|age| age.as_secs() < 60)
+        last.is_warm((metadata.ino(), position), Instant::now(), || {
+            is_cached(file, on, position, rest.clamp(1, READ_AHEAD_BYTES_MAX) as usize).unwrap_or_else(|_| {
+                let age = metadata.modified().ok().and_then(|at| at.elapsed().ok());
+                rest <= READ_AHEAD_BYTES_MAX && age.is_none_or(|age| age.as_secs() < 60)
+            })
         })
     }
 
@@ -221,7 +251,7 @@ mod system {
     use std::io;
     use std::path::Path;
 
-    use super::FileSystem;
+    use super::{FileSystem, LastWarm};
 
     pub(super) fn file_system(_: &Path) -> FileSystem {
         FileSystem::Other
@@ -231,7 +261,7 @@ mod system {
         None
     }
 
-    pub(super) fn read_uncached(_: &File, _: FileSystem, _: u64, _: &mut [u8]) -> bool {
+    pub(super) fn read_uncached(_: &File, _: FileSystem, _: &LastWarm, _: u64, _: &mut [u8]) -> bool {
         false
     }
 
@@ -281,12 +311,25 @@ mod tests {
             [(HALF / 2, 1), (HALF, HALF)]
                 .map(|(at, count)| system::is_cached(&file, on, at as u64, count).ok())
         };
-        let before = cached();
+        let (before, last) = (cached(), LastWarm::default());
         for position in (0..2 * HALF - buffer.len()).step_by(buffer.len()) {
             buffer.fill(0);
-            assert!(system::read_uncached(&file, on, position as u64, &mut buffer) && buffer[9_999] == 7);
+            assert!(
+                system::read_uncached(&file, on, &last, position as u64, &mut buffer) && buffer[9_999] == 7
+            );
         }
         assert_eq!(cached(), before);
+    }
+
+    /// A cached part is asked about once in a while, and any other part every time.
+    #[test]
+    fn only_the_last_warm_part_is_remembered() {
+        let (last, now) = (LastWarm::default(), Instant::now());
+        assert!(last.is_warm((1, 0), now, || true));
+        assert!(last.is_warm((1, 0), now + WARM_FOR / 2, || unreachable!()));
+        assert!(!last.is_warm((1, 0), now + WARM_FOR, || false));
+        assert!(last.is_warm((1, 0), now + WARM_FOR, || true));
+        assert!(!last.is_warm((2, 0), now + WARM_FOR, || false));
     }
 
     /// Reads that are slow without reporting a miss leave the network threads, and return when they are fast again. One slow
