@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use fencepost_protocol::messages::{
     FetchResponse, ListOffsetsRequest, ListOffsetsResponse, fetch_response, list_offsets_request,
 };
-use fencepost_types::{Offset, TopicPartition};
+use fencepost_types::{Offset, TopicName, TopicPartition};
 use futures_util::future::BoxFuture;
 
 pub use crate::requests::Isolation;
@@ -82,9 +82,10 @@ impl Cluster {
             let split = |response: ListOffsetsResponse| {
                 let mut offsets = Vec::new();
                 for topic in response.topics {
+                    let name = TopicName::from(topic.name);
                     for it in topic.partitions {
                         offsets.push((
-                            TopicPartition::new(&*topic.name, it.partition_index),
+                            TopicPartition::new(name.clone(), it.partition_index),
                             it.error_code,
                             Listed { offset: Offset(it.offset), timestamp: it.timestamp },
                         ));

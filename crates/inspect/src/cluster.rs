@@ -11,7 +11,7 @@ use fencepost_types::TopicPartition;
 
 use crate::error::{InspectError, Omissions, Result};
 use crate::inspector::Inspector;
-use crate::partitions::{Bound, keys, leaders_in, successes};
+use crate::partitions::leaders_in;
 use crate::view::{
     Broker, Config, ConfigResource, Configs, Feature, Overview, PartitionState, Scope, Topic, TopicSummary,
     Topics,
@@ -39,15 +39,15 @@ impl Inspector {
     pub async fn topic(&self, name: &str) -> Result<Topic> {
         let (scope, mut omissions) = (Scope::topic(name), Omissions::default());
         let mut metadata = self.metadata(&scope).await?;
-        let mut leaders = leaders_in(&metadata, &scope, &mut omissions);
-        let starts = successes(self.offsets(&keys(&leaders), Bound::LogStart).await, &mut omissions);
-        leaders.retain(|partition, _| starts.contains_key(partition));
-        let ends = self.ends(&leaders, &mut omissions).await;
+        let leaders = leaders_in(&metadata, &scope, &mut omissions);
+        let (starts, ends) = self.starts_and_ends(&leaders, &mut omissions).await;
         let mut topic = metadata.topics.pop().ok_or(ClientError::Incomplete(ApiKey::Metadata))?;
         let summary = summary(&topic);
         topic.partitions.sort_unstable_by_key(|it| it.partition_index);
+        // A key that shares its name with those of the maps is found without reading it.
+        let name = leaders.keys().next().map_or_else(|| name.into(), |first| first.topic.clone());
         let partitions = topic.partitions.into_iter().map(|it| {
-            let key = TopicPartition::new(name, it.partition_index);
+            let key = TopicPartition::new(name.clone(), it.partition_index);
             let ends = ends.get(&key);
             PartitionState {
                 partition: it.partition_index,

@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use fencepost_client::protocol::ApiKey;
-use fencepost_client::protocol::messages::{DescribeConfigsRequest, describe_configs_request};
+use fencepost_client::protocol::messages::{
+    DescribeConfigsRequest, DescribeLogDirsRequest, describe_configs_request, describe_log_dirs_request,
+};
 use fencepost_client::requests::code;
 use fencepost_client::{ClientError, Target};
 use fencepost_types::TopicPartition;
@@ -31,7 +33,7 @@ impl Inspector {
         let (brief, mut unavailable) = (self.brief(), Omissions::default());
         let names: Vec<_> = view.topics.iter().map(|it| it.name.clone()).collect();
         let mut settings = brief.settings(&names, &mut unavailable).await;
-        let sizes = brief.sizes_if_any(&Scope::default(), &mut unavailable).await;
+        let sizes = brief.sizes_if_any(None, &mut unavailable).await;
         let leaders = brief.leaders(&Scope::default(), &mut unavailable).await?;
         let starts = brief.after(&unavailable).offsets(&keys(&leaders), Bound::LogStart).await;
         let starts = successes(starts, &mut unavailable);
@@ -54,7 +56,9 @@ impl Inspector {
         let (brief, mut unavailable) = (self.brief(), Omissions::default());
         let settings =
             brief.settings(&[name.to_owned()], &mut unavailable).await.remove(name).unwrap_or_default();
-        let sizes = brief.sizes_if_any(&Scope::topic(name), &mut unavailable).await;
+        let indexes = view.partitions.iter().map(|it| it.partition).collect();
+        let named = describe_log_dirs_request::Topics { topic: name.to_owned(), partitions: indexes };
+        let sizes = brief.sizes_if_any(Some(named), &mut unavailable).await;
         let partitions = view.partitions.into_iter().map(|it| PartitionContents {
             partition: it.partition,
             leader: it.leader,
@@ -83,8 +87,13 @@ impl Inspector {
         self.with_cluster(self.cluster.with_timeout(self.cluster.timeout().min(CALL_TIME_MAX)))
     }
 
-    async fn sizes_if_any(&self, scope: &Scope, unavailable: &mut Omissions) -> Sizes {
-        let sizes = self.sizes(scope).await;
+    async fn sizes_if_any(
+        &self,
+        only: Option<describe_log_dirs_request::Topics>,
+        unavailable: &mut Omissions,
+    ) -> Sizes {
+        let request = DescribeLogDirsRequest { topics: only.map(|topic| vec![topic]) };
+        let sizes = self.requested_sizes(&Scope::default(), request).await;
         let sizes =
             sizes.inspect_err(|error| unavailable.add("sizes".into(), error.to_string(), error.code()));
         let mut sizes = sizes.unwrap_or_default();

@@ -8,6 +8,7 @@ use fencepost_client::protocol::ApiKey;
 use fencepost_client::protocol::messages::MetadataResponse;
 use fencepost_client::requests::code;
 use fencepost_types::{ErrorCode, Offset, TopicName, TopicPartition};
+use futures_util::future::join;
 
 use crate::error::{InspectError, Omissions, Result};
 use crate::inspector::Inspector;
@@ -92,8 +93,39 @@ impl Inspector {
         leaders: &Leaders,
         omissions: &mut Omissions,
     ) -> BTreeMap<TopicPartition, Ends> {
-        let stable =
-            successes(self.after(omissions).offsets(&keys(leaders), Bound::LastStable).await, omissions);
+        let stable = self.after(omissions).offsets(&keys(leaders), Bound::LastStable).await;
+        self.with_high_watermarks(leaders, stable, omissions).await
+    }
+
+    /// The log start offsets, and the [`Self::ends`] of the partitions that have one. The broker looks up the last stable offsets
+    /// while the starts are decoded, and no start is above its last stable offset.
+    pub(crate) async fn starts_and_ends(
+        &self,
+        leaders: &Leaders,
+        omissions: &mut Omissions,
+    ) -> (BTreeMap<TopicPartition, Offset>, BTreeMap<TopicPartition, Ends>) {
+        let (inspector, partitions) = (self.after(omissions), keys(leaders));
+        let [starts, stable] =
+            [Bound::LogStart, Bound::LastStable].map(|bound| inspector.offsets(&partitions, bound));
+        let (starts, mut stable) = join(starts, stable).await;
+        let mut starts = successes(starts, omissions);
+        if starts.len() < partitions.len() {
+            stable.retain(|partition, _| starts.contains_key(partition));
+        }
+        // Both are sorted, and have the same keys.
+        for (start, stable) in starts.values_mut().zip(stable.values()) {
+            *start = stable.as_ref().map_or(*start, |stable| (*start).min(Offset(stable.0.max(0))));
+        }
+        (starts, self.with_high_watermarks(leaders, stable, omissions).await)
+    }
+
+    async fn with_high_watermarks(
+        &self,
+        leaders: &Leaders,
+        stable: Each<Offset>,
+        omissions: &mut Omissions,
+    ) -> BTreeMap<TopicPartition, Ends> {
+        let stable = successes(stable, omissions);
         let high =
             successes(self.after(omissions).offsets(&keys(&stable), Bound::HighWatermark).await, omissions);
         let ends = high.into_iter().filter_map(|(partition, high)| {

@@ -21,6 +21,15 @@ impl Inspector {
                 });
             request.topics = Some(topics.collect());
         }
+        self.requested_sizes(scope, request).await
+    }
+
+    /// [`Self::sizes`] for the partitions of `request`. Only the broker and the partition number of `scope` apply.
+    pub(crate) async fn requested_sizes(
+        &self,
+        scope: &Scope,
+        request: DescribeLogDirsRequest,
+    ) -> Result<Sizes> {
         let (mut replicas, mut omissions) = (Vec::new(), Omissions::default());
         let mut results = self.cluster.to_brokers(&request, |it| it.error_code).await?;
         results.retain(|(id, _)| scope.broker_id.is_none_or(|wanted| wanted == *id));

@@ -1,6 +1,7 @@
 //! Newtypes for Kafka's numbers, each with its "none" value where Kafka has one.
 
 use alloc::sync::Arc;
+use core::cmp::Ordering;
 use core::fmt;
 
 macro_rules! number {
@@ -138,7 +139,7 @@ impl BrokerId {
 pub type TopicName = Arc<str>;
 
 /// A topic's name and a partition number.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct TopicPartition {
     /// The topic's name.
     pub topic: TopicName,
@@ -150,6 +151,23 @@ impl TopicPartition {
     /// Names partition number `partition` of `topic`.
     pub fn new(topic: impl Into<TopicName>, partition: i32) -> Self {
         Self { topic: topic.into(), partition: PartitionIndex(partition) }
+    }
+}
+
+/// By name, then by number. The partitions of a topic usually share its name, which then need not be read.
+impl Ord for TopicPartition {
+    #[inline]
+    fn cmp(&self, other: &Self) -> Ordering {
+        let is_shared = Arc::ptr_eq(&self.topic, &other.topic);
+        let by_name = if is_shared { Ordering::Equal } else { self.topic.cmp(&other.topic) };
+        by_name.then(self.partition.cmp(&other.partition))
+    }
+}
+
+impl PartialOrd for TopicPartition {
+    #[inline]
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
     }
 }
 
@@ -247,6 +265,19 @@ mod tests {
         assert_eq!(Sequence(1).minus(3), Sequence(i32::MAX - 1));
         for (start, count) in [(0, 0), (5, 7), (i32::MAX, 10), (i32::MAX - 3, i32::MAX)] {
             assert_eq!(Sequence(start).plus(count).minus(count), Sequence(start));
+        }
+    }
+
+    /// Whether two partitions share their name does not change their order.
+    #[test]
+    fn partitions_are_ordered_by_name_and_then_number() {
+        let shared = TopicName::from("a");
+        let named =
+            [("a", 2), ("a", 10), ("ab", 0), ("b", -1)].map(|(name, index)| TopicPartition::new(name, index));
+        let all = [&named[..], &[2, 3, 10].map(|index| TopicPartition::new(shared.clone(), index))].concat();
+        for (one, other) in all.iter().flat_map(|one| all.iter().map(move |other| (one, other))) {
+            let expected = (&*one.topic, one.partition.0).cmp(&(&*other.topic, other.partition.0));
+            assert_eq!(one.cmp(other), expected, "{one} and {other}");
         }
     }
 

@@ -247,9 +247,12 @@ impl Cluster {
         let encode = |link: &Arc<Link>, indexes: &[usize]| self.encode(link, &build(&pick(indexes)));
         let decode = |reply: Reply, indexes: &[usize]| {
             let (asked, mut codes, mut values) = (pick(indexes), vec![None; indexes.len()], lock(&values));
-            for (key, code, value) in split(&asked, reply.decode()?) {
+            for (place, (key, code, value)) in split(&asked, reply.decode()?).into_iter().enumerate() {
+                // Brokers mostly keep the order of the request.
+                let found =
+                    if asked.get(place) == Some(&key) { Ok(place) } else { asked.binary_search(&key) };
                 // A broker cannot answer for keys that it was not asked about.
-                let Ok(at) = asked.binary_search(&key) else { continue };
+                let Ok(at) = found else { continue };
                 (codes[at], values[indexes[at]]) = (Some(code), Some(value));
             }
             Ok(codes)

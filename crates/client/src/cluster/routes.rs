@@ -164,7 +164,10 @@ impl Cluster {
             return vec![Ok(None); targets.len()];
         }
         let cached = |target: &Target| lock(&self.shared.routes).get(target);
-        let mut routes: Vec<Route> = targets.iter().map(|target| cached(target)).collect();
+        let mut routes: Vec<Route> = {
+            let known = lock(&self.shared.routes);
+            targets.iter().map(|target| known.get(target)).collect()
+        };
         let (mut topics, mut groups, mut ids) = (None::<BTreeSet<&str>>, Vec::new(), Vec::new());
         for (target, _) in targets.iter().zip(&routes).filter(|(_, route)| route.is_err()) {
             match target {

@@ -1,5 +1,6 @@
 //! The replicas of a broker, and what they share: the log directories and the producer budget.
 
+mod by_name;
 pub(crate) mod scrubbing;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,9 +10,7 @@ use std::sync::{Arc, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWrite
 use arc_swap::{ArcSwap, Guard};
 use fencepost_partition::{AliveBroker, Brokers};
 use fencepost_storage::LogDir;
-use fencepost_types::{
-    BrokerId, ErrorCode, PartitionIndex, ProducerId, SharedMap, TopicName, TopicPartition, Uuid,
-};
+use fencepost_types::{BrokerId, ErrorCode, ProducerId, TopicName, TopicPartition, Uuid};
 
 use super::directory::{Directory, DirectoryWatcher};
 use super::leading::IsrHost;
@@ -61,8 +60,7 @@ pub struct Replicas {
     members: RwLock<Members>,
 }
 
-/// A changed copy shares all but one path with the original, so adding a replica takes logarithmic time.
-type ByName = SharedMap<TopicPartition, Arc<Replica>>;
+type ByName = by_name::ByName<Arc<Replica>>;
 
 #[derive(Default)]
 pub(super) struct Members {
@@ -158,10 +156,7 @@ impl Replicas {
 
     /// The replicas of one topic, ordered by partition.
     pub fn of_topic(&self, topic: &TopicName) -> Vec<Arc<Replica>> {
-        let first = TopicPartition { topic: topic.clone(), partition: PartitionIndex(i32::MIN) };
-        let by_name = self.by_name();
-        let of_topic = by_name.range(first..).take_while(|(name, _)| name.topic == *topic);
-        of_topic.map(|(_, replica)| Arc::clone(replica)).collect()
+        self.by_name().of_topic(topic).cloned().collect()
     }
 
     /// The traffic of all replicas since startup, including deleted ones.
@@ -248,10 +243,7 @@ impl Replicas {
     /// Lists `replica` under `name`, or nothing. The caller shows that it holds the write lock.
     pub(super) fn list(&self, _locked: &mut Members, name: &TopicPartition, replica: Option<&Arc<Replica>>) {
         let mut by_name = ByName::clone(&self.by_name());
-        match replica {
-            Some(replica) => by_name.insert(name.clone(), Arc::clone(replica)),
-            None => by_name.remove(name),
-        };
+        by_name.set(name, replica.cloned());
         self.by_name.store(Arc::new(by_name));
     }
 

@@ -4,14 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use fencepost_client::ClientError;
 use fencepost_client::requests::code;
-use fencepost_types::{ErrorCode, Offset, TopicPartition};
+use fencepost_types::{ErrorCode, Offset, TopicName, TopicPartition};
 
 use super::share;
 use super::unread::{self, Counts, Unread};
 use crate::error::Omissions;
 use crate::inspector::Inspector;
 use crate::limits::WINDOW_BYTES_MAX;
-use crate::partitions::{Bound, Ends, keys, leaders_in, successes};
+use crate::partitions::{Bound, Ends, Leaders, leaders_in, successes};
 use crate::view::{Group, GroupOffset, Scope};
 
 /// What a view of several groups reads to explain their lags. `top` repeats it every few seconds.
@@ -28,24 +28,32 @@ impl Inspector {
         groups: &mut [Group],
         omissions: &mut Omissions,
     ) -> Result<(), ClientError> {
-        let partitions: BTreeSet<_> = groups.iter().flat_map(|it| &it.offsets).map(key).collect();
-        let topics: BTreeSet<String> = partitions.iter().map(|it| it.topic.to_string()).collect();
-        let mut metadata = self.cluster.metadata(Some(&Vec::from_iter(topics))).await?;
+        let topics: BTreeSet<&String> =
+            groups.iter().flat_map(|it| &it.offsets).map(|it| &it.topic).collect();
+        let mut metadata = self.cluster.metadata(Some(&Vec::from_iter(topics.into_iter().cloned()))).await?;
         // Offsets and assignments can outlive their topic.
         metadata.topics.retain(|it| code(it.error_code) != ErrorCode::UnknownTopicOrPartition);
         let mut leaders = leaders_in(&metadata, &Scope::default(), omissions);
+        let names = Names::of(&leaders);
         if groups.iter().all(|it| !it.members.is_empty()) {
+            let rows = groups.iter().flat_map(|it| &it.offsets);
+            let partitions: BTreeSet<_> = rows.map(|row| names.key(row)).collect();
             leaders.retain(|partition, _| partitions.contains(partition));
         }
-        let starts =
-            successes(self.after(omissions).offsets(&keys(&leaders), Bound::LogStart).await, omissions);
-        leaders.retain(|partition, _| starts.contains_key(partition));
-        let ends = self.ends(&leaders, omissions).await;
+        let mut ends = self.ends(&leaders, omissions).await;
+        let unread = partitions_with_unread(groups, &names, &ends);
+        let starts = successes(self.after(omissions).offsets(&unread, Bound::LogStart).await, omissions);
+        for failed in unread.iter().filter(|partition| !starts.contains_key(partition)) {
+            ends.remove(failed);
+        }
         let mut counts = Counts::new();
         for row in groups.iter().filter(|it| !it.is_share_group()).flat_map(|it| &it.offsets) {
-            let Some((ends, committed)) = ends.get(&key(row)).zip(row.committed_offset) else { continue };
-            let first = committed.max(starts[&key(row)].0);
-            counts.insert((key(row), first), Unread::new(first, ends.last_stable_offset));
+            let key = names.key(row);
+            let Some((ends, committed)) = ends.get(&key).zip(row.committed_offset) else { continue };
+            if committed < ends.last_stable_offset {
+                let first = committed.max(log_start(&starts, &key, ends));
+                counts.insert((key, first), Unread::new(first, ends.last_stable_offset));
+            }
         }
         let bytes = if groups.len() == 1 { WINDOW_BYTES_MAX } else { LISTING_BYTES_MAX };
         unread::count(&self.after(omissions).cluster, &mut counts, bytes).await;
@@ -58,12 +66,13 @@ impl Inspector {
             }
             let is_share_group = group.is_share_group();
             for row in &mut group.offsets {
-                let Some(ends) = ends.get(&key(row)) else { continue };
-                let log_start = starts[&key(row)].0.max(0);
+                let key = names.key(row);
+                let Some(ends) = ends.get(&key) else { continue };
+                let log_start = log_start(&starts, &key, ends);
                 if is_share_group {
                     share::fill(row, log_start, ends, isolations.get(&group.group_id).copied());
                 } else {
-                    fill(row, log_start, ends, &counts);
+                    fill(row, key, log_start, ends, &counts);
                 }
             }
             if group.members.is_empty() {
@@ -137,30 +146,83 @@ fn readable(row: &GroupOffset) -> (i64, bool) {
     }
 }
 
+/// The partitions in which a group may have something left to read, sorted. Only their log start offsets can explain a lag.
+fn partitions_with_unread(
+    groups: &[Group],
+    names: &Names,
+    ends: &BTreeMap<TopicPartition, Ends>,
+) -> Vec<TopicPartition> {
+    let mut partitions = BTreeSet::new();
+    for group in groups {
+        let is_share_group = group.is_share_group();
+        for row in &group.offsets {
+            let key = names.key(row);
+            let has_unread = |ends: &Ends| match row.committed_offset.filter(|_| !is_share_group) {
+                Some(committed) => committed < ends.last_stable_offset,
+                None => ends.high_watermark > 0,
+            };
+            if ends.get(&key).is_some_and(has_unread) {
+                partitions.insert(key);
+            }
+        }
+        if group.members.is_empty() {
+            let topics = group.offsets.chunk_by(|a, b| a.topic == b.topic);
+            partitions.extend(topics.flat_map(|rows| unlisted(rows, ends)).map(|(key, _)| key.clone()));
+        }
+    }
+    Vec::from_iter(partitions)
+}
+
+/// The start is read after the ends, which it may have passed since. It is 0 where no group needs it.
+fn log_start(starts: &BTreeMap<TopicPartition, Offset>, key: &TopicPartition, ends: &Ends) -> i64 {
+    starts.get(key).map_or(0, |start| start.0.clamp(0, ends.last_stable_offset))
+}
+
+/// The partitions that have been written to and are not among `rows`, which are sorted and of one topic.
+fn unlisted<'a>(
+    rows: &'a [GroupOffset],
+    ends: &'a BTreeMap<TopicPartition, Ends>,
+) -> impl Iterator<Item = (&'a TopicPartition, &'a Ends)> {
+    let [first, last] = [0, i32::MAX].map(|index| TopicPartition::new(rows[0].topic.as_str(), index));
+    ends.range(first..=last).filter(|(key, ends)| {
+        ends.high_watermark > 0 && rows.binary_search_by_key(&key.partition.0, |row| row.partition).is_err()
+    })
+}
+
 /// A group without members has rows only for its offsets. The last row of a topic tells of its other partitions.
 fn note_unlisted(
     rows: &mut [GroupOffset],
     starts: &BTreeMap<TopicPartition, Offset>,
     ends: &BTreeMap<TopicPartition, Ends>,
 ) {
-    let listed: BTreeSet<_> = rows.iter().map(key).collect();
-    for row in rows.chunk_by_mut(|a, b| a.topic == b.topic).filter_map(<[_]>::last_mut) {
-        let topic = row.topic.as_str();
-        let all = ends.range(TopicPartition::new(topic, 0)..=TopicPartition::new(topic, i32::MAX));
-        let count =
-            all.filter(|(it, ends)| !listed.contains(*it) && starts[*it].0 < ends.high_watermark).count();
-        if count > 0 {
+    for rows in rows.chunk_by_mut(|a, b| a.topic == b.topic) {
+        let count = unlisted(rows, ends)
+            .filter(|(key, ends)| log_start(starts, key, ends) < ends.high_watermark)
+            .count();
+        if let Some(row) = rows.last_mut().filter(|_| count > 0) {
             let own = row.note.take().map(|note| note + "; ").unwrap_or_default();
             row.note = Some(format!("{own}{} {UNLISTED}", counted(count as i64, "other partition")));
         }
     }
 }
 
-fn key(row: &GroupOffset) -> TopicPartition {
-    TopicPartition::new(row.topic.as_str(), row.partition)
+/// The topic names in the keys of the maps. A key that shares one is found without reading it.
+struct Names(BTreeSet<TopicName>);
+
+impl Names {
+    fn of(leaders: &Leaders) -> Self {
+        let mut names = BTreeSet::new();
+        names.extend(leaders.keys().map(|partition| partition.topic.clone()));
+        Self(names)
+    }
+
+    fn key(&self, row: &GroupOffset) -> TopicPartition {
+        let shared = self.0.get(row.topic.as_str()).cloned();
+        TopicPartition::new(shared.unwrap_or_else(|| row.topic.as_str().into()), row.partition)
+    }
 }
 
-fn fill(row: &mut GroupOffset, start: i64, ends: &Ends, counts: &Counts) {
+fn fill(row: &mut GroupOffset, key: TopicPartition, start: i64, ends: &Ends, counts: &Counts) {
     let Ends { last_stable_offset: stable, high_watermark: high, .. } = *ends;
     let lag = |end: i64| row.committed_offset.map(|offset| (end - offset).max(0));
     row.last_stable_offset = Some(stable);
@@ -177,7 +239,7 @@ fn fill(row: &mut GroupOffset, start: i64, ends: &Ends, counts: &Counts) {
             stable - offset,
             (start - offset).max(0),
             high - stable,
-            &counts[&(key(row), offset.max(start))],
+            counts.get(&(key, offset.max(start))).unwrap_or(&Unread::default()),
         ),
     };
 }

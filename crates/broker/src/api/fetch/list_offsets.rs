@@ -1,6 +1,6 @@
 //! ListOffsets: looks up offsets by timestamp, or special offsets such as earliest and latest.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
 use fencepost_engine::{Cx, FetchIsolation, ReplicaState};
 use fencepost_protocol::RequestBody;
@@ -51,13 +51,7 @@ pub(crate) fn list_offsets(node: &Node, cx: &mut Cx, exchange: Exchange, request
         _ => Ok(FetchIsolation::LogEnd),
     };
     let needs_leader = request.replica_id != DEBUGGING;
-    let mut counts: BTreeMap<(&str, i32), usize> = BTreeMap::new();
-    for topic in &request.topics {
-        for partition in &topic.partitions {
-            *counts.entry((&topic.name, partition.partition_index)).or_default() += 1;
-        }
-    }
-    let mut reported = std::collections::BTreeSet::new();
+    let (repeated, mut reported) = (repeated_partitions(&request), BTreeSet::new());
     let rights = node.rights(cx, &exchange);
     let mut topics = Vec::new();
     for topic in &request.topics {
@@ -69,7 +63,7 @@ pub(crate) fn list_offsets(node: &Node, cx: &mut Cx, exchange: Exchange, request
         let mut rows = Vec::new();
         for requested in &topic.partitions {
             let key = (topic.name.as_str(), requested.partition_index);
-            if counts.get(&key).is_some_and(|count| *count > 1) {
+            if repeated.contains(&key) {
                 if reported.insert(key) {
                     rows.push(refused(requested.partition_index, ErrorCode::InvalidRequest));
                 }
@@ -85,6 +79,18 @@ pub(crate) fn list_offsets(node: &Node, cx: &mut Cx, exchange: Exchange, request
         topics.push(Topics { name: topic.name.clone(), partitions: rows });
     }
     exchange.respond(ListOffsetsResponse { topics, ..Default::default() });
+}
+
+/// The partitions that a request names more than once. Most requests are sorted already, so this takes one pass.
+fn repeated_partitions(request: &ListOffsetsRequest) -> BTreeSet<(&str, i32)> {
+    let mut named = Vec::new();
+    for topic in &request.topics {
+        named.extend(
+            topic.partitions.iter().map(|partition| (topic.name.as_str(), partition.partition_index)),
+        );
+    }
+    named.sort_unstable();
+    named.windows(2).filter(|pair| pair[0] == pair[1]).map(|pair| pair[0]).collect()
 }
 
 /// Whether a ListOffsets searches by timestamp. That decompresses stored batches, whose size the request does not show.
