@@ -149,6 +149,9 @@ impl Program for RepairArguments {
             repair = plan()?;
         }
         repair.unchecked.iter().for_each(|why| session.warn(format!("not checked: {why}")));
+        if self.keep.is_none() {
+            warn_of_cuts(session, &repair);
+        }
         let repairs = !repair.damaged.is_empty() && !session.is_dry_run();
         if repairs {
             let effects: Vec<String> = repair.damaged.iter().map(effect).collect();
@@ -166,6 +169,16 @@ impl Program for RepairArguments {
         }
         Err(Failure::found("some logs could not be checked or repaired")
             .hint("`fencepost help storage` explains the repair"))
+    }
+}
+
+/// The default relies on other replicas. An operator who needs a repair in a cluster often has none that is complete.
+fn warn_of_cuts(session: &Session, repair: &Repair) {
+    for log in repair.damaged.iter().filter(|log| is_cut(log) && repair.has_other_replicas(log)) {
+        session.warn(format!(
+            "{} is cut at its damage, because it has other replicas; if none of them has the later records, use --keep intact",
+            name_of(log)
+        ));
     }
 }
 

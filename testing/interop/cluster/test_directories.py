@@ -72,6 +72,10 @@ def lose_disk(cluster, ours, java, directory, load):
 def damage(cluster, ours, java):
     ours.stop()
     min(ours.replica('spread', 0).glob('*.log')).write_bytes(b'')
+    for keep, warns in (([], True), (['--keep', 'prefix'], False)):
+        planned = subprocess.run([cluster.executable, 'repair', 'spread/0', '--config', ours.properties, '--dry-run', *keep],
+                                 check=True, capture_output=True, text=True)
+        equal('use --keep intact' in planned.stderr, warns)
     ours.start()
     ours.await_metric('fencepost_replica_recopies_total', lambda count: count == 1)
     cluster.await_in_sync('spread')

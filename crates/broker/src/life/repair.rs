@@ -131,9 +131,7 @@ impl Repair {
             let cuts = match keeps {
                 RepairKeeps::Intact => false,
                 RepairKeeps::Prefix => true,
-                RepairKeeps::ByReplicas => {
-                    image.partition(&name.topic, name.partition).is_some_and(|it| it.replicas.len() > 1)
-                }
+                RepairKeeps::ByReplicas => is_replicated(&image, &name),
             };
             match expected(&image, settings, &name) {
                 Some(expected) => repair.check(expected, cuts, has_every_directory),
@@ -144,6 +142,12 @@ impl Repair {
         }
         repair.find_transactional_ids();
         Ok(Self { image, ..repair })
+    }
+
+    /// Whether [`RepairKeeps::ByReplicas`] keeps only a prefix of `log`.
+    #[doc(hidden)]
+    pub fn has_other_replicas(&self, log: &DamagedLog) -> bool {
+        is_replicated(&self.image, log.partition())
     }
 
     /// The directories in which a crash has left a journal, each with that journal's damage, if it has any.
@@ -342,6 +346,10 @@ impl Directory {
     fn awaits_replay(&self) -> bool {
         self.journal.as_ref().is_some_and(|journal| journal.restored_bytes > 0)
     }
+}
+
+fn is_replicated(image: &Image, name: &TopicPartition) -> bool {
+    image.partition(&name.topic, name.partition).is_some_and(|partition| partition.replicas.len() > 1)
 }
 
 /// `None` unless `image` assigns the partition to this broker.
