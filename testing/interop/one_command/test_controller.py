@@ -36,7 +36,9 @@ def test_one_from_an_installation(lab, machine):
     before = machine.voters(f'-b {broker}')
     assert controller.stop() == 128 + signal.SIGTERM
     assert 'belongs to the cluster' in machine.run(f'{command} --cluster-id other', 1).stderr
-    machine.start(command).says(STARTED)
+    again = machine.start(f'{command} --from recovery')
+    again.says(STARTED)
+    assert 'move the directory aside' in again.says('--from has no effect')
     until('the same voter', lambda: equal(machine.voters(f'-b {broker}'), before))
     assert not machine.mirror.served
 

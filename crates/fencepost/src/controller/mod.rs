@@ -98,7 +98,15 @@ impl Program for Controller {
         let directory = Directory::lock(&settings.directory)?;
         settings.check_port()?;
         let meta = match directory.identity(&settings)? {
-            Some(meta) if self.from.is_some() || !self.feature.is_empty() => {
+            Some(meta) if self.from.is_some() => {
+                session.warn(format!(
+                    "--from has no effect, because {} is formatted already. Unless this controller was first started \
+                     from that folder, stop it before any broker starts, move the directory aside, and start it again.",
+                    settings.directory.display()
+                ));
+                meta
+            }
+            Some(meta) if !self.feature.is_empty() => {
                 session.note("The directory is formatted already, so --from and --feature have no effect.");
                 meta
             }
