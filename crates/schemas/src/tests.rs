@@ -144,6 +144,35 @@ fn a_decimal_alone_may_lack_its_length() {
     assert!(decode("AVRO", schema, &[], &[2, 125]).contains("taken as its length"));
 }
 
+/// SC4.
+#[test]
+fn bytes_alone_that_begin_with_their_length_get_a_warning() {
+    let read = |bytes: &[u8]| decode("AVRO", r#""bytes""#, &[], bytes);
+    assert!(read(b"\x02a").starts_with(r#""AmE=""#) && read(b"\x02a").contains("their own length"));
+    assert_eq!(
+        [read(b"a"), read(b"\x04a"), read(b"\x02ab"), read(b"")],
+        [r#""YQ==""#, r#""BGE=""#, r#""AmFi""#, r#""""#]
+    );
+}
+
+/// SC4.
+#[test]
+fn an_invalid_decimal_is_shown_as_bytes_with_a_warning() {
+    let read = |kind: &str, digits: &str, bytes: &[u8]| {
+        let field = format!(r#"{{"name":"n","type":{{{kind},"logicalType":"decimal",{digits}}}}}"#);
+        decode("AVRO", &format!(r#"{{"type":"record","name":"R","fields":[{field}]}}"#), &[], bytes)
+    };
+    let kinds: [(&str, &[u8]); 2] =
+        [(r#""type":"bytes""#, &[4, 4, 0xd2]), (r#""type":"fixed","name":"F","size":2"#, &[4, 0xd2])];
+    for (kind, bytes) in kinds {
+        assert_eq!(read(kind, r#""precision":4,"scale":2"#, bytes), r#"{"n":"12.34"}"#);
+        for digits in [r#""scale":2"#, r#""precision":1,"scale":2"#, r#""precision":"4","scale":"2""#] {
+            let shown = read(kind, digits, bytes);
+            assert!(shown.starts_with(r#"{"n":"BNI="}"#) && shown.contains("shown as bytes"), "{shown}");
+        }
+    }
+}
+
 #[test]
 fn the_text_of_an_edition_is_read_with_its_features() {
     let schema = r#"// It's a comment.

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use apache_avro::Schema;
 use serde_json::{Value as Json, json};
 
 use crate::limits::{DEPTH_MAX, SCHEMA_BYTES_MAX};
@@ -28,6 +29,8 @@ pub(super) struct Linker<'a> {
     /// The new names of those that are in the result.
     linked: BTreeMap<Name<'a>, String>,
     pub(super) originals: Originals,
+    /// Whether the library ignores the logical type of a decimal, as Avro specifies for an invalid one.
+    pub(super) has_invalid_decimal: bool,
     /// Each full name repeats a namespace that the text may have only once.
     name_bytes: usize,
 }
@@ -65,7 +68,11 @@ impl<'a> Linker<'a> {
             (Json::Array(branches), _) => branches.iter().map(inner).collect(),
             (_, Some("array")) => Ok(json!({ "type": "array", "items": inner(&schema["items"])? })),
             (_, Some("map")) => Ok(json!({ "type": "map", "values": inner(&schema["values"])? })),
-            (_, Some("bytes")) => Ok(only(schema, &["type", "logicalType", "precision", "scale"])),
+            (_, Some("bytes")) => {
+                let linked = only(schema, &["type", "logicalType", "precision", "scale"]);
+                self.check_decimal(&linked);
+                Ok(linked)
+            }
             // In a union, only the logical type tells days from milliseconds.
             (_, Some("int" | "long"))
                 if schema["logicalType"].as_str().is_some_and(|it| it == "date" || it.contains("time")) =>
@@ -87,6 +94,9 @@ impl<'a> Linker<'a> {
         self.linked.insert(name, format!("T{}", self.linked.len()));
         linked["name"] = json!(self.linked[&name]);
         self.keep_original(name, schema)?;
+        if schema["type"] == "fixed" {
+            self.check_decimal(&linked);
+        }
         if let Some(fields) = schema["fields"].as_array() {
             let field = |it: &'a Json| {
                 Ok(json!({ "name": it["name"], "type": self.link(&it["type"], name.0, depth + 1)? }))
@@ -95,6 +105,11 @@ impl<'a> Linker<'a> {
             linked["type"] = json!("record");
         }
         Ok(linked)
+    }
+
+    fn check_decimal(&mut self, linked: &Json) {
+        self.has_invalid_decimal |= linked["logicalType"] == "decimal"
+            && !matches!(Schema::parse(linked.clone()), Ok(Schema::Decimal(_)));
     }
 
     fn keep_original(&mut self, name: Name<'a>, schema: &Json) -> Result<(), String> {

@@ -23,10 +23,14 @@ const UNSURE_LENGTH: &str = "the first byte of the decimal is taken as its lengt
 const NO_LENGTH: &str =
     "the decimal lacks the length that Avro specifies, so all its bytes are taken as the number";
 const TOO_LONG: &str = "the decimal has more digits than the precision of its schema";
+const MAYBE_LENGTH: &str = "all bytes are taken as the value, as Confluent's serializers write it; they begin with \
+    their own length, which is not a part of the value if its writer follows Avro's specification";
+const INVALID_DECIMAL: &str = "a decimal with a missing or invalid precision or scale is shown as bytes";
 
 pub(crate) struct Avro {
     schema: Schema,
     originals: Originals,
+    has_invalid_decimal: bool,
 }
 
 impl Avro {
@@ -40,7 +44,8 @@ impl Avro {
         let mut linker = Linker::default();
         parsed.iter().for_each(|schema| linker.collect(schema, ""));
         let schema = Schema::parse(linker.link(&parsed[0], "", 0)?);
-        Ok(Self { schema: schema.map_err(|error| error.to_string())?, originals: linker.originals })
+        let schema = schema.map_err(|error| error.to_string())?;
+        Ok(Self { schema, originals: linker.originals, has_invalid_decimal: linker.has_invalid_decimal })
     }
 
     pub(crate) fn read(&self, bytes: &[u8], shows_schema: bool) -> Result<Reading, String> {
@@ -49,6 +54,7 @@ impl Avro {
         let mut warning = None;
         // Confluent's serializers leave out the length if the whole value is bytes.
         let value = if matches!(schema, Schema::Bytes) {
+            warning = self.decode(&resolved, bytes).ok().map(|_| MAYBE_LENGTH.to_owned());
             Value::Bytes(bytes.to_vec())
         } else if let Schema::Decimal(kind) = schema
             && schema.name().is_none()
@@ -64,7 +70,7 @@ impl Avro {
             Types { definitions: resolved.get_names(), originals: &self.originals, shows_schema: false };
         let typed = Typed { value: &value, schema, types: &types };
         let mut reading = Reading::new(json::write(&typed)?, Some(typed.type_name().to_owned()));
-        reading.warning = warning;
+        reading.warning = self.has_invalid_decimal.then(|| INVALID_DECIMAL.to_owned()).or(warning);
         if shows_schema {
             let types = Types { shows_schema, ..types };
             let labelled = json::write(&Typed { value: &value, schema, types: &types })?;
