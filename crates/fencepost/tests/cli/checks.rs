@@ -138,3 +138,20 @@ fn doctor_checks_a_machine() {
     writeln!(file, "process.roles=broker\nnode.id=1\ncontroller.listener.names=C\ncontroller.quorum.bootstrap.servers=c:1").unwrap();
     assert!(!run(&line).stdout.contains("settings,failed"), "a cluster may have that many brokers");
 }
+
+/// A broker in a cluster leaves an unset replication factor to the controllers, so its own default contradicts nothing.
+#[test]
+fn doctor_compares_only_a_replication_factor_that_applies() {
+    const IN_CLUSTER: &str = "process.roles=broker\nnode.id=1\ncontroller.listener.names=C\ncontroller.quorum.bootstrap.servers=c:1";
+    let data = tempfile::tempdir().unwrap();
+    let path = data.path().join("server.properties");
+    let warns = |more: &str| {
+        std::fs::write(&path, format!("log.dirs={}\nmin.insync.replicas=2\n{more}", data.path().display()))
+            .unwrap();
+        let found = run(&format!("doctor --local -o csv --config '{}'", path.display())).stdout;
+        found.contains("exceeds default.replication.factor")
+    };
+    assert!(warns(""));
+    assert!(!warns(IN_CLUSTER));
+    assert!(warns(&format!("{IN_CLUSTER}\ndefault.replication.factor=1")));
+}

@@ -112,10 +112,15 @@ async fn configuration(inspector: &Inspector, broker: i32, brokers: usize) -> Ve
         Ok(view) => view,
         Err(error) => return vec![Finding::skipped("settings", format!("broker {broker}: {error}"))],
     };
-    let value = |key: &str| view.configs.iter().find(|it| it.name == key)?.value.clone();
+    let config = |key: &str| view.configs.iter().find(|it| it.name == key);
+    let has_controllers =
+        config("process.roles").is_some_and(|roles| roles.value.as_deref() == Some("broker"));
+    let value = |key: &str| {
+        let is_left = has_controllers && key == settings::LEFT_TO_CONTROLLERS;
+        config(key).filter(|config| !(is_left && config.source == "default"))?.value.clone()
+    };
     let mut findings = settings::check(&format!("broker {broker}"), Some(brokers), &value);
-    if value("process.roles").as_deref() == Some("broker") && value(COORDINATORS).as_deref() == Some("false")
-    {
+    if has_controllers && value(COORDINATORS).as_deref() == Some("false") {
         findings.push(refused_coordinators(inspector.cluster(), broker).await);
     }
     findings

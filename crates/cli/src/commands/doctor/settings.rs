@@ -13,6 +13,9 @@ use crate::settings::files;
 /// Stands for the size of the cluster where a key would.
 const BROKERS: &str = "the number of brokers";
 
+/// In a cluster, the controllers' value of this key applies unless the broker sets one. The broker's default then means nothing.
+pub(super) const LEFT_TO_CONTROLLERS: &str = "default.replication.factor";
+
 /// The first key must not exceed the second, or what follows happens.
 const FAILURES: &[(&str, &str, &str)] = &[
     (
@@ -125,7 +128,9 @@ pub(super) fn check_file(path: &Path, findings: &mut Vec<Finding>) -> Result<Vec
         findings.extend(ignored.suggestion.map(|key| finding.warn_if(true, &format!("did you mean {key}?"))));
     }
     findings.extend(check(&whose, config.is_standalone().then_some(1), &|key| {
-        config.get(key).or_else(|| config.default_of(Scope::Broker.find(key)?)).map(str::to_owned)
+        let has_default = config.is_standalone() || key != LEFT_TO_CONTROLLERS;
+        let default = || config.default_of(Scope::Broker.find(key).filter(|_| has_default)?);
+        config.get(key).or_else(default).map(str::to_owned)
     }));
     let log_dirs =
         config.get("log.dirs").or(config.get("log.dir")).into_iter().flat_map(|list| list.split(','));
