@@ -59,8 +59,20 @@ def test_the_everyday_rows_come_first_with_both_durabilities_and_the_library(fou
     found['parts']['gzip'] = part(**{side: [{'records_per_second': rate, 'record_cpu_us': us, 'library_us': 0.3}] for side, (rate, us) in sides.items()})
     text = ' '.join(page.text(found).split())
     assert text.index('| 1,000 | 1,250 | 1.25 | 900 | 0.90 |') < text.index('| 2.0 | 0.50 | 0.25 | 0.30 | 0.70 |') < text.index('`txn-1`')
-    assert 'faster than a Fencepost that does in `gzip`.' in text
+    assert 'slower than a Kafka that does not in these everyday loads: `gzip`.' in text
     assert terminal.slower(found) == ['gzip-fsync (0.90)']
+
+
+def test_the_page_explains_a_faster_rate_with_syncs_only_if_there_is_one(found):
+    assert 'drift' not in page.text(found)
+    found['parts']['fsync-txn-64']['samples']['fencepost'] = rounds(2100)
+    assert 'drift' in page.text(found)
+
+
+def test_the_readme_has_the_rate_of_the_default_durability(found):
+    found['parts']['lz4']['samples']['fencepost-fsync'] = [{'records_per_second': 268_000}]
+    readme = everyday_page.with_figures('<!-- figures: begin -->\n<!-- figures: end -->', found)
+    assert 'Fencepost reaches 268,000 records a second' in ' '.join(readme.split())
 
 
 def warmed(slices, bound_s):

@@ -39,10 +39,12 @@ def section(found: Results) -> list[str]:
 def with_figures(readme: str, found: Results) -> str:
     rows = [[about, *(number(results.median(found, part, side, figure)) for side in (FENCEPOST, KAFKA))] for about, part, figure in HEADLINES]
     caveat = 'Kafka was still warming up in those rows, so its best may be better. ' if 'lz4' in results.still_warming(found) else ''
+    syncing = number(results.median(found, 'lz4', FENCEPOST + SYNCING, 'records_per_second'))
     figures = '\n\n'.join([
         table([f'On {found["cores"]} cores, shared with the clients', 'Fencepost', f'Apache Kafka {found["kafka_version"]}'], rows),
         paragraph('Neither broker syncs in the first two rows. With large transactions the clients set the rate, so the lead is small. '
-                  f'{caveat}[Performance]({PAGE}) has all rows, and how Kafka was tuned and warmed up.')])
+                  f'{caveat}With its default of syncing every write, Fencepost reaches {syncing} records a second in the first row. '
+                  f'[Performance]({PAGE}) has all rows, and how Kafka was tuned and warmed up.')])
     changed, count = README_FIGURES.subn(lambda _: f'\n{figures}\n\n', readme)
     assert count == 1, 'README.md needs the lines <!-- figures: begin --> and <!-- figures: end --> once'
     return changed

@@ -109,7 +109,7 @@ def _losses(found: Results) -> str:
     lost = [row.name for row in ROWS if (results.lead(found, row) or 1) < 1]
     sentences = [f'Kafka is faster in {_listed(lost)}.'] if lost else []
     if lost := [row.name for row in EVERYDAY if (results.ratio(found, row.name, results.rate(row), of=FENCEPOST + SYNCING) or 1) < 1]:
-        sentences.append(f'A Kafka that does not sync is faster than a Fencepost that does in {_listed(lost)}.')
+        sentences.append(f'A Fencepost that syncs is slower than a Kafka that does not in these everyday loads: {_listed(lost)}.')
     return ' '.join(sentences)
 
 
@@ -119,9 +119,11 @@ def _notes(found: Results) -> list[str]:
         'rounds what is left of that wait up to a whole millisecond whenever a response wakes it. In `rdkafka-copy`, the responses for the offset arrive '
         'during that wait. A quick one prolongs it, and one that comes just after the millisecond does not. So a broker that syncs can get a higher rate '
         'than one that does not.',
-        'Only the sides of one row take turns, and the speed of the machine drifts between two rows. With many producers, several transactions share '
-        'each sync, so on a fast disk that drift can put `fsync-txn-64` ahead of `txn-64`.',
     ]
+    syncing, plain = (results.median(found, row, FENCEPOST, 'operations_per_second') for row in ('fsync-txn-64', 'txn-64'))
+    if syncing and plain and syncing > plain:
+        notes.append('Only the sides of one row take turns, and the speed of the machine drifts between two rows. With many producers, several '
+                     'transactions share each sync, so on a fast disk that drift can put `fsync-txn-64` ahead of `txn-64`.')
     if results.still_warming(found):
         notes.append(f'{STILL_WARMING} Kafka was still getting faster at the end of its warm-up for this row, so its best may be higher.')
     return list(map(paragraph, notes))
