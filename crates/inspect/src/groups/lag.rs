@@ -269,3 +269,31 @@ fn note(lag: i64, deleted: i64, undecided: i64, unread: &Unread) -> Option<Strin
 fn counted(count: i64, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Partitions 0 to 2 end at offset 5, and 3 and 4 are empty. The group has no members, and no row for 2 and 4.
+    #[test]
+    fn only_partitions_with_something_unread_need_their_log_start() {
+        let end_of = |end| Ends { leader: 1, last_stable_offset: end, high_watermark: end };
+        let ends = BTreeMap::from_iter(
+            (0..).zip([5, 5, 5, 0, 0]).map(|(index, end)| (TopicPartition::new("t", index), end_of(end))),
+        );
+        let row = |(partition, offset)| GroupOffset {
+            topic: "t".to_owned(),
+            partition,
+            committed_offset: Some(offset),
+            ..GroupOffset::default()
+        };
+        let needed = |group_type: &str| {
+            let offsets = Vec::from([(0, 5), (1, 4), (3, 0)].map(row));
+            let group = Group { group_type: group_type.to_owned(), offsets, ..Group::default() };
+            let partitions = partitions_with_unread(&[group], &Names(BTreeSet::new()), &ends);
+            Vec::from_iter(partitions.iter().map(|key| key.partition.0))
+        };
+        assert_eq!(needed("consumer"), [1, 2]);
+        assert_eq!(needed("share"), [0, 1, 2]);
+    }
+}
