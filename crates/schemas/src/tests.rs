@@ -171,6 +171,8 @@ fn an_invalid_decimal_is_shown_as_bytes_with_a_warning() {
             assert!(shown.starts_with(r#"{"n":"BNI="}"#) && shown.contains("shown as bytes"), "{shown}");
         }
     }
+    let alone = decode("AVRO", r#"{"type":"bytes","logicalType":"decimal"}"#, &[], &[4, 4, 0xd2]);
+    assert!(alone.contains("shown as bytes") && alone.contains("their own length"), "{alone}");
 }
 
 #[test]

@@ -107,7 +107,7 @@ impl Program for Controller {
                 meta
             }
             Some(meta) if !self.feature.is_empty() => {
-                session.note("The directory is formatted already, so --from and --feature have no effect.");
+                session.note("The directory is formatted already, so --feature has no effect.");
                 meta
             }
             Some(meta) => meta,

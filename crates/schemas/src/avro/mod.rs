@@ -25,7 +25,8 @@ const NO_LENGTH: &str =
 const TOO_LONG: &str = "the decimal has more digits than the precision of its schema";
 const MAYBE_LENGTH: &str = "all bytes are taken as the value, as Confluent's serializers write it; they begin with \
     their own length, which is not a part of the value if its writer follows Avro's specification";
-const INVALID_DECIMAL: &str = "a decimal with a missing or invalid precision or scale is shown as bytes";
+const INVALID_DECIMAL: &str =
+    "a decimal without a valid precision, or with an invalid scale, is shown as bytes";
 
 pub(crate) struct Avro {
     schema: Schema,
@@ -70,7 +71,9 @@ impl Avro {
             Types { definitions: resolved.get_names(), originals: &self.originals, shows_schema: false };
         let typed = Typed { value: &value, schema, types: &types };
         let mut reading = Reading::new(json::write(&typed)?, Some(typed.type_name().to_owned()));
-        reading.warning = self.has_invalid_decimal.then(|| INVALID_DECIMAL.to_owned()).or(warning);
+        let warnings =
+            self.has_invalid_decimal.then(|| INVALID_DECIMAL.to_owned()).into_iter().chain(warning);
+        reading.warning = warnings.reduce(|first, second| format!("{first}; {second}"));
         if shows_schema {
             let types = Types { shows_schema, ..types };
             let labelled = json::write(&Typed { value: &value, schema, types: &types })?;
