@@ -81,16 +81,16 @@ pub(crate) fn list_offsets(node: &Node, cx: &mut Cx, exchange: Exchange, request
     exchange.respond(ListOffsetsResponse { topics, ..Default::default() });
 }
 
-/// The partitions that a request names more than once. Most requests are sorted already, so this takes one pass.
+/// The partitions that a request names more than once. A sorted request has none, which takes one pass to see.
 fn repeated_partitions(request: &ListOffsetsRequest) -> BTreeSet<(&str, i32)> {
-    let mut named = Vec::new();
-    for topic in &request.topics {
-        named.extend(
-            topic.partitions.iter().map(|partition| (topic.name.as_str(), partition.partition_index)),
-        );
+    let named = request.topics.iter().flat_map(|topic| {
+        topic.partitions.iter().map(|partition| (topic.name.as_str(), partition.partition_index))
+    });
+    let (mut seen, mut repeated) = (BTreeSet::new(), BTreeSet::new());
+    if !named.clone().is_sorted_by(|one, next| one < next) {
+        repeated.extend(named.filter(|key| !seen.insert(*key)));
     }
-    named.sort_unstable();
-    named.windows(2).filter(|pair| pair[0] == pair[1]).map(|pair| pair[0]).collect()
+    repeated
 }
 
 /// Whether a ListOffsets searches by timestamp. That decompresses stored batches, whose size the request does not show.
