@@ -72,7 +72,12 @@ fn every_format_is_decoded_and_a_copy_keeps_the_bytes() {
     let option = format!("--schema-registry http://ann:pw@{address}");
     for options in [&option, &format!("-s avro -r http://{address}/text/ -X basic.auth.user.info=ann:pw")] {
         let ran = broker.run(&format!("consume t -e {options}"));
-        assert_eq!(ran.stderr, "");
+        // The bytes at offset 3 are shown whole, although a writer that follows Avro's specification would mean one less.
+        let warnings = Vec::from_iter(ran.stderr.lines());
+        assert!(
+            matches!(warnings[..], [only] if only.contains("offset 3 of t/0") && only.contains("their own length")),
+            "{ran:?}"
+        );
         assert_eq!(Value::from_iter(ran.ok().lines().map(|it| it.parse::<Value>().unwrap())), meanings);
     }
     assert_eq!(
