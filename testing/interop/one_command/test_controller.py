@@ -83,6 +83,13 @@ def test_the_first_of_three_loses_its_disk(machine):
     expect({'bootstrap.servers': broker}, 'tea')
 
 
+def test_doctor_leaves_an_unset_replication_factor_to_the_controller(machine):
+    minimum = '-X min.insync.replicas=2'
+    broker = join(machine, machine.start(f'controller --listen {addresses(1)[0]} {minimum}'), minimum)
+    found = machine.run(f'doctor -b {broker} -o csv').stdout
+    assert 'exceeds transaction.state.log.replication.factor' in found and 'exceeds default.replication.factor' not in found
+
+
 def test_a_second_joins_one_that_ran_alone(machine):
     new, old = addresses(2)
     broker = join(machine, machine.start(f'controller -t shop --listen {old}'))
