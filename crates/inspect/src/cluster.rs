@@ -44,7 +44,7 @@ impl Inspector {
         let mut topic = metadata.topics.pop().ok_or(ClientError::Incomplete(ApiKey::Metadata))?;
         let summary = summary(&topic);
         topic.partitions.sort_unstable_by_key(|it| it.partition_index);
-        // A key that shares its name with those of the maps is found without reading it.
+        // The maps' keys hold this same string, so the lookups compare pointers instead of text.
         let name = leaders.keys().next().map_or_else(|| name.into(), |first| first.topic.clone());
         let partitions = topic.partitions.into_iter().map(|it| {
             let key = TopicPartition::new(name.clone(), it.partition_index);

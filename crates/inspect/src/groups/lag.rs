@@ -206,7 +206,7 @@ fn note_unlisted(
     }
 }
 
-/// The topic names in the keys of the maps. A key that shares one is found without reading it.
+/// The topic names in the keys of the maps. With the same string in its key, a lookup compares pointers instead of text.
 struct Names(BTreeSet<TopicName>);
 
 impl Names {

@@ -134,7 +134,8 @@ impl Extent {
         self.find_batch_with(&mut Scan::search(file, self.first_position, self.bytes), entry, offset)
     }
 
-    /// [`Self::find_batch`] for a caller that goes on with the buffer of `scan`.
+    /// Does the same as [`Self::find_batch`], but reads through the caller's `scan`. The caller can then read the following headers
+    /// from that scan's buffer, without reading the same bytes from the file again.
     pub(super) fn find_batch_with(
         &self,
         scan: &mut Scan<'_>,
@@ -178,7 +179,7 @@ impl Extent {
         })
     }
 
-    /// Makes `scan` go on at `position`, and stop at a batch that is out of order.
+    /// Makes `scan` continue at `position`, and stop at a batch that is out of order.
     pub(super) fn restart(&self, scan: &mut Scan<'_>, position: u64) {
         scan.restart(position, self.base_offset, self.end_offset);
     }

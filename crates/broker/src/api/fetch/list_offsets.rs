@@ -81,7 +81,7 @@ pub(crate) fn list_offsets(node: &Node, cx: &mut Cx, exchange: Exchange, request
     exchange.respond(ListOffsetsResponse { topics, ..Default::default() });
 }
 
-/// The partitions that a request names more than once. A sorted request has none, which takes one pass to see.
+/// The partitions that a request names more than once. If they are in strictly ascending order, one pass shows that there are none.
 fn repeated_partitions(request: &ListOffsetsRequest) -> BTreeSet<(&str, i32)> {
     let named = request.topics.iter().flat_map(|topic| {
         topic.partitions.iter().map(|partition| (topic.name.as_str(), partition.partition_index))
