@@ -200,3 +200,31 @@ fn find(
         time => Ok(Lookup::Search(TimestampSearch::first(log, Millis(time)), end)),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn request(topics: &[(&str, &[i32])]) -> ListOffsetsRequest {
+        let partition =
+            |index: &i32| list_offsets_request::Partitions { partition_index: *index, ..Default::default() };
+        let topics = topics.iter().map(|(name, indexes)| list_offsets_request::Topics {
+            name: (*name).to_owned(),
+            partitions: indexes.iter().map(partition).collect(),
+        });
+        ListOffsetsRequest { topics: topics.collect(), ..Default::default() }
+    }
+
+    #[test]
+    fn a_repeated_partition_is_found_in_any_order() {
+        let check = |topics: &[(&str, &[i32])], expected: &[(&str, i32)]| {
+            let expected: BTreeSet<_> = expected.iter().copied().collect();
+            assert_eq!(repeated_partitions(&request(topics)), expected, "{topics:?}");
+        };
+        check(&[("a", &[0, 1]), ("b", &[0, 1])], &[]);
+        check(&[("b", &[1, 0]), ("a", &[1, 0])], &[]);
+        check(&[("a", &[0, 1, 1, 2])], &[("a", 1)]);
+        check(&[("a", &[0, 1]), ("a", &[1, 2])], &[("a", 1)]);
+        check(&[("a", &[2, 0]), ("b", &[2, 1, 1]), ("a", &[2, 2])], &[("a", 2), ("b", 1)]);
+    }
+}
