@@ -64,9 +64,9 @@ def test_the_everyday_rows_come_first_with_both_durabilities_and_the_library(fou
 
 
 def test_the_page_explains_a_faster_rate_with_syncs_only_if_there_is_one(found):
-    assert 'drift' not in page.text(found)
+    assert 'ahead of `txn-64`' not in page.text(found)
     found['parts']['fsync-txn-64']['samples']['fencepost'] = rounds(2100)
-    assert 'drift' in page.text(found)
+    assert 'ahead of `txn-64`' in page.text(found)
 
 
 def test_the_readme_has_the_rate_of_the_default_durability(found):

@@ -25,12 +25,13 @@ def section(found: Results) -> list[str]:
                   f'{usual.batch:,} records in a transaction and `batch.size=65536`. A Java consumer with `read_committed` follows it. Where a row has '
                   'several consumers, each reads every record. Fencepost runs with each of its two durabilities, and Kafka does not sync. '
                   f'A round takes {STREAM_ROUNDS * found["method"]["seconds"]:g} s.'),
-        paragraph('The clients take most of the machine here, so a faster broker raises the rate only a little. The rates are in records a second.'),
+        paragraph('The clients take most of the machine here, so they limit what a faster broker can add to the rate. The rates are in records a second.'),
         table(['Row', 'Load', 'Kafka', 'Fencepost, `page-cache`', 'Ratio', 'Fencepost, `fsync`', 'Ratio'],
               [[label(found, row), row.about, rate_cell(found, row, KAFKA), *_rates(found, row)] for row in EVERYDAY], text_columns=2),
         paragraph("The brokers' processor time says more. A broker must decompress every batch to check its records. *Library* is the time that "
-                  "Fencepost's library for the codec takes for the same batches with nothing around it, which is the least that the broker could need. "
-                  'For `tls`, it is the time of AES-256-GCM for one pass in and two out. Memory is the peak of the largest broker.'),
+                  "Fencepost's library for the codec takes for the same batches with nothing around it, so the broker cannot need much less. "
+                  'For `tls`, it is the time of AES-256-GCM for one pass in and two out. Memory is the peak of the largest broker. '
+                  'These times vary between the rounds as the rates do.'),
         table(['Row', 'Kafka, µs for a record', 'Fencepost, `page-cache`', 'Ratio', 'Library', 'Fencepost, `fsync`',
                'Memory, MiB: Kafka / `page-cache` / `fsync`'], [_costs(found, row) for row in EVERYDAY]),
     ]
@@ -42,7 +43,7 @@ def with_figures(readme: str, found: Results) -> str:
     syncing = number(results.median(found, 'lz4', FENCEPOST + SYNCING, 'records_per_second'))
     figures = '\n\n'.join([
         table([f'On {found["cores"]} cores, shared with the clients', 'Fencepost', f'Apache Kafka {found["kafka_version"]}'], rows),
-        paragraph('Neither broker syncs in the first two rows. With large transactions the clients set the rate, so the lead is small. '
+        paragraph('Neither broker syncs in the first two rows. With large transactions the clients set the rate, so expect a similar one from both. '
                   f'{caveat}With its default of syncing every write, Fencepost reaches {syncing} records a second in the first row. '
                   f'[Performance]({PAGE}) has all rows, and how Kafka was tuned and warmed up.')])
     changed, count = README_FIGURES.subn(lambda _: f'\n{figures}\n\n', readme)

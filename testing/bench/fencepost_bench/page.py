@@ -118,12 +118,13 @@ def _notes(found: Results) -> list[str]:
         "The `rdkafka-` rows measure the client's timer more than the broker. librdkafka waits 1 ms before it adds a partition to a transaction, and "
         'rounds what is left of that wait up to a whole millisecond whenever a response wakes it. In `rdkafka-copy`, the responses for the offset arrive '
         'during that wait. A quick one prolongs it, and one that comes just after the millisecond does not. So a broker that syncs can get a higher rate '
-        'than one that does not.',
+        'or a lower latency than one that does not.',
+        'Only the sides of one row take turns, and the speed of the machine drifts between two rows. So compare figures within a row: the same load '
+        'on the same broker can get different rates in two rows.',
     ]
     syncing, plain = (results.median(found, row, FENCEPOST, 'operations_per_second') for row in ('fsync-txn-64', 'txn-64'))
     if syncing and plain and syncing > plain:
-        notes.append('Only the sides of one row take turns, and the speed of the machine drifts between two rows. With many producers, several '
-                     'transactions share each sync, so on a fast disk that drift can put `fsync-txn-64` ahead of `txn-64`.')
+        notes.append('With many producers, several transactions share each sync, so on a fast disk that drift can put `fsync-txn-64` ahead of `txn-64`.')
     if results.still_warming(found):
         notes.append(f'{STILL_WARMING} Kafka was still getting faster at the end of its warm-up for this row, so its best may be higher.')
     return list(map(paragraph, notes))
@@ -166,7 +167,7 @@ def _disk(found: Results) -> list[str]:
     return [
         '## The disk',
         paragraph(f'In `sustained`, the producers of `bulk` write {gigabytes:.2g} GB at full speed, and the file system is then synced. In `catch-up`, a topic '
-                  f'has {gigabytes:.2g} GB that are not in the page cache. A raw client in Python reads it from its start, while a writer adds '
+                  f'has {gigabytes:.2g} GB that are not in the page cache. A raw client in Python reads it from its start, while a writer tries to add '
                   f'{sustained.WRITER_MB_S} MB/s on either side. The rates of both rows are in [the table above](#throughput).'),
         table(['', 'Fencepost', 'Kafka'], [[about, *_sides(found, name, figure)] for (name, figure), about in DISK_NAMES.items()]),
     ]
