@@ -29,9 +29,9 @@ def section(found: Results) -> list[str]:
         table(['Row', 'Load', 'Kafka', 'Fencepost, `page-cache`', 'Ratio', 'Fencepost, `fsync`', 'Ratio'],
               [[label(found, row), row.about, rate_cell(found, row, KAFKA), *_rates(found, row)] for row in EVERYDAY], text_columns=2),
         paragraph("The brokers' processor time says more. A broker must decompress every batch to check its records. *Library* is the time that "
-                  "Fencepost's library for the codec takes for the same batches with nothing around it, so the broker cannot need much less. "
-                  'For `tls`, it is the time of AES-256-GCM for one pass in and two out. Memory is the peak of the largest broker. '
-                  'These times vary between the rounds as the rates do.'),
+                  "Fencepost's library for the codec takes for the same batches with nothing around it, which is the least that the broker could need. "
+                  'For `tls`, it is the time of AES-256-GCM for one pass in and two out. The times are medians, and vary between '
+                  'the rounds as the rates do. Memory is the peak of the largest broker.'),
         table(['Row', 'Kafka, µs for a record', 'Fencepost, `page-cache`', 'Ratio', 'Library', 'Fencepost, `fsync`',
                'Memory, MiB: Kafka / `page-cache` / `fsync`'], [_costs(found, row) for row in EVERYDAY]),
     ]
@@ -43,7 +43,7 @@ def with_figures(readme: str, found: Results) -> str:
     syncing = number(results.median(found, 'lz4', FENCEPOST + SYNCING, 'records_per_second'))
     figures = '\n\n'.join([
         table([f'On {found["cores"]} cores, shared with the clients', 'Fencepost', f'Apache Kafka {found["kafka_version"]}'], rows),
-        paragraph('Neither broker syncs in the first two rows. With large transactions the clients set the rate, so expect a similar one from both. '
+        paragraph('Neither broker syncs in the first two rows. With large transactions the clients limit the rate, so the processor time says more. '
                   f'{caveat}With its default of syncing every write, Fencepost reaches {syncing} records a second in the first row. '
                   f'[Performance]({PAGE}) has all rows, and how Kafka was tuned and warmed up.')])
     changed, count = README_FIGURES.subn(lambda _: f'\n{figures}\n\n', readme)
