@@ -18,7 +18,7 @@ DISK_NAMES = {('sustained', 'acknowledged_mb_s'): '`sustained`: written until th
               ('catch-up', 'writer_mb_s'): '`catch-up`: the rate that the writer kept, MB/s',
               ('catch-up', 'max_us'): "`catch-up`: a round's slowest write, ms"}
 OTHER_COMMANDS = {
-    '`fencepost bench load`': 'Any of these loads, on your own cluster',
+    '`fencepost bench load`': 'The loads with prebuilt requests, on your own cluster',
     '`cargo xtask bench scale`': 'Time and heap for partitions, connections, groups, transactional ids, log size, segments and topics, at growing sizes',
     '`cargo xtask bench security`': 'The cost of TLS and ACLs',
     '`cargo xtask bench authorizer`': 'A decision among 100,000 ACLs',
@@ -187,7 +187,7 @@ def _syncs(found: Results) -> list[str]:
 def _method(found: Results) -> str:
     method = found['method']
     points = [
-        f'A figure is the median of {method["rounds"]} rounds of {method["seconds"]:g} s, each after '
+        f'Unless its section says otherwise, a figure is the median of {method["rounds"]} rounds of {method["seconds"]:g} s, each after '
         f'a short warm-up. A round ends early once it has written {WRITTEN_BYTES_MAX / 1e9:g} GB, '
         'so without `fsync` only `sustained` and `catch-up` measure the disk. Each round starts with another side.',
         'A virtual machine may hand free memory back to its host, and the next write to it is slow. So before each measured bulk write of either side, '
@@ -205,8 +205,8 @@ def _method(found: Results) -> str:
         f"The `fsync-` rows compare `fencepost.durability=fsync`, a standalone broker's default, with Kafka's `{FLUSH}=1`. "
         'The `replicated-fsync-` rows compare it with a Kafka that does not sync. All others compare '
         "`fencepost.durability=page-cache` with Kafka's default, which does not wait for the disk either.",
-        'Rows without Java or librdkafka use `fencepost bench load`, which sends prebuilt requests and so leaves most of the processors to the broker. '
-        'Each client has its own '
+        'Except for the reader of `catch-up`, rows without Java or librdkafka use `fencepost bench load`, which sends prebuilt requests and so '
+        'leaves most of the processors to the broker. Each client has its own '
         f'connection and partition. Producers are idempotent and use `acks=all`. Outside transactions they have {BY_NAME["bulk"].depth} requests in flight. '
         f'A record has {BY_NAME["small"].size} bytes, or 1 KiB in the rows in MB/s. '
         'Transactions use version 2. Consumers read cached data with `read_committed`.',
