@@ -24,6 +24,33 @@ def test_a_wait_restores_throttles_and_outlasts_a_restart(lab, monkeypatch):
     restart(lab, cluster, disks)
 
 
+@pytest.mark.newest
+def test_an_emptied_broker_is_told_from_a_stopped_one(lab, monkeypatch):
+    monkeypatch.setenv('XDG_STATE_HOME', str(lab.folder))
+    cluster = lab.cluster()
+    first, second = cluster.broker(1), cluster.broker(2)
+    cluster.start(first, second)
+    cluster.create('last', [[first]])
+
+    # Each command reads the metadata before the move, and the first broker's disk after it.
+    proxy = lab.proxy(first.port, advertise=True)
+    hold = proxy.hold('DescribeLogDirs')
+    commands = [lab.spawn([cluster.executable, 'reassign', verb, '--timeout', f'{WAIT_S}s', '-b', proxy.bootstrap], stderr=subprocess.PIPE)
+                for verb in ('wait', 'status', 'cancel')]
+    until('the requests', lambda: len(hold.caught) >= len(commands))
+    cluster.place('last', 0, second)
+    until('an empty broker', lambda: first.replica('last') is None)
+    hold.release()
+    for command in commands:
+        _, said = command.communicate(timeout=WAIT_S)
+        assert command.returncode == 0 and 'has not answered' not in said, said
+
+    second.stop()
+    cluster.await_state('last', leader=None)
+    done = subprocess.run([cluster.executable, 'reassign', 'wait', '-b', first.bootstrap], capture_output=True, text=True, timeout=WAIT_S)
+    assert done.returncode == 3 and 'broker 2 has not answered' in done.stderr, done
+
+
 def throttles(cluster, topic):
     found = (json.loads(cluster.fencepost(f'config get {it} --changed -o json')) for it in (f'--topic {topic}', '--broker 1', '--broker 2'))
     return [{it['name']: it['value'] for it in view['data']['configs'] if 'throttled' in it['name']} for view in found]

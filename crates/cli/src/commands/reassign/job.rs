@@ -24,7 +24,7 @@ use crate::commands::positions::name;
 use crate::prelude::*;
 
 /// How long a broker may take to show what the controller has decided.
-const PROPAGATION_TIME_MAX: Duration = Duration::from_secs(10);
+pub(super) const PROPAGATION_TIME_MAX: Duration = Duration::from_secs(10);
 /// How long the rate of writes is measured.
 const SAMPLE_TIME: Duration = Duration::from_secs(2);
 

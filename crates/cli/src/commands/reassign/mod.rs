@@ -24,6 +24,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use fencepost_client::types::{ErrorCode, TopicPartition};
+use tokio::time::{Instant, sleep};
 
 use super::change::{self, Outcome, listed};
 use super::positions::{self, Selector, name};
@@ -89,9 +90,27 @@ struct Situation {
 }
 
 impl Selection {
+    /// Reads again for a while if the metadata and the disks disagree, because brokers learn of a change at different times.
     async fn read(&self, session: &Session) -> Result<Situation, Failure> {
         let planned = self.from_file.as_deref().map(file::read).transpose()?;
         let named = positions::select(session, &self.partitions).await?;
+        let read = || Situation::read(session, planned.clone(), named.clone());
+        let mut found = read().await?;
+        let deadline = Instant::now() + session.timeout().min(job::PROPAGATION_TIME_MAX);
+        while found.has_silent_live_broker() && Instant::now() < deadline {
+            sleep(moves::PAUSE_MAX).await;
+            found = read().await?;
+        }
+        Ok(found)
+    }
+}
+
+impl Situation {
+    async fn read(
+        session: &Session,
+        planned: Option<Targets>,
+        named: Vec<TopicPartition>,
+    ) -> Result<Self, Failure> {
         let placement = Placement::read(session).await?;
         let stored = Stored::read(session).await?;
         let moves = Moves::of(placement.ongoing.clone(), &stored, None).moves;
@@ -117,9 +136,16 @@ impl Selection {
             moves,
         })
     }
-}
 
-impl Situation {
+    /// Whether a live broker has shown no replica, although the metadata gives it a selected one. It may just have lost its
+    /// last replica, or not yet have its first. It may also be stopping, so an empty answer does not prove that nothing moves.
+    fn has_silent_live_broker(&self) -> bool {
+        self.partitions
+            .iter()
+            .flat_map(|it| self.silent(it))
+            .any(|id| self.placement.brokers.contains_key(&id))
+    }
+
     /// The selected moves, and the others.
     fn moves(&self) -> (Vec<Move>, Vec<Move>) {
         self.moves.iter().cloned().partition(|it| self.partitions.binary_search(&it.key()).is_ok())
@@ -150,7 +176,7 @@ impl Situation {
         targets
     }
 
-    /// The brokers that have a replica of the partition and have not answered.
+    /// The brokers that have a replica of the partition and have shown none at all.
     fn silent(&self, partition: &TopicPartition) -> Vec<i32> {
         let is_known = self.placement.replicas.contains_key(partition);
         let holders = if is_known { self.placement.origin_of(partition) } else { &[] };

@@ -19,7 +19,7 @@ use crate::prelude::*;
 
 /// The pause between two looks doubles from the first to the second.
 pub(super) const PAUSE_MIN: Duration = Duration::from_millis(100);
-const PAUSE_MAX: Duration = Duration::from_secs(1);
+pub(super) const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// A throttled move copies in bursts, so its progress is judged over this time.
 const TREND_TIME: Duration = Duration::from_secs(15);
 const BAR: &str = "{prefix} {wide_bar} {binary_bytes}/{binary_total_bytes} ETA {eta} {msg}";
