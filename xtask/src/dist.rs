@@ -24,6 +24,10 @@ use crate::{tools, workspace};
 pub const STATIC_FLAGS: [&str; 2] = ["-Ctarget-feature=+crt-static", "-Csymbol-mangling-version=v0"];
 /// Names an executable that all tasks take for the shipped one.
 pub const GIVEN: &str = "FENCEPOST_DIST";
+/// The Linux target that Rust links with lld.
+const LINKED_BY_LLD: &str = "x86_64-unknown-linux-gnu";
+/// A script for lld that makes the compressed packages smaller.
+const TEXT_ORDER: &str = "xtask/text-order.ld";
 
 /// How to build.
 #[derive(Args)]
@@ -99,8 +103,11 @@ fn compile(more_flags: &[String]) -> Result<PathBuf> {
     let mut flags: Vec<&str> = linux_flags(&host);
     flags.extend(more_flags.iter().map(String::as_str));
     let mut command = workspace::cargo();
-    command.args(["build", "--locked", "--profile", "dist", "--target", &host]);
+    command.args(["rustc", "--locked", "--profile", "dist", "--target", &host]);
     command.args(["--package", "fencepost", "--bin", "fencepost"]);
+    if host == LINKED_BY_LLD {
+        command.arg("--").arg(format!("-Clink-arg=-T{}", workspace::root().join(TEXT_ORDER).display()));
+    }
     command.env("CARGO_ENCODED_RUSTFLAGS", flags.join("\x1f"));
     ensure!(command.status()?.success(), "the build failed; its linker needs the static C library (libc.a)");
     Ok(workspace::target_dir().join(host).join("dist/fencepost"))
@@ -184,8 +191,8 @@ fn optimized(profile: &str, binary: &str) -> Result<PathBuf> {
 /// The flags that make the binary static and small.
 fn linux_flags(host: &str) -> Vec<&'static str> {
     let mut flags = STATIC_FLAGS.to_vec();
-    // Rust links with lld for this target, which can merge identical functions.
-    if host == "x86_64-unknown-linux-gnu" {
+    // Unlike GNU ld, lld can merge identical functions.
+    if host == LINKED_BY_LLD {
         flags.push("-Clink-arg=-Wl,--icf=all");
     }
     let libc = tools::run(Command::new("getconf").arg("GNU_LIBC_VERSION")).unwrap_or_default();
