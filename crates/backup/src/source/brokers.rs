@@ -130,11 +130,12 @@ impl dyn Connection + '_ {
     }
 
     /// Asks through Fencepost's extension. A broker that does not know the subject gives no event.
-    pub(crate) async fn inquire(&self, subject: &str) -> Result<Vec<Events>> {
+    pub(crate) async fn inquire(&self, subject: &str, questions: &[&str]) -> Result<Vec<Events>> {
+        let names = [subject].iter().chain(questions).map(|name| (*name).to_owned()).collect();
         let request = ListTransactionsRequest {
             // Kafka skips the extension, and would list all transactional ids.
             producer_id_filters: vec![i64::MIN],
-            event_filter: Some(EventFilter { names: vec![subject.to_owned()], ..Default::default() }),
+            event_filter: Some(EventFilter { names, ..Default::default() }),
             ..Default::default()
         };
         let response = self.call(&request, 0..=0).await?;

@@ -76,7 +76,7 @@ impl Brokers {
 
     async fn ask(&self, brokers: impl Iterator<Item = i32>, subject: &str) -> Result<Vec<(i32, Answer)>> {
         let calls = brokers.map(|id| async move {
-            let event = self.connections[&id].inquire(subject).await?.pop().unwrap_or_default();
+            let event = self.connections[&id].inquire(subject, &[]).await?.pop().unwrap_or_default();
             let answer = match event.name.as_str() {
                 "held" | "released" => Answer::Done,
                 "wait" => Answer::Wait(event.message.parse().unwrap_or(0).clamp(0, WAIT_MS_MAX)),

@@ -1,6 +1,6 @@
 //! The source's settings, ACLs, quotas, users and feature levels.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -23,6 +23,8 @@ pub(crate) struct Metadata {
     pub(crate) withheld: Vec<String>,
     pub(crate) never_expire: Vec<String>,
     pub(crate) cleaning: BTreeMap<Uuid, Cleaning>,
+    /// The topics that allow unclean elections.
+    pub(super) unclean_topics: BTreeSet<String>,
 }
 
 /// How a topic is compacted.
@@ -36,7 +38,7 @@ impl Brokers {
     /// Its topics are those of the layout.
     pub(crate) async fn metadata(&self) -> Result<Metadata> {
         for connection in self.connections.values() {
-            let events = connection.inquire("?image").await?;
+            let events = connection.inquire("?image", &[]).await?;
             if events.is_empty() {
                 continue;
             }
@@ -63,7 +65,7 @@ impl Metadata {
     fn new(image: Image, withheld: Vec<String>, never_expire: Vec<String>) -> Result<Self> {
         let statics = StaticConfig::default();
         let view = ConfigView { statics: &statics, configs: image.configs(), node_id: BrokerId::NONE };
-        let mut cleaning = BTreeMap::new();
+        let (mut cleaning, mut unclean_topics) = (BTreeMap::new(), BTreeSet::new());
         for topic in image.topics().iter() {
             let value = |key| view.topic_value(&topic.name, Scope::Topic.find(key)?);
             if value("remote.storage.enable").as_ref().and_then(Value::as_bool) == Some(true) {
@@ -77,8 +79,11 @@ impl Metadata {
             let delete_retention_ms =
                 value("delete.retention.ms").as_ref().and_then(Value::as_number).unwrap_or(0);
             cleaning.insert(topic.id, Cleaning { is_compacted, delete_retention_ms });
+            if value("unclean.leader.election.enable").as_ref().and_then(Value::as_bool) == Some(true) {
+                unclean_topics.insert(topic.name.to_string());
+            }
         }
-        Ok(Self { image, withheld, never_expire, cleaning })
+        Ok(Self { image, withheld, never_expire, cleaning, unclean_topics })
     }
 
     pub(crate) fn snapshot(&self) -> Bytes {

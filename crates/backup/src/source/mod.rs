@@ -6,3 +6,4 @@ mod described;
 pub(crate) mod fetch;
 pub(crate) mod metadata;
 pub(crate) mod offsets;
+mod quorum;

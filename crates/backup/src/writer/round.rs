@@ -141,6 +141,7 @@ impl Round<'_> {
         if let Some(why) = self.copy(Phase::Tail, &cut.ends).await? {
             return Ok(Some(why));
         }
+        self.brokers.await_unclean_elections(self.host, self.metadata).await?;
         self.brokers.confirm().await?;
         let contents = &mut self.draft.contents;
         if let Some((log, _)) = contents.chains.iter().find(|(log, chain)| chain.end_offset != cut.ends[log])

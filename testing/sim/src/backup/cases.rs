@@ -2,6 +2,7 @@
 //! decides. `testing/mutations/backup-sim.txt` has the bug that each must find.
 
 mod stores;
+mod unclean_elections;
 
 use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
@@ -67,9 +68,13 @@ impl Case {
 
     /// It has eligible leader replicas. Broker 1 leads partition 0 of each topic, and broker 3 coordinates the groups.
     fn in_cluster() -> (Self, Rc<Cluster>) {
+        Self::in_cluster_with(Promise::OnePowerCut)
+    }
+
+    fn in_cluster_with(promise: Promise) -> (Self, Rc<Cluster>) {
         let chosen: [Setting; 2] =
             [("broker.session.timeout.ms", "1200"), ("replica.lag.time.max.ms", "1500")];
-        let world = ClusterWorld::new(Rng::new(0), Promise::OnePowerCut, &chosen, Trace::new(false));
+        let world = ClusterWorld::new(Rng::new(0), promise, &chosen, Trace::new(false));
         world.cluster.limit_syncs(1);
         world.create_internal_topics();
         world.cluster.move_leader(OFFSETS_TOPIC, 0, 3);
