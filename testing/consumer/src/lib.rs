@@ -23,3 +23,5 @@ mod release_0_7_1;
 mod release_0_8_0;
 #[path = "../../releases/0.9.0/names.rs"]
 mod release_0_9_0;
+#[path = "../../releases/0.9.1/names.rs"]
+mod release_0_9_1;
