@@ -42,7 +42,7 @@ class Trial(Application):
     feeding_pause_s = 0.15
 
     def __init__(self, lab, *settings, java=()):
-        self.cluster = cluster = Machines(lab, *CHORES, *settings, java=java)
+        self.cluster = cluster = Machines(lab, *CHORES, 'fencepost.cluster.handover=true', *settings, java=java)
         self.seen = collections.Counter()
         create_internal_topics(cluster)
         orders = itertools.cycle(itertools.permutations(cluster.brokers))

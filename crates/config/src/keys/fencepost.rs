@@ -26,7 +26,7 @@ pub(super) const KEYS: &[Key] = &[
         "Whether a broker that provably has all its records stays electable after a crash, and returns before its session ends.").used(),
     key("fencepost.cluster.fence.peers", Boolean, Some("true"), Any, ReadOnly,
         "Whether this broker has the controller fence another Fencepost broker that refuses connections, after asking a third one.").used(),
-    key("fencepost.cluster.handover", Boolean, Some("true"), Any, ClusterWide,
+    key("fencepost.cluster.handover", Boolean, Some("false"), Any, ClusterWide,
         "Whether a broker gives up its leaderships when it is cut off from other brokers, or its disk is far slower than those of its followers.").used(),
     key("fencepost.cluster.ignore.acls", Boolean, Some("false"), Any, ReadOnly,
         "Whether a broker without an authorizer runs in a cluster that has ACLs. Every client of this broker then has every right.").used(),

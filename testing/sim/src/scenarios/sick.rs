@@ -40,6 +40,7 @@ pub(super) fn run(seed: u64, trace: Trace) -> Summary {
         _ => rng.pick(&[Promise::AnyPowerCut, Promise::OnePowerCut, Promise::AnyKill]),
     };
     let mut settings = TIMERS.to_vec();
+    settings.push(("fencepost.cluster.handover", "true"));
     // A leader must also hand over if its followers lag for too long before it knows why.
     if rng.one_in(3) {
         settings.push(("replica.lag.time.max.ms", "300"));

@@ -57,8 +57,8 @@ fn a_marker_on_its_way_to_a_deaf_leader_goes_to_the_successor() {
 
 /// Keys: fencepost.cluster.handover
 #[test]
-fn without_handovers_it_is_only_reported() {
-    let cluster = three(&[("fencepost.cluster.handover", "false")]);
+fn by_default_it_is_only_reported() {
+    let cluster = super::three_by_default(&[]);
     deafen(&cluster);
     cluster.advance_ms(60_000);
     assert_eq!(leaders(&cluster), [1, 2, 3]);

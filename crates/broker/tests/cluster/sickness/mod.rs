@@ -12,8 +12,13 @@ use fencepost_protocol::encode_request;
 use fencepost_protocol::messages::list_transactions_request::EventFilter;
 use fencepost_protocol::messages::{BrokerHeartbeatRequest, ListTransactionsRequest};
 
-/// Broker n leads partition n − 1 of `t`, and all have one record of each.
+/// As [`three_by_default`], with handovers on.
 fn three(settings: &[(&str, &str)]) -> Rc<Cluster> {
+    three_by_default(&[&[("fencepost.cluster.handover", "true")], settings].concat())
+}
+
+/// Broker n leads partition n − 1 of `t`, and all have one record of each.
+fn three_by_default(settings: &[(&str, &str)]) -> Rc<Cluster> {
     let cluster = Cluster::with(3, settings);
     cluster.create_topic("t", &[&[1, 2, 3], &[2, 3, 1], &[3, 1, 2]], &[("min.insync.replicas", "2")]);
     assert!(takes_writes(&cluster));
