@@ -79,7 +79,7 @@ pub use errors::{
 };
 pub use hanging::{
     CoordinatorView, Finding, HangingReason, History, HistorySearch, MarkerSearch, OngoingAt, OpenRecords,
-    Remedy, judge,
+    Remedy, is_later_marker, judge, proven_outcome,
 };
 pub use markers::{Listing, MarkersOwed};
 pub use progress::MarkerProgress;

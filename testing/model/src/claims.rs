@@ -49,6 +49,25 @@ pub const NOTHING_IS_LOST: Claim = always("nothing is lost", |scenario, world| {
 pub const NO_ABORTED_READ: Claim =
     always("only commits are read", |_, world| world.visible() & !world.commits_asked == 0);
 
+/// Readers skip no record of a confirmed commit and see none without a commit, unless the leader has reported it as in doubt.
+pub const NO_SILENT_REVERSAL: Claim = always("no outcome is reversed in silence", |_, world| {
+    world.partitions.iter().all(|it| {
+        let reversed = (it.skipped() & world.commits_confirmed) | (it.visible & !world.commits_asked);
+        reversed & !it.in_doubt == 0
+    })
+});
+
+/// Leaders can prove the outcome of all records that have missed their marker.
+pub const NOTHING_IS_IN_DOUBT: Claim =
+    always("nothing is in doubt", |_, world| world.partitions.iter().all(|it| it.in_doubt == 0));
+
+/// At rest, no producer waits, and every transaction is complete at its coordinator.
+pub const NO_PRODUCER_WAITS: Claim = always("no producer waits", |scenario, world| {
+    !world.is_at_rest(scenario)
+        || world.producers.iter().all(|it| !it.phase.awaits_response() && it.phase != Phase::Stuck)
+            && world.coordinators.iter().all(|it| !it.is_completing())
+});
+
 /// No record is in a log twice.
 pub const NO_DUPLICATE: Claim =
     always("no record is written twice", |_, world| !world.partitions.iter().any(|it| it.has_duplicate()));
@@ -128,6 +147,14 @@ pub const RESUMED_DECISION: Claim =
 /// One sync of the journal covers a coordinator's record and a partition's batch.
 pub const SHARED_SYNC: Claim =
     sometimes("two steps share a sync", |_, world| world.sight == Some(Sight::SharedSync));
+
+/// A leader writes a marker that the coordinator has dropped.
+pub const SETTLED: Claim =
+    sometimes("a lost marker is written", |_, world| world.sight == Some(Sight::Settled));
+
+/// A leader goes on without a proof.
+pub const IN_DOUBT: Claim =
+    sometimes("records are in doubt", |_, world| world.partitions.iter().any(|it| it.in_doubt != 0));
 
 const fn always(name: &'static str, condition: fn(&Scenario, &World) -> bool) -> Claim {
     Property { expectation: Expectation::Always, name, condition }

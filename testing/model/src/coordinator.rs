@@ -6,10 +6,10 @@ use bytes::Bytes;
 use fencepost_coordinator::ordering::{Outcome, Purpose, Wait};
 use fencepost_coordinator::{LogPosition, Record as _, Refusal as _, Shard, Token};
 use fencepost_transaction::{
-    AddPartitions, Arrival, Arrivals, ConnectionNumber, EndTxn, ExpectedProducer, InitProducerId,
-    MarkerAction, Markers, ProducerName, Refusal, Reply, Request, ShardConfig, Step, TransactionRecord,
-    TransactionShard, TransactionState, TransactionalId, TxnMetadata, VerifyPartitions, marker_action,
-    produce_code,
+    AddPartitions, Arrival, Arrivals, ConnectionNumber, EndTxn, ExpectedProducer, History, HistorySearch,
+    InitProducerId, MarkerAction, Markers, ProducerName, Refusal, Reply, Request, ShardConfig, Step,
+    TransactionRecord, TransactionShard, TransactionState, TransactionalId, TxnMetadata, VerifyPartitions,
+    marker_action, produce_code,
 };
 use fencepost_types::{
     CoordinatorEpoch, ErrorCode, Nanos, Now, Offset, ProducerId, TopicName, TopicPartition,
@@ -18,7 +18,7 @@ use fencepost_types::{
 
 use crate::disk::Write;
 use crate::message::{Call, Identity, Marker, Message, Output, Sender, Verification};
-use crate::scenario::{Rule, Scenario};
+use crate::scenario::{Fault, Rule, Scenario};
 use crate::world::{Sight, Turn};
 
 const TIMEOUT_MS: i32 = 60_000;
@@ -39,6 +39,8 @@ pub(crate) struct Coordinator {
     next_producer_id: ProducerId,
     /// The keys and values of the newest acknowledged record and of all later ones.
     log: Vec<(Option<Bytes>, Option<Bytes>)>,
+    /// Whether the log also has the earlier ones. They tell states apart, so only a model that drops markers keeps them.
+    keeps_history: bool,
     log_end_offset: Offset,
     pub(crate) unacknowledged: usize,
     /// What goes out once the log is acknowledged.
@@ -60,6 +62,7 @@ impl Coordinator {
             epoch: CoordinatorEpoch(0),
             next_producer_id: ProducerId(index as i64 * PRODUCER_ID_BLOCK + 1),
             log: Vec::new(),
+            keeps_history: scenario.faults.contains(&Fault::DropMarker),
             log_end_offset: Offset(0),
             unacknowledged: 0,
             held: Vec::new(),
@@ -95,8 +98,26 @@ impl Coordinator {
     /// The high watermark reaches the end of the log. Returns what has waited for that.
     pub(crate) fn acknowledge(&mut self) -> Vec<Output> {
         self.unacknowledged = 0;
-        self.log.drain(..self.log.len().saturating_sub(1));
+        if !self.keeps_history {
+            self.compact();
+        }
         std::mem::take(&mut self.held)
+    }
+
+    pub(crate) fn compact(&mut self) {
+        self.log.drain(..self.log.len().saturating_sub(self.unacknowledged + 1));
+    }
+
+    /// Runs a leader's search over the acknowledged records.
+    pub(crate) fn search(&self, mut search: HistorySearch) -> History {
+        let log_start_offset = self.log_end_offset.plus(-(self.log.len() as i64));
+        for (delta, (key, value)) in (0..).zip(&self.log[..self.log.len() - self.unacknowledged]) {
+            let record = TransactionRecord::decode(key.as_ref(), value.as_ref()).ok().flatten();
+            search
+                .read(log_start_offset.plus(delta), &record.and_then(|it| it.value).expect("no id expires"));
+        }
+        search.end_log(log_start_offset);
+        search.history()
     }
 
     /// Replaces the shard with one that has replayed the log.
@@ -445,7 +466,7 @@ fn request(call: Call, version: TransactionVersion, fresh_producer_id: Option<Pr
     }
 }
 
-fn topic_partition(partition: usize) -> TopicPartition {
+pub(crate) fn topic_partition(partition: usize) -> TopicPartition {
     TopicPartition::new(TOPIC.clone(), partition as i32)
 }
 

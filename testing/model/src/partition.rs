@@ -7,10 +7,12 @@ use fencepost_partition::{
     AbortedTxn, AppendOrigin, BatchContent, BatchFacts, ProducerStates, Staged, VerificationGuard,
     collect_aborted,
 };
-use fencepost_types::{ErrorCode, Millis, Offset, ProducerId, Sequence};
+use fencepost_transaction::{HistorySearch, OpenRecords, is_later_marker, proven_outcome};
+use fencepost_types::{ErrorCode, Millis, Offset, ProducerEpoch, ProducerId, Sequence};
 
+use crate::coordinator::topic_partition;
 use crate::disk::Write;
-use crate::message::{Batch, Identity, Marker, Message, Output, Record, Verification};
+use crate::message::{Batch, Identity, Marker, Message, Output, Record, Verification, verb};
 use crate::scenario::Rule;
 use crate::world::{Sight, Turn};
 
@@ -18,11 +20,13 @@ use crate::world::{Sight, Turn};
 pub(crate) struct Partition {
     pub(crate) states: ProducerStates,
     pub(crate) aborted: Vec<AbortedTxn>,
-    records: Vec<(Offset, ProducerId, Record)>,
+    records: Vec<(Offset, Identity, Record)>,
     pub(crate) is_leaderless: bool,
     leader_epoch: u8,
     /// The set of records that [`Self::read_committed`] returns.
     pub(crate) visible: u64,
+    /// The set of records whose outcome the leader has reported as unproven.
+    pub(crate) in_doubt: u64,
 }
 
 impl Partition {
@@ -38,9 +42,26 @@ impl Partition {
             let mut own = aborted.iter().filter(|txn| txn.producer_id == producer_id);
             own.any(|txn| (txn.first_offset..txn.last_offset).contains(offset))
         };
-        let committed =
-            self.records.iter().filter(|(offset, id, _)| *offset < end && !is_aborted(offset, *id));
+        let committed = self
+            .records
+            .iter()
+            .filter(|(offset, id, _)| *offset < end && !is_aborted(offset, id.producer_id));
         committed.map(|(_, _, record)| *record).collect()
+    }
+
+    /// The set of records that readers pass over as aborted.
+    pub(crate) fn skipped(&self) -> u64 {
+        let stable = self.records.iter().filter(|(offset, ..)| *offset < self.last_stable_offset());
+        stable.fold(0, |set, (_, _, record)| set | record.bit()) & !self.visible
+    }
+
+    /// The records of the producer's open transaction, each with its epoch.
+    fn open_records(&self, producer_id: ProducerId) -> impl Iterator<Item = (ProducerEpoch, Record)> {
+        let first = self.states.producer(producer_id).and_then(|entry| entry.current_txn_first_offset);
+        let open = self.records.iter().filter(move |(offset, identity, _)| {
+            identity.producer_id == producer_id && first.is_some_and(|first| *offset >= first)
+        });
+        open.map(|(_, identity, record)| (identity.epoch, *record))
     }
 
     pub(crate) fn has_duplicate(&self) -> bool {
@@ -110,6 +131,11 @@ impl Turn<'_> {
     }
 
     fn append_batch(&mut self, batch: Batch, guard: Option<VerificationGuard>) {
+        if self.scenario.has(Rule::SettlingBeforeBatch) {
+            self.settle_open_records(batch.partition, batch.identity.producer_id, |open| {
+                batch.identity.epoch > open
+            });
+        }
         let partition = &self.world.partitions[batch.partition];
         let facts = partition.facts(batch.identity, batch.sequence, BatchContent::Data);
         // A coordinator's batches have no sequences.
@@ -139,10 +165,56 @@ impl Turn<'_> {
         self.output_of_partition(batch.partition, wait, Output::Respond(batch.sender, Ok(None)));
     }
 
+    /// Ends the producer's open records if their epoch `is_over`. This is one step, because a final history never changes.
+    fn settle_open_records(
+        &mut self,
+        index: usize,
+        producer_id: ProducerId,
+        is_over: impl Fn(ProducerEpoch) -> bool,
+    ) {
+        let partition = &self.world.partitions[index];
+        let Some(entry) = partition.states.producer(producer_id).filter(|it| is_over(it.producer_epoch))
+        else {
+            return;
+        };
+        let Some((first_epoch, record)) = partition.open_records(producer_id).next() else { return };
+        let epochs = first_epoch..=entry.producer_epoch;
+        let coordinator = &self.world.coordinators[self.scenario.producers[record.producer].transactional_id];
+        let open = OpenRecords {
+            producer_id,
+            history: Some(coordinator.search(HistorySearch::new(
+                producer_id,
+                topic_partition(index),
+                epochs.clone(),
+            ))),
+            epochs,
+            last_timestamp: Millis(0),
+            may_lack_marker: true,
+            written_during: None,
+        };
+        let Some(result) = proven_outcome(&open, self.scenario.has(Rule::Verification)) else {
+            let records = partition.open_records(producer_id).fold(0, |set, (_, record)| set | record.bit());
+            self.world.partitions[index].edit().in_doubt |= records;
+            return self.tell(|| "it reports the open records as in doubt".into());
+        };
+        let identity =
+            Identity { producer_id, epoch: entry.producer_epoch.next().expect("a later epoch exists") };
+        let marker = fencepost_partition::Marker { result, coordinator_epoch: entry.coordinator_epoch };
+        let facts = partition.facts(identity, Sequence::NONE, BatchContent::Marker(marker));
+        let verification = partition.states.verification(producer_id).cloned();
+        self.tell(|| format!("it first writes the lost {} marker", verb(result)));
+        self.append(index, &facts, None);
+        if let Some(entry) = verification {
+            self.world.partitions[index].edit().states.resume_verification(producer_id, entry);
+        }
+        self.world.sight = Some(Sight::Settled);
+    }
+
     fn append(&mut self, index: usize, facts: &BatchFacts, record: Option<Record>) {
         let before = self.world.partitions[index].clone();
         let partition = self.world.partitions[index].edit();
-        partition.records.extend(record.map(|record| (facts.base_offset, facts.producer_id, record)));
+        let identity = Identity { producer_id: facts.producer_id, epoch: facts.producer_epoch };
+        partition.records.extend(record.map(|record| (facts.base_offset, identity, record)));
         partition.append(facts);
         self.write(Write::Batch(index, before));
     }
@@ -163,6 +235,10 @@ impl Turn<'_> {
         }
         let version = self.scenario.has(Rule::MarkerVersion).then_some(marker.version.level() as i8);
         let Identity { producer_id, epoch } = identity;
+        if self.scenario.has(Rule::SettlingBeforeMarker) {
+            self.settle_open_records(marker.partition, producer_id, |open| is_later_marker(open, epoch));
+        }
+        let partition = &self.world.partitions[marker.partition];
         let origin = AppendOrigin::Coordinator;
         if let Err(refusal) =
             partition.states.stage_marker(origin, producer_id, epoch, coordinator_epoch, version)

@@ -68,6 +68,10 @@ pub enum Fault {
     Leaderless,
     /// A standalone broker starts again, and may lack writes that were not synced.
     PowerCut,
+    /// A partition has no leader, and the coordinator drops its marker, as Apache Kafka's does.
+    DropMarker,
+    /// A coordinator's log loses all acknowledged records but the newest.
+    Compaction,
 }
 
 /// A protection that can be switched off, to show that the models notice its absence.
@@ -93,6 +97,10 @@ pub enum Rule {
     OneJournal,
     /// Recovery cuts from each log what the journal does not confirm.
     RecoveryCuts,
+    /// A leader settles a producer's open records before a batch of a later epoch.
+    SettlingBeforeBatch,
+    /// It does the same before the marker of a later transaction.
+    SettlingBeforeMarker,
 }
 
 impl Scenario {

@@ -46,6 +46,7 @@ pub(crate) enum Sight {
     LostDecision,
     ResumedDecision,
     SharedSync,
+    Settled,
 }
 
 /// One event. The numbers are indexes of messages in flight, producers, coordinators or partitions.
@@ -138,7 +139,10 @@ impl World {
                 let is_at_work = |it: &Producer| it.identity.is_some() && it.phase.awaits_response();
                 steps.extend(indexes(&self.producers, is_at_work).map(strike));
             }
-            Fault::ResendMarker => steps.extend(indexes(&self.in_flight, is_awaited_marker).map(strike)),
+            Fault::ResendMarker | Fault::DropMarker => {
+                steps.extend(indexes(&self.in_flight, is_awaited_marker).map(strike))
+            }
+            Fault::Compaction => steps.extend((0..self.coordinators.len()).map(strike)),
             Fault::Timeout => steps.extend(indexes(&self.coordinators, |it| it.is_ongoing()).map(strike)),
             Fault::Leaderless => steps.extend(indexes(&self.partitions, |it| !it.is_leaderless).map(strike)),
             Fault::PowerCut => steps.extend(self.disk.power_cuts(scenario)),
@@ -281,6 +285,18 @@ impl Turn<'_> {
                     )
                 });
                 self.send(Message::Marker(Marker { is_awaited: false, ..marker }));
+            }
+            Fault::DropMarker => {
+                let Message::Marker(marker) = self.world.in_flight.remove(index) else {
+                    unreachable!("it is a marker")
+                };
+                self.lose_leader(marker.partition);
+                self.tell(|| "the coordinator drops its marker".into());
+                self.settle(marker, ErrorCode::None);
+            }
+            Fault::Compaction => {
+                self.tell(|| "the coordinator's log is compacted".into());
+                self.world.coordinators[index].edit().compact();
             }
             Fault::Timeout => self.time_out(index),
             Fault::Leaderless => self.lose_leader(index),

@@ -1,6 +1,8 @@
 //! The models. With all rules, each must find nothing. With one rule switched off, each must find the bug that the rule prevents.
 
-use fencepost_model::Fault::{Crash, Failover, GiveUp, Leaderless, PowerCut, Resend, ResendMarker, Timeout};
+use fencepost_model::Fault::{
+    Compaction, Crash, DropMarker, Failover, GiveUp, Leaderless, PowerCut, Resend, ResendMarker, Timeout,
+};
 use fencepost_model::claims::*;
 use fencepost_model::{Brokers, Fault, Rule, Scenario, Script};
 use fencepost_types::ProducerEpoch;
@@ -68,9 +70,13 @@ fn standalone(scenario: Scenario, journaled: &'static [usize]) -> Scenario {
 
 /// Asserts that exactly-once holds in every state, and that each of `reached` is true in some.
 fn holds(scenario: Scenario, reached: &[Claim]) {
+    all_hold(scenario, &EXACTLY_ONCE, reached);
+}
+
+fn all_hold(scenario: Scenario, always: &[Claim], reached: &[Claim]) {
     let more_faults = std::env::var("FENCEPOST_MORE_FAULTS").map_or(0, |it| it.parse().expect("a number"));
     let faults_max = scenario.faults_max + more_faults;
-    let claims = [&EXACTLY_ONCE[..], &[ALL_COMMIT, ABORT_BESIDE_COMMIT], reached].concat();
+    let claims = [always, &[ALL_COMMIT, ABORT_BESIDE_COMMIT], reached].concat();
     let outcome = Scenario { faults_max, claims, ..scenario }.search();
     println!("faults in a run: at most {faults_max}; {outcome}");
     assert!(outcome.broken.is_none() && outcome.unreached.is_empty());
@@ -256,5 +262,57 @@ mod finds {
     fn a_zombie_without_fencing() {
         let story = ["B takes over", "record A1.1", "appends the record"];
         breaks(Scenario { faults: &[], ..zombie() }, Rule::Fencing, FENCING_HOLDS, &story);
+    }
+}
+
+/// Beside a coordinator that drops markers a transaction can hang, but it must not get the outcome of another.
+mod dropped_markers {
+    use super::*;
+
+    const FAULTS: &[Fault] = &[DropMarker, Resend, GiveUp, ResendMarker, Timeout, Failover];
+    const SAFE: [Claim; 4] = [NO_SILENT_REVERSAL, NO_PRODUCER_WAITS, NO_DUPLICATE, NO_FATAL_ERROR];
+
+    fn two_transactions(faults: &'static [Fault]) -> Scenario {
+        model(const { &[script(0, V2, &[&[0], &[0]])] }, faults, 2)
+    }
+
+    #[test]
+    fn are_written_before_the_next_transaction() {
+        all_hold(two_transactions(FAULTS), &SAFE, &[NOTHING_IS_IN_DOUBT, SETTLED]);
+    }
+
+    #[test]
+    fn are_written_for_a_restarted_producer() {
+        let new =
+            model(const { &[script(0, V2, &[&[0]]), script(0, V2, &[&[0]])] }, &[DropMarker, Timeout], 2);
+        let old = model(const { &[script(0, V1, &[&[0]]), script(0, V1, &[&[0]])] }, &[DropMarker], 2);
+        for scenario in [new, old] {
+            all_hold(scenario, &SAFE, &[NOTHING_IS_IN_DOUBT, SETTLED]);
+        }
+    }
+
+    #[test]
+    fn are_not_guessed_after_compaction() {
+        all_hold(two_transactions(&[DropMarker, Compaction]), &SAFE, &[SETTLED, IN_DOUBT]);
+    }
+
+    #[test]
+    fn reverse_an_outcome_without_the_rule() {
+        let story = ["drops its marker", "appends the record at offset 1", "appends the marker at offset 2"];
+        breaks(two_transactions(&[DropMarker]), Rule::SettlingBeforeBatch, NO_SILENT_REVERSAL, &story);
+        let story = ["drops its marker", "appends the marker at offset 1"];
+        breaks(
+            two_transactions(&[DropMarker, Timeout]),
+            Rule::SettlingBeforeMarker,
+            NO_SILENT_REVERSAL,
+            &story,
+        );
+    }
+
+    /// Here the protocol lacks the means: all transactions of an older client have one epoch.
+    #[test]
+    fn go_unseen_for_an_older_client() {
+        let scenario = model(const { &[script(0, V1, &[&[0], &[0]])] }, &[DropMarker], 1);
+        breaks(scenario, None, NO_SILENT_REVERSAL, &["drops its marker", "appends the marker at offset 2"]);
     }
 }

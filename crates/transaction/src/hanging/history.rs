@@ -6,6 +6,7 @@ use core::ops::RangeInclusive;
 use fencepost_types::{Millis, Offset, ProducerEpoch, ProducerId, TopicPartition, TransactionResult};
 
 use crate::record::TransactionValue;
+use crate::state::TransactionState::{CompleteCommit, PrepareCommit};
 
 /// The decided transactions that held one partition, for some epochs of one producer id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,6 +19,16 @@ pub struct History {
     pub(super) is_whole: bool,
     /// Set by a [`super::MarkerSearch`].
     pub(super) marker: CommitMarker,
+    /// Whether a commit of version 2 has ended the last of these epochs, with whichever partitions.
+    pub(super) is_epoch_committed: bool,
+    pub(super) is_final: bool,
+}
+
+impl History {
+    /// Whether the log has a later epoch of the producer id, so that no decision about these epochs can follow.
+    pub fn is_final(&self) -> bool {
+        self.is_final
+    }
 }
 
 /// What the partition's log before the open records shows of the marker that commits their epoch.
@@ -58,24 +69,35 @@ impl HistorySearch {
             version_2_commit_at: None,
             is_whole: true,
             marker: CommitMarker::Unknown,
+            is_epoch_committed: false,
+            is_final: false,
         };
         Self { producer_id, partition, epochs, found, begins_at: None, is_done: false }
     }
 
     /// Reads the next record of the current log.
     pub fn read(&mut self, offset: Offset, TransactionValue { version, txn }: &TransactionValue) {
-        if txn.producer_id != self.producer_id {
+        if txn.producer_id != self.producer_id || self.found.is_final {
             return;
         }
         let begins_at = self.begins_at.get_or_insert(Offset(0));
         if txn.undecided_from() <= self.epochs.start().0.into() {
             *begins_at = offset;
         }
+        self.found.is_final = txn.producer_epoch > *self.epochs.end();
+        self.found.is_epoch_committed = matches!(txn.state, PrepareCommit | CompleteCommit)
+            && txn.is_bumped()
+            && txn.data_epoch() == *self.epochs.end();
         let Some(result) = txn.state.completing() else { return };
-        // A version 0 value does not show a bump, and neither does an abort by the coordinator below version 2.
-        let may_hide_bump = !txn.is_bumped() && (*version == 0 || result == TransactionResult::Abort);
-        let lowest = ProducerEpoch(txn.data_epoch().0.saturating_sub(may_hide_bump.into()));
-        let is_of_epochs = self.epochs.contains(&txn.data_epoch()) || self.epochs.contains(&lowest);
+        let is_of_epochs = match result {
+            // An abort by the coordinator can bump the epoch without showing it, and Kafka 4.0 bumps it twice.
+            TransactionResult::Abort => txn.data_epoch() >= *self.epochs.start(),
+            TransactionResult::Commit => {
+                // A version 0 value does not show a bump.
+                let lowest = ProducerEpoch(txn.data_epoch().0.saturating_sub((*version == 0).into()));
+                self.epochs.contains(&txn.data_epoch()) || self.epochs.contains(&lowest)
+            }
+        };
         if !is_of_epochs || !txn.partitions.contains(&self.partition) {
             return;
         }

@@ -18,7 +18,7 @@ mod view;
 
 use core::ops::RangeInclusive;
 
-use fencepost_types::{Millis, ProducerEpoch, ProducerId};
+use fencepost_types::{Millis, ProducerEpoch, ProducerId, TransactionResult};
 
 use crate::markers::Listing;
 use crate::state::TransactionState::{
@@ -61,6 +61,27 @@ pub fn judge(open: Option<&OpenRecords>, view: Option<&CoordinatorView>) -> Opti
             Finding { reason: reason(open, view), remedy }
         }),
     }
+}
+
+/// Whether a coordinator's marker belongs to a later transaction than open records of `open_epoch`. The end of their own
+/// transaction bumps the epoch at most once.
+pub fn is_later_marker(open_epoch: ProducerEpoch, marker_epoch: ProducerEpoch) -> bool {
+    open_epoch.next().is_some_and(|own| marker_epoch > own)
+}
+
+/// The outcome of open records whose producer has moved on to a later epoch, if their history proves one. Records that
+/// `are_verified` were appended while a transaction of their epoch held the partition, so they are no late write.
+///
+/// Differs from Kafka, which gives them the outcome of the producer's next transaction.
+pub fn proven_outcome(open: &OpenRecords, are_verified: bool) -> Option<TransactionResult> {
+    assert!(!open.epochs.is_empty(), "the epochs {:?} go backwards", open.epochs);
+    let history = open.history.filter(History::is_final)?;
+    let Some(objection) = by_past(open, None) else { return Some(TransactionResult::Abort) };
+    // Under version 2 an epoch has one transaction (X3), so one record of its commit is enough.
+    let has_every_decision =
+        history.is_whole || (history.is_epoch_committed && open.epochs.start() == open.epochs.end());
+    let has_only_commits = has_every_decision && history.aborts == 0;
+    (objection == Remedy::Commit || (are_verified && has_only_commits)).then_some(TransactionResult::Commit)
 }
 
 fn reason(open: &OpenRecords, view: Option<&CoordinatorView>) -> HangingReason {

@@ -259,3 +259,62 @@ fn only_an_unchanged_idle_id_is_fenced() {
         assert_eq!(written.map(|value| value.txn.producer_epoch.0), epoch, "{log}");
     }
 }
+
+/// The coordinator's log, as in [`TABLE`] | the first epoch of records whose last is 5 | their outcome if they were verified |
+/// their outcome otherwise.
+const OUTCOMES: &str = "
+    Ongoing 5 p                                                  | 5 | none   | none
+    PrepareAbort 5 p, CompleteAbort 5                            | 5 | none   | none
+    PrepareCommit 5 p, CompleteCommit 5                          | 5 | none   | none
+    PrepareCommit 6 p v2, CompleteCommit 6 v2, Ongoing 6 p       | 5 | commit | commit
+    PrepareCommit 6 p v2, Ongoing 6 p, PrepareAbort 7 p v2       | 5 | commit | commit
+    PrepareAbort 5 p v2, Ongoing 5 p, PrepareCommit 6 p v2       | 5 | commit | commit
+    PrepareAbort 6 p v2, Ongoing 6 p, PrepareCommit 7 p v2       | 5 | abort  | abort
+    PrepareCommit 6 v2                                           | 5 | abort  | abort
+    gap, CompleteCommit 6 v2, Ongoing 6 p                        | 5 | commit | none
+    gap, CompleteCommit 6 v2                                     | 4 | none   | none
+    gap, CompleteCommit 7 v2                                     | 5 | none   | none
+    gap, CompleteCommit 6                                        | 5 | none   | none
+    gap, PrepareAbort 6 p v2                                     | 5 | none   | none
+    gap, CompleteAbort 6 v2                                      | 5 | none   | none
+    PrepareCommit 5 p v2, PrepareCommit 6 p v2                   | 4 | commit | none
+    PrepareAbort 5 p v2, PrepareCommit 6 p v2                    | 4 | none   | none
+    PrepareCommit 5 p, PrepareCommit 5 p, Empty 6                | 5 | commit | none
+    PrepareCommit 5 p, PrepareAbort 6 v2                         | 5 | commit | none
+    PrepareCommit 5 p, Empty 6, PrepareAbort 6 p                 | 5 | commit | none
+    PrepareAbort 5 p, PrepareCommit 5, Empty 6                   | 5 | abort  | abort
+    PrepareCommit 5 p, PrepareAbort 5 p, Empty 6                 | 5 | none   | none
+    PrepareCommit 5 p, PrepareAbort 6 p                          | 5 | none   | none
+    PrepareCommit 5 p, PrepareAbort 7 p v2                       | 5 | none   | none
+    gap, PrepareCommit 5 p, Empty 6                              | 5 | none   | none
+";
+
+#[test]
+fn the_outcome_of_records_whose_producer_has_moved_on() {
+    for row in OUTCOMES.trim().lines() {
+        let cells: Vec<_> = row.split('|').map(str::trim).collect();
+        let epochs = ProducerEpoch(cells[1].parse().unwrap())..=ProducerEpoch(5);
+        let history = look_back(load(cells[0], epochs.clone()).1.history(), ProducerEpoch(5), "");
+        let open = OpenRecords {
+            producer_id: P,
+            epochs,
+            last_timestamp: DECIDED,
+            may_lack_marker: true,
+            history: Some(history),
+            written_during: None,
+        };
+        let outcomes = [true, false].map(|are_verified| match proven_outcome(&open, are_verified) {
+            Some(TransactionResult::Commit) => "commit",
+            Some(TransactionResult::Abort) => "abort",
+            None => "none",
+        });
+        assert_eq!(outcomes, cells[2..], "{row}");
+    }
+}
+
+#[test]
+fn a_marker_that_skips_an_epoch_is_of_a_later_transaction() {
+    let later = [4, 5, 6, 7].map(|epoch| is_later_marker(ProducerEpoch(5), ProducerEpoch(epoch)));
+    assert_eq!(later, [false, false, false, true]);
+    assert!(!is_later_marker(ProducerEpoch::MAX, ProducerEpoch::MAX));
+}
