@@ -87,7 +87,7 @@ pub use fencepost_engine::{
 pub use fencepost_metadata as metadata;
 pub use fencepost_metadata::lifecycle::{BrokerState, FENCE_WAIT_MS, Rejection};
 pub use fencepost_transaction::{HangingReason, Remedy};
-pub use hanging::{HangingCounts, HangingTransaction};
+pub use hanging::{HangingCounts, HangingTransaction, OffsetsInDoubt};
 pub use life::reload::Reloaded;
 pub use life::repair::{DamagedLog, Repair, RepairKeeps};
 #[doc(hidden)]

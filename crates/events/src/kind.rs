@@ -125,8 +125,9 @@ macro_rules! with_event_table {
             TxnHangingDetected "txn.hanging_detected" Warn Incident
                 [topic partition reason remedy state stored_epoch first_offset last_write_at age_ms]
                 "a transaction is hanging[ in {topic}-{partition}][ from offset {first_offset}][ ({reason})]"
-            TxnHangingUnproven "txn.hanging_unproven" Warn Incident [topic partition reason remedy first_offset last_write_at age_ms]
-                "a hanging transaction[ in {topic}-{partition}] may hold committed records, so an operator must decide it[ ({remedy})]"
+            TxnHangingUnproven "txn.hanging_unproven" Warn Incident [topic partition reason remedy first_offset last_offset last_write_at age_ms]
+                "a hanging transaction[ in {topic}-{partition}] may hold committed records, so an operator must decide it[ ({remedy})]\
+                 [; offsets {first_offset} to {last_offset} are in doubt, because they get the outcome of the producer's next transaction]"
             TxnHealed "txn.healed" Warn Incident [topic partition result reason first_offset last_write_at age_ms]
                 "a hanging transaction[ in {topic}-{partition}] was healed[ ({result})]"
             ProducerInitialized "producer.initialized" Debug Transition [state timeout_ms]

@@ -5,13 +5,17 @@
 //! open for 250 ms, a new tenure, a coordinator's load, a new mode ─┐
 //! the id has changed, its marker was given up ─────────────────────┴─► review.rs ─► a case, an event
 //!                         ▲────────── search, fence, marker, release ◄─────┘
+//! a batch or a marker of the producer's later transaction ─────────────► settling.rs
 //! ```
 
+mod doubts;
+mod healing;
 mod look_back;
 mod release;
 mod report;
 mod review;
 mod schedule;
+mod settling;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
@@ -21,19 +25,23 @@ use fencepost_config::TRANSACTION_STATE_TOPIC;
 use fencepost_config::keys::HangingMode;
 use fencepost_engine::{Cx, Kernel, Lane, Lock, OpenTxn, Replica, Replicas, Tenure, TxnWatcher};
 use fencepost_peers::Network;
-use fencepost_storage::StorageError;
-use fencepost_transaction::{CoordinatorView, History, OngoingAt, Remedy};
-use fencepost_types::{Nanos, ProducerId};
+use fencepost_storage::{MarkerAppend, StorageError};
+use fencepost_transaction::{CoordinatorView, History, OngoingAt, OpenRecords, Remedy};
+use fencepost_types::{ErrorCode, Nanos, ProducerId};
 
 use crate::cluster::appliers::{Applier, Change, ChangedConfigs};
 use crate::cluster::view::ClusterView;
 use crate::transactions::TransactionCoordinator;
-use crate::transactions::local_markers::LocalMarkers;
+use crate::transactions::local_markers::{LocalMarkers, Settler};
 use crate::transactions::remote::witness::ClusterWitness;
 use crate::transactions::witness::{Suspect, TxnWitness};
+use doubts::Doubts;
+pub use doubts::OffsetsInDoubt;
 pub use report::{HangingCounts, HangingTransaction};
 use review::Review;
 use schedule::Schedule;
+use settling::Settlements;
+pub(crate) use settling::{NextTxn, has_earlier_txn};
 
 /// The leader's side of detection and healing.
 pub(crate) struct Detector {
@@ -44,8 +52,11 @@ pub(crate) struct Detector {
     /// At most one for each producer entry or refused marker. Locked before a replica.
     cases: Lock<BTreeMap<Suspect, Case>>,
     schedule: Schedule,
+    settlements: Settlements,
+    pub(crate) doubts: Doubts,
     detected: AtomicU64,
     healed: AtomicU64,
+    pub(crate) doubted: AtomicU64,
 }
 
 /// A hanging transaction with what its reviews have learned.
@@ -89,6 +100,7 @@ impl Detector {
     ) -> Arc<Self> {
         Arc::new_cyclic(|this: &Weak<Self>| {
             replicas.watch_transactions(this.clone());
+            markers.settler.get_or_init(|| this.clone());
             let this = this.clone();
             let on_refusal = move |cx: &mut Cx, suspect: Suspect| {
                 if let Some(detector) = this.upgrade() {
@@ -101,8 +113,20 @@ impl Detector {
             } else {
                 Arc::new(ClusterWitness::new(coordinator, network))
             };
-            let (cases, schedule, detected, healed) = Default::default();
-            Self { cluster, replicas, markers, witness, cases, schedule, detected, healed }
+            let (cases, schedule, settlements, doubts, detected, healed, doubted) = Default::default();
+            Self {
+                cluster,
+                replicas,
+                markers,
+                witness,
+                cases,
+                schedule,
+                settlements,
+                doubts,
+                detected,
+                healed,
+                doubted,
+            }
         })
     }
 
@@ -115,6 +139,7 @@ impl Detector {
     /// Drops the reviews that wait for other brokers, because they keep this detector alive.
     pub(crate) fn clear(&self) {
         self.witness.clear();
+        self.settlements.clear();
     }
 
     fn mode(&self) -> HangingMode {
@@ -123,6 +148,17 @@ impl Detector {
 
     fn settings(&self) -> (HangingMode, i64) {
         (self.mode(), self.pinned_long_ms())
+    }
+
+    fn open_records(&self, open: OpenTxn, history: Option<History>) -> OpenRecords {
+        OpenRecords {
+            producer_id: open.producer_id,
+            epochs: open.first_epoch..=open.producer_epoch,
+            last_timestamp: open.last_timestamp,
+            may_lack_marker: !open.is_unverified || self.witness.may_lose_markers(),
+            history,
+            written_during: None,
+        }
     }
 
     fn review_suspect(self: Arc<Self>, cx: &mut Cx, (partition, producer_id): &Suspect) {
@@ -142,6 +178,8 @@ impl Detector {
 
 impl TxnWatcher for Detector {
     fn review(self: Arc<Self>, cx: &mut Cx, replica: Arc<Replica>, producer_id: ProducerId) {
+        let suspect = (replica.name.clone(), producer_id);
+        self.settlements.prune(cx, &suspect..=&suspect);
         if self.mode() != HangingMode::Off {
             Review::begin(self, cx, replica, producer_id);
         }
@@ -163,6 +201,22 @@ impl TxnWatcher for Detector {
     }
 }
 
+impl Settler for Detector {
+    fn settle_before(
+        self: Arc<Self>,
+        cx: &mut Cx,
+        replica: &Arc<Replica>,
+        marker: MarkerAppend,
+    ) -> Result<(), ErrorCode> {
+        let MarkerAppend { producer_id, producer_epoch, .. } = marker;
+        self.try_settle(
+            cx,
+            replica,
+            &NextTxn { producer_id, producer_epoch, transactional_id: None, is_verified: true },
+        )
+    }
+}
+
 struct DetectorApplier {
     detector: Arc<Detector>,
     kernel: Weak<Kernel>,
@@ -175,6 +229,7 @@ impl Applier for DetectorApplier {
         detector.witness.follow(&change.delta);
         if !change.local.deleted.is_empty() || !change.local.followers.is_empty() {
             detector.cases.lock().retain(|_, case| case.replica.tenure() == Ok(case.tenure));
+            detector.settlements.prune(cx, ..);
         }
         let mut leaders = change.local.leaders.iter();
         if change.is_first {

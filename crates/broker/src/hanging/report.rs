@@ -141,6 +141,14 @@ impl Detector {
         cx.emit(event.with("state", state).with("stored_epoch", stored_epoch));
     }
 
+    /// The producer goes on, although the outcome of `open` is not proven.
+    pub(super) fn report_doubt(&self, cx: &Cx, replica: &Replica, txn: &HangingTransaction, open: OpenTxn) {
+        self.doubted.fetch_add(1, Ordering::Relaxed);
+        self.doubts.add(cx.now.mono, replica.name.clone(), open);
+        let event = txn.event(cx, Kind::TxnHangingUnproven, replica).with("remedy", txn.remedy.name());
+        cx.emit(event.with("last_offset", open.last_offset));
+    }
+
     pub(super) fn report_healed(&self, cx: &Cx, replica: &Replica, txn: &HangingTransaction) {
         self.healed.fetch_add(1, Ordering::Relaxed);
         cx.emit(txn.event(cx, Kind::TxnHealed, replica).with("result", txn.remedy.name()));

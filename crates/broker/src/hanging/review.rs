@@ -4,15 +4,14 @@ use std::sync::{Arc, Weak};
 
 use fencepost_config::keys::HangingMode;
 use fencepost_engine::{Cx, Lane, OpenTxn, Replica, Tenure, TxnWatcher};
-use fencepost_storage::MarkerAppend;
 use fencepost_transaction::{
     CoordinatorView, Finding, HangingReason, History, HistorySearch, Listing, OpenRecords, Remedy, judge,
 };
-use fencepost_types::{CoordinatorEpoch, ErrorCode, Offset, ProducerId, TransactionResult};
+use fencepost_types::{ErrorCode, Offset, ProducerId, TransactionResult};
 
 use super::look_back::look_back;
+use super::settling::Subject;
 use super::{Case, Detector, HangingTransaction, Searched};
-use crate::transactions::marker_origin::MarkerOrigin;
 use crate::transactions::witness::{Evidence, Suspect, Testimony};
 
 /// What the partition held before the coordinator was asked, and what the coordinator replied.
@@ -147,12 +146,8 @@ impl Review {
         };
         let searched = case.and_then(|case| case.searched.as_ref()).filter(|it| is_of_these(&it.open));
         let mut records = OpenRecords {
-            producer_id: open.producer_id,
-            epochs: open.first_epoch..=open.producer_epoch,
-            last_timestamp: open.last_timestamp,
-            may_lack_marker: !open.is_unverified || self.detector.witness.may_lose_markers(),
-            history: searched.map(|searched| searched.history),
             written_during: case.filter(|case| case.open == self.open).and_then(|case| case.written_during),
+            ..self.detector.open_records(open, searched.map(|searched| searched.history))
         };
         if searched.is_some_and(|searched| self.is_outdated(searched, &records)) {
             records.history = None;
@@ -272,54 +267,21 @@ impl Review {
         let history = HistorySearch::new(open.producer_id, self.suspect.0.clone(), epochs);
         let id = self.view.as_ref().map(|view| &*view.transactional_id);
         let replica = Arc::clone(&self.replica);
-        let search = Search { step: self.step(), open, view: self.view.clone(), is_final };
-        let then = move |cx: &mut Cx, history| search.read_partition(cx, replica, history);
+        let subject = Subject { replica, tenure: self.tenure, open, transactional_id: id.map(Into::into) };
+        let search = Search { step: self.step(), subject, view: self.view.clone(), is_final };
+        let then = move |cx: &mut Cx, history| search.read_partition(cx, history);
         self.detector.witness.search(cx, id, history, Box::new(then));
     }
 
-    /// Ends exactly `open`. The marker keeps the partition's coordinator epoch, so it fences no coordinator.
     fn write_marker(self, cx: &mut Cx, open: OpenTxn, result: TransactionResult, report: HangingTransaction) {
         let OpenTxn { producer_id, producer_epoch, .. } = open;
-        let marker_epoch = self.view.as_ref().map(|view| view.marker_epoch(producer_id, producer_epoch));
-        let last = self
-            .replica
-            .with(|state| Some(state.log.producer_states().producer(producer_id)?.coordinator_epoch));
-        let marker = MarkerAppend {
-            producer_id,
-            producer_epoch: marker_epoch.unwrap_or(producer_epoch),
-            result,
-            coordinator_epoch: last.ok().flatten().unwrap_or_default().max(CoordinatorEpoch(0)),
-            transaction_version: None,
-        };
-        let origin = MarkerOrigin {
-            source: "healing",
-            transactional_id: report.transactional_id.clone(),
-            asker: None,
-            coordinator_log: None,
-        };
-        let timed = self.detector.markers.probe.marker(self.suspect.0.clone(), marker);
-        match self.detector.markers.append(cx, &self.suspect.0, marker, &origin, Some(open)) {
-            Err(code) => self.end_marker(cx, &report, timed, Err(code)),
-            Ok((replica, tenure, offset)) => replica.wait(cx, offset.next(), tenure, move |cx, durable| {
-                self.end_marker(cx, &report, timed, durable);
-            }),
-        }
-    }
-
-    fn end_marker(
-        self,
-        cx: &mut Cx,
-        report: &HangingTransaction,
-        timed: impl FnOnce(ErrorCode),
-        durable: Result<(), ErrorCode>,
-    ) {
+        let epoch =
+            self.view.as_ref().map_or(producer_epoch, |view| view.marker_epoch(producer_id, producer_epoch));
         let step = self.step();
-        if durable.is_ok() {
-            self.detector.cases.lock().entry(self.suspect).and_modify(|case| case.is_healed = true);
-            self.detector.report_healed(cx, &self.replica, report);
+        let then = move |cx: &mut Cx, durable| step.end(cx, durable);
+        if let Err(code) = self.detector.heal(cx, &self.replica, open, (result, epoch), report, then) {
+            self.step().end(cx, Err(code));
         }
-        timed(durable.err().unwrap_or(ErrorCode::None));
-        step.end(cx, durable);
     }
 
     /// Lets the coordinator complete, once whatever ended the transaction here is durable.
@@ -366,17 +328,17 @@ impl RemedyStep {
     }
 }
 
-/// A search for the outcome of `open`: first in the coordinator's log, then in the partition's.
+/// A search for the outcome of `subject`: first in the coordinator's log, then in the partition's.
 struct Search {
     step: RemedyStep,
-    open: OpenTxn,
+    subject: Subject,
     view: Option<CoordinatorView>,
     is_final: bool,
 }
 
 impl Search {
-    fn read_partition(self, cx: &mut Cx, replica: Arc<Replica>, history: Result<History, ErrorCode>) {
-        let open = self.open;
+    fn read_partition(self, cx: &mut Cx, history: Result<History, ErrorCode>) {
+        let Subject { replica, open, .. } = self.subject.clone();
         match history {
             Ok(history) => look_back(cx, replica, open, history, Box::new(move |cx, all| self.end(cx, all))),
             Err(code) => self.step.end(cx, Err(code)),
@@ -384,9 +346,10 @@ impl Search {
     }
 
     fn end(self, cx: &mut Cx, history: History) {
-        let Self { step, open, view, is_final } = self;
+        let Self { step, subject, view, is_final } = self;
         let Some(detector) = step.detector.upgrade() else { return };
-        let searched = Searched { history, open, view, is_final };
+        let searched = Searched { history, open: subject.open, view, is_final };
+        detector.keep_proof(cx, subject, history);
         detector.cases.lock().entry(step.suspect.clone()).and_modify(|case| case.searched = Some(searched));
         step.end(cx, Ok(()));
     }

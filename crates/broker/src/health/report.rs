@@ -21,7 +21,7 @@ pub(crate) struct Report {
     /// For how long each leader that it follows has not responded.
     pub(super) unanswered_ms: BTreeMap<BrokerId, i64>,
     /// For the operator: a stable name and a sentence. Brokers do not read them.
-    pub(super) problems: Vec<(&'static str, String)>,
+    pub(crate) problems: Vec<(&'static str, String)>,
 }
 
 /// What has come of asking a broker.

@@ -5,7 +5,7 @@ use fencepost_types::{ErrorCode, Millis, Now, Offset, TopicPartition};
 
 use crate::api::request::audit::{AuditCount, LoginCounts};
 use crate::broker::Broker;
-use crate::hanging::{HangingCounts, HangingTransaction};
+use crate::hanging::{HangingCounts, HangingTransaction, OffsetsInDoubt};
 use crate::memory_budget::CoordinatorMemory;
 use crate::quotas::{QuotaKind, QuotaReport};
 
@@ -42,6 +42,16 @@ impl Broker {
     /// How many have been detected and healed since startup.
     pub fn hanging_counts(&self) -> HangingCounts {
         self.node.hanging.counts()
+    }
+
+    /// The latest records that have got the outcome of their producer's next transaction without a proof.
+    pub fn offsets_in_doubt(&self, now: Now) -> Vec<OffsetsInDoubt> {
+        self.node.hanging.doubts.recent(now.mono)
+    }
+
+    /// How often that has happened since startup.
+    pub fn transactions_in_doubt(&self) -> u64 {
+        self.node.hanging.doubted.load(std::sync::atomic::Ordering::Relaxed)
     }
 
     /// The number of producer entries in all partitions.

@@ -1,11 +1,11 @@
 //! The leader's side of markers. Those of a coordinator in this process, of a request and of healing all take one `append`.
 
 use std::ops::RangeInclusive;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
 
 use fencepost_coordinator::ordering::{Outcome, Purpose, wait_for};
-use fencepost_engine::{Cx, Gather, OpenTxn, Replica, Replicas, Tenure};
+use fencepost_engine::{Cx, Gather, Lane, OpenTxn, Replica, Replicas, Tenure};
 use fencepost_protocol::messages::{WriteTxnMarkersRequest, write_txn_markers_request as wire};
 use fencepost_storage::MarkerAppend;
 use fencepost_transaction::{MarkerAction, marker_action};
@@ -21,6 +21,21 @@ use super::visibility::Visibility;
 use crate::groups::GroupCoordinator;
 use crate::probe::ProbeSlot;
 
+/// A marker that must wait for a [`Settler`] fails after this time, so that its request holds up no others. A Java coordinator
+/// sends it again without a pause.
+const UNSETTLED_PAUSE_MS: i64 = 20;
+
+/// Ends the records that have missed their own marker.
+pub(crate) trait Settler: Send + Sync {
+    /// Succeeds if `marker`, of a later transaction, may be appended now.
+    fn settle_before(
+        self: Arc<Self>,
+        cx: &mut Cx,
+        replica: &Arc<Replica>,
+        marker: MarkerAppend,
+    ) -> Result<(), ErrorCode>;
+}
+
 /// Writes markers to the partitions that this broker leads. On a standalone node there are no others.
 pub(crate) struct LocalMarkers {
     /// The newest version of WriteTxnMarkers that this broker advertises.
@@ -31,6 +46,8 @@ pub(crate) struct LocalMarkers {
     unfinished: Arc<UnfinishedMarkers>,
     pub(super) visibility: Arc<Visibility>,
     pub(crate) probe: ProbeSlot,
+    /// Set during startup.
+    pub(crate) settler: OnceLock<Weak<dyn Settler>>,
 }
 
 impl LocalMarkers {
@@ -47,6 +64,7 @@ impl LocalMarkers {
             unfinished: Arc::default(),
             visibility: Arc::default(),
             probe: ProbeSlot::default(),
+            settler: OnceLock::new(),
         })
     }
 
@@ -93,6 +111,9 @@ impl LocalMarkers {
             let is_rejected =
                 appended.as_ref().is_err_and(|code| marker_action(*code) == MarkerAction::GiveUp);
             match is_rejected.then(|| waive(cx, &name, marker)).flatten().map_or(appended, Ok) {
+                Err(code @ ErrorCode::RequestTimedOut) => {
+                    cx.after(Lane::Prompt, UNSETTLED_PAUSE_MS, move |cx| end(cx, Err(code)));
+                }
                 Err(code) => end(cx, Err(code)),
                 Ok(appended) => {
                     let (replica, tenure, offset) = appended.clone();
@@ -170,6 +191,13 @@ impl LocalMarkers {
         let replica = self.replicas.get(name).ok_or(ErrorCode::UnknownTopicOrPartition)?;
         let tenure = replica.tenure()?;
         let before = BeforeMarker::read(&replica, marker);
+        // An operator's marker is meant for the open records, whatever its epoch.
+        if before.is_some_and(|it| it.has_earlier_txn)
+            && origin.source == "coordinator"
+            && let Some(settler) = self.settler.get().and_then(Weak::upgrade)
+        {
+            settler.settle_before(cx, &replica, marker).or(Err(ErrorCode::RequestTimedOut))?;
+        }
         let appended = match (name.topic == self.groups.topic).then(|| self.groups.cell_at(name.partition)) {
             // The group shard must replay the marker with the append (coordinator §11.4). While it loads, the sender retries.
             Some(Ok(cell)) => cell.append_marker(cx, marker, heals),

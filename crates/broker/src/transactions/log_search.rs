@@ -28,7 +28,7 @@ pub(super) trait CoordinatorLog: Send + Sync {
     fn read(self: Arc<Self>, cx: &mut Cx, from: Offset, then: Then<Result<Option<Bytes>, ErrorCode>>);
 }
 
-/// The log of a shard in this process.
+/// The committed part of the log of a shard in this process. A successor may decide otherwise about the rest.
 pub(super) struct OwnLog {
     replica: Arc<Replica>,
     end: Offset,
@@ -36,7 +36,7 @@ pub(super) struct OwnLog {
 
 impl OwnLog {
     pub(super) fn of(cell: &TransactionCell) -> Arc<dyn CoordinatorLog> {
-        Arc::new(Self { replica: Arc::clone(&cell.replica), end: cell.replica.log_end_offset() })
+        Arc::new(Self { replica: Arc::clone(&cell.replica), end: cell.replica.high_watermark() })
     }
 }
 

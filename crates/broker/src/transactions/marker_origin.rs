@@ -3,7 +3,7 @@
 use fencepost_engine::{Cx, Replica};
 use fencepost_events::{Asker, Event, Kind};
 use fencepost_storage::MarkerAppend;
-use fencepost_transaction::TransactionalId;
+use fencepost_transaction::{TransactionalId, is_later_marker};
 use fencepost_types::{ErrorCode, ProducerEpoch, TopicPartition};
 
 /// What a WriteTxnMarkers request does not say about its markers.
@@ -24,6 +24,8 @@ pub struct MarkerOrigin {
 pub(super) struct BeforeMarker {
     epoch: ProducerEpoch,
     has_ended: bool,
+    /// Whether the marker would end open records of an earlier transaction than its own.
+    pub(super) has_earlier_txn: bool,
 }
 
 impl BeforeMarker {
@@ -32,7 +34,9 @@ impl BeforeMarker {
         let before = replica.with(|state| {
             let entry = state.log.producer_states().producer(marker.producer_id)?;
             let has_ended = entry.current_txn_first_offset.is_none() && entry.coordinator_epoch.0 >= 0;
-            Some(Self { epoch: entry.producer_epoch, has_ended })
+            let has_earlier_txn = entry.current_txn_first_offset.is_some()
+                && is_later_marker(entry.producer_epoch, marker.producer_epoch);
+            Some(Self { epoch: entry.producer_epoch, has_ended, has_earlier_txn })
         });
         before.ok().flatten()
     }

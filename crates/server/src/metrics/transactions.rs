@@ -63,6 +63,12 @@ pub(super) const TRANSACTIONS: &[Metric] = metrics! {
     Counter fencepost_txn_healed_total {}
         "Hanging transactions that the broker has ended."
         => |it, out| out.one(it.broker.hanging_counts().healed);
+    Counter fencepost_txn_in_doubt_total {}
+        "Transactions that had no marker in a partition, and got the outcome of their producer's next one without a proof."
+        => |it, out| out.one(it.broker.transactions_in_doubt());
+    Gauge fencepost_txn_offsets_in_doubt {topic, partition, producer_id, first_offset, last_offset}
+        "1 for each of the latest 100 of them, for a day."
+        => offsets_in_doubt;
     Counter kafka_server_addpartitionstotxnmanager_verificationfailurerate_count {}
         "Partitions of transactional writes that the coordinator did not verify or add."
         => |it, out| out.one(it.meters.verification_failures.load(Relaxed));
@@ -206,6 +212,19 @@ fn hanging(scrape: &Scrape<'_>, out: &mut Series<'_>) {
         scrape.broker.hanging_transactions().iter().map(|it| [it.reason.name(), it.remedy.name()]).collect();
     all.sort_unstable();
     all.chunk_by(PartialEq::eq).for_each(|alike| out.put(&alike[0], alike.len()));
+}
+
+fn offsets_in_doubt(scrape: &Scrape<'_>, out: &mut Series<'_>) {
+    for doubt in scrape.broker.offsets_in_doubt(scrape.now) {
+        let numbers = [
+            doubt.partition.partition.0.into(),
+            doubt.producer_id.0,
+            doubt.first_offset.0,
+            doubt.last_offset.0,
+        ];
+        let [partition, producer_id, first, last] = numbers.map(|number| number.to_string());
+        out.put(&[&doubt.partition.topic, &partition, &producer_id, &first, &last], 1_u64);
+    }
 }
 
 /// The longest and the mean load.

@@ -1,7 +1,7 @@
 //! Produce, in the steps of [`ProduceJob`].
 //!
 //! ```text
-//! resolve ─► verify ─► (coordinator ─► verified) ─► append ─► pass the turn ─► wait ─► response
+//! resolve ─► verify ─► (coordinator ─► verified) ─► settle ─► append ─► pass the turn ─► wait ─► response
 //! ```
 //!
 //! Source: wire-apis §5, producer-state §2, cluster §12.3, KIP-890.
@@ -9,6 +9,7 @@
 pub(crate) mod first_batches;
 mod refusals;
 mod results;
+mod settling;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -33,6 +34,7 @@ use super::request::weight::{
     COMPRESSION_WEIGHT, PLAIN_BYTES_LIGHT_MAX, span_of_records, weight_of_validated,
 };
 use crate::cluster::session::Lease;
+use crate::hanging::Detector;
 use crate::presence::Producer;
 use crate::remedies::partial_commits::{PartialCommits, Report};
 use crate::transactions::peers::{AddOrVerify, Verdict};
@@ -99,7 +101,7 @@ pub(crate) fn produce(node: &Node, cx: &mut Cx, exchange: Exchange, request: Pro
     if lease == Lease::Lapsed {
         job.keep_followed(cx, node.cluster.followed_for_ms());
     }
-    job.verify(cx, &node.txn_peers);
+    job.verify(cx, &node.txn_peers, &node.hanging);
 }
 
 /// One Produce request on its way into the logs. A partition that fails gets its result at once and is not appended.
@@ -199,7 +201,7 @@ impl ProduceJob {
     }
 
     /// Step 2: asks the coordinator about the partitions in which the producer's transaction is not yet open.
-    fn verify(mut self, cx: &mut Cx, peers: &Arc<Coordinators>) {
+    fn verify(mut self, cx: &mut Cx, peers: &Arc<Coordinators>, hanging: &Arc<Detector>) {
         let version = self.exchange.version();
         let mut guarded = Vec::new();
         for _ in 0..self.ready.len() {
@@ -215,19 +217,20 @@ impl ProduceJob {
         }
         let Some((producer_id, producer_epoch, _)) = guarded.first().and_then(|part| part.transactional)
         else {
-            return self.append(cx);
+            return self.settle(cx, hanging);
         };
         let asker = self.asker.clone();
         let transactional_id = &asker.transactional_id.clone().unwrap_or_default();
         let producer = ProducerName { transactional_id, producer_id, producer_epoch };
         let partitions = guarded.iter().map(|part| part.replica.name.clone()).collect();
         let (mode, asked) = (AddOrVerify::before_append(version >= IMPLICIT_ADD_FROM), Arc::clone(peers));
+        let hanging = Arc::clone(hanging);
         let resume = move |cx: &mut Cx, verdict: Verdict| {
             for part in guarded {
                 let verdict = verdict.of(&part.replica.name);
                 self.verified(cx, &asked, part, verdict);
             }
-            cx.billed_to(self.exchange.payer(), |cx| self.append(cx));
+            cx.billed_to(self.exchange.payer(), |cx| self.settle(cx, &hanging));
         };
         peers.add_or_verify(cx, asker, producer, partitions, mode, Box::new(resume));
     }

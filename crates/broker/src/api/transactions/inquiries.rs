@@ -33,7 +33,13 @@ pub(super) fn response(
         {
             return Some(ListTransactionsResponse { error_code: code.code(), ..Default::default() });
         }
-        return Some(node.health.report(cx.now.mono).into_wire());
+        let mut report = node.health.report(cx.now.mono);
+        for doubt in node.hanging.doubts.recent(cx.now.mono) {
+            if rights.allows(Right::Topic(Operation::Describe), &doubt.partition.topic) {
+                report.problems.push(("outcome_in_doubt", doubt.to_string()));
+            }
+        }
+        return Some(report.into_wire());
     }
     let (mut ids, budget) = (BTreeSet::new(), SkipBudget::default());
     let replies = questions.iter().map(|question| {

@@ -17,6 +17,7 @@ use crate::api::Node;
 use crate::api::groups::offset_places::{Named, Places, offset, split_by_existence};
 use crate::api::request::exchange::Exchange;
 use crate::groups::GroupCell;
+use crate::hanging::{Detector, NextTxn, has_earlier_txn};
 use crate::transactions::peers::{AddOrVerify, Verdict};
 
 /// From this version on the coordinator adds the offsets partition to the transaction by itself (KIP-890).
@@ -100,15 +101,17 @@ impl TxnOffsetCommitJob {
         let (asker, replica) = (self.asker.clone(), &self.cell.replica);
         match replica.start_verification(cx, producer_id, producer_epoch, Sequence::NONE, adds, &asker) {
             Err(code) => return self.fail(code),
-            Ok(None) => return self.commit(cx),
+            Ok(None) => return self.settle(cx, &node.hanging),
             Ok(guard) => self.guard = guard,
         }
         let partitions = vec![self.cell.replica.name.clone()];
-        let verified = Box::new(|cx: &mut Cx, verdict: Verdict| match verdict.of(&self.cell.replica.name) {
-            Ok(()) => self.commit(cx),
-            Err(code @ ErrorCode::TransactionAbortable) => self.reject(cx, "not_in_transaction", code),
-            Err(code) => self.fail(code),
-        });
+        let hanging = Arc::clone(&node.hanging);
+        let verified =
+            Box::new(move |cx: &mut Cx, verdict: Verdict| match verdict.of(&self.cell.replica.name) {
+                Ok(()) => self.settle(cx, &hanging),
+                Err(code @ ErrorCode::TransactionAbortable) => self.reject(cx, "not_in_transaction", code),
+                Err(code) => self.fail(code),
+            });
         node.txn_peers.add_or_verify(
             cx,
             asker,
@@ -119,7 +122,25 @@ impl TxnOffsetCommitJob {
         );
     }
 
-    /// Step 2: the group checks the member and appends the offsets. The guard fails the append if the transaction has ended.
+    /// Step 2: waits until the producer's earlier offsets have their marker, if they have missed it.
+    fn settle(self, cx: &mut Cx, hanging: &Arc<Detector>) {
+        let group::TxnOffsetCommit { producer_id, producer_epoch, .. } = self.ask;
+        if !has_earlier_txn(&self.cell.replica, producer_id, producer_epoch) {
+            return self.commit(cx);
+        }
+        let transactional_id = self.asker.transactional_id.clone();
+        let next =
+            NextTxn { producer_id, producer_epoch, transactional_id, is_verified: self.guard.is_some() };
+        let replica = Arc::clone(&self.cell.replica);
+        let then = move |cx: &mut Cx, settled| match settled {
+            Ok(()) => self.commit(cx),
+            // Every client retries this error.
+            Err(_) => self.fail(ErrorCode::CoordinatorNotAvailable),
+        };
+        hanging.settle(cx, &replica, next, Box::new(then));
+    }
+
+    /// Step 3: the group checks the member and appends the offsets. The guard fails the append if the transaction has ended.
     fn commit(self, cx: &mut Cx) {
         let Self { exchange, asker, places, cell, ask, guard } = self;
         let append = CoordinatorAppend { guard, is_unhurried: false, asker: Some(asker.clone()) };

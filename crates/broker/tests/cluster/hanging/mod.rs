@@ -3,6 +3,7 @@
 mod false_alarms;
 mod findings;
 mod former_replicas;
+mod settling;
 
 use std::rc::Rc;
 

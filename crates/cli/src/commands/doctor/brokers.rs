@@ -115,6 +115,9 @@ fn advice(problem: &str) -> &'static str {
         "slow_follower" | "slow_disk" => {
             "check the slow broker's disks and network; it is in sync again once it keeps up"
         }
+        "outcome_in_doubt" => {
+            "ask the application whether it committed these records; `fencepost explain txn.hanging_unproven` says more"
+        }
         _ => "see the broker's log",
     }
 }
