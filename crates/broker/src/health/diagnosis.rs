@@ -66,6 +66,7 @@ impl Symptoms {
 
     /// What is wrong with this broker's network, if that is certain enough to act on.
     pub(super) fn diagnose(&self, survey: &Survey) -> Option<Sickness> {
+        assert!(!survey.contains_key(&self.own_id), "broker {} is its own witness", self.own_id);
         if self.is_unreachable(survey) {
             return Some(Sickness::Unreachable);
         }
@@ -120,3 +121,6 @@ impl Symptoms {
         (is_its_turn && waits_ms.any(|ms| !self.is_overdue(*ms))).then_some(Sickness::BrokenLink(leader))
     }
 }
+
+#[cfg(test)]
+mod tests;
