@@ -13,6 +13,9 @@ use fencepost_types::BrokerId;
 use super::report::{Reply, Report};
 use crate::cluster::view::ClusterView;
 
+/// Only the system's words tell a host that is gone from one that refuses or resets a connection.
+const SILENCE: [&str; 4] = ["timed out", "No route to host", "is unreachable", "is down"];
+
 /// The replies of all other brokers that are not fenced.
 pub(super) type Survey = BTreeMap<BrokerId, Reply>;
 
@@ -40,12 +43,16 @@ impl Peers {
             let reply = match response {
                 Ok(response) => Report::from_wire(response).map_or(Reply::Reached, Reply::Report),
                 Err(PeerError::UnsupportedVersion | PeerError::Malformed(_)) => Reply::Reached,
-                // Only the system's words tell a refusal from a host that is gone.
-                Err(PeerError::Unreachable(why)) if why.contains("refused") => Reply::Closed,
-                Err(PeerError::Disconnected | PeerError::Authentication(_) | PeerError::Overloaded) => {
-                    Reply::Closed
+                Err(PeerError::TimedOut) => Reply::Silent,
+                Err(PeerError::Unreachable(why)) if SILENCE.iter().any(|words| why.contains(words)) => {
+                    Reply::Silent
                 }
-                Err(PeerError::Unreachable(_) | PeerError::TimedOut) => Reply::Silent,
+                Err(
+                    PeerError::Unreachable(_)
+                    | PeerError::Disconnected
+                    | PeerError::Authentication(_)
+                    | PeerError::Overloaded,
+                ) => Reply::Closed,
             };
             then(cx, reply);
         });

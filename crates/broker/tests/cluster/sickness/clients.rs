@@ -2,8 +2,11 @@
 
 use fencepost_broker::Outcome;
 use fencepost_broker::events::ClusterEvent;
-use fencepost_kit::{Cluster, QUORUM};
-use fencepost_protocol::messages::{ApiVersionsRequest, BrokerHeartbeatRequest, MetadataRequest};
+use fencepost_kit::{Cluster, QUORUM, Verdict};
+use fencepost_peers::PeerError;
+use fencepost_protocol::messages::{
+    ApiVersionsRequest, BrokerHeartbeatRequest, ListTransactionsRequest, MetadataRequest,
+};
 
 use super::{answer_as_java, problems, takes_writes, three};
 
@@ -139,5 +142,26 @@ fn no_other_fence_wakes_a_client() {
         end(&cluster, 1);
         cluster.advance_ms(30_000);
         assert!(cluster.is_fenced(1) && !is_closed());
+    }
+}
+
+/// A broker that is stopping resets the connections that it has not accepted yet.
+#[test]
+fn only_a_timeout_or_an_unreachable_host_is_silence() {
+    for (why, is_silence) in [
+        ("Connection reset by peer (os error 104)", false),
+        ("unexpected end of file", false),
+        ("Too many open files (os error 24)", false),
+        ("No route to host (os error 113)", true),
+        ("Network is unreachable (os error 101)", true),
+        ("timed out", true),
+    ] {
+        let cluster = three(&[]);
+        let is_closed = connect(&cluster, 2, "librdkafka");
+        let error = PeerError::Unreachable(format!("cannot connect to broker-1:9092: {why}"));
+        cluster.intercept::<ListTransactionsRequest>(move |_| Verdict::Fail(error.clone()));
+        cluster.vanish(1);
+        cluster.advance_ms(15_000);
+        assert_eq!(is_closed(), is_silence, "{why}");
     }
 }
