@@ -15,6 +15,34 @@ tests:
         eval_time: 2m
         exp_samples: [{labels: '{instance="bad"}', value: 1}]
 
+  - name: FencepostOutcomeInDoubt fires from the first scrape on, for an hour
+    interval: 1m
+    input_series:
+      - series: fencepost_txn_in_doubt_total{instance="bad"}
+        values: 1+0x70
+      - series: fencepost_txn_in_doubt_total{instance="good"}
+        values: 0+0x70
+    alert_rule_test:
+      - {alertname: FencepostOutcomeInDoubt, eval_time: 65m, exp_alerts: []}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="FencepostOutcomeInDoubt",alertstate="firing"})
+        eval_time: 1m
+        exp_samples: [{labels: '{instance="bad"}', value: 1}]
+
+  - name: FencepostBrokerImpaired ignores a fault that is over
+    interval: 1m
+    input_series:
+      - series: fencepost_events_total{instance="bad",event="broker.impaired"}
+        values: 0+2x3
+      - series: fencepost_events_total{instance="good",event="broker.impaired"}
+        values: 5+0x3
+    alert_rule_test:
+      - {alertname: FencepostBrokerImpaired, eval_time: 1m, exp_alerts: []}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="FencepostBrokerImpaired",alertstate="firing"})
+        eval_time: 2m
+        exp_samples: [{labels: '{instance="bad"}', value: 1}]
+
   - name: FencepostLateTransactions ignores a short spell
     interval: 1m
     input_series:

@@ -11,6 +11,24 @@ groups:
           description: Its coordinator will never end it, and read_committed consumers stand still. Run `fencepost txn hanging`.
           runbook_url: https://github.com/fencepost/fencepost/blob/main/docs/runbook.md#hanging-transaction
 
+      # The counter can rise before the first scrape of a broker that has just started.
+      - alert: FencepostOutcomeInDoubt
+        expr: fencepost_txn_in_doubt_total > 0 unless fencepost_txn_in_doubt_total == fencepost_txn_in_doubt_total offset 1h
+        labels: {severity: critical}
+        annotations:
+          summary: Records have got the outcome of another transaction, which may be wrong
+          description: Their own marker was lost. Run `fencepost doctor` for their offsets.
+          runbook_url: https://github.com/fencepost/fencepost/blob/main/docs/runbook.md#outcome-in-doubt
+
+      - alert: FencepostBrokerImpaired
+        expr: increase(fencepost_events_total{event="broker.impaired"}[3m]) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: A broker with a broken link or a faulty disk keeps its leaderships
+          description: Writes to its partitions may be slow or fail. Run `fencepost doctor`, and repair what it names.
+          runbook_url: https://github.com/fencepost/fencepost/blob/main/docs/runbook.md#impaired-broker
+
       # The signal of KIP-664. It needs 20 minutes by default, but works on Apache Kafka too.
       - alert: FencepostLateTransactions
         expr: kafka_server_replicamanager_partitionswithlatetransactionscount > 0

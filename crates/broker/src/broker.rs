@@ -84,9 +84,10 @@ impl Broker {
         self.node.markers.probe.fill(&probe);
     }
 
-    /// Takes the paths of the directories whose disks hang. While one of them is online, a broker in a cluster asks to be fenced.
+    /// Takes the paths of the directories whose disks hang. While one of them is online, a broker in a cluster asks to be fenced,
+    /// unless that could lose records.
     /// This also sends a heartbeat that is due, and waits for no disk, so the edge calls it regularly from a thread of its own.
-    /// Returns whether one is online.
+    /// Returns whether it asks to be fenced.
     pub fn report_hung_directories(&self, now: Now, paths: &[&str]) -> bool {
         let is_hung = self
             .node
@@ -94,8 +95,9 @@ impl Broker {
             .directories
             .iter()
             .any(|it| it.is_online() && paths.contains(&it.path.as_str()));
-        self.kernel.enter(now, |cx| self.membership.disks_watched(cx, is_hung));
-        is_hung
+        let is_stalled = self.node.health.disks_watched(now.mono, is_hung);
+        self.kernel.enter(now, |cx| self.membership.disks_watched(cx, is_stalled));
+        is_stalled
     }
 
     /// Lets a broker in a cluster end `connection`, so that its client looks for the current leaders. It calls `close` at most
@@ -106,6 +108,11 @@ impl Broker {
             let is_librdkafka = Box::new(move || known.is_librdkafka());
             self.node.health.clients.add(connection.id, Client { is_librdkafka, close: Box::new(close) });
         }
+    }
+
+    /// Reports that the other side has ended a connection in good order. A firewall's reset is not that.
+    pub fn note_hang_up(&self, now: Now, connection: &Connection) {
+        self.node.cluster.traffic.note_hang_up(now.mono, connection.id);
     }
 
     /// Reports that a connection is closed, so that its Fetch stops waiting.

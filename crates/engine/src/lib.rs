@@ -67,6 +67,7 @@ pub use replica::set::Replicas;
 pub use replica::set::scrubbing::ScrubReport;
 pub use replica::space::Space;
 pub use replica::stragglers::{Straggler, Stragglers};
+pub use replica::succession::HandoverPermit;
 pub use replica::sync_round::SyncRound;
 pub use replica::traffic::{Flow, Traffic};
 pub use replica::waits::{Mark, WaitKey};

@@ -14,12 +14,20 @@ pub enum ClusterEvent {
     ReplicaSlow,
     /// `clients.disconnected`
     ClientsDisconnected,
+    /// `broker.impaired`
+    Impaired,
 }
 
 impl ClusterEvent {
     /// Every one. `event as usize` is its index.
-    pub const ALL: &'static [Self] =
-        &[Self::PeerFenced, Self::Handover, Self::Deposed, Self::ReplicaSlow, Self::ClientsDisconnected];
+    pub const ALL: &'static [Self] = &[
+        Self::PeerFenced,
+        Self::Handover,
+        Self::Deposed,
+        Self::ReplicaSlow,
+        Self::ClientsDisconnected,
+        Self::Impaired,
+    ];
 
     /// Its name, such as `broker.deposed`.
     pub fn name(self) -> &'static str {
@@ -29,6 +37,7 @@ impl ClusterEvent {
             Self::Deposed => "broker.deposed",
             Self::ReplicaSlow => "replica.slow",
             Self::ClientsDisconnected => "clients.disconnected",
+            Self::Impaired => "broker.impaired",
         }
     }
 }

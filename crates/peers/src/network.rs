@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use fencepost_engine::Cx;
 use fencepost_protocol::Request;
-use fencepost_types::{BrokerId, Now};
+use fencepost_types::{BrokerId, Nanos, Now};
 
 use crate::call::{Answer, Outgoing, PeerError, Then, decoding};
 
@@ -142,6 +142,11 @@ pub trait Network: Send + Sync {
     /// Keeps a connection open and in use until [`Self::disconnect`]. If one that has worked is closed and the peer then refuses the next,
     /// calls `on_refusal` and ends. A timeout, a failed lookup or a failed login is no refusal. The default never calls it.
     fn watch(&self, _route: &Route, _on_refusal: Box<dyn FnOnce(Now) + Send>) {}
+
+    /// When a part of an incomplete response has last arrived on `route`. The default knows of none.
+    fn last_received_at(&self, _route: &Route) -> Option<Nanos> {
+        None
+    }
 }
 
 impl dyn Network {

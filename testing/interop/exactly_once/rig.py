@@ -34,8 +34,7 @@ class Rig:
     def with_proxies(cls, lab: Lab) -> 'Rig':
         """Three brokers and one of Java, each behind a proxy. A follower whose requests are held stays in the ISR for ten minutes."""
         cluster = lab.cluster(*REPLICATED, 'replica.lag.time.max.ms=600000', 'replica.fetch.wait.max.ms=100')
-        # A leader whose Fetches are held would rightly hand over within seconds, and so end the state that a test has staged.
-        three_brokers(cluster, 'fencepost.cluster.handover=false', proxied=True)
+        three_brokers(cluster, proxied=True)
         cluster.broker(4, java=True, proxied=True)
         return cls(cluster)
 

@@ -6,23 +6,31 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 
 use fencepost_engine::{ConnectionId, Lock};
+use fencepost_peers::{Network, Route};
 use fencepost_types::{BrokerId, Nanos};
 
 /// An older sync says nothing about the disk as it is now.
 const SYNC_AGE_MS_MAX: i64 = 30_000;
+/// A watch sends a request every 2 s, and gives up after 5 s without a response. An end after this time may be that.
+const WATCH_AGE_MS_MAX: i64 = 4_000;
 
 #[derive(Default)]
 pub(crate) struct PeerTraffic {
     fetched_at: AtomicU64,
-    /// The connection and the time of each registered broker's latest request by which it watches this one.
-    watchers: Lock<BTreeMap<BrokerId, (ConnectionId, Nanos)>>,
+    /// The latest connection by which each registered broker watches this one.
+    watchers: Lock<BTreeMap<BrokerId, Watcher>>,
     /// One entry for each fetcher, with its leader.
     fetchers: Lock<Vec<(BrokerId, Weak<FetcherTimes>)>>,
 }
 
-/// What one fetcher waits for. The lock is a leaf.
-#[derive(Default)]
-pub(crate) struct FetcherTimes(Lock<Times>);
+struct Watcher {
+    connection: ConnectionId,
+    asked_at: Nanos,
+    hung_up_at: Option<Nanos>,
+}
+
+/// What one fetcher waits for, and the connections on which it does. The lock is a leaf.
+pub(crate) struct FetcherTimes(Lock<Times>, Arc<dyn Network>, [Route; 2]);
 
 #[derive(Clone, Copy, Default)]
 struct Times {
@@ -42,16 +50,27 @@ impl PeerTraffic {
 
     /// A request of another broker's watch has arrived.
     pub(crate) fn note_watch(&self, now: Nanos, watcher: BrokerId, connection: ConnectionId) {
-        self.watchers.lock().insert(watcher, (connection, now));
+        self.watchers.lock().insert(watcher, Watcher { connection, asked_at: now, hung_up_at: None });
     }
 
-    pub(crate) fn watch_of(&self, watcher: BrokerId) -> Option<(ConnectionId, Nanos)> {
-        self.watchers.lock().get(&watcher).copied()
+    pub(crate) fn note_hang_up(&self, now: Nanos, connection: ConnectionId) {
+        if let Some(watcher) = self.watchers.lock().values_mut().find(|it| it.connection == connection) {
+            watcher.hung_up_at = (ms_since(now, watcher.asked_at) < WATCH_AGE_MS_MAX).then_some(now);
+        }
+    }
+
+    /// Whether `broker` has just closed a watch that worked, and has opened no other. The end of its process does that.
+    pub(crate) fn has_hung_up(&self, now: Nanos, broker: BrokerId) -> bool {
+        self.watchers
+            .lock()
+            .get(&broker)
+            .and_then(|it| it.hung_up_at)
+            .is_some_and(|at| ms_since(now, at) < WATCH_AGE_MS_MAX)
     }
 
     /// `None` if no broker has ever watched this one.
     pub(crate) fn watched_at(&self) -> Option<Nanos> {
-        self.watchers.lock().values().map(|(_, at)| *at).max()
+        self.watchers.lock().values().map(|watcher| watcher.asked_at).max()
     }
 
     pub(crate) fn fetched_at(&self) -> Nanos {
@@ -64,8 +83,10 @@ impl PeerTraffic {
     }
 
     /// Counts a fetcher for as long as it keeps the result.
-    pub(crate) fn add_fetcher(&self, leader: BrokerId) -> Arc<FetcherTimes> {
-        let (times, mut fetchers) = (Arc::default(), self.fetchers.lock());
+    pub(crate) fn add_fetcher(&self, network: Arc<dyn Network>, routes: [Route; 2]) -> Arc<FetcherTimes> {
+        let leader = routes[0].peer.id;
+        let times = Arc::new(FetcherTimes(Lock::default(), network, routes));
+        let mut fetchers = self.fetchers.lock();
         fetchers.retain(|(_, fetcher)| fetcher.strong_count() > 0);
         fetchers.push((leader, Arc::downgrade(&times)));
         times
@@ -90,14 +111,19 @@ impl PeerTraffic {
 
     fn times(&self) -> Vec<(BrokerId, Times)> {
         let fetchers = self.fetchers.lock().clone();
-        fetchers
-            .into_iter()
-            .filter_map(|(leader, times)| Some((leader, *times.upgrade()?.0.lock())))
-            .collect()
+        fetchers.into_iter().filter_map(|(leader, times)| Some((leader, times.upgrade()?.read()))).collect()
     }
 }
 
 impl FetcherTimes {
+    /// A large response takes long on a slow link, so each part of it counts as an answer.
+    fn read(&self) -> Times {
+        let Self(times, network, routes) = self;
+        let times = *times.lock();
+        let parts = routes.iter().filter_map(|route| network.last_received_at(route));
+        Times { unanswered_since: times.unanswered_since.map(|since| parts.fold(since, Nanos::max)), ..times }
+    }
+
     /// The next request waits for a sync.
     pub(crate) fn note_sync(&self, now: Nanos) {
         self.0.lock().syncing_since.get_or_insert(now);

@@ -35,7 +35,7 @@ pub(crate) fn placement(
     }
 }
 
-fn allows_unclean_election(cluster: &ClusterView, image: &Image, topic: &str) -> bool {
+pub(crate) fn allows_unclean_election(cluster: &ClusterView, image: &Image, topic: &str) -> bool {
     let (statics, key) = (cluster.statics(), Scope::Topic.find("unclean.leader.election.enable"));
     key.and_then(|key| cluster.config_view(&statics, image).topic_value(topic, key))
         == Some(Value::Boolean(true))

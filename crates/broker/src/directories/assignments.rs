@@ -113,15 +113,14 @@ impl Assignments {
     /// out: its log is intact, so it stays eligible to lead.
     fn makes_way(&self, image: &Image, partition: &Partition, replica: &Replica) -> bool {
         let id = self.cluster.node_id;
-        if !replica.is_full() {
-            return false;
-        }
         if partition.leader == id {
             let may_lead = |other| is_eligible(image, other) && partition.directory(other) != Some(LOST);
-            return partition.isr.iter().any(|other| *other != id && may_lead(*other));
+            return replica.makes_way(partition.isr.iter().any(|other| *other != id && may_lead(*other)));
         }
         let min_isr = replica.with(|state| state.config.replication.min_isr);
-        self.follows_in_sync(partition) && min_isr.is_ok_and(|min_isr| partition.isr.len() > min_isr)
+        replica.is_full()
+            && self.follows_in_sync(partition)
+            && min_isr.is_ok_and(|min_isr| partition.isr.len() > min_isr)
     }
 
     /// Whether the partition has no leader, although this replica could be it. Kafka's controller judges a replica by the

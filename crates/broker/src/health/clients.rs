@@ -30,10 +30,6 @@ impl Clients {
         self.0.lock().remove(&id)
     }
 
-    pub(super) fn is_open(&self, id: ConnectionId) -> bool {
-        self.0.lock().contains_key(&id)
-    }
-
     pub(super) fn all(&self) -> Vec<ConnectionId> {
         self.0.lock().keys().copied().collect()
     }

@@ -1,5 +1,5 @@
-//! A sick leader gives up its leaderships. It has itself fenced for one heartbeat, so the controller elects other replicas by its
-//! usual rules, and gives back the partitions that have none.
+//! When a sick leader should give up its leaderships, if the setting allows it. It has itself fenced for one heartbeat, so the
+//! controller elects other replicas by its usual rules, and gives back the partitions that have none.
 //!
 //! Differs from Kafka, where such a leader shrinks the ISR to itself and keeps leading.
 
@@ -11,7 +11,6 @@ use fencepost_types::{BrokerId, LeaderEpoch, Nanos};
 
 use super::diagnosis::{Sickness, Symptoms};
 use super::peers::Survey;
-use super::report::Reply;
 use crate::cluster::incarnation;
 use crate::cluster::peer_traffic::ms_since;
 use crate::cluster::view::ClusterView;
@@ -20,7 +19,7 @@ const SETTING: &str = "fencepost.cluster.handover";
 /// Enough session timeouts for the longest diagnosis, and for one that had to begin again.
 const DIAGNOSIS_SESSIONS_MAX: i64 = 7;
 /// The least time between two handovers, in session timeouts.
-const INTERVAL_SESSIONS: i64 = 3;
+pub(super) const INTERVAL_SESSIONS: i64 = 3;
 /// For how many session timeouts a broker that reaches no other keeps leading after another has handed over.
 const RESTRAINT_SESSIONS: i64 = 30;
 /// For how long a broker that no other watches is reported as unreachable. Nothing would show that it is well again.
@@ -90,7 +89,7 @@ impl Handovers {
         symptoms
     }
 
-    /// Returns the reason to hand over now, if there is one. Two surveys in a row must agree, because a follower that has just
+    /// Returns what is wrong with this broker, if anything. Two surveys in a row must agree, because a follower that has just
     /// woken from a pause seems to have waited.
     pub(super) fn surveyed(
         &mut self,
@@ -104,30 +103,28 @@ impl Handovers {
         if sickness == Sickness::Unreachable {
             self.unreachable_at = Some(now);
         }
-        self.begin(now, cluster, sickness, survey.values().any(Reply::is_response)).then_some(sickness)
+        Some(sickness)
     }
 
-    /// Counts a handover, if one is allowed and would help.
-    pub(super) fn begin(
-        &mut self,
+    /// Succeeds if a handover is allowed and would help. Errors: why not.
+    pub(super) fn check(
+        &self,
         now: Nanos,
         cluster: &ClusterView,
         sickness: Sickness,
         reaches_peer: bool,
-    ) -> bool {
+    ) -> Result<(), String> {
+        if !cluster.is_enabled_in_cluster(SETTING) {
+            return Err(format!("{SETTING} is off"));
+        }
         let is_too_soon = self
             .handed_over_at
             .is_some_and(|at| ms_since(now, at) < INTERVAL_SESSIONS * cluster.session_ms());
-        if is_too_soon || !is_in_good_standing(now, cluster) || !cluster.is_enabled_in_cluster(SETTING) {
-            return false;
-        }
         // A second broker that is cut off shows a fault of the whole network, which no election mends.
         let is_second = |at: Nanos| {
             at > cluster.traffic.reached_at() && ms_since(now, at) < RESTRAINT_SESSIONS * cluster.session_ms()
         };
-        if !reaches_peer && self.peer_returned_at.is_some_and(is_second) {
-            return false;
-        }
+        let is_futile = !reaches_peer && self.peer_returned_at.is_some_and(is_second);
         // If no broker reaches any other, the ISRs only shrink, but eligible leaders could take turns for ever.
         let has_had_contact =
             reaches_peer || self.handed_over_at.is_none_or(|at| at < cluster.traffic.reached_at());
@@ -138,11 +135,13 @@ impl Handovers {
             }
             Sickness::SlowDisk => has_successor(cluster, false),
         };
-        if helps {
-            self.handed_over_at = Some(now);
-            self.restart_count(now);
-        }
-        helps
+        let is_due = helps && !is_futile && !is_too_soon && is_in_good_standing(now, cluster);
+        is_due.then_some(()).ok_or_else(|| "an election would not help now".to_owned())
+    }
+
+    pub(super) fn count(&mut self, now: Nanos) {
+        self.handed_over_at = Some(now);
+        self.restart_count(now);
     }
 
     /// After a handover no follower tries this broker, so the finding stands until some broker has reached it.

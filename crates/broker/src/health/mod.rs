@@ -3,9 +3,10 @@
 //! ```text
 //! a peer refuses ────────────► peer_watch.rs: ask a witness ─► have the peer fenced
 //! a peer is fenced ──────────► waking.rs: is it silent? ─────► close librdkafka's connections
-//! each round: no fetches ────► ask all peers ─► diagnosis.rs ► handover.rs
+//! each round: no fetches ────► ask all peers ─► diagnosis.rs ► handover.rs ► stepping_down.rs, or a report
 //!             no controller ─► ask all peers ─► deposition.rs
 //!             slow replicas ─► out of the ISR, or handover.rs
+//! a disk hangs ──────────────► stepping_down.rs, or a report
 //! ```
 //!
 //! A healthy broker asks nothing. No remedy changes a log, and the controller still decides every election and every ISR.
@@ -17,6 +18,7 @@ mod handover;
 mod peer_watch;
 mod peers;
 pub(crate) mod report;
+mod stepping_down;
 mod waking;
 
 use std::sync::Arc;
@@ -35,16 +37,18 @@ use clients::Clients;
 use deposition::Deposition;
 use diagnosis::Sickness;
 pub(crate) use handover::may_hand_over_to_isr;
-use handover::{Handovers, patience_ms};
+use handover::{Handovers, INTERVAL_SESSIONS, patience_ms};
 use peer_watch::PeerWatch;
 use peers::{Peers, Survey};
-use report::Report;
+use report::{Reply, Report};
+use stepping_down::SteppingDown;
 use waking::Waking;
 
 /// The pause between two rounds, and the time that a peer gets to respond, as parts of the session timeout.
 const ROUNDS_PER_SESSION: i64 = 9;
 const TIMEOUTS_PER_SESSION: i64 = 5;
 const ROUND_MS_MAX: i64 = 1_000;
+const HUNG_DISK: (&str, &str) = ("hung_disk", "one of its disks does not respond");
 
 pub(crate) struct Health {
     pub(crate) clients: Arc<Clients>,
@@ -60,6 +64,12 @@ pub(crate) struct Health {
 #[derive(Default)]
 struct State {
     handovers: Handovers,
+    stepping_down: SteppingDown,
+    has_hung_disk: bool,
+    /// Whether it asks to be fenced for that.
+    is_stalled: bool,
+    /// No `broker.impaired` is emitted before this time.
+    next_warning: Nanos,
     /// The other brokers that are not fenced, as of the last image.
     alive: Vec<BrokerId>,
     knows_followers: bool,
@@ -78,7 +88,7 @@ impl Health {
         let clients: Arc<Clients> = Arc::default();
         Arc::new(Self {
             deposition: Deposition::new(peers.clone(), clients.clone()),
-            peer_watch: PeerWatch::new(peers.clone(), clients.clone(), link),
+            peer_watch: PeerWatch::new(peers.clone(), link),
             waking: Arc::new(Waking {
                 peers: peers.clone(),
                 clients: clients.clone(),
@@ -107,6 +117,20 @@ impl Health {
         }
     }
 
+    /// Takes whether a disk hangs. Returns whether this broker should be fenced for it. It waits for no disk.
+    pub(crate) fn disks_watched(&self, now: Nanos, is_hung: bool) -> bool {
+        let state = &mut *self.state.lock();
+        state.has_hung_disk = is_hung;
+        if state.is_stalled {
+            state.stepping_down.prolong(now);
+            state.is_stalled = is_hung;
+        } else if is_hung {
+            let begun = state.stepping_down.begin(now, &self.peers.cluster, &self.replicas);
+            state.is_stalled = self.announce(now, state, HUNG_DISK, begun);
+        }
+        state.is_stalled
+    }
+
     fn problems(&self, now: Nanos) -> Vec<(&'static str, String)> {
         let (cluster, state, mut problems) = (&self.peers.cluster, self.state.lock(), Vec::new());
         let unheard = format!(
@@ -117,6 +141,9 @@ impl Health {
             problems.push(("deposed", format!("{unheard}, and was deposed")));
         } else if self.deposition.is_in_doubt(now) {
             problems.push(("no_controller", unheard));
+        }
+        if state.has_hung_disk {
+            problems.push((HUNG_DISK.0, HUNG_DISK.1.to_owned()));
         }
         if state.handovers.is_unreachable(now, cluster) {
             problems.push((Sickness::Unreachable.name(), Sickness::Unreachable.sentence()));
@@ -170,9 +197,8 @@ impl Health {
             self.peers.emit(ClusterEvent::ReplicaSlow, broker, role, sentence_of(new));
         }
         let is_slow = stragglers.iter().any(|straggler| straggler.follower.is_none());
-        if is_slow && state.handovers.begin(cx.now.mono, cluster, Sickness::SlowDisk, true) {
+        if is_slow && self.hand_over(cx, &mut state, Sickness::SlowDisk, true) {
             self.replicas.stragglers.forget_own();
-            self.hand_over(cx, Sickness::SlowDisk);
         }
         state.stragglers = stragglers;
     }
@@ -180,6 +206,7 @@ impl Health {
     /// An overdue round shows that this process has stood still, so the silence may be its own.
     fn review_network(self: &Arc<Self>, cx: &mut Cx, is_overdue: bool) {
         let (now, cluster, mut state) = (cx.now.mono, &self.peers.cluster, self.state.lock());
+        state.stepping_down.expire(cluster);
         if is_overdue {
             state.handovers.restart_count(now);
         }
@@ -202,14 +229,45 @@ impl Health {
         let mut state = self.state.lock();
         state.is_surveying = false;
         if let Some(sickness) = state.handovers.surveyed(cx.now.mono, &self.peers.cluster, survey) {
-            self.hand_over(cx, sickness);
+            self.hand_over(cx, &mut state, sickness, survey.values().any(Reply::is_response));
         }
     }
 
-    fn hand_over(&self, cx: &mut Cx, sickness: Sickness) {
-        let message = format!("this broker hands its leaderships over: {}", sickness.sentence());
-        self.peers.emit(ClusterEvent::Handover, self.peers.cluster.node_id, sickness.name(), message);
-        self.peers.cluster.hand_over(cx);
+    /// Returns false if it has only reported the sickness.
+    fn hand_over(&self, cx: &mut Cx, state: &mut State, sickness: Sickness, reaches_peer: bool) -> bool {
+        let now = cx.now.mono;
+        let cluster = &self.peers.cluster;
+        let wanted = state.handovers.check(now, cluster, sickness, reaches_peer);
+        let begun = wanted.and_then(|()| state.stepping_down.begin(now, cluster, &self.replicas));
+        if begun.is_ok() {
+            state.handovers.count(now);
+            cluster.hand_over(cx);
+        }
+        self.announce(now, state, (sickness.name(), &sickness.sentence()), begun)
+    }
+
+    /// Emits the event for a handover, or for the reason against it. Returns whether one has `begun`.
+    fn announce(
+        &self,
+        now: Nanos,
+        state: &mut State,
+        (name, sentence): (&str, &str),
+        begun: Result<(), String>,
+    ) -> bool {
+        let (event, message) = match &begun {
+            Ok(()) => (ClusterEvent::Handover, format!("this broker hands its leaderships over: {sentence}")),
+            Err(_) if now < state.next_warning => return false,
+            Err(why) => (
+                ClusterEvent::Impaired,
+                format!(
+                    "this broker is impaired: {sentence}. It keeps its leaderships, because {why}. Run `fencepost doctor`, \
+                         and repair what it names"
+                ),
+            ),
+        };
+        state.next_warning = now.plus_ms(INTERVAL_SESSIONS * self.peers.cluster.session_ms());
+        self.peers.emit(event, self.peers.cluster.node_id, name, message);
+        begun.is_ok()
     }
 }
 
@@ -223,6 +281,9 @@ impl Applier for Health {
             return Ok(());
         }
         state.handovers.restart_count(cx.now.mono);
+        if change.fenced.contains(&self.peers.cluster.node_id) {
+            state.stepping_down = SteppingDown::default();
+        }
         let were_alive = std::mem::replace(&mut state.alive, self.peers.cluster.alive_peers());
         let State { alive, handovers, .. } = &mut *state;
         let has_returned = |id: &&BrokerId| !were_alive.contains(id) || change.fenced.contains(id);

@@ -3,7 +3,8 @@
 //! A refused connection may as well mean that this broker's own proxy or firewall is broken. So it asks the others whether they
 //! were refused too. Each notes its refusal before it asks, so the later of two always finds a witness.
 //!
-//! A mistake costs an election: a live broker that sees its fence asks to be unfenced at once.
+//! A firewall in front of a live broker refuses too, and an election would lose what only that broker has. So the broker must also
+//! have closed its own connection to this one.
 //!
 //! Differs from Kafka, where only the end of the session fences a dead broker.
 
@@ -17,12 +18,14 @@ use fencepost_peers::{Channel, ControllerLink, PeerError, Route, error_code};
 use fencepost_protocol::messages::BrokerHeartbeatRequest;
 use fencepost_types::{BrokerId, Nanos};
 
-use super::clients::Clients;
+use super::handover::led_by;
 use super::peers::Peers;
 use super::report::Reply;
+use super::stepping_down::lacks_clean_successor;
 use crate::cluster::appliers::Change;
 use crate::cluster::incarnation;
 use crate::cluster::peer_traffic::ms_since;
+use crate::cluster::placement::allows_unclean_election;
 
 /// The request shares the open connection of this broker's own heartbeats, and must not hold them up for longer.
 const TIMEOUT_MS: i64 = 1_000;
@@ -31,16 +34,13 @@ const ATTEMPTS_MAX: u32 = 5;
 /// For how long a refusal is evidence.
 const REFUSAL_MS: i64 = 2_000;
 /// The witnesses are asked again after these times. A connection may have been stale, or a late witness may lack a controller.
-const ASK_AGAIN_MS: [i64; 2] = [100, 500];
-/// A watch that has sent no request for this long may be one whose end was lost.
-const WATCH_AGE_MS_MAX: i64 = 6_000;
+const ASK_AGAIN_MS: [i64; 3] = [20, 100, 500];
 /// A process that has outlived a fence gets no other from this broker for this long.
 const SPARED_MS: i64 = 60_000;
 
 /// Watches every other Fencepost broker that the image shows unfenced.
 pub(super) struct PeerWatch {
     peers: Arc<Peers>,
-    clients: Arc<Clients>,
     link: Arc<dyn ControllerLink>,
     state: Lock<State>,
 }
@@ -107,13 +107,9 @@ impl State {
 
 impl PeerWatch {
     /// `None` if this broker fences no others.
-    pub(super) fn new(
-        peers: Arc<Peers>,
-        clients: Arc<Clients>,
-        link: Arc<dyn ControllerLink>,
-    ) -> Option<Arc<Self>> {
+    pub(super) fn new(peers: Arc<Peers>, link: Arc<dyn ControllerLink>) -> Option<Arc<Self>> {
         let is_enabled = peers.cluster.is_enabled_in_cluster("fencepost.cluster.fence.peers");
-        is_enabled.then(|| Arc::new(Self { peers, clients, link, state: Lock::default() }))
+        is_enabled.then(|| Arc::new(Self { peers, link, state: Lock::default() }))
     }
 
     /// The unfenced brokers that have just refused a connection.
@@ -219,7 +215,8 @@ impl PeerWatch {
 
     fn conclude(self: &Arc<Self>, cx: &mut Cx, process: &Arc<Process>, grounds: Grounds) {
         let broker = process.route.peer.id;
-        if grounds == Grounds::NoWitness && self.is_watched_by(cx.now.mono, broker) {
+        if !self.peers.cluster.traffic.has_hung_up(cx.now.mono, broker) || self.would_elect_uncleanly(broker)
+        {
             return;
         }
         let mut state = self.state.lock();
@@ -234,11 +231,12 @@ impl PeerWatch {
         self.fence(cx, Arc::clone(process), 1);
     }
 
-    /// A process that ends closes the connections that it has opened too.
-    fn is_watched_by(&self, now: Nanos, broker: BrokerId) -> bool {
-        let watch = self.peers.cluster.traffic.watch_of(broker);
-        watch.is_some_and(|(connection, at)| {
-            ms_since(now, at) < WATCH_AGE_MS_MAX && self.clients.is_open(connection)
+    /// Such an election loses committed records, so it is left to the controller.
+    fn would_elect_uncleanly(&self, broker: BrokerId) -> bool {
+        let image = self.peers.cluster.image();
+        led_by(&image, broker).any(|(topic, partition)| {
+            lacks_clean_successor(&image, partition)
+                && allows_unclean_election(&self.peers.cluster, &image, &topic.name)
         })
     }
 

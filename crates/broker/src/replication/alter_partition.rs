@@ -13,6 +13,7 @@ use fencepost_protocol::messages::alter_partition_request::{NewIsrWithEpochs, Pa
 use fencepost_protocol::messages::{AlterPartitionRequest, AlterPartitionResponse, alter_partition_response};
 use fencepost_types::{BrokerId, ErrorCode, LeaderEpoch, Nanos, TopicPartition};
 
+use crate::cluster::placement::allows_unclean_election;
 use crate::cluster::session::Lease;
 use crate::cluster::view::ClusterView;
 
@@ -222,6 +223,17 @@ impl IsrHost for AlterPartitions {
 
     fn may_hand_over_to_isr(&self, now: Nanos) -> bool {
         crate::health::may_hand_over_to_isr(now, &self.cluster)
+    }
+
+    fn has_eligible_leaders(&self) -> bool {
+        self.cluster.borrow_image().has_eligible_leader_replicas()
+    }
+
+    /// A move would never end without them, and an unclean election could choose one that has been left behind.
+    fn needs_slow_followers(&self, replica: &Replica) -> bool {
+        let image = self.cluster.borrow_image();
+        image.partition(&replica.name.topic, replica.name.partition).is_some_and(|it| it.is_reassigning())
+            || allows_unclean_election(&self.cluster, &image, &replica.name.topic)
     }
 
     fn doubts_elections_after(&self, replica: &Replica, epoch: LeaderEpoch) -> bool {

@@ -75,6 +75,7 @@ static EXCERPTS: &[(&str, &str, &[Section])] = &[
             (RUNBOOK, "Hanging transaction"),
             (RUNBOOK, "Lost commit marker"),
             (RUNBOOK, "Possible commit"),
+            (RUNBOOK, "Outcome in doubt"),
             (RUNBOOK, "Healing"),
             (HANGING, "Reasons"),
             (HANGING, "Remedies"),

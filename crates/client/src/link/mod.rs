@@ -2,7 +2,7 @@
 
 use std::io;
 use std::sync::atomic::{AtomicI32, Ordering::SeqCst};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -80,6 +80,7 @@ pub struct Link {
     /// Why the connection ended.
     failure: Arc<OnceLock<ClientError>>,
     frame_bytes_max: Arc<AtomicI32>,
+    last_part: Arc<Mutex<Option<std::time::Instant>>>,
     task: AbortHandle,
     opened: Instant,
     /// How long after `opened` it takes new requests.
@@ -131,6 +132,7 @@ impl Link {
             client_id: config.client_id.clone(),
             request_timeout: config.request_timeout,
             frame_bytes_max: Arc::new(FRAME_BYTES_MAX.into()),
+            last_part: Arc::default(),
             failure: Arc::clone(&failure),
         };
         let mut link = Self {
@@ -139,6 +141,7 @@ impl Link {
             queue,
             failure,
             frame_bytes_max: Arc::clone(&pipeline.frame_bytes_max),
+            last_part: Arc::clone(&pipeline.last_part),
             task: tokio::spawn(pipeline.run(stream, queued)).abort_handle(),
             opened: Instant::now(),
             lifetime: Duration::MAX,
@@ -172,6 +175,11 @@ impl Link {
     /// Whether it is open, and its session is not about to expire. Source: KIP-368.
     pub fn is_usable(&self) -> bool {
         self.failure.get().is_none() && !self.queue.is_closed() && self.opened.elapsed() < self.lifetime
+    }
+
+    /// The time since a part of an incomplete response has last arrived.
+    pub fn since_last_part(&self) -> Option<Duration> {
+        self.last_part.lock().ok()?.map(|at| at.elapsed())
     }
 
     /// Resolves when the connection has ended.

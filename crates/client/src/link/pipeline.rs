@@ -4,7 +4,7 @@
 use std::future::poll_fn;
 use std::io;
 use std::sync::atomic::{AtomicI32, Ordering::SeqCst};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::task::Poll;
 use std::time::{Duration, Instant};
 
@@ -52,6 +52,7 @@ pub(super) struct Pipeline {
     pub(super) client_id: String,
     pub(super) request_timeout: Duration,
     pub(super) frame_bytes_max: Arc<AtomicI32>,
+    pub(super) last_part: Arc<Mutex<Option<Instant>>>,
     /// Set before any waiting request is dropped.
     pub(super) failure: Arc<OnceLock<ClientError>>,
 }
@@ -158,6 +159,11 @@ impl Pipeline {
         while frame.has_remaining_mut() {
             if input.read_buf(&mut frame).await.map_err(broken)? == 0 {
                 return Err(broken(io::ErrorKind::UnexpectedEof.into()));
+            }
+            if frame.has_remaining_mut()
+                && let Ok(mut last_part) = self.last_part.lock()
+            {
+                *last_part = Some(Instant::now());
             }
         }
         let InFlight { api_key, version, correlation_id: expected, .. } = *request;

@@ -1,6 +1,6 @@
 //! When a replica with a full disk makes way for the others. The broker tells the controller.
 //!
-//! A leader hands over at its first refused append. If all disks are full, the leadership would circle for ever, so a replica that
+//! A leader makes way at its first refused append. If all disks are full, the leadership would circle for ever, so a replica that
 //! gets it back from a shrunken ISR, and has had no room since, keeps it for a while.
 
 use std::sync::atomic::Ordering::SeqCst;

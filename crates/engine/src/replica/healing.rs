@@ -133,7 +133,7 @@ impl Replica {
         }
         let own = self.set.get(&self.name).filter(|own| std::ptr::eq(&**own, self));
         if own.is_none_or(|own| own.with(|state| own.scrub_after(cx, state, from, &error)) != Ok(true)) {
-            self.mark_damaged(cx, &error.to_string());
+            self.give_up(cx, &error.to_string());
         }
         true
     }

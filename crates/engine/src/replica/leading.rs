@@ -9,12 +9,15 @@
 
 use std::sync::Arc;
 
-use fencepost_partition::{Brokers, FollowerPosition, Isr, IsrAccepted, IsrProposal, LeaderFacts};
+use fencepost_partition::{
+    AliveBroker, Brokers, FollowerPosition, Isr, IsrAccepted, IsrProposal, LeaderFacts,
+};
 use fencepost_storage::{DiskErrorKind, StorageError};
 use fencepost_types::{BrokerId, ErrorCode, LeaderEpoch, Nanos, Offset};
 
 use super::contact::Contacts;
 use super::stragglers::Timings;
+use super::succession::Succession;
 use super::waits::Mark;
 use super::{Replica, ReplicaState};
 use crate::kernel::Cx;
@@ -39,6 +42,16 @@ pub trait IsrHost: Brokers + Send + Sync {
         false
     }
 
+    /// Whether the controller keeps eligible leader replicas (KIP-966). Called under a replica's lock, and must take none.
+    fn has_eligible_leaders(&self) -> bool {
+        false
+    }
+
+    /// Whether the ISR of `replica` must keep and admit slow followers. Called under its lock, and must take none.
+    fn needs_slow_followers(&self, _replica: &Replica) -> bool {
+        false
+    }
+
     /// Whether a leader of `replica`'s partition may have been elected without some committed records since `epoch`. Called under
     /// the replica's lock, and must take none.
     fn doubts_elections_after(&self, _replica: &Replica, _epoch: LeaderEpoch) -> bool {
@@ -54,6 +67,7 @@ pub(super) struct Leading {
     pub(super) own_end: Offset,
     pub(super) contacts: Contacts,
     pub(super) timings: Timings,
+    pub(super) succession: Succession,
     deadline: Option<(Nanos, DeadlineKey)>,
 }
 
@@ -178,6 +192,7 @@ impl Replica {
         if state.is_under_min_isr() {
             state.waits.fail_bounded(cx, ErrorCode::NotEnoughReplicasAfterAppend);
         }
+        self.review_succession(cx, state);
         self.answer_questions(cx, state);
         if state.waits.has(Mark::LowWatermark) {
             let low_watermark = self.low_watermark(state);
@@ -201,7 +216,9 @@ impl Replica {
         state.credit_idle_followers(cx);
         let facts = self.facts(cx, state);
         // Without any follower, such a partition would take no write either.
-        if facts.min_isr > 1 && self.set.isr_host().is_some_and(|host| host.may_hand_over_to_isr(facts.now)) {
+        let awaits_handover =
+            facts.min_isr > 1 && self.set.isr_host().is_some_and(|host| host.may_hand_over_to_isr(facts.now));
+        if state.tenure().is_ok() && (awaits_handover || !self.may_shrink(state)) {
             state.leading.isr.postpone(facts.now.plus_ms(POSTPONEMENT_MS));
         }
         if state.leading.isr.shrink(facts) {
@@ -223,8 +240,26 @@ impl Replica {
             log_end_offset: state.log.log_end_offset(),
             min_isr: state.config.replication.min_isr,
             lag_time_max_ms: state.config.replication.lag_time_max_ms,
-            brokers: &*self.set,
+            brokers: self,
         }
+    }
+
+    fn needs_slow_followers(&self) -> bool {
+        self.set.isr_host().is_some_and(|host| host.needs_slow_followers(self))
+    }
+}
+
+impl Brokers for Replica {
+    fn alive(&self, id: BrokerId) -> Option<AliveBroker> {
+        self.set.alive(id)
+    }
+
+    fn is_slow(&self, id: BrokerId) -> bool {
+        self.set.is_slow(id) && !self.needs_slow_followers()
+    }
+
+    fn was_late(&self, id: BrokerId) -> bool {
+        self.set.was_late(id) && !self.needs_slow_followers()
     }
 }
 

@@ -39,6 +39,7 @@ pub(crate) mod set;
 pub(crate) mod space;
 mod stalls;
 pub(crate) mod stragglers;
+pub(crate) mod succession;
 mod sync;
 mod sync_queue;
 pub(crate) mod sync_round;

@@ -59,7 +59,7 @@ impl Replica {
     pub(super) fn end_chore(&self, cx: &mut Cx, result: Result<(), StorageError>) {
         match result {
             Ok(()) => {}
-            Err(error @ StorageError::Corrupt { .. }) => self.mark_damaged(cx, &error.to_string()),
+            Err(error @ StorageError::Corrupt { .. }) => self.give_up(cx, &error.to_string()),
             Err(error) => self.chore_failed(cx, &error),
         }
     }

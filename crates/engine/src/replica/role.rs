@@ -62,6 +62,7 @@ impl Replica {
                 return;
             }
             if partition.leader_epoch == state.leader_epoch && state.tenure().is_ok() {
+                state.leading.succession.shown_isr_size = partition.isr.len();
                 state.leading.isr.update(cx.now.mono, partition);
                 return self.review(cx, state);
             }
@@ -71,6 +72,7 @@ impl Replica {
             state.leader_epoch = partition.leader_epoch;
             state.log.assign_leader_epoch(partition.leader_epoch);
             state.leading.isr = Isr::new(cx.now.mono, partition, state.log.log_end_offset());
+            state.leading.succession.shown_isr_size = partition.isr.len();
             // Parked fetches may name the old epoch.
             state.fetches.wake_all(cx);
             let Role::Follower { last } = state.role else { return self.review(cx, state) };

@@ -18,6 +18,7 @@ use super::open_txns::TxnWatcher;
 use super::producer_budget::ProducerBudget;
 use super::stalls::Stalls;
 use super::stragglers::Stragglers;
+use super::succession::Gate;
 use super::traffic::Traffic;
 use super::{Replica, ReplicaState};
 use crate::kernel::Cx;
@@ -45,6 +46,7 @@ pub struct Replicas {
     /// The brokers that the leaders among them find slow.
     pub stragglers: Stragglers,
     pub(super) stalls: Stalls,
+    pub(super) gate: Gate,
     /// Which directory the next sync round is looked for in first.
     pub(super) sync_turn: AtomicUsize,
     /// Whether the checkpoint files still have entries of deleted partitions.
@@ -108,6 +110,7 @@ impl Replicas {
             producer_budget,
             stragglers: Stragglers::default(),
             stalls: Stalls::default(),
+            gate: Gate::default(),
             sync_turn: AtomicUsize::new(0),
             has_stale_checkpoints: Lock::default(),
             deletions: Lock::default(),

@@ -67,7 +67,10 @@ impl Incoming {
                 }
                 reading.read_buf(&mut self.buffer).await
             };
-            if read.or(Err(BROKEN))? == 0 {
+            // A process that ends sends no TLS alert.
+            let is_cut_short =
+                read.as_ref().is_err_and(|error| error.kind() == std::io::ErrorKind::UnexpectedEof);
+            if is_cut_short || read.or(Err(BROKEN))? == 0 {
                 return Ok(None);
             }
         }

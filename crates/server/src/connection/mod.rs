@@ -154,6 +154,9 @@ pub(crate) async fn serve(
     // A socket that the cutoff has shut down looks the same.
     if (has_ended || outbox.load.is_broken()) && service.cutoff.count() == cutoffs {
         connection.note_closed_by_client();
+        if matches!(end, End::Lingering(HUNG_UP)) {
+            service.broker.note_hang_up(service.clock.now(), connection);
+        }
     }
     let why = match end {
         End::Stopped => {

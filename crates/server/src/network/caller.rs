@@ -46,7 +46,7 @@ pub(super) struct Caller {
     clock: Clock,
     route: Route,
     disconnects: watch::Receiver<u64>,
-    link: Option<Link>,
+    link: Option<Arc<Link>>,
     /// Outlives a call that times out. Otherwise a login that takes longer than one heartbeat would never finish.
     connecting: Option<Connecting>,
 }
@@ -166,7 +166,7 @@ impl Caller {
 
     async fn exchange(&mut self, request: &Outgoing) -> Result<Answer, PeerError> {
         // A connection whose SASL session is about to end is replaced, in place of logging in again (KIP-368).
-        let link = match self.link.take().filter(Link::is_usable) {
+        let link = match self.link.take().filter(|link| link.is_usable()) {
             Some(link) => link,
             None => self.connect().await?,
         };
@@ -180,7 +180,7 @@ impl Caller {
         Ok(Answer { version: reply.version, body: reply.body })
     }
 
-    async fn connect(&mut self) -> Result<Link, PeerError> {
+    async fn connect(&mut self) -> Result<Arc<Link>, PeerError> {
         let network = self.network.upgrade().ok_or(PeerError::Disconnected)?;
         let connecting = self.connecting.get_or_insert_with(|| {
             let security = Arc::clone(&network.security.lock());
@@ -188,17 +188,20 @@ impl Caller {
         });
         let link = connecting.await;
         self.connecting = None;
-        link.map_err(peer_error)
+        let link = Arc::new(link.map_err(peer_error)?);
+        if let Some(open) = network.routes.lock().as_mut().and_then(|routes| routes.get_mut(&self.route)) {
+            open.link = Arc::downgrade(&link);
+        }
+        Ok(link)
     }
 }
 
 /// Resolves when the connection has ended, has stopped working, or has a login that is about to expire.
 async fn keep_in_use(link: &Link) {
-    while timeout(WATCH_INTERVAL, link.closed()).await.is_err() && link.is_usable() {
-        let request = Encoded::new(&ApiVersionsRequest::default(), 0);
-        if !matches!(timeout(WATCH_TIMEOUT, link.exchange(request)).await, Ok(Ok(_))) {
-            return;
-        }
+    // The first request goes out at once, because the peer recognizes a watch only after the login.
+    let request = || Encoded::new(&ApiVersionsRequest::default(), 0);
+    while link.is_usable() && matches!(timeout(WATCH_TIMEOUT, link.exchange(request())).await, Ok(Ok(_))) {
+        let _still_open = timeout(WATCH_INTERVAL, link.closed()).await;
     }
 }
 

@@ -14,9 +14,10 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use fencepost_broker::Lock;
+use fencepost_client::Link;
 use fencepost_config::ConfigView;
 use fencepost_peers::{Answer, Done, Network, Outgoing, PeerError, Route};
-use fencepost_types::Now;
+use fencepost_types::{Nanos, Now};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
@@ -44,6 +45,7 @@ struct OpenRoute {
     /// How often it has been disconnected. Dropping this ends the thread.
     disconnects: watch::Sender<u64>,
     thread: JoinHandle<()>,
+    link: Weak<Link>,
 }
 
 impl PeerNetwork {
@@ -87,7 +89,8 @@ impl PeerNetwork {
         let caller = Caller::new(self.this.clone(), self.clock.clone(), route.clone(), seen);
         let runtime = caller::Runtime::new()?;
         let thread = thread::Builder::new().name(format!("peer-{}", route.peer.id));
-        Ok(OpenRoute { calls, disconnects, thread: thread.spawn(move || runtime.run(caller, waiting))? })
+        let thread = thread.spawn(move || runtime.run(caller, waiting))?;
+        Ok(OpenRoute { calls, disconnects, thread, link: Weak::new() })
     }
 
     /// Forgets a route, unless a call has just arrived for it.
@@ -129,6 +132,11 @@ impl Network for PeerNetwork {
         if let Err(error) = self.enqueue(route, Purpose::Watch, done) {
             tracing::warn!(broker = %route.peer.id, "another broker cannot be watched: {error}");
         }
+    }
+
+    fn last_received_at(&self, route: &Route) -> Option<Nanos> {
+        let link = self.routes.lock().as_ref()?.get(route)?.link.upgrade()?;
+        Some(Nanos(self.clock.now().mono.0.saturating_sub(link.since_last_part()?.as_nanos() as u64)))
     }
 
     fn disconnect(&self, route: &Route) {

@@ -10,6 +10,7 @@ use fencepost_keystore::{ServerCheck, ServerVerifier};
 use fencepost_kit::PATIENCE;
 use fencepost_kit::certificates::Extension;
 use fencepost_peers::{Answer, Channel, Network, Outgoing, Peer, PeerError, Route};
+use fencepost_protocol::messages::api_versions_response::ApiKeys;
 use fencepost_protocol::messages::{ApiVersionsResponse, BrokerHeartbeatRequest, MetadataRequest};
 use fencepost_server::{Clock, PeerNetwork};
 use fencepost_types::BrokerId;
@@ -145,7 +146,7 @@ fn a_watch_keeps_its_connection_in_use() {
     network.watch(&route(peer.local_addr().unwrap().port(), Channel::WATCH), Box::new(|_| {}));
     let (mut connection, mut length) = (peer.accept().unwrap().0, [0; 4]);
     connection.set_read_timeout(Some(PATIENCE)).unwrap();
-    for version in [3, 0] {
+    for version in [3, 0, 0] {
         connection.read_exact(&mut length).unwrap();
         let mut request = vec![0; u32::from_be_bytes(length) as usize];
         connection.read_exact(&mut request).unwrap();
@@ -154,6 +155,32 @@ fn a_watch_keeps_its_connection_in_use() {
         connection
             .write_all(&[&(body.len() as u32 + 4).to_be_bytes()[..], &request[4..8], &body].concat())
             .unwrap();
+    }
+}
+
+#[test]
+fn each_part_of_a_response_is_noticed() {
+    let peer = TcpListener::bind("127.0.0.1:0").unwrap();
+    let network = network("").unwrap();
+    let route = route(peer.local_addr().unwrap().port(), Channel::Fetcher(0));
+    let _call = send(&network, &route, metadata(), NEVER_MS);
+    let (mut connection, _) = peer.accept().unwrap();
+    let skip_request = |connection: &mut TcpStream| {
+        let mut length = [0; 4];
+        connection.read_exact(&mut length).unwrap();
+        connection.read_exact(&mut vec![0; u32::from_be_bytes(length) as usize]).unwrap();
+    };
+    skip_request(&mut connection);
+    let api_keys = vec![ApiKeys { api_key: 3, min_version: 0, max_version: 9 }];
+    let body = Answer::of(&ApiVersionsResponse { api_keys, ..Default::default() }, 3).body;
+    connection.write_all(&[&(body.len() as u32 + 4).to_be_bytes()[..], &[0; 4], &body].concat()).unwrap();
+    skip_request(&mut connection);
+    assert_eq!(network.last_received_at(&route), None);
+    connection.write_all(&[0, 0, 1, 0, 0]).unwrap();
+    let began = std::time::Instant::now();
+    while network.last_received_at(&route).is_none() {
+        assert!(began.elapsed() < PATIENCE);
+        std::thread::yield_now();
     }
 }
 

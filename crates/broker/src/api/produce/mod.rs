@@ -141,8 +141,7 @@ struct Appended {
     replica: Arc<Replica>,
     tenure: Tenure,
     end_offset: Offset,
-    /// Whether followers must acknowledge it.
-    is_replicated: bool,
+    has_followers: bool,
     /// [`Part::weight`], now that the size is known.
     weight: usize,
     result: PartitionResult,
@@ -361,7 +360,10 @@ impl ProduceJob {
         exchange.pass_turn(cx);
         if acks == 0 {
             // There is no response, but as in Kafka the connection's next request must see these records.
-            for Appended { replica, tenure, end_offset, .. } in appended {
+            for Appended { replica, tenure, end_offset, has_followers, .. } in appended {
+                if has_followers {
+                    replica.acknowledge_early(tenure, end_offset);
+                }
                 let release = Arc::clone(&exchange.connection).hold();
                 replica.wait_for(cx, Mark::OwnEnd, end_offset, tenure, |cx, _| release(cx));
             }
@@ -374,8 +376,10 @@ impl ProduceJob {
         };
         // A part that needs neither a sync nor a follower costs no wait and no deadline.
         let is_acknowledged = |part: &mut Appended| {
-            let Appended { replica, tenure, end_offset, is_replicated, .. } = part;
-            !*is_replicated && replica.reached(cx, mark_of(replica), *end_offset, *tenure) == Some(Ok(()))
+            let Appended { replica, tenure, end_offset, has_followers, .. } = part;
+            !(*has_followers && acks == ACKS_ALL)
+                && replica.reached(cx, mark_of(replica), *end_offset, *tenure) == Some(Ok(()))
+                && (!*has_followers || replica.acknowledge_early(*tenure, *end_offset))
         };
         appended.extract_if(.., is_acknowledged).for_each(|part| results.put(part.slot, part.result));
         if appended.is_empty() {
@@ -388,14 +392,21 @@ impl ProduceJob {
         });
         let mut for_followers = Vec::new();
         for (at, part) in appended.into_iter().enumerate() {
-            let Appended { replica, tenure, end_offset, is_replicated, result, .. } = part;
-            let (gather, leader) = (Arc::clone(&gather), is_replicated.then(|| Arc::clone(&replica)));
-            let mark = mark_of(&replica);
-            let key = replica.wait_for(cx, mark, end_offset, tenure, move |cx, acknowledged| {
-                let acknowledged =
-                    acknowledged.and_then(|()| leader.as_deref().map_or(Ok(()), check_after_append));
+            let Appended { replica, tenure, end_offset, has_followers, result, .. } = part;
+            let (gather, leader) = (Arc::clone(&gather), has_followers.then(|| Arc::clone(&replica)));
+            let end = move |cx: &mut Cx, acknowledged: Result<(), ErrorCode>| {
                 gather.put(cx, at, acknowledged.map_or_else(PartitionResult::refused, |()| result));
-            });
+            };
+            let key =
+                replica.wait_for(cx, mark_of(&replica), end_offset, tenure, move |cx, reached| match leader
+                    .filter(|_| reached.is_ok())
+                {
+                    Some(leader) if acks == ACKS_ALL => end(cx, check_after_append(&leader)),
+                    Some(leader) if !leader.acknowledge_early(tenure, end_offset) => {
+                        leader.wait_within(cx, end_offset, tenure, timeout_ms, end);
+                    }
+                    Some(_) | None => end(cx, reached),
+                });
             for_followers.extend(key.map(|key| (at, replica, key)));
         }
         let timeout_ms = if for_followers.is_empty() { timeout_ms.max(WAIT_MS_MIN) } else { timeout_ms };
@@ -441,7 +452,9 @@ impl Part {
         let header = self.records.as_ref().and_then(|records| BatchHeader::parse(records).ok());
         let continuing = header.filter(|header| header.base_sequence.0 > 0).map(|header| header.producer_id);
         let current = replica.with(|state| {
-            let replicas = (acks == ACKS_ALL && state.has_followers()).then(|| state.check_enough_replicas());
+            let replicas = state
+                .has_followers()
+                .then(|| if acks == ACKS_ALL { state.check_enough_replicas() } else { Ok(()) });
             let unknown = continuing.filter(|id| state.log.producer_states().producer(*id).is_none());
             let first_at = unknown.map(|_| state.log.log_end_offset());
             Ok((state.tenure()?, state.config.rules, state.log.log_start_offset(), replicas, first_at))
@@ -449,7 +462,7 @@ impl Part {
         let (tenure, rules, log_start_offset, replicas, first_at) =
             current.flatten().map_err(PartitionResult::refused)?;
         let result = |code| PartitionResult { log_start_offset, ..PartitionResult::refused(code) };
-        let is_replicated = replicas.transpose().map_err(result)?.is_some();
+        let has_followers = replicas.transpose().map_err(result)?.is_some();
         let batch =
             validate(self.records.clone(), &rules, AppendOrigin::Client { produce_version }, cx.now.wall)
                 .map_err(|refusal| PartitionResult::content(&refusal, &replica.name, log_start_offset))?;
@@ -469,7 +482,7 @@ impl Part {
         };
         let result = PartitionResult { base_offset, log_append_time, ..result(ErrorCode::None) };
         let weight = weight_of_validated(header.as_ref().unwrap_or(batch.header()), &batch);
-        Ok(Appended { slot, replica, tenure, end_offset: last_offset.next(), is_replicated, weight, result })
+        Ok(Appended { slot, replica, tenure, end_offset: last_offset.next(), has_followers, weight, result })
     }
 
     fn sent(&self, exchange: &Exchange) -> Option<Sent> {

@@ -48,8 +48,10 @@ pub(super) struct State {
 impl Fetcher {
     pub(super) fn new(shared: Arc<Shared>, first: &Assignment) -> Arc<Self> {
         let (leader, stripe) = (first.leader.clone(), first.stripe);
+        let routes = [Channel::Fetcher(stripe), Channel::SideFetcher(stripe)]
+            .map(|channel| Route { peer: leader.clone(), channel });
         Arc::new_cyclic(|this| Self {
-            times: shared.cluster.traffic.add_fetcher(leader.id),
+            times: shared.cluster.traffic.add_fetcher(Arc::clone(&shared.network), routes),
             shared,
             leader,
             state: Lock::default(),

@@ -1,19 +1,23 @@
 //! Whose word it takes to have another broker fenced.
 
 use fencepost_kit::Cluster;
-use fencepost_protocol::encode_request;
-use fencepost_protocol::messages::ApiVersionsRequest;
 
 use super::{answer_as_java, fences, leaders, three};
+
+/// A proxy that carries both directions dies, so `to` seems dead to `from`.
+fn lose_proxy(cluster: &Cluster, from: i32, to: i32) {
+    cluster.reject(from, to);
+    cluster.refuse(from, to);
+}
 
 /// The proxy of broker 1 dies, so both others refuse it.
 #[test]
 fn a_sick_broker_fences_no_healthy_one() {
     for pause_ms in [0, 3_000] {
         let cluster = three(&[]);
-        cluster.refuse(1, 2);
+        lose_proxy(&cluster, 1, 2);
         cluster.advance_ms(pause_ms);
-        cluster.refuse(1, 3);
+        lose_proxy(&cluster, 1, 3);
         cluster.advance_ms(60_000);
         assert!(fences(&cluster).iter().all(|(_, fenced)| *fenced == 1), "{:?}", fences(&cluster));
         assert_eq!(leaders(&cluster)[1..], [2, 3]);
@@ -24,7 +28,7 @@ fn a_sick_broker_fences_no_healthy_one() {
 #[test]
 fn the_restart_of_a_shared_proxy_fences_nobody() {
     let cluster = three(&[]);
-    (1..=3).for_each(|from| (1..=3).for_each(|to| cluster.refuse(from, to)));
+    (1..=3).for_each(|from| (1..=3).for_each(|to| lose_proxy(&cluster, from, to)));
     cluster.advance_ms(500);
     cluster.heal();
     cluster.advance_ms(30_000);
@@ -42,7 +46,7 @@ fn an_old_refusal_is_no_testimony() {
     assert_eq!(fences(&cluster), []);
 }
 
-/// A port that refuses both others again and again costs one election, and then none for a minute.
+/// A broker that seems dead to both others again and again costs one election, and then none for a minute.
 #[test]
 fn a_process_that_has_outlived_a_fence_is_spared() {
     let cluster = three(&[]);
@@ -61,7 +65,7 @@ fn a_process_that_has_outlived_a_fence_is_spared() {
 fn without_a_third_broker_it_tests_its_own_connections() {
     let cluster = Cluster::new(2);
     cluster.refuse(1, 1);
-    cluster.refuse(1, 2);
+    lose_proxy(&cluster, 1, 2);
     cluster.advance_ms(5_000);
     assert!(!fences(&cluster).contains(&(1, 2)));
     cluster.heal();
@@ -77,18 +81,13 @@ fn without_a_third_broker_it_tests_its_own_connections() {
 #[test]
 fn without_a_witness_a_peer_that_is_still_connected_is_spared() {
     let cluster = Cluster::new(2);
-    let watch = cluster.client(1);
-    let _is_closed = watch.dismissal();
-    watch.send_frame(
-        encode_request(1, Some("broker-2-watcher"), 0, &ApiVersionsRequest::default()).into_bytes(),
-    );
     cluster.clear_seen();
-    cluster.reject(1, 2);
+    cluster.refuse(1, 2);
     cluster.advance_ms(3_000);
     assert_eq!(fences(&cluster), []);
-    cluster.kill(2);
+    cluster.heal();
     cluster.advance_ms(10);
-    watch.hang_up();
+    cluster.kill(2);
     assert!(cluster.run_until(|| cluster.is_fenced(2)) < 100);
 }
 

@@ -11,7 +11,7 @@ use fencepost_protocol::messages::FetchRequest;
 
 use super::{answer_as_java, fences, keep_writing, leaders, problems, takes_writes, three};
 
-fn deafen(cluster: &Cluster) {
+pub(super) fn deafen(cluster: &Cluster) {
     cluster.block(2, 1);
     cluster.block(3, 1);
 }
@@ -97,7 +97,11 @@ fn a_leader_that_is_alone_in_its_isr_hands_over() {
 /// Without eligible leader replicas, a follower that has left the ISR could not be elected.
 #[test]
 fn the_isr_does_not_shrink_before_a_handover_that_needs_it() {
-    let cluster = Cluster::at_levels(3, &[("replica.lag.time.max.ms", "3000")], &[]);
+    let cluster = Cluster::at_levels(
+        3,
+        &[("replica.lag.time.max.ms", "3000"), ("fencepost.cluster.handover", "true")],
+        &[],
+    );
     cluster.start_all(&[1, 2, 3]);
     cluster.create_topic("t", &[&[1, 2, 3]], &[("min.insync.replicas", "2")]);
     cluster.advance_ms(2_000);

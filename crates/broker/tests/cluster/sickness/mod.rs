@@ -3,6 +3,7 @@
 mod clients;
 mod fences;
 mod handovers;
+mod no_loss;
 mod slow_disks;
 
 use std::rc::Rc;
@@ -62,7 +63,7 @@ fn keep_writing(cluster: &Cluster, partition: i32, span_ms: i64) -> i64 {
 }
 
 /// The names of the problems that `doctor` hears from a broker.
-fn problems(cluster: &Cluster, id: i32) -> Vec<String> {
+pub(crate) fn problems(cluster: &Cluster, id: i32) -> Vec<String> {
     let event_filter = Some(EventFilter { names: vec!["?health".to_owned()], ..Default::default() });
     let request = ListTransactionsRequest { event_filter, ..Default::default() };
     let frame = encode_request(1, Some("fencepost-health"), 0, &request).into_bytes();

@@ -110,13 +110,17 @@ fn advice(problem: &str) -> &'static str {
             "check that the controllers run, and the network between them and this broker"
         }
         "unreachable" | "leader_unreachable" => {
-            "check the firewalls, proxies and certificates of the inter-broker listener"
+            "check the firewalls, proxies and certificates of the inter-broker listener; stopping the broker moves its \
+             leaderships, but loses the records that only it has"
+        }
+        "hung_disk" => {
+            "repair the disk; ending the broker moves its leaderships, but loses the records that only it has"
         }
         "slow_follower" | "slow_disk" => {
             "check the slow broker's disks and network; it is in sync again once it keeps up"
         }
         "outcome_in_doubt" => {
-            "ask the application whether it committed these records; `fencepost explain txn.hanging_unproven` says more"
+            "ask the application whether it committed these records; `fencepost help hanging` has the steps"
         }
         _ => "see the broker's log",
     }

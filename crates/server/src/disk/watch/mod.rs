@@ -117,7 +117,7 @@ impl Watched {
         match (was_hung, self.verdict.is_hung()) {
             (false, true) => tracing::error!(
                 directory = self.path,
-                "the disk hangs; this broker hands its partitions over until it responds"
+                "the disk hangs; this broker hands its partitions over until it responds, unless that could lose records"
             ),
             (true, false) => tracing::info!(directory = self.path, "the disk responds again"),
             (false, false) | (true, true) => {}

@@ -128,7 +128,7 @@ impl Cluster {
     /// Ends the connections that broker `from` opens to `to`, and refuses new ones, as a dead proxy does.
     pub fn refuse(&self, from: i32, to: i32) {
         self.change_link(from, to, |link| link.is_refused = true);
-        self.reject(from, to);
+        self.refuse_watch(from, to, false);
     }
 
     /// Cuts a node off from all brokers and controllers. Clients still reach it.

@@ -1,0 +1,152 @@
+//! Whether another replica can take a live leader's place without a loss.
+//!
+//! A successor has the records below the high watermark. So a leader is *irreplaceable* while records above it may be
+//! acknowledged, or while it may have removed its last successor from the ISR without the metadata showing that. A handover and
+//! an irreplaceable leader exclude each other: whichever comes second has to wait.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering::SeqCst};
+
+use fencepost_types::Offset;
+
+use super::role::Tenure;
+use super::set::Replicas;
+use super::{Replica, ReplicaState};
+use crate::kernel::Cx;
+
+/// Above 0 it counts a broker's irreplaceable leaders, and below 0 its handovers. A hung disk can block any lock, but not this.
+#[derive(Default)]
+pub(super) struct Gate(Arc<AtomicI64>);
+
+/// One count of a [`Gate`].
+struct Ticket(Arc<AtomicI64>, i64);
+
+const IRREPLACEABLE: i64 = 1;
+const HANDOVER: i64 = -1;
+
+/// While it exists, no leader of the broker becomes irreplaceable.
+#[non_exhaustive]
+pub struct HandoverPermit {
+    _ticket: Ticket,
+}
+
+#[derive(Default)]
+pub(super) struct Succession {
+    /// The end of what this leader has acknowledged without its followers.
+    early_end: Offset,
+    /// The size of the ISR in the metadata.
+    pub(super) shown_isr_size: usize,
+    /// Whether this replica alone is about to hand over, because its disk is full or its log damaged.
+    is_making_way: bool,
+    ticket: Option<Ticket>,
+}
+
+impl Gate {
+    fn enter(&self, side: i64) -> Option<Ticket> {
+        let entered =
+            self.0.fetch_update(SeqCst, SeqCst, |count| (count.signum() != -side).then_some(count + side));
+        entered.ok().map(|_| Ticket(Arc::clone(&self.0), side))
+    }
+}
+
+impl Drop for Ticket {
+    fn drop(&mut self) {
+        let count = self.0.fetch_sub(self.1, SeqCst);
+        assert_eq!(count.signum(), self.1, "a handover has overlapped with an irreplaceable leader");
+    }
+}
+
+impl Replicas {
+    /// `None` while a leader may have acknowledged records that its successor lacks. It takes no lock.
+    pub fn permit_handover(&self) -> Option<HandoverPermit> {
+        self.gate.enter(HANDOVER).map(|_ticket| HandoverPermit { _ticket })
+    }
+}
+
+impl Replica {
+    /// Whether the records below `end` may be acknowledged before the followers have them. Otherwise a handover is under way.
+    pub fn acknowledge_early(&self, tenure: Tenure, end: Offset) -> bool {
+        let state = &mut *self.state.lock();
+        let is_allowed = state.tenure() == Ok(tenure)
+            && (end <= state.log.high_watermark()
+                || (!state.leading.succession.is_making_way && self.hold_gate(state)));
+        if is_allowed {
+            state.leading.succession.early_end = state.leading.succession.early_end.max(end);
+        }
+        is_allowed
+    }
+
+    /// Whether this leader should hand over now, for a full disk or a damaged log. It first waits for its followers.
+    pub fn makes_way(&self, has_successor: bool) -> bool {
+        let state = &mut *self.state.lock();
+        let is_due = state.tenure().is_ok() && (state.leading.succession.is_making_way || self.is_full());
+        state.leading.succession.is_making_way = is_due && has_successor;
+        self.has_made_way(state)
+    }
+
+    /// Takes a damaged replica offline, unless it leads and the followers still need its log. It then begins to make way.
+    pub(super) fn give_up(&self, cx: &mut Cx, problem: &str) {
+        let mut state = self.state.lock();
+        state.leading.succession.is_making_way = state.isr().size() > 1;
+        if !state.leading.succession.is_making_way || self.has_made_way(&state) {
+            drop(state);
+            self.mark_damaged(cx, problem);
+        }
+    }
+
+    /// Whether the ISR may shrink. [`Self::review_succession`] must follow.
+    pub(super) fn may_shrink(&self, state: &mut ReplicaState) -> bool {
+        self.keeps_successors(state) || (!self.has_made_way(state) && self.hold_gate(state))
+    }
+
+    pub(super) fn review_succession(&self, cx: &mut Cx, state: &mut ReplicaState) {
+        // The previous leader may have acknowledged all that this one has inherited.
+        if self.owes_followers(state)
+            || (state.tenure_start > state.log.high_watermark() && state.has_followers())
+        {
+            self.hold_gate(state);
+        } else if state.leading.succession.ticket.take().is_some() && state.leading.succession.is_making_way {
+            self.tell_directory_watcher(cx);
+        }
+    }
+
+    fn has_made_way(&self, state: &ReplicaState) -> bool {
+        state.leading.succession.is_making_way && !self.owes_followers(state)
+    }
+
+    fn owes_followers(&self, state: &ReplicaState) -> bool {
+        let Succession { early_end, shown_isr_size, .. } = state.leading.succession;
+        let is_shrinking =
+            state.isr().pending().is_some_and(|it| it.is_shrink) || state.isr().size() < shown_isr_size;
+        early_end > state.log.high_watermark() || (is_shrinking && !self.keeps_successors(state))
+    }
+
+    /// Whether the last follower that leaves the ISR stays an eligible leader (KIP-966).
+    fn keeps_successors(&self, state: &ReplicaState) -> bool {
+        state.config.replication.min_isr > 1
+            && self.set.isr_host().is_some_and(|host| host.has_eligible_leaders())
+    }
+
+    fn hold_gate(&self, state: &mut ReplicaState) -> bool {
+        let ticket = &mut state.leading.succession.ticket;
+        *ticket = ticket.take().or_else(|| self.set.gate.enter(IRREPLACEABLE));
+        ticket.is_some()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_side_enters_only_after_all_of_the_other_have_left() {
+        for side in [IRREPLACEABLE, HANDOVER] {
+            let gate = Gate::default();
+            for ticket in [gate.enter(side).unwrap(), gate.enter(side).unwrap()] {
+                assert!(gate.enter(-side).is_none());
+                drop(ticket);
+            }
+            assert!(gate.enter(-side).is_some());
+        }
+    }
+}
