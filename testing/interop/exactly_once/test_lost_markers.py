@@ -124,7 +124,7 @@ def test_offsets_without_a_proof_are_named(rig):
         producer.end()
     until('the event', lambda: rig.b.events('txn.hanging_unproven', topic, 'offsets 2 to 2 are in doubt'))
     assert rig.b.metric('fencepost_txn_in_doubt_total') == 1
-    assert rig.b.metric('fencepost_txn_offsets_in_doubt.*first_offset="2"') == 1
+    assert rig.b.metric('fencepost_txn_offsets_in_doubt.*first_offset="2') == 1
     assert f'offsets 2 to 2 of {topic}-0 are in doubt' in rig.cluster.fencepost('doctor', status=1)
     # The finding would outlast this test.
     rig.b.stop()

@@ -148,7 +148,8 @@ impl Detector {
         match self.heal(cx, &subject.replica, subject.open, (result, epoch), report, |_, _| {}) {
             // Another request has just written the marker.
             Err(ErrorCode::InvalidTxnState) => Err(ErrorCode::ConcurrentTransactions),
-            appended => appended,
+            // A case that is not announced yet would otherwise be announced after its end.
+            appended => appended.map(|()| drop(self.cases.lock().remove(&subject.suspect()))),
         }
     }
 }

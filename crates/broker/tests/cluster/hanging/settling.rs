@@ -212,3 +212,15 @@ fn a_marker_that_is_only_slow_costs_no_question() {
     assert_eq!(visible(&cluster), ["next"]);
     assert_no_alarm(&cluster);
 }
+
+#[test]
+fn settled_records_no_longer_count_as_hanging() {
+    let cluster = coordinated(&[]);
+    let producer = begun(&cluster, "x");
+    end_without_markers(&cluster, &producer, 5, true);
+    cluster.advance_ms(REPORT_MS);
+    assert_eq!(findings(&cluster, 3), ["ended commit"]);
+    cluster.intercept::<DescribeTransactionsRequest>(|_| Verdict::Hold);
+    assert_eq!(write(&cluster, &producer, 12, "next"), ErrorCode::None);
+    assert!(findings(&cluster, 3).is_empty());
+}
