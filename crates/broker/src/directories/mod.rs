@@ -3,7 +3,6 @@
 //! Source: KIP-858, KIP-1066, cluster §14.
 
 mod assignments;
-mod returning;
 pub(crate) mod startup;
 pub(crate) mod strays;
 

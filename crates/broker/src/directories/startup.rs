@@ -219,7 +219,7 @@ pub(crate) fn start_journals(cx: &mut Cx, replicas: &Replicas, bytes: u64) -> Re
 
 /// Renames the partition directories that `image` does not assign to this broker under their topic id, so that nothing is
 /// served from them. A directory without a topic id (storage-formats §7.7) is kept only if it holds no records. If the metadata
-/// may have lost records (`is_suspect`), nothing is renamed. Strays that `image` assigns to this broker again are put back.
+/// may have lost records (`is_suspect`), nothing is renamed.
 pub(crate) fn set_aside_strays(
     cx: &mut Cx,
     cluster: &ClusterView,
@@ -270,8 +270,7 @@ pub(crate) fn set_aside_strays(
             }
         }
         set_aside(cx, log_dir, &strays)
-    })?;
-    super::returning::put_back(cx, cluster.node_id, replicas, image)
+    })
 }
 
 /// The checkpoints drop the partitions first, as in [`Replicas::delete`].

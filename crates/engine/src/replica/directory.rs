@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering::SeqCst};
 
-use fencepost_storage::{DirEntry, FutureLog, LogDir, StorageError};
+use fencepost_storage::{DirEntry, FutureLog, LogDir, StorageError, Stray};
 use fencepost_types::{TopicPartition, Uuid};
 
 use super::space::Space;
@@ -27,7 +27,14 @@ pub struct Directory {
     pub(super) unlinks: Arc<Lock<DelayedUnlinks>>,
     pub(super) replica_count: AtomicUsize,
     /// Its entries, kept while replicas are being looked for.
-    pub(super) listing: Lock<Option<Arc<[DirEntry]>>>,
+    pub(super) listing: Lock<Option<Arc<Listing>>>,
+}
+
+pub(super) struct Listing {
+    /// Sorted by name.
+    pub(super) entries: Vec<DirEntry>,
+    /// The strays that have records, or may have.
+    pub(super) strays: Vec<Stray>,
 }
 
 /// The unlinking tasks of one directory that wait for their delay.

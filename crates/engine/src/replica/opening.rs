@@ -78,7 +78,7 @@ impl Replicas {
     ) -> Result<(), StorageError> {
         let is_again = self.get(&new.name).is_some();
         let located = if new.predates_start || is_again {
-            self.locate(cx, &new.name, new.placement)?
+            self.locate(cx, &new.name, new.topic_id, new.placement)?
         } else {
             Ok(self.choose(&new.name, new.placement))
         };

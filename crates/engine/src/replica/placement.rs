@@ -6,10 +6,10 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 
-use fencepost_storage::{DirEntry, StorageError};
+use fencepost_storage::{DirEntry, StorageError, Stray};
 use fencepost_types::{TopicPartition, Uuid};
 
-use super::directory::Directory;
+use super::directory::{Directory, Listing};
 use super::set::Replicas;
 use crate::kernel::Cx;
 
@@ -57,12 +57,19 @@ impl Replicas {
         &self,
         cx: &mut Cx,
         name: &TopicPartition,
+        topic_id: Uuid,
         placement: Placement,
     ) -> Result<Located<'_>, StorageError> {
         let (mut found, file_name) = (Vec::new(), name.to_string());
+        let mut strays = Vec::new();
         for directory in self.data_directories().filter(|directory| directory.is_online()) {
-            match directory.entries().map(|all| all.binary_search_by(|entry| entry.name.cmp(&file_name))) {
-                Ok(at) => found.extend(at.ok().map(|_| directory)),
+            match directory.entries() {
+                Ok(listing) if listing.has(&file_name) => found.push(directory),
+                Ok(listing) => {
+                    let is_own = |it: &&Stray| (it.topic_id, it.partition) == (topic_id, name.partition);
+                    let own = listing.strays.iter().filter(is_own);
+                    strays.extend(own.map(|stray| format!("{}/{}", directory.path, stray.name)));
+                }
                 Err(error) => self.contain(cx, directory, error)?,
             }
         }
@@ -74,7 +81,7 @@ impl Replicas {
             return Ok(Err(format!("its log directory {id} is offline")));
         }
         Ok(match (&found[..], assigned.filter(|assigned| found.contains(assigned))) {
-            ([], _) => self.place_missing(name, placement, absent.is_some()),
+            ([], _) => self.place_missing(name, placement, absent.is_some(), &strays),
             ([only], _) => Ok(only),
             ([first, second, ..], None) => {
                 Err(format!("both {} and {} have it; remove the outdated copy", first.path, second.path))
@@ -100,9 +107,7 @@ impl Replicas {
         let mut home = None;
         for directory in self.data_directories().filter(|directory| directory.is_online()) {
             let listing = directory.listing.lock();
-            if listing.as_ref()?.binary_search_by(|entry| entry.name.cmp(&file_name)).is_ok()
-                && home.replace(directory).is_some()
-            {
+            if listing.as_ref()?.has(&file_name) && home.replace(directory).is_some() {
                 return None;
             }
         }
@@ -117,7 +122,13 @@ impl Replicas {
     }
 
     /// Decides on a replica that no online directory has. It may never have been written.
-    fn place_missing(&self, name: &TopicPartition, placement: Placement, is_removed: bool) -> Located<'_> {
+    fn place_missing(
+        &self,
+        name: &TopicPartition,
+        placement: Placement,
+        is_removed: bool,
+        strays: &[String],
+    ) -> Located<'_> {
         let is_remembered = self.data_directories().any(|directory| directory.log_dir.remembers_data(name));
         let is_lost = is_remembered || is_removed || placement.is_lost;
         // After a crash, the metadata may name the destination of a move that has failed.
@@ -125,6 +136,11 @@ impl Replicas {
             self.data_directories().any(|it| Some(it.id()) == placement.directory && it.log_dir.was_clean());
         if self.offline_directory_count() > 0 && (is_lost || !(placement.is_dispensable || is_unwritten)) {
             return Err("it may be in a log directory that is offline".to_owned());
+        }
+        // A stray is never put back: the cleaners may have removed markers and tombstones that it still needs.
+        if !strays.is_empty() && !placement.is_dispensable {
+            let strays = strays.join(", ");
+            return Err(format!("{name}: the directory is missing, and its stray may be outdated: {strays}"));
         }
         if is_remembered && !placement.is_dispensable {
             return Err(format!("{name}: the directory is missing, although it had records"));
@@ -134,7 +150,7 @@ impl Replicas {
                 if placement.is_lost { "has failed or was replaced" } else { "was removed or replaced" };
             return Err(format!("its log directory {cause}, and no other replica has taken over"));
         }
-        if is_lost {
+        if is_lost || !strays.is_empty() {
             let records = if placement.is_dispensable { "copied from the leader" } else { "lost" };
             tracing::warn!(partition = %name, "a replica's files are gone and it starts empty: its records are {records}");
             self.emptied.lock().insert(name.clone());
@@ -145,12 +161,21 @@ impl Replicas {
 }
 
 impl Directory {
-    /// Its entries, sorted by name.
-    fn entries(&self) -> Result<Arc<[DirEntry]>, StorageError> {
+    fn entries(&self) -> Result<Arc<Listing>, StorageError> {
         let mut listing = self.listing.lock();
-        match &*listing {
-            Some(entries) => Ok(Arc::clone(entries)),
-            None => Ok(Arc::clone(listing.insert(self.log_dir.disk().list("")?.into()))),
+        if let Some(known) = &*listing {
+            return Ok(Arc::clone(known));
         }
+        let disk = self.log_dir.disk();
+        let has_records = |file: &DirEntry| file.name.ends_with(".log") && file.bytes > 0;
+        let mut strays = self.log_dir.strays()?;
+        strays.retain(|stray| disk.list(&stray.name).map_or(true, |files| files.iter().any(has_records)));
+        Ok(Arc::clone(listing.insert(Arc::new(Listing { entries: disk.list("")?, strays }))))
+    }
+}
+
+impl Listing {
+    fn has(&self, name: &str) -> bool {
+        self.entries.binary_search_by(|entry| entry.name.as_str().cmp(name)).is_ok()
     }
 }
