@@ -255,6 +255,9 @@ fn a_broker_that_cannot_join_says_why() {
     disk.put("meta.properties", meta.replace("cluster.id=", "cluster.id=x").as_bytes());
     assert_eq!(refusal_ms("INCONSISTENT_CLUSTER_ID"), 3_000);
     disk.put("meta.properties", meta.as_bytes());
+    // The power cut below must not bring the wrong id back.
+    disk.open("meta.properties").unwrap().sync().unwrap();
+    disk.sync_dir("").unwrap();
     cluster.cut(1, QUORUM);
     assert_eq!(refusal_ms("cannot be reached"), 3_000);
     cluster.heal();

@@ -76,10 +76,10 @@ fn nothing_goes_under_controllers_that_were_formatted_again() {
     c.snapshot_metadata();
     c.disk(3, 0).restore(&old.disk(3, 0));
     for _ in 0..2 {
-        c.launch(3).unwrap();
+        c.start(3);
         c.advance_ms(60_000);
-        assert!(c.node(3).stops()[0].contains("the controllers do not know the topic t"));
-        assert_eq!(c.batches(3, "t", 0), old.batches(3, "t", 0));
+        assert!(has_stray(&c));
+        c.stop(3);
     }
 }
 
@@ -106,14 +106,84 @@ fn set_aside(disk: &TestDisk, name: &str) {
 
 pub(crate) const STRAY: &str = "t-0.0123456789abcdef0123456789abcdef-stray";
 
-/// A replica does not start empty beside a stray of its topic id.
+/// An empty replica that was elected would make the others truncate everything.
 #[test]
-fn a_stray_returns_to_its_replica() {
+fn an_electable_replica_that_has_only_a_stray_waits_for_the_operator() {
+    for replicas in [&[3][..], &[1, 2, 3]] {
+        let c = Cluster::with(3, &SETTINGS);
+        c.create_topic("t", &[replicas], &[]);
+        assert_eq!(c.produce("t", 0, -1, &["a"]), 0);
+        [1, 2, 3].into_iter().for_each(|id| c.stop(id));
+        set_aside(&c.disk(3, 0), STRAY);
+        c.start_all(&[1, 2]);
+        for _ in 0..2 {
+            c.start(3);
+            c.advance_ms(60_000);
+            assert_eq!((c.leader("t", 0), has_stray(&c)), (-1, true));
+            c.stop(3);
+        }
+        c.disk(3, 0).rename(STRAY, "t-0").unwrap();
+        c.start(3);
+        c.run_until(|| c.isr("t", 0) == replicas && c.leader("t", 0) == 3);
+        assert_eq!(c.values("t", 0), ["a"]);
+    }
+}
+
+/// The cleaners keep no markers and tombstones for a broker that is no replica, so its old log must not be continued.
+#[test]
+fn a_replica_that_moves_back_starts_empty_beside_its_stray() {
     let c = with_stopped_replica();
-    [1, 2].into_iter().for_each(|id| c.stop(id));
-    set_all_aside(&c, STRAY);
-    c.start_all(&[1, 2, 3]);
-    c.advance_ms(5_000);
+    assert_eq!(c.reassign("t", 0, &[1, 2]), 0);
+    c.start(3);
+    c.stop(3);
+    assert_eq!(c.reassign("t", 0, &[1, 2, 3]), 0);
+    c.hold(3, 1);
+    c.start(3);
+    assert_eq!((c.node(3).standing("t", 0).log_end_offset.0, has_stray(&c)), (0, true));
+    c.heal();
+    c.run_until(|| c.isr("t", 0) == [1, 2, 3]);
+    c.assert_replicas_equal("t", 0);
+}
+
+/// Only the former leader has a record with `acks=1`. Its successor is elected cleanly or uncleanly, and writes others.
+#[test]
+fn a_stray_with_unreplicated_records_stays() {
+    for is_unclean in [false, true] {
+        let c = Cluster::with(3, &SETTINGS);
+        c.create_topic("t", &[&[3, 1]], &[("unclean.leader.election.enable", "true")]);
+        assert_eq!(c.produce("t", 0, -1, &["a"]), 0);
+        if is_unclean {
+            c.stop(1);
+        }
+        c.cut(1, 3);
+        assert_eq!(c.produce("t", 0, 1, &["unreplicated"]), 0);
+        c.kill(3);
+        c.heal();
+        if is_unclean {
+            c.start(1);
+        }
+        c.run_until(|| c.leader("t", 0) == 1);
+        assert_eq!(c.reassign("t", 0, &[1, 2]), 0);
+        c.advance_ms(5_000);
+        assert_eq!(c.produce("t", 0, -1, &["b", "c"]), 0);
+        c.start(3);
+        c.advance_ms(60_000);
+        assert!(has_stray(&c));
+    }
+}
+
+#[test]
+fn a_stray_stays_during_a_slow_move() {
+    let c = with_stopped_replica();
+    assert_eq!(c.reassign("t", 0, &[1]), 0);
+    c.start(3);
+    c.advance_ms(20_000);
+    c.hold(2, 1);
+    assert_eq!(c.reassign("t", 0, &[2]), 0);
+    c.advance_ms(60_000);
+    assert!(has_stray(&c));
+    c.heal();
+    c.run_until(|| !has_stray(&c));
     assert_eq!(c.values("t", 0), ["a"]);
 }
 
@@ -132,7 +202,10 @@ fn a_stray_that_returns_is_recovered_even_after_a_clean_shutdown() {
         let is_snapshot = |path: &&String| path.starts_with("t-0/") && path.ends_with(".snapshot");
         disk.files().iter().filter(is_snapshot).for_each(|path| disk.remove(path).unwrap());
         disk.open("t-0/00000000000000000001.txnindex").unwrap().truncate(34).unwrap();
+        // The operator has renamed it back, and the checkpoints do not list it.
         set_aside(&disk, STRAY);
+        disk.rename(STRAY, "t-0").unwrap();
+        disk.create("recovery-point-offset-checkpoint").unwrap().write_at(0, &[b"0\n0\n"]).unwrap();
     }
     c.start_all(&[1, 2, 3]);
     c.advance_ms(5_000);

@@ -9,13 +9,15 @@ use std::sync::Arc;
 
 use fencepost_metadata::Image;
 use fencepost_metadata::image::BrokerEpoch;
-use fencepost_records::BatchHeader;
+use fencepost_records::{Batch, BatchHeader};
 use fencepost_storage::{Disk, DiskErrorKind, DiskFile, DiskResult};
 use fencepost_types::{BrokerId, LeaderEpoch, Millis, Offset, ProducerId};
 
 const FILE: &str = "fencepost.quorum";
 /// The file is overwritten in place, within one sector.
 const FILE_BYTES: usize = 160;
+/// How the value of a NoOpRecord begins: the frame's version and the type.
+const NO_OP_PREFIX: [u8; 2] = [1, 20];
 
 /// Tells a batch from any other. Its checksum covers its time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -27,7 +29,8 @@ pub(in crate::cluster) struct BatchId {
     crc: u32,
 }
 
-/// The last committed batch, and two counters as of then.
+/// The last committed batch with news, and two counters as of then. No-ops do not count: Kafka's only controller
+/// commits a batch before it syncs it, so a power cut can lose one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::cluster) struct Bookmark {
     pub(in crate::cluster) batch: BatchId,
@@ -39,6 +42,11 @@ impl BatchId {
     pub(in crate::cluster) fn of(header: &BatchHeader) -> Self {
         let BatchHeader { base_offset: offset, leader_epoch: epoch, max_timestamp: time, crc, .. } = *header;
         Self { offset, end_offset: header.next_offset(), epoch, time, crc }
+    }
+
+    /// Orders logs by how far they have come.
+    pub(in crate::cluster) fn end(&self) -> (LeaderEpoch, Offset) {
+        (self.epoch, self.end_offset)
     }
 
     /// Stands for the last batch of a log whose records have all been deleted.
@@ -61,6 +69,20 @@ impl Bookmark {
     pub(super) fn new(batch: BatchId, image: &Image, node_id: BrokerId) -> Self {
         let broker_epoch = image.broker(node_id).map_or(BrokerEpoch::NONE, |own| own.epoch);
         Self { batch, next_producer_id: image.next_producer_id(), broker_epoch }
+    }
+
+    /// Goes back over the no-ops of the `copy`. They can arrive together with news, and older releases name them all.
+    pub(in crate::cluster) fn without_no_ops<'a>(self, copy: impl Iterator<Item = &'a Batch>) -> Self {
+        let mut news = None;
+        for batch in copy {
+            let id = BatchId::of(batch.header());
+            // The first batch stands for the news in the snapshot before it.
+            let last = *news.insert(news.filter(|_| is_no_op(batch)).unwrap_or(id));
+            if id == self.batch {
+                return Self { batch: last, ..self };
+            }
+        }
+        self
     }
 
     /// `None` if the file is missing or damaged.
@@ -112,6 +134,11 @@ impl fmt::Display for Bookmark {
     fn fmt(&self, formatter: &mut fmt::Formatter) -> fmt::Result {
         write!(formatter, "{} {} {}", self.batch, self.next_producer_id.0, self.broker_epoch.0)
     }
+}
+
+fn is_no_op(batch: &Batch) -> bool {
+    let mut values = batch.records().into_iter().flatten().map(|record| record.ok()?.value);
+    values.all(|value| value.is_some_and(|value| value.starts_with(&NO_OP_PREFIX)))
 }
 
 /// Parses the next word.

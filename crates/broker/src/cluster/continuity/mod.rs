@@ -52,7 +52,14 @@ impl Continuity {
         log: &ObservedLog,
         snapshot_end: Option<BatchId>,
     ) -> Self {
-        let is_new = logs.is_empty() && held.bookmark.is_none() && held.newest.is_none();
+        let has_metadata = held.bookmark.is_some() || held.newest.is_some();
+        let is_new = logs.is_empty() && !has_metadata;
+        if !is_new && !has_metadata {
+            tracing::warn!(
+                "this broker has logs but no metadata, so it cannot check the controllers' producer ids; \
+                 controllers that were restored from a backup would give them out again"
+            );
+        }
         let mut continuity = Self {
             node_id: held.node_id,
             committed: held.bookmark.map(|bookmark| bookmark.batch).max(snapshot_end),
@@ -60,7 +67,7 @@ impl Continuity {
             is_in_doubt: false,
             preceding_epoch: None,
             unjudged: (!is_new).then_some((held, logs)),
-            lineage: Lineage { is_proven: false, has_skipped: false, deleted: BTreeMap::new() },
+            lineage: Lineage { has_skipped: false, deleted: BTreeMap::new() },
         };
         log.uncommitted().for_each(|batch| continuity.append(batch));
         continuity.doubt();
@@ -78,11 +85,16 @@ impl Continuity {
         let nothing = Content::Records(Default::default(), Offset::NONE);
         Ok(match rule::compare(last, self.committed, self.preceding_epoch.take().is_some(), content)? {
             Comparison::Same(rest) => {
-                (self.is_in_doubt, self.lineage.is_proven) = (false, true);
+                self.is_in_doubt = false;
                 Ok(if last.end_offset == end { rest } else { nothing })
             }
             Comparison::AskAfter(epoch) => {
                 self.preceding_epoch = Some(epoch);
+                Ok(nothing)
+            }
+            // The leader has trimmed the batch, and this broker's own snapshot is newer than the one that it offers.
+            Comparison::Undecided(Content::Snapshot((at, _))) if (last.end_offset..end).contains(&at) => {
+                self.is_in_doubt = false;
                 Ok(nothing)
             }
             Comparison::Undecided(content) => Ok(content),
@@ -157,6 +169,7 @@ impl Continuity {
                 && self.lineage.deleted.len() < DELETED_TOPICS_MAX
             {
                 self.lineage.deleted.insert(record.topic_id, batch.last_offset());
+                self.lineage.has_skipped |= self.lineage.deleted.len() == DELETED_TOPICS_MAX;
             }
         }
     }

@@ -12,9 +12,6 @@ use fencepost_types::{BrokerId, LeaderEpoch, Offset, ProducerId, TopicName, Topi
 
 use super::bookmark::{BatchId, Bookmark};
 
-/// A producer id that is this far above the known blocks counts as a client's invention.
-pub(in crate::cluster) const LOST_PRODUCER_IDS_MAX: i64 = 1_000_000;
-
 /// What the controllers lack.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(in crate::cluster) enum Gap {
@@ -48,9 +45,7 @@ pub(in crate::cluster) struct Held {
 
 /// What the way from the broker's metadata to the quorum's image has shown.
 pub(super) struct Lineage {
-    /// Whether the quorum has sent a batch that the broker had, at or after its last committed one.
-    pub(super) is_proven: bool,
-    /// Whether a snapshot has taken the place of records, and so perhaps of deletions.
+    /// Whether deletions may be unknown, because a snapshot has taken their place or they were too many.
     pub(super) has_skipped: bool,
     /// The topics that a record has deleted, with its offset.
     pub(super) deleted: BTreeMap<Uuid, Offset>,
@@ -85,6 +80,7 @@ pub(super) fn compare(
     is_repeated: bool,
     sent: Content,
 ) -> Result<Comparison, Gap> {
+    assert!(committed.is_none_or(|batch| batch.offset <= last.offset), "{committed:?} is after {last:?}");
     match sent {
         Content::Records(records, high_watermark) => {
             let first = Batches::new(records.clone()).next().and_then(Result::ok);
@@ -156,7 +152,7 @@ fn judge_metadata(held: &Held, lineage: &Lineage, quorum: &Image) -> Result<(), 
 fn judge_log(held: &Held, log: &impl HeldLog, lineage: &Lineage, quorum: &Image) -> Result<(), Gap> {
     let (name, topic_id) = log.name();
     let Some(topic) = quorum.topic(topic_id) else {
-        let is_lost = is_forgotten(held, topic_id, lineage, quorum) && log.written_epoch().is_some();
+        let is_lost = is_forgotten(held, topic_id, lineage) && log.written_epoch().is_some();
         return if is_lost { Err(Gap::Topic(name.topic.clone())) } else { Ok(()) };
     };
     let known = topic.partitions.get(&name.partition).map(|partition| partition.leader_epoch);
@@ -168,11 +164,7 @@ fn judge_log(held: &Held, log: &impl HeldLog, lineage: &Lineage, quorum: &Image)
     }
     let next = quorum.next_producer_id();
     // A client can write with any id, so only those count that the broker's own metadata has given out.
-    let limit = match (&held.newest, held.bookmark) {
-        (Some(newest), _) => newest.next_producer_id(),
-        (None, Some(bookmark)) => bookmark.next_producer_id,
-        (None, None) => ProducerId(next.0.saturating_add(LOST_PRODUCER_IDS_MAX)),
-    };
+    let limit = held.newest.as_ref().map_or(next, Image::next_producer_id);
     match (next < limit).then(|| log.highest_producer_id(limit)).flatten() {
         Some(id) if id >= next => Err(Gap::Producer(name.clone(), id)),
         Some(_) | None => Ok(()),
@@ -180,14 +172,12 @@ fn judge_log(held: &Held, log: &impl HeldLog, lineage: &Lineage, quorum: &Image)
 }
 
 /// Whether no deletion can explain that the quorum lacks this topic. Where one might, the log is kept as a stray.
-fn is_forgotten(held: &Held, topic_id: Uuid, lineage: &Lineage, quorum: &Image) -> bool {
-    if lineage.deleted.contains_key(&topic_id) {
+fn is_forgotten(held: &Held, topic_id: Uuid, lineage: &Lineage) -> bool {
+    if lineage.has_skipped || lineage.deleted.contains_key(&topic_id) {
         return false;
     }
-    if lineage.has_skipped {
-        return !lineage.is_proven && quorum.broker(held.node_id).is_none();
-    }
-    held.newest.as_ref().map_or(!lineage.is_proven, |newest| newest.topic(topic_id).is_some())
+    // The quorum has shown that it has the bookmark's batch, and so all topics that the broker has known.
+    held.newest.as_ref().map_or(held.bookmark.is_none(), |newest| newest.topic(topic_id).is_some())
 }
 
 impl Held {
@@ -212,9 +202,11 @@ impl Gap {
                  current metadata, as `fencepost cluster grow` does"
             ),
             false => format!(
-                "the controllers do not know {self}: their log was lost, or restored from a backup; this broker's files are \
-                 unchanged, and none may be removed; start the controllers on their current directories, or, if those are \
-                 gone, stop all nodes and run `fencepost cluster recover`"
+                "the controllers do not know {self}; this broker's files are unchanged; if other Fencepost brokers \
+                 keep running and lead all its partitions, keep its log directories aside and start it on new ones; \
+                 if all brokers refuse, also after a restart, the controllers' log was lost or restored from a backup: \
+                 remove no file, and start the controllers on their current directories, or, if those are gone, stop \
+                 all nodes and run `fencepost cluster recover`"
             ),
         }
     }

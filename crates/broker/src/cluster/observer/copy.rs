@@ -45,6 +45,8 @@ struct State {
     log: Option<Log>,
     /// The newest image that a snapshot may be taken of, and the time of its last record.
     offered: Option<(Arc<Image>, Millis)>,
+    /// The same for the newest image of all.
+    newest: Option<(Arc<Image>, Millis)>,
     /// When to begin the copy again.
     restart_at: Option<Nanos>,
     /// Whether the directory still holds the log of a standalone node.
@@ -163,15 +165,15 @@ impl LocalCopy {
         }
     }
 
-    /// Stores `bookmark` before the broker acts on its batch. `has_news` is false if the quorum was only idle.
+    /// Stores `bookmark` before the broker acts on its batch.
     ///
     /// Errors: as [`Self::write`].
-    pub(super) fn mark(self: &Arc<Self>, cx: &Cx, bookmark: Bookmark, has_news: bool) -> Result<(), String> {
+    pub(super) fn mark(self: &Arc<Self>, cx: &Cx, bookmark: Bookmark) -> Result<(), String> {
         let mut state = self.state.lock();
         let file = state.bookmark.take().map_or_else(|| Bookmark::open(&*self.disk), Ok);
         let written =
             file.and_then(|file| state.bookmark.insert(file).write_at(0, &[bookmark.content().as_bytes()]));
-        if has_news && !std::mem::replace(&mut state.is_sync_scheduled, true) {
+        if !std::mem::replace(&mut state.is_sync_scheduled, true) {
             let copy = Arc::clone(self);
             cx.disk_work_after(SYNC_DELAY_MS, move |_| {
                 // A snapshot may have replaced the files meanwhile. A failed disk also fails the next write.
@@ -257,7 +259,9 @@ impl LocalCopy {
         let state = &mut *self.state.lock();
         if let Some(log) = &mut state.log {
             log.update_high_watermark(image.offset().next());
-            state.offered = Some((image, at));
+            // A controller may lose its last no-op in a power cut, and a snapshot could not be truncated.
+            let previous = state.newest.replace((Arc::clone(&image), at));
+            state.offered = previous.filter(|(old, _)| image.is_idle_since(old)).or(Some((image, at)));
         }
     }
 

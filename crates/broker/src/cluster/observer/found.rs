@@ -140,6 +140,7 @@ impl Found {
             };
         }
         let mut log = self.before_hole.as_ref().unwrap_or(&self.log).clone();
+        let bookmark = bookmark.map(|bookmark| bookmark.without_no_ops(log.uncommitted()));
         let end = log.end().0;
         let mut image_at = |offset| log.commit(offset).ok().map(|()| log.image().clone());
         let committed = image_at(bookmark.map_or(Offset(0), |bookmark| bookmark.batch.end_offset));

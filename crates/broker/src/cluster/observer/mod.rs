@@ -92,8 +92,7 @@ struct State {
 struct Effects {
     active: Option<Peer>,
     writes: Vec<CopyWrite>,
-    /// With whether more than time has passed.
-    bookmark: Option<(Bookmark, bool)>,
+    bookmark: Option<Bookmark>,
     /// Whether the image follows a snapshot, which gives no reason for what it lacks.
     has_skipped: bool,
     image: Option<Arc<Image>>,
@@ -232,8 +231,8 @@ impl RemoteQuorum {
                 self.snapshots.continue_from(end_offset, bytes, cx.now.mono);
             }
         }
-        if let Some((bookmark, has_news)) = bookmark {
-            self.copy.mark(cx, bookmark, has_news)?;
+        if let Some(bookmark) = bookmark {
+            self.copy.mark(cx, bookmark)?;
         }
         if let Some(image) = image {
             if has_skipped {
@@ -328,7 +327,7 @@ impl RemoteQuorum {
         }
         if state.observer.is_caught_up() && log.image().offset() > state.image.offset() {
             let has_news = !log.image().is_idle_since(&state.image);
-            effects.bookmark = state.continuity.bookmark(log.image()).map(|bookmark| (bookmark, has_news));
+            effects.bookmark = state.continuity.bookmark(log.image()).filter(|_| has_news);
             self.cluster.deletions.note_seen(cx.now.mono, state.continuity.take_deleted(log.image()));
             state.image = Arc::new(log.image().clone());
             effects.image = Some(Arc::clone(&state.image));

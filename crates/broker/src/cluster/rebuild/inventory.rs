@@ -1,6 +1,6 @@
 //! What one stopped node has: its copy of the metadata, and where each of its logs ends.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::str::SplitWhitespace;
 use std::sync::Arc;
@@ -8,9 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use fencepost_metadata::{Image, read_snapshot};
 use fencepost_storage::{Disk, LogDir, LogFiles, MetaProperties, StorageError, is_topic_name};
-use fencepost_types::{
-    BrokerId, LeaderEpoch, Millis, Offset, PartitionIndex, ProducerId, TopicPartition, Uuid,
-};
+use fencepost_types::{BrokerId, LeaderEpoch, Millis, Offset, ProducerId, TopicPartition, Uuid};
 
 use crate::cluster::continuity::bookmark::{BatchId, Bookmark, word};
 use crate::cluster::continuity::logs::StoredLog;
@@ -41,8 +39,7 @@ pub struct Inventory {
     pub(super) control_batches: Vec<BatchId>,
     /// The logs that have had records.
     pub(super) logs: Vec<LogEnd>,
-    /// The ends of the strays whose partitions have no other directory here. A start may put them back.
-    pub(super) strays: Vec<(Uuid, PartitionIndex, BatchId)>,
+    pub(super) has_strays: bool,
     pub(super) highest_producer_id: i64,
 }
 
@@ -61,7 +58,6 @@ impl Inventory {
     pub fn take(disks: &[Arc<dyn Disk>], owner: &MetaProperties, replays: bool) -> Result<Self, StartError> {
         let mut inventory =
             Self { cluster_id: owner.cluster_id.clone(), node_id: owner.node_id.0, ..Self::default() };
-        let mut live = BTreeSet::new();
         for disk in disks {
             let log_dir = LogDir::look(Arc::clone(disk), MetaProperties::new("", owner.node_id, Uuid::ZERO))?;
             if log_dir.meta().cluster_id != owner.cluster_id {
@@ -75,18 +71,12 @@ impl Inventory {
                 inventory.read_metadata(&log_dir)?;
             }
             for StoredLog { name, topic_id, files, recovery_point, .. } in StoredLog::all_in(&log_dir)? {
-                live.insert((topic_id, name.partition));
                 let last = inventory.read_log(&files, recovery_point)?;
                 inventory.logs.extend(last.map(|last| LogEnd { name, topic_id, last }));
             }
-            for stray in log_dir.strays()?.into_iter().filter(|stray| !stray.is_topic_deleted) {
-                let last = inventory.read_log(&LogFiles::new(disk, stray.name), Offset(i64::MAX))?;
-                inventory.strays.extend(last.map(|last| (stray.topic_id, stray.partition, last)));
-            }
+            inventory.has_strays |= log_dir.strays()?.iter().any(|stray| stray.needless_since.is_none());
             inventory.directories.push(log_dir.directory_id());
         }
-        inventory.strays.retain(|(topic_id, index, _)| !live.contains(&(*topic_id, *index)));
-        inventory.strays.sort_unstable();
         Ok(inventory)
     }
 
@@ -121,8 +111,8 @@ impl Inventory {
         for LogEnd { name, topic_id, last } in &self.logs {
             line(format_args!("log {} {} {} {last}", name.topic, name.partition, topic_id.to_text()));
         }
-        for (topic_id, index, last) in &self.strays {
-            line(format_args!("stray {} {index} {last}", topic_id.to_text()));
+        if self.has_strays {
+            line(format_args!("stray"));
         }
         let snapshot = self.image.clone().map(|image| snapshot_bytes(image, Millis(0))).unwrap_or_default();
         let mut bytes = [text.as_bytes(), &[0], &snapshot].concat();
@@ -138,7 +128,9 @@ impl Inventory {
     fn read_metadata(&mut self, log_dir: &LogDir) -> Result<(), StorageError> {
         self.bookmark = Bookmark::read(&**log_dir.disk())?;
         if let Ok(found) = Found::read(log_dir, self.id()) {
-            self.image = found.held(self.id(), None).newest;
+            let held = found.held(self.id(), self.bookmark);
+            self.image = held.newest;
+            self.bookmark = held.bookmark;
             (self.first_offset, self.control_batches) =
                 (found.history.first_offset, found.history.control_batches);
         }
@@ -182,11 +174,7 @@ impl Inventory {
                 topic_id: Uuid::parse(words.next()?)?,
                 last: BatchId::parse(words)?,
             }),
-            "stray" => self.strays.push((
-                Uuid::parse(words.next()?)?,
-                PartitionIndex(word(words)?),
-                BatchId::parse(words)?,
-            )),
+            "stray" => self.has_strays = true,
             _ => return None,
         }
         Some(())

@@ -1,23 +1,17 @@
 //! Which replicas of a partition may lead first under the new controllers.
 
 use fencepost_metadata::image::{LOST, LeaderRecoveryState, Partition};
-use fencepost_types::{BrokerId, LeaderEpoch, Offset};
+use fencepost_types::BrokerId;
 
 use crate::cluster::continuity::bookmark::BatchId;
 
 /// A replica on a broker that has an inventory.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Debug)]
 pub(super) struct Candidate {
     pub(super) id: BrokerId,
     /// `None` if its log was never written, or is gone.
     pub(super) last: Option<BatchId>,
     pub(super) has_forked: bool,
-}
-
-impl Candidate {
-    pub(super) fn end(&self) -> Option<(LeaderEpoch, Offset)> {
-        self.last.map(|last| (last.epoch, last.end_offset))
-    }
 }
 
 /// The replicas that have every committed record by the word of the metadata.
@@ -47,7 +41,7 @@ pub(super) fn choose(partition: &Partition, candidates: &[Candidate], is_outdate
     }
     let rank = |one: &Candidate| {
         let is_sound = partition.directory(one.id) != Some(LOST);
-        (is_sound, one.last.is_some(), is_trusted(one), !one.has_forked, one.end())
+        (is_sound, one.last.is_some(), is_trusted(one), !one.has_forked, one.last.map(|last| last.end()))
     };
     let best = candidates.iter().map(rank).max();
     candidates.iter().filter(|one| Some(rank(one)) == best).map(|one| one.id).collect()
@@ -55,6 +49,7 @@ pub(super) fn choose(partition: &Partition, candidates: &[Candidate], is_outdate
 
 /// Leaves the partition as a controller does that has fenced all brokers, the `chosen` ones last.
 pub(super) fn await_election(partition: &mut Partition, chosen: Vec<BrokerId>, has_elr: bool) {
+    assert!(chosen.iter().all(|id| partition.replicas.contains(id)), "{chosen:?} in {partition:?}");
     let first = chosen.first().or(partition.replicas.first()).into_iter().copied().collect();
     (partition.leader, partition.leader_recovery_state) = (BrokerId::NONE, LeaderRecoveryState::Recovered);
     (partition.isr, partition.eligible_leader_replicas, partition.last_known_elr) =

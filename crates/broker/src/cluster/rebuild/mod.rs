@@ -11,20 +11,22 @@ mod topics;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use fencepost_config::ConfigResource;
 use fencepost_metadata::image::{Broker, Partition, PartitionEpoch, Topic};
 use fencepost_metadata::{Image, ImageFold, MetadataRecord};
-use fencepost_records::persisted::{ProducerIdsRecord, RemoveTopicRecord};
+use fencepost_records::persisted::{ConfigRecord, ProducerIdsRecord, RemoveTopicRecord};
 use fencepost_types::{BrokerId, LeaderEpoch, Offset, PartitionIndex, Uuid};
 
 use super::continuity::bookmark::BatchId;
-use super::continuity::rule::LOST_PRODUCER_IDS_MAX;
 use super::incarnation;
 pub use inventory::Inventory;
 use leaders::Candidate;
 
-/// How far epochs and the offset are raised above all that is known. A client or an absent broker may have seen later ones.
+/// How far the counters are raised above all that is known. A client or an absent broker may have seen later ones.
 const EPOCH_MARGIN: i32 = 1_000;
 const OFFSET_MARGIN: i64 = 100_000_000;
+const PRODUCER_ID_MARGIN: i64 = 1_000_000;
+const UNCLEAN_ELECTIONS: &str = "unclean.leader.election.enable";
 
 /// What new controllers begin with.
 #[derive(Debug)]
@@ -77,7 +79,6 @@ pub fn rebuild_metadata(all: &[Inventory], without: &[i32]) -> Result<Rebuilt, O
         node.logs.iter().try_for_each(|log| draft.adopt(node, log))?;
         draft.note_doubts(node);
     }
-    all.iter().for_each(|node| draft.count_strays(node));
     let image = draft.image().clone();
     image.brokers().values().try_for_each(|broker| draft.fence(broker))?;
     for topic in image.topics().iter() {
@@ -87,6 +88,7 @@ pub fn rebuild_metadata(all: &[Inventory], without: &[i32]) -> Result<Rebuilt, O
             draft.write(RemoveTopicRecord { topic_id: topic.id })?;
         }
     }
+    draft.forbid_unclean_elections()?;
     draft.finish()
 }
 
@@ -103,24 +105,32 @@ impl<'a> Draft<'a> {
             for log in &node.logs {
                 // An interrupted move leaves a replica in two directories.
                 let end = ends.entry((log.topic_id, log.name.partition, node.id())).or_insert(log.last);
-                *end = log.last.max(*end);
+                *end = std::cmp::max_by_key(log.last, *end, BatchId::end);
             }
         }
         let (fold, warnings, diverged) = (ImageFold::new(image.clone()), BTreeSet::new(), BTreeMap::new());
         Ok(Self { all, source, forked, ends, fold, warnings, diverged })
     }
 
-    fn count_strays(&mut self, node: &Inventory) {
-        for (topic_id, index, last) in &node.strays {
-            if self.image().topic(*topic_id).is_some() {
-                self.ends.insert((*topic_id, *index, node.id()), *last);
-            } else {
+    /// With unclean elections, the first broker to start would lead, however outdated it is. The controllers' own files
+    /// are unknown here, so a default for the cluster overrules them.
+    fn forbid_unclean_elections(&mut self) -> Result<(), Obstacle> {
+        let mut configs = self.image().configs().clone();
+        let cluster = ConfigResource::all_brokers();
+        if configs.value(&cluster, UNCLEAN_ELECTIONS).is_none() {
+            configs.set(cluster, UNCLEAN_ELECTIONS, Some("not set"));
+        }
+        for (resource, values) in configs.iter() {
+            let old = values.get(UNCLEAN_ELECTIONS).map_or("false", |value| value.trim());
+            if !old.eq_ignore_ascii_case("false") {
+                self.set(resource, UNCLEAN_ELECTIONS, "false")?;
                 self.warnings.insert(format!(
-                    "broker {} has -stray directories of topics that this metadata lacks; to serve one, rename it to TOPIC-PARTITION and take the inventory again",
-                    node.node_id
+                    "{UNCLEAN_ELECTIONS} was {old} for {resource}, and is now false so that no outdated broker leads; \
+                     you may undo that once all replicas are in sync"
                 ));
             }
         }
+        Ok(())
     }
 
     fn note_doubts(&mut self, node: &Inventory) {
@@ -133,6 +143,11 @@ impl<'a> Draft<'a> {
         }
         let registered = self.image().broker(node.id());
         let doubts = [
+            (
+                node.has_strays,
+                "has -stray directories, which are not used; if the emptied or restored controllers have caused one, \
+                 rename it to TOPIC-PARTITION and take the inventory again",
+            ),
             (
                 self.forked.contains(&node.id()),
                 "has followed the emptied or restored controllers, so the other nodes' metadata goes first",
@@ -163,8 +178,8 @@ impl<'a> Draft<'a> {
             .chain([broker])
             .max_by_key(|known| (known.epoch, incarnation::restarts(known)))
             .unwrap_or(broker);
-        let marked = self.node(broker.id).and_then(|node| node.bookmark);
-        let epoch = marked.map_or(newest.epoch, |bookmark| bookmark.broker_epoch.max(newest.epoch));
+        let marked = self.all.iter().filter(|node| node.id() == broker.id).filter_map(|node| node.bookmark);
+        let epoch = marked.map(|bookmark| bookmark.broker_epoch).fold(newest.epoch, Ord::max);
         self.write(Broker { epoch, fenced: true, ..newest.clone() }.to_record())
     }
 
@@ -224,11 +239,20 @@ impl<'a> Draft<'a> {
             (offset, epoch, producer_id) =
                 (offset.max(known.0.0), epoch.max(known.1.0), producer_id.max(known.2.0));
         }
-        let next_producer_id = producer_id.saturating_add(LOST_PRODUCER_IDS_MAX);
+        let next_producer_id = producer_id.saturating_add(PRODUCER_ID_MARGIN);
         self.write(ProducerIdsRecord { broker_id: -1, broker_epoch: -1, next_producer_id })?;
         let (end_offset, epoch) = (offset.saturating_add(OFFSET_MARGIN), raised(epoch, "the metadata log")?);
         let image = self.image().clone().as_of(Offset(end_offset), LeaderEpoch(epoch));
         Ok(Rebuilt { image, source: self.source.node_id, warnings: self.warnings.into_iter().collect() })
+    }
+
+    fn set(&mut self, resource: &ConfigResource, key: &str, value: &str) -> Result<(), Obstacle> {
+        self.write(ConfigRecord {
+            resource_type: resource.kind.0,
+            resource_name: resource.name.clone(),
+            name: key.to_owned(),
+            value: Some(value.to_owned()),
+        })
     }
 
     fn write(&mut self, record: impl Into<MetadataRecord>) -> Result<(), Obstacle> {

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use fencepost_config::{OFFSETS_TOPIC, ResourceType, TRANSACTION_STATE_TOPIC};
+use fencepost_config::{ConfigResource, OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
 use fencepost_metadata::image::{Partition, UNASSIGNED};
-use fencepost_records::persisted::{ConfigRecord, PartitionRecord, RemoveTopicRecord, TopicRecord};
-use fencepost_types::PartitionIndex;
+use fencepost_records::persisted::{PartitionRecord, TopicRecord};
+use fencepost_types::{BrokerId, PartitionIndex};
 
 use super::inventory::{Inventory, LogEnd};
 use super::{Draft, Obstacle};
@@ -19,26 +19,25 @@ impl Draft<'_> {
         let own = node.image.as_ref().map(|image| image.topic(log.topic_id));
         // If the node's own copy has the topic and the chosen one continues that, the topic was deleted.
         let is_new = own.map_or(is_ahead, |topic| topic.is_none() || self.forked.contains(&node.id()));
-        let taken = self.image().topic_by_name(&log.name.topic).map(|topic| topic.id);
         if self.image().topic(log.topic_id).is_none() {
-            let is_in_use = |id| {
-                self.all
-                    .iter()
-                    .any(|other| self.is_ahead(other) && other.logs.iter().any(|log| log.topic_id == id))
-            };
-            if !is_new || taken.is_some_and(|id| !is_ahead || is_in_use(id)) {
+            if !is_new || self.image().topic_by_name(&log.name.topic).is_some() {
                 self.warnings.insert(format!(
-                    "broker {} has records of a topic {} that was deleted or replaced; it will keep them as strays",
+                    "broker {} has records of a topic {} that was deleted, or has another id in the metadata; it will \
+                     keep them as strays",
                     node.node_id, log.name.topic
                 ));
                 return Ok(());
             }
-            taken.into_iter().try_for_each(|topic_id| self.write(RemoveTopicRecord { topic_id }))?;
             self.add_topic(log)?;
         }
+        // A shorter log may be left from before a move, and lack markers and tombstones that are cleaned away.
+        let supersedes = |id: &BrokerId| {
+            let last = self.ends.get(&(log.topic_id, log.name.partition, *id));
+            *id == node.id() || last.is_some_and(|last| last.end() > log.last.end())
+        };
         match self.partition_of(log).cloned() {
             None => self.add_partitions(node, log),
-            Some(mut partition) if is_ahead && !partition.replicas.contains(&node.id()) => {
+            Some(mut partition) if is_ahead && !partition.replicas.iter().any(supersedes) => {
                 partition.replicas.push(node.id());
                 partition.directories.push(UNASSIGNED);
                 self.write(partition.to_record(log.topic_id, log.name.partition))
@@ -58,12 +57,7 @@ impl Draft<'_> {
         let policy =
             if [OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC].contains(&topic) { "compact" } else { "delete" };
         for (key, value) in [("cleanup.policy", policy), ("retention.ms", "-1"), ("retention.bytes", "-1")] {
-            self.write(ConfigRecord {
-                resource_type: ResourceType::TOPIC.0,
-                resource_name: topic.to_owned(),
-                name: key.to_owned(),
-                value: Some(value.to_owned()),
-            })?;
+            self.set(&ConfigResource::topic(topic), key, value)?;
         }
         self.warnings.insert(format!(
             "the topic {topic} is rebuilt from its logs, with unlimited retention; check its settings"

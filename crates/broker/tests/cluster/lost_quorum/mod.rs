@@ -49,11 +49,14 @@ fn stop_all(c: &Cluster, removed: &[&str]) {
     c.stop_controllers();
     for id in ALL {
         c.kill(id);
-        let disk = c.disk(id, 0);
-        let is_meant = |path: &&String| removed.iter().any(|name| path.starts_with(name));
-        disk.files().iter().filter(is_meant).for_each(|path| disk.remove(path).unwrap());
+        remove(&c.disk(id, 0), removed);
     }
     c.advance_ms(1_000);
+}
+
+fn remove(disk: &TestDisk, names: &[&str]) {
+    let is_meant = |path: &&String| names.iter().any(|name| path.starts_with(name));
+    disk.files().iter().filter(is_meant).for_each(|path| disk.remove(path).unwrap());
 }
 
 fn contents(disk: &TestDisk) -> BTreeMap<String, Vec<u8>> {

@@ -10,6 +10,8 @@ use fencepost_types::{BrokerId, Uuid};
 
 use super::*;
 
+const UNCLEAN: &str = "unclean.leader.election.enable";
+
 fn inventories(c: &Cluster, ids: &[i32]) -> Vec<Inventory> {
     ids.iter().map(|id| c.inventory(*id)).collect()
 }
@@ -86,23 +88,54 @@ fn an_emptied_log_keeps_its_end() {
 
 /// An earlier release has set every log aside under empty controllers. The backup has all three in sync.
 #[test]
-fn strays_that_will_return_count_as_logs() {
+fn strays_are_named_and_count_once_they_are_renamed() {
     let c = cluster(&[]);
-    let backups = [c.empty_controllers(), c.back_up_controllers()];
+    let backup = c.back_up_controllers();
     c.stop(3);
     assert_eq!(c.produce("t", 0, -1, &["b"]), 0);
     stop_all(&c, &[COPY, BOOKMARK]);
     crate::strays::set_all_aside(&c, crate::strays::STRAY);
-    let [with_empty, with_backup] = backups.map(|backup| {
-        c.restore_controllers(&backup);
-        let owner = MetaProperties::new(CLUSTER_ID, BrokerId(CONTROLLERS[0]), Uuid::ZERO);
-        let controller = Inventory::take(&[Arc::new(c.back_up_controllers())], &owner, false).unwrap();
-        [inventories(&c, &ALL), vec![controller]].concat()
-    });
-    let warnings = rebuild_metadata(&with_empty, &[]).unwrap().warnings;
-    assert!(warnings.iter().any(|warning| warning.contains("broker 1 has -stray")), "{warnings:?}");
-    recover(&c, &with_backup);
+    c.restore_controllers(&backup);
+    let owner = MetaProperties::new(CLUSTER_ID, BrokerId(CONTROLLERS[0]), Uuid::ZERO);
+    let controller = Inventory::take(&[Arc::new(c.back_up_controllers())], &owner, false).unwrap();
+    let all = || [inventories(&c, &ALL), vec![controller.clone()]].concat();
+    let warnings = rebuild_metadata(&all(), &[]).unwrap().warnings;
+    assert!(warnings.iter().any(|warning| warning.contains("node 1 has -stray")), "{warnings:?}");
+    ALL.into_iter().for_each(|id| c.disk(id, 0).rename(crate::strays::STRAY, "t-0").unwrap());
+    recover(&c, &all());
     assert_eq!(c.values("t", 0), ["a", "b", "new"]);
+}
+
+/// The topic, the cluster's default or the controllers' own file allows unclean elections.
+#[test]
+fn an_outdated_broker_that_starts_first_is_not_elected() {
+    for resource in [Some((2, "t")), Some((4, "")), None] {
+        let c = cluster(if resource.is_none() { &[(UNCLEAN, "true")] } else { &[] });
+        resource.into_iter().for_each(|(kind, name)| c.set_config(kind, name, UNCLEAN, "true"));
+        c.stop(3);
+        assert_eq!(c.produce("t", 0, -1, &["b"]), 0);
+        stop_all(&c, &[]);
+        recover(&c, &inventories(&c, &ALL));
+        assert_eq!(c.values("t", 0), ["a", "b", "new"], "{resource:?}");
+    }
+}
+
+/// Broker 3 has missed that `t` was replaced and that `u` moved away, and has lost its metadata.
+#[test]
+fn a_broker_that_knows_nothing_brings_no_old_log_back() {
+    let c = cluster(&[]);
+    c.create_topic("u", &[&ALL], &[]);
+    assert_eq!(c.produce("u", 0, -1, &["x"]), 0);
+    c.stop(3);
+    c.delete_topic("t");
+    c.create_topic("t", &[&ALL], &[]);
+    assert_eq!(c.reassign("u", 0, &[1, 2]), 0);
+    assert_eq!((c.produce("t", 0, -1, &["b"]), c.produce("u", 0, -1, &["y"])), (0, 0));
+    stop_all(&c, &[]);
+    remove(&c.disk(3, 0), &[COPY, BOOKMARK]);
+    recover(&c, &inventories(&c, &ALL));
+    assert_eq!(c.values("t", 0), ["b", "new"]);
+    assert_eq!(c.partition("u", 0).replicas, [1, 2].map(BrokerId));
 }
 
 /// Java brokers and earlier releases have no bookmark, so nothing shows which copy was committed.
@@ -149,6 +182,7 @@ fn a_copy_of_the_restored_log_is_not_chosen() {
         let backup = c.back_up_controllers();
         c.move_leader("t", 0, 2);
         c.set_config(2, "t", "retention.ms", "-1");
+        c.set_config(4, "", UNCLEAN, "false");
         send(&c, "b");
         let configs = c.image().configs().clone();
         stop_all(&c, &[]);
