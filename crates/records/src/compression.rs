@@ -21,6 +21,8 @@ mod decoder;
 #[cfg(feature = "compression")]
 mod encoder;
 #[cfg(feature = "compression")]
+mod gzip;
+#[cfg(feature = "compression")]
 mod lz4;
 #[cfg(feature = "compression")]
 mod plain;
@@ -36,6 +38,11 @@ pub use bound::inflated_bytes_max;
 
 /// A byte of an LZ4 length adds at most 255 bytes.
 const LZ4_RATIO_MAX: usize = 255;
+
+/// The most gzip members or snappy streams without content that may follow each other. Java's readers skip each with a
+/// recursive call, and so run out of stack.
+#[cfg(feature = "compression")]
+const EMPTY_STREAMS_MAX: usize = 100;
 
 /// A codec and its compression level.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -75,7 +82,7 @@ pub fn decompress(codec: CompressionType, payload: &[u8]) -> Result<Vec<u8>, Com
     match codec {
         CompressionType::None => Ok(payload.to_vec()),
         #[cfg(feature = "compression")]
-        _ => decoder::Decoder::new(codec, payload)?.for_stored(true).read_all(DECOMPRESSED_BATCH_BYTES_MAX),
+        _ => decoder::Decoder::new(codec, payload, true)?.read_all(DECOMPRESSED_BATCH_BYTES_MAX),
         #[cfg(not(feature = "compression"))]
         _ => Err(CompressionError::Unsupported),
     }
@@ -106,8 +113,9 @@ pub(crate) fn walk_as(
         CompressionType::None => walk::walk(payload, count, visit),
         #[cfg(feature = "compression")]
         _ => {
-            let decoder = decoder::Decoder::new(codec, payload).map_err(RecordError::Compression)?;
-            let mut window = window::Window::new(decoder.for_stored(is_stored), |_: &[u8]| ());
+            let decoder =
+                decoder::Decoder::new(codec, payload, is_stored).map_err(RecordError::Compression)?;
+            let mut window = window::Window::new(decoder, |_: &[u8]| ());
             walk::walk_source(&mut window, count, record_bytes_max, visit)
         }
         #[cfg(not(feature = "compression"))]
@@ -154,7 +162,7 @@ pub fn repack(
             walk::walk(payload, count, visit)?;
             take(payload);
         } else {
-            let decoder = decoder::Decoder::new(codec, payload).map_err(RecordError::Compression)?;
+            let decoder = decoder::Decoder::new(codec, payload, false).map_err(RecordError::Compression)?;
             walk::walk_source(&mut window::Window::new(decoder, take), count, record_bytes_max, visit)?;
         }
         Ok(match out {

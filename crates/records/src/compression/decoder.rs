@@ -1,12 +1,9 @@
 //! A streaming decoder for all codecs.
 
-use std::io::Read;
-
 use alloc::vec::Vec;
-use flate2::bufread::MultiGzDecoder;
 
 use super::plain::Plain;
-use super::{CompressionError, CompressionType, lz4, snappy, zstd};
+use super::{CompressionError, CompressionType, gzip, lz4, snappy, zstd};
 
 /// Maximum decompressed bytes requested from gzip or zstd at a time. Small payloads use less.
 const PIECE_BYTES_MAX: usize = 64 * 1024;
@@ -25,36 +22,42 @@ pub(super) struct Decoder<'a> {
 // Only one exists at a time, on the stack, so the variants need no boxing.
 #[allow(clippy::large_enum_variant)]
 enum Stream<'a> {
-    Gzip(MultiGzDecoder<&'a [u8]>),
+    Gzip(gzip::Members<'a>),
     Snappy(snappy::Blocks<'a>),
     Lz4(lz4::Frame<'a>),
     Zstd(zstd::Frames<'a>),
 }
 
 impl<'a> Decoder<'a> {
-    /// Starts on `payload`. Errors: an invalid stream header.
-    pub(super) fn new(codec: CompressionType, payload: &'a [u8]) -> Result<Self, CompressionError> {
+    /// Starts on `payload`. If it `is_stored`, all that any release has accepted can be read.
+    ///
+    /// Errors: an invalid stream header.
+    pub(super) fn new(
+        codec: CompressionType,
+        payload: &'a [u8],
+        is_stored: bool,
+    ) -> Result<Self, CompressionError> {
         let corrupt = CompressionError::Corrupt(codec);
         let stream = match codec {
             CompressionType::None => unreachable!("plain payloads have no decoder"),
-            CompressionType::Gzip => Stream::Gzip(MultiGzDecoder::new(payload)),
-            CompressionType::Snappy => Stream::Snappy(snappy::Blocks::new(payload).ok_or(corrupt)?),
-            CompressionType::Lz4 => Stream::Lz4(lz4::Frame::new(payload).ok_or(corrupt)?),
-            CompressionType::Zstd => Stream::Zstd(zstd::Frames::new(payload).ok_or(corrupt)?),
+            CompressionType::Gzip => Stream::Gzip(gzip::Members::new(payload, is_stored)),
+            CompressionType::Snappy => {
+                Stream::Snappy(snappy::Blocks::new(payload, is_stored).ok_or(corrupt)?)
+            }
+            CompressionType::Lz4 => {
+                let mut frame = lz4::Frame::new(payload).ok_or(corrupt)?;
+                frame.is_stored = is_stored;
+                Stream::Lz4(frame)
+            }
+            CompressionType::Zstd => Stream::Zstd(zstd::Frames::new(payload, is_stored).ok_or(corrupt)?),
         };
+        let is_new_zstd = codec == CompressionType::Zstd && !is_stored;
+        let piece_bytes_min = if is_new_zstd { zstd::ONE_PASS_BYTES_MAX } else { PIECE_BYTES_MIN };
         Ok(Self {
             codec,
             stream,
-            piece_bytes: (payload.len() * USUAL_RATIO).clamp(PIECE_BYTES_MIN, PIECE_BYTES_MAX),
+            piece_bytes: (payload.len() * USUAL_RATIO).clamp(piece_bytes_min, PIECE_BYTES_MAX),
         })
-    }
-
-    /// Lets it read all that any release has accepted.
-    pub(super) fn for_stored(mut self, is_stored: bool) -> Self {
-        if let Stream::Lz4(frame) = &mut self.stream {
-            frame.is_stored = is_stored;
-        }
-        self
     }
 
     /// Appends the next piece to `out`. At the end of the payload it appends nothing and returns false.
@@ -62,7 +65,7 @@ impl<'a> Decoder<'a> {
         let corrupt = CompressionError::Corrupt(self.codec);
         match &mut self.stream {
             Stream::Gzip(decoder) => {
-                Ok(out.append(self.piece_bytes, |room| fill(decoder, room)).ok_or(corrupt)? > 0)
+                Ok(out.append(self.piece_bytes, |room| decoder.fill(room)).ok_or(corrupt)? > 0)
             }
             Stream::Zstd(frames) => {
                 Ok(out.append(self.piece_bytes, |room| frames.read_some(room)).ok_or(corrupt)? > 0)
@@ -85,18 +88,4 @@ impl<'a> Decoder<'a> {
         }
         Ok(out.into_vec())
     }
-}
-
-/// Reads until `out` is full or the payload ends. Returns the number of bytes, or `None` on an error.
-fn fill(reader: &mut impl Read, out: &mut [u8]) -> Option<usize> {
-    let mut filled = 0;
-    while filled < out.len() {
-        match reader.read(&mut out[filled..]) {
-            Ok(0) => break,
-            Ok(count) => filled += count,
-            Err(error) if error.kind() == std::io::ErrorKind::Interrupted => {}
-            Err(_) => return None,
-        }
-    }
-    Some(filled)
 }

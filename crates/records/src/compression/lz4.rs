@@ -29,6 +29,8 @@ pub(super) struct Frame<'a> {
     block_checksum: bool,
     content_checksum: bool,
     done: bool,
+    /// Java takes a block without content for the end of the frame, so no content may follow one.
+    has_empty_block: bool,
     /// Earlier releases have also stored blocks that end too soon after a match, which only `lz4_flex` reads.
     pub(super) is_stored: bool,
 }
@@ -57,6 +59,7 @@ impl<'a> Frame<'a> {
             block_checksum: flags & BLOCK_CHECKSUM != 0,
             content_checksum: flags & CONTENT_CHECKSUM != 0,
             done: false,
+            has_empty_block: false,
             is_stored: false,
         })
     }
@@ -93,8 +96,9 @@ impl<'a> Frame<'a> {
             }
             room[..length].copy_from_slice(block);
             Some(length)
-        });
-        written.map(|_| true)
+        })?;
+        self.has_empty_block |= written == 0;
+        (written == 0 || !self.has_empty_block || self.is_stored).then_some(true)
     }
 
     /// The most that its blocks can hold; `None` if the frame is truncated.

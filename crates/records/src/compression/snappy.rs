@@ -3,6 +3,7 @@
 
 use alloc::vec::Vec;
 
+use super::EMPTY_STREAMS_MAX;
 use super::plain::Plain;
 
 const MAGIC: [u8; 8] = [0x82, b'S', b'N', b'A', b'P', b'P', b'Y', 0];
@@ -20,6 +21,7 @@ pub(super) struct Blocks<'a> {
     rest: &'a [u8],
     framed: bool,
     done: bool,
+    is_stored: bool,
 }
 
 /// One raw block.
@@ -31,10 +33,10 @@ pub(super) struct Block<'a> {
 
 impl<'a> Blocks<'a> {
     /// Returns `None` if the stream's version is below 1, which no reader accepts.
-    pub(super) fn new(payload: &'a [u8]) -> Option<Self> {
+    pub(super) fn new(payload: &'a [u8], is_stored: bool) -> Option<Self> {
         let framed = payload.len() >= HEADER_BYTES && payload.starts_with(&MAGIC);
         let rest = if framed { skip_header(payload)? } else { payload };
-        Some(Self { rest, framed, done: false })
+        Some(Self { rest, framed, done: false, is_stored })
     }
 
     /// The next block; `Some(None)` at the end, `None` where the framing is wrong.
@@ -47,8 +49,10 @@ impl<'a> Blocks<'a> {
             return Some(Some(Block::new(self.rest)?));
         }
         // Streams can be concatenated, so a header may appear in place of a length.
+        let mut headers = 0;
         while self.rest.starts_with(&MAGIC) {
-            self.rest = skip_header(self.rest)?;
+            headers += 1;
+            self.rest = skip_header(self.rest).filter(|_| headers <= EMPTY_STREAMS_MAX || self.is_stored)?;
         }
         if self.rest.is_empty() {
             self.done = true;
@@ -78,7 +82,7 @@ impl<'a> Block<'a> {
 
 /// The sum of the sizes that the blocks declare, which none may exceed; `None` if the framing is invalid.
 pub(super) fn plain_bytes_max(payload: &[u8]) -> Option<usize> {
-    let (mut blocks, mut bytes) = (Blocks::new(payload)?, 0_usize);
+    let (mut blocks, mut bytes) = (Blocks::new(payload, true)?, 0_usize);
     while let Some(block) = blocks.next_block()? {
         bytes = bytes.checked_add(block.plain_bytes)?;
     }

@@ -301,3 +301,41 @@ proptest! {
         prop_assert_eq!(agreed, walked.is_ok());
     }
 }
+
+/// `testdata/README.md` explains the rows. They run in order, because a decoder is used again.
+#[test]
+fn no_payload_is_accepted_that_kafka_or_java_refuses() {
+    let stored_earlier = include_str!("../../testdata/frames-stored.tsv");
+    let bytes = |word: &str| {
+        let (digits, count) = word.split_once('*').unwrap_or((word, "1"));
+        hex::decode(digits).unwrap().repeat(count.parse().unwrap())
+    };
+    let mut only_read = 0;
+    for line in include_str!("../../testdata/frames.tsv").lines() {
+        let [codec_name, name, words, kafka, java, ours] = Vec::from_iter(line.split('\t'))[..] else {
+            panic!("{line}")
+        };
+        let codec = CompressionType::from_name(codec_name).unwrap();
+        let payload = Vec::from_iter(words.split(' ').map(bytes)).concat();
+        let is_accepted = walk_as(false, codec, &payload, 1, i32::MAX, |_| ()).is_ok();
+        assert!(!is_accepted || (kafka, java) == ("0", "reads"), "{codec}: {name}");
+        assert_eq!(is_accepted, ours == "0", "{codec}: {name}");
+        let repacked = repack(codec, &payload, Compression::NONE, usize::MAX, 1, i32::MAX, |_| ());
+        assert_eq!(repacked.is_ok(), is_accepted, "{codec}: {name}");
+        if is_accepted || stored_earlier.lines().any(|it| it.split_once('\t') == Some((codec_name, name))) {
+            assert_eq!(walk(codec, &payload, 1, i32::MAX, |_| ()), Ok(()), "{codec}: {name}");
+            assert!(read(codec, &payload).unwrap().ends_with(b"aaaaaaa\0"), "{codec}: {name}");
+            only_read += usize::from(!is_accepted);
+        }
+    }
+    assert_eq!(only_read, stored_earlier.lines().count());
+}
+
+/// The frame has 10,011 bytes and a window of 2 GiB. A stored batch of its size is read in smaller pieces.
+#[test]
+fn a_zstd_frame_that_is_accepted_in_one_pass_stays_readable() {
+    let frame = hex::decode("28b52ffd80a81b270000500000b09c0100000001a09c018238016109000000").unwrap();
+    for is_stored in [false, true] {
+        assert_eq!(walk_as(is_stored, CompressionType::Zstd, &frame, 1, i32::MAX, |_| ()), Ok(()));
+    }
+}
