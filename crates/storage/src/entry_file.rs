@@ -165,8 +165,10 @@ impl<E: Entry> EntryFile<E> {
     /// plausible. So this also tries to overwrite one with ones, which makes the next start rebuild the file.
     pub(crate) fn reject(&self, block: &Block<E>) -> StorageError {
         let _ = block.file.write_at(block.position(), &[&vec![0xff; E::BYTES]]);
-        let problem =
-            format!("the entries from byte {} on are damaged; a restart rebuilds them", block.position());
+        let problem = format!(
+            "the entries from byte {} on are damaged, and are rebuilt at the next start at the latest",
+            block.position()
+        );
         StorageError::Corrupt { path: self.path.clone(), problem }
     }
 
@@ -179,7 +181,7 @@ impl<E: Entry> EntryFile<E> {
 
     /// The error for a reader, after [`Self::refute`].
     pub(crate) fn refutation(&self) -> Option<StorageError> {
-        let problem = "it does not match the log; a restart rebuilds it";
+        let problem = "it does not match the log, and is rebuilt at the next start at the latest";
         self.is_refuted
             .then(|| StorageError::Corrupt { path: self.path.clone(), problem: problem.to_owned() })
     }

@@ -19,6 +19,8 @@ pub(crate) const FAILED_NAMES_FILE: &str = "fencepost.failed-sync-names";
 pub const RESTORE_DIRECTORY: &str = "fencepost.unfinished.restore";
 /// Holds the offset up to which we have left gaps between a partition's segments, in case the cleaner checkpoint is deleted.
 pub(crate) const GAPS_FILE: &str = "fencepost.gaps";
+/// Holds the number of entries in each transaction index of a partition. Kafka ignores it.
+pub(crate) const ABORT_COUNTS_FILE: &str = "fencepost.abort-counts";
 /// Holds the offset from which a repair has outdated a partition's indexes and snapshots, until recovery has rebuilt them.
 pub(crate) const REBUILD_FILE: &str = "fencepost.rebuild";
 

@@ -77,7 +77,7 @@ pub use error::{AppendError, FollowError, ReadError, Shortage, StorageError};
 pub use fetched::{BatchFault, FetchedBatches};
 pub use file_name::{FAILED_SYNC_FILE, PartitionDirKind, RESTORE_DIRECTORY, is_topic_name};
 pub use journal::{Journal, JournalReplay, JournaledBatches};
-pub use log::{AbortSearch, BatchListing, LogSearch, SearchStep};
+pub use log::{AbortRebuild, AbortSearch, BatchListing, LogSearch, SearchStep};
 pub use log::{
     AppendOutcome, Appended, Counted, Cut, FlushScope, FlushTicket, FoundTimestamp, FutureLog, FuturePiece,
     Inspection, Log, LogFault, LogPosition, LogRecords, MarkerAppend, ReadSlice, Recovery, RecoveryReport,

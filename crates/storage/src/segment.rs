@@ -46,6 +46,8 @@ pub(crate) struct Segment {
     pub(crate) offset_index: OffsetIndex,
     pub(crate) time_index: TimeIndex,
     pub(crate) txn_index: TxnIndex,
+    /// Whether a rebuild of `txn_index` is under way or has failed.
+    pub(crate) has_begun_rebuild: bool,
     pub(crate) damage: KnownDamage,
     pub(crate) largest: LargestTimestamp,
     /// Largest timestamp of the first batch; `None` while there is none, or where it was not looked up.
@@ -86,6 +88,7 @@ impl Segment {
             offset_index: OffsetIndex::absent(path(FileKind::OffsetIndex)),
             time_index: TimeIndex::absent(path(FileKind::TimeIndex)),
             txn_index: TxnIndex::absent(path(FileKind::TxnIndex)),
+            has_begun_rebuild: false,
             damage: KnownDamage::default(),
             largest: LargestTimestamp::NONE,
             first_timestamp: None,
@@ -159,6 +162,7 @@ impl Segment {
             offset_index,
             time_index,
             txn_index,
+            has_begun_rebuild: false,
             damage: KnownDamage::default(),
             largest: LargestTimestamp::NONE,
             first_timestamp: None,

@@ -212,6 +212,8 @@ fn an_emptied_transaction_index_is_made_good() {
     for name in names(&disk, NAME).iter().filter(|name| name.ends_with(".txnindex")) {
         damage(&disk, &format!("{NAME}/{name}"), Vec::clear);
     }
+    // Apache Kafka does not count the entries.
+    damage(&disk, &format!("{NAME}/fencepost.abort-counts"), Vec::clear);
     assert!(!aborted.is_empty());
     assert_eq!(reopen(&disk, end, &config()).unwrap().aborted_transactions_in(Offset(0), end), aborted);
 }

@@ -221,7 +221,7 @@ fn validated(batch: &Batch) -> ValidatedBatch {
 
 /// Appending what Kafka appended, with its settings and restarts, gives Kafka's directory, file for file and byte for
 /// byte: rolls by size and by time, all indexes, markers, snapshots, epochs (storage-formats §7). The only extra
-/// files are the `.window` files next to snapshots.
+/// files are the `.window` files next to snapshots, and the counts of aborts.
 /// Covers: golden/idempotent/codecs-0, golden/idempotent/appendtime-0, golden/idempotent/bytime-0
 /// Covers: golden/idempotent/plain-0, golden/idempotent/expired-0, golden/transactions/txns-0
 /// Covers: golden/transactions/txns-1
@@ -264,8 +264,10 @@ fn the_same_appends_give_the_same_directory() {
         }
         log.close().unwrap();
         let wanted = names(&original, directory);
-        let (windows, ours): (Vec<_>, Vec<_>) =
-            names(&disk, directory).into_iter().partition(|name| name.ends_with(".window"));
+        let (windows, ours): (Vec<_>, Vec<_>) = names(&disk, directory)
+            .into_iter()
+            .filter(|name| name != "fencepost.abort-counts")
+            .partition(|name| name.ends_with(".window"));
         assert_eq!(ours, wanted, "{set}");
         let is_beside_snapshot = |name: &String| wanted.contains(&name.replace(".window", ".snapshot"));
         assert!(windows.iter().all(is_beside_snapshot), "{set}: {windows:?}");

@@ -147,8 +147,8 @@ fn epochs(content: &[u8]) -> Value {
 /// The files of a directory by name.
 fn files(disk: &dyn Disk, directory: &str) -> Map<String, Value> {
     let names = disk.list(directory).unwrap().into_iter().map(|entry| entry.name);
-    // `.window` files are specific to Fencepost, and Kafka ignores them.
-    let names = names.filter(|name| !name.ends_with(".window"));
+    // These files are specific to Fencepost, and Kafka ignores them.
+    let names = names.filter(|name| !name.ends_with(".window") && !name.ends_with("fencepost.abort-counts"));
     names.map(|name| (name.clone(), content(disk, directory, &name))).collect()
 }
 

@@ -1,6 +1,8 @@
 //! The log of one partition: what Kafka calls UnifiedLog.
 
 mod abort_check;
+mod abort_counts;
+mod abort_rebuild;
 mod abort_search;
 mod aborts;
 mod append;
@@ -56,6 +58,7 @@ use crate::log_ends::EndSlot;
 use crate::segment::Segment;
 use crate::text_file::{format_epochs, format_partition_metadata};
 
+pub use abort_rebuild::AbortRebuild;
 pub use abort_search::AbortSearch;
 pub use append::{AppendOutcome, Appended, MarkerAppend};
 pub use cleaner::{Cleanable, CleanerConfig, Cleaning, CleaningReport, CleaningStep, CleaningTurn};
@@ -111,6 +114,8 @@ pub struct Log {
     epochs: LeaderEpochs,
     /// Whether the leader epoch file is out of date.
     epochs_changed: bool,
+    /// The content of `fencepost.abort-counts`.
+    abort_counts: String,
     /// Offsets of the `.snapshot` files.
     snapshots: BTreeSet<Offset>,
     /// Where the last replay of producer state began.
@@ -166,6 +171,7 @@ impl Log {
             producers: ProducerStates::new(offset),
             epochs: LeaderEpochs::default(),
             epochs_changed: false,
+            abort_counts: String::new(),
             snapshots: BTreeSet::new(),
             replayed_from: offset,
             unusable_windows: None,
@@ -395,6 +401,7 @@ impl Log {
         self.commit_journal()?;
         self.write_epochs()?;
         self.write_snapshot_if_room()?;
+        self.write_abort_counts()?;
         let active = self.segments.last_mut().expect("there is a directory, so there is a segment");
         active.finish(&*disk)?;
         let files = segment_files(active, &*disk)?;

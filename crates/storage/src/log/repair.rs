@@ -75,6 +75,7 @@ impl Log {
     ) -> Result<(), StorageError> {
         let is_crash = first_recovered < self.segments.len();
         let (mut to_check, mut to_scan) = (ABORTS_CHECKED_MAX, ABORTS_SCANNED_BYTES_MAX);
+        let short = self.short_txn_indexes();
         let mut lost = Vec::new();
         for (at, faults) in faults.iter().enumerate().take(first_recovered).rev() {
             let segment = &self.segments[at];
@@ -84,6 +85,7 @@ impl Log {
             let bytes = segment.bytes;
             let is_replayed = count > 0 && bytes <= to_scan && !self.is_cleaned(at);
             let mut is_lost = faults.transactions || (is_looked_at && !self.aborts_hit(at)?);
+            is_lost |= short.contains(&at);
             if is_replayed && !is_lost {
                 to_scan -= bytes;
                 is_lost = !self.aborts_replay(at, now)?;

@@ -7,7 +7,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use fencepost_partition::ProducerStates;
+use fencepost_partition::{AbortedTxn, ProducerStates};
 use fencepost_types::{Millis, Now, Offset};
 
 use super::Log;
@@ -16,6 +16,7 @@ use super::retire::Retired;
 use crate::disk::{DiskFile, DiskResult, Lease};
 use crate::error::StorageError;
 use crate::scan::Scan;
+use crate::segment::Segment;
 
 /// The least growth of the log between two snapshots in memory.
 const SNAPSHOT_INTERVAL_BYTES: u64 = 1 << 20;
@@ -97,25 +98,37 @@ impl Log {
             return Ok(None);
         }
         let Some(new) = self.find_new_end(end)? else { return Ok(None) };
+        let rewind = self.plan_replay(new.offset, new.segment, new.position, now)?;
+        let bytes: u64 = rewind.parts.iter().map(|part| part.bytes.end - part.bytes.start).sum();
+        Ok((bytes > HELD_REPLAY_BYTES_MAX).then_some(rewind))
+    }
+
+    /// A replay from the nearest state at or below `offset`, up to `position` in the segment at `last`.
+    pub(super) fn plan_replay(
+        &mut self,
+        offset: Offset,
+        last: usize,
+        position: u64,
+        now: Now,
+    ) -> Result<Rewind, StorageError> {
         let (live, replayed_from) = (self.producers.clone(), self.replayed_from);
-        let loaded = self.load_nearest_state(new.offset, now.wall);
+        let loaded = self.load_nearest_state(offset, now.wall);
         let producers = std::mem::replace(&mut self.producers, live);
         self.replayed_from = replayed_from;
         let from = loaded?;
         let mut parts = Vec::new();
-        for at in self.floor_index(from).unwrap_or(0)..=new.segment {
+        for at in self.floor_index(from).unwrap_or(0)..=last {
             let segment = &self.segments[at];
             let Some(first) = find_batch(segment, from)? else { continue };
-            let end = if at == new.segment { new.position } else { segment.bytes };
+            let end = if at == last { position } else { segment.bytes };
             parts.push(Part {
                 file: Arc::clone(&segment.log),
                 bytes: first.position.min(end)..end,
                 offsets: segment.base_offset..segment.end_offset,
             });
         }
-        let bytes: u64 = parts.iter().map(|part| part.bytes.end - part.bytes.start).sum();
-        let result = Rewound { producers, offsets: from..new.offset, lease: self.lease.clone() };
-        Ok((bytes > HELD_REPLAY_BYTES_MAX).then_some(Rewind { parts, result }))
+        let result = Rewound { producers, offsets: from..offset, lease: self.lease.clone() };
+        Ok(Rewind { parts, result })
     }
 
     /// [`Log::truncate_to`], which uses `rewound` if it still fits. The log must not have led since [`Log::begin_rewind`].
@@ -181,16 +194,32 @@ impl Rewinding {
 impl Rewind {
     /// Reads the batches. `None` after a disk error or at damage: the truncation then reads them itself, and reports that.
     pub fn run(mut self) -> Option<Rewound> {
-        for Part { file, bytes, offsets } in self.parts {
-            let mut walk = Scan::walk(&*file, bytes.start, bytes.end).within(offsets.start, offsets.end);
+        self.read(|_| ()).map(|()| self.result)
+    }
+
+    /// After [`Self::read`], leaves only the batches that `segment` has gained since the plan.
+    pub(super) fn extend_to_end_of(&mut self, segment: &Segment) {
+        let read = self.parts.pop().filter(|part| Arc::ptr_eq(&part.file, &segment.log));
+        self.parts = vec![Part {
+            file: Arc::clone(&segment.log),
+            bytes: read.map_or(0, |part| part.bytes.end)..segment.bytes,
+            offsets: segment.base_offset..segment.end_offset,
+        }];
+    }
+
+    pub(super) fn read(&mut self, mut on_abort: impl FnMut(AbortedTxn)) -> Option<()> {
+        let producers = &mut self.result.producers;
+        for Part { file, bytes, offsets } in &self.parts {
+            let mut walk = Scan::walk(&**file, bytes.start, bytes.end).within(offsets.start, offsets.end);
             while walk.position() < bytes.end {
                 let batch = walk.next().ok()??;
                 if !walk.is_intact(&batch).ok()? {
                     return None;
                 }
-                self.result.producers.replay(None, &walk.facts(&batch).ok()?);
+                let completed = producers.replay(None, &walk.facts(&batch).ok()?);
+                completed.and_then(|it| producers.aborted_txn(&it)).into_iter().for_each(&mut on_abort);
             }
         }
-        Some(self.result)
+        Some(())
     }
 }

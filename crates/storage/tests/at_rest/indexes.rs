@@ -1,7 +1,7 @@
 //! Lookups in indexes whose entries are only on disk.
 
 use fencepost_kit::TestDisk;
-use fencepost_storage::{AbortSearch, LogConfig, LogSearch, SearchStep, StorageError};
+use fencepost_storage::{AbortRebuild, AbortSearch, Disk, LogConfig, LogSearch, SearchStep, StorageError};
 use fencepost_types::{Millis, Offset};
 
 use crate::common::*;
@@ -144,4 +144,90 @@ fn the_newest_positions_are_exact_without_a_read() {
         }
         writer.log.truncate_to(offsets[15], at(T)).unwrap();
     }
+}
+
+/// The log is compacted, so a start replays none of its segments without a reason.
+#[test]
+fn a_start_finds_every_short_transaction_index() {
+    for (segment, is_clean) in [(0, true), (1, true), (0, false)] {
+        for kept in [Some(3), Some(0), None] {
+            let mut writer = history(10);
+            let end = writer.log.log_end_offset();
+            if is_clean {
+                writer.log.close().unwrap();
+            }
+            let path = format!("t-0/{:020}.txnindex", bases(&writer.disk, "t-0")[segment]);
+            match kept {
+                Some(entries) => damage(&writer.disk, &path, |index| index.truncate(34 * entries)),
+                None => writer.disk.remove(&path).unwrap(),
+            }
+            writer.reopen(if is_clean { clean() } else { unclean(end.0) });
+            assert_eq!(writer.log.recovery_report().rebuilt, [path]);
+            check(&writer);
+        }
+    }
+}
+
+/// Another broker appends, cleans and truncates without a look at the counts.
+#[test]
+fn outdated_or_damaged_abort_counts_change_nothing() {
+    const COUNTS: &str = "t-0/fencepost.abort-counts";
+    let changes: [fn(&mut Writer<TestDisk>); 3] = [
+        |writer| {
+            writer.transactional(3, 0, &[("more", None)]);
+            writer.end(3, 0, false, 0);
+        },
+        |writer| assert!(writer.clean()),
+        |writer| drop(writer.log.truncate_to(Offset(9), at(T)).unwrap()),
+    ];
+    for change in changes {
+        let mut writer = history(10);
+        writer.log.close().unwrap();
+        let outdated = writer.disk.content(COUNTS);
+        writer.reopen(clean());
+        change(&mut writer);
+        let end = writer.log.log_end_offset();
+        let aborted = writer.log.aborted_transactions_in(Offset(0), end);
+        for counts in [&outdated[..], b"-1 x\n0\n\xff", b"0 0 99\n"] {
+            writer.log.close().unwrap();
+            write(&writer.disk, COUNTS, counts);
+            writer.reopen(clean());
+            assert!(writer.log.recovery_report().rebuilt.is_empty());
+            assert_eq!(writer.log.aborted_transactions_in(Offset(0), end), aborted);
+        }
+    }
+}
+
+/// A transaction is open across the roll, and another is aborted while the batches are read.
+#[test]
+fn an_open_log_rebuilds_a_transaction_index() {
+    let mut writer = history(1_000);
+    for base in bases(&writer.disk, "t-0") {
+        let path = format!("t-0/{base:020}.txnindex");
+        writer.disk.flip_bits(&path, 34 + 9, 4);
+        writer.transactional(3, 0, &[("late", None)]);
+        let mut rebuild = AbortRebuild::begin(&mut writer.log, &path, at(T)).unwrap().unwrap();
+        assert!(AbortRebuild::begin(&mut writer.log, &path, at(T)).unwrap().is_none());
+        rebuild.read();
+        writer.end(3, 0, false, 0);
+        assert_eq!(rebuild.finish(&mut writer.log), Ok(true));
+        check(&writer);
+    }
+    writer.log.close().unwrap();
+    writer.reopen(clean());
+    assert!(writer.log.recovery_report().rebuilt.is_empty());
+}
+
+#[test]
+fn no_transaction_index_is_built_from_truncated_or_damaged_batches() {
+    let mut writer = history(100);
+    let path = format!("{FIRST}.txnindex");
+    let mut rebuild = AbortRebuild::begin(&mut writer.log, &path, at(T)).unwrap().unwrap();
+    rebuild.read();
+    writer.log.truncate_to(Offset(30), at(T)).unwrap();
+    assert_eq!(rebuild.finish(&mut writer.log), Ok(false));
+    writer.disk.flip_bits(&format!("{FIRST}.log"), 68, 1);
+    let mut rebuild = AbortRebuild::begin(&mut writer.log, &path, at(T)).unwrap().unwrap();
+    rebuild.read();
+    assert_eq!(rebuild.finish(&mut writer.log), Ok(false));
 }

@@ -145,6 +145,8 @@ fn a_wrong_transaction_index_is_found() {
         let aborted = writer.log.aborted_transactions_in(Offset(0), end);
         writer.log.close().unwrap();
         damage(&writer.disk, "t-0/00000000000000000000.txnindex", change);
+        // Apache Kafka does not count the entries.
+        write(&writer.disk, "t-0/fencepost.abort-counts", b"");
         writer.reopen(clean());
         let mut check = Scrub::new(Offset(0)..end);
         while let Some(step) = check.next_step(&writer.log) {

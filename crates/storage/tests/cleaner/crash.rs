@@ -192,7 +192,8 @@ fn a_crash_while_indexes_are_rebuilt() {
         let mut writer = written(TestDisk::new());
         writer.sync();
         let recovery = unclean(writer.log.recovery_point().0);
-        for name in writer.files().iter().filter(|name| name.ends_with(kind)) {
+        // Apache Kafka leaves no counts that would show a short transaction index.
+        for name in writer.files().iter().filter(|name| name.ends_with(kind) || name.ends_with("-counts")) {
             writer.disk.remove(&format!("t-0/{name}")).unwrap();
         }
         writer.disk.sync_dir("t-0").unwrap();

@@ -33,6 +33,7 @@ impl Log {
         self.note_plan(&files, plan, recovery)?;
         let bases: Vec<Offset> = files.segments.drain(..).map(|source| source.base_offset).collect();
         self.snapshots = files.snapshots();
+        self.abort_counts = std::mem::take(&mut files.abort_counts);
 
         if plan.writes_topic_id {
             self.write_metadata()?;

@@ -9,7 +9,9 @@ use fencepost_types::{Offset, Uuid};
 use super::table::{Fate, SEGMENT_OFFSETS_MAX};
 use crate::disk::{DirEntry, Disk, DiskFile, DiskResult, join, read_text};
 use crate::error::StorageError;
-use crate::file_name::{FileKind, FileStage, GAPS_FILE, METADATA_FILE, OffsetFile, REBUILD_FILE};
+use crate::file_name::{
+    ABORT_COUNTS_FILE, FileKind, FileStage, GAPS_FILE, METADATA_FILE, OffsetFile, REBUILD_FILE,
+};
 use crate::journal::Token;
 use crate::scan::Scan;
 use crate::text_file::parse_partition_metadata;
@@ -29,6 +31,8 @@ pub(crate) struct Files {
     pub(crate) outdated_from: Option<Offset>,
     /// The offset up to which our cleaner or a repair has left gaps.
     pub(crate) gaps_end: Option<Offset>,
+    /// The content of `fencepost.abort-counts`.
+    pub(crate) abort_counts: String,
     /// What is wrong with a `.log.swap`. It was synced before it got that name, so it cannot be torn.
     pub(crate) swap_damage: Option<StorageError>,
     /// Its base offset, if the segments that it was to replace are still there.
@@ -71,6 +75,7 @@ impl Files {
                     files.outdated_from = Some(Offset(text()?.parse().unwrap_or(0)))
                 }
                 None if name == GAPS_FILE => files.gaps_end = text()?.parse().ok().map(Offset),
+                None if name == ABORT_COUNTS_FILE => files.abort_counts = text()?,
                 None => {}
             }
         }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 
 use fencepost_events::{Event, Kind, Level};
-use fencepost_storage::{Damage, Patch, Scrub, StorageError};
+use fencepost_storage::{AbortRebuild, Damage, Patch, Scrub, StorageError};
 use fencepost_types::{Offset, TopicPartition};
 
 use super::{Scrubber, files};
@@ -104,7 +104,10 @@ impl Replica {
         error: &StorageError,
     ) -> bool {
         let StorageError::Corrupt { path, .. } = error else { return false };
-        let Some((offsets, known)) = state.log.segment_at(path) else { return false };
+        let Some((offsets, known)) = state.log.segment_at(path) else {
+            self.rebuild_txn_index(cx, error);
+            return false;
+        };
         // No other replica serves what is not committed.
         if offset >= state.log.high_watermark() {
             return false;
@@ -120,6 +123,24 @@ impl Replica {
             Arc::clone(self).confirm(cx, 0, scrub);
         }
         true
+    }
+
+    /// If `error` names a transaction index, rebuilds that in the background. `read_committed` readers wait for it.
+    pub(super) fn rebuild_txn_index(self: &Arc<Self>, cx: &Cx, error: &StorageError) {
+        let StorageError::Corrupt { path, .. } = error.clone() else { return };
+        let this = Arc::clone(self);
+        cx.disk_work_after(0, move |cx| {
+            let begun = this.with(|state| AbortRebuild::begin(&mut state.log, &path, cx.now));
+            let Ok(Ok(Some(mut rebuild))) = begun else { return };
+            rebuild.read();
+            match this.with(|state| rebuild.finish(&mut state.log)) {
+                Ok(Ok(true)) => {
+                    tracing::warn!(path, "a damaged transaction index was rebuilt; check the disk")
+                }
+                Ok(Err(error)) => tracing::error!(path, %error, "a transaction index cannot be rebuilt now"),
+                Ok(Ok(false)) | Err(_) => tracing::error!(path, "a transaction index cannot be rebuilt now"),
+            }
+        });
     }
 
     /// Goes on with `scrub` until it finds damage.

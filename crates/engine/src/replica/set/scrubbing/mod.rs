@@ -180,6 +180,7 @@ impl Scrubber {
         self.bytes.fetch_add(scrubbed.bytes, Relaxed);
         for error in &scrubbed.index_faults {
             tracing::error!(%partition, %error, "an index is damaged; check the disk");
+            replica.rebuild_txn_index(cx, error);
         }
         if let Some(damage) = &scrubbed.damage {
             self.report(cx, replica, damage);
