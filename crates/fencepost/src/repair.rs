@@ -98,7 +98,7 @@ pub struct RepairArguments {
     /// The partitions to check and repair [default: all].
     #[arg(value_name = "TOPIC/PARTITION")]
     partitions: Vec<Partition>,
-    /// What a damaged log keeps [default: intact, or prefix if the partition has other replicas].
+    /// What a damaged log keeps [default: intact without other replicas, prefix if another is in sync, else none].
     #[arg(long, value_enum, value_name = "WHAT")]
     keep: Option<Keep>,
     #[command(flatten)]
@@ -114,7 +114,7 @@ enum Keep {
 }
 
 impl Program for RepairArguments {
-    const SPEC: Spec = Spec::new("repair", "Take the damage out of a stopped broker's logs, and keep all that is intact")
+    const SPEC: Spec = Spec::new("repair", "Take the damage out of a stopped broker's logs")
         .examples(&[
             ("See which offsets and transactions would go", "repair --data fencepost-data --dry-run"),
             ("Bring an offline partition back", "repair orders/0 --config server.properties"),
@@ -150,7 +150,7 @@ impl Program for RepairArguments {
         }
         repair.unchecked.iter().for_each(|why| session.warn(format!("not checked: {why}")));
         if self.keep.is_none() {
-            warn_of_cuts(session, &repair);
+            check_cuts(session, &repair)?;
         }
         let repairs = !repair.damaged.is_empty() && !session.is_dry_run();
         if repairs {
@@ -173,13 +173,31 @@ impl Program for RepairArguments {
 }
 
 /// The default relies on other replicas. An operator who needs a repair in a cluster often has none that is complete.
-fn warn_of_cuts(session: &Session, repair: &Repair) {
+fn check_cuts(session: &Session, repair: &Repair) -> Result<(), Failure> {
+    const CHOICE: &str =
+        "use --keep intact to lose only the damaged batches, or --keep prefix to lose all later ones too";
+    let mut unproven = Vec::new();
     for log in repair.damaged.iter().filter(|log| is_cut(log) && repair.has_other_replicas(log)) {
-        session.warn(format!(
-            "{} is cut at its damage, because it has other replicas; if none of them has the later records, use --keep intact",
-            name_of(log)
-        ));
+        let name = name_of(log);
+        if repair.is_in_sync_elsewhere(log) {
+            session.warn(format!(
+                "{name} is cut at its damage, because another replica was in sync; if none has the later records any \
+                 more, use --keep intact"
+            ));
+        } else {
+            unproven.push(name);
+        }
     }
+    if unproven.is_empty() {
+        return Ok(());
+    }
+    let problem =
+        format!("the repair needs --keep, because no other replica was in sync for {}", unproven.join(", "));
+    if session.is_dry_run() {
+        session.warn(format!("{problem}; {CHOICE}, as shown here"));
+        return Ok(());
+    }
+    Err(Failure::usage(problem).hint(CHOICE))
 }
 
 /// Lists the journals. The replay of one that a startup refuses needs a confirmation.

@@ -2,6 +2,7 @@
 import json
 import subprocess
 
+import pytest
 from fencepost_harness.waiting import equal, matches, until
 
 from .load import Load
@@ -48,6 +49,29 @@ def move(cluster, ours, java, first, second):
     until('the moves', lambda: equal(cluster.tool('reassign-partitions', f'--verify {swap}').count('completed successfully'), 2))
     equal(described(cluster, ours), {'first': ['spread-1'], 'second': ['spread-0']})
     cluster.compare('spread')
+
+
+@pytest.mark.only_ours
+def test_last_replica(lab):
+    """`repair` cuts a log by default only if another replica was in sync."""
+    cluster = lab.cluster()
+    last, other = cluster.start(cluster.broker(11), cluster.broker(12))
+    cluster.create('orders', [[last, other]])
+    for value in b'damaged', b'intact':
+        equal(last.write('orders', value), 'NONE')
+    other.stop()
+    last.stop()
+
+    def repair(node, *options):
+        return subprocess.run([cluster.executable, 'repair', '--config', node.properties, '--yes', *options], capture_output=True, text=True)
+
+    for node, status in (other, 0), (last, 2):
+        log = min(node.replica('orders', 0).glob('*.log'))
+        log.write_bytes(log.read_bytes().replace(b'damaged', b'DAMAGED'))
+        equal(repair(node, '--dry-run').returncode, 0)
+        done = repair(node)
+        equal((done.returncode, 'needs --keep' in done.stderr, b'intact' in log.read_bytes()), (status, node is last, node is last))
+    equal((repair(last, '--keep', 'intact').returncode, b'intact' in log.read_bytes()), (0, True))
 
 
 def lose_disk(cluster, ours, java, directory, load):

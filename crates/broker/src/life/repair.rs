@@ -11,7 +11,7 @@ use fencepost_storage::{
     ExpectedLog, JournalReplay, LogConfig, LogDir, Losses, Salvage, StorageError, for_each_intact_batch,
 };
 use fencepost_transaction::{TransactionRecord, TransactionState};
-use fencepost_types::{Now, ProducerEpoch, ProducerId, TopicPartition, TransactionVersion};
+use fencepost_types::{BrokerId, Now, ProducerEpoch, ProducerId, TopicPartition, TransactionVersion};
 
 use crate::cluster::metadata_log::{CheckedLog, format};
 use crate::cluster::observer::last_image;
@@ -148,6 +148,15 @@ impl Repair {
     #[doc(hidden)]
     pub fn has_other_replicas(&self, log: &DamagedLog) -> bool {
         is_replicated(&self.image, log.partition())
+    }
+
+    /// Whether this broker's metadata shows another replica with the records that a cut of `log` removes.
+    #[doc(hidden)]
+    pub fn is_in_sync_elsewhere(&self, log: &DamagedLog) -> bool {
+        let name = log.partition();
+        let own = self.directories[0].log_dir.meta().node_id;
+        let partition = self.image.partition(&name.topic, name.partition);
+        partition.is_some_and(|it| has_other_in_sync(own, &it.replicas, &it.isr))
     }
 
     /// The directories in which a crash has left a journal, each with that journal's damage, if it has any.
@@ -352,6 +361,12 @@ fn is_replicated(image: &Image, name: &TopicPartition) -> bool {
     image.partition(&name.topic, name.partition).is_some_and(|partition| partition.replicas.len() > 1)
 }
 
+/// An eligible leader outside the ISR is no proof, because it lacks what was written with `acks=1` after it left.
+fn has_other_in_sync(own: BrokerId, replicas: &[BrokerId], isr: &[BrokerId]) -> bool {
+    assert!(replicas.contains(&own), "broker {own} repairs only its own replicas, not one of {replicas:?}");
+    isr.iter().any(|id| *id != own)
+}
+
 /// `None` unless `image` assigns the partition to this broker.
 fn expected(image: &Image, settings: &BrokerSettings, name: &TopicPartition) -> Option<ExpectedLog> {
     let topic = image.topic_by_name(&name.topic)?;
@@ -374,4 +389,16 @@ fn expected(image: &Image, settings: &BrokerSettings, name: &TopicPartition) -> 
 fn transaction_records(batch: &Batch) -> impl Iterator<Item = TransactionRecord> {
     let records = batch.records().into_iter().flatten().map_while(Result::ok);
     records.filter_map(|record| TransactionRecord::decode(record.key.as_ref(), record.value.as_ref()).ok()?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_another_member_of_the_isr_has_the_records() {
+        let replicas @ [own, other] = [1, 2].map(BrokerId);
+        let isrs: [&[BrokerId]; 4] = [&[], &[own], &[other], &[own, other]];
+        assert_eq!(isrs.map(|isr| has_other_in_sync(own, &replicas, isr)), [false, false, true, true]);
+    }
 }
