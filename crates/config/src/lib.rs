@@ -23,6 +23,7 @@ mod broker;
 mod commits;
 mod documentation;
 mod environment;
+mod inherited;
 mod internal_topics;
 mod memory_limits;
 mod overrides;
@@ -42,6 +43,7 @@ pub use broker::BrokerConfig;
 pub use commits::CommitConfig;
 pub use documentation::render_configuration_page;
 pub use environment::{CLUSTER_ID, key_of_variable, variable_of_key};
+pub use inherited::{REMOVED_KEYS, ignored_settings, removed_key};
 pub use internal_topics::{
     InternalTopic, OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC, is_internal, offsets_topic,
     share_state_topic, transaction_state_topic,

@@ -8,7 +8,8 @@ use alloc::vec::Vec;
 
 use fencepost_config::keys::{self, Key, Kind, Scope, Update};
 use fencepost_config::{
-    ConfigResource, ConfigSource, ConfigView, ResourceType, SourcedValue, in_force, split_listener_key,
+    ConfigResource, ConfigSource, ConfigView, ResourceType, SourcedValue, in_force, removed_key,
+    split_listener_key,
 };
 use fencepost_coordinator::Refusal;
 use fencepost_types::{BrokerId, ErrorCode};
@@ -122,7 +123,11 @@ pub fn describe(
         ResourceType::TOPIC => {
             topic_name::check(&resource.name).map_err(DescribeRefusal::TopicName)?;
             image.topics.by_name(&resource.name).ok_or(DescribeRefusal::UnknownTopic)?;
-            let known = visible(Scope::Topic).map(|key| topic_entry(view, &resource.name, key));
+            let known = visible(Scope::Topic).map(|key| {
+                let mut entry = topic_entry(view, &resource.name, key);
+                add_ignored(&mut entry, view.configs.value(resource, key.name), ConfigSource::Topic);
+                entry
+            });
             // A controller of a newer release may have accepted further keys (cluster §17).
             let set = view.configs.get(resource).into_iter().flat_map(|values| values.iter());
             let unknown = set.filter(|(name, _)| is_wanted(name) && Scope::Topic.find(name).is_none());
@@ -155,6 +160,13 @@ pub fn describe(
             .map(|key| entry(key, view.group_chain(&resource.name, key), false, true))
             .collect()),
         _ => Err(DescribeRefusal::UnknownKind),
+    }
+}
+
+/// Lists a `stored` value that is not in effect as the last synonym, so that clients can still find it.
+fn add_ignored(entry: &mut ConfigEntry, stored: Option<&str>, source: ConfigSource) {
+    if let Some(text) = stored.filter(|_| entry.source != source && !entry.is_sensitive) {
+        entry.synonyms.push(synonym(&entry.name, text, source));
     }
 }
 
@@ -195,12 +207,16 @@ fn broker_entries(view: ConfigView<'_>, is_wanted: impl Fn(&str) -> bool) -> Vec
     let is_set = |key| view.broker_chain(key).iter().any(|sourced| sourced.source != ConfigSource::Default);
     let shows = |key: &&'static Key| !key.internal || is_set(*key);
     let keys = Scope::Broker.keys().into_iter().filter(|key| shows(key) && is_wanted(key.name));
+    let own = ConfigResource::new(ResourceType::BROKER, view.node_id.to_string());
     let mut entries: Vec<ConfigEntry> = keys
         .map(|key| {
             let chain = view.broker_chain(key);
             // As for topics, synonyms are listed only if the key itself has a value.
             let is_set = chain.iter().any(|sourced| sourced.name == key.name);
-            entry(key, if is_set { chain } else { Vec::new() }, key.update == Update::ReadOnly, true)
+            let mut entry =
+                entry(key, if is_set { chain } else { Vec::new() }, key.update == Update::ReadOnly, true);
+            add_ignored(&mut entry, view.configs.value(&own, key.name), ConfigSource::DynamicBroker);
+            entry
         })
         .collect();
     let dynamic = |name: String, source| {
@@ -287,7 +303,8 @@ fn other_entry(name: &str, mut synonyms: Vec<SynonymEntry>) -> ConfigEntry {
     let (kind, documentation) = match split_listener_key(name) {
         Some((_, key)) => (Some(key.kind), key.documentation),
         None if is_rate => (Some(Kind::Long), "Most bytes a second for throttled replicas."),
-        None => (None, "Not a key of this broker."),
+        // A client that writes back all that it has read needs the value of a removed key.
+        None => (removed_key(name).map(|(kind, _)| kind), "Not a key of this broker."),
     };
     let is_sensitive = kind.is_none_or(|kind| kind == Kind::Password);
     if is_sensitive {

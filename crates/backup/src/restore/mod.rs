@@ -9,7 +9,9 @@ use std::sync::Arc;
 
 use fencepost_broker::{BrokerSettings, Format};
 use fencepost_client::security::sasl::NewUser;
-use fencepost_config::{BrokerConfig, ConfigResource, ConfigView, RemedyConfig, TRANSACTION_STATE_TOPIC};
+use fencepost_config::{
+    BrokerConfig, ConfigResource, ConfigView, RemedyConfig, TRANSACTION_STATE_TOPIC, ignored_settings,
+};
 use fencepost_metadata::{Image, MetadataRecord};
 use fencepost_records::persisted::ProducerIdsRecord;
 use fencepost_storage::{Checkpoint, Disk, LogDir, MetaProperties};
@@ -116,7 +118,8 @@ impl Restore {
             transactions.end(&mut logs, &exempt, image.transaction_version(), &mut next_producer_id)?;
         (restored.finished, restored.aborted, restored.exempt) =
             (ended.finished, ended.aborted, ended.exempt);
-        restored.warnings = [ended.hanging, self.warnings(settings, now)].concat();
+        let ignored = ignored_settings(image.configs(), image.configs().iter().map(|(resource, _)| resource));
+        restored.warnings = [ended.hanging, self.warnings(settings, now), ignored].concat();
         restored.expiring = logs.expiring();
 
         records.push(ProducerIdsRecord { broker_id: -1, broker_epoch: -1, next_producer_id }.into());

@@ -2,13 +2,16 @@
 
 use std::sync::Arc;
 
-use fencepost_config::{ResourceType, unusable_keys};
+use fencepost_config::{ConfigResource, ResourceType, ignored_settings};
 use fencepost_engine::{Cx, LogLimit};
 use fencepost_metadata::Image;
 use fencepost_storage::StorageError;
 
 use super::appliers::{Applier, Change};
 use super::view::ClusterView;
+
+/// The most ignored keys that one change of the metadata logs.
+const WARNED_KEYS_MAX: usize = 100;
 
 /// Stops a broker that would let clients bypass the cluster's ACLs, and warns of settings that have no effect here.
 ///
@@ -26,19 +29,27 @@ impl Guard {
 
 impl Applier for Guard {
     fn apply(&self, cx: &mut Cx, change: &Change) -> Result<(), StorageError> {
-        if let Err(sentence) = check_acls(&self.cluster, &change.image) {
+        if !self.cluster.statics().is_standalone()
+            && let Err(sentence) = check_acls(&self.cluster, &change.image)
+        {
             cx.kernel.edge.stop(sentence);
         }
-        for resource in &change.delta.configs {
-            let is_another_broker = resource.kind == ResourceType::BROKER
-                && resource.name.parse().is_ok_and(|id: i32| id != self.cluster.node_id.0);
-            let keys = unusable_keys(change.image.configs(), resource).join(", ");
-            if !is_another_broker
-                && !keys.is_empty()
-                && let Some(allowed) = self.warnings.allow(cx.now.mono)
-            {
-                let suppressed = allowed.suppressed;
-                tracing::warn!(%resource, keys, suppressed, "settings are ignored, because this broker cannot use their values");
+        let is_another_broker = |resource: &ConfigResource| {
+            resource.kind == ResourceType::BROKER
+                && resource.name.parse().is_ok_and(|id: i32| id != self.cluster.node_id.0)
+        };
+        let changed = change.delta.configs.iter().filter(|resource| !is_another_broker(resource));
+        let ignored = ignored_settings(change.image.configs(), changed);
+        if !ignored.is_empty()
+            && let Some(allowed) = self.warnings.allow(cx.now.mono)
+        {
+            let suppressed = allowed.suppressed;
+            for detail in ignored.iter().take(WARNED_KEYS_MAX) {
+                tracing::warn!(
+                    detail,
+                    suppressed,
+                    "settings are ignored, because this broker cannot use their values"
+                );
             }
         }
         Ok(())

@@ -95,6 +95,7 @@ impl Broker {
             durability: self.durability,
         };
         let mut appliers: Vec<Arc<dyn Applier>> = vec![
+            Guard::new(cluster.clone()),
             self.node.departures.clone(),
             self.node.first_batches.clone(),
             Arc::new(replicas),
@@ -109,7 +110,6 @@ impl Broker {
             self.node.quotas.clone(),
         ]);
         if let Some(forwarder) = self.node.controller.forwarder() {
-            appliers.insert(0, Guard::new(cluster.clone()));
             appliers.push(forwarder.clone());
             appliers.push(self.node.outboxes.markers.clone());
             appliers.push(self.node.outboxes.verifications.clone());

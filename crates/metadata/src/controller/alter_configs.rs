@@ -371,7 +371,10 @@ impl NodeSettings<'_> {
     fn current_items(&self, resource: &ConfigResource, key: &'static Key, values: &Values) -> Vec<String> {
         let own = values.get(key.name).map(String::as_str);
         let in_force = match (own, resource.kind) {
-            (Some(text), _) => key.parse(text).ok(),
+            // Kafka 3 has stored lists with empty items, whose other items must stay.
+            (Some(text), _) => {
+                return text.split(',').map(str::trim).filter(|it| !it.is_empty()).map(String::from).collect();
+            }
             (None, ResourceType::TOPIC) => self.view.topic_value(&resource.name, key),
             (None, ResourceType::BROKER) => self.view.broker_value(key),
             (None, ResourceType::GROUP) => self.view.group_value(&resource.name, key),
@@ -388,17 +391,14 @@ impl NodeSettings<'_> {
         changes: &[ConfigChange],
     ) -> Result<(), AlterConfigsRefusal> {
         match resource.kind {
-            ResourceType::TOPIC => Ok(check_topic_config(new)?),
+            ResourceType::TOPIC => Ok(check_topic_config(&to_validate(old, new))?),
             ResourceType::GROUP => Ok(check_group_config(new, self.view)?),
             ResourceType::CLIENT_METRICS => Ok(check_client_metrics(new)?),
             _ => {
                 // Keep the request order, which Kafka uses in its error messages.
-                let named: BTreeSet<&str> = changes.iter().map(|change| change.key.as_str()).collect();
                 let in_order = changes.iter().filter_map(|change| new.get_key_value(&change.key));
-                let is_other = |(key, value): &(&String, &String)| {
-                    !named.contains(key.as_str()) && old.get(*key) != Some(*value)
-                };
-                let set = in_order.chain(new.iter().filter(is_other));
+                // AlterConfigs repeats all stored values, also those that only Kafka 3 has accepted.
+                let set = in_order.filter(|(key, value)| old.get(*key) != Some(*value));
                 let set: Vec<(&str, &str)> = set.map(|(key, value)| (key.as_str(), value.as_str())).collect();
                 check_broker_changes(&set, resource.name.is_empty())?;
                 self.check_min_insync_replicas(resource, old, new)
@@ -415,8 +415,11 @@ impl NodeSettings<'_> {
         new: &Values,
     ) -> Result<(), AlterConfigsRefusal> {
         let (before, after) = (old.get(MIN_INSYNC_REPLICAS), new.get(MIN_INSYNC_REPLICAS));
-        let is_wrong =
-            if resource.name.is_empty() { before.is_some() && after.is_none() } else { after.is_some() };
+        let is_wrong = if resource.name.is_empty() {
+            before.is_some() && after.is_none()
+        } else {
+            after.is_some() && after != before
+        };
         if is_wrong && self.image.has_eligible_leader_replicas() {
             return Err(AlterConfigsRefusal::MinInsyncReplicas { for_all: resource.name.is_empty() });
         }
@@ -451,6 +454,16 @@ impl NodeSettings<'_> {
 }
 
 const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
+
+/// The values of a topic that change, and those that they are compared with. The others may be from Kafka 3, which had
+/// more keys and wider bounds, and must not block the change.
+fn to_validate(old: &Values, new: &Values) -> Values {
+    const LAGS: [&str; 2] = ["min.compaction.lag.ms", "max.compaction.lag.ms"];
+    let changes = |key: &str| old.get(key) != new.get(key);
+    let mut values = new.clone();
+    values.retain(|key, _| changes(key) || (LAGS.contains(&key.as_str()) && LAGS.into_iter().any(changes)));
+    values
+}
 
 fn find_key(kind: ResourceType, name: &str) -> Option<&'static Key> {
     match kind {

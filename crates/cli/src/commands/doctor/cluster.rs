@@ -12,7 +12,7 @@ use fencepost_inspect::view::{ConfigResource, Scope};
 use fencepost_inspect::{Inspector, text};
 use futures_util::future::join_all;
 
-use super::{Finding, brokers, settings, share, transactions};
+use super::{Finding, brokers, inherited, settings, share, transactions};
 use crate::commands::change::{self, listed};
 use crate::commands::health::{self, PROBE_TIME_MAX};
 use crate::commands::quorum::SILENT_CONTROLLERS;
@@ -60,6 +60,10 @@ pub(super) async fn check(
     findings.push(transactions::log(&inspector).await);
     findings.extend(share::state_topic(&inspector, size).await);
     if is_whole {
+        let ignored = inherited::check(cluster).await;
+        findings.extend(
+            ignored.unwrap_or_else(|failure| vec![Finding::skipped("settings", failure.to_string())]),
+        );
         findings.push(or_skipped("readiness", readiness(cluster).await));
         findings.push(or_skipped("hanging", hanging(&inspector).await));
         findings.extend(transactions::applications(&inspector).await);

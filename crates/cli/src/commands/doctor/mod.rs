@@ -4,6 +4,7 @@
 
 mod brokers;
 mod cluster;
+mod inherited;
 mod machine;
 mod settings;
 mod share;

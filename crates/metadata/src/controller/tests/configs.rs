@@ -221,3 +221,58 @@ fn min_insync_replicas_is_one_value() {
     assert_eq!(last.record.type_name(), "ClearElr");
     assert_eq!(value(&node, key), "2");
 }
+
+/// What only Kafka 3 accepts is reported, blocks no change in either API, and can be removed but not set again.
+#[test]
+fn settings_of_kafka_3_block_nothing() {
+    let of_topic = [
+        ("message.format.version", "2.8"),
+        ("message.downconversion.enable", "false"),
+        ("message.timestamp.difference.max.ms", "5"),
+        ("segment.bytes", "1000"),
+        ("leader.replication.throttled.replicas", "0:1,"),
+    ];
+    let of_broker =
+        [("log.segment.bytes", "1000"), ("num.replica.fetchers", "0"), ("advertised.listeners", "A://a:1")];
+    for (resource, stored) in [
+        (ConfigResource::topic("t"), &of_topic[..]),
+        (ConfigResource::new(ResourceType::BROKER, "1"), &of_broker[..]),
+        (ConfigResource::all_brokers(), &of_broker[..2]),
+    ] {
+        let mut node = Node::running().with_topic("t");
+        for (name, value) in stored {
+            let record = fencepost_records::persisted::ConfigRecord {
+                resource_type: resource.kind.0,
+                resource_name: resource.name.clone(),
+                name: name.to_string(),
+                value: Some(value.to_string()),
+            };
+            let at = LogPosition::plain(node.controller.next_offset());
+            node.controller.replay(at, &VersionedRecord { version: 0, record: record.into() });
+        }
+        assert_eq!(node.alter(resource.clone(), &[("compression.type", SET, Some("lz4"))]), ErrorCode::None);
+        let configs = node.controller.image().configs();
+        assert_eq!(fencepost_config::ignored_settings(configs, [&resource].into_iter()).len(), stored.len());
+        let changes = configs.get(&resource).unwrap().iter().map(|(key, value)| ConfigChange {
+            key: key.clone(),
+            operation: SET,
+            value: Some(value.replace("lz4", "zstd")),
+        });
+        let resources = Vec::from([ConfigChanges { resource: resource.clone(), changes: changes.collect() }]);
+        let request = AlterConfigs { resources, mode: AlterMode::ReplaceAll, validate_only: false };
+        assert_eq!(node.alter_all(request), [ErrorCode::None]);
+        for (key, value) in stored {
+            assert_eq!(node.alter(resource.clone(), &[(key, DELETE, None)]), ErrorCode::None);
+            assert_ne!(node.alter(resource.clone(), &[(key, SET, Some(value))]), ErrorCode::None, "{key}");
+        }
+    }
+}
+
+/// A new value is still compared with a stored one.
+#[test]
+fn compaction_lags_conflict_across_requests() {
+    let mut node = Node::running().with_topic("t");
+    let mut set = |key, value| node.alter(ConfigResource::topic("t"), &[(key, SET, Some(value))]);
+    assert_eq!(set("max.compaction.lag.ms", "5"), ErrorCode::None);
+    assert_eq!(set("min.compaction.lag.ms", "6"), ErrorCode::InvalidConfig);
+}
