@@ -118,7 +118,9 @@ impl Inspector {
         Ok(None)
     }
 
-    async fn sign_of_life(&self, it: &Transaction) -> Result<Option<&'static str>> {
+    /// Why the producer of an open transaction may still run.
+    #[doc(hidden)]
+    pub async fn sign_of_life(&self, it: &Transaction) -> Result<Option<&'static str>> {
         let question = format!("{} {} {}", it.producer_id, it.producer_epoch, it.transactional_id);
         let request = ListTransactionsRequest {
             producer_id_filters: vec![it.producer_id],

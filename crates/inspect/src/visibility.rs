@@ -14,6 +14,7 @@ use fencepost_types::ErrorCode;
 use crate::error::Omissions;
 use crate::inspector::Inspector;
 use crate::transactions::describe_request;
+use crate::view::Omission;
 
 /// A name that no ACL is expected to mention. It shows in the audit log if it is denied.
 const PROBE: &str = "_fencepost-visibility-probe";
@@ -32,6 +33,14 @@ pub(crate) enum Listing {
 }
 
 impl Inspector {
+    /// Why a list of transactions may lack some ids. Empty if ACLs hide none.
+    #[doc(hidden)]
+    pub async fn hidden_transactions(&self) -> Vec<Omission> {
+        let mut omissions = Omissions::default();
+        self.sees_all(Listing::TransactionalIds, &mut omissions).await;
+        omissions.0
+    }
+
     /// Whether it is certain that ACLs hide nothing of this kind. If not, adds an omission.
     pub(crate) async fn sees_all(&self, listing: Listing, omissions: &mut Omissions) -> bool {
         let (names, denied) = match listing {

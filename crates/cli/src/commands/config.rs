@@ -1,25 +1,36 @@
 //! `fencepost config`: the configuration of brokers, topics and groups, and of this client.
 
+mod aborts;
+mod edit;
+mod layers;
+
 use std::io::IsTerminal;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::Args;
-use fencepost_client::Target;
 use fencepost_client::protocol::messages::{
     IncrementalAlterConfigsRequest, incremental_alter_configs_request as alter,
 };
+use fencepost_client::{Cluster, Target};
 use fencepost_config::keys::Scope;
-use fencepost_config::{ResourceType, redact};
+use fencepost_config::{ResourceType, redact, removed_key};
 use fencepost_inspect::units::show_setting;
 use fencepost_inspect::view::{ConfigResource, Configs};
 
 use super::change::{self, Outcome, listed, misrouted};
+use super::health::PROBE_TIME_MAX;
 use crate::prelude::*;
 use crate::settings;
+use edit::{Edit, Operation};
+use layers::{Layers, is_of_own_list};
 
-/// Source: Kafka AlterConfigOp.OpType.
-const SET: i8 = 0;
-const DELETE: i8 = 1;
+/// The keys that decide when a coordinator aborts begin with these.
+const ABORTING_KEYS: [&str; 2] =
+    ["fencepost.transaction.never.expire.", "fencepost.transaction.abort.on.disconnect."];
+/// How often, and with what pause, the brokers are asked whether they have a new list.
+const POLLS_MAX: usize = 100;
+const POLL_PAUSE: Duration = Duration::from_millis(50);
 
 #[derive(Args)]
 #[group(multiple = false)]
@@ -48,8 +59,8 @@ impl Whose {
         }
     }
 
-    /// Sets the keys that have a value and removes the others, all or none.
-    async fn alter(&self, session: &Session, changes: Vec<(String, Option<String>)>) -> Result<(), Failure> {
+    /// Makes all of the changes or none.
+    async fn alter(&self, session: &Session, changes: Vec<Edit>) -> Result<(), Failure> {
         let (kind, scope, name) = match self.resource() {
             ConfigResource::Topic(name) => (ResourceType::TOPIC, Scope::Topic, name),
             ConfigResource::Group(name) => (ResourceType::GROUP, Scope::Group, name),
@@ -59,18 +70,24 @@ impl Whose {
                 return Err(Failure::usage("choose one of --topic, --group, --broker and --cluster"));
             }
         };
-        // A broker stores a misspelled key of its own without complaint, because a plugin might read it.
-        for (key, _) in
-            changes.iter().filter(|(key, _)| scope.find(key).is_none() && !key.starts_with("listener.name."))
-        {
-            let suggestion = similar(key, scope.keys().iter().map(|key| key.name))
-                .map(|key| format!("; did you mean {key}?"));
-            session.warn(format!("{key} is not a known key{}", suggestion.unwrap_or_default()));
+        warn_of_unknown_keys(session, scope, &changes);
+        let cluster = session.cluster().await?;
+        // A broker that has just died is still listed, and must not hold up the change for long.
+        let brisk = cluster.with_timeout(session.timeout().min(PROBE_TIME_MAX));
+        let may_abort = |edit: &Edit| ABORTING_KEYS.iter().any(|start| edit.key.starts_with(start));
+        let mut sent = changes.clone();
+        let mut aborts = Vec::new();
+        if scope == Scope::Broker && changes.iter().any(|it| may_abort(it) || is_of_own_list(it)) {
+            let layers = Layers::read(&brisk, self.broker).await?;
+            sent = layers.for_controller(&changes);
+            if changes.iter().any(may_abort) {
+                aborts = aborts::find(session, &layers, &layers.after(&changes)).await?;
+            }
         }
         let request = |shown: for<'a> fn(&str, &'a str) -> &'a str| {
-            let configs = changes.iter().map(|(key, value)| alter::Configs {
+            let configs = sent.iter().map(|Edit { key, operation, value }| alter::Configs {
                 name: key.clone(),
-                config_operation: if value.is_some() { SET } else { DELETE },
+                config_operation: *operation as i8,
                 value: value.as_ref().map(|value| shown(key, value).to_owned()),
             });
             let resource = alter::Resources {
@@ -80,30 +97,77 @@ impl Whose {
             };
             IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false }
         };
-        let result = listed(changes.iter().map(|(key, value)| match value {
-            Some(value) => format!("set {key}={}", redact(key, value)),
-            None => format!("unset {key}"),
-        }));
+        let result = listed(&changes);
         let label = self
             .broker
             .map_or(if self.cluster { "all brokers" } else { &name }.to_owned(), |id| format!("broker {id}"));
-        let (cluster, target) =
-            (session.cluster().await?, self.broker.map_or(Target::Controller, Target::Node));
-        let mut plan = Plan::new(format!("For {label}, {result}."));
+        let target = self.broker.map_or(Target::Controller, Target::Node);
+        let mut plan = self.plan(session, format!("For {label}, {result}."), &changes, &aborts).await?;
         plan.add(&cluster, &target, &request(redact)).await?;
         if !session.approve(&plan)? {
             return Ok(());
         }
+        // A confirmation may have taken minutes.
+        let sets_list = sent != changes;
+        if sets_list && Layers::read(&brisk, self.broker).await?.for_controller(&changes) != sent {
+            return Err(Failure::found("the list has changed meanwhile").hint("run the command again"));
+        }
         let request = request(|_, value| value);
-        let sent = cluster.call_checked(&target, &request, |it| {
+        let response = cluster.call_checked(&target, &request, |it| {
             misrouted(it.responses.iter().map(|resource| resource.error_code))
         });
-        let outcomes = sent
-            .await?
-            .responses
-            .into_iter()
-            .map(|it| Outcome::new(&label, &result, it.error_code, it.error_message));
-        change::report(session, outcomes.collect())
+        let responses = response.await?.responses.into_iter();
+        let outcomes = responses.map(|it| Outcome::new(&label, &result, it.error_code, it.error_message));
+        change::report(session, outcomes.collect())?;
+        aborts.iter().for_each(|sentence| session.warn(sentence));
+        if sets_list { self.await_items(&brisk, &changes).await } else { Ok(()) }
+    }
+
+    /// If the plan will be shown, it also has the values that it replaces, as far as the user may read them.
+    async fn plan(
+        &self,
+        session: &Session,
+        effect: String,
+        changes: &[Edit],
+        aborts: &[String],
+    ) -> Result<Plan, Failure> {
+        let mut sentences = vec![effect];
+        if session.is_dry_run() || !aborts.is_empty() {
+            let view = session.inspector().await?.configs(&self.resource()).await;
+            let old = view
+                .iter()
+                .flat_map(|view| &view.configs)
+                .filter(|it| changes.iter().any(|edit| edit.key == it.name));
+            let old = listed(old.filter_map(|it| Some(format!("{}={}", it.name, it.value.as_ref()?))));
+            sentences.extend((!old.is_empty()).then(|| format!("This replaces {old}.")));
+        }
+        sentences.extend_from_slice(aborts);
+        let effect = sentences.join(" ");
+        Ok(if aborts.is_empty() { Plan::new(effect) } else { Plan::dangerous(effect) })
+    }
+
+    /// Waits until the brokers show the new list, because the next command may start from what they show.
+    async fn await_items(&self, cluster: &Cluster, changes: &[Edit]) -> Result<(), Failure> {
+        for _ in 0..POLLS_MAX {
+            if Layers::read(cluster, self.broker).await?.has_items_of(changes) {
+                return Ok(());
+            }
+            tokio::time::sleep(POLL_PAUSE).await;
+        }
+        Err(Failure::found("the list was stored, but a broker shows another")
+            .hint("someone may have changed it at the same time; check it with `fencepost config get`"))
+    }
+}
+
+/// A broker stores a misspelled key of its own without complaint, because a plugin might read it.
+fn warn_of_unknown_keys(session: &Session, scope: Scope, changes: &[Edit]) {
+    for Edit { key, operation, .. } in changes {
+        let is_cleanup = *operation == Operation::Delete && removed_key(key).is_some();
+        if scope.find(key).is_none() && !key.starts_with("listener.name.") && !is_cleanup {
+            let suggestion = similar(key, scope.keys().iter().map(|key| key.name))
+                .map(|key| format!("; did you mean {key}?"));
+            session.warn(format!("{key} is not a known key{}", suggestion.unwrap_or_default()));
+        }
     }
 }
 
@@ -154,11 +218,17 @@ impl Command for Get {
 #[derive(Args)]
 pub(super) struct Set {
     /// The new values. Durations and sizes may have units, such as 7d and 1GiB.
-    #[arg(required = true, value_name = "KEY=VALUE")]
+    #[arg(required_unless_present_any = ["from_file", "append", "subtract"], value_name = "KEY=VALUE")]
     values: Vec<String>,
     /// Take the values from this properties file.
     #[arg(long, value_name = "FILE", alias = "add-config-file", conflicts_with = "values")]
     from_file: Option<PathBuf>,
+    /// Add these items to a list, and keep its others.
+    #[arg(long, value_name = "KEY=ITEM,…")]
+    append: Vec<String>,
+    /// Take these items out of a list.
+    #[arg(long, value_name = "KEY=ITEM,…")]
+    subtract: Vec<String>,
     /// Remove these keys in the same step.
     #[arg(long, alias = "delete-config", value_name = "KEY,…", value_delimiter = ',')]
     unset: Vec<String>,
@@ -170,6 +240,7 @@ impl Command for Set {
     const SPEC: Spec = change::spec("config set", "Set keys at run time").examples(&[
         ("Keep a topic's records for a day", "config set --topic orders retention.ms=1d"),
         ("Change all brokers", "config set --cluster producer.id.expiration.ms=1h"),
+        ("Add to a list", "config set --topic orders --append cleanup.policy=compact"),
     ]);
 
     async fn run(&self, session: &Session) -> Result<(), Failure> {
@@ -184,8 +255,21 @@ impl Command for Set {
         }
         let set = parse::distinct_settings(&texts, |it| session.warn(it))?
             .into_iter()
-            .map(|(key, value)| (key, Some(value)));
-        let changes: Vec<_> = set.chain(self.unset.iter().map(|key| (key.trim().to_owned(), None))).collect();
+            .map(|(key, value)| Edit { key, operation: Operation::Set, value: Some(value) });
+        let mut changes: Vec<_> = set.chain(self.unset.iter().map(|key| Edit::unset(key.trim()))).collect();
+        for (operation, texts) in [(Operation::Append, &self.append), (Operation::Subtract, &self.subtract)] {
+            for (key, items) in parse::settings(texts)? {
+                match changes.iter_mut().find(|it| it.key == key) {
+                    None => changes.push(Edit { key, operation, value: Some(items) }),
+                    Some(same) if same.operation == operation => {
+                        same.value.get_or_insert_default().extend([",", &items])
+                    }
+                    Some(_) => {
+                        return Err(Failure::usage(format!("{key} can be changed in only one way at a time")));
+                    }
+                }
+            }
+        }
         if changes.is_empty() {
             return Err(Failure::usage("the file sets no key"));
         }
@@ -207,7 +291,7 @@ impl Command for Unset {
         .examples(&[("Return to the broker's retention", "config unset --topic orders retention.ms")]);
 
     async fn run(&self, session: &Session) -> Result<(), Failure> {
-        self.whose.alter(session, self.keys.iter().map(|key| (key.clone(), None)).collect()).await
+        self.whose.alter(session, self.keys.iter().map(|key| Edit::unset(key)).collect()).await
     }
 }
 

@@ -66,7 +66,7 @@ pub(super) fn of_rpk(line: &mut Line) -> &'static str {
 }
 
 fn set_or_unset(line: &mut Line) -> &'static str {
-    if line.has(&["--add-config", "--add-config-file"])
+    if line.has(&["--add-config", "--add-config-file", "--append", "--subtract"])
         || !line.operands.is_empty()
         || !line.has(&["--delete-config"])
     {

@@ -4,6 +4,7 @@ mod advice;
 mod commands;
 mod commit;
 mod outages;
+mod settings;
 mod stage;
 mod staged;
 mod streams;

@@ -1,0 +1,64 @@
+//! The change of one key.
+
+use std::fmt;
+
+use fencepost_config::redact;
+
+/// Source: Kafka AlterConfigOp.OpType.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Operation {
+    Set = 0,
+    Delete = 1,
+    Append = 2,
+    Subtract = 3,
+}
+
+#[derive(Clone, PartialEq, Eq)]
+pub(super) struct Edit {
+    pub(super) key: String,
+    pub(super) operation: Operation,
+    pub(super) value: Option<String>,
+}
+
+impl Edit {
+    pub(super) fn unset(key: &str) -> Self {
+        Self { key: key.to_owned(), operation: Operation::Delete, value: None }
+    }
+
+    pub(super) fn is_of_items(&self) -> bool {
+        matches!(self.operation, Operation::Append | Operation::Subtract)
+    }
+
+    /// The value that is stored afterwards, if the list is `old` now.
+    pub(super) fn applied_to(&self, old: &str) -> Option<String> {
+        if !self.is_of_items() {
+            return self.value.clone();
+        }
+        let named = self.value.as_deref().unwrap_or_default();
+        let mut kept = Vec::new();
+        for item in items(old).chain(items(named)) {
+            let is_removed = self.operation == Operation::Subtract && items(named).any(|it| it == item);
+            if !is_removed && !kept.contains(&item) {
+                kept.push(item);
+            }
+        }
+        Some(kept.join(","))
+    }
+}
+
+impl fmt::Display for Edit {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let key = &self.key;
+        let value = redact(key, self.value.as_deref().unwrap_or_default());
+        match self.operation {
+            Operation::Set => write!(f, "set {key}={value}"),
+            Operation::Delete => write!(f, "unset {key}"),
+            Operation::Append => write!(f, "append {value} to {key}"),
+            Operation::Subtract => write!(f, "subtract {value} from {key}"),
+        }
+    }
+}
+
+fn items(list: &str) -> impl Iterator<Item = &str> {
+    list.split(',').map(str::trim).filter(|item| !item.is_empty())
+}
