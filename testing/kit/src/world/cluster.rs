@@ -9,6 +9,7 @@
 //! frames, syncs and heavy work take no time.
 
 mod admin;
+mod bandwidth;
 mod nodes;
 mod quorum;
 mod script;
@@ -231,6 +232,7 @@ impl Cluster {
             self.steps_at_once.set(0);
             self.nodes.iter().for_each(|node| node.pass_time(span_ms));
             self.quorum.borrow().pass_time(span_ms);
+            self.carry_frames(span_ms);
         }
     }
 

@@ -53,6 +53,7 @@ pub(super) struct Link {
     pub(super) is_refused: bool,
     pub(super) is_held: bool,
     pub(super) delay_ms: i64,
+    pub(super) bytes_per_s: Option<u64>,
 }
 
 #[derive(Default)]
@@ -88,6 +89,10 @@ impl Entry {
 impl Script {
     pub(super) fn link(&self, from: i32, to: i32) -> Link {
         self.links.get(&(from, to)).copied().unwrap_or_default()
+    }
+
+    pub(super) fn limits_bandwidth(&self) -> bool {
+        self.links.values().any(|link| link.bytes_per_s.is_some())
     }
 
     /// Records a request. The first rule that does not let it pass decides.
@@ -144,6 +149,11 @@ impl Cluster {
     /// Delays them until [`Self::heal`].
     pub fn hold(&self, from: i32, to: i32) {
         self.change_link(from, to, |link| link.is_held = true);
+    }
+
+    /// Makes the requests and responses that travel from one node to another share this bandwidth.
+    pub fn limit_bandwidth(&self, from: i32, to: i32, bytes_per_s: u64) {
+        self.change_link(from, to, |link| link.bytes_per_s = Some(bytes_per_s));
     }
 
     /// Repairs all links, removes all rules and releases what was held. A call that has lost a frame is disconnected.

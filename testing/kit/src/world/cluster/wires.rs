@@ -15,6 +15,7 @@ use fencepost_protocol::{ApiKey, RequestHeader, ResponseHeader};
 use fencepost_types::wire::{Reader, Writer};
 use fencepost_types::{BrokerId, Now};
 
+use super::bandwidth::Transfer;
 use super::nodes::{Node, listener};
 use super::quorum::Served;
 use super::script::Verdict;
@@ -124,6 +125,8 @@ struct Call {
     request: Parsed,
     connection: Option<Arc<Connection>>,
     stage: Stage,
+    /// How much of its request, or later of its response, a limited link has carried.
+    carried_millibytes: u64,
     verdict: Verdict<Answer>,
     /// When the caller stops waiting, and with which error.
     deadline: (i64, PeerError),
@@ -132,6 +135,19 @@ struct Call {
 }
 
 impl Call {
+    /// Its frame that is on the network now.
+    fn transfer(&self) -> Option<Transfer> {
+        let Line { from, to, .. } = self.line;
+        let (ends, begins_ms, bytes) = match &self.stage {
+            Stage::Request { at_ms } => ((from, to), *at_ms, self.request.frame.len()),
+            Stage::Response { at_ms, ending } => {
+                ((to, from), *at_ms, ending.as_ref().map_or(0, |it| it.body.len()))
+            }
+            Stage::Queued | Stage::Served(_) | Stage::Parked { .. } | Stage::Lost => return None,
+        };
+        Some(Transfer { ends, begins_ms, millibytes_left: bytes as u64 * 1_000 - self.carried_millibytes })
+    }
+
     fn holds_its_line(&self) -> bool {
         let has_arrived = matches!(self.stage, Stage::Served(_) | Stage::Response { ending: Ok(_), .. });
         self.finish.is_some() && !(self.line.is_pipelined && has_arrived)
@@ -167,6 +183,7 @@ impl Cluster {
             request: Parsed::new(frame),
             connection: None,
             stage: Stage::Queued,
+            carried_millibytes: 0,
             verdict: Verdict::Pass,
             deadline: (self.elapsed_ms().saturating_add(timeout_ms), PeerError::TimedOut),
             finish: Some(finish),
@@ -272,6 +289,7 @@ impl Cluster {
 
     fn send_back(&self, call: &mut Call, ending: Ending) {
         let ending = ending.map(|answer| self.script.borrow_mut().answered(call.number, answer));
+        call.carried_millibytes = 0;
         call.stage = match call.verdict {
             Verdict::LoseResponse => Stage::Lost,
             _ => Stage::Response { at_ms: self.arrival_ms(call.line.to, call.line.from), ending },
@@ -283,14 +301,30 @@ impl Cluster {
     }
 
     pub(super) fn offer_calls(&self, offer: &mut impl FnMut(i64, Step)) {
-        for (position, call) in self.wires.borrow().calls.iter().enumerate() {
-            if let Some(at_ms) = self.progress_ms(call).into_iter().chain(self.expiry_ms(call)).min() {
+        let calls = &self.wires.borrow().calls;
+        for (position, call) in calls.iter().enumerate() {
+            let end_ms = |transfer: Transfer| transfer.end_ms(self, calls.iter().filter_map(Call::transfer));
+            let progress_ms = self.progress_ms(call).map(|at_ms| call.transfer().map_or(at_ms, end_ms));
+            if let Some(at_ms) = progress_ms.into_iter().chain(self.expiry_ms(call)).min() {
                 offer(at_ms, Step::Call(position));
             }
         }
     }
 
-    /// When the call reaches its next stage; `None` while that depends on something else.
+    /// Moves the frames on limited links on by the `span_ms` that have just passed.
+    pub(super) fn carry_frames(&self, span_ms: i64) {
+        if !self.script.borrow().limits_bandwidth() {
+            return;
+        }
+        let calls = &mut self.wires.borrow_mut().calls;
+        let all: Vec<Transfer> = calls.iter().filter_map(Call::transfer).collect();
+        for call in calls.iter_mut().filter(|call| self.progress_ms(call).is_some()) {
+            let carried = call.transfer().map_or(0, |it| it.carried_millibytes(self, &all, span_ms));
+            call.carried_millibytes += carried;
+        }
+    }
+
+    /// When the call reaches its next stage on a link without a limit; `None` while that depends on something else.
     fn progress_ms(&self, call: &Call) -> Option<i64> {
         let Line { from, to, .. } = call.line;
         let is_open = |from, to| !self.script.borrow().link(from, to).is_held && !self.is_paused(to);
