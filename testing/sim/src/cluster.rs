@@ -5,6 +5,7 @@ mod hung_disks;
 mod rewinds;
 mod sickness;
 mod stalls;
+mod strains;
 mod watch;
 
 use std::cell::{Cell, RefCell};
@@ -28,6 +29,7 @@ pub(crate) use hung_disks::hang_disks;
 pub(crate) use rewinds::rewind_quorum;
 pub(crate) use sickness::{Sickness, sicken_brokers};
 pub(crate) use stalls::{delay_loads, pause_brokers};
+pub(crate) use strains::{HANDOVER, PEER_FENCE, strain};
 use watch::Watch;
 
 pub(crate) const BROKERS: [i32; 3] = [1, 2, 3];

@@ -58,6 +58,10 @@
 //! 21. The offsets of a transactional group match its output, and a plain group skips nothing.
 //! 22. No producer of the source can go on under a transactional id that it knows, and no producer id is used again.
 //! 23. All that holds while the store lists it. Once the faults end, a new point comes.
+//!
+//! While no process, disk or link to a controller fails:
+//!
+//! 24. No election is unclean, and no acknowledged record is lost, except one with `acks=1` in an operator's election.
 
 pub mod actors;
 mod backup;

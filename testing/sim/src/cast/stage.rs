@@ -109,8 +109,8 @@ impl Stage {
         })]);
     }
 
-    /// Adds to the history's partitions those of a topic that the broker has created.
-    pub(super) fn expect_topic(&self, name: &str, is_compacted: bool) {
+    /// Adds to the history's partitions those of a topic that the broker or the scenario has created.
+    pub(crate) fn expect_topic(&self, name: &str, is_compacted: bool) {
         for index in PARTITIONS {
             let known = Known { is_compacted, ..Known::default() };
             self.partitions.borrow_mut().entry(TopicPartition::new(name, index)).or_insert(known);

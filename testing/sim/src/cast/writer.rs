@@ -6,18 +6,29 @@ use fencepost_client::requests::{INIT_PRODUCER_ID_VERSION, code};
 use fencepost_history::Delivery;
 use fencepost_kit::{Rng, batch, plain_batch, requests};
 use fencepost_protocol::messages::InitProducerIdRequest;
-use fencepost_types::{ErrorCode, Millis, TopicPartition};
+use fencepost_records::{BatchBuilder, RecordHeader};
+use fencepost_types::{ErrorCode, LeaderEpoch, Millis, Offset, TopicPartition};
 
 use super::operator::delete_records;
 use super::records::Terms;
 use super::stage::{PARTITIONS, Stage};
 use crate::actors::{Actor, Handle};
 use crate::client::SimClient;
-use crate::cluster::Promise;
+use crate::cluster::{HANDOVER, PEER_FENCE, Promise};
 
 const PRODUCE_VERSION: i16 = 12;
 /// A broker remembers this many batches of a producer.
 const IN_FLIGHT_MAX: u64 = 5;
+
+/// When a writer sends its next few records.
+#[derive(Clone, Copy)]
+pub(crate) enum Pace {
+    Steady,
+    /// After pauses that are long enough for a handover.
+    Bursts,
+    /// As soon as a broker has asked for a fence, which is too late for that broker to change its mind.
+    AtFences,
+}
 
 pub(crate) struct Writer {
     stage: Rc<Stage>,
@@ -74,6 +85,28 @@ impl Writer {
         })
     }
 
+    /// Writes with `acks=1`. Some of its records fill a limited link for seconds.
+    pub(crate) fn bulky(mut self, to: TopicPartition, pace: Pace) -> Option<Actor> {
+        Rc::clone(&self.stage).cast(&self.name.clone(), async move {
+            let stage = Rc::clone(&self.stage);
+            let notebook = stage.handle.notebook();
+            let fences = || notebook.count(HANDOVER) + notebook.count(PEER_FENCE);
+            let padding_bytes_max = self.rng.pick(&[0, 1_000, 6_000]);
+            while !stage.handle.is_at_peace() {
+                for _ in 0..self.rng.range(1, 5) {
+                    let padding_bytes = self.rng.up_to(padding_bytes_max);
+                    self.produce_padded(&to, padding_bytes).await;
+                }
+                let before = fences();
+                match pace {
+                    Pace::Steady => stage.handle.sleep(self.rng.below(800)).await,
+                    Pace::Bursts => stage.handle.sleep(self.rng.below(4_000)).await,
+                    Pace::AtFences => stage.until(|| fences() > before || stage.handle.is_at_peace()).await,
+                }
+            }
+        })
+    }
+
     /// Writes with `acks=all` to each partition of a topic, with up to `tries` attempts. It must be the only one of its topic.
     pub(crate) async fn plain(mut self, topic: &str, tries: u32) {
         let mut steps = self.stage.steps(u64::MAX);
@@ -109,6 +142,26 @@ impl Writer {
                 self.name,
                 answer.code
             );
+        }
+    }
+
+    /// Sends one record with `acks=1`. The padding is in a header, which the history leaves out.
+    async fn produce_padded(&mut self, to: &TopicPartition, padding_bytes: usize) {
+        let padding = RecordHeader { key: "padding".into(), value: Some(vec![0; padding_bytes].into()) };
+        let mut builder = BatchBuilder::new(Offset(0), LeaderEpoch::NONE);
+        builder.append(
+            self.stage.handle.wall(),
+            None,
+            Some(self.rng.bits().to_string().as_bytes()),
+            &[padding],
+        );
+        let records = builder.build().expect("it has a record").into_bytes();
+        let request = requests::produce(None, 1, vec![(&to.topic, to.partition.0, records)]);
+        let terms = Terms { client: &self.name, delivery: Delivery::BestEffort, ..Terms::default() };
+        if let Some(answer) =
+            self.stage.produce(&mut self.client, PRODUCE_VERSION, &request, Some(1), terms).await
+        {
+            assert!(answer.code.is_none(), "fatal error: Produce to {to} is answered {}", answer.code);
         }
     }
 

@@ -18,6 +18,8 @@ pub(crate) struct Watch(BTreeMap<TopicPartition, History>);
 struct History {
     /// Whether its replicas must have equal bytes.
     is_compared: bool,
+    /// Its `min.insync.replicas`.
+    copies_min: usize,
     /// Every batch that was ever below some replica's high watermark.
     committed: Vec<Batch>,
     /// The highest high watermark so far.
@@ -39,8 +41,22 @@ struct Sight {
 
 impl Watch {
     pub(crate) fn add(&mut self, cluster: &Cluster, topic: &str, is_compared: bool) {
+        self.add_with_copies(cluster, topic, is_compared, 2);
+    }
+
+    /// [`Self::add`] for a topic with any `min.insync.replicas`.
+    pub(crate) fn add_with_copies(
+        &mut self,
+        cluster: &Cluster,
+        topic: &str,
+        is_compared: bool,
+        copies_min: usize,
+    ) {
         for index in cluster.image().topic_by_name(topic).expect("it was created").partitions.keys() {
-            self.0.insert(TopicPartition::new(topic, index.0), History { is_compared, ..History::default() });
+            self.0.insert(
+                TopicPartition::new(topic, index.0),
+                History { is_compared, copies_min, ..History::default() },
+            );
         }
     }
 
@@ -166,12 +182,12 @@ impl Watch {
 }
 
 impl History {
-    /// At least two brokers, and all that the leader counts as in sync, must have stored what becomes committed.
+    /// At least `copies_min` brokers, and all that the leader counts as in sync, must have stored what becomes committed.
     fn commit(&mut self, id: i32, replica: &Replica, end: Offset, place: &str) {
         let followers = replica.with(|state| state.isr().followers().to_vec()).unwrap_or_default();
         let mut isr = followers.iter().filter(|it| it.is_in_sync).map(|it| it.id.0).chain([id]);
         let copies = self.stored.values().filter(|stored| **stored >= end).count();
-        let is_safe = copies >= 2 && isr.all(|member| self.stored.get(&member) >= Some(&end));
+        let is_safe = copies >= self.copies_min && isr.all(|member| self.stored.get(&member) >= Some(&end));
         assert!(is_safe, "committed too early, with {:?} stored: {place}", self.stored);
         self.committed_end = end;
     }

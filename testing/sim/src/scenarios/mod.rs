@@ -9,6 +9,7 @@ pub mod replication;
 mod restore;
 mod share;
 mod sick;
+mod strained;
 pub mod swarm;
 
 pub use crate::trace::Summary;
@@ -54,11 +55,13 @@ pub enum Scenario {
     Backup,
     /// The same from three brokers.
     ClusterBackup,
+    /// Writers with `acks=1`, unclean topics and moves on three live brokers with bad links.
+    ClusterStrained,
 }
 
 impl Scenario {
     /// All scenarios that must pass.
-    pub const ALL: [Self; 17] = [
+    pub const ALL: [Self; 18] = [
         Self::Bank,
         Self::Hanging,
         Self::Replication,
@@ -76,6 +79,7 @@ impl Scenario {
         Self::ClusterSick,
         Self::Backup,
         Self::ClusterBackup,
+        Self::ClusterStrained,
     ];
 
     /// Its name on the command line.
@@ -99,6 +103,7 @@ impl Scenario {
             Self::ClusterSick => "cluster-sick",
             Self::Backup => "backup",
             Self::ClusterBackup => "cluster-backup",
+            Self::ClusterStrained => "cluster-strained",
         }
     }
 
@@ -111,6 +116,7 @@ impl Scenario {
             | Self::ClusterRestore
             | Self::ClusterSwarm
             | Self::ClusterSick
+            | Self::ClusterStrained
             | Self::ClusterBackup
             | Self::ClusterRemedies
             | Self::ClusterShareResets
@@ -146,6 +152,7 @@ impl Scenario {
             Self::ClusterSick => sick::run(seed, trace),
             Self::Backup => backup::run(seed, trace),
             Self::ClusterBackup => backup::run_in_cluster(seed, trace),
+            Self::ClusterStrained => strained::run(seed, trace),
         }
     }
 }
