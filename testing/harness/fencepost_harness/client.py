@@ -185,6 +185,10 @@ class Client:
         resource = {'resource_type': TOPIC_RESOURCE, 'resource_name': topic, 'configs': [{'name': key, 'config_operation': 0, 'value': value}]}
         check(self.call('IncrementalAlterConfigs', 1, resources=[resource]).responses[0].error_code)
 
+    def set_broker_config(self, broker: int, key: str, value: str) -> None:
+        resource = {'resource_type': BROKER_RESOURCE, 'resource_name': str(broker), 'configs': [{'name': key, 'config_operation': 0, 'value': value}]}
+        check(self.call('IncrementalAlterConfigs', 1, resources=[resource]).responses[0].error_code)
+
     def reassign(self, topic: str, partition: int, replicas: Sequence[int]) -> None:
         wanted = {'name': topic, 'partitions': [{'partition_index': partition, 'replicas': list(replicas)}]}
         response = self.call('AlterPartitionReassignments', 0, topics=[wanted], timeout_ms=TIMEOUT_MS)

@@ -75,6 +75,14 @@ class Host:
         yield
         subprocess.run([*self.namespace.launcher, 'nft', 'delete table inet fault'], check=True)
 
+    @contextlib.contextmanager
+    def limited(self, bytes_per_s: int) -> Iterator[None]:
+        """Within the block, all that this host sends shares this bandwidth. The queue is short, so heartbeats still pass in time."""
+        qdisc = [*self.namespace.launcher, 'tc', 'qdisc']
+        subprocess.run([*qdisc, *f'add dev eth0 root tbf rate {8 * bytes_per_s}bit burst 128k latency 100ms'.split()], check=True)
+        yield
+        subprocess.run([*qdisc, 'delete', 'dev', 'eth0', 'root'], check=True)
+
     def unplug(self) -> None:
         """Call it before a kill, and the peers never hear that their connections have closed."""
         self._network.ip(f'link set dev {self._cable} down')

@@ -23,6 +23,7 @@ from power.test_application import TOPICS, Application
 from power.worker import COMPACTED, EXPIRING
 
 from .sickness import await_diagnosis, await_handover, deafen, freeze, kill_sidecar, mute, restart_shared_proxy, slow_disk, sparing
+from .strains import STRAINS, saturate
 
 pytestmark = pytest.mark.only_ours
 
@@ -362,7 +363,17 @@ def test_every_fault_with_fsync(lab):
     trial.endure([kill, kill_for_long, kill_during_start, kill_all, kill_with_workers, stop, kill_controller, kill_controller_and_broker,
                   cut_power, cut_power_for_long, cut_all_power, cut_all_power_and_two_return,
                   isolate_broker, isolate_broker_with_clients, part_from_controllers, part_from_brokers, isolate_controller,
-                  fill_disk, freeze_disk, reassign, deafen, mute, kill_sidecar, restart_shared_proxy, slow_disk, freeze], seconds(lab))
+                  fill_disk, freeze_disk, reassign, deafen, mute, kill_sidecar, restart_shared_proxy, slow_disk, freeze, saturate], seconds(lab))
+    trial.check()
+
+
+@pytest.mark.check('live brokers lose nothing with handover={handover}')
+@pytest.mark.scenario('strained')
+@pytest.mark.parametrize('handover', ['true', 'false'])
+def test_live_brokers_lose_nothing(lab, handover):
+    trial = Trial(lab, 'fencepost.durability=fsync', f'fencepost.cluster.handover={handover}')
+    # The last fault puts no record at stake, so the handover must still come.
+    trial.endure([*STRAINS, deafen] if handover == 'true' else STRAINS, seconds(lab) / 6)
     trial.check()
 
 

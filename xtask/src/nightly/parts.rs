@@ -105,7 +105,7 @@ const LISTED: &[Part] = &[
     interop("cluster-full", 90).scaled("--rounds", 50),
     interop("exactly-once-measured", 45).alone(),
     interop("exactly-once-full", 120).scaled("--seconds", 600).alone(),
-    interop("machines", 110).scaled("--seconds", 1_800),
+    interop("machines", 135).scaled("--seconds", 1_800),
     interop("scrape", 10).alone(),
     interop("console", 20).alone(),
     interop("hostile", 15).alone(),
