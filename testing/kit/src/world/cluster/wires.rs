@@ -13,7 +13,7 @@ use fencepost_broker::{Connection, ConnectionId, Edge, Outcome, Span, Work};
 use fencepost_peers::{Answer, Channel, Done, Network, Outgoing, PeerError, Route};
 use fencepost_protocol::{ApiKey, RequestHeader, ResponseHeader};
 use fencepost_types::wire::{Reader, Writer};
-use fencepost_types::{BrokerId, Now};
+use fencepost_types::{BrokerId, Nanos, Now};
 
 use super::bandwidth::Transfer;
 use super::nodes::{Node, listener};
@@ -29,6 +29,8 @@ pub(super) struct Outbox {
     orders: Mutex<Vec<(Route, Option<(Outgoing, i64, Done)>)>>,
     /// By the id of the watched broker.
     pub(super) watches: Mutex<BTreeMap<i32, Watch>>,
+    /// When a limited link has last brought a part of a response, on the broker's clock.
+    received_at: Mutex<BTreeMap<Route, Nanos>>,
 }
 
 impl Network for Outbox {
@@ -48,6 +50,10 @@ impl Network for Outbox {
         let BrokerId(to) = route.peer.id;
         let previous = self.watches.lock().unwrap().insert(to, Watch::new(to, on_refusal));
         assert!(previous.is_none(), "broker {to} is watched twice");
+    }
+
+    fn last_received_at(&self, route: &Route) -> Option<Nanos> {
+        self.received_at.lock().unwrap().get(route).copied()
     }
 }
 
@@ -316,11 +322,20 @@ impl Cluster {
         if !self.script.borrow().limits_bandwidth() {
             return;
         }
-        let calls = &mut self.wires.borrow_mut().calls;
+        let Wires { calls, lines, .. } = &mut *self.wires.borrow_mut();
         let all: Vec<Transfer> = calls.iter().filter_map(Call::transfer).collect();
         for call in calls.iter_mut().filter(|call| self.progress_ms(call).is_some()) {
             let carried = call.transfer().map_or(0, |it| it.carried_millibytes(self, &all, span_ms));
             call.carried_millibytes += carried;
+            let link = self.script.borrow().link(call.line.from, call.line.to);
+            let arrives = carried > 0 && !(link.is_cut || link.is_blocked || link.is_refused);
+            if arrives
+                && matches!(call.stage, Stage::Response { .. })
+                && let Some(((caller, route), _)) = lines.iter().find(|(_, line)| **line == call.line)
+            {
+                let node = self.at(*caller);
+                node.outbox.received_at.lock().unwrap().insert(route.clone(), node.world.now().mono);
+            }
         }
     }
 
@@ -423,6 +438,7 @@ impl Cluster {
     pub(super) fn unplug(&self, node: &Node) {
         let unsent = std::mem::take(&mut *node.outbox.orders.lock().unwrap());
         drop(unsent);
+        node.outbox.received_at.lock().unwrap().clear();
         node.outbox.watches.lock().unwrap().clear();
         self.nodes.iter().for_each(|other| self.reject(other.id, node.id));
         let wires = &mut *self.wires.borrow_mut();
