@@ -77,6 +77,18 @@ fn commits_resume_beside_a_sick_broker() {
     }
 }
 
+/// The scenario would show little if its writers and topics forbade every handover.
+#[test]
+fn strained_brokers_hand_over_without_a_loss() {
+    let hands_over = |seed| {
+        let trace = Trace::new(false);
+        let notebook = trace.notebook();
+        Scenario::ClusterStrained.run(seed, trace);
+        notebook.count("broker: hands over") > 0
+    };
+    assert!((4..24).any(hands_over));
+}
+
 /// Share groups finish every record once, through crashes, aborted transactions and expired locks.
 #[test]
 fn share_groups_finish_every_record() {
