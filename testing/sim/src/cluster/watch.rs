@@ -182,7 +182,7 @@ impl Watch {
 }
 
 impl History {
-    /// At least `copies_min` brokers, and all that the leader counts as in sync, must have stored what becomes committed.
+    /// Enough brokers, and all that the leader counts as in sync, must have stored what becomes committed.
     fn commit(&mut self, id: i32, replica: &Replica, end: Offset, place: &str) {
         let followers = replica.with(|state| state.isr().followers().to_vec()).unwrap_or_default();
         let mut isr = followers.iter().filter(|it| it.is_in_sync).map(|it| it.id.0).chain([id]);

@@ -1,5 +1,5 @@
-//! Three brokers that stay alive and keep their controllers, while their disks are slow and the links between them are bad. No
-//! acknowledged record may be lost, except one with `acks=1` in an operator's election (invariant 24).
+//! Three brokers that stay alive and keep their controllers, while their disks are slow and the links between
+//! them are bad. No acknowledged record may be lost, except one with `acks=1` in an operator's election (invariant 24).
 
 mod ledger;
 

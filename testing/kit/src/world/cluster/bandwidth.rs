@@ -1,5 +1,5 @@
-//! Links with limited bandwidth. The frames that are on such a link share it equally, as TCP connections do, so a short response
-//! overtakes a long one.
+//! Links with limited bandwidth. The frames that are on such a link share it equally, as TCP connections do,
+//! so a short response overtakes a long one.
 
 use super::Cluster;
 

@@ -156,7 +156,7 @@ impl Succession {
         }
     }
 
-    /// The election of the leader that came after the last one with the record. `None` if no election explains the loss.
+    /// The election of the leader after the last one with the record. `None` if no election explains the loss.
     fn election_that_lost(&self, record: &Placed) -> Option<(LeaderEpoch, Election)> {
         let (held_in, _) = self.logs.iter().rfind(|(_, log)| log.records.contains(record))?;
         let lacked_in = self.logs.keys().find(|epoch| *epoch > held_in)?;
