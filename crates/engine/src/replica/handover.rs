@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering::SeqCst;
 
 use fencepost_types::Nanos;
 
+use super::succession::MakingWay;
 use super::{Replica, ReplicaState};
 use crate::kernel::Cx;
 
@@ -48,6 +49,7 @@ impl Replica {
         let has_room = self.directory().is_some_and(|directory| !directory.space().is_on_reserve());
         if has_room {
             state.next_handover = None;
+            state.leading.succession.making_way.take_if(|it| *it == MakingWay::AwaitsFollowers);
         }
         has_room
     }

@@ -36,9 +36,16 @@ pub(super) struct Succession {
     early_end: Offset,
     /// The size of the ISR in the metadata.
     pub(super) shown_isr_size: usize,
-    /// Whether this replica alone is about to hand over, because its disk is full or its log damaged.
-    is_making_way: bool,
+    /// Set if this replica alone is to hand over, because its disk is full or its log damaged.
+    pub(super) making_way: Option<MakingWay>,
     ticket: Option<Ticket>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum MakingWay {
+    AwaitsFollowers,
+    /// The controller may have been told, so there is no way back while the partition has a successor.
+    Ready,
 }
 
 impl Gate {
@@ -69,7 +76,7 @@ impl Replica {
         let state = &mut *self.state.lock();
         let is_allowed = state.tenure() == Ok(tenure)
             && (end <= state.log.high_watermark()
-                || (!state.leading.succession.is_making_way && self.hold_gate(state)));
+                || (state.leading.succession.making_way.is_none() && self.hold_gate(state)));
         if is_allowed {
             state.leading.succession.early_end = state.leading.succession.early_end.max(end);
         }
@@ -79,46 +86,53 @@ impl Replica {
     /// Whether this leader should hand over now, for a full disk or a damaged log. It first waits for its followers.
     pub fn makes_way(&self, has_successor: bool) -> bool {
         let state = &mut *self.state.lock();
-        let is_due = state.tenure().is_ok() && (state.leading.succession.is_making_way || self.is_full());
-        state.leading.succession.is_making_way = is_due && has_successor;
-        self.has_made_way(state)
+        state.leading.succession.making_way.take_if(|_| !has_successor);
+        let is_due = state.leading.succession.making_way.is_some() || self.is_full();
+        has_successor && is_due && state.tenure().is_ok() && self.make_way(state)
     }
 
     /// Takes a damaged replica offline, unless it leads and the followers still need its log. It then begins to make way.
     pub(super) fn give_up(&self, cx: &mut Cx, problem: &str) {
         let mut state = self.state.lock();
-        state.leading.succession.is_making_way = state.isr().size() > 1;
-        if !state.leading.succession.is_making_way || self.has_made_way(&state) {
+        let is_new = state.leading.succession.making_way.is_none();
+        if state.isr().size() == 1 || self.make_way(&mut state) {
             drop(state);
             self.mark_damaged(cx, problem);
+        } else if is_new {
+            tracing::error!(partition = %self.name, problem, "a log is damaged, but leads until its followers have all acknowledged records");
         }
     }
 
     /// Whether the ISR may shrink. [`Self::review_succession`] must follow.
     pub(super) fn may_shrink(&self, state: &mut ReplicaState) -> bool {
-        self.keeps_successors(state) || (!self.has_made_way(state) && self.hold_gate(state))
+        state.leading.succession.making_way != Some(MakingWay::Ready)
+            && (self.keeps_successors(state) || self.hold_gate(state))
     }
 
     pub(super) fn review_succession(&self, cx: &mut Cx, state: &mut ReplicaState) {
         // The previous leader may have acknowledged all that this one has inherited.
-        if self.owes_followers(state)
-            || (state.tenure_start > state.log.high_watermark() && state.has_followers())
-        {
+        let acknowledged_end = state.leading.succession.early_end.max(state.tenure_start);
+        let may_lose_successor = state.is_shrinking() && !self.keeps_successors(state);
+        if state.has_followers() && (acknowledged_end > state.log.high_watermark() || may_lose_successor) {
             self.hold_gate(state);
-        } else if state.leading.succession.ticket.take().is_some() && state.leading.succession.is_making_way {
+        } else {
+            state.leading.succession.ticket = None;
+        }
+        if state.leading.succession.making_way == Some(MakingWay::AwaitsFollowers) && self.make_way(state) {
             self.tell_directory_watcher(cx);
         }
     }
 
-    fn has_made_way(&self, state: &ReplicaState) -> bool {
-        state.leading.succession.is_making_way && !self.owes_followers(state)
-    }
-
-    fn owes_followers(&self, state: &ReplicaState) -> bool {
-        let Succession { early_end, shown_isr_size, .. } = state.leading.succession;
-        let is_shrinking =
-            state.isr().pending().is_some_and(|it| it.is_shrink) || state.isr().size() < shown_isr_size;
-        early_end > state.log.high_watermark() || (is_shrinking && !self.keeps_successors(state))
+    /// Returns whether it is ready. It goes by the followers' positions, because the high watermark stands still below the minimum ISR.
+    fn make_way(&self, state: &mut ReplicaState) -> bool {
+        let early_end = state.leading.succession.early_end;
+        let mut successors = state.isr().followers().iter().filter(|it| state.isr().is_maximal(it));
+        let is_replicated = early_end <= state.log.high_watermark()
+            || successors.all(|it| it.position.log_end_offset >= early_end);
+        let is_ready = is_replicated && state.isr().size() > 1 && !state.is_shrinking();
+        state.leading.succession.making_way =
+            Some(if is_ready { MakingWay::Ready } else { MakingWay::AwaitsFollowers });
+        is_ready
     }
 
     /// Whether the last follower that leaves the ISR stays an eligible leader (KIP-966).
@@ -131,6 +145,13 @@ impl Replica {
         let ticket = &mut state.leading.succession.ticket;
         *ticket = ticket.take().or_else(|| self.set.gate.enter(IRREPLACEABLE));
         ticket.is_some()
+    }
+}
+
+impl ReplicaState {
+    fn is_shrinking(&self) -> bool {
+        self.isr().pending().is_some_and(|it| it.is_shrink)
+            || self.isr().size() < self.leading.succession.shown_isr_size
     }
 }
 

@@ -30,6 +30,12 @@ fn begin_move(cluster: &Cluster, configs: &[(&str, &str)]) {
     assert_eq!(cluster.reassign("events", 0, &[2]), 0);
 }
 
+fn fill_disk(cluster: &Cluster) {
+    cluster.disk(1, 0).set_capacity(2 << 20);
+    cluster.disk(1, 0).fill();
+    assert_ne!(cluster.produce("t", 0, 1, &[&"x".repeat(100_000)]), 0);
+}
+
 #[track_caller]
 fn assert_has_after_healing(cluster: &Cluster, values: &[&str]) {
     cluster.heal();
@@ -133,13 +139,34 @@ fn a_full_leader_hands_over_once_its_followers_have_caught_up() {
     let cluster = three_by_default(&[]);
     deafen(&cluster);
     assert_eq!(cluster.produce("t", 0, 1, &["b"]), 0);
-    cluster.disk(1, 0).set_capacity(2 << 20);
-    cluster.disk(1, 0).fill();
-    assert_ne!(cluster.produce("t", 0, 1, &[&"x".repeat(100_000)]), 0);
+    fill_disk(&cluster);
     cluster.advance_ms(5_000);
     assert!(cluster.seen::<AssignReplicasToDirsRequest>().is_empty());
     assert_has_after_healing(&cluster, &["a", "b"]);
     assert_eq!(cluster.leader("t", 0), 2);
+}
+
+/// The high watermark stands still there.
+#[test]
+fn a_full_leader_hands_over_below_the_minimum_isr() {
+    let cluster = three_by_default(&[]);
+    cluster.set_config(TOPIC_RESOURCE, "t", "min.insync.replicas", "3");
+    cluster.stop(3);
+    assert_eq!(cluster.produce("t", 0, 1, &["b"]), 0);
+    fill_disk(&cluster);
+    cluster.advance_ms(1_000);
+    assert_eq!((cluster.leader("t", 0), cluster.batches(2, "t", 0).len()), (2, 2));
+}
+
+#[test]
+fn a_leader_that_has_room_again_stops_waiting_for_its_followers() {
+    let cluster = three_by_default(&[]);
+    deafen(&cluster);
+    assert_eq!(cluster.produce("t", 0, 1, &["b"]), 0);
+    fill_disk(&cluster);
+    cluster.disk(1, 0).unfill();
+    cluster.advance_ms(5_000);
+    assert_eq!(cluster.produce("t", 0, 1, &["c"]), 0);
 }
 
 #[test]
