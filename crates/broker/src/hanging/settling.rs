@@ -14,16 +14,16 @@ use fencepost_engine::{Cx, Lane, Lock, OpenTxn, Replica, Task, Tenure};
 use fencepost_transaction::{
     Finding, HangingReason, History, HistorySearch, Remedy, TransactionalId, proven_outcome,
 };
-use fencepost_types::{ErrorCode, ProducerEpoch, ProducerId, TransactionResult};
+use fencepost_types::{ErrorCode, Nanos, ProducerEpoch, ProducerId, TransactionResult};
 
 use super::look_back::look_back;
 use super::{Detector, HangingTransaction};
 use crate::transactions::witness::{Evidence, Suspect, ThenResult};
 
-/// The longest that a producer waits for a proof. It is a third of a client's default request timeout.
+/// How long a producer waits for a proof. It is a third of a client's default request timeout.
 const PROOF_WAIT_MS: i64 = 10_000;
-/// The pause after an attempt that has failed, or that has read a log which is behind.
-const RETRY_MS: i64 = 100;
+/// The wait is repeated while long logs are being read, up to half of a client's default delivery timeout.
+const PROOF_WAITS_MAX: u32 = 6;
 /// The most requests that wait for one proof. Further ones are told to retry.
 const WAITERS_MAX: usize = 64;
 
@@ -35,6 +35,11 @@ enum Stage {
     /// The requests that wait for the proof.
     Proving(Vec<Task>),
     Proven(TransactionResult),
+    /// The search has failed. A request after this time gets another.
+    Unproven {
+        until: Nanos,
+    },
+    /// A request has gone on without a proof, which is reported.
     InDoubt,
 }
 
@@ -98,28 +103,53 @@ impl Detector {
         let Some(subject) = Subject::before(replica, next).filter(|_| self.mode() != HangingMode::Off) else {
             return Ok(());
         };
-        match settlements.get(&subject.suspect()).filter(|(known, _)| known.is(&subject)) {
-            Some((_, Stage::InDoubt)) => return Ok(()),
+        match settlements
+            .get_mut(&subject.suspect())
+            .filter(|entry| subject.is_covered_by(cx.now.mono, entry))
+        {
+            Some((_, Stage::InDoubt)) => Ok(()),
+            Some((known, stage @ Stage::Unproven { .. })) => {
+                *stage = Stage::InDoubt;
+                self.report_doubt(cx, replica, &known.report(Remedy::MixedEpochs), known.open);
+                Ok(())
+            }
             Some((known, Stage::Proven(result))) => {
                 let known = known.clone();
                 let result = *result;
                 drop(settlements);
-                return self.write_lost_marker(cx, known, result);
+                self.write_lost_marker(cx, known, result)
             }
-            Some((_, Stage::Proving(_))) => {}
+            Some((_, Stage::Proving(_))) => Err(ErrorCode::ConcurrentTransactions),
             None => {
-                let proving = (subject.clone(), Stage::Proving(Vec::new()));
-                if let Some((_, outdated)) = settlements.insert(subject.suspect(), proving) {
-                    outdated.wake(cx);
+                drop(settlements);
+                self.prove(cx, subject, next);
+                // librdkafka sends a request for each partition, and their waits must not add up.
+                let others = if next.is_verified { self.replicas.all() } else { Vec::new() };
+                for other in others.iter().filter_map(|other| Subject::before(other, next)) {
+                    self.prove(cx, other, next);
                 }
-                let proof =
-                    Proof { detector: Arc::downgrade(self), subject, is_next_verified: next.is_verified };
-                let overdue = proof.clone();
-                cx.after(Lane::Prompt, PROOF_WAIT_MS, move |cx| overdue.conclude(cx, None));
-                cx.push(move |cx| proof.find_id(cx));
+                Err(ErrorCode::ConcurrentTransactions)
             }
         }
-        Err(ErrorCode::ConcurrentTransactions)
+    }
+
+    /// Begins the search for a proof, unless there is one or its result.
+    fn prove(self: &Arc<Self>, cx: &mut Cx, subject: Subject, next: &NextTxn) {
+        let mut settlements = self.settlements.0.lock();
+        let is_covered = settlements
+            .get(&subject.suspect())
+            .is_some_and(|entry| subject.is_covered_by(cx.now.mono, entry));
+        if is_covered || !subject.is_current() {
+            return;
+        }
+        if let Some((_, outdated)) =
+            settlements.insert(subject.suspect(), (subject.clone(), Stage::Proving(Vec::new())))
+        {
+            outdated.wake(cx);
+        }
+        let proof = Proof { detector: Arc::downgrade(self), subject, is_next_verified: next.is_verified };
+        proof.clone().limit(cx, self.witness.pieces_searched(), PROOF_WAITS_MAX);
+        cx.push(move |cx| proof.find_id(cx));
     }
 
     /// Keeps what a review has proven, because compaction can remove the proof before the producer returns.
@@ -198,6 +228,10 @@ impl Subject {
         Arc::ptr_eq(&self.replica, &other.replica) && self.tenure == other.tenure && self.open == other.open
     }
 
+    fn is_covered_by(&self, now: Nanos, (known, stage): &(Self, Stage)) -> bool {
+        known.is(self) && !matches!(stage, Stage::Unproven { until } if *until < now)
+    }
+
     fn is_current(&self) -> bool {
         let now = self.replica.with(|state| (state.tenure(), state.open_txn(self.open.producer_id)));
         now == Ok((Ok(self.tenure), Some(self.open)))
@@ -245,7 +279,7 @@ impl Proof {
                     self.search(cx);
                 }
                 Ok(None) => self.conclude(cx, None),
-                Err(_) => self.retry(cx),
+                Err(code) => self.retry(cx, code),
             }),
         );
     }
@@ -274,13 +308,32 @@ impl Proof {
                 );
             }
             Ok(_) if !self.is_next_verified => self.conclude(cx, None),
-            Ok(_) | Err(_) => self.retry(cx),
+            Ok(_) => self.retry(cx, ErrorCode::OffsetNotAvailable),
+            Err(code) => self.retry(cx, code),
         };
         detector.witness.search(cx, transactional_id.as_deref(), search, Box::new(then));
     }
 
-    fn retry(self, cx: &Cx) {
-        cx.after(Lane::Prompt, RETRY_MS, move |cx| self.find_id(cx));
+    /// The pause after a missing right outlasts the wait, so that ends the search.
+    fn retry(self, cx: &mut Cx, code: ErrorCode) {
+        match self.detector.upgrade().map(|detector| detector.schedule.pause_ms(cx, code)) {
+            Some(pause_ms @ ..PROOF_WAIT_MS) => {
+                _ = cx.after(Lane::Prompt, pause_ms, move |cx| self.find_id(cx))
+            }
+            Some(_) | None => self.conclude(cx, None),
+        }
+    }
+
+    /// Ends the search after a wait in which nothing was read beyond `pieces`, or after the last of `waits`.
+    fn limit(self, cx: &Cx, pieces: u64, waits: u32) {
+        cx.after(Lane::Prompt, PROOF_WAIT_MS, move |cx| {
+            let detector = self.detector.upgrade().filter(|it| self.is_awaited(&it.settlements.0.lock()));
+            match detector.map(|it| it.witness.pieces_searched()) {
+                Some(read) if read > pieces && waits > 1 => self.limit(cx, read, waits - 1),
+                Some(_) => self.conclude(cx, None),
+                None => {}
+            }
+        });
     }
 
     /// Step 3: notes the result, and lets the waiting requests act on it.
@@ -292,10 +345,8 @@ impl Proof {
         }
         let subject = self.subject;
         let outcome = history.and_then(|history| detector.outcome(&subject, history));
-        if outcome.is_none() && subject.is_current() {
-            detector.report_doubt(cx, &subject.replica, &subject.report(Remedy::MixedEpochs), subject.open);
-        }
-        let stage = outcome.map_or(Stage::InDoubt, Stage::Proven);
+        let stage =
+            outcome.map_or(Stage::Unproven { until: cx.now.mono.plus_ms(PROOF_WAIT_MS) }, Stage::Proven);
         if let Some((_, proving)) = settlements.insert(subject.suspect(), (subject, stage)) {
             proving.wake(cx);
         }

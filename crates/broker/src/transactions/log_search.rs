@@ -1,8 +1,9 @@
 //! Reads the coordinators' logs for the history of hanging transactions. One pass runs at a time, in small steps between the
-//! chores, and serves all searches that were waiting when it began.
+//! chores, and serves all searches that were waiting when it began. Each ends with its own log, and fails only with that.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use bytes::Bytes;
 use fencepost_coordinator::Record;
@@ -56,15 +57,23 @@ impl CoordinatorLog for OwnLog {
     }
 }
 
-/// The next pass; `None` while none is running or scheduled. A leader has at most one search per open transaction.
+/// The next pass; `None` while none is running or scheduled. A leader has at most one search per open transaction
+/// and purpose. The number counts the pieces that all passes have read.
 #[derive(Clone, Default)]
-pub(super) struct LogSearches(Arc<Lock<Option<Pass>>>);
+pub(super) struct LogSearches(Arc<Lock<Option<Pass>>>, Arc<AtomicU64>);
+
+struct Waiting {
+    search: HistorySearch,
+    /// The logs that it still needs.
+    logs: BTreeSet<PartitionIndex>,
+    then: Then<Result<History, ErrorCode>>,
+}
 
 #[derive(Default)]
 struct Pass {
     /// The logs still to read.
     logs: BTreeMap<PartitionIndex, Arc<dyn CoordinatorLog>>,
-    searches: BTreeMap<ProducerId, Vec<(HistorySearch, Then<Result<History, ErrorCode>>)>>,
+    searches: BTreeMap<ProducerId, Vec<Waiting>>,
     /// The offset after the last record read from the first log.
     next: Offset,
     /// The offset after the last record that was missing or unreadable in it.
@@ -84,8 +93,13 @@ impl LogSearches {
             self.clone().schedule(cx, Pass::default());
         }
         let pass = waiting.get_or_insert_default();
+        let indexes = logs.iter().map(|log| log.index()).collect();
         pass.logs.extend(logs.into_iter().map(|log| (log.index(), log)));
-        pass.searches.entry(search.producer_id).or_default().push((search, then));
+        pass.searches.entry(search.producer_id).or_default().push(Waiting { search, logs: indexes, then });
+    }
+
+    pub(super) fn pieces_read(&self) -> u64 {
+        self.1.load(Relaxed)
     }
 
     fn schedule(self, cx: &Cx, pass: Pass) {
@@ -94,22 +108,25 @@ impl LogSearches {
 
     /// Reads a piece of the first log.
     fn step(self, cx: &mut Cx, mut pass: Pass) {
-        let Some(log) = pass.logs.values().next().cloned() else { return self.finish(cx, pass, Ok(())) };
+        let Some(log) = pass.logs.values().next().cloned() else { return self.finish(cx) };
         let from = pass.next;
-        let read = move |cx: &mut Cx, piece| match piece {
-            Ok(piece) => {
-                pass.take(piece);
-                self.schedule(cx, pass);
+        let read = move |cx: &mut Cx, piece: Result<Option<Bytes>, ErrorCode>| {
+            self.1.fetch_add(piece.is_ok().into(), Relaxed);
+            match piece {
+                Ok(Some(batches)) => {
+                    if pass.read_piece(batches).is_none() {
+                        pass.end_log(cx, Ok(NOTHING_INTACT));
+                    }
+                }
+                Ok(None) => pass.end_log(cx, Ok(pass.intact_from)),
+                Err(code) => pass.end_log(cx, Err(code)),
             }
-            Err(code) => self.finish(cx, pass, Err(code)),
+            self.schedule(cx, pass);
         };
         log.read(cx, from, Box::new(read));
     }
 
-    fn finish(self, cx: &mut Cx, pass: Pass, result: Result<(), ErrorCode>) {
-        for (search, then) in pass.searches.into_values().flatten() {
-            then(cx, result.map(|()| search.history()));
-        }
+    fn finish(self, cx: &Cx) {
         let mut waiting = self.0.lock();
         if let Some(next) = waiting.take().filter(|next| !next.searches.is_empty()) {
             *waiting = Some(Pass::default());
@@ -119,16 +136,20 @@ impl LogSearches {
 }
 
 impl Pass {
-    /// Takes in a piece of the first log, or ends that log.
-    fn take(&mut self, piece: Option<Bytes>) {
-        if let Some(batches) = piece {
-            if self.read_piece(batches).is_some() {
-                return;
-            }
-            self.intact_from = NOTHING_INTACT;
+    /// Ends the first log, and the searches that need no other or have failed with it.
+    fn end_log(&mut self, cx: &mut Cx, intact_from: Result<Offset, ErrorCode>) {
+        let Some((index, _)) = self.logs.pop_first() else { return };
+        let ends = |waiting: &mut Waiting| {
+            waiting.logs.remove(&index)
+                && (intact_from.map(|from| waiting.search.end_log(from)).is_err() || waiting.logs.is_empty())
+        };
+        for Waiting { search, then, .. } in self.searches.values_mut().flat_map(|it| it.extract_if(.., ends))
+        {
+            then(cx, intact_from.map(|_| search.history()));
         }
-        self.searches.values_mut().flatten().for_each(|(search, _)| search.end_log(self.intact_from));
-        self.logs.pop_first();
+        if self.searches.values().all(Vec::is_empty) {
+            self.logs.clear();
+        }
         (self.next, self.intact_from) = (Offset(0), Offset(0));
     }
 
@@ -156,7 +177,7 @@ impl Pass {
                 if let Some(value) = &decoded.value
                     && let Some(searches) = self.searches.get_mut(&value.txn.producer_id)
                 {
-                    searches.iter_mut().for_each(|(search, _)| search.read(offset, value));
+                    searches.iter_mut().for_each(|waiting| waiting.search.read(offset, value));
                 }
             }
             self.skip_to(offset);

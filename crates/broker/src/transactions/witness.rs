@@ -55,6 +55,9 @@ pub(crate) trait TxnWitness: Send + Sync {
     /// Runs `search` over the log of `id`, or over all logs. Errors: one of them cannot be reached now.
     fn search(&self, cx: &mut Cx, id: Option<&str>, search: HistorySearch, then: ThenResult<History>);
 
+    /// A count that rises while any search makes progress.
+    fn pieces_searched(&self) -> u64;
+
     /// Fences the id's producer, unless the id has changed from `seen`.
     fn fence(&self, cx: &mut Cx, seen: &CoordinatorView, then: ThenResult<()>);
 
@@ -147,6 +150,10 @@ impl TxnWitness for TransactionCoordinator {
             }
             None => then(cx, Err(ErrorCode::CoordinatorNotAvailable)),
         }
+    }
+
+    fn pieces_searched(&self) -> u64 {
+        self.host.searches.pieces_read()
     }
 
     fn fence(&self, cx: &mut Cx, seen: &CoordinatorView, then: ThenResult<()>) {

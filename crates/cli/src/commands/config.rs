@@ -265,7 +265,9 @@ impl Command for Set {
                         same.value.get_or_insert_default().extend([",", &items])
                     }
                     Some(_) => {
-                        return Err(Failure::usage(format!("{key} can be changed in only one way at a time")));
+                        return Err(Failure::usage(format!(
+                            "{key} can be changed in only one way at a time"
+                        )));
                     }
                 }
             }

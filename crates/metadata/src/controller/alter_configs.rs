@@ -373,7 +373,12 @@ impl NodeSettings<'_> {
         let in_force = match (own, resource.kind) {
             // Kafka 3 has stored lists with empty items, whose other items must stay.
             (Some(text), _) => {
-                return text.split(',').map(str::trim).filter(|it| !it.is_empty()).map(String::from).collect();
+                return text
+                    .split(',')
+                    .map(str::trim)
+                    .filter(|it| !it.is_empty())
+                    .map(String::from)
+                    .collect();
             }
             (None, ResourceType::TOPIC) => self.view.topic_value(&resource.name, key),
             (None, ResourceType::BROKER) => self.view.broker_value(key),

@@ -13,7 +13,8 @@ use crate::sickness::problems;
 fn end_without_markers(cluster: &Cluster, producer: &Producer, version: i16, is_commit: bool) {
     cluster.intercept::<WriteTxnMarkersRequest>(|it| {
         let sent = &it.request.markers[0];
-        let partitions = vec![Partitions { partition_index: 0, error_code: 0 }];
+        let partitions =
+            Vec::from_iter((0..4).map(|partition_index| Partitions { partition_index, error_code: 0 }));
         let topics =
             sent.topics.iter().map(|it| Topics { name: it.name.clone(), partitions: partitions.clone() });
         let markers = vec![Markers { producer_id: sent.producer_id, topics: topics.collect() }];
@@ -223,4 +224,54 @@ fn settled_records_no_longer_count_as_hanging() {
     cluster.intercept::<DescribeTransactionsRequest>(|_| Verdict::Hold);
     assert_eq!(write(&cluster, &producer, 12, "next"), ErrorCode::None);
     assert!(findings(&cluster, 3).is_empty());
+}
+
+/// A missing right is not waited for at all.
+#[test]
+fn the_waits_of_several_partitions_do_not_add_up() {
+    let deny: fn(&Cluster) = |cluster| {
+        let error_code = ErrorCode::TopicAuthorizationFailed.code();
+        cluster.intercept::<FetchRequest>(move |it| match it.version {
+            12 => Verdict::Respond(FetchResponse { error_code, ..Default::default() }),
+            _ => Verdict::Pass,
+        });
+    };
+    for (hide, wait_ms_max) in [(deny, 1_000), (hide_coordinator_log, 11_000)] {
+        let cluster = coordinated(&[]);
+        cluster.create_topic("wide", &[&[3][..]; 4], &[]);
+        let producer = Producer::start(cluster.client(1), "x");
+        let write_to = |partition| {
+            drop(cluster.client(3).call(12, &producer.produce_request("wide", partition, &["v"])))
+        };
+        (0..4).for_each(write_to);
+        end_without_markers(&cluster, &producer, 5, true);
+        hide(&cluster);
+        let began_ms = cluster.elapsed_ms();
+        (0..3).for_each(write_to);
+        assert!(cluster.elapsed_ms() - began_ms < wait_ms_max);
+        assert_eq!(problems(&cluster, 3), ["outcome_in_doubt"; 3]);
+    }
+}
+
+/// Each Fetch of the coordinator's log takes a second, and brings one batch.
+#[test]
+fn a_search_that_makes_progress_gets_more_time() {
+    let cluster = coordinated(&[]);
+    cluster.reassign(TRANSACTION_STATE_TOPIC, 0, &[1, 2]);
+    (0..12).for_each(|_| drop(Producer::start(cluster.client(1), "other")));
+    let producer = begun(&cluster, "x");
+    end_without_markers(&cluster, &producer, 5, true);
+    let batches = cluster.batches(1, TRANSACTION_STATE_TOPIC, 0);
+    cluster.rewrite::<FetchRequest>(move |it, response| {
+        if it.version == 12
+            && let Some(batch) = batches.get(it.request.topics[0].partitions[0].fetch_offset as usize)
+        {
+            response.responses[0].partitions[0].records = Some(batch.bytes().clone().into());
+        }
+    });
+    cluster.delay(3, 1, 1_000);
+    let began_ms = cluster.elapsed_ms();
+    assert_eq!(write(&cluster, &producer, 12, "next"), ErrorCode::None);
+    assert!(cluster.elapsed_ms() - began_ms > 15_000);
+    assert_eq!(visible(&cluster), ["x"]);
 }

@@ -85,6 +85,10 @@ impl TxnWitness for ClusterWitness {
         }
     }
 
+    fn pieces_searched(&self) -> u64 {
+        self.seats.local.pieces_searched()
+    }
+
     /// Another broker is asked as by a new instance of the producer. A transaction that begins in between is aborted whole.
     fn fence(&self, cx: &mut Cx, seen: &CoordinatorView, then: ThenResult<()>) {
         if seen.offset != Offset::NONE {
