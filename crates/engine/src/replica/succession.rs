@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering::SeqCst};
 
+use fencepost_storage::StorageError;
 use fencepost_types::Offset;
 
 use super::role::Tenure;
@@ -34,6 +35,8 @@ pub struct HandoverPermit {
 pub(super) struct Succession {
     /// The end of what this leader has acknowledged without its followers.
     early_end: Offset,
+    /// Where damage keeps the followers from reading on.
+    unreadable_from: Option<Offset>,
     /// The size of the ISR in the metadata.
     pub(super) shown_isr_size: usize,
     /// Set if this replica alone is to hand over, because its disk is full or its log damaged.
@@ -125,7 +128,8 @@ impl Replica {
 
     /// Returns whether it is ready. It goes by the followers' positions, because the high watermark stands still below the minimum ISR.
     fn make_way(&self, state: &mut ReplicaState) -> bool {
-        let early_end = state.leading.succession.early_end;
+        let Succession { early_end, unreadable_from, .. } = state.leading.succession;
+        let early_end = unreadable_from.map_or(early_end, |from| from.min(early_end));
         let mut successors = state.isr().followers().iter().filter(|it| state.isr().is_maximal(it));
         let is_replicated = early_end <= state.log.high_watermark()
             || successors.all(|it| it.position.log_end_offset >= early_end);
@@ -149,6 +153,13 @@ impl Replica {
 }
 
 impl ReplicaState {
+    /// A read from `offset` has failed. No follower gets past damage above the high watermark, so waiting for one saves nothing.
+    pub fn note_unreadable(&mut self, offset: Offset, error: &StorageError) {
+        if offset >= self.log.high_watermark() && matches!(error, StorageError::Corrupt { .. }) {
+            self.leading.succession.unreadable_from = Some(offset);
+        }
+    }
+
     fn is_shrinking(&self) -> bool {
         self.isr().pending().is_some_and(|it| it.is_shrink)
             || self.isr().size() < self.leading.succession.shown_isr_size

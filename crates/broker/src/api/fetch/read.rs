@@ -205,6 +205,7 @@ impl Reader {
                 if let ReadError::Storage(error) = &error
                     && !replica.scrub_after(cx, state, one.params.offset, error)
                 {
+                    state.note_unreadable(one.params.offset, error);
                     replica.read_failed(cx, state, error);
                 }
                 return Err(refused(error.code()));
