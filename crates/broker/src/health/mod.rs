@@ -230,6 +230,17 @@ impl Health {
         state.is_surveying = false;
         if let Some(sickness) = state.handovers.surveyed(cx.now.mono, &self.peers.cluster, survey) {
             self.hand_over(cx, &mut state, sickness, survey.values().any(Reply::is_response));
+            return;
+        }
+        // A leader with a hung disk may be unable to serve its own metrics. A dead one is fenced by now.
+        let interval_ms = INTERVAL_SESSIONS * self.peers.cluster.session_ms();
+        let waits_ms = state.handovers.symptoms(cx.now.mono, &self.peers.cluster).unanswered_ms;
+        if let Some((leader, _)) = waits_ms.into_iter().find(|(_, ms)| *ms >= interval_ms)
+            && cx.now.mono >= state.next_warning
+        {
+            state.next_warning = cx.now.mono.plus_ms(interval_ms);
+            let message = "another broker keeps its leaderships, but responds to no Fetch; check its log and the network";
+            self.peers.emit(ClusterEvent::Impaired, leader, "leader_unreachable", message);
         }
     }
 

@@ -13,9 +13,9 @@ const UNCLEAN: (&str, &str) = ("unclean.leader.election.enable", "true");
 const FSYNC: (&str, &str) = ("fencepost.durability", "fsync");
 const TOPIC_RESOURCE: i8 = 2;
 
-fn impaired(cluster: &Cluster) -> u64 {
+fn impaired(cluster: &Cluster, id: i32) -> u64 {
     let event = ClusterEvent::ALL.iter().find(|event| event.name() == "broker.impaired");
-    cluster.node(1).broker().cluster_event_count(*event.unwrap())
+    cluster.node(id).broker().cluster_event_count(*event.unwrap())
 }
 
 fn report_hung_disk(cluster: &Cluster) -> bool {
@@ -50,7 +50,7 @@ fn a_leader_with_unreplicated_records_only_reports() {
         assert_eq!(cluster.produce("t", 0, 1, &["b"]), 0);
         cluster.advance_ms(60_000);
         assert_eq!((fences(&cluster), problems(&cluster, 1)), (vec![], vec!["unreachable".to_owned()]));
-        assert!((1..=3).contains(&impaired(&cluster)));
+        assert!([1, 2].iter().all(|id| (1..=3).contains(&impaired(&cluster, *id))));
         assert_has_after_healing(&cluster, &["a", "b"]);
     }
 }
@@ -130,7 +130,7 @@ fn a_hung_disk_is_only_reported_if_a_fence_could_lose_records() {
         assert!(!report_hung_disk(&cluster));
         cluster.advance_ms(1_000);
         assert_eq!((fences(&cluster), problems(&cluster, 1)), (vec![], vec!["hung_disk".to_owned()]));
-        assert_eq!(impaired(&cluster), 1);
+        assert_eq!(impaired(&cluster, 1), 1);
     }
 }
 
@@ -181,6 +181,21 @@ fn a_damaged_leader_is_copied_again_once_its_followers_have_caught_up() {
     cluster.advance_ms(5_000);
     assert_has_after_healing(&cluster, &["a", "b"]);
     assert_eq!(cluster.leader("t", 0), 2);
+}
+
+#[test]
+fn a_leader_does_not_wait_for_followers_that_cannot_pass_its_damage() {
+    let cluster = three_by_default(&[]);
+    cluster.set_config(TOPIC_RESOURCE, "t", "segment.ms", "1");
+    deafen(&cluster);
+    for value in ["b", "c"] {
+        assert_eq!(cluster.produce("t", 0, 1, &[value]), 0);
+        cluster.advance_ms(1_000);
+    }
+    let segment = "t-0/00000000000000000001.log";
+    cluster.disk(1, 0).put(segment, &vec![0xff; cluster.disk(1, 0).content(segment).len()]);
+    assert_has_after_healing(&cluster, &["a"]);
+    assert_eq!((cluster.leader("t", 0), cluster.produce("t", 0, -1, &["d"])), (2, 0));
 }
 
 /// A firewall rejects the connections to broker 1, and perhaps its own too. It has closed none of them itself.

@@ -110,8 +110,8 @@ fn advice(problem: &str) -> &'static str {
             "check that the controllers run, and the network between them and this broker"
         }
         "unreachable" | "leader_unreachable" => {
-            "check the firewalls, proxies and certificates of the inter-broker listener; stopping the broker moves its \
-             leaderships, but loses the records that only it has"
+            "check the firewalls, proxies and certificates of the inter-broker listener, and the leader's log for a \
+             disk that hangs; stopping the leader moves its partitions, but loses the records that only it has"
         }
         "hung_disk" => {
             "repair the disk; ending the broker moves its leaderships, but loses the records that only it has"
