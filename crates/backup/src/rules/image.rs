@@ -75,3 +75,6 @@ pub(crate) fn check_feature(name: &str, level: i16) -> Result<()> {
     }
     Err(Error::Unusable(format!("the source has {name}={level}, which this release does not support")))
 }
+
+#[cfg(test)]
+mod tests;

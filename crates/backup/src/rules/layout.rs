@@ -126,3 +126,6 @@ impl Layout {
         led
     }
 }
+
+#[cfg(test)]
+mod tests;

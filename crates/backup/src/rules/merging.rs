@@ -89,6 +89,19 @@ mod tests {
     }
 
     #[test]
+    fn small_neighbours_are_merged_once_they_are_many_and_grow_fourfold() {
+        let policy = Policy { pack_bytes_max: 80, small_packs_max: 4, ..POLICY };
+        let merges = |sizes: &[u64]| {
+            plan(&(0..).zip(sizes.iter().copied().map(pack)).collect(), &Starts([(0, 0)].into()), policy)
+        };
+        assert_eq!(merges(&[9; 9]), [Vec::from_iter(0..8)]);
+        assert_eq!(merges(&[9, 1, 1, 1, 1, 10]), [[1, 2, 3, 4]]);
+        for sizes in [&[9; 4][..], &[10; 5], &[1, 1, 1, 10, 1, 1, 1]] {
+            assert!(merges(sizes).is_empty(), "{sizes:?}");
+        }
+    }
+
+    #[test]
     fn many_small_rounds_leave_few_packs_and_write_each_byte_a_few_times() {
         let (mut packs, mut written) = (BTreeMap::new(), 0);
         for round in 0..5_000 {

@@ -21,6 +21,8 @@ pub(crate) mod peer_traffic;
 pub(crate) mod placement;
 pub(crate) mod rebuild;
 pub(crate) mod replicas;
+#[cfg(test)]
+mod samples;
 pub(crate) mod session;
 pub(crate) mod snapshots;
 pub(crate) mod source;

@@ -100,3 +100,45 @@ fn a_chain_ends_when_the_log_no_longer_touches_it() {
     let results = [(2, 9), (3, 9), (0, 1)].map(|(start, end)| settled().follow(start, end));
     assert_eq!(results, [Ok(()), Err(Break::Purged), Err(Break::Diverged)]);
 }
+
+#[test]
+fn an_empty_chain_follows_only_a_log_that_starts_with_it() {
+    let mut chain = settled();
+    for start in [1, 0] {
+        chain.follow(start, 2).unwrap();
+        assert_eq!((chain.start_offset, chain.last_batch.is_some()), (1, true));
+    }
+    chain.follow(2, 2).unwrap();
+    assert_eq!([2, 1].map(|start| chain.follow(start, 9)), [Ok(()), Err(Break::Purged)]);
+}
+
+#[test]
+fn a_chain_takes_nothing_that_goes_back() {
+    let in_epoch = |epoch| [BatchHeader { leader_epoch: LeaderEpoch(epoch), ..batch(2) }];
+    assert_eq!(
+        [2, 4].map(|epoch| end_after(settled(), &in_epoch(epoch), FETCHED)),
+        [Err(Break::Diverged), Ok(4)]
+    );
+    let empty = Chain { start_offset: 2, end_offset: 2, ..Chain::default() };
+    assert_eq!(
+        [0, 1].map(|at| end_after(empty.clone(), &[batch(at)], FETCHED)),
+        [Err(Break::Diverged), Ok(3)]
+    );
+    assert_eq!(settled().recognize(&batch(2)), Ok(()));
+}
+
+#[test]
+fn a_first_copy_of_a_log_that_is_not_compacted_may_take_long() {
+    let fetched = Fetched { is_compacted: false, answered_ms: 9_000, ..FETCHED };
+    assert_eq!(end_after(begun(), &[batch(4)], fetched), Ok(6));
+}
+
+#[test]
+fn a_chain_has_doubled_when_it_has_twice_the_bytes_of_its_first_cut() {
+    let bytes = batch(0).total_bytes() as u64;
+    let mut chain = settled();
+    assert!(!chain.has_doubled(0) && !begun().has_doubled(0));
+    let piece = chain.extend([batch(2)].into_iter(), &FETCHED).unwrap().unwrap();
+    assert_eq!((piece.from_offset, piece.end_offset, u64::from(piece.bytes)), (2, 4, bytes));
+    assert_eq!([2 * bytes, 2 * bytes + 1].map(|bytes_min| chain.has_doubled(bytes_min)), [true, false]);
+}

@@ -2,6 +2,9 @@
 //!
 //! Differs from Kafka, whose broker follows whichever quorum has its cluster id.
 
+#[cfg(test)]
+mod tests;
+
 use std::collections::BTreeMap;
 
 use fencepost_metadata::Image;

@@ -1,6 +1,9 @@
 //! Which nodes have followed the emptied or restored controllers. A broker cannot notice those if it was away since before the
 //! backup, and a Java broker does not look. Their copies may be the longest, and are still the wrong ones.
 
+#[cfg(test)]
+mod tests;
+
 use super::inventory::Inventory;
 use crate::cluster::continuity::bookmark::BatchId;
 

@@ -1,5 +1,8 @@
 //! Which replicas of a partition may lead first under the new controllers.
 
+#[cfg(test)]
+mod tests;
+
 use fencepost_metadata::image::{LOST, LeaderRecoveryState, Partition};
 use fencepost_types::BrokerId;
 

@@ -7,6 +7,8 @@
 mod forks;
 mod inventory;
 mod leaders;
+#[cfg(test)]
+mod tests;
 mod topics;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -89,7 +91,37 @@ pub fn rebuild_metadata(all: &[Inventory], without: &[i32]) -> Result<Rebuilt, O
         }
     }
     draft.forbid_unclean_elections()?;
-    draft.finish()
+    let rebuilt = draft.finish()?;
+    for node in all {
+        assert!(!is_behind(&rebuilt.image, node), "F16: the new metadata is behind node {}", node.node_id);
+    }
+    Ok(rebuilt)
+}
+
+/// Whether `node` has seen a later epoch or producer id than `image` has.
+fn is_behind(image: &Image, node: &Inventory) -> bool {
+    let partition = |id, index| image.topic(id)?.partitions.get(&index);
+    let lacks = |epoch, next_producer_id, broker_epoch| {
+        image.epoch() < epoch
+            || image.next_producer_id() < next_producer_id
+            || image.broker(node.id()).is_some_and(|own| Some(own.epoch) < broker_epoch)
+    };
+    let lacks_epoch_of = |topic: &Topic| {
+        let mut pairs =
+            topic.partitions.iter().filter_map(|(at, old)| Some((partition(topic.id, *at)?, old)));
+        pairs.any(|(new, old)| {
+            new.leader_epoch < old.leader_epoch || new.partition_epoch < old.partition_epoch
+        })
+    };
+    image.next_producer_id().0 < node.highest_producer_id
+        || node.bookmark.is_some_and(|it| lacks(it.batch.epoch, it.next_producer_id, Some(it.broker_epoch)))
+        || node.logs.iter().any(|log| {
+            partition(log.topic_id, log.name.partition).is_some_and(|new| new.leader_epoch < log.last.epoch)
+        })
+        || node.image.as_ref().is_some_and(|copy| {
+            lacks(copy.epoch(), copy.next_producer_id(), copy.broker(node.id()).map(|own| own.epoch))
+                || copy.topics().iter().any(|topic| lacks_epoch_of(topic))
+        })
 }
 
 impl<'a> Draft<'a> {
