@@ -22,6 +22,7 @@
 pub mod edge;
 mod error;
 mod format;
+pub mod fuzzing;
 mod restore;
 mod rules;
 mod source;
