@@ -42,7 +42,7 @@ pub struct Mutate {
     /// Try only one of several equal shares, such as 1/4 or 4/4.
     #[arg(long, value_parser = shard, default_value = "1/1")]
     shard: (usize, usize),
-    /// In place of the lists, try the mutants that cargo-mutants makes of the crates `transaction` and `partition`.
+    /// In place of the lists, try the mutants that cargo-mutants makes of the rules of transactions and the guards.
     #[arg(long)]
     generated: bool,
     /// Leave out the generated mutants that earlier runs have caught.

@@ -1,7 +1,9 @@
-//! `cargo xtask mutate --generated`: cargo-mutants on the rules of transactions. Each mutant must fail a test of its own crate, or
-//! have a reason in `testing/mutations/generated/survivors.txt`.
+//! `cargo xtask mutate --generated`: cargo-mutants on the rules of transactions and on the [`guards`]. Each mutant must
+//! fail a test of its own crate, or have a reason in `testing/mutations/generated/survivors.txt`.
 //!
-//! One build with a switch settles most of them. cargo-mutants itself tries the rest, each in a build of its own.
+//! One build with a switch settles most of them. The rest are tried each in a build of its own.
+
+mod guards;
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -32,8 +34,8 @@ const COMPLETE: [i32; 3] = [0, 2, 3];
 /// Tries the mutants that `choose` leaves, in `tree`. With `resumes`, those that an earlier run has caught are left out.
 pub fn run(tree: &Path, resumes: bool, choose: impl FnOnce(&mut Vec<String>)) -> Result<Summary> {
     let reasons = Reasons::parse(&fs::read_to_string(workspace::root().join(survivors::FILE))?)?;
-    let listed: Vec<Value> =
-        serde_json::from_str(&tools::run(cargo_mutants(tree)?.args(["--list", "--json"]))?)?;
+    let mut listed = list(cargo_mutants(tree)?.args(PACKAGES))?;
+    listed.extend(guards::mutants(tree)?);
     let mut chosen: Vec<String> = listed.iter().map(|mutant| text(&mutant["name"]).to_owned()).collect();
     let all: Vec<Mutant> = chosen.iter().map(|name| Mutant::find(tree, name)).collect::<Result<_>>()?;
     let unused = reasons.unused(&all);
@@ -42,11 +44,17 @@ pub fn run(tree: &Path, resumes: bool, choose: impl FnOnce(&mut Vec<String>)) ->
 
     let mut results = Results::open(tree, resumes)?;
     let is_open = |name: &str| chosen.iter().any(|it| it == name) && !results.is_settled(name);
-    let open: Vec<&Value> = listed.iter().filter(|mutant| is_open(text(&mutant["name"]))).collect();
+    let open = listed.iter().filter(|mutant| is_open(text(&mutant["name"])));
+    let (of_guards, open): (Vec<&Value>, Vec<&Value>) =
+        open.partition(|mutant| guards::tests_of(mutant).is_some());
+    if !of_guards.is_empty() {
+        guards::try_all(tree, &of_guards, &mut results)?;
+    }
     if !open.is_empty() {
         try_switched(tree, &open, &mut results)?;
     }
-    let left: Vec<&String> = chosen.iter().filter(|name| !results.is_settled(name)).collect();
+    let names = open.iter().map(|mutant| text(&mutant["name"]));
+    let left: Vec<&str> = names.filter(|name| !results.is_settled(name)).collect();
     if !left.is_empty() {
         try_all(tree, &left)?;
         results.collect(tree)?;
@@ -74,6 +82,10 @@ pub fn run(tree: &Path, resumes: bool, choose: impl FnOnce(&mut Vec<String>)) ->
         wrong.len()
     );
     Ok(Summary { line, passed: caught + explained, failed: wrong.len() })
+}
+
+fn list(cargo_mutants: &mut Command) -> Result<Vec<Value>> {
+    Ok(serde_json::from_str(&tools::run(cargo_mutants.args(["--list", "--json"]))?)?)
 }
 
 fn text(value: &Value) -> &str {
@@ -135,9 +147,9 @@ fn edit_of(tree: &Path, mutant: &Value) -> Result<Edit> {
     Ok(Edit { path, range: start..end, to: text(&mutant["replacement"]).to_owned() })
 }
 
-fn try_all(tree: &Path, names: &[&String]) -> Result<()> {
+fn try_all(tree: &Path, names: &[&str]) -> Result<()> {
     let mut command = cargo_mutants(tree)?;
-    command.args(["--in-place", "--no-shuffle", "--timeout=900", "--output"]).arg(tree);
+    command.args(PACKAGES).args(["--in-place", "--no-shuffle", "--timeout=900", "--output"]).arg(tree);
     command.args(names.iter().map(|name| format!("--re=^{}$", regex::escape(name))));
     // The mutants that delete a field obey only this filter.
     let files: BTreeSet<&str> = names.iter().filter_map(|name| name.split(':').next()).collect();
@@ -153,7 +165,7 @@ fn try_all(tree: &Path, names: &[&String]) -> Result<()> {
 fn cargo_mutants(tree: &Path) -> Result<Command> {
     let mut command = workspace::building(tools::rust("cargo-mutants", CARGO_MUTANTS)?);
     command.current_dir(tree).env("CARGO_TARGET_DIR", tree.join("target"));
-    command.args(["mutants", "--colors=never"]).args(PACKAGES);
+    command.args(["mutants", "--colors=never"]);
     Ok(command)
 }
 

@@ -44,6 +44,11 @@ pub fn build(
     }
 }
 
+/// The indexes of the mutations that [`build`] contains, unless they do not compile.
+pub fn copied(tree: &Path, mutations: &[Vec<Edit>]) -> Result<BTreeSet<usize>> {
+    Ok(copies(tree, mutations)?.iter().map(|copy| copy.mutation).collect())
+}
+
 /// The body of a function under one mutation.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct BodyCopy {

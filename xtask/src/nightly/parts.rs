@@ -159,7 +159,7 @@ const LISTED: &[Part] = &[
     )
     .computes()
     .within("mutate"),
-    task("mutants", "mutate --generated", 300, "cargo-mutants on the rules of transactions")
+    task("mutants", "mutate --generated", 300, "cargo-mutants on the transactions and the guards")
         .scaled("--percent", 100)
         .computes(),
     interop("suites", 250).reads_documents(),
