@@ -18,7 +18,7 @@ use super::open_txns::TxnWatcher;
 use super::producer_budget::ProducerBudget;
 use super::stalls::Stalls;
 use super::stragglers::Stragglers;
-use super::succession::Gate;
+use super::succession::{Gate, HandoverPermit};
 use super::traffic::Traffic;
 use super::{Replica, ReplicaState};
 use crate::kernel::Cx;
@@ -122,6 +122,11 @@ impl Replicas {
             by_name: ArcSwap::default(),
             members: RwLock::default(),
         })
+    }
+
+    /// `None` while a leader may have acknowledged records that its successor lacks. It takes no lock.
+    pub fn permit_handover(&self) -> Option<HandoverPermit> {
+        self.gate.permit_handover()
     }
 
     /// Sets the watcher, once, before any replica is opened.

@@ -11,7 +11,6 @@ use fencepost_storage::StorageError;
 use fencepost_types::Offset;
 
 use super::role::Tenure;
-use super::set::Replicas;
 use super::{Replica, ReplicaState};
 use crate::kernel::Cx;
 
@@ -52,6 +51,10 @@ pub(super) enum MakingWay {
 }
 
 impl Gate {
+    pub(super) fn permit_handover(&self) -> Option<HandoverPermit> {
+        self.enter(HANDOVER).map(|_ticket| HandoverPermit { _ticket })
+    }
+
     fn enter(&self, side: i64) -> Option<Ticket> {
         let entered =
             self.0.fetch_update(SeqCst, SeqCst, |count| (count.signum() != -side).then_some(count + side));
@@ -63,13 +66,6 @@ impl Drop for Ticket {
     fn drop(&mut self) {
         let count = self.0.fetch_sub(self.1, SeqCst);
         assert_eq!(count.signum(), self.1, "a handover has overlapped with an irreplaceable leader");
-    }
-}
-
-impl Replicas {
-    /// `None` while a leader may have acknowledged records that its successor lacks. It takes no lock.
-    pub fn permit_handover(&self) -> Option<HandoverPermit> {
-        self.gate.enter(HANDOVER).map(|_ticket| HandoverPermit { _ticket })
     }
 }
 
