@@ -40,6 +40,8 @@ struct Timing {
     began: Nanos,
     /// Whether it has been outside the ISR meanwhile, and away or busy with older records.
     was_catching_up: bool,
+    /// Whether it began in the ISR, right after a delay. A broker that is slower than the lag time is removed before it ends.
+    follows_delay: bool,
     /// When enough other replicas had stored it.
     others_at: Option<Nanos>,
 }
@@ -60,6 +62,8 @@ impl Timings {
                     end_offset: facts.log_end_offset,
                     began: facts.now,
                     was_catching_up: follower.is_some_and(|follower| is_catching_up(facts, isr, follower)),
+                    follows_delay: follower
+                        .is_some_and(|it| isr.is_maximal(it) && facts.brokers.was_late(it.id)),
                     others_at: None,
                 });
             }
@@ -95,7 +99,7 @@ impl Timings {
                 && timing.others_at.is_some_and(|at| took_ns(now) / LATE_FACTOR >= took_ns(at));
             if is_late {
                 let is_in_sync = follower.is_none_or(|follower| follower.is_in_sync);
-                let is_conclusive = is_in_sync || !timing.was_catching_up;
+                let is_conclusive = is_in_sync || !timing.was_catching_up || stragglers.is_relapse(timing);
                 stragglers.note_delay(now, timing.follower, took_ns(now), is_conclusive);
             } else {
                 stragglers.note_kept_up(timing.follower);
@@ -185,6 +189,12 @@ impl Stragglers {
     pub(super) fn was_last_late(&self, follower: BrokerId) -> bool {
         self.may_have_been_late(Some(follower))
             && self.brokers.lock().get(&Some(follower)).is_some_and(|delays| delays.was_last_late)
+    }
+
+    /// One absence delays the appends of many partitions, and only the first of them counts.
+    fn is_relapse(&self, timing: &Timing) -> bool {
+        timing.follows_delay
+            && self.brokers.lock().get(&timing.follower).is_some_and(|it| it.conclusive_at <= timing.began)
     }
 
     fn may_have_been_late(&self, follower: Option<BrokerId>) -> bool {

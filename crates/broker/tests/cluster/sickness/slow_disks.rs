@@ -77,6 +77,18 @@ fn a_follower_that_is_late_for_each_of_a_few_writes_is_slow() {
     assert_eq!(cluster.isr("t", 0), [1, 2]);
 }
 
+/// Each write removes it for its lag, and it reaches the log end in each pause.
+#[test]
+fn a_follower_that_is_slower_than_the_lag_time_stays_out() {
+    let cluster = three(&[FSYNC, ("replica.lag.time.max.ms", "1000")]);
+    cluster.delay_syncs(3, 2_000);
+    for _ in 0..6 {
+        keep_writing(&cluster, 0, 0);
+        cluster.advance_ms(10_000);
+    }
+    assert_eq!((cluster.isr("t", 0), keep_writing(&cluster, 0, 0)), (vec![1, 2], 0));
+}
+
 /// A long pause now and then is no slow disk.
 #[test]
 fn single_stalls_move_nothing() {
