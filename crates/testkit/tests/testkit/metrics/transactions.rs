@@ -3,15 +3,16 @@
 use std::time::Duration;
 
 use fencepost_client::protocol::messages::InitProducerIdRequest;
-use fencepost_client::types::Millis;
 use fencepost_client::types::TransactionResult::{Abort, Commit};
+use fencepost_client::types::{Millis, TopicPartition};
 use fencepost_kit::{batch, requests};
 use fencepost_testkit::{Fault, TestBroker};
 
 use super::watch::{Moved, Watch};
-use crate::{begin, socket};
+use crate::{begin, settle, socket};
 
-pub const SCENES: &[fn(&mut Moved)] = &[a_slow_commit, aborts, hanging, sequences, limits, memory, a_backup];
+pub const SCENES: &[fn(&mut Moved)] =
+    &[a_slow_commit, aborts, hanging, in_doubt, sequences, limits, memory, a_backup];
 
 const MINUTE: Duration = Duration::from_secs(60);
 
@@ -128,6 +129,23 @@ fn hanging(moved: &mut Moved) {
         fencepost_partition_hanging{topic=t,partition=1} 1
         kafka_server_replicamanager_partitionswithlatetransactionscount 1";
     hang("report", moved, found);
+}
+
+/// Below version 2 an epoch has many transactions. Here they have ended differently, so nothing proves the lost marker.
+fn in_doubt(moved: &mut Moved) {
+    let builder = TestBroker::builder().transaction_version(1).set("fencepost.test.initial.producer.id", "0");
+    let mut watch = Watch::start(builder, moved);
+    let mut producer = begin(&watch.broker, "a");
+    producer.end(Commit).unwrap();
+    producer.send(&TopicPartition::new("t", 0), fencepost_client::producer::now(), &[(None, None)]).unwrap();
+    watch.broker.inject(Fault::LoseMarkers { partition: None, count: 1 }).unwrap();
+    producer.end(Abort).unwrap();
+    settle(&watch.broker);
+    begin(&watch.broker, "a");
+    watch.expect(
+        "fencepost_txn_in_doubt_total 1
+         fencepost_txn_offsets_in_doubt{topic=t,partition=0,producer_id=0,first_offset=2,last_offset=2} 1",
+    );
 }
 
 fn sequences(moved: &mut Moved) {
