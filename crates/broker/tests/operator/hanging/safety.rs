@@ -84,11 +84,24 @@ fn under_review() -> (Rc<World>, Producer) {
 #[test]
 fn the_marker_ends_only_what_was_judged() {
     let (world, next) = under_review();
+    let late = fencepost_kit::batch((next.id.get().0, 0), 1, true, fencepost_types::Millis(1), &["late"]);
+    world.client().send(OLD_PRODUCE, &fencepost_kit::requests::produce(Some("x"), -1, vec![("t", 0, late)]));
+    world.settle();
+    assert_eq!(world.log_ends("t")[0], 2, "both batches, and no marker");
+    second(&world);
+    transact(&next, "kept", true);
+    assert_eq!(visible(&world), ["kept"]);
+}
+
+/// It would otherwise commit the zombie's write.
+#[test]
+fn the_next_epochs_batch_waits_for_the_marker() {
+    let (world, next) = under_review();
     next.client.send(3, &next.add_request("t", 0));
     world.client().send(OLD_PRODUCE, &next.produce_request("t", 0, &["kept"]));
     second(&world);
     next.end(OLD_END, true);
-    assert_eq!(visible(&world), ["zombie", "kept"]);
+    assert_eq!(visible(&world), ["kept"]);
 }
 
 /// A transaction that has ended during its review is not reported.
