@@ -155,7 +155,11 @@ fn a_clean_open_changes_nothing() {
         let kept: Vec<_> = before.into_iter().filter(|(name, _)| !strays.contains(name)).collect();
         assert_eq!(files(&disk), kept, "{set}");
         log.close().unwrap();
-        assert_eq!(files(&disk), kept, "{set}: closing what was not appended to changes nothing either");
+        let (counts, others): (Vec<_>, Vec<_>) =
+            files(&disk).into_iter().partition(|(name, _)| name == "fencepost.abort-counts");
+        assert_eq!(others, kept, "{set}: closing what was not appended to changes none of Kafka's files");
+        let has_aborts = kept.iter().any(|(name, _)| name.ends_with(".txnindex"));
+        assert_eq!(counts.len(), usize::from(has_aborts), "{set}");
     }
 }
 
