@@ -23,6 +23,7 @@ mod producer_ids;
 pub(crate) mod refused_batches;
 pub(crate) mod refused_writes;
 pub(crate) mod remote;
+pub(crate) mod reused_sequences;
 mod stripes;
 mod transitions;
 mod unfinished_markers;

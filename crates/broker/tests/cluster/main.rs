@@ -24,6 +24,7 @@ mod outages;
 mod partial_commits;
 mod remedies;
 mod restarts;
+mod reused_sequences;
 mod scrubbing;
 mod share_leader;
 mod share_members;

@@ -39,6 +39,7 @@ use crate::presence::Producer;
 use crate::remedies::partial_commits::{PartialCommits, Report};
 use crate::transactions::peers::{AddOrVerify, Verdict};
 use crate::transactions::remote::verification::Coordinators;
+use crate::transactions::reused_sequences::check_reuse;
 use first_batches::{Admission, FirstBatches, Sent};
 use results::{PartitionResult, Results};
 
@@ -261,6 +262,8 @@ impl ProduceJob {
         self.results.put(part.slot, result);
         if !is_doubtful {
             self.note_unverified(part, code);
+        } else if let Some(batch) = part.transactional {
+            self.await_retry(&part.replica.name, batch, code);
         }
     }
 
@@ -451,7 +454,13 @@ impl Part {
         let (slot, replica, guard) = (self.slot, Arc::clone(&self.replica), self.guard);
         let header = self.records.as_ref().and_then(|records| BatchHeader::parse(records).ok());
         let continuing = header.filter(|header| header.base_sequence.0 > 0).map(|header| header.producer_id);
+        let retries = &job.exchange.connection.awaited_retries;
+        let awaited = self.transactional.and_then(|(id, epoch, _)| retries.take(&replica.name, (id, epoch)));
+        let mut reuse = Ok(());
         let current = replica.with(|state| {
+            if let Some((id, epoch, sequence)) = self.transactional {
+                reuse = check_reuse(&state.log, (id, epoch), sequence, awaited);
+            }
             let replicas = state
                 .has_followers()
                 .then(|| if acks == ACKS_ALL { state.check_enough_replicas() } else { Ok(()) });
@@ -466,6 +475,10 @@ impl Part {
         let batch =
             validate(self.records.clone(), &rules, AppendOrigin::Client { produce_version }, cx.now.wall)
                 .map_err(|refusal| PartitionResult::content(&refusal, &replica.name, log_start_offset))?;
+        if let (Err(code), Some((id, epoch, sequence))) = (reuse, self.transactional) {
+            cx.emit(replica.rejection(asker, (id, epoch), "aborted_sequence", code).with("got", sequence));
+            return Err(result(code));
+        }
         if let Some(offset) = first_at {
             job.admit_first(cx, self, offset == Offset(0)).map_err(result)?;
         }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use fencepost_engine::Cx;
 use fencepost_metadata::is_valid_topic_name;
 use fencepost_records::BatchHeader;
-use fencepost_types::{ErrorCode, PartitionIndex, TopicPartition, Uuid};
+use fencepost_types::{ErrorCode, PartitionIndex, ProducerEpoch, ProducerId, Sequence, TopicPartition, Uuid};
 
 use super::{IMPLICIT_ADD_FROM, Part, ProduceJob};
 use crate::api::Node;
@@ -87,6 +87,7 @@ impl ProduceJob {
         let is_numbered = |it: &BatchHeader| it.base_sequence.0 >= 0 && it.last_offset_delta >= 0;
         let Some(header) = header.filter(|it| it.is_transactional() && is_numbered(it)) else { return };
         let is_version_2 = self.exchange.version() >= IMPLICIT_ADD_FROM;
+        self.await_retry(partition, (header.producer_id, header.producer_epoch, header.base_sequence), code);
         // Refusals that clients retry must leave room for the others.
         let reports_max = if is_final(code) || is_replaced { 2 * PARTITIONS_MAX } else { PARTITIONS_MAX };
         if self.reports.len() < reports_max
@@ -100,6 +101,18 @@ impl ProduceJob {
                 is_version_2,
                 write: RefusedWrite { partition, last_sequence, code, is_replaced },
             });
+        }
+    }
+
+    /// Notes a transactional batch that its client will send again.
+    pub(super) fn await_retry(
+        &self,
+        partition: &TopicPartition,
+        (id, epoch, sequence): (ProducerId, ProducerEpoch, Sequence),
+        code: ErrorCode,
+    ) {
+        if code.is_retriable() && self.exchange.version() < IMPLICIT_ADD_FROM {
+            self.exchange.connection.awaited_retries.note(partition, (id, epoch), sequence);
         }
     }
 
