@@ -39,7 +39,9 @@ class Ledger:
         self._numbers = itertools.count()
         self._acknowledged: list[set[int]] = [set() for _ in assignment]
         trial.cluster.create(self.topic, assignment, *configs)
-        self._producer = Producer(clients.settings(trial.history) | {'bootstrap.servers': trial.bootstrap, 'acks': acks, 'batch.size': 200_000})
+        # The producer outlives its topic, and must not create it again.
+        settings = {'bootstrap.servers': trial.bootstrap, 'acks': acks, 'batch.size': 200_000, 'allow.auto.create.topics': False}
+        self._producer = Producer(clients.settings(trial.history) | settings)
 
     def send(self, count: int, size: int = 0) -> None:
         for number in itertools.islice(self._numbers, count):
