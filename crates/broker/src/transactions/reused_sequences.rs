@@ -19,25 +19,45 @@ use crate::recent::Recent;
 /// A connection remembers the refusals of at least this many partitions.
 const PARTITIONS_KEPT: usize = 512;
 
-type Sequences = Recent<u64, Option<Sequence>, PARTITIONS_KEPT>;
+type Runs = Recent<u64, Option<Run>, PARTITIONS_KEPT>;
 
-/// For each producer and partition, the base sequence of the last transactional batch on one connection, if it got a retriable error.
+/// For each producer and partition, the transactional batches on one connection that got a retriable error since the last success.
 #[derive(Default)]
-pub(crate) struct AwaitedRetries(OnceLock<Box<Lock<Sequences>>>);
+pub(crate) struct AwaitedRetries(OnceLock<Box<Lock<Runs>>>);
+
+/// The base sequences of batches that came in rising order. Clients retry in order, so any other batch begins a new run.
+#[derive(Clone, Copy)]
+struct Run {
+    first: Sequence,
+    last: Sequence,
+}
 
 impl AwaitedRetries {
     pub(crate) fn note(&self, partition: &TopicPartition, producer: Producer, sequence: Sequence) {
-        self.0.get_or_init(Box::default).lock().insert(key(partition, producer), Some(sequence));
+        let first = self.ahead_of(partition, producer, sequence).unwrap_or(sequence);
+        let run = Run { first, last: sequence };
+        self.0.get_or_init(Box::default).lock().insert(key(partition, producer), Some(run));
     }
 
-    /// Returns the sequence and forgets it, because the next batch has come.
+    /// The first refused batch that was sent ahead of the one at `sequence`.
     #[inline]
-    pub(crate) fn take(&self, partition: &TopicPartition, producer: Producer) -> Option<Sequence> {
-        let mut sequences = self.0.get()?.lock();
+    pub(crate) fn ahead_of(
+        &self,
+        partition: &TopicPartition,
+        producer: Producer,
+        sequence: Sequence,
+    ) -> Option<Sequence> {
+        let run = self.0.get()?.lock().get(&key(partition, producer))??;
+        is_before(run.last, sequence).then_some(run.first)
+    }
+
+    #[inline]
+    pub(crate) fn note_success(&self, partition: &TopicPartition, producer: Producer) {
+        let Some(mut runs) = self.0.get().map(|runs| runs.lock()) else { return };
         let key = key(partition, producer);
-        let sequence = sequences.get(&key)??;
-        sequences.insert(key, None);
-        Some(sequence)
+        if runs.get(&key).flatten().is_some() {
+            runs.insert(key, None);
+        }
     }
 }
 
@@ -45,10 +65,10 @@ fn key(partition: &TopicPartition, producer: Producer) -> u64 {
     BuildHasherDefault::<DefaultHasher>::default().hash_one((partition, producer))
 }
 
-/// Checks a transactional batch that begins at `sequence`. `awaited` comes from [`AwaitedRetries::take`].
+/// Checks a transactional batch that begins at `sequence`. `awaited` comes from [`AwaitedRetries::ahead_of`].
 ///
 /// Errors: `UNKNOWN_PRODUCER_ID`, on which clients abort and take a new epoch, if an aborted batch has this sequence.
-/// `NOT_ENOUGH_REPLICAS` if such a batch was just ahead and will be retried, because librdkafka takes the success of a batch for
+/// `NOT_ENOUGH_REPLICAS` if such a batch was ahead and will be retried, because librdkafka takes the success of a batch for
 /// that of all earlier ones.
 pub(crate) fn check_reuse(
     log: &Log,
@@ -58,8 +78,9 @@ pub(crate) fn check_reuse(
 ) -> Result<(), ErrorCode> {
     let Some(entry) = log.producer_states().producer(producer_id) else { return Ok(()) };
     // Only a delayed copy can match a committed batch, and nobody awaits its response. So an unknown outcome counts as an abort.
+    // In a closed segment, compaction or retention may have removed the record of the abort.
     let is_committed = |offset: Offset| {
-        offset >= log.log_start_offset()
+        offset >= log.active_segment_base()
             && log
                 .try_aborted_transactions_in(offset, offset.next())
                 .is_ok_and(|aborted| aborted.iter().all(|it| it.producer_id != producer_id))

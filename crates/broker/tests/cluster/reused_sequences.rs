@@ -22,8 +22,12 @@ struct Scene {
 impl Scene {
     /// The sequences 0 to 3 are in an ended transaction, and the next one has added the partition.
     fn after(commits: bool) -> Self {
+        Self::with(&[], commits)
+    }
+
+    fn with(configs: &[(&str, &str)], commits: bool) -> Self {
         let cluster = coordinated(&[]);
-        cluster.create_topic("u", &[&[3, 2]], &[]);
+        cluster.create_topic("u", &[&[3, 2]], configs);
         let producer = Producer::start_with(cluster.client(1), "x", 600_000);
         let scene = Self { leader: cluster.client(3), cluster, producer };
         scene.producer.add_partition("u", 0);
@@ -85,7 +89,7 @@ fn a_copy_of_a_committed_batch_is_a_duplicate() {
 fn the_batch_behind_a_reused_sequence_does_not_overtake_it() {
     let scene = Scene::after(false);
     scene.write_unverified(2, 2);
-    assert_eq!([scene.write(4, 1), scene.write(2, 2)], [RETRY, NEW_EPOCH]);
+    assert_eq!([scene.write(4, 1), scene.write(5, 1), scene.write(2, 2)], [RETRY, RETRY, NEW_EPOCH]);
     // A client that has given up the earlier batch needs one retry.
     scene.write_unverified(2, 2);
     assert_eq!([scene.write(4, 1), scene.write(4, 1)], [RETRY, OK]);
@@ -98,4 +102,12 @@ fn a_retry_that_has_succeeded_costs_the_next_transaction_nothing() {
     assert_eq!(scene.write(4, 1), OK);
     scene.next_transaction(false);
     assert_eq!(scene.write(5, 1), OK);
+}
+
+/// Compaction can make an abort begin at its last batch.
+#[test]
+fn a_closed_segment_proves_no_commit() {
+    let scene = Scene::with(&[("segment.ms", "1000")], true);
+    scene.cluster.advance_ms(2_000);
+    assert_eq!([scene.write(4, 1), scene.write(0, 2)], [OK, NEW_EPOCH]);
 }

@@ -455,7 +455,9 @@ impl Part {
         let header = self.records.as_ref().and_then(|records| BatchHeader::parse(records).ok());
         let continuing = header.filter(|header| header.base_sequence.0 > 0).map(|header| header.producer_id);
         let retries = &job.exchange.connection.awaited_retries;
-        let awaited = self.transactional.and_then(|(id, epoch, _)| retries.take(&replica.name, (id, epoch)));
+        let awaited = self
+            .transactional
+            .and_then(|(id, epoch, sequence)| retries.ahead_of(&replica.name, (id, epoch), sequence));
         let mut reuse = Ok(());
         let current = replica.with(|state| {
             if let Some((id, epoch, sequence)) = self.transactional {
@@ -484,6 +486,9 @@ impl Part {
         }
         let (guard, tenure) = guard.map_or((None, tenure), |(guard, tenure)| (Some(guard), tenure));
         let outcome = replica.append_as_leader(cx, tenure, &batch, guard, Some(asker)).map_err(result)?;
+        if let Some((id, epoch, _)) = self.transactional {
+            retries.note_success(&replica.name, (id, epoch));
+        }
         if acks != ACKS_ALL {
             replica.with(|state| state.log.acknowledge_end()).map_err(result)?;
         }
