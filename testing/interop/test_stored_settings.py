@@ -1,6 +1,7 @@
 """Settings that Apache Kafka 3.9 has stored, and lists of prefixes under Apache's controllers."""
 import os
 import subprocess
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from fencepost_harness.cluster import REPLICATED
@@ -61,3 +62,22 @@ def test_prefixes_in_a_cluster(lab):
     assert 'flink-1' in run(lab, one, f'config set --cluster --subtract {NEVER}=flink-', 2)
     plans = [run(lab, one, f'config set --broker {broker} {NEVER}= --dry-run') for broker in (1, 2, 3)]
     assert sorted(('are aborted' in plan, 'coordinator moves' in plan) for plan in plans) == [(False, True), (False, True), (True, False)]
+    for broker in 1, 2, 3:
+        assert 'flink-1' in run(lab, one, f'config set --broker {broker} {NEVER}=', 2)
+    for number in range(6):
+        with ThreadPoolExecutor() as pool:
+            said = {it: pool.submit(run, lab, one, f'config set --cluster --append {NEVER}={it}', None) for it in (f'x{number}', f'y{number}')}
+        stored = run(lab, one, f'config get {NEVER}')
+        assert all(item in stored or 'error' in output.result() for item, output in said.items())
+    run(lab, one, f'config set --broker 2 --append {NEVER}=own')
+    assert 'broker 2 keeps its own' in run(lab, one, f'config set --cluster --append {NEVER}=hidden')
+
+
+def test_an_exemption_does_not_end_unasked_while_a_coordinator_is_away(lab):
+    cluster = lab.cluster('transaction.state.log.replication.factor=1', 'transaction.state.log.min.isr=1', f'{NEVER}=flink-')
+    one, two = cluster.start(*map(cluster.broker, (1, 2)))
+    cluster.create('orders', [[one]])
+    run(lab, one, 'produce orders tea --transactional-id other')
+    two.stop()
+    assert 'not named' in run(lab, one, f'config set --cluster {NEVER}=billing-', 2)
+    run(lab, one, f'config set --cluster --append {NEVER}=billing-')

@@ -31,6 +31,8 @@ const ABORTING_KEYS: [&str; 2] =
 /// How often, and with what pause, the brokers are asked whether they have a new list.
 const POLLS_MAX: usize = 100;
 const POLL_PAUSE: Duration = Duration::from_millis(50);
+/// Another command that has read the old list writes its own within this time.
+const RIVAL_WAIT: Duration = Duration::from_secs(1);
 
 #[derive(Args)]
 #[group(multiple = false)]
@@ -80,6 +82,7 @@ impl Whose {
         if scope == Scope::Broker && changes.iter().any(|it| may_abort(it) || is_of_own_list(it)) {
             let layers = Layers::read(&brisk, self.broker).await?;
             sent = layers.for_controller(&changes);
+            warn_of_hidden_keys(session, &layers, &changes);
             if changes.iter().any(may_abort) {
                 aborts = aborts::find(session, &layers, &layers.after(&changes)).await?;
             }
@@ -150,12 +153,24 @@ impl Whose {
     async fn await_items(&self, cluster: &Cluster, changes: &[Edit]) -> Result<(), Failure> {
         for _ in 0..POLLS_MAX {
             if Layers::read(cluster, self.broker).await?.has_items_of(changes) {
-                return Ok(());
+                tokio::time::sleep(RIVAL_WAIT).await;
+                if Layers::read(cluster, self.broker).await?.has_items_of(changes) {
+                    return Ok(());
+                }
+                break;
             }
             tokio::time::sleep(POLL_PAUSE).await;
         }
         Err(Failure::found("the list was stored, but a broker shows another")
             .hint("someone may have changed it at the same time; check it with `fencepost config get`"))
+    }
+}
+
+fn warn_of_hidden_keys(session: &Session, layers: &Layers, changes: &[Edit]) {
+    for Edit { key, .. } in changes {
+        for id in layers.hiding(key) {
+            session.warn(format!("broker {id} keeps its own {key}; change it with --broker {id}"));
+        }
     }
 }
 

@@ -1,5 +1,7 @@
 //! Finds the open transactions that a change of the remedies lets their coordinators abort.
 
+use std::collections::BTreeMap;
+
 use fencepost_config::{Prefixes, RemedyConfig};
 use fencepost_inspect::text;
 use fencepost_inspect::view::{Transaction, TransactionFilter};
@@ -20,23 +22,41 @@ enum Threat {
     Disconnect,
 }
 
-/// A sentence for each kind of abort, with its transactions. What cannot be checked gets only a warning, because
-/// changing a setting needs no right to describe anything.
+/// A sentence for each kind of abort, with its transactions. What cannot be checked gets one too if the change ends an
+/// exemption, and otherwise only a warning.
 pub(super) async fn find(session: &Session, before: &Layers, after: &Layers) -> Result<Vec<String>, Failure> {
-    let unchecked =
-        |why: String| session.warn(format!("this may abort open transactions that are not named: {why}"));
-    before.unread.iter().cloned().for_each(unchecked);
     let old = before.remedies();
     let new = after.remedies();
-    if !old.iter().any(|(broker, old)| is_stricter(old, &new[broker])) {
-        return Ok(Vec::new());
+    let mut unchecked = before.unread.clone();
+    let mut sentences = Vec::new();
+    if old.iter().any(|(broker, old)| is_stricter(old, &new[broker])) {
+        sentences = name_transactions(session, &old, &new, &mut unchecked).await?;
     }
+    let ends_exemption =
+        old.iter().any(|(broker, old)| !covers(&new[broker].never_expire, &old.never_expire));
+    for why in unchecked {
+        if ends_exemption {
+            sentences.push(format!("This may abort prepared transactions that are not named: {why}."));
+        } else {
+            session.warn(format!("this may abort open transactions that are not named: {why}"));
+        }
+    }
+    Ok(sentences)
+}
+
+/// Adds to `unchecked` why the sentences may be incomplete.
+async fn name_transactions(
+    session: &Session,
+    old: &BTreeMap<i32, RemedyConfig>,
+    new: &BTreeMap<i32, RemedyConfig>,
+    unchecked: &mut Vec<String>,
+) -> Result<Vec<String>, Failure> {
     let inspector = session.inspector().await?;
     let filter = TransactionFilter { states: vec!["Ongoing".to_owned()], ..Default::default() };
-    let open = inspector.transactions(&filter).await.inspect_err(|error| unchecked(error.to_string()));
+    let open = inspector.transactions(&filter).await.inspect_err(|error| unchecked.push(error.to_string()));
     let Ok(open) = open else { return Ok(Vec::new()) };
     let hidden = inspector.hidden_transactions().await;
-    open.omissions.iter().chain(&hidden).map(ToString::to_string).for_each(unchecked);
+    unchecked.extend(open.omissions.iter().chain(&hidden).map(ToString::to_string));
 
     let threat_at = |broker: &i32, it: &Transaction| {
         threat(old.get(broker)?, &new[broker], &it.transactional_id, !it.never_times_out())
@@ -53,9 +73,9 @@ pub(super) async fn find(session: &Session, before: &Layers, after: &Layers) -> 
     }
     let mut elsewhere = under(None);
     elsewhere.retain(|it| old.keys().any(|broker| threat_at(broker, it) == Some(Threat::Timeout)));
-    if let Some(names) = named(&elsewhere) {
-        session.warn(format!("these open transactions can time out if their coordinator moves: {names}"));
-    }
+    let moved = named(&elsewhere).map(|names| {
+        format!("These open transactions can time out if their coordinator moves, as it does in a restart: {names}.")
+    });
     let timed = named(&under(Some(Threat::Timeout))).map(|names| {
         format!(
             "These open transactions are aborted once they are past their timeout, which may be at once, and a \
@@ -65,13 +85,15 @@ pub(super) async fn find(session: &Session, before: &Layers, after: &Layers) -> 
     let gone = named(&abandoned).map(|names| {
         format!("These open transactions are aborted, because their producers are gone: {names}.")
     });
-    Ok(timed.into_iter().chain(gone).collect())
+    Ok(timed.into_iter().chain(moved).chain(gone).collect())
+}
+
+fn covers(wide: &Prefixes, narrow: &Prefixes) -> bool {
+    narrow.as_slice().iter().all(|prefix| wide.matches(prefix))
 }
 
 /// Whether any transactional id can be under a threat.
 fn is_stricter(old: &RemedyConfig, new: &RemedyConfig) -> bool {
-    let covers =
-        |wide: &Prefixes, narrow: &Prefixes| narrow.as_slice().iter().all(|prefix| wide.matches(prefix));
     !covers(&new.never_expire, &old.never_expire)
         || !covers(&old.abort_on_disconnect, &new.abort_on_disconnect)
         || new.disconnect_grace_ms < old.disconnect_grace_ms

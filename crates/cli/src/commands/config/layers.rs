@@ -84,6 +84,13 @@ impl Layers {
         self.after(&edits).brokers == self.brokers
     }
 
+    /// The brokers whose own value of `key` takes precedence over the one that is being changed.
+    pub(super) fn hiding(&self, key: &str) -> impl Iterator<Item = i32> {
+        let hides =
+            move |values: &Values| values.get(key).is_some_and(|it| it.range(..self.source).next().is_some());
+        self.brokers.iter().filter(move |(_, values)| hides(values)).map(|(id, _)| *id)
+    }
+
     /// The remedies that are in effect on each broker.
     pub(super) fn remedies(&self) -> BTreeMap<i32, RemedyConfig> {
         let resolve = |values: &Values| {
