@@ -130,7 +130,10 @@ pub fn describe(
             });
             // A controller of a newer release may have accepted further keys (cluster §17).
             let set = view.configs.get(resource).into_iter().flat_map(|values| values.iter());
-            let unknown = set.filter(|(name, _)| is_wanted(name) && Scope::Topic.find(name).is_none());
+            // Apache's controllers refuse a removed key from a client that writes back what it has read.
+            let hides_removed = wanted.is_none() && !view.statics.is_standalone();
+            let is_listed = |name: &str| is_wanted(name) && !(hides_removed && removed_key(name).is_some());
+            let unknown = set.filter(|(name, _)| is_listed(name) && Scope::Topic.find(name).is_none());
             let unknown = unknown
                 .map(|(name, text)| other_entry(name, [synonym(name, text, ConfigSource::Topic)].into()));
             Ok(known.chain(unknown).collect())

@@ -253,3 +253,20 @@ fn dynamic_broker_defaults() {
     node.set(ResourceType::BROKER, "", key, None);
     assert_eq!(seen(&node), ("15000".to_string(), 5, 1));
 }
+
+#[test]
+fn a_cluster_lists_a_removed_key_only_by_name() {
+    const KEY: &str = "message.format.version";
+    let node = Node::with_topic(&[]);
+    let image = node.controller.image();
+    let topic = ConfigResource::topic("t");
+    let mut configs = image.configs().clone();
+    configs.set(topic.clone(), KEY, Some("2.8"));
+    let is_listed = |roles: &str, keys: &[String]| {
+        let statics = StaticConfig::default().with_value_in_force("process.roles", roles.to_owned());
+        let view = ConfigView { statics: &statics, configs: &configs, node_id: BrokerId(1) };
+        describe(image, view, &topic, Some(keys)).unwrap().iter().any(|entry| entry.name == KEY)
+    };
+    assert!(!is_listed("broker", &[]));
+    assert!(is_listed("broker", &[KEY.to_owned()]) && is_listed("broker,controller", &[]));
+}

@@ -12,7 +12,8 @@ use crate::failure::Failure;
 const NARROWED_KEYS: [&str; 3] =
     ["segment.bytes", "follower.replication.throttled.replicas", "leader.replication.throttled.replicas"];
 const TOPICS_PER_REQUEST_MAX: usize = 500;
-const ADVICE: &str = "remove it with `fencepost config unset`, or set a value that is supported";
+const ADVICE: &str = "remove it with `fencepost config unset`, or set a value that is supported; \
+    Apache's 4.4 controllers cannot remove a topic's key that they no longer know";
 
 /// Leaves out the resources that the user may not describe.
 pub(super) async fn check(cluster: &Cluster) -> Result<Vec<Finding>, Failure> {
