@@ -1,5 +1,6 @@
 """Settings that Apache Kafka 3.9 has stored, and lists of prefixes under Apache's controllers."""
 import os
+import re
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
@@ -68,7 +69,7 @@ def test_prefixes_in_a_cluster(lab):
         with ThreadPoolExecutor() as pool:
             said = {it: pool.submit(run, lab, one, f'config set --cluster --append {NEVER}={it}', None) for it in (f'x{number}', f'y{number}')}
         stored = run(lab, one, f'config get {NEVER}')
-        assert all(item in stored or 'error' in output.result() for item, output in said.items())
+        assert all(item in stored or re.search('shows another|has changed', output.result()) for item, output in said.items())
     run(lab, one, f'config set --broker 2 --append {NEVER}=own')
     assert 'broker 2 keeps its own' in run(lab, one, f'config set --cluster --append {NEVER}=hidden')
 
