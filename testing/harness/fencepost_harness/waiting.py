@@ -30,6 +30,16 @@ def until(what: str, condition: Callable[[], T | None], limit_s: float = WAIT_S)
         time.sleep(min(POLL_S + waited_s / 10, POLL_MAX_S))
 
 
+def within(limit_s: float, condition: Callable[[], object], poll_s: float = 1) -> bool:
+    """Whether `condition` becomes true in this time. It polls slowly, for conditions that start a program."""
+    deadline = time.monotonic() + limit_s
+    while not condition():
+        if time.monotonic() > deadline:
+            return False
+        time.sleep(poll_s)
+    return True
+
+
 def equal(found: object, expected: object) -> bool:
     assert found == expected, f'expected {expected}, found {found}'
     return True
