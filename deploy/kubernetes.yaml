@@ -3,14 +3,16 @@
 # kubectl apply --filename deploy/kubernetes.yaml
 #
 # Pods in the namespace connect to fencepost:9092. `kubectl port-forward fencepost-0 9644` shows the console at http://localhost:9644.
-# There is no TLS and no login: every pod that can reach these ports has all rights. See `fencepost help security`.
+# There is no TLS and no login: every pod that can reach these ports has all rights. The chart has both; see docs/kubernetes.md.
+#
+# deploy/helm/generate.py writes this file from the Helm chart.
 apiVersion: v1
 kind: Service
 metadata:
   name: fencepost
 spec:
   clusterIP: None
-  # A broker with a full disk is not ready, and must still be reachable to have a topic deleted.
+  # A broker that is catching up or has a full disk is not ready, and clients must still reach it.
   publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/name: fencepost
@@ -26,8 +28,10 @@ metadata:
   name: fencepost
 spec:
   serviceName: fencepost
-  # A second replica would be an unrelated broker. kubernetes.cluster.yaml has a cluster.
+  # A second replica would be an unrelated broker.
   replicas: 1
+  # Under the other policy, a pod that is not ready blocks all others, and is never replaced by a corrected one.
+  podManagementPolicy: Parallel
   selector:
     matchLabels:
       app.kubernetes.io/name: fencepost
@@ -35,6 +39,9 @@ spec:
     metadata:
       labels:
         app.kubernetes.io/name: fencepost
+        app.kubernetes.io/part-of: fencepost
+      annotations:
+        kubectl.kubernetes.io/default-container: broker
     spec:
       # A clean shutdown may take 25 s.
       terminationGracePeriodSeconds: 30
@@ -46,6 +53,7 @@ spec:
         runAsUser: 1000
         runAsGroup: 1000
         fsGroup: 1000
+        # A broker whose files were touched does not count as intact after a crash.
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile:
           type: RuntimeDefault
@@ -53,6 +61,18 @@ spec:
         - name: broker
           image: fencepost
           imagePullPolicy: IfNotPresent
+          terminationMessagePolicy: FallbackToLogsOnError
+          resources:
+            limits:
+              memory: 2Gi
+            requests:
+              cpu: 500m
+              memory: 2Gi
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities:
+              drop: [ALL]
           args: [serve]
           env:
             - name: POD_NAME
@@ -63,16 +83,14 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.namespace
-            - name: KAFKA_LISTENERS
-              value: PLAINTEXT://:9092
-            # This name survives a restart, and the pod's address does not.
             - name: KAFKA_ADVERTISED_LISTENERS
-              value: PLAINTEXT://$(POD_NAME).fencepost.$(POD_NAMESPACE).svc:9092
+              value: "PLAINTEXT://$(POD_NAME).fencepost.$(POD_NAMESPACE).svc:9092"
             - name: KAFKA_FENCEPOST_ADMIN_LISTENER
               value: ":9644"
-            # Below the volume's root, which belongs to root and may hold lost+found.
+            - name: KAFKA_LISTENERS
+              value: "PLAINTEXT://:9092"
             - name: KAFKA_LOG_DIRS
-              value: /var/lib/kafka/data/log
+              value: "/var/lib/kafka/data/log"
           ports:
             - name: kafka
               containerPort: 9092
@@ -98,21 +116,60 @@ spec:
               port: admin
             periodSeconds: 10
             timeoutSeconds: 5
-          # The page cache counts towards the limit on memory, and serves most reads.
+          volumeMounts:
+            - name: data
+              mountPath: /var/lib/kafka/data
+      initContainers:
+        # A held pod waits here, with the broker's volume and settings, for commands that need a stopped broker.
+        - name: prepare
+          image: fencepost
+          imagePullPolicy: IfNotPresent
+          terminationMessagePolicy: FallbackToLogsOnError
           resources:
+            limits:
+              memory: 2Gi
             requests:
               cpu: 500m
-              memory: 2Gi
-            limits:
               memory: 2Gi
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities:
               drop: [ALL]
+          command:
+            - sh
+            - -ec
+            - |
+              is_held() { [ -e /etc/fencepost/hold/all ] || [ -e "/etc/fencepost/hold/$POD_NAME" ]; }
+              if is_held; then echo 'The ConfigMap fencepost-hold holds this pod.'; fi
+              while is_held; do sleep 1; done
+          env:
+            - name: POD_NAME
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.name
+            - name: POD_NAMESPACE
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.namespace
+            - name: KAFKA_ADVERTISED_LISTENERS
+              value: "PLAINTEXT://$(POD_NAME).fencepost.$(POD_NAMESPACE).svc:9092"
+            - name: KAFKA_FENCEPOST_ADMIN_LISTENER
+              value: ":9644"
+            - name: KAFKA_LISTENERS
+              value: "PLAINTEXT://:9092"
+            - name: KAFKA_LOG_DIRS
+              value: "/var/lib/kafka/data/log"
           volumeMounts:
             - name: data
               mountPath: /var/lib/kafka/data
+            - name: hold
+              mountPath: /etc/fencepost/hold
+      volumes:
+        - name: hold
+          configMap:
+            name: fencepost-hold
+            optional: true
   volumeClaimTemplates:
     - metadata:
         name: data

@@ -1,0 +1,91 @@
+{{- /* The checks that the schema cannot make. This file renders no object. */}}
+{{- $name := include "fencepost.name" . }}
+{{- $count := include "fencepost.brokerCount" . | atoi }}
+{{- if not (regexMatch "^[a-z][a-z0-9-]{0,40}$" $name) }}
+  {{- fail (printf "the release's name gives %s, which must begin with a letter, have no dot, and have at most 41 characters" $name) }}
+{{- end }}
+
+{{- with .Values }}
+  {{- $mistakes := dict
+    "cluster.brokers, cluster.zones and cluster.id need cluster.enabled"
+      (and (not .cluster.enabled) (or (ne (int .cluster.brokers) 3) .cluster.zones .cluster.id))
+    "auth.users needs auth.enabled" (and .auth.users (not .auth.enabled))
+    "metrics.operator needs metrics.enabled" (and .metrics.operator (not .metrics.enabled))
+    "networkPolicy.clients and networkPolicy.monitoring need networkPolicy.enabled"
+      (and (not .networkPolicy.enabled) (ne (list .networkPolicy.clients .networkPolicy.monitoring | uniq | toJson) `[[{"podSelector":{}}]]`))
+    "external.addresses needs one address for each broker" (and .external.addresses (ne (len .external.addresses) $count))
+    "external.type LoadBalancer needs auth.enabled" (and .external.addresses (eq .external.type "LoadBalancer") (not .auth.enabled))
+    "backup.store must differ from restore.store, which belongs to the old cluster" (and .restore.store (eq .restore.store .backup.store))
+    "tls.secret, auth.enabled, cluster.zones, external.addresses and restore.store need setup"
+      (and (not .setup) (or .tls.secret .auth.enabled .cluster.zones .external.addresses .restore.store))
+    "a cluster without setup needs cluster.id" (and .cluster.enabled (not .setup) (not .cluster.id)) }}
+  {{- range $message, $isMade := $mistakes }}
+    {{- if $isMade }}{{ fail $message }}{{ end }}
+  {{- end }}
+{{- end }}
+
+{{- $ports := list }}
+{{- range .Values.external.addresses }}
+  {{- $port := splitList ":" . | last | atoi }}
+  {{- if or (gt $port 65535) (and (eq $.Values.external.type "NodePort") (has $port $ports)) }}
+    {{- fail (printf "external.addresses: the port of %s is too high, or is the node port of another broker" .) }}
+  {{- end }}
+  {{- $ports = append $ports $port }}
+{{- end }}
+
+{{- range .Values.env }}
+  {{- if and (regexMatch "^(KAFKA_|CLUSTER_ID$)" .name) (not (regexMatch "_OPTS$|^KAFKA_LOG4J_" .name)) }}
+    {{- fail (printf "env: %s is a broker setting, and belongs in settings" .name) }}
+  {{- end }}
+{{- end }}
+
+{{- $kinds := .Files.Get "files/keys.yaml" | fromYaml }}
+{{- $patterns := dict "boolean" `^(?i)(true|false)$` "integer" `^[-+]?\d+$` "number" `^[-+]?[\d.]+([eE][-+]?\d+)?$` "text" "" }}
+{{- $fixed := include "fencepost.brokerSettings" . | fromYaml }}
+{{- $owned := list `(node|broker|cluster)\.id$` `process\.roles$` `(metadata\.)?log\.dir$` `controller\.(quorum\.voters|listener\.names)$`
+  `security\.inter\.broker\.protocol$` `listener\.name\.(internal|controller)\.ssl\.` `config\.providers` }}
+{{- range $key, $value := include "fencepost.givenSettings" . | fromJson }}
+  {{- $bare := regexReplaceAll `^listener\.name\.[a-z0-9_]+\.((plain|scram-sha-256|scram-sha-512|oauthbearer)\.)?` $key "" }}
+  {{- $kind := get $kinds $bare }}
+  {{- $isOfClients := regexMatch `^(listener\.name\.(client|external|plaintext)\.|ssl\.|sasl\.)` $key }}
+  {{- if or (hasKey $fixed $key) (regexMatch (printf "^(%s)" (join "|" $owned)) $key) }}
+    {{- fail (printf "settings: the chart sets %s itself" $key) }}
+  {{- else if not $kind }}
+    {{- fail (printf "settings: %s is not a broker setting" $key) }}
+  {{- else if and (ne $key $bare) (not $isOfClients) (not (regexMatch `^listener\.name\.(internal|metrics)\.` $key)) }}
+    {{- fail (printf "settings: %s names no listener; those for clients are client and external" $key) }}
+  {{- else if not (or (regexMatch (get $patterns $kind) (trim $value)) (contains "${" $value)) }}
+    {{- fail (printf "settings: %s is not a valid %s: %q" $key $kind $value) }}
+  {{- else if and (regexMatch `replication\.factor$|min\.isr$|^min\.insync\.replicas$` $key) (or (gt (int $value) $count) (lt (int $value) 1)) }}
+    {{- fail (printf "settings: %s must be between 1 and the number of brokers, which is %d" $key $count) }}
+  {{- else if and $isOfClients (hasPrefix "ssl." $bare) (not $.Values.tls.secret) }}
+    {{- fail (printf "settings: %s needs tls.secret" $key) }}
+  {{- else if and $isOfClients (hasPrefix "sasl." $bare) (not $.Values.auth.enabled) }}
+    {{- fail (printf "settings: %s needs auth.enabled" $key) }}
+  {{- else if regexMatch `^ssl\.(key|truststore|client\.auth)` $key }}
+    {{- fail (printf "settings: %s would also apply between the nodes; put listener.name.client. or listener.name.external. before it" $key) }}
+  {{- end }}
+{{- end }}
+
+{{- /* A tool that only renders the templates finds nothing here. */}}
+{{- $sets := dict "storage" (include "fencepost.brokers" .) "controller.storage" (print $name "-controller") }}
+{{- range $value, $set := $sets }}
+  {{- with (lookup "apps/v1" "StatefulSet" $.Release.Namespace $set).spec }}
+    {{- $storage := eq $value "storage" | ternary $.Values.storage $.Values.controller.storage }}
+    {{- $claim := (first .volumeClaimTemplates).spec }}
+    {{- $size := $claim.resources.requests.storage }}
+    {{- /* Kubernetes stores 1024Gi as 1Ti, so only sizes in the same unit are compared. */}}
+    {{- $isResized := and (ne $size $storage.size) (eq (regexFind "[A-Z].*" $size) (regexFind "[A-Z].*" $storage.size)) }}
+    {{- if or $isResized (ne (default "" $claim.storageClassName) $storage.class) }}
+      {{- fail (printf "%s cannot change in place; resize the claims, and run `kubectl delete statefulset %s --cascade=orphan` first" $value $set) }}
+    {{- else if and (eq $value "storage") (gt (int .replicas) $count) }}
+      {{- fail (printf "cluster.brokers is below the %d that run; drain the others, and remove them with `kubectl scale` first" (int .replicas)) }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+{{- if .Values.restore.store }}
+  {{- $first := lookup "v1" "Pod" .Release.Namespace (print (include "fencepost.brokers" .) "-0") }}
+  {{- if eq (dig "status" "phase" "" $first) "Running" }}
+    {{- fail "restore.store needs a new release, and this one is running" }}
+  {{- end }}
+{{- end }}

@@ -1,0 +1,31 @@
+{{- if .Values.cluster.zones }}
+{{- $name := include "fencepost.brokers" . }}
+{{- $role := printf "%s:%s" .Release.Namespace $name }}
+# A pod cannot see the labels of its node. Only the init container gets this account's token, to read the zone.
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  {{- include "fencepost.metadata" (list . $name) | nindent 2 }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: {{ $role }}
+rules:
+  - apiGroups: [""]
+    resources: [nodes]
+    verbs: [get]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: {{ $role }}
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: ClusterRole
+  name: {{ $role }}
+subjects:
+  - kind: ServiceAccount
+    name: {{ $name }}
+    namespace: {{ quote .Release.Namespace }}
+{{- end }}
