@@ -15,6 +15,7 @@
 
 mod address;
 mod backup;
+mod chart;
 mod config_doc;
 mod console;
 mod controller;
@@ -53,6 +54,8 @@ const COMMANDS: &[Entry] = &[
     entry::<backup::read::Verify>(),
     entry::<backup::restore::Restore>(),
     program::<entrypoint::Entrypoint>(),
+    program::<chart::Setup>(),
+    program::<chart::Zone>(),
     entry::<console::Console>(),
     program::<format::FormatArguments>(),
     program::<dump_log::DumpLogArguments>(),

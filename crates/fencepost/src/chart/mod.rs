@@ -1,0 +1,78 @@
+//! The steps of the Helm chart that need the API of Kubernetes. They run in pods, because a tool that only renders
+//! the templates cannot look anything up, and would draw new passwords each time.
+
+mod api;
+mod identity;
+mod rollout;
+
+use clap::Args;
+use fencepost_cli::prelude::*;
+
+use crate::serve::{SettingsArguments, read_settings};
+use api::Api;
+use identity::Release;
+
+const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
+
+/// Command-line arguments.
+#[derive(Args)]
+pub struct Setup {
+    /// The name with which the names of the release's objects begin.
+    name: String,
+    /// A user that needs a password. Can be repeated.
+    #[arg(long, value_name = "NAME")]
+    user: Vec<String>,
+    #[command(flatten)]
+    broker: SettingsArguments,
+}
+
+impl Program for Setup {
+    const SPEC: Spec =
+        Spec::new("chart-setup", "Check the settings of a Helm release, and complete its Secrets")
+            .examples(&[("Prepare a release with one user", "chart-setup fencepost --user admin")])
+            .offline()
+            .own_output()
+            .hidden();
+
+    fn run(self, session: &Session) -> Result<(), Failure> {
+        let broker = read_settings(&self.broker, None, None).map_err(Failure::usage)?.broker;
+        let api = Api::of_pod()?;
+        let release = Release {
+            name: &self.name,
+            namespace: &api.namespace,
+            is_cluster: !broker.statics.is_standalone(),
+            cluster_id: broker.cluster_id.as_deref(),
+        };
+        let claims = api.list("persistentvolumeclaims")?;
+        let claims: Vec<_> = claims.iter().filter_map(|claim| claim["metadata"]["name"].as_str()).collect();
+        api.update_secret(&format!("{}-identity", self.name), &|entries| release.complete(entries, &claims))?;
+        api.update_secret(&format!("{}-users", self.name), &|entries| {
+            identity::add_passwords(entries, &self.user)
+        })?;
+        rollout::await_safe_start(session, &api, &self.name)
+    }
+}
+
+/// Command-line arguments.
+#[derive(Args)]
+pub struct Zone {
+    /// The name of a node of Kubernetes.
+    node: String,
+}
+
+impl Program for Zone {
+    const SPEC: Spec = Spec::new("chart-zone", "Print the zone of a node of Kubernetes")
+        .examples(&[("Find the rack for a broker", "chart-zone node-1")])
+        .offline()
+        .own_output()
+        .hidden();
+
+    fn run(self, session: &Session) -> Result<(), Failure> {
+        let node = Api::of_pod()?.get(&format!("nodes/{}", self.node))?.unwrap_or_default();
+        let zone = node["metadata"]["labels"][ZONE_LABEL].as_str().filter(|zone| !zone.is_empty());
+        let zone =
+            zone.ok_or_else(|| Failure::local(format!("the node {} has no label {ZONE_LABEL}", self.node)))?;
+        session.write(format!("{zone}\n").as_bytes())?;
+        session.flush()
+    }
+}
