@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use fencepost_config::Durability;
-use fencepost_engine::{Cleaner, EventCount, Kernel, Lane, SyncRound, Task};
+use fencepost_engine::{Cleaner, EventCount, Kernel, Lane, Lock, SyncRound, Task};
 use fencepost_events::ClusterEvent;
 use fencepost_metadata::lifecycle::{BrokerState, Rejection};
 use fencepost_peers::RemoteController;
@@ -27,6 +27,7 @@ use crate::cluster::membership::Membership;
 use crate::cluster::session::Lease;
 use crate::cluster::source::MetadataSource;
 use crate::health::clients::Client;
+use crate::observe::redundancy::VoterPoll;
 use crate::probe::{RequestProbe, TxnProbe};
 use crate::quotas::QuotaKind;
 use crate::settings::SocketOptions;
@@ -42,6 +43,7 @@ pub struct Broker {
     pub(crate) cleaner: Arc<Cleaner>,
     pub(crate) membership: Arc<Membership>,
     pub(crate) durability: Durability,
+    pub(crate) voters: Arc<Lock<VoterPoll>>,
 }
 
 /// Where the active controller runs.

@@ -80,6 +80,7 @@ impl Broker {
             membership: Membership::new(cx, cluster.clone(), replicas.clone(), link.clone(), settings),
             publisher: publisher.clone(),
             durability: settings.durability,
+            voters: Arc::default(),
             node: node(cx, parts, &controller, link, cleaner),
             controller,
             source,

@@ -56,21 +56,23 @@ impl Site {
 
     pub(super) fn router(self: &Arc<Self>, serves: Serves) -> Router {
         let probe = |passes: fn(&Checkup) -> bool| {
-            get(move |State(site): State<Arc<Self>>| async move { site.probe(passes) })
+            get(move |State(site): State<Arc<Self>>| async move { site.probe(passes, None) })
         };
         let closed = || get(|| async { (StatusCode::FORBIDDEN, CLOSED) });
         let router = Router::new()
             .route("/livez", probe(Checkup::is_live))
             .route("/readyz", probe(Checkup::is_ready))
+            .route("/insyncz", get(in_sync_probe))
             .route("/startupz", probe(Checkup::has_started))
             .route("/metrics", if serves.metrics { get(metrics_page) } else { closed() })
             .route("/lag", if serves.metrics { get(lag_page) } else { closed() });
         if serves.admin_routes { router.fallback(admin_page) } else { router }.with_state(Arc::clone(self))
     }
 
-    /// The body names no topic, group or user, because anyone may ask.
-    fn probe(&self, passes: fn(&Checkup) -> bool) -> Response {
+    /// It also fails if something else is `lacking`. The body names no topic, group or user, because anyone may ask.
+    fn probe(&self, passes: fn(&Checkup) -> bool, lacking: Option<serde_json::Value>) -> Response {
         let checkup = self.health.check();
+        let is_ok = passes(&checkup) && lacking.is_none();
         let missing = checkup
             .missing
             .iter()
@@ -80,13 +82,13 @@ impl Site {
             .iter()
             .map(|(name, time)| json!({ "what": name, "for_ms": time.as_millis() as u64 }));
         let body = json!({
-            "ok": passes(&checkup),
+            "ok": is_ok,
             "state": checkup.phase.name(),
-            "missing": missing.collect::<serde_json::Value>(),
+            "missing": missing.chain(lacking).collect::<serde_json::Value>(),
             "stalled": stalled.collect::<serde_json::Value>(),
             "offline_partitions": checkup.offline_partitions,
         });
-        let status = if passes(&checkup) { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
+        let status = if is_ok { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
         (status, [(CACHE_CONTROL, "no-store")], Json(body)).into_response()
     }
 
@@ -100,6 +102,12 @@ impl Site {
         let (text, _turn) = tokio::task::spawn_blocking(move || Some((page(&site)?, turn))).await.ok()??;
         Some(([(CONTENT_TYPE, content_type)], self.unsent.hold(text.into_bytes())).into_response())
     }
+}
+
+async fn in_sync_probe(State(site): State<Arc<Site>>) -> Response {
+    let (done, total) = site.health.replicas_in_sync().unwrap_or((0, 1));
+    let lacking = (done < total).then(|| json!({ "what": "replicas", "done": done, "total": total }));
+    site.probe(Checkup::is_member, lacking)
 }
 
 async fn metrics_page(State(site): State<Arc<Site>>) -> Response {

@@ -186,6 +186,9 @@ pub(super) const REPLICATION: &[Metric] = metrics! {
     Gauge kafka_controller_kafkacontroller_activebrokercount {}
         "Registered brokers that are not fenced."
         => |it, out| out.one(it.census.active_brokers);
+    Gauge kafka_controller_kafkacontroller_fencedbrokercount {}
+        "Registered brokers that are fenced, usually because they are down."
+        => |it, out| out.one(it.broker.fenced_brokers());
     Gauge kafka_controller_kafkacontroller_offlinepartitionscount {}
         "Partitions with a replica here and without a working leader."
         => |it, out| total(it, out, |of| of.is_offline);

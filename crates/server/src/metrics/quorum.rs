@@ -6,6 +6,9 @@ pub(super) const QUORUM: &[Metric] = metrics! {
     Gauge kafka_server_raft_metrics_current_leader {}
         "The id of the active controller; -1 if none is known."
         => |it, out| out.one(it.census.quorum.leader.map_or(-1, |id| i64::from(id.0)));
+    Gauge fencepost_quorum_lagging_voters {}
+        "Voters that have not caught up for 10 s, as of the previous scrape; -1 if the controller has not told. The broker needs Describe on the cluster."
+        => |it, out| out.one(it.broker.lagging_voters(it.now).map_or(-1, |count| count as i64));
     Gauge kafka_server_raft_metrics_current_epoch {}
         "The epoch of the metadata quorum."
         => |it, out| out.one(i64::from(it.census.quorum.epoch.0));

@@ -161,6 +161,13 @@ impl Checkup {
     pub fn is_ready(&self) -> bool {
         self.phase == Phase::Running && self.missing.is_empty() && self.is_live()
     }
+
+    /// Whether it runs as an unfenced member. A coordinator may need other brokers to load, and a full disk may need a rollout.
+    pub(crate) fn is_member(&self) -> bool {
+        self.phase == Phase::Running
+            && self.is_live()
+            && self.missing.iter().all(|it| it.step != Step::Unfencing)
+    }
 }
 
 impl Health {
@@ -204,6 +211,12 @@ impl Health {
             checkup.missing.splice(..0, (done < total).then_some(Missing { step: Step::Logs, done, total }));
         }
         checkup
+    }
+
+    /// See [`Broker::replicas_in_sync`]. `None` unless the broker runs.
+    pub(crate) fn replicas_in_sync(&self) -> Option<(usize, usize)> {
+        let broker = self.life().running.as_ref()?.broker.upgrade()?;
+        Some(broker.replicas_in_sync())
     }
 
     /// How long a step of startup took, or has taken so far.

@@ -16,11 +16,13 @@ const EXEMPT: &[&str] = &[
     "kafka_controller_controllerstats_uncleanleaderelections_total",
     // The scenarios of `interop cluster` move these.
     "fencepost_partition_follower_lag",
+    "fencepost_quorum_lagging_voters",
     "fencepost_replica_recopies_total",
     "fencepost_scrub_bytes_total",
     "fencepost_scrub_damaged_logs",
     "fencepost_scrub_passes_total",
     "fencepost_scrub_patches_total",
+    "kafka_controller_kafkacontroller_fencedbrokercount",
     "kafka_log_logmanager_cordonedlogdirectorycount",
     "kafka_log_logmanager_logdirectoryoffline",
     "kafka_server_broker_metadata_metrics_last_applied_record_lag_ms",
