@@ -49,10 +49,7 @@ pub fn role(session: &Session, settings: &Settings, cluster_id: &str) -> Result<
     if settings.is_alone() {
         return Ok(Role::Founder);
     }
-    let unusable = |why: String| Failure::usage(format!("cannot connect to the other controllers: {why}"));
-    let login =
-        security::login(&settings.properties, &settings.listener, CONTROLLER_MECHANISM).map_err(unusable)?;
-    let client = Cluster::from_properties(&login.pairs()).map_err(|error| unusable(error.to_string()))?;
+    let client = client(settings)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let others: Vec<_> = settings.controllers.iter().filter(|it| **it != settings.own).collect();
     let answer_of =
@@ -98,7 +95,6 @@ fn decide(is_first: bool, answers: &[Answer]) -> Option<Result<Role, &str>> {
     answers.iter().all(|answer| *answer == Answer::Fresh).then_some(Ok(Role::Founder))
 }
 
-/// Every member of a quorum answers a Fetch with its epoch, which it keeps on disk. Source: KIP-595.
 async fn ask(
     client: &Cluster,
     other: &Address,
@@ -106,18 +102,8 @@ async fn ask(
     cluster_id: &str,
 ) -> Result<Answer, ClientError> {
     let link = Link::open(&*client.connector(), &other.to_string(), client.config()).await?;
-    let partitions = vec![fetch_request::Partitions {
-        current_leader_epoch: 0,
-        last_fetched_epoch: 0,
-        ..Default::default()
-    }];
-    let topics =
-        vec![fetch_request::Topics { topic_id: Uuid::METADATA_TOPIC, partitions, ..Default::default() }];
-    let request = FetchRequest { cluster_id: Some(cluster_id.to_owned()), topics, ..Default::default() };
-    let response: FetchResponse = link.exchange(Encoded::new(&request, 17)).await?.decode()?;
-    let partition = response.responses.first().and_then(|topic| topic.partitions.first());
-    let error = code(partition.map_or(response.error_code, |it| it.error_code));
-    Ok(match partition.map(|it| (it.current_leader.leader_epoch, it.current_leader.leader_id)) {
+    let (epoch, error) = fetch_epoch(&link, cluster_id).await?;
+    Ok(match epoch {
         Some((0, _)) => Answer::Fresh,
         Some((1.., leader)) => match taken_id(&link, settings).await? {
             Some(why) => Answer::Conflict(why),
@@ -134,12 +120,7 @@ async fn ask(
 /// A controller that joins replaces the voter with its id. At another address, that is meant only if the id was given
 /// and the address is no longer listed.
 async fn taken_id(link: &Link, settings: &Settings) -> Result<Option<String>, ClientError> {
-    let topic = describe_quorum_request::Topics {
-        topic_name: "__cluster_metadata".to_owned(),
-        partitions: vec![Default::default()],
-    };
-    let request = Encoded::new(&DescribeQuorumRequest { topics: vec![topic] }, 2);
-    let response: DescribeQuorumResponse = link.exchange(request).await?.decode()?;
+    let response = describe_quorum(link).await?;
     let id = settings.new_id();
     let holder = response.nodes.into_iter().filter(|node| node.node_id == id.0);
     let listener = holder.flat_map(|node| node.listeners).find(|it| it.name == settings.listener);
@@ -148,6 +129,42 @@ async fn taken_id(link: &Link, settings: &Settings) -> Result<Option<String>, Cl
     let address = address.filter(|it| settings.given_id.is_none() || settings.controllers.contains(it));
     Ok(address
         .map(|it| format!("the controller at {it} has the id {id}; give this one its own with -X node.id=N")))
+}
+
+/// A client that logs in as this controller does.
+pub(super) fn client(settings: &Settings) -> Result<Cluster, Failure> {
+    let unusable = |why: String| Failure::usage(format!("cannot connect to the other controllers: {why}"));
+    let login =
+        security::login(&settings.properties, &settings.listener, CONTROLLER_MECHANISM).map_err(unusable)?;
+    Cluster::from_properties(&login.pairs()).map_err(|error| unusable(error.to_string()))
+}
+
+/// Every member of a quorum answers a Fetch with its epoch, which it keeps on disk, and its leader. Source: KIP-595.
+pub(super) async fn fetch_epoch(
+    link: &Link,
+    cluster_id: &str,
+) -> Result<(Option<(i32, i32)>, ErrorCode), ClientError> {
+    let partitions = vec![fetch_request::Partitions {
+        current_leader_epoch: 0,
+        last_fetched_epoch: 0,
+        ..Default::default()
+    }];
+    let topics =
+        vec![fetch_request::Topics { topic_id: Uuid::METADATA_TOPIC, partitions, ..Default::default() }];
+    let request = FetchRequest { cluster_id: Some(cluster_id.to_owned()), topics, ..Default::default() };
+    let response: FetchResponse = link.exchange(Encoded::new(&request, 17)).await?.decode()?;
+    let partition = response.responses.first().and_then(|topic| topic.partitions.first());
+    let error = code(partition.map_or(response.error_code, |it| it.error_code));
+    Ok((partition.map(|it| (it.current_leader.leader_epoch, it.current_leader.leader_id)), error))
+}
+
+pub(super) async fn describe_quorum(link: &Link) -> Result<DescribeQuorumResponse, ClientError> {
+    let topic = describe_quorum_request::Topics {
+        topic_name: "__cluster_metadata".to_owned(),
+        partitions: vec![Default::default()],
+    };
+    let request = Encoded::new(&DescribeQuorumRequest { topics: vec![topic] }, 2);
+    link.exchange(request).await?.decode()
 }
 
 #[cfg(test)]

@@ -16,6 +16,7 @@ mod founding;
 pub mod handover;
 mod jars;
 pub mod java;
+mod readiness;
 pub mod security;
 pub mod settings;
 
@@ -71,6 +72,9 @@ pub struct Controller {
     /// Fetch the jars and exit.
     #[arg(long)]
     fetch_only: bool,
+    /// Start nothing, and exit with 1 unless the controller with these settings is a voter that has caught up.
+    #[arg(long, conflicts_with = "fetch_only")]
+    ready: bool,
     #[command(flatten)]
     source: KafkaSource,
 }
@@ -93,6 +97,9 @@ impl Program for Controller {
             return self.source.fetch(session);
         }
         let settings = Settings::new(self.properties()?).map_err(Failure::usage)?;
+        if self.ready {
+            return readiness::check(session, &settings);
+        }
         let kafka = self.source.find(session)?;
         settings.warning().iter().for_each(|warning| session.warn(warning));
         let directory = Directory::lock(&settings.directory)?;
