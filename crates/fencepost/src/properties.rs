@@ -20,12 +20,7 @@ impl Properties {
     /// `given` overrides the variables, which override the text of the `file`.
     pub fn read(file: &str, variables: &Variables, given: Vec<(String, String)>) -> Result<Self, String> {
         let mut all: Self = BrokerInput::read(file, variables, given.clone())?.pairs().into_iter().collect();
-        let in_file = read_properties(file, &|key| broker_key(key).is_some())?;
-        let in_variables =
-            variables.iter().filter_map(|(name, value)| Some((key_of_variable(name)?, value.clone())));
-        let written: BTreeMap<_, _> =
-            in_file.into_iter().map(|it| (it.key, it.value)).chain(in_variables).chain(given).collect();
-        for (key, value) in written {
+        for (key, value) in Self::as_written(file, variables, given)? {
             if is_provider_key(&key) {
                 all.set(&key, value);
             } else if Placeholder::find(&value).is_some() {
@@ -33,6 +28,18 @@ impl Properties {
             }
         }
         Ok(all)
+    }
+
+    /// The merged values, with their placeholders.
+    pub fn as_written(
+        file: &str,
+        variables: &Variables,
+        given: Vec<(String, String)>,
+    ) -> Result<BTreeMap<String, String>, String> {
+        let in_file = read_properties(file, &|key| broker_key(key).is_some())?;
+        let in_variables =
+            variables.iter().filter_map(|(name, value)| Some((key_of_variable(name)?, value.clone())));
+        Ok(in_file.into_iter().map(|it| (it.key, it.value)).chain(in_variables).chain(given).collect())
     }
 
     pub fn set(&mut self, key: &str, value: impl ToString) {

@@ -109,7 +109,8 @@ pub fn run(arguments: &ServeArguments) -> anyhow::Result<()> {
     // Dropped last, which flushes the queued log lines.
     let _logging = start_logging(arguments.log_format);
     let read = || settings(arguments);
-    let settings = read()?;
+    let given = read()?;
+    let settings = &given.settings;
     let node_id = settings.broker.node_id;
     let say_ready = async |server: &Server| {
         // Testcontainers' modules each wait for one of these three lines of Kafka.
@@ -127,20 +128,20 @@ pub fn run(arguments: &ServeArguments) -> anyhow::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let options =
         StartOptions { admin_routes: Some(Box::new(fencepost_console::routes)), ..StartOptions::default() };
-    let result = runtime.block_on(lifecycle::run(settings, options, &read, say_ready));
+    let result = runtime.block_on(lifecycle::run(given, options, &read, say_ready));
     // A blocked stdout must not delay the exit.
     runtime.shutdown_background();
     result
 }
 
-fn settings(arguments: &ServeArguments) -> anyhow::Result<ServerSettings> {
-    let mut settings = read_settings(
-        &arguments.settings,
-        arguments.ephemeral.then_some(Storage::Ephemeral),
-        arguments.listen.clone(),
-    )?;
+fn settings(arguments: &ServeArguments) -> anyhow::Result<lifecycle::Renewable> {
+    let (file, given) = sources(arguments.settings.config.as_deref(), &arguments.settings.properties)?;
+    let storage = arguments.ephemeral.then_some(Storage::Ephemeral);
+    let mut settings = merge(&arguments.settings, &file, given.clone(), storage, arguments.listen.clone())?;
     settings.broker.refuses_unserved_features = arguments.refuse_unserved_features;
-    Ok(settings)
+    let written =
+        Properties::as_written(&file, &environment().collect(), given).map_err(anyhow::Error::msg)?;
+    Ok(lifecycle::Renewable::new(settings, written))
 }
 
 /// Merges the file, the environment and the command line.
@@ -150,9 +151,19 @@ pub fn read_settings(
     listen: Option<String>,
 ) -> anyhow::Result<ServerSettings> {
     let (file, given) = sources(arguments.config.as_deref(), &arguments.properties)?;
+    merge(arguments, &file, given, storage, listen)
+}
+
+fn merge(
+    arguments: &SettingsArguments,
+    file: &str,
+    given: Vec<(String, String)>,
+    storage: Option<Storage>,
+    listen: Option<String>,
+) -> anyhow::Result<ServerSettings> {
     let storage = storage.or(arguments.data.clone().map(Storage::Directory));
     let default = Storage::Directory(DEFAULT_DATA.into());
-    Ok(settings_from(&file, environment(), given, storage, default, listen)?)
+    Ok(settings_from(file, environment(), given, storage, default, listen)?)
 }
 
 /// Merges the same sources for another node than a broker in this process.

@@ -2,6 +2,7 @@
 //!
 //! Source: operator §11.
 
+mod renewal;
 mod signals;
 mod systemd;
 
@@ -10,11 +11,13 @@ use std::pin::pin;
 use std::time::Duration;
 
 use anyhow::bail;
+use fencepost_broker::Reloaded;
 use fencepost_server::{Health, Missing, Server, ServerSettings, StartOptions, Step, Traces};
 use sd_notify::NotifyState;
 use tokio::runtime::{Builder, Handle};
 use tokio::time::{Instant, interval_at, sleep};
 
+pub use renewal::Renewable;
 pub use signals::{SignalAction, Signals};
 use systemd::Systemd;
 
@@ -30,14 +33,15 @@ const STOP_EXTENSION_US: u32 = 30_000_000;
 ///
 /// The network threads get a runtime of their own, so signals and the time limit work even if all of them are stuck.
 pub async fn run(
-    settings: ServerSettings,
+    given: Renewable,
     options: StartOptions,
-    reread: &dyn Fn() -> anyhow::Result<ServerSettings>,
+    reread: &dyn Fn() -> anyhow::Result<Renewable>,
     on_ready: impl AsyncFnOnce(&Server) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
     let (systemd, health) = (&Systemd::from_environment(), &options.health.clone());
     let (signals, runtime) = (Signals::listen()?, Builder::new_multi_thread().enable_all().build()?);
-    let mut process = Process { signals, network: runtime.handle().clone(), systemd, health, reread };
+    let settings = given.settings.clone();
+    let mut process = Process { signals, network: runtime.handle().clone(), systemd, health, reread, given };
     let life = async {
         let traces = Traces::with_settings(&|key| settings.broker.statics.get(key));
         let options = StartOptions { tracer: traces.as_ref().map(Traces::tracer), ..options };
@@ -73,7 +77,9 @@ struct Process<'a> {
     network: Handle,
     systemd: &'a Systemd,
     health: &'a Health,
-    reread: &'a dyn Fn() -> anyhow::Result<ServerSettings>,
+    reread: &'a dyn Fn() -> anyhow::Result<Renewable>,
+    /// The settings that were last accepted.
+    given: Renewable,
 }
 
 impl Process<'_> {
@@ -155,12 +161,20 @@ impl Process<'_> {
                     }
                     SignalAction::Nothing(signal) => tracing::info!(signal, "ignoring signal"),
                 },
+                never = self.given.follow(server) => match never {},
                 failure = server.failure() => {
                     tracing::error!(error = %failure, "exiting after a fatal error");
                     return Err(failure.into());
                 }
             }
         }
+    }
+
+    fn read_again(&mut self, server: &Server) -> anyhow::Result<Reloaded> {
+        let given = (self.reread)()?;
+        let reloaded = server.reload(&given.settings)?;
+        self.given = given;
+        Ok(reloaded)
     }
 
     /// Stops cleanly. The time limit or a second signal ends the process at once, which is as safe as a crash.
@@ -195,9 +209,9 @@ impl Process<'_> {
     }
 
     /// Reloads the settings from the same sources as at startup. If they are invalid, nothing changes.
-    fn reload(&self, server: &Server) {
+    fn reload(&mut self, server: &Server) {
         let list = |keys: &[String]| if keys.is_empty() { "none".to_owned() } else { keys.join(", ") };
-        match (self.reread)().and_then(|given| Ok(server.reload(&given)?)) {
+        match self.read_again(server) {
             Ok(reloaded) => tracing::info!(
                 "the settings were read again; in force: {}; after a restart: {}",
                 list(&reloaded.applied),
