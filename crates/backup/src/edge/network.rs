@@ -15,7 +15,13 @@ impl Network for Cluster {
     }
 
     async fn connect(&self, address: &str) -> Result<Rc<dyn Connection>, ClientError> {
-        let link = Link::open(&*self.connector(), address, self.config()).await?;
+        let link = match Link::open(&*self.connector(), address, self.config()).await {
+            Ok(link) => link,
+            Err(error) => {
+                Link::open(&*self.connector(), self.stand_in_for(address).await.ok_or(error)?, self.config())
+                    .await?
+            }
+        };
         // A batch of any size must be copied.
         link.set_frame_bytes_max(i32::MAX);
         Ok(Rc::new(link))

@@ -11,6 +11,7 @@ use fencepost_types::TopicPartition;
 
 use crate::{Apis, ClientError, Config, Connector, Encoded, Link, Reply};
 
+mod forwarded;
 mod pool;
 mod retry;
 mod routes;
@@ -82,6 +83,8 @@ struct Shared {
     routes: Mutex<Routes>,
     /// If set, every request goes over this connection.
     only: Option<Arc<Link>>,
+    /// The advertised address for which the bootstrap address stands in.
+    forwarded: Mutex<Option<String>>,
 }
 
 impl Cluster {
@@ -110,7 +113,12 @@ impl Cluster {
 
     fn build(config: Config, connector: Arc<dyn Connector>, only: Option<Arc<Link>>) -> Self {
         let timeout = config.api_timeout;
-        let shared = Arc::new(Shared { pool: Pool::new(config, connector), routes: Mutex::default(), only });
+        let shared = Arc::new(Shared {
+            pool: Pool::new(config, connector),
+            routes: Mutex::default(),
+            only,
+            forwarded: Mutex::default(),
+        });
         Self { shared, versions: 0..=i16::MAX, timeout }
     }
 

@@ -144,7 +144,7 @@ impl Cluster {
     async fn connect(&self, address: Option<&str>) -> Result<Arc<Link>, ClientError> {
         let pool = &self.shared.pool;
         let opened = if let Some(address) = address {
-            timeout(self.timeout, pool.get(address)).await
+            timeout(self.timeout, self.link_to(address)).await
         } else if let Some(link) = self.shared.only.clone().or_else(|| pool.any()) {
             return Ok(link);
         } else {

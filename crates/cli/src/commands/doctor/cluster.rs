@@ -87,6 +87,12 @@ pub(super) async fn check(
 async fn advertised(cluster: &Cluster, broker: i32, address: &str, cluster_id: &str) -> Finding {
     let request = MetadataRequest { topics: Some(Vec::new()), ..Default::default() };
     let problem = match cluster.connector().connect(address).await {
+        Err(_) if cluster.stand_in_for(address).await.is_some() => {
+            let text = format!(
+                "broker {broker} at {address}: reached through the forwarded port, which other clients cannot use"
+            );
+            return Finding::ok("advertised", text);
+        }
         Err(error) => Some(error.to_string()),
         Ok(_) => match cluster.call(&Target::Node(broker), &request).await {
             Ok(response) => {
