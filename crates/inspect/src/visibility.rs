@@ -41,6 +41,14 @@ impl Inspector {
         omissions.0
     }
 
+    /// Why a list of topics may lack some. Empty if ACLs hide none.
+    #[doc(hidden)]
+    pub async fn hidden_topics(&self) -> Vec<Omission> {
+        let mut omissions = Omissions::default();
+        self.sees_all(Listing::Topics, &mut omissions).await;
+        omissions.0
+    }
+
     /// Whether it is certain that ACLs hide nothing of this kind. If not, adds an omission.
     pub(crate) async fn sees_all(&self, listing: Listing, omissions: &mut Omissions) -> bool {
         let (names, denied) = match listing {

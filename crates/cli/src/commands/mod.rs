@@ -2,6 +2,7 @@
 
 mod acl;
 mod admin_listener;
+mod can_stop;
 mod change;
 mod cluster;
 mod config;
@@ -29,6 +30,7 @@ mod topic;
 pub(crate) mod traffic;
 mod trim;
 mod txn;
+mod unregister;
 mod user;
 mod version;
 mod wait;
@@ -89,6 +91,8 @@ pub(crate) const ALL: &[Entry] = &[
     entry::<cluster::Replicas>(),
     entry::<Replicate>(),
     entry::<quorum::Quorum>(),
+    entry::<can_stop::CanStop>(),
+    entry::<unregister::Unregister>(),
     entry::<cluster::Features>(),
     entry::<cluster::SetFeature>(),
     entry::<cluster::ApiVersions>(),

@@ -1,11 +1,11 @@
 //! `fencepost cluster quorum`. Source: KIP-595, KIP-853.
 
 use clap::Args;
-use fencepost_client::Target;
 use fencepost_client::protocol::messages::{
-    DescribeQuorumRequest, DescribeQuorumResponse, describe_quorum_request,
+    DescribeQuorumRequest, DescribeQuorumResponse, describe_quorum_request, describe_quorum_response,
 };
 use fencepost_client::types::Uuid;
+use fencepost_client::{Cluster, Target};
 
 use crate::prelude::*;
 
@@ -35,38 +35,40 @@ impl Command for Quorum {
         .watchable();
 
     async fn run(&self, session: &Session) -> Result<(), Failure> {
-        let topic = describe_quorum_request::Topics {
-            topic_name: "__cluster_metadata".to_owned(),
-            partitions: vec![Default::default()],
-        };
-        let request = DescribeQuorumRequest { topics: vec![topic] };
         let cluster = session.cluster().await?;
         // A broker answers this by itself, so a silence afterwards is that of the controllers.
         cluster.metadata(Some(&[])).await?;
-        let response =
-            match cluster.call_checked(&Target::Any, &request, error_code).await.map_err(Failure::from) {
-                Err(failure) if failure.exit() == Exit::Unreachable => {
-                    return Err(failure.hint(SILENT_CONTROLLERS));
-                }
-                response => response?,
-            };
+        let log = describe(&cluster).await?;
         let mut rows = Vec::new();
-        for log in response.topics.iter().flat_map(|topic| &topic.partitions) {
-            let mut add = |role, node_id, directory_id: Uuid, end_offset: i64| {
-                let lag = (end_offset >= 0).then(|| log.high_watermark.saturating_sub(end_offset).max(0));
-                let directory_id = (!directory_id.is_zero()).then(|| directory_id.to_text());
-                rows.push(Replica { node_id, role, lag, directory_id });
-            };
-            for it in &log.current_voters {
-                let role = if it.replica_id == log.leader_id { "leader" } else { "voter" };
-                add(role, it.replica_id, it.replica_directory_id, it.log_end_offset);
-            }
-            for it in &log.observers {
-                add("observer", it.replica_id, it.replica_directory_id, it.log_end_offset);
-            }
+        let mut add = |role, node_id, directory_id: Uuid, end_offset: i64| {
+            let lag = (end_offset >= 0).then(|| log.high_watermark.saturating_sub(end_offset).max(0));
+            let directory_id = (!directory_id.is_zero()).then(|| directory_id.to_text());
+            rows.push(Replica { node_id, role, lag, directory_id });
+        };
+        for it in &log.current_voters {
+            let role = if it.replica_id == log.leader_id { "leader" } else { "voter" };
+            add(role, it.replica_id, it.replica_directory_id, it.log_end_offset);
+        }
+        for it in &log.observers {
+            add("observer", it.replica_id, it.replica_directory_id, it.log_end_offset);
         }
         rows.sort_by_key(|row| (row.role == "observer", row.node_id));
         session.print(&rows)
+    }
+}
+
+/// The quorum as its leader sees it.
+pub(super) async fn describe(cluster: &Cluster) -> Result<describe_quorum_response::Partitions, Failure> {
+    let topic = describe_quorum_request::Topics {
+        topic_name: "__cluster_metadata".to_owned(),
+        partitions: vec![Default::default()],
+    };
+    let request = DescribeQuorumRequest { topics: vec![topic] };
+    match cluster.call_checked(&Target::Any, &request, error_code).await.map_err(Failure::from) {
+        Err(failure) if failure.exit() == Exit::Unreachable => Err(failure.hint(SILENT_CONTROLLERS)),
+        response => {
+            Ok(response?.topics.into_iter().flat_map(|topic| topic.partitions).next().unwrap_or_default())
+        }
     }
 }
 

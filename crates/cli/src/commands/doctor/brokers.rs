@@ -32,7 +32,7 @@ pub(super) async fn check(cluster: &Cluster) -> Vec<Finding> {
         let name = format!("broker {}", broker.broker_id);
         let reported = reports.remove(&name).unwrap_or_default();
         if broker.is_fenced && reported.is_empty() {
-            let advice = "start it, or look at its machine, its disks and its log";
+            let advice = "start it, or look at its machine, its disks and its log; `fencepost cluster unregister` removes a retired one";
             findings.push(Finding::ok(CHECK, format!("{name} is fenced")).warn_if(true, advice));
         }
         findings.extend(reported.into_iter().filter(|finding| brokers.len() > 1 || finding.advice.is_some()));
