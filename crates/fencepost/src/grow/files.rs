@@ -8,6 +8,7 @@ use fencepost_config::keys::listener_key;
 use fencepost_config::{
     CLUSTER_ID, ConfigValues, ListenerAddress, SecurityProtocol, StaticConfig, key_of_variable,
 };
+use fencepost_input::is_provider_key;
 use fencepost_server::ServerSettings;
 use fencepost_storage::MetaProperties;
 
@@ -156,7 +157,9 @@ impl Shape<'_> {
             own.set("metadata.log.dir", &node.broker.log_dir_path);
         }
         self.set_listeners(&mut own, &node.broker.statics, address)?;
-        StaticConfig::new(own.pairs()).map_err(Failure::usage)?;
+        // The values are resolved already, and a broker drops the providers' keys before it checks the others.
+        let resolved = own.pairs().into_iter().filter(|(key, _)| !is_provider_key(key));
+        StaticConfig::new(resolved).map_err(Failure::usage)?;
         login(&own, self.brokers).map(|_| own)
     }
 
@@ -366,6 +369,15 @@ mod tests {
         assert_eq!(values("fencepost.durability"), ["", "fsync", "fsync", "fsync"]);
         assert_eq!(values("share.coordinator.state.topic.replication.factor")[1..], ["3"; 3]);
         assert_eq!(values("share.coordinator.state.topic.min.isr")[1..], ["2"; 3]);
+    }
+
+    /// The new files need the providers, because they get the placeholders and not the secrets.
+    #[test]
+    fn a_node_with_a_config_provider_can_grow() {
+        let file = "config.providers=env\n\
+                    config.providers.env.class=org.apache.kafka.common.config.provider.EnvVarConfigProvider";
+        let all = members(file, "a:1,b:1,c:1").unwrap();
+        assert!(all.iter().all(|member| member.properties.get("config.providers") == Some("env")));
     }
 
     /// Each host has a key store of its own.
