@@ -2,7 +2,7 @@
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use fencepost_cli::Failure;
-use rcgen::{CertificateParams, DnType, KeyPair};
+use rcgen::{CertificateParams, DnType, KeyPair, PKCS_ECDSA_P256_SHA256};
 
 use super::api::Entries;
 use crate::random;
@@ -72,7 +72,7 @@ impl Release<'_> {
         let pods = services.each_ref().map(|service| format!("*.{service}.{}.svc", self.namespace));
         let mut parameters = CertificateParams::new([services, pods].concat())?;
         parameters.distinguished_name.push(DnType::CommonName, COMMON_NAME);
-        let key = KeyPair::generate()?;
+        let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
         Ok((
             pem("PRIVATE KEY", key.serialized_der()),
             pem("CERTIFICATE", parameters.self_signed(&key)?.der()),
