@@ -22,6 +22,7 @@ static SECURITY: &str = page!("security");
 /// The topics that are a whole page.
 static PAGES: &[(&str, &str)] = &[
     ("install", INSTALL),
+    ("kubernetes", page!("kubernetes")),
     ("first-steps", page!("first-steps")),
     ("guarantees", GUARANTEES),
     ("cli", CLI),
