@@ -16,6 +16,8 @@ def pytest_addoption(parser):
     parser.addoption('--kubernetes', choices=VERSIONS, help='only this version; by default all, and in the tier quick the newest')
     parser.addoption('--kept', type=pathlib.Path, help='the folder of a Kubernetes that `python -m kubernetes` keeps running')
     parser.addoption('--pool', type=int, default=0, help='which of its pools of nodes to use')
+    parser.addoption('--released', type=pathlib.Path, default=os.environ.get('FENCEPOST_RELEASED'),
+                     help='the executable that test_upgrade.py starts from; by default $FENCEPOST_RELEASED, or else it is built')
 
 
 def pytest_generate_tests(metafunc):

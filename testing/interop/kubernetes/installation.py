@@ -13,6 +13,7 @@ from fencepost_harness.shell import sh
 
 VERSIONS = ('1.34', '1.33')
 HELM = '4.2.0'
+PROGRAMS = ('apt-get', 'micromamba', 'java', 'mvn', 'curl', 'openssl', 'ip', 'pgrep', 'mkfs.ext4', 'strip', 'hardlink')
 SETUP = pathlib.Path(__file__).resolve().with_name('setup')
 
 
@@ -21,7 +22,7 @@ def check_machine() -> None:
         'root': os.geteuid() == 0,
         'version 1 of cgroups': os.path.exists('/sys/fs/cgroup/memory/memory.limit_in_bytes'),
         'loop devices': os.access('/dev/loop-control', os.W_OK),
-        **{program: bool(shutil.which(program)) for program in ('apt-get', 'micromamba', 'java', 'mvn', 'curl', 'openssl', 'ip', 'mkfs.ext4', 'strip')},
+        **{program: bool(shutil.which(program)) for program in PROGRAMS},
     }
     if lacking := [need for need, is_met in needs.items() if not is_met]:
         cannot_run(f'Kubernetes needs {", ".join(lacking)}')

@@ -9,8 +9,9 @@ from typing import Any
 from fencepost_harness.lab import Lab
 from fencepost_harness.ledger import Ledger
 from fencepost_harness.paths import ROOT
-from fencepost_harness.waiting import within
+from fencepost_harness.waiting import until, within
 
+from .api import DIRECT
 from .space import PATIENCE_S, Space
 from .system import Kubernetes
 
@@ -46,8 +47,18 @@ class Installation(Space):
     def await_whole(self, limit_s: float = PATIENCE_S) -> None:
         assert within(limit_s, self.is_whole, POLL_S), f'waited {limit_s} s for all pods, replicas and voters'
 
+    def await_serving(self, name: str) -> None:
+        """Waits until a broker has started and passes /readyz, which it does before it has its records."""
+        def serves() -> bool:
+            pod = self.pods().get(name)
+            assert pod and 'deletionTimestamp' not in pod['metadata'] and 'podIP' in pod['status']
+            DIRECT.open(f'http://{pod["status"]["podIP"]}:9644/readyz', timeout=5).close()
+            return bool(pod['status']['containerStatuses'][0].get('started'))
+        until(f'{name} to serve', serves, PATIENCE_S)
+
     def await_log(self, name: str, text: str) -> None:
-        assert within(PATIENCE_S, lambda: text in self.run(f'kubectl logs {name}').stdout, POLL_S), f'{name} has not logged {text}'
+        command = f'kubectl logs {name} --all-containers --ignore-errors'
+        assert within(PATIENCE_S, lambda: text in self.run(command).stdout, POLL_S), f'{name} has not logged {text}'
 
     @contextlib.contextmanager
     def ledger(self, lab: Lab) -> Iterator[Ledger]:
@@ -79,6 +90,10 @@ class Cluster(Installation):
         """The directory ids of the voters that have caught up."""
         found = self.ask('quorum')
         return {it['directory_id'] for it in found if it['role'] != 'observer' and it['lag'] in range(20)} if isinstance(found, list) else set()
+
+    def directories(self) -> set[str]:
+        """Like `voters`, once there are three."""
+        return until('three voters', lambda: found if len(found := self.voters()) == 3 else None)
 
     def lag(self, topic: str) -> int:
         """How many records the followers of a topic lack."""

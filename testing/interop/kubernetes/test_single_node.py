@@ -41,7 +41,7 @@ def test_node_start(lab, single):
     with single.ledger(lab):
         single.sh(f'kubectl exec {NODE} -- sh -c "fencepost health && fencepost topic list -b fencepost:9092 && fencepost doctor"')
     assert single.restarts() == 0
-    [shutdown] = json.loads(single.sh('fencepost config get --broker 1 fencepost.shutdown.timeout.ms -o json'))['data']
+    [shutdown] = json.loads(single.sh('fencepost config get fencepost.shutdown.timeout.ms -o json'))['data']['configs']
     assert int(shutdown['value']) < single.pods()[NODE]['spec']['terminationGracePeriodSeconds'] * 1000
 
 
@@ -75,8 +75,8 @@ def test_node_commands_through_port_forward(single, protocol):
         single.on_laptop(f'! getent hosts {NODE}.fencepost.{single.name}.svc')
         fencepost('topic create orders -p 1')
         fencepost('produce orders tea')
-        fencepost('produce orders milk --txn shop')
-        assert fencepost('consume orders --exit --group readers --from start').split() == ['tea', 'milk']
+        fencepost('produce orders milk --transactional-id shop')
+        assert fencepost('consume orders --exit --group readers').split() == ['tea', 'milk']
         assert 'orders' in fencepost('group describe readers')
         assert 'shop' in fencepost('txn describe shop')
         fencepost('doctor')

@@ -2,6 +2,7 @@
 # Runs the control plane, the DNS server and the volume provisioner. It needs an enclosure, and keeps its files in the working directory.
 # There is no kube-proxy, so only headless services work. The API is also at http://127.0.0.1:8001, which is cheaper to poll.
 set -euo pipefail
+# This is also the first address of the range for services, where pods look for the API.
 api=10.244.0.1
 
 mount -t tmpfs tmpfs /run
@@ -19,7 +20,7 @@ apiVersion: v1
 kind: Config
 current-context: test
 contexts: [{name: test, context: {cluster: test, user: admin, namespace: default}}]
-clusters: [{name: test, cluster: {server: "https://$api:6443", certificate-authority: $PWD/api.crt}}]
+clusters: [{name: test, cluster: {server: "https://$api", certificate-authority: $PWD/api.crt}}]
 users: [{name: admin, user: {token: "$token"}}]
 END
 cat > Corefile <<END
@@ -42,10 +43,10 @@ END
 
 etcd --data-dir /run/etcd --unsafe-no-fsync --heartbeat-interval 500 --election-timeout 2500 &> etcd.log &
 kube-apiserver --etcd-servers http://127.0.0.1:2379 --advertise-address $api --bind-address $api --token-auth-file tokens \
-  --tls-cert-file api.crt --tls-private-key-file api.key --service-cluster-ip-range 10.96.0.0/24 --kubelet-preferred-address-types InternalIP \
+  --tls-cert-file api.crt --tls-private-key-file api.key --service-cluster-ip-range 10.244.0.0/24 --kubelet-preferred-address-types InternalIP \
   --service-account-issuer https://$api --service-account-key-file api.crt --service-account-signing-key-file api.key \
-  --enable-admission-plugins PodNodeSelector --enable-priority-and-fairness=false &> api.log &
-until curl --silent --fail --cacert api.crt --header "Authorization: Bearer $token" https://$api:6443/readyz; do
+  --secure-port 443 --authorization-mode RBAC --enable-admission-plugins PodNodeSelector --enable-priority-and-fairness=false &> api.log &
+until curl --silent --fail --cacert api.crt --header "Authorization: Bearer $token" https://$api/readyz; do
   kill -0 $!
   sleep 2
 done

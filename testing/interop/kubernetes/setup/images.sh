@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # images.sh TAG: builds both images from the Dockerfiles and the executable in images/TAG, and gives them to every node.
-# It runs in the control plane's enclosure and directory.
+# They also get the tag TAG-next, to upgrade to. It runs in the control plane's enclosure and directory.
 set -euo pipefail
 context=images/$1
 export CONTAINERS_CONF=$PWD/images/containers.conf CONTAINERS_STORAGE_CONF=$PWD/images/storage.conf TMPDIR=$PWD/images
@@ -24,7 +24,10 @@ deliver() {
   rm -rf images/saved
   podman save --quiet --format oci-dir --uncompressed --output images/saved "docker.io/library/$1"
   tar -C images/saved -cf images/saved.tar .
-  for pid in $(pgrep --exact containerd); do nsenter --target "$pid" --mount ctr --namespace k8s.io images import "$PWD/images/saved.tar"; done
+  for pid in $(pgrep --exact containerd); do
+    nsenter --target "$pid" --mount ctr --namespace k8s.io images import "$PWD/images/saved.tar"
+    nsenter --target "$pid" --mount ctr --namespace k8s.io images tag --force "docker.io/library/$1"{,-next}
+  done
   podman rmi "docker.io/library/$1"
   rm -r images/saved images/saved.tar
 }
@@ -39,3 +42,5 @@ cp -a base/. "$context/base"
 { ldd "$context/fencepost" | grep -oP '\s\K/\S+' || true; } | xargs --no-run-if-empty cp -L --parents -t "$context/base"
 deliver "fencepost:$1" "$context/Dockerfile" "$context"
 deliver "fencepost-controller:$1" "$context/Dockerfile.controller" "$context"
+# The nodes' copies would take gigabytes of disk and page cache.
+hardlink --method memcmp --ignore-time --maximize --minimum-size 4M node-*/lib/containerd/io.containerd.{content,snapshotter}.*

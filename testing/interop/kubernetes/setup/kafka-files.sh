@@ -12,7 +12,7 @@ ldd "$java"/{bin/java,lib/server/libjvm.so,lib/libzip.so} | grep -oP '\s\K/\S+' 
 cp "$2"/*.jar root/opt/kafka/libs
 rm -f root/opt/kafka/libs/rocksdb*
 
-# An archive of a controller's classes halves the cost of each start. It fits only jars with the same times, in the same order.
+# An archive of a controller's classes makes each start cheaper. It fits only jars with the same times, in the same order.
 touch --date 2020-01-01 root/opt/kafka/libs/*
 echo "${*:3} -XX:SharedArchiveFile=/opt/java/kafka.jsa -cp $(cd root && printf '/%s\n' opt/kafka/libs/* | paste -sd:)" > root/opt/java/options
 cat > controller.properties <<END
