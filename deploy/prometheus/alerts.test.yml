@@ -376,3 +376,71 @@ tests:
       - expr: count by (instance) (ALERTS{alertname="FencepostBackupStale",alertstate="firing"})
         eval_time: 3m
         exp_samples: [{labels: '{instance="bad"}', value: 2}]
+
+  - name: FencepostQuorumLost ignores an election and a wrong clock
+    interval: 1m
+    input_series:
+      - series: kafka_server_raft_metrics_current_leader{job="lost",instance="a"}
+        values: -1 -1
+      - series: kafka_server_raft_metrics_current_leader{job="election",instance="a"}
+        values: 1 -1
+      - series: kafka_server_broker_metadata_metrics_last_applied_record_lag_ms{job="silent",instance="a"}
+        values: 40000 100000
+      - series: fencepost_quorum_lagging_voters{job="silent",instance="a"}
+        values: -1 -1
+      - series: kafka_server_broker_metadata_metrics_last_applied_record_lag_ms{job="clock",instance="a"}
+        values: 40000 40000
+      - series: fencepost_quorum_lagging_voters{job="clock",instance="a"}
+        values: 0 0
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="FencepostQuorumLost",alertstate="firing"})
+        eval_time: 1m
+        exp_samples: [{labels: '{job="lost"}', value: 1}, {labels: '{job="silent"}', value: 1}]
+
+  - name: FencepostQuorumDegraded fires once for a cluster, and ignores a restart
+    interval: 1m
+    input_series:
+      - series: fencepost_quorum_lagging_voters{job="bad",instance="a"}
+        values: 1x5
+      - series: fencepost_quorum_lagging_voters{job="bad",instance="b"}
+        values: 1x5
+      - series: fencepost_quorum_lagging_voters{job="good",instance="a"}
+        values: 1 1 0 0 1 1
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="FencepostQuorumDegraded",alertstate="firing"})
+        eval_time: 5m
+        exp_samples: [{labels: '{job="bad"}', value: 1}]
+
+  - name: FencepostBrokerFenced fires once for a cluster, and ignores a restart
+    interval: 1m
+    input_series:
+      - series: kafka_controller_kafkacontroller_fencedbrokercount{job="bad",instance="a"}
+        values: 1x5
+      - series: kafka_controller_kafkacontroller_fencedbrokercount{job="bad",instance="b"}
+        values: 1x5
+      - series: kafka_controller_kafkacontroller_fencedbrokercount{job="good",instance="a"}
+        values: 1 1 0 0 1 1
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="FencepostBrokerFenced",alertstate="firing"})
+        eval_time: 5m
+        exp_samples: [{labels: '{job="bad"}', value: 1}]
+
+  - name: FencepostBrokerDown ignores a new address and other programs
+    interval: 1m
+    input_series:
+      - series: up{job="down",instance="a"}
+        values: 1 0x5
+      - series: fencepost_ready{job="down",instance="a"}
+        values: 1 stale
+      - series: fencepost_ready{job="vanished",instance="a"}
+        values: 1 stale
+      - series: fencepost_ready{job="moved",instance="a"}
+        values: 1 stale
+      - series: fencepost_ready{job="moved",instance="b"}
+        values: _ _ 1x4
+      - series: up{job="other",instance="a"}
+        values: 0x6
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="FencepostBrokerDown",alertstate="firing"})
+        eval_time: 6m
+        exp_samples: [{labels: '{job="down"}', value: 1}, {labels: '{job="vanished"}', value: 1}]

@@ -190,6 +190,47 @@ groups:
           description: Every restart keeps clients waiting for at least this long.
           runbook_url: https://github.com/fencepost/fencepost/blob/main/docs/runbook.md#slow-load
 
+      - alert: FencepostQuorumLost
+        expr: |
+          kafka_server_raft_metrics_current_leader == -1
+          or (kafka_server_broker_metadata_metrics_last_applied_record_lag_ms > 30000 and fencepost_quorum_lagging_voters == -1)
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: This broker hears from no active controller
+          description: No leader can be elected. Check that a majority of the controllers runs, and stop no broker.
+          runbook_url: https://github.com/fencepost/fencepost/blob/main/docs/runbook.md#node-gone
+
+      - alert: FencepostQuorumDegraded
+        expr: max without (instance, pod) (fencepost_quorum_lagging_voters) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} controllers are down or behind"
+          description: The next failure may lose the quorum. Run `fencepost cluster quorum`.
+          runbook_url: https://github.com/fencepost/fencepost/blob/main/docs/runbook.md#node-gone
+
+      - alert: FencepostBrokerFenced
+        expr: max without (instance, pod) (kafka_controller_kafkacontroller_fencedbrokercount) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} brokers have left the cluster"
+          description: Run `fencepost doctor`. Remove a retired broker with `fencepost cluster unregister`.
+          runbook_url: https://github.com/fencepost/fencepost/blob/main/docs/runbook.md#node-gone
+
+      # The second line finds a job that has lost all of its brokers within a day, as when their pods cannot be scheduled.
+      - alert: FencepostBrokerDown
+        expr: |
+          (up == 0 and on (job, instance) last_over_time(fencepost_ready[7d]))
+          or on (job) (group by (job) (last_over_time(fencepost_ready[1d])) unless on (job) fencepost_ready)
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: A broker no longer answers scrapes
+          description: Its other alerts cannot fire. Look at its process, its machine and its log.
+          runbook_url: https://github.com/fencepost/fencepost/blob/main/docs/runbook.md#node-gone
+
       - alert: FencepostOfflinePartitions
         expr: kafka_controller_kafkacontroller_offlinepartitionscount > 0
         for: 1m
