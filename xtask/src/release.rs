@@ -53,6 +53,9 @@ const SELECTION: &[(&str, f64)] = &[
     ("spring", 0.3),
     ("quick-kafka-tests", 1.0),
     ("packages", 1.0),
+    ("systemd-short", 1.0),
+    ("kubernetes-short", 1.0),
+    ("chart-short", 1.0),
     ("exactly-once-full", 0.1),
     ("bench-counts", 1.0),
 ];
