@@ -39,3 +39,18 @@ fn forwarded_port<'a>(bootstrap: &'a [String], advertised: &str) -> Option<&'a s
     let is_local = host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());
     (is_local && split_address(advertised)?.0.split('.').any(|label| label == "svc")).then_some(given)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_local_port_stands_in_and_only_for_a_name_of_kubernetes() {
+        let stands_in = |given: &str, advertised| {
+            forwarded_port(&Vec::from_iter(given.split(',').map(str::to_owned)), advertised).is_some()
+        };
+        assert!(stands_in("localhost:1", "a.b.svc:2") && stands_in("[::1]:1", "a.b.svc.cluster.local:2"));
+        assert!(!stands_in("localhost:1", "svc-a:2") && !stands_in("gate:1", "a.b.svc:2"));
+        assert!(!stands_in("localhost:1,localhost:2", "a.b.svc:2"));
+    }
+}
