@@ -9,6 +9,7 @@ use clap::builder::StyledStr;
 use clap::builder::styling::AnsiColor;
 use fencepost_client::Cluster;
 use fencepost_client::types::ErrorCode;
+use fencepost_input::Priority;
 use fencepost_inspect::view::Omission;
 use fencepost_inspect::{Inspector, text};
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
@@ -179,22 +180,22 @@ impl Session {
 
     /// Writes a line to stderr.
     pub fn note(&self, text: impl Display) {
-        self.aside("", AnsiColor::White, &text);
+        self.aside(Priority::Info, "", AnsiColor::White, &text);
     }
 
     /// Writes a `warning:` line to stderr.
     pub fn warn(&self, text: impl Display) {
-        self.aside("warning: ", AnsiColor::Yellow, &text);
+        self.aside(Priority::Warning, "warning: ", AnsiColor::Yellow, &text);
     }
 
     /// Writes a `hint:` line to stderr.
     pub fn hint(&self, text: impl Display) {
-        self.aside("hint: ", AnsiColor::Cyan, &text);
+        self.aside(Priority::Warning, "hint: ", AnsiColor::Cyan, &text);
     }
 
     pub(crate) fn report(&self, failure: &Failure) {
         if failure.exit != Exit::Ok {
-            self.aside("fencepost: ", AnsiColor::Red, failure);
+            self.aside(Priority::Error, "fencepost: ", AnsiColor::Red, failure);
             if failure.is_login
                 && let Some(Ok(settings)) = self.settings.get()
             {
@@ -204,11 +205,11 @@ impl Session {
         }
     }
 
-    fn aside(&self, label: &str, color: AnsiColor, text: &dyn Display) {
+    fn aside(&self, priority: Priority, label: &str, color: AnsiColor, text: &dyn Display) {
         let has_color = self.options.color.applies(io::stderr().is_terminal());
         let style =
             if has_color && !label.is_empty() { color.on_default().bold() } else { Default::default() };
-        let line = format!("{style}{label}{style:#}{}", text::escape(&text.to_string()));
+        let line = format!("{}{style}{label}{style:#}{}", priority.prefix(), text::escape(&text.to_string()));
         let line = terminal::stderr_width().map(|screen| wrap::message(&line, screen)).unwrap_or(line) + "\n";
         // If stderr is closed, the exit code still reports a failure.
         let _ = io::stderr().write_all(line.as_bytes());

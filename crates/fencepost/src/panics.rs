@@ -2,6 +2,8 @@
 
 use std::backtrace::Backtrace;
 
+use fencepost_input::Priority;
+
 /// Adds a backtrace unless `RUST_BACKTRACE` decides. A panic ends the process, and may never happen again with that variable set.
 pub fn print_backtraces() {
     if std::env::var_os("RUST_BACKTRACE").is_some() {
@@ -10,7 +12,9 @@ pub fn print_backtraces() {
     std::panic::set_hook(Box::new(|panic| {
         let thread = std::thread::current();
         let name = thread.name().unwrap_or("<unnamed>");
-        eprintln!("thread '{name}' {panic}\nstack backtrace:\n{}", Backtrace::force_capture());
+        let report = format!("thread '{name}' {panic}\nstack backtrace:\n{}", Backtrace::force_capture());
+        let prefix = Priority::Error.prefix();
+        eprintln!("{prefix}{}", report.replace('\n', &format!("\n{prefix}")));
     }));
 }
 

@@ -14,6 +14,7 @@
 mod broker;
 mod jaas;
 mod java;
+mod journald;
 mod properties;
 mod providers;
 mod remarks;
@@ -25,6 +26,7 @@ mod yaml;
 pub use broker::BrokerInput;
 pub use jaas::client_login;
 pub use java::JavaOptions;
+pub use journald::Priority;
 pub use properties::read_properties;
 pub use providers::{is_provider_key, resolve_placeholders};
 pub use remarks::Remarks;

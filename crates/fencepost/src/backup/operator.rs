@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use async_trait::async_trait;
 use fencepost_backup::Host;
 use fencepost_client::types::Millis;
+use fencepost_input::Priority;
 use fencepost_inspect::text;
 use indicatif::{ProgressBar, ProgressStyle};
 
@@ -78,7 +79,7 @@ impl Host for Operator {
         warned.retain(|_, at| at.elapsed() < REPEAT_AFTER);
         if warned.len() < WARNINGS_MAX && !warned.contains_key(text) {
             warned.insert(text.to_owned(), Instant::now());
-            self.say(&format!("warning: {text}"));
+            self.say(&format!("{}warning: {text}", Priority::Warning.prefix()));
         }
     }
 

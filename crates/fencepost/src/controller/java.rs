@@ -7,6 +7,7 @@ use std::process::Command;
 
 use clap::Args;
 use fencepost_cli::{Failure, Session};
+use fencepost_input::Priority;
 
 use super::jars;
 use crate::properties::{Properties, write_private};
@@ -95,7 +96,7 @@ impl Kafka {
             &settings,
             format!("# Written at each start; changes are lost.\n{}", properties.to_text()),
         )?;
-        write_private(&logging, include_str!("log4j2.properties"))?;
+        write_private(&logging, logging_settings())?;
         let mut command = Command::new(&self.java);
         command.arg(format!("-Dlog4j2.configurationFile={}", logging.display()));
         for (name, default) in OPTIONS {
@@ -109,6 +110,15 @@ impl Kafka {
         command.arg("kafka.Kafka").arg(settings);
         Ok(command)
     }
+}
+
+/// For systemd's journal, each line begins with its priority.
+fn logging_settings() -> String {
+    let settings = include_str!("log4j2.properties");
+    if Priority::Error.prefix().is_empty() {
+        return settings.to_owned();
+    }
+    settings.replace("pattern = ", "pattern = <%level{FATAL=2, ERROR=3, WARN=4, INFO=6, DEBUG=7, TRACE=7}>")
 }
 
 fn path_in(variable: &str) -> Option<PathBuf> {

@@ -3,8 +3,9 @@
 use std::fmt::{self, Write as _};
 use std::str::FromStr;
 
+use fencepost_input::Priority;
 use tracing::field::{Field, Visit};
-use tracing::{Event, Subscriber};
+use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::fmt::format::{Format, Writer};
 use tracing_subscriber::fmt::time::{FormatTime, SystemTime};
 use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
@@ -49,6 +50,13 @@ where
         mut out: Writer<'_>,
         event: &Event<'_>,
     ) -> fmt::Result {
+        let priority = match *event.metadata().level() {
+            Level::ERROR => Priority::Error,
+            Level::WARN => Priority::Warning,
+            Level::INFO => Priority::Info,
+            _ => Priority::Debug,
+        };
+        out.write_str(priority.prefix())?;
         if *self == Self::Text {
             return Format::default().with_target(false).format_event(context, out, event);
         }
