@@ -19,6 +19,7 @@ mod chart;
 mod config_doc;
 mod console;
 mod controller;
+mod data_disk;
 mod dev;
 mod dump_log;
 mod entrypoint;

@@ -14,6 +14,7 @@ use fencepost_server::{
     settings_from, start_logging,
 };
 
+use crate::data_disk::DataDisk;
 use crate::lifecycle;
 use crate::properties::Properties;
 
@@ -112,7 +113,14 @@ pub fn run(arguments: &ServeArguments) -> anyhow::Result<()> {
     let given = read()?;
     let settings = &given.settings;
     let node_id = settings.broker.node_id;
+    let disk = match &settings.storage {
+        Storage::Directory(path) => DataDisk::check(path, settings.broker.statics.is_standalone())?,
+        Storage::Ephemeral => None,
+    };
     let say_ready = async |server: &Server| {
+        if let Some(Err(error)) = disk.as_ref().map(DataDisk::remember) {
+            tracing::warn!("{error:#}");
+        }
         // Testcontainers' modules each wait for one of these three lines of Kafka.
         let awaited = format!(
             "Transitioning from RECOVERY to RUNNING\nKafka Server started\n[KafkaServer id={node_id}] started"

@@ -30,6 +30,7 @@ use fencepost_client::security::sasl::NewUser;
 use fencepost_config::CLUSTER_ID;
 
 use crate::address::{Address, joined};
+use crate::data_disk::DataDisk;
 use crate::properties::Properties;
 use crate::random;
 use crate::serve::read_properties;
@@ -100,6 +101,8 @@ impl Program for Controller {
         if self.ready {
             return readiness::check(session, &settings);
         }
+        let founds_cluster = settings.is_alone() && self.from.is_none();
+        let disk = DataDisk::check(&settings.directory, founds_cluster).map_err(Failure::local)?;
         let kafka = self.source.find(session)?;
         settings.warning().iter().for_each(|warning| session.warn(warning));
         let directory = Directory::lock(&settings.directory)?;
@@ -120,6 +123,9 @@ impl Program for Controller {
             Some(meta) => meta,
             None => self.format(session, &settings, &kafka, &directory)?,
         };
+        if let Some(Err(error)) = disk.as_ref().map(DataDisk::remember) {
+            session.warn(format!("{error:#}"));
+        }
         let mut properties = settings.for_kafka(meta.node_id);
         if !settings.is_static && !settings.is_alone() && kafka.release >= AUTO_JOIN_RELEASE {
             properties.set_default(AUTO_JOIN, true);
