@@ -211,13 +211,17 @@ impl Process<'_> {
     /// Reloads the settings from the same sources as at startup. If they are invalid, nothing changes.
     fn reload(&mut self, server: &Server) {
         let list = |keys: &[String]| if keys.is_empty() { "none".to_owned() } else { keys.join(", ") };
-        match self.read_again(server) {
-            Ok(reloaded) => tracing::info!(
-                "the settings were read again; in force: {}; after a restart: {}",
-                list(&reloaded.applied),
-                list(&reloaded.needs_restart)
-            ),
-            Err(error) => tracing::error!("the settings stay as they are: {error:#}"),
-        }
+        let outcome = match self.read_again(server) {
+            Ok(reloaded) => {
+                tracing::info!(
+                    "the settings were read again; in force: {}; after a restart: {}",
+                    list(&reloaded.applied),
+                    list(&reloaded.needs_restart)
+                );
+                server.check_key_stores()
+            }
+            Err(error) => Err(format!("the settings stay as they are: {error:#}")),
+        };
+        systemd::answer_reload(outcome.inspect_err(|why| tracing::error!("{why}")).is_ok());
     }
 }

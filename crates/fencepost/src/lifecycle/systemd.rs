@@ -65,6 +65,14 @@ impl Systemd {
     }
 }
 
+/// A signal has no response, so the unit's `ExecReload=` waits for the outcome in the file that this variable names.
+pub fn answer_reload(has_succeeded: bool) {
+    let Some(file) = std::env::var_os("FENCEPOST_RELOAD_RESULT") else { return };
+    if let Err(error) = std::fs::write(file, if has_succeeded { "ok\n" } else { "refused\n" }) {
+        tracing::warn!(%error, "the file of FENCEPOST_RELOAD_RESULT could not be written");
+    }
+}
+
 fn address_of(name: &str) -> io::Result<SocketAddr> {
     #[cfg(target_os = "linux")]
     if let Some(name) = name.strip_prefix('@') {

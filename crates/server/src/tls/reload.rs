@@ -60,6 +60,14 @@ impl TlsListener {
         self.loaded.lock().as_ref().is_some_and(|loaded| loaded.settings == *settings)
     }
 
+    /// Checks that the stores in use could be loaded again.
+    pub(crate) fn check_stores(&self) -> Result<(), String> {
+        let loaded = self.loaded.lock();
+        let Some(Loaded { settings, .. }) = loaded.as_ref() else { return Ok(()) };
+        let checked = settings.contents().and_then(|contents| TlsContext::new(settings, &contents)).map(drop);
+        checked.map_err(|why| format!("listener {} could not start again: {why}", self.name))
+    }
+
     /// Whether every client must show a certificate.
     pub(crate) fn requires_certificate(&self) -> bool {
         self.loaded.lock().as_ref().is_some_and(|loaded| loaded.settings.client_auth == ClientAuth::Required)
