@@ -6,15 +6,13 @@
   check.py executable SCRATCH EXECUTABLE
   check.py installed SCRATCH EXECUTABLE
 
-No systemd runs here. The process of the unit gets the root, user, variables and command that systemd would give it.
+`cargo xtask interop systemd` runs the units of the Debian package.
 """
-import configparser
 import contextlib
 import fcntl
 import filecmp
 import os
 import pathlib
-import shlex
 import shutil
 import socket
 import struct
@@ -42,32 +40,8 @@ def run(*command):
     return done.stdout.strip()
 
 
-class Root:
-    """A copy of a file tree, in which commands run as one user. Only the volumes can be written."""
-
-    def __init__(self, tree, path, user, environment, volumes):
-        self.path, self.user, self.environment = path, user, environment
-        run('cp', '-a', tree, path)
-        for name, content in [('dev/urandom', ''), ('etc/hosts', '127.0.0.1 localhost\n127.0.0.2 broker\n')]:
-            (path / name).parent.mkdir(exist_ok=True)
-            (path / name).write_text(content)
-        for directory in [path, *(f'{path}{volume}' for volume in volumes)]:
-            run('mount', '--bind', directory, directory)
-        run('mount', '--bind', '/dev/urandom', path / 'dev/urandom')
-        run('mount', '-o', 'remount,bind,ro', path)
-
-    def spawn(self, command):
-        chroot = shutil.which('chroot', path=os.environ['PATH'] + ':/usr/sbin')
-        return spawn([chroot, f'--userspec={self.user}', self.path, *command], self.environment)
-
-    def succeeds(self, command):
-        process = self.spawn(command)
-        process.communicate(timeout=PATIENCE_S)
-        return process.returncode == 0
-
-
-def spawn(command, environment=None, cwd=None):
-    return subprocess.Popen(command, env=environment, cwd=cwd, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
+def spawn(command, cwd):
+    return subprocess.Popen(command, cwd=cwd, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
 
 
 @contextlib.contextmanager
@@ -93,46 +67,15 @@ def image(scratch, context, archive):
 def deb(scratch, package):
     tree = scratch / 'unpacked'
     run('dpkg-deb', '--raw-extract', package, tree)
-    assert (tree / 'DEBIAN/conffiles').read_text().split() == ['/etc/fencepost/server.properties']
-    for script in ('postinst', 'prerm', 'postrm'):
-        run('sh', '-n', tree / 'DEBIAN' / script)
-        assert 'fencepost.service' in (tree / 'DEBIAN' / script).read_text(), script
-    [unit] = tree.glob('**/systemd/system/fencepost.service')
-    installed_unit = scratch / unit.name
-    installed_unit.write_text(unit.read_text().replace('ExecStart=', f'ExecStart={tree}'))
-    run('systemd-analyze', 'verify', '--recursive-errors=no', installed_unit)
-    rating = run('systemd-analyze', 'security', '--offline=true', f'--threshold={EXPOSURE_MAX}', installed_unit).splitlines()[-1]
-    parsed = configparser.ConfigParser(strict=False, interpolation=None)
-    parsed.read(unit)
-    run_unit(tree, scratch / 'host', parsed['Service'])
-    backup_unit(scratch, tree)
-    print(f'OK {package.name}: {package.stat().st_size / 1e6:.1f} MB; its unit commits in a root of its own, and notifies {rating}')
-
-
-def backup_unit(scratch, tree):
-    """It is valid and confined, and the package does not start it, because it has no store yet."""
-    [unit] = tree.glob('**/systemd/system/fencepost-backup.service')
-    installed_unit = scratch / unit.name
-    installed_unit.write_text(unit.read_text().replace('ExecStart=', f'ExecStart={tree}'))
-    run('systemd-analyze', 'verify', '--recursive-errors=no', installed_unit)
-    run('systemd-analyze', 'security', '--offline=true', f'--threshold={EXPOSURE_MAX}', installed_unit)
-    calls = [line for line in (tree / 'DEBIAN/postinst').read_text().splitlines() if 'deb-systemd-invoke' in line and unit.name in line]
-    assert all('try-restart' in line for line in calls), calls
-
-
-def run_unit(tree, path, service):
-    state = f'/var/lib/{service["StateDirectory"]}'
-    run('install', '-d', '-o', '999', '-g', '999', '-m', service['StateDirectoryMode'], f'{tree}{state}')
-    environment = {'NOTIFY_SOCKET': '@notify', 'WATCHDOG_USEC': str(int(service['WatchdogSec']) * 10**6)}
-    root = Root(tree, path, '999:999', environment, [state])
-    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
-        manager.bind('\0notify')
-        manager.settimeout(PATIENCE_S)
-        with serving(root.spawn(shlex.split(service['ExecStart']))):
-            assert root.succeeds(['/usr/bin/fencepost', 'health'])
-        missing = {'READY=1', 'WATCHDOG=1', 'STOPPING=1'}
-        while missing:
-            missing -= set(manager.recv(4096).decode().splitlines())
+    assert sorted((tree / 'DEBIAN/conffiles').read_text().split()) == ['/etc/fencepost/controller.properties', '/etc/fencepost/server.properties']
+    for name in ('fencepost.service', 'fencepost-backup.service', 'fencepost-controller.service'):
+        for script in ('postinst', 'prerm', 'postrm'):
+            run('sh', '-n', tree / 'DEBIAN' / script)
+            assert name in (tree / 'DEBIAN' / script).read_text(), (name, script)
+        [unit] = tree.glob(f'**/systemd/system/{name}')
+        run('systemd-analyze', 'security', '--offline=true', f'--threshold={EXPOSURE_MAX}', unit)
+    run_outside(tree / 'usr/bin/fencepost')
+    print(f'OK {package.name}: {package.stat().st_size / 1e6:.1f} MB; its executable commits, and its units are confined')
 
 
 def wheel(scratch, package):

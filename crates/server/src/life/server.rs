@@ -235,7 +235,7 @@ impl Server {
         reloaded
     }
 
-    /// Errors: the files of a TLS listener have become unusable, so it serves earlier certificates and a start would fail.
+    /// Errors: the files of a TLS listener are unusable, so it serves earlier certificates and a start would fail.
     pub fn check_key_stores(&self) -> Result<(), String> {
         self.listeners.all.iter().filter_map(|open| open.tls.as_ref()).try_for_each(|tls| tls.check_stores())
     }

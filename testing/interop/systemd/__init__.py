@@ -1,0 +1,1 @@
+"""The Debian package in containers that boot a real systemd."""
