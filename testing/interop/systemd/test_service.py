@@ -44,7 +44,7 @@ def test_late_address(machine):
     assert not machine.works(f'echo listeners=PLAINTEXT://10.244.0.9:9092 >> {SETTINGS}; systemctl restart fencepost')
     until('twelve attempts', lambda: int(machine.show('NRestarts')) >= 12)
     machine.sh('ip address add 10.244.0.9/32 dev lo')
-    until('the start', machine.is_up)
+    until('the start', lambda: machine.works('fencepost health -b 10.244.0.9:9092'))
 
 
 def test_reload(machine):
