@@ -39,3 +39,11 @@ def test_a_renewed_pair_needs_no_signal(machine):
     issue('second', 'pkey')
     until('the renewal', lambda: serves('second'))
     assert '7654321' not in machine.run(f'config get log.retention.ms -b {plain}').stdout
+
+
+def test_the_setup_of_the_chart_tries_the_pair(machine):
+    make_certificates(machine.home, 'node')
+    command = ('chart-setup shop -X listeners=CLIENT://:9092 -X listener.security.protocol.map=CLIENT:SSL -X inter.broker.listener.name=CLIENT '
+               '-X ssl.keystore.type=PEM -X ssl.keystore.location=node.pem')
+    assert 'only in a pod' in machine.run(command, 1, KUBERNETES_SERVICE_PORT='').stderr
+    assert 'listener CLIENT' in machine.run(f'{command} -X ssl.client.auth=required', 2, KUBERNETES_SERVICE_PORT='').stderr

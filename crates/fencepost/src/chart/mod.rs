@@ -36,6 +36,8 @@ impl Program for Setup {
 
     fn run(self, session: &Session) -> Result<(), Failure> {
         let broker = read_settings(&self.broker, None, None).map_err(Failure::usage)?.broker;
+        // The certificate of the other listeners may not exist yet.
+        fencepost_server::check_tls(&broker.statics, &["CLIENT", "EXTERNAL"]).map_err(Failure::usage)?;
         let api = Api::of_pod()?;
         let release = Release {
             name: &self.name,

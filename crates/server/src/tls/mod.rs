@@ -4,11 +4,13 @@
 //! settings.rs ─► reload.rs: the files ─► context.rs: key and certificates (crate keystore) ─► handshake.rs
 //! ```
 
+mod check;
 mod context;
 mod handshake;
 mod reload;
 mod settings;
 
+pub use check::check_tls;
 pub use fencepost_keystore::{read_keystore, read_truststore};
 pub(crate) use handshake::{HandshakeError, handshake};
 pub(crate) use reload::TlsListener;

@@ -49,7 +49,11 @@ impl TlsSettings {
         Self::named(view, name, false)
     }
 
-    fn named(view: ConfigView<'_>, name: &str, inherits_client_auth: bool) -> Result<Self, String> {
+    pub(super) fn named(
+        view: ConfigView<'_>,
+        name: &str,
+        inherits_client_auth: bool,
+    ) -> Result<Self, String> {
         let value = |key| view.listener_value(name, None, key);
         let text =
             |key| value(key).map(|value| value.to_text().trim().to_owned()).filter(|text| !text.is_empty());
