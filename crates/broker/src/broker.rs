@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use fencepost_config::Durability;
-use fencepost_engine::{Cleaner, EventCount, Kernel, Lane, Lock, SyncRound, Task};
+use fencepost_engine::{Cleaner, EventCount, Kernel, Lane, SyncRound, Task};
 use fencepost_events::ClusterEvent;
 use fencepost_metadata::lifecycle::{BrokerState, Rejection};
 use fencepost_peers::RemoteController;
@@ -26,8 +26,8 @@ use crate::cluster::controller::embedded::EmbeddedController;
 use crate::cluster::membership::Membership;
 use crate::cluster::session::Lease;
 use crate::cluster::source::MetadataSource;
+use crate::cluster::voters::VoterPoll;
 use crate::health::clients::Client;
-use crate::observe::redundancy::VoterPoll;
 use crate::probe::{RequestProbe, TxnProbe};
 use crate::quotas::QuotaKind;
 use crate::settings::SocketOptions;
@@ -43,7 +43,7 @@ pub struct Broker {
     pub(crate) cleaner: Arc<Cleaner>,
     pub(crate) membership: Arc<Membership>,
     pub(crate) durability: Durability,
-    pub(crate) voters: Arc<Lock<VoterPoll>>,
+    pub(crate) voters: Arc<VoterPoll>,
 }
 
 /// Where the active controller runs.

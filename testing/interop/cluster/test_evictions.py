@@ -63,7 +63,8 @@ def test_stopping_brokers(lab):
 def test_stopping_controllers(lab):
     cluster = lab.cluster(controllers=3)
     first, second, third = cluster.controllers
-    [broker] = cluster.start(cluster.broker(1))
+    broker, follower = cluster.start(cluster.broker(1), cluster.broker(2))
+    cluster.create('orders', [[broker, follower]])
 
     def is_ready(node):
         return subprocess.run([lab.executable, 'controller', '--ready', '-c', node.properties], timeout=WAIT_S).returncode == 0
@@ -81,6 +82,7 @@ def test_stopping_controllers(lab):
     second.end()
     until('the loss of the quorum', lambda: not is_ready(first))
     broker.await_metric('fencepost_quorum_lagging_voters', lambda count: count == -1)
+    until('a leader that serves without the quorum', lambda: passes(broker, '/readyz') and not passes(broker))
     assert 'no controller responds' in cluster.fencepost('cluster can-stop 1 --timeout 5s', 1)
     cluster.start(second, third)
     until('three voters', lambda: all(map(is_ready, cluster.controllers)))

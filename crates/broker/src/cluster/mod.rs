@@ -28,3 +28,4 @@ pub(crate) mod snapshots;
 pub(crate) mod source;
 pub(crate) mod throttles;
 pub(crate) mod view;
+pub(crate) mod voters;

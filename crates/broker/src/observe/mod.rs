@@ -6,7 +6,7 @@ pub(crate) mod cluster_lag;
 pub(crate) mod lag;
 pub(crate) mod readings;
 pub(crate) mod recovery;
-pub(crate) mod redundancy;
+mod redundancy;
 mod report;
 pub(crate) mod share;
 pub(crate) mod verify;

@@ -12,9 +12,9 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
 
-use crate::controller::directory::META;
 use crate::properties::write_private;
 
+const META: &str = "meta.properties";
 /// The variable by which a unit names the record. Without it nothing is checked.
 const RECORD: &str = "FENCEPOST_DISK_RECORD";
 

@@ -215,8 +215,8 @@ impl Health {
 
     /// See [`Broker::replicas_in_sync`]. `None` unless the broker runs.
     pub(crate) fn replicas_in_sync(&self) -> Option<(usize, usize)> {
-        let broker = self.life().running.as_ref()?.broker.upgrade()?;
-        Some(broker.replicas_in_sync())
+        let (broker, now) = self.life().running.as_ref().map(|it| (it.broker.clone(), it.clock.now()))?;
+        broker.upgrade()?.replicas_in_sync(now)
     }
 
     /// How long a step of startup took, or has taken so far.
