@@ -63,7 +63,8 @@ def test_cluster_can_stop(cluster):
     cluster.sh('kubectl scale statefulset --all --replicas 2')
     cluster.until('two pods to end', lambda: len(cluster.pods()) == 4)
     cluster.until('the refusals', lambda: answers(0, 1, first, second) == [1] * 4, 60)
-    assert 'guarded' in cluster.run('fencepost cluster can-stop 0 -o json 2>&1').stdout
+    assert 'broker 2' in cluster.run('fencepost cluster can-stop 0').stderr
+    assert f'controller {third}' in cluster.run(f'fencepost cluster can-stop {first}').stderr
     assert cluster.run('fencepost cluster unregister 2 --yes').returncode != 0, 'a broker with replicas was unregistered'
 
     cluster.sh('kubectl scale statefulset --all --replicas 3')
