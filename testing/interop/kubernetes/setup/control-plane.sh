@@ -5,6 +5,8 @@ set -euo pipefail
 # This is also the first address of the range for services, where pods look for the API.
 api=10.244.0.1
 
+# Otherwise all nodes together would get the share of one process on a busy machine. This is the cgroup of the enclosure.
+echo 4096 > /sys/fs/cgroup/cpu/cpu.shares
 mount -t tmpfs tmpfs /run
 ip netns attach cluster $$
 ip link add nodes address 02:00:00:00:01:00 type bridge
