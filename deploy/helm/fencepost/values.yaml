@@ -101,4 +101,5 @@ tolerations: []
 podAnnotations: {}
 
 # A Job checks each change, and creates the Secrets. Without it the chart needs no Role, and gives the plain manifests.
+# It cannot change while a cluster runs, because the protocol between the nodes depends on it.
 setup: true

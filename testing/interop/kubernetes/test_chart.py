@@ -211,6 +211,7 @@ def test_a_secured_cluster_stays_exact_and_is_restored(lab, space, nodes):
 def test_a_cluster_is_rebuilt_and_reinstalled(lab, space):
     release = Release(space, cluster={'enabled': True})
     release.install()
+    assert 'setup cannot change' in release.refusal(setup=False, cluster={'enabled': True, 'id': release.secret('identity')['cluster-id']})
     with release.ledger() as ledger:
         space.sh('kubectl delete pvc data-fencepost-controller-{0,1} --wait=false; kubectl delete pod fencepost-controller-{0,1}')
         release.follow('Rebuild the controllers')

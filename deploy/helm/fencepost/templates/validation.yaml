@@ -78,6 +78,8 @@
     {{- $isResized := and (ne $size $storage.size) (eq (regexFind "[A-Z].*" $size) (regexFind "[A-Z].*" $storage.size)) }}
     {{- if or $isResized (ne (default "" $claim.storageClassName) $storage.class) }}
       {{- fail (printf "%s cannot change in place; resize the claims, and run `kubectl delete statefulset %s --cascade=orphan` first" $value $set) }}
+    {{- else if and (ne $value "storage") (ne $.Values.setup (contains `"name":"identity"` (toJson .template.spec.volumes))) }}
+      {{- fail "setup cannot change while a cluster runs; uninstall it, and install it again with its cluster.id" }}
     {{- else if and (eq $value "storage") (gt (int .replicas) $count) }}
       {{- fail (printf "cluster.brokers is below the %d that run; drain the others, and remove them with `kubectl scale` first" (int .replicas)) }}
     {{- end }}
