@@ -96,7 +96,7 @@ spec:
               port: admin
             periodSeconds: 2
             timeoutSeconds: 5
-            failureThreshold: 1
+            failureThreshold: 3
             successThreshold: 2
           {{- else }}
           readinessProbe:

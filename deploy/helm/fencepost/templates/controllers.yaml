@@ -46,6 +46,7 @@ spec:
             - sh
             - -ec
             - |
+              rm -f /tmp/voted
               data=/var/lib/kafka/data
               if [ -d $data/handover ] && [ ! -e $data/log/meta.properties ]; then set -- "$@" --from $data/handover; fi
               exec /usr/bin/fencepost "$@"
@@ -56,12 +57,22 @@ spec:
           ports:
             - name: controller
               containerPort: 9093
-          # Evictions and rolling updates wait until this controller is a voter that has caught up.
+          # Evictions and rolling updates wait until this controller is a voter that has caught up. It then stays ready for a minute
+          # through elections and slow answers, because Kubernetes may evict a pod that has just turned unready without asking the budget.
           readinessProbe:
             exec:
-              command: [/usr/bin/fencepost, controller, --ready]
+              command:
+                - sh
+                - -c
+                - |
+                  if said=`/usr/bin/fencepost controller --ready 2>&1`; then
+                    case $said in *'it votes'*) date +%s > /tmp/voted; esac
+                  else
+                    echo "$said"
+                    [ -s /tmp/voted ] && read -r voted < /tmp/voted && [ $((`date +%s` - voted)) -lt 60 ]
+                  fi
             periodSeconds: 5
-            timeoutSeconds: 10
+            timeoutSeconds: 20
             failureThreshold: 1
             successThreshold: 2
           {{- include "fencepost.mounts" (list "data" "tmp" $identity) | nindent 10 }}
