@@ -123,7 +123,6 @@ spec:
               memory: 2Gi
             requests:
               cpu: 500m
-              memory: 2Gi
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
@@ -204,7 +203,6 @@ spec:
               memory: 2Gi
             requests:
               cpu: 500m
-              memory: 2Gi
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
@@ -320,7 +318,6 @@ spec:
               memory: 512Mi
             requests:
               cpu: 250m
-              memory: 512Mi
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
@@ -394,7 +391,6 @@ spec:
               memory: 512Mi
             requests:
               cpu: 250m
-              memory: 512Mi
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

@@ -67,7 +67,6 @@ spec:
               memory: 2Gi
             requests:
               cpu: 500m
-              memory: 2Gi
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
@@ -130,7 +129,6 @@ spec:
               memory: 2Gi
             requests:
               cpu: 500m
-              memory: 2Gi
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

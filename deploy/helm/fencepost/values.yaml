@@ -18,11 +18,10 @@ storage:
   size: 20Gi
   class: ""
 
-# For each broker. The page cache counts towards the limit on memory, and serves most reads.
+# For each broker. The page cache counts towards the limit on memory, and serves most reads. Kubernetes reserves that limit.
 resources:
   requests:
     cpu: 500m
-    memory: 2Gi
   limits:
     memory: 2Gi
 
@@ -36,7 +35,6 @@ controller:
   resources:
     requests:
       cpu: 250m
-      memory: 512Mi
     limits:
       memory: 512Mi
 

@@ -62,6 +62,11 @@ def test_an_empty_list_of_peers_admits_nobody():
     assert policy['ingress'] == [{'from': [{'podSelector': policy['podSelector']}]}]
 
 
+def test_a_removed_minimum_returns_to_two():
+    [job] = [part for (_, name), part in render({'cluster': {'enabled': True}}).items() if '-configure-' in name]
+    assert 'min.insync.replicas=2' in str(job['spec']) and 'post-rollback' in job['metadata']['annotations']['helm.sh/hook']
+
+
 def test_settings_reach_the_nodes_that_apply_them():
     settings = {'log.retention.bytes': 10**15, 'log.cleaner.min.cleanable.ratio': 0.25, 'delete.topic.enable': False, 'super.users': 'User:ann',
                 'listener.name.client.scram-sha-512.connections.max.reauth.ms': 0}
@@ -85,7 +90,7 @@ def test_settings_reach_the_nodes_that_apply_them():
     ({'networkPolicy': {'clients': []}}, 'networkPolicy.enabled'),
     ({'external': {'addresses': ['a:1']}}, 'auth.enabled'),
     (EXAMPLE | {'external': {'addresses': ['a:1']}}, 'external.addresses'),
-    (EXAMPLE | {'restore': {'store': EXAMPLE['backup']['store']}}, 'backup.store'),
+    (EXAMPLE | {'restore': {'store': EXAMPLE['backup']['store'] + '/'}}, 'backup.store'),
     ({'env': [{'name': 'KAFKA_LISTENERS', 'value': ''}]}, 'KAFKA_LISTENERS'),
     ({'settings': {'sasl.enabled.mechanisms': 'PLAIN'}}, 'auth.enabled'),
     ({'settings': {'listener.name.client.ssl.client.auth': 'required'}}, 'tls.secret'),

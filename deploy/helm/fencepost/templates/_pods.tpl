@@ -136,7 +136,7 @@ volumes:
         - secret:
             name: {{ $name }}-identity
         - configMap:
-            name: {{ $name }}-client
+            name: {{ include "fencepost.brokers" $root }}-client
     {{- else if eq . "tls" "users" }}
     secret:
       secretName: {{ eq . "tls" | ternary $root.Values.tls.secret (print $name "-users") | quote }}

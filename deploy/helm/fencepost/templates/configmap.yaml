@@ -3,7 +3,7 @@
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  {{- include "fencepost.metadata" (list . (print $name "-client")) | nindent 2 }}
+  {{- include "fencepost.metadata" (list . (print (include "fencepost.brokers" .) "-client")) | nindent 2 }}
 data:
   # Commands in the release's pods are a super user, unless -b names other brokers.
   client.yaml: |

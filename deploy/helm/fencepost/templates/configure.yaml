@@ -1,5 +1,7 @@
 {{- $users := include "fencepost.users" . }}
-{{- $minIsr := and .Values.setup .Values.cluster.enabled (get (include "fencepost.givenSettings" . | fromJson) "min.insync.replicas") }}
+{{- $given := get (include "fencepost.givenSettings" . | fromJson) "min.insync.replicas" }}
+{{- $minIsr := and .Values.setup .Values.cluster.enabled (default "2" $given) }}
+{{- $events := list (and (or $users $given) "post-install") "post-upgrade" "post-rollback" | compact | join "," }}
 {{- if and (or $users $minIsr) (not .Values.restore.store) }}
 {{- $name := print (include "fencepost.name" .) "-configure" }}
 {{- $files := list "identity" (and $users "users") }}
@@ -8,7 +10,7 @@ apiVersion: batch/v1
 kind: Job
 metadata:
   {{- include "fencepost.metadata" (list . (print $name "-" (include "fencepost.revision" .))) | nindent 2 }}
-  {{- include "fencepost.hook" (list "post-install,post-upgrade,post-rollback" 0) | nindent 2 }}
+  {{- include "fencepost.hook" (list $events 0) | nindent 2 }}
 spec:
   ttlSecondsAfterFinished: 600
   activeDeadlineSeconds: 3600

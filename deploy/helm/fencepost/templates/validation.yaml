@@ -15,7 +15,8 @@
       (and (not .networkPolicy.enabled) (ne (list .networkPolicy.clients .networkPolicy.monitoring | uniq | toJson) `[[{"podSelector":{}}]]`))
     "external.addresses needs one address for each broker" (and .external.addresses (ne (len .external.addresses) $count))
     "external.type LoadBalancer needs auth.enabled" (and .external.addresses (eq .external.type "LoadBalancer") (not .auth.enabled))
-    "backup.store must differ from restore.store, which belongs to the old cluster" (and .restore.store (eq .restore.store .backup.store))
+    "backup.store must differ from restore.store, which belongs to the old cluster"
+      (and .restore.store (eq (clean .restore.store) (clean .backup.store)))
     "tls.secret, auth.enabled, cluster.zones, external.addresses and restore.store need setup"
       (and (not .setup) (or .tls.secret .auth.enabled .cluster.zones .external.addresses .restore.store))
     "a cluster without setup needs cluster.id" (and .cluster.enabled (not .setup) (not .cluster.id)) }}
