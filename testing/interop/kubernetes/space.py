@@ -76,14 +76,13 @@ class Space:
 
     def kill(self, *names: str) -> None:
         """Sends SIGKILL to the containers' processes, as the kernel does when memory runs out, and waits until they are ready again."""
-        def containers() -> set[str]:
-            pods = self.pods()
-            return {pods[name]['status']['containerStatuses'][0]['containerID'].split('/')[-1] for name in names}
-        before = containers()
-        lists = ' '.join(f'$(find /sys/fs/cgroup/pids -name {container})/cgroup.procs' for container in before)
-        # A probe's process may have ended meanwhile.
-        self.kubernetes.inside(f'kill -KILL $(cat {lists}) || true')
-        self.until('the restart', lambda: not containers() & before and self.are_ready(*names))
+        before = self._containers(*names)
+        self.signal('KILL', *names)
+        self.until('the restart', lambda: not self._containers(*names) & before and self.are_ready(*names))
+
+    def signal(self, signal: str, *names: str) -> None:
+        lists = ' '.join(f'$(find /sys/fs/cgroup/pids -name {container})/cgroup.procs' for container in self._containers(*names))
+        self.kubernetes.inside(f'kill -{signal} $(cat {lists})')
 
     def evict(self, name: str, dry_run: bool = False) -> bool:
         """Does what a drain does to a pod. Returns whether the disruption budget has allowed it."""
@@ -135,3 +134,7 @@ class Space:
         # Brokers whose controllers go at the same moment would use up their whole grace period.
         api.call(f'{self.path}/pods?gracePeriodSeconds=1', 'DELETE')
         self.until('the pods to end', lambda: not self.pods())
+
+    def _containers(self, *names: str) -> set[str]:
+        pods = self.pods()
+        return {pods[name]['status']['containerStatuses'][0]['containerID'].split('/')[-1] for name in names}

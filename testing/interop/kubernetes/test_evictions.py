@@ -60,6 +60,16 @@ def test_cluster_replace_controller_nodes(lab, cluster):
         assert not cluster.directories() & old
 
 
+def test_cluster_voter_stays_ready_through_an_election(cluster):
+    """Until Kubernetes has counted again, it lets a pod that has just turned unready be evicted, even if the budget is used up."""
+    cluster.signal('STOP', *CONTROLLERS[1:])
+    has_turned_unready = within(WATCH_S, lambda: not cluster.are_ready(CONTROLLERS[0]))
+    verdict = cluster.run(f'kubectl exec {CONTROLLERS[0]} -- fencepost controller --ready')
+    cluster.signal('CONT', *CONTROLLERS[1:])
+    assert 'no controller leads' in verdict.stderr
+    assert not has_turned_unready
+
+
 def test_cluster_partition_offline_because_of_another_broker(cluster):
     """Broker 0 is ready, although it cannot catch up on a partition whose only in-sync replica is away."""
     def run_only(start, count):
