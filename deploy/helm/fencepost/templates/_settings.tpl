@@ -39,6 +39,9 @@ listener.name.{{ . }}.ssl.truststore.type: PEM
 {{/* The settings of every node. Its directory is below the volume's root, which belongs to root and may hold lost+found. */}}
 {{- define "fencepost.nodeSettings" }}
 log.dirs: /var/lib/kafka/data/log
+{{- if .Values.auth.enabled }}
+authorizer.class.name: org.apache.kafka.metadata.authorizer.StandardAuthorizer
+{{- end }}
 {{- if .Values.setup }}
 config.providers: dir,env
 config.providers.dir.class: org.apache.kafka.common.config.provider.DirectoryConfigProvider
@@ -50,9 +53,6 @@ config.providers.env.class: org.apache.kafka.common.config.provider.EnvVarConfig
 {{/* The settings on which brokers and controllers must agree. */}}
 {{- define "fencepost.sharedSettings" }}
 {{- include "fencepost.nodeSettings" . }}
-{{- if .Values.auth.enabled }}
-authorizer.class.name: org.apache.kafka.metadata.authorizer.StandardAuthorizer
-{{- end }}
 {{- if .Values.cluster.enabled }}
 {{- $service := print (include "fencepost.name" .) "-controller" }}
 controller.quorum.bootstrap.servers: {{ range until 3 }}{{ if . }},{{ end }}{{ $service }}-{{ . }}.{{ $service }}.$(POD_NAMESPACE).svc:9093{{ end }}

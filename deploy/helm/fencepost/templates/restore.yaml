@@ -6,7 +6,7 @@
 {{- $_ := set $claims "controller" (printf "data-%s-controller-0" (include "fencepost.name" .)) }}
 {{- end }}
 {{- /* A restore writes a standalone node, which has one replica and here no listener. */}}
-{{- $unused := `^(listener\.name\.|ssl\.|sasl\.|authorizer\.)|replication\.factor$|min\.isr$|^min\.insync\.replicas$` }}
+{{- $unused := `^(listener\.name\.|ssl\.|sasl\.)|replication\.factor$|min\.isr$|^min\.insync\.replicas$` }}
 {{- range $volume, $claim := $claims }}
 # The first pod of the StatefulSet takes this claim over.
 apiVersion: v1
@@ -53,8 +53,9 @@ spec:
               for volume in $volumes; do touch $volume/restoring; rm -rf $volume/log $volume/handover; sync -f $volume; done
               fencepost backup restore "$@"
               {{- if .Values.cluster.enabled }}
-              # Only the saved metadata is used, so these addresses do not matter.
-              said=`fencepost cluster grow --out /controller/handover --controllers a:9093 --brokers a:9092,b:9092,c:9092 2>&1` || { echo "$said"; exit 1; }
+              # Only the saved metadata is used, so the settings and these addresses do not matter.
+              said=`env -i /usr/bin/fencepost cluster grow --data /var/lib/kafka/data/log -X node.id=0 --out /controller/handover \
+                --controllers a:9093 --brokers a:9092,b:9092,c:9092 2>&1` || { echo "$said"; exit 1; }
               rm /controller/handover/*-*.properties
               {{- end }}
               for volume in $volumes; do sync -f $volume; rm $volume/restoring; sync -f $volume; done
