@@ -248,7 +248,16 @@ mod tests {
         let after_a_document = again(Sources { documents: "other".into(), ..before.clone() });
         assert_eq!(
             after_a_document,
-            [ADVISORIES, "ci", "released-docs", "conformance", "matrix", "packages"]
+            [
+                ADVISORIES,
+                "ci",
+                "released-docs",
+                "conformance",
+                "matrix",
+                "packages",
+                "systemd-short",
+                "chart-short"
+            ]
         );
         assert_eq!(again(Sources { code: "other".into(), ..before }).len(), jobs.len() - 1);
     }
