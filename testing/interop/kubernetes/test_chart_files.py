@@ -102,3 +102,8 @@ def test_settings_reach_the_nodes_that_apply_them():
 def test_a_wrong_value_fails_with_its_name(values, named):
     done = helm('template', values=values)
     assert done.returncode and named in done.stderr, done.stderr
+
+
+def test_the_controllers_probe_matches_the_words_of_the_command():
+    words = re.search(r"case \$said in \*'(.+?)'", (CHART / 'templates/controllers.yaml').read_text())[1]
+    assert f'Ok("{words}' in (ROOT / 'crates/fencepost/src/controller/readiness.rs').read_text()
