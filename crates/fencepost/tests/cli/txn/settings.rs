@@ -71,15 +71,19 @@ fn a_user_who_cannot_check_is_warned() {
         .set("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer")
         .set("allow.everyone.if.no.acl.found", "true");
     let broker = Broker(builder.set(NEVER, "flink-").start().unwrap());
-    for acl in [
-        "--deny-principal User:ANONYMOUS --operation all --transactional-id flink-1",
-        "--allow-principal User:ANONYMOUS --operation AlterConfigs --cluster",
-    ] {
-        broker.ok(&format!("config unset --cluster {NEVER}"));
-        broker.ok(&format!("acl create {acl} --yes"));
-        let ran = broker.run(&format!("config set --cluster {NEVER}=billing-"));
+    let warns = |change: &str| {
+        let ran = broker.run(&format!("config set --cluster {change}"));
         assert!(ran.code == 0 && ran.stderr.contains("may abort open transactions"), "{ran:?}");
-    }
+    };
+    broker.ok("acl create --deny-principal User:ANONYMOUS --operation all --transactional-id flink-1 --yes");
+    warns(&format!("{GONE}.prefixes=app-"));
+    // The hidden id would lose its exemption.
+    broker.run(&format!("config set --cluster {NEVER}=billing-")).fails(2, "not named");
+    assert_eq!(value(&broker, NEVER), "flink-");
+    broker.ok(&format!("config set --cluster {NEVER}=etl- --yes"));
+    broker.ok("acl create --allow-principal User:ANONYMOUS --operation AlterConfigs --cluster --yes");
+    warns(&format!("{GONE}.prefixes=web-"));
+    broker.run(&format!("config set --cluster {NEVER}=billing-")).fails(2, "not named");
 }
 
 #[test]
