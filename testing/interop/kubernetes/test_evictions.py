@@ -82,7 +82,7 @@ def test_cluster_partition_offline_because_of_another_broker(cluster):
     run_only(0, 2)
     cluster.await_ready(*BROKERS[:2])
     assert not within(WATCH_S, lambda: not cluster.are_ready(*BROKERS[:2]))
-    assert 'pair' in str(cluster.ask('replicas')['offline'])
+    assert {it['topic'] for it in cluster.ask('replicas')['lagging'] if it['leader'] is None} == {'pair'}
     run_only(0, 3)
     cluster.await_whole()
     assert cluster.count('pair') == 1
