@@ -31,7 +31,7 @@ impl Broker {
     }
 
     /// The number of voters that are down or behind; `None` if it is unknown. It does not wait: it asks the controller for the
-    /// next call, so a broker that nobody scrapes sends nothing.
+    /// next call, so the broker sends these requests only while its metrics are scraped.
     #[doc(hidden)]
     pub fn lagging_voters(&self, now: Now) -> Option<usize> {
         let ControllerSite::Remote(link) = &self.controller else { return Some(0) };

@@ -77,7 +77,8 @@ pub(crate) fn check_reuse(
     awaited: Option<Sequence>,
 ) -> Result<(), ErrorCode> {
     let Some(entry) = log.producer_states().producer(producer_id) else { return Ok(()) };
-    // Only a delayed copy can match a committed batch, and nobody awaits its response. So an unknown outcome counts as an abort.
+    // An unknown outcome counts as an abort. If the batch was committed, this one is a delayed copy,
+    // and its client no longer waits for the response.
     // In a closed segment, compaction or retention may have removed the record of the abort.
     let is_committed = |offset: Offset| {
         offset >= log.active_segment_base()

@@ -71,7 +71,7 @@ async fn find_obstacles(session: &Session, node: i32) -> Result<Vec<Obstacle>, F
     let cluster = session.cluster().await?;
     let is_broker = is_fenced(&cluster, node).await?.is_some();
     let quorum = match describe(&cluster).await {
-        // Nobody could move its leaderships.
+        // Without an active controller, the node's partitions would get no new leaders.
         Err(failure) if failure.exit() == Exit::Unreachable => {
             return Ok(vec![of_cluster(format!("no controller responds: {SILENT_CONTROLLERS}"))]);
         }
