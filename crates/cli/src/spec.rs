@@ -111,7 +111,7 @@ pub struct Table {
 impl Table {
     /// `path` leads from the view to the rows, through fields joined by dots; it is empty for the view itself.
     /// `columns` are paths from a row, separated by blanks, each written `[+][HEADER=]path`. A `+` marks a column that
-    /// only `-o wide` shows, and `HEADER=#path` counts a list.
+    /// only `-o wide` shows, `HEADER=#path` counts a list, and `HEADER=!path` shows a time with its milliseconds.
     pub const fn new(path: &'static str, columns: &'static str) -> Self {
         Self { path, columns, block: &[] }
     }

@@ -22,6 +22,12 @@ pub fn timestamp(ms: i64) -> String {
     humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_millis(ms.unsigned_abs())).to_string()
 }
 
+/// Like [`timestamp`], with the milliseconds.
+#[doc(hidden)]
+pub fn exact_timestamp(ms: i64) -> String {
+    timestamp(ms).replace('Z', &format!(".{:03}Z", ms % 1_000))
+}
+
 /// A duration in its two largest units, such as `3m 12s`.
 pub fn duration(ms: i64) -> String {
     let sign = if ms < 0 { "-" } else { "" };

@@ -42,7 +42,7 @@ impl Cells {
         }
         let is_time = TIME_ENDINGS.iter().any(|ending| column.path.ends_with(ending));
         let word = |value: &Value| match value.as_i64().filter(|_| is_time) {
-            Some(ms) => self.time(ms),
+            Some(ms) => self.time(ms, column.is_exact),
             None if value.is_mapping() && is_free_form => {
                 prose(&compact_json(value)).replace("\":", &format!("\":{BREAK}"))
             }
@@ -52,8 +52,8 @@ impl Cells {
         if cell.is_empty() { EMPTY.to_owned() } else { cell }
     }
 
-    fn time(&self, ms: i64) -> String {
-        let time = text::timestamp(ms);
+    fn time(&self, ms: i64, is_exact: bool) -> String {
+        let time = if is_exact { text::exact_timestamp(ms) } else { text::timestamp(ms) };
         match self.now_ms.saturating_sub(ms) {
             _ if ms == -1 => EMPTY.to_owned(),
             _ if ms < 0 => time,

@@ -71,6 +71,8 @@ pub(crate) struct Column {
     pub(crate) path: &'static str,
     /// Whether it shows the number of the values at `path`.
     pub(crate) is_count: bool,
+    /// Whether a time is shown with its milliseconds.
+    pub(crate) is_exact: bool,
 }
 
 /// Parses the columns of a [`Table`](crate::spec::Table).
@@ -81,8 +83,9 @@ pub(crate) fn columns(columns: &'static str, is_wide: bool) -> Vec<Column> {
         let (header, path) = text.split_once('=').unwrap_or((without_unit, text));
         Column {
             header: header.to_uppercase().replace('_', "-"),
-            path: path.trim_start_matches('#'),
+            path: path.trim_start_matches(['#', '!']),
             is_count: path.starts_with('#'),
+            is_exact: path.starts_with('!'),
         }
     };
     let shown = columns.split_whitespace().filter(|text| is_wide || !text.starts_with('+'));

@@ -118,7 +118,8 @@ fn fill(template: &'static str, cells: &Cells, row: &Value) -> Option<String> {
     for (words, path) in fields::placeholders(template) {
         text += &wrap::prose(words);
         if let Some(path) = path {
-            let cell = cells.of(row, &Column { header: String::new(), path, is_count: false });
+            let cell =
+                cells.of(row, &Column { header: String::new(), path, is_count: false, is_exact: false });
             has_value |= cell != EMPTY;
             text += &cell;
         }
