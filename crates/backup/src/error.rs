@@ -24,6 +24,9 @@ pub enum Error {
     /// The store refuses, for example because it is full.
     #[error("{0}")]
     Store(String),
+    /// The store has had points and is now empty or absent, as when its disk is not mounted.
+    #[error("{0}")]
+    Lost(String),
     /// Another process has published first.
     #[error("another backup writes to this store; this one continues from its point")]
     Overtaken,
@@ -41,12 +44,16 @@ impl Error {
         match self {
             Self::Source(error) => matches!(error.kind(), ErrorKind::Unreachable),
             Self::Unsettled(_) | Self::Outage(_) | Self::Overtaken => true,
-            Self::Denied(_) | Self::Store(_) | Self::Damage(_) | Self::Unusable(_) => false,
+            Self::Denied(_) | Self::Store(_) | Self::Lost(_) | Self::Damage(_) | Self::Unusable(_) => false,
         }
     }
 
     pub(crate) fn damage(name: &str, how: impl std::fmt::Display) -> Self {
         Self::Damage(format!("{name} is damaged: {how}"))
+    }
+
+    pub(crate) fn lost() -> Self {
+        Self::Lost("the store has had points, and is now empty; check that its disk is mounted".into())
     }
 
     pub(crate) fn missing(name: &str) -> Self {

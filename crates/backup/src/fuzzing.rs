@@ -1,8 +1,11 @@
 //! The private parsers, for the targets of `testing/fuzz`. Each function first makes the checksums fit.
 
+use bytes::Bytes;
+
 use crate::format::contents::Contents;
 use crate::format::entry::Head;
 use crate::format::pack::{OpenPack, Pack};
+use crate::format::supplement::Supplement;
 use crate::format::{Object, checksum, number_of};
 use crate::rules::coverage::Coverage;
 use crate::rules::merging::{Policy, Starts, plan};
@@ -20,22 +23,35 @@ pub fn read_entry(line: &[u8], changes: &[u8]) {
         let read = Head::decode(1, &written).and_then(|(head, body)| head.decode_changes(body));
         assert_eq!(read.ok().as_ref(), Some(&changes));
         let contents = Contents::default().with(changes);
-        let _ = Coverage::of(&contents).finish();
+        let _ = Coverage::of(&contents.chains).finish();
         let policy = Policy { pack_bytes_max: 1 << 20, small_packs_max: 0, frees_space: true };
         plan(&contents.packs, &Starts::of(&contents), policy);
     }
 }
 
-/// Reads a pack of so many `pieces`. Panics if its batches do not survive being packed again.
+/// Reads a pack of so many `pieces`, once as an intact object and once as a damaged one. Panics if its batches do not survive
+/// being packed again.
 pub fn read_pack(pieces: u32, mut content: Vec<u8>) {
-    let pack = Pack { object: Object::of(1, 0, &content), pieces, ..Pack::default() };
+    let mut pack = Pack { object: Object::of(1, 0, &content), pieces, ..Pack::default() };
     if let Some((rows, stored)) = content[pack.index_range().start as usize..].split_last_chunk_mut() {
         *stored = checksum(rows).to_be_bytes();
     }
-    let Ok(read) = pack.decode(content.into()) else { return };
+    let content = Bytes::from(content);
+    pack.decode(&content);
+    pack.decode(&content.slice(..content.len() / 2));
+    pack.object = Object::of(1, 0, &content);
+    let batches_of =
+        |pack: &Pack, content| pack.decode(&content).pieces.into_iter().flat_map(|it| it.1).flatten();
     let mut open = OpenPack::default();
-    read.iter().for_each(|(piece, batches)| open.add(*piece, batches));
-    let again =
-        open.close(1, 0).into_iter().flat_map(|(pack, content)| pack.decode(content).expect("it is new"));
-    assert!(again.flat_map(|(_, batches)| batches).eq(read.into_iter().flat_map(|(_, batches)| batches)));
+    for (piece, batches) in pack.decode(&content).pieces {
+        open.add(piece, &batches.expect("the object has its checksum"));
+    }
+    let again = open.close(1, 0).into_iter().flat_map(|(pack, content)| batches_of(&pack, content));
+    assert!(again.eq(batches_of(&pack, content)));
+}
+
+/// Reads the supplement of a snapshot. Panics if it does not survive being written.
+pub fn read_supplement(content: Vec<u8>) {
+    let Ok(read) = Supplement::decode(Object::default(), &content.into()) else { return };
+    assert_eq!(Supplement::decode(Object::default(), &read.0.encode(&read.1)).ok(), Some(read));
 }

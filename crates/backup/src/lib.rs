@@ -4,6 +4,7 @@
 //! ```text
 //! edge/                        sockets, directories and S3, behind the traits of world.rs
 //! writer/  restore/  verify    the rounds; a point as a data directory; the check of a store
+//! point                        what a point lacks after damage, and which one is whole
 //! source/  store               the requests to the brokers; the names and checksums of a store
 //! rules/                       the decisions of a round, as pure functions
 //! format/                      what a store holds
@@ -16,6 +17,7 @@
 //! - BK4: an object with the number N is first named by entry N. Once an entry leaves it out, no later one names it.
 //! - BK5: nothing is deleted before a published entry has taken the points that need it off the list.
 //! - BK6: the pieces of a chain follow each other in the order of the packs, and leave out no offset above its start.
+//! - BK7: a restore appends only batches that a checksum has proven, and succeeds only with all offsets of its topics.
 #![doc(hidden)]
 #![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm))]
 
@@ -23,6 +25,7 @@ pub mod edge;
 mod error;
 mod format;
 pub mod fuzzing;
+mod point;
 mod restore;
 mod rules;
 mod source;
@@ -34,7 +37,8 @@ mod writer;
 pub use error::Error;
 pub use format::entry::Head;
 pub use restore::{Restore, Restored};
-pub use store::{Choice, Store};
+pub use rules::selection::Topics;
+pub use store::{Choice, Filter, Store};
 pub use verify::{Verified, verify};
 pub use world::{Bucket, Connection, Host, Network, Pending};
 pub use writer::{Options, Writer};

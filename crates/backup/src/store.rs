@@ -1,6 +1,11 @@
 //! A store's entries and objects. Whatever comes out of it has passed its checksum.
 
+mod packs;
+mod points;
+
+use std::cell::Cell;
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::rc::Rc;
 
 use bytes::Bytes;
@@ -9,32 +14,36 @@ use fencepost_types::{LeaderEpoch, Offset};
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 
 use crate::error::{Error, Result};
-use crate::format::contents::{Changes, Contents};
+use crate::format::contents::{Changes, Contents, StoredMetadata};
 use crate::format::entry::{HEAD_BYTES_MAX, Head};
-use crate::format::pack::{Pack, Piece};
-use crate::format::{OBJECTS, Object, POINTS, checksum, name_in, number_of};
+use crate::format::supplement::Supplement;
+use crate::format::{NUMBER_MAX, OBJECTS, Object, POINTS, checksum, name_in, number_of};
 use crate::world::{Bucket, Host, Pending};
+pub(crate) use packs::Wanted;
+pub use points::{Choice, Filter};
 
 /// The most calls at a time that move few bytes, and that move a whole pack.
 pub(crate) const SMALL_CALLS_MAX: usize = 32;
 pub(crate) const LARGE_CALLS_MAX: usize = 4;
-/// The highest number that fits a name. No other writer prunes it in the middle of the test of conditional writes.
-const PROBE_NUMBER: u64 = 999_999_999_999;
+/// No other writer prunes this number in the middle of the test of conditional writes.
+const PROBE_NUMBER: u64 = NUMBER_MAX;
+/// An object counts as damaged after so many refusals, between which an entry could be read.
+const REFUSALS_MAX: usize = 4;
 
 #[derive(Clone)]
 pub struct Store {
     pub(crate) bucket: Rc<dyn Bucket>,
     pub(crate) host: Rc<dyn Host>,
+    /// The highest entry that has been read.
+    readable: Rc<Cell<u64>>,
 }
 
-/// Which point to restore.
-#[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
-pub enum Choice {
-    Newest,
-    Number(u64),
-    /// The newest whose time is not after this one.
-    At(i64),
+/// The source's metadata in a point.
+pub(crate) struct Described {
+    pub(crate) image: Image,
+    pub(crate) supplement: Supplement,
+    /// What is wrong with one of its two objects.
+    pub(crate) fault: Option<String>,
 }
 
 /// An entry, with the changes applied to its base.
@@ -46,82 +55,7 @@ pub(crate) struct Entry {
 
 impl Store {
     pub fn new(bucket: Rc<dyn Bucket>, host: Rc<dyn Host>) -> Self {
-        Self { bucket, host }
-    }
-
-    /// The points, oldest first, and what is wrong with the entries that cannot be read.
-    pub async fn list(&self) -> Result<(Vec<Head>, Vec<String>)> {
-        let numbers = self.listed().await?;
-        let (mut points, mut damaged) = (Vec::new(), Vec::new());
-        for pair in numbers.windows(2).filter(|pair| pair[0] + 1 < pair[1]) {
-            damaged.push((
-                pair[1] - 1,
-                format!("the entries between points {} and {} are missing", pair[0], pair[1]),
-            ));
-        }
-        let mut heads = self.heads(numbers.iter().copied()).enumerate();
-        while let Some((at, head)) = heads.next().await {
-            self.host.progress("listing", at as u64, numbers.len() as u64);
-            match head {
-                Ok(head) => points.extend(head.is_point.then_some(head)),
-                Err(Error::Damage(text)) => damaged.push((numbers[at], text)),
-                Err(error) => return Err(error),
-            }
-        }
-        // A writer may have pruned meanwhile.
-        let oldest = self.oldest().await?;
-        points.retain(|head| head.number >= oldest);
-        Ok((
-            points,
-            damaged.into_iter().filter(|(number, _)| *number >= oldest).map(|(_, text)| text).collect(),
-        ))
-    }
-
-    /// A damaged entry that might have been the chosen one is an error, so that nobody gets an older point unawares.
-    pub async fn find(&self, choice: Choice) -> Result<Head> {
-        let mut numbers = self.listed().await?;
-        let (time_ms, lack) = match choice {
-            Choice::Newest => (i64::MAX, "no point".to_owned()),
-            Choice::At(time_ms) => (time_ms, "no point from that time or before".to_owned()),
-            Choice::Number(number) => {
-                numbers.retain(|listed| *listed == number);
-                (i64::MAX, format!("no point {number}"))
-            }
-        };
-        let (oldest, newest) = (*numbers.first().unwrap_or(&1), *numbers.last().unwrap_or(&0));
-        let mut heads = self.heads((oldest..=newest).rev());
-        while let Some(head) = heads.try_next().await? {
-            self.host.progress("searching", newest - head.number, newest - oldest);
-            if head.is_point && head.time_ms <= time_ms {
-                return Ok(head);
-            }
-        }
-        Err(Error::Unusable(format!("the store has {lack}")))
-    }
-
-    /// The first number that is not pruned.
-    pub(crate) async fn oldest(&self) -> Result<u64> {
-        Ok(self.listed().await?.first().copied().unwrap_or(0))
-    }
-
-    /// The numbers that the newest readable entry has on the list. The first is among them even if its entry is missing.
-    async fn listed(&self) -> Result<Vec<u64>> {
-        let (mut numbers, mut unread) = (Vec::new(), Vec::new());
-        loop {
-            // All that the last listing has shown may have been pruned since.
-            let newer = self.numbers_after(numbers.last().copied().unwrap_or(0)).await?;
-            numbers.extend(&newer);
-            unread.extend(newer);
-            let Some(number) = unread.pop() else { return Ok(numbers) };
-            match self.head(number).await {
-                Ok(Head { oldest, .. }) => {
-                    numbers.retain(|number| *number > oldest);
-                    return Ok([vec![oldest], numbers].concat());
-                }
-                Err(Error::Damage(_)) => {}
-                Err(error) => return Err(error),
-            }
-        }
+        Self { bucket, host, readable: Rc::default() }
     }
 
     /// The numbers of the entries that exist above `number`, in order.
@@ -131,6 +65,21 @@ impl Store {
         numbers.retain(|found| *found > number);
         numbers.sort_unstable();
         Ok(numbers)
+    }
+
+    /// The names in `folder` whose numbers are at most `last`, and how many listings that took.
+    pub(crate) async fn names_up_to(&self, folder: &str, last: u64) -> Result<(Vec<String>, usize)> {
+        let (mut names, mut after, mut listings) = (Vec::new(), name_in(folder, 0), 0);
+        loop {
+            let (page, has_more) = self.bucket.list_page(folder, &after).await?;
+            listings += 1;
+            after = page.iter().map(|(name, _)| name).fold(&after, Ord::max).clone();
+            let found = page.into_iter().map(|(name, _)| name);
+            names.extend(found.filter(|name| number_of(name).is_some_and(|number| number <= last)));
+            if !has_more || number_of(&after) > Some(last) {
+                return Ok((names, listings));
+            }
+        }
     }
 
     /// The size of each object.
@@ -145,15 +94,21 @@ impl Store {
         stream::iter(numbers).map(|number| self.head(number)).buffered(SMALL_CALLS_MAX)
     }
 
-    async fn head(&self, number: u64) -> Result<Head> {
+    pub(crate) async fn head(&self, number: u64) -> Result<Head> {
         let name = name_in(POINTS, number);
         let beginning = self.bucket.read(&name, Some(0..HEAD_BYTES_MAX)).await?;
-        Ok(Head::decode(number, &beginning.ok_or_else(|| Error::missing(&name))?)?.0)
+        let beginning = beginning.ok_or_else(|| Error::missing(&name))?;
+        self.readable.update(|highest| highest.max(number));
+        Ok(Head::decode(number, &beginning)?.0)
     }
 
     /// Afterwards `base` is its full entry, which is read only if `base` was another.
     pub(crate) async fn entry(&self, number: u64, base: &mut Entry) -> Result<Entry> {
-        let (head, changes) = self.changes(number).await?;
+        self.apply(self.changes(number).await?, base).await
+    }
+
+    /// Like [`Self::entry`], for changes that have been read.
+    pub(crate) async fn apply(&self, (head, changes): (Head, Changes), base: &mut Entry) -> Result<Entry> {
         let Some(wanted) = head.base else {
             *base = Entry { head, contents: Contents::default().with(changes) };
             return Ok(base.clone());
@@ -168,46 +123,64 @@ impl Store {
         Ok(Entry { head, contents: base.contents.clone().with(changes) })
     }
 
-    async fn changes(&self, number: u64) -> Result<(Head, Changes)> {
+    pub(crate) async fn changes(&self, number: u64) -> Result<(Head, Changes)> {
         let name = name_in(POINTS, number);
         let content = self.bucket.read(&name, None).await?.ok_or_else(|| Error::missing(&name))?;
+        self.readable.update(|highest| highest.max(number));
         let (head, body) = Head::decode(number, &content)?;
         head.decode_changes(body).map(|changes| (head, changes))
     }
 
-    pub(crate) fn read(&self, object: Object) -> Pending<Bytes> {
-        let name = object.name();
-        // One more byte shows that it is too long, without reading all of it.
-        let reading = self.bucket.read(&name, Some(0..object.bytes.saturating_add(1)));
-        Box::pin(async move {
-            let content = reading.await?.ok_or_else(|| Error::missing(&name))?;
-            let is_intact = content.len() as u64 == object.bytes && checksum(&content) == object.checksum;
-            is_intact.then_some(content).ok_or_else(|| Error::damage(&name, "its checksum is wrong"))
-        })
+    pub(crate) async fn read(&self, object: Object) -> Result<Bytes> {
+        let content = self.read_unchecked(object).await?;
+        let is_intact = content.len() as u64 == object.bytes && checksum(&content) == object.checksum;
+        is_intact.then_some(content).ok_or_else(|| Error::damage(&object.name(), "its checksum is wrong"))
     }
 
-    pub(crate) async fn read_image(&self, snapshot: Object) -> Result<Image> {
-        read_snapshot(self.read(snapshot).await?, Offset(0), LeaderEpoch(0))
-            .map_err(|error| Error::damage(&snapshot.name(), error))
+    /// One more byte shows that it is too long, without reading all of it.
+    async fn read_unchecked(&self, object: Object) -> Result<Bytes> {
+        self.read_part(object, 0..object.bytes.saturating_add(1)).await
     }
 
-    /// The pieces of each of `packs`, in order. It reads `ahead` of them at a time.
-    pub(crate) fn read_packs<'a>(
-        &'a self,
-        packs: impl Iterator<Item = &'a Pack> + 'a,
-        ahead: usize,
-    ) -> impl Stream<Item = Result<Vec<(Piece, Bytes)>>> + Unpin + 'a {
-        let read = move |pack: &'a Pack| {
-            let reading = self.read(pack.object);
-            async move { pack.decode(reading.await?) }
+    /// Proves with a small read that the object is there, and has its size.
+    pub(crate) async fn touch(&self, object: Object) -> Result<()> {
+        let end =
+            self.read_part(object, object.bytes.saturating_sub(1)..object.bytes.saturating_add(1)).await?;
+        if end.len() == 1 { Ok(()) } else { Err(Error::damage(&object.name(), "its size is wrong")) }
+    }
+
+    /// A refusal is damage if it concerns only this object, as when it is archived or lies on a bad sector.
+    async fn read_part(&self, object: Object, range: Range<u64>) -> Result<Bytes> {
+        let (name, mut refusals) = (object.name(), 0);
+        loop {
+            let why = match self.bucket.read(&name, Some(range.clone())).await {
+                Err(Error::Store(why)) => why,
+                read => return read?.ok_or_else(|| Error::missing(&name)),
+            };
+            self.bucket.read(&name_in(POINTS, self.readable.get()), Some(0..1)).await?;
+            refusals += 1;
+            if refusals == REFUSALS_MAX {
+                return Err(Error::Damage(why));
+            }
+        }
+    }
+
+    /// Either object is enough for the image.
+    pub(crate) async fn read_metadata(&self, stored: &StoredMetadata) -> Result<Described> {
+        let mut supplement = Ok((Supplement::default(), None));
+        if let Some(object) = stored.supplement {
+            let read = self.read(object).await.and_then(|content| Supplement::decode(object, &content));
+            supplement = read.map(|(supplement, copy)| (supplement, Some(copy)));
+        }
+        let (snapshot, supplement, fault) = match (self.read(stored.snapshot).await, supplement) {
+            (Ok(snapshot), Ok((supplement, _))) => (snapshot, supplement, None),
+            (Ok(snapshot), Err(Error::Damage(fault))) => (snapshot, Supplement::default(), Some(fault)),
+            (Err(Error::Damage(fault)), Ok((supplement, Some(copy)))) => (copy, supplement, Some(fault)),
+            (Err(Error::Damage(_)), Err(error)) | (Err(error), _) | (_, Err(error)) => return Err(error),
         };
-        stream::iter(packs).map(read).buffered(ahead)
-    }
-
-    pub(crate) async fn read_index(&self, pack: &Pack) -> Result<Vec<Piece>> {
-        let name = pack.object.name();
-        let index = self.bucket.read(&name, Some(pack.index_range())).await?;
-        pack.decode_index(&index.ok_or_else(|| Error::missing(&name))?)
+        let image = read_snapshot(snapshot, Offset(0), LeaderEpoch(0))
+            .map_err(|error| Error::damage(&stored.snapshot.name(), error))?;
+        Ok(Described { image, supplement, fault })
     }
 
     /// Gives `content` back once it is durable. Errors: [`Error::Overtaken`] if the name has other content.
@@ -235,10 +208,12 @@ impl Store {
     }
 
     /// The refusal to create an entry twice is the only lock between writers, and some servers accept the condition and ignore it.
+    /// This also proves that new objects can be read.
     pub(crate) async fn check_conditional_writes(&self) -> Result<()> {
         let name = Object::of(PROBE_NUMBER, self.host.random(), &[]).name();
         self.bucket.create(&name, Bytes::from_static(b"first")).await?;
         let overwrites = self.bucket.create(&name, Bytes::from_static(b"second")).await;
+        let read = self.bucket.read(&name, None).await;
         // Without --keep, the credentials need not allow this.
         let _ = self.bucket.delete(&name).await;
         if overwrites? {
@@ -246,6 +221,9 @@ impl Store {
                 "the store ignores conditional writes (If-None-Match), so two backups could overwrite each other's points".into(),
             ));
         }
-        Ok(())
+        match read? {
+            Some(content) if content == "first" => Ok(()),
+            Some(_) | None => Err(Error::Store("the store does not give back what was written to it".into())),
+        }
     }
 }

@@ -50,6 +50,11 @@ pub trait Bucket {
     fn read(&self, name: &str, range: Option<Range<u64>>) -> Pending<Option<Bytes>>;
     /// The names and sizes in `folder` that sort after the name `after`, in any order.
     fn list(&self, folder: &str, after: &str) -> Pending<Vec<(String, u64)>>;
+    /// Like [`Self::list`], but it may give only the names that sort first. The flag says whether more may follow.
+    fn list_page(&self, folder: &str, after: &str) -> Pending<(Vec<(String, u64)>, bool)> {
+        let listing = self.list(folder, after);
+        Box::pin(async { Ok((listing.await?, false)) })
+    }
     /// An object that is gone already is no error.
     fn delete(&self, name: &str) -> Pending<()>;
     /// Removes what interrupted writes have left of the names in `folder` that sort before `before`.

@@ -10,6 +10,7 @@ mod audit;
 mod bucket;
 #[cfg(test)]
 mod cases;
+mod damage;
 mod judge;
 mod link;
 mod witness;
@@ -111,6 +112,10 @@ impl Process {
             assert!(error.may_pass() || matches!(error, Error::Store(_)), "the backup gives up: {error}");
         }
         taken.map(drop)
+    }
+
+    pub(crate) async fn rest(&mut self, ms: u64) {
+        self.writer.rest(ms as i64).await;
     }
 
     /// Panics unless a new point comes.

@@ -58,6 +58,9 @@
 //! 21. The offsets of a transactional group match its output, and a plain group skips nothing.
 //! 22. No producer of the source can go on under a transactional id that it knows, and no producer id is used again.
 //! 23. All that holds while the store lists it. Once the faults end, a new point comes.
+//! 24. After damage to the store and through interruptions, its restore is exact, or refuses and names the damage. A point that a
+//!     refusal or `verify` calls whole is whole.
+//! 25. After damage to the store, the next writer gives a whole point.
 //!
 //! While no process, disk or link to a controller fails:
 //!

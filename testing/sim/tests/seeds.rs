@@ -133,6 +133,9 @@ fn every_listed_point_of_a_backup_is_restored() {
         "backup: merging",
         "store: deletes from points",
         "restore: aborts a transaction",
+        "restore: is interrupted",
+        "restore: refuses",
+        "backup: mending",
     ] {
         assert!(notebooks.iter().any(|notebook| notebook.count(mark) > 0), "{mark} was not reached");
     }

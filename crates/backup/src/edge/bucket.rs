@@ -7,12 +7,13 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use bytes::Bytes;
 use fencepost_client::web::reqwest::Url;
-use futures_util::TryStreamExt;
-use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey as Key};
+use futures_util::{StreamExt, TryStreamExt};
+use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey as Key, Checksum};
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::prefix::PrefixStore;
@@ -30,11 +31,21 @@ use crate::world::{Bucket, Pending};
 const WRITER_RETRIES: Duration = Duration::from_secs(10);
 const READER_RETRIES: Duration = Duration::from_secs(60);
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
+/// `object_store` repeats no call to a directory, and no download that breaks late. These get so many attempts here.
+const ATTEMPTS_MAX: usize = 3;
+const ATTEMPT_PAUSE: Duration = Duration::from_millis(100);
+/// How many names S3 gives in one response.
+const PAGE_NAMES: usize = 1_000;
+
+type Names = Vec<(String, u64)>;
 
 struct Objects {
     store: Arc<dyn ObjectStore>,
     /// Set unless it is S3.
     directory: Option<PathBuf>,
+    /// The same bucket with a checksum in each upload, and whether it has demanded that, as it does with Object Lock. Other
+    /// servers than Amazon's may refuse the header.
+    with_checksums: Option<(Arc<dyn ObjectStore>, Arc<AtomicBool>)>,
 }
 
 /// `location` is a path, or `s3://BUCKET/PREFIX`. A directory is created only for one who `writes`.
@@ -58,7 +69,7 @@ fn directory(path: PathBuf, writes: bool) -> Opened {
     }
     fs::read_dir(&path)?;
     let store = Arc::new(LocalFileSystem::new_with_prefix(&path)?.with_fsync(true));
-    Ok(Objects { store, directory: Some(path) })
+    Ok(Objects { store, directory: Some(path), with_checksums: None })
 }
 
 /// Creates a directory and its missing parents durably, for this user alone.
@@ -82,9 +93,14 @@ fn s3(bucket_and_prefix: &str, writes: bool) -> Opened {
         max_retries: 1_000,
         retry_timeout: if writes { WRITER_RETRIES } else { READER_RETRIES },
     };
-    let store =
-        builder.with_bucket_name(bucket).with_retry(retries).with_http_connector(Connector).build()?;
-    Ok(Objects { store: Arc::new(PrefixStore::new(store, Path::parse(prefix)?)), directory: None })
+    let builder = builder.with_bucket_name(bucket).with_retry(retries).with_http_connector(Connector);
+    let prefix = Path::parse(prefix)?;
+    let open = |builder: AmazonS3Builder| {
+        builder.build().map(|store| Arc::new(PrefixStore::new(store, prefix.clone())) as Arc<dyn ObjectStore>)
+    };
+    let with_checksums = writes.then(|| open(builder.clone().with_checksum_algorithm(Checksum::SHA256)));
+    let with_checksums = with_checksums.transpose()?.map(|store| (store, Arc::default()));
+    Ok(Objects { store: open(builder)?, directory: None, with_checksums })
 }
 
 fn check_variables(
@@ -133,8 +149,8 @@ impl Objects {
     {
         // A write would create it again, perhaps where its disk should be mounted.
         if let Some(path) = self.directory.as_ref().filter(|path| !path.is_dir()) {
-            return Box::pin(std::future::ready(Err(Error::Outage(format!(
-                "the store {} is gone",
+            return Box::pin(std::future::ready(Err(Error::Lost(format!(
+                "the store {} is gone; check that its disk is mounted",
                 path.display()
             )))));
         }
@@ -146,6 +162,11 @@ impl Objects {
                 Err(error @ Failure::Generic { .. }) if is_remote => {
                     Err(Error::Outage(format!("{what}: {error}")))
                 }
+                Err(Failure::Generic { source, .. }) if source.to_string().contains("Unable to rename") => {
+                    Err(Error::Store(format!(
+                        "{what}: {source}; its file system needs hard links, and syncs of directories"
+                    )))
+                }
                 Err(Failure::Generic { source, .. }) => Err(Error::Store(format!("{what}: {source}"))),
                 Err(error) => Err(Error::Store(format!("{what}: {error}"))),
             }
@@ -153,37 +174,135 @@ impl Objects {
     }
 }
 
+async fn create(store: &dyn ObjectStore, path: &Path, content: Bytes) -> object_store::Result<bool> {
+    match store.put_opts(path, content.into(), PutMode::Create.into()).await {
+        Err(Failure::AlreadyExists { .. }) => Ok(false),
+        put => put.map(|_| true),
+    }
+}
+
+/// The outer error is one for which `object_store` has done all that can be done.
+async fn read_once(
+    store: &dyn ObjectStore,
+    path: &Path,
+    range: Option<Range<u64>>,
+) -> object_store::Result<object_store::Result<Option<Bytes>>> {
+    let start = range.as_ref().map_or(0, |range| range.start);
+    match store.get_opts(path, GetOptions::new().with_range(range)).await {
+        Ok(found) => Ok(found.bytes().await.map(Some)),
+        Err(Failure::NotFound { .. }) => Ok(Ok(None)),
+        // A range beyond the end is an error of the store, but damage to us.
+        Err(_) if store.head(path).await.is_ok_and(|found| found.size <= start) => Ok(Ok(Some(Bytes::new()))),
+        Err(error) => Err(error),
+    }
+}
+
+async fn repeat<T, F: Future<Output = object_store::Result<T>>>(
+    call: impl Fn() -> F,
+) -> object_store::Result<T> {
+    for _ in 1..ATTEMPTS_MAX {
+        if let Ok(result) = call().await {
+            return Ok(result);
+        }
+        tokio::time::sleep(ATTEMPT_PAUSE).await;
+    }
+    call().await
+}
+
+/// `object_store` would look at every file, and leave out one whose `stat` fails. Such a file has the size 0 here.
+fn list_directory(directory: &std::path::Path, folder: &str, after: &str) -> io::Result<Names> {
+    let files = match fs::read_dir(directory.join(folder)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+        files => files?,
+    };
+    let mut names = Vec::new();
+    for file in files {
+        let file = file?;
+        let name = format!("{folder}/{}", file.file_name().display());
+        if name.as_str() > after {
+            names.push((name, file.metadata().map_or(0, |found| found.len())));
+        }
+    }
+    Ok(names)
+}
+
+async fn list_bucket(
+    store: &dyn ObjectStore,
+    folder: &Path,
+    after: &Path,
+    count: usize,
+) -> object_store::Result<Names> {
+    let found = store.list_with_offset(Some(folder), after).take(count);
+    found.map_ok(|object| (object.location.into(), object.size)).try_collect().await
+}
+
+impl Objects {
+    /// At least the first `count` names, and whether more may follow.
+    fn list_first(&self, folder: &str, after: &str, count: usize) -> Pending<(Names, bool)> {
+        let (directory, after) = (self.directory.clone(), after.to_owned());
+        self.spawn("list", folder, move |store, folder| async move {
+            let Some(directory) = directory else {
+                let (after, store) = (after.into(), &*store);
+                let page = list_bucket(store, &folder, &after, count).await?;
+                // A directory bucket of Amazon's lists in no order.
+                return match (page.len() == count, page.is_sorted()) {
+                    (true, false) => Ok((list_bucket(store, &folder, &after, usize::MAX).await?, false)),
+                    (has_more, _) => Ok((page, has_more)),
+                };
+            };
+            let list = || {
+                let (directory, folder, after) = (directory.clone(), folder.clone(), after.clone());
+                async move {
+                    let listing = tokio::task::spawn_blocking(move || {
+                        list_directory(&directory, folder.as_ref(), &after)
+                    });
+                    listing
+                        .await?
+                        .map_err(|error| Failure::Generic { store: "directory", source: error.into() })
+                }
+            };
+            Ok((repeat(list).await?, false))
+        })
+    }
+}
+
 impl Bucket for Objects {
     fn create(&self, name: &str, content: Bytes) -> Pending<bool> {
+        let with_checksums = self.with_checksums.clone();
         self.spawn("write", name, |store, path| async move {
-            match store.put_opts(&path, content.into(), PutMode::Create.into()).await {
-                Err(Failure::AlreadyExists { .. }) => Ok(false),
-                put => put.map(|_| true),
+            let Some((other, is_demanded)) = with_checksums else {
+                return create(&*store, &path, content).await;
+            };
+            if !is_demanded.load(Relaxed) {
+                match create(&*store, &path, content.clone()).await {
+                    Err(error) if error.to_string().contains("InvalidRequest") => {}
+                    created => return created,
+                }
             }
+            create(&*other, &path, content).await.inspect(|_| is_demanded.store(true, Relaxed))
         })
     }
 
     fn read(&self, name: &str, range: Option<Range<u64>>) -> Pending<Option<Bytes>> {
+        let is_remote = self.directory.is_none();
         self.spawn("read", name, |store, path| async move {
-            let start = range.as_ref().map_or(0, |range| range.start);
-            match store.get_opts(&path, GetOptions::new().with_range(range)).await {
-                Ok(found) => found.bytes().await.map(Some),
-                Err(Failure::NotFound { .. }) => Ok(None),
-                // A range beyond the end is an error of the store, but damage to us.
-                Err(_) if store.head(&path).await.is_ok_and(|found| found.size <= start) => {
-                    Ok(Some(Bytes::new()))
+            let read = || async {
+                match read_once(&*store, &path, range.clone()).await {
+                    Err(last) if is_remote => Ok(Err(last)),
+                    read => read.flatten().map(Ok),
                 }
-                Err(error) => Err(error),
-            }
+            };
+            repeat(read).await.flatten()
         })
     }
 
-    fn list(&self, folder: &str, after: &str) -> Pending<Vec<(String, u64)>> {
-        let after = Path::from(after);
-        self.spawn("list", folder, |store, folder| async move {
-            let found = store.list_with_offset(Some(&folder), &after);
-            found.map_ok(|object| (object.location.into(), object.size)).try_collect().await
-        })
+    fn list(&self, folder: &str, after: &str) -> Pending<Names> {
+        let listing = self.list_first(folder, after, usize::MAX);
+        Box::pin(async { Ok(listing.await?.0) })
+    }
+
+    fn list_page(&self, folder: &str, after: &str) -> Pending<(Names, bool)> {
+        self.list_first(folder, after, PAGE_NAMES)
     }
 
     fn delete(&self, name: &str) -> Pending<()> {

@@ -11,6 +11,7 @@ use fencepost_storage::RESTORE_DIRECTORY;
 
 use super::bucket::create_private;
 use crate::error::{Error, Result};
+use crate::restore::WORK;
 
 /// Syncs at a time. They share the file system's commits.
 const SYNC_THREADS: usize = 32;
@@ -24,7 +25,7 @@ pub struct Directory {
 }
 
 impl Directory {
-    /// Takes a directory that is missing, is empty, or has only an unfinished restore.
+    /// Takes a directory that is missing, is empty, or has only an unfinished restore. It keeps what can be resumed.
     pub fn claim(path: &Path) -> Result<Self> {
         Self::try_claim(path)
             .map_err(|error| Error::Unusable(format!("cannot restore into {}: {error}", path.display())))
@@ -49,7 +50,10 @@ impl Directory {
             return Err(io::Error::other(format!("it is not empty; it has {}", other.display())));
         }
         create_private(&inner)?;
-        for child in found.into_iter().chain(children(&inner)?) {
+        if !inner.join(WORK).is_dir() {
+            found.extend(children(&inner)?);
+        }
+        for child in found {
             if child.is_dir() { fs::remove_dir_all(child)? } else { fs::remove_file(child)? }
         }
         if list.is_some() {
@@ -70,7 +74,8 @@ impl Directory {
     }
 
     fn try_finish(&self) -> io::Result<()> {
-        let written = children(&self.inner())?;
+        let (work, mut written) = (self.inner().join(WORK), children(&self.inner())?);
+        written.retain(|child| *child != work);
         let unsynced = Mutex::new(written.iter());
         let sync_some = || {
             std::iter::from_fn(|| unsynced.lock().expect("no sync panics").next())
@@ -80,6 +85,9 @@ impl Directory {
             let threads = Vec::from_iter((0..SYNC_THREADS).map(|_| scope.spawn(sync_some)));
             threads.into_iter().try_for_each(|thread| thread.join().expect("no sync panics"))
         })?;
+        if work.exists() {
+            fs::remove_dir_all(work)?;
+        }
         let names = Vec::from_iter(written.iter().filter_map(|child| child.file_name()?.to_str()));
         fs::write(self.path.join(MOVED), names.join("\n"))?;
         sync(&self.path.join(MOVED))?;

@@ -6,7 +6,8 @@ use async_trait::async_trait;
 use fencepost_client::TlsConfig;
 use fencepost_client::config::Store;
 use fencepost_client::web::{self, reqwest};
-use http_body_util::BodyExt;
+use futures_util::{StreamExt, stream};
+use http_body_util::{BodyExt, BodyStream, StreamBody};
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpResponseBody,
     HttpService,
@@ -16,6 +17,8 @@ use object_store::{ClientConfigKey, ClientOptions};
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a request may take beyond the time for its bytes.
 const PATIENCE: Duration = Duration::from_secs(30);
+/// A download that is silent for this long is broken off, while there is still time for a retry.
+const SILENCE_MAX: Duration = Duration::from_secs(15);
 /// A response gets the time for a whole pack.
 const RESPONSE_BYTES: usize = 16 << 20;
 /// A transfer that is slower than this counts as dead.
@@ -53,8 +56,15 @@ impl HttpService for Service {
         let response =
             sent.map_err(|late| HttpError::new(HttpErrorKind::Timeout, late))?.map_err(classify)?;
         let (status, headers) = (response.status(), response.headers().clone());
-        let mut response =
-            HttpResponse::new(HttpResponseBody::new(reqwest::Body::from(response).map_err(classify)));
+        let frames =
+            stream::unfold(BodyStream::new(reqwest::Body::from(response)), |mut frames| async move {
+                let frame = match tokio::time::timeout(SILENCE_MAX, frames.next()).await {
+                    Ok(frame) => frame?.map_err(classify),
+                    Err(late) => Err(HttpError::new(HttpErrorKind::Timeout, late)),
+                };
+                Some((frame, frames))
+            });
+        let mut response = HttpResponse::new(HttpResponseBody::new(StreamBody::new(frames.fuse())));
         (*response.status_mut(), *response.headers_mut()) = (status, headers);
         Ok(response)
     }

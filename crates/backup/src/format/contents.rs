@@ -33,6 +33,9 @@ pub(crate) struct Chain {
     /// All that was ever copied into it, and what of that it had at its first cut.
     pub(crate) bytes: u64,
     pub(crate) first_bytes: u64,
+    /// When it began, or when a renewal of it last began.
+    #[serde(default)]
+    pub(crate) began_ms: i64,
 }
 
 /// Enough to recognize a chain's last batch in the source.
@@ -59,6 +62,19 @@ pub(crate) struct StoredMetadata {
     pub(crate) withheld: Vec<String>,
     /// `fencepost.transaction.never.expire.prefixes`.
     pub(crate) never_expire: Vec<String>,
+    /// See [`super::supplement`]. Earlier releases write none.
+    #[serde(default)]
+    pub(crate) supplement: Option<Object>,
+}
+
+/// How far the passes over all packs have come, so that a restarted writer continues them.
+#[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Eq, Serialize)]
+pub(crate) struct Passes {
+    /// The place of the next pack to check for damage.
+    pub(crate) scrub_place: u64,
+    /// When the last search for erased records began, and the place of its next pack until it has ended.
+    pub(crate) erasure_ms: i64,
+    pub(crate) erasure_place: Option<u64>,
 }
 
 /// All that a restore and the next round need. As [`Changes`], a `None` in a map stands for a removal.
@@ -74,9 +90,17 @@ pub(crate) struct Contents<C = Chain, P = Pack> {
     pub(crate) renewals: BTreeMap<LogId, C>,
     /// By their place in the order in which a restore reads them.
     pub(crate) packs: BTreeMap<u64, P>,
+    #[serde(default)]
+    pub(crate) passes: Passes,
 }
 
 pub(crate) type Changes = Contents<Option<Chain>, Option<Pack>>;
+
+impl StoredMetadata {
+    pub(crate) fn objects(&self) -> impl Iterator<Item = Object> + use<> {
+        [self.snapshot].into_iter().chain(self.supplement)
+    }
+}
 
 impl Contents {
     pub(crate) fn take_id(&mut self) -> u64 {
@@ -85,8 +109,8 @@ impl Contents {
     }
 
     pub(crate) fn objects(&self) -> impl Iterator<Item = Object> {
-        let snapshot = self.metadata.iter().map(|metadata| metadata.snapshot);
-        snapshot.chain(self.packs.values().map(|pack| pack.object))
+        let metadata = self.metadata.iter().flat_map(StoredMetadata::objects);
+        metadata.chain(self.packs.values().map(|pack| pack.object))
     }
 
     pub(crate) fn changes_since(&self, base: &Self) -> Changes {
@@ -97,6 +121,7 @@ impl Contents {
             chains: changes(&base.chains, &self.chains),
             renewals: changes(&base.renewals, &self.renewals),
             packs: changes(&base.packs, &self.packs),
+            passes: self.passes,
         }
     }
 
@@ -108,6 +133,7 @@ impl Contents {
             chains: changed(self.chains, changes.chains),
             renewals: changed(self.renewals, changes.renewals),
             packs: changed(self.packs, changes.packs),
+            passes: changes.passes,
         }
     }
 }

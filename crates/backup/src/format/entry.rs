@@ -30,6 +30,15 @@ pub struct Head {
     pub partitions: u64,
     /// The size of the objects that it names.
     pub bytes: u64,
+    /// The number of topics that the backup was told to leave out.
+    #[serde(default)]
+    pub excluded_topics: u64,
+    /// Whether an unclean election could not be ruled out, so that it may lack records.
+    #[serde(default)]
+    pub is_doubtful: bool,
+    /// For how long the store keeps its points; `None` if its writer was not told.
+    #[serde(default)]
+    pub(crate) keep_ms: Option<i64>,
     /// False for saved progress, which cannot be restored.
     pub(crate) is_point: bool,
     /// The number and checksum of the full entry whose changes it lists; `None` if it is a full one itself.

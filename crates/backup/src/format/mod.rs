@@ -1,8 +1,10 @@
-//! What a store holds. Every later release must read it, so a change needs a new [`FORMAT`].
+//! What a store holds. Every later release must read it. A change needs a new [`FORMAT`], unless earlier releases can
+//! skip what it adds, and may drop it when they write.
 
 pub(crate) mod contents;
 pub(crate) mod entry;
 pub(crate) mod pack;
+pub(crate) mod supplement;
 
 use serde::{Deserialize, Serialize};
 use twox_hash::XxHash3_128;
@@ -10,8 +12,10 @@ use twox_hash::XxHash3_128;
 pub(crate) const FORMAT: u32 = 1;
 pub(crate) const POINTS: &str = "points";
 pub(crate) const OBJECTS: &str = "objects";
+/// The highest number that fits a name.
+pub(crate) const NUMBER_MAX: u64 = 999_999_999_999;
 
-/// A pack, or a snapshot of the metadata. Its name is made of numbers, so a store cannot lead to another path.
+/// A pack, a snapshot of the metadata, or its supplement. Its name is made of numbers, so a store cannot lead to another path.
 #[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub(crate) struct Object {
     /// The entry for which it was written.
@@ -33,6 +37,11 @@ impl Object {
 
 pub(crate) fn checksum(content: &[u8]) -> u128 {
     XxHash3_128::oneshot(content)
+}
+
+/// The `seed` binds the content to its place.
+pub(crate) fn short_checksum(seed: u64, content: &[u8]) -> u64 {
+    XxHash3_128::oneshot_with_seed(seed, content) as u64
 }
 
 /// Names sort as their numbers do.

@@ -2,20 +2,29 @@
 //!
 //! ```text
 //! the batches of each piece, unchanged
-//! for each piece: chain:u64 from_offset:i64 end_offset:i64 bytes:u32
+//! for each piece: checksum:u64
+//! for each piece, and for those checksums: chain:u64 from_offset:i64 end_offset:i64 bytes:u32
 //! checksum_of_that_index:u128
 //! ```
+//!
+//! The checksums of the pieces let a reader take only some of them, and tell which ones a damaged pack has kept. Earlier
+//! releases write none, and take them for a piece that no point needs.
 
 use std::ops::Range;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use fencepost_storage::FetchedBatches;
+use fencepost_types::LeaderEpoch;
 use serde::{Deserialize, Serialize};
 
-use super::{Object, checksum};
+use super::{Object, checksum, short_checksum};
 use crate::error::{Error, Result};
 
 const ROW_BYTES: usize = 28;
 const CHECKSUM_BYTES: usize = 16;
+const PIECE_CHECKSUM_BYTES: usize = 8;
+/// Stands for the chain in the row of the pieces' checksums.
+const NO_CHAIN: u64 = u64::MAX;
 /// How many of its pieces stand for a pack in an entry.
 const SAMPLES: u64 = 4;
 
@@ -36,6 +45,25 @@ pub(crate) struct Pack {
     pub(crate) pieces: u32,
     /// The chain and end offset of the pieces at evenly spaced bytes. They tell about how much of it is still needed.
     pub(crate) samples: [(u64, i64); SAMPLES as usize],
+}
+
+/// A piece in its pack.
+#[derive(Clone, Debug)]
+pub(crate) struct Row {
+    pub(crate) piece: Piece,
+    pub(crate) range: Range<u64>,
+    pub(crate) checksum: Option<u64>,
+}
+
+/// What a read of a pack has given.
+#[derive(Debug, Default)]
+pub(crate) struct Unpacked {
+    /// Each piece that was read, with its batches unless they are damaged. It is empty if the index is lost.
+    pub(crate) pieces: Vec<(Piece, Option<Bytes>)>,
+    /// What is wrong with the object.
+    pub(crate) fault: Option<String>,
+    /// Whether all of it was read, and has passed its checksum.
+    pub(crate) is_proven: bool,
 }
 
 /// A pack that is being filled.
@@ -66,7 +94,8 @@ impl OpenPack {
 
     /// The size of the object with one more piece of `bytes`.
     pub(crate) fn bytes_with(&self, bytes: usize) -> u64 {
-        (self.content.len() + bytes + (self.index.len() + 1) * ROW_BYTES + CHECKSUM_BYTES) as u64
+        let rows_bytes = (self.index.len() + 1) * (ROW_BYTES + PIECE_CHECKSUM_BYTES) + ROW_BYTES;
+        (self.content.len() + bytes + rows_bytes + CHECKSUM_BYTES) as u64
     }
 
     /// `None` if it is empty.
@@ -80,13 +109,22 @@ impl OpenPack {
             }
             (self.index[at].chain, self.index[at].end_offset)
         });
+        let mut position = 0;
+        for piece in &self.index {
+            let batches = &self.content[position..][..piece.bytes as usize];
+            position += batches.len();
+            self.content.put_u64(short_checksum(random as u64, batches));
+        }
+        let index_start = self.content.len();
+        let bytes = (index_start - batch_bytes) as u32;
+        self.index.push(Piece { chain: NO_CHAIN, from_offset: 0, end_offset: 0, bytes });
         for piece in &self.index {
             self.content.put_u64(piece.chain);
             self.content.put_i64(piece.from_offset);
             self.content.put_i64(piece.end_offset);
             self.content.put_u32(piece.bytes);
         }
-        let of_index = checksum(&self.content[batch_bytes..]);
+        let of_index = checksum(&self.content[index_start..]);
         self.content.put_u128(of_index);
         let object = Object::of(number, random, &self.content);
         Some((Pack { object, pieces: self.index.len() as u32, samples }, self.content.freeze()))
@@ -100,25 +138,91 @@ impl Pack {
         self.object.bytes.saturating_sub(index_bytes)..self.object.bytes
     }
 
-    /// Reads the bytes of [`Self::index_range`].
-    pub(crate) fn decode_index(&self, index: &[u8]) -> Result<Vec<Piece>> {
-        let damage = || Error::damage(&self.object.name(), "its index is wrong");
-        let (rows, stored) = index.split_last_chunk::<CHECKSUM_BYTES>().ok_or_else(damage)?;
-        let pieces = Vec::from_iter(rows.chunks_exact(ROW_BYTES).map(|mut row| Piece {
-            chain: row.get_u64(),
-            from_offset: row.get_i64(),
-            end_offset: row.get_i64(),
-            bytes: row.get_u32(),
-        }));
-        let is_intact = u128::from_be_bytes(*stored) == checksum(rows)
-            && pieces.iter().all(|piece| piece.bytes > 0)
-            && pieces.iter().map(|piece| u64::from(piece.bytes)).sum::<u64>() == self.index_range().start;
-        is_intact.then_some(pieces).ok_or_else(damage)
+    /// Where it has its index and the checksums of its pieces.
+    pub(crate) fn tail_range(&self) -> Range<u64> {
+        let checksums_bytes = u64::from(self.pieces.saturating_sub(1)) * PIECE_CHECKSUM_BYTES as u64;
+        self.index_range().start.saturating_sub(checksums_bytes)..self.object.bytes
     }
 
-    /// Splits the whole object, whose size has been checked.
-    pub(crate) fn decode(&self, mut content: Bytes) -> Result<Vec<(Piece, Bytes)>> {
-        let index = self.decode_index(&content[self.index_range().start as usize..])?;
-        Ok(index.into_iter().map(|piece| (piece, content.split_to(piece.bytes as usize))).collect())
+    /// Reads the bytes of [`Self::tail_range`].
+    pub(crate) fn decode_tail(&self, tail: &[u8]) -> Result<Vec<Row>> {
+        let damage = || Error::damage(&self.object.name(), "its index is wrong");
+        let index_start = self.index_range().start;
+        let (mut checksums, index) =
+            tail.split_at_checked((index_start - self.tail_range().start) as usize).ok_or_else(damage)?;
+        let (index, stored) = index.split_last_chunk::<CHECKSUM_BYTES>().ok_or_else(damage)?;
+        let (mut rows, mut position) = (Vec::new(), 0);
+        for mut row in index.chunks_exact(ROW_BYTES) {
+            let piece = Piece {
+                chain: row.get_u64(),
+                from_offset: row.get_i64(),
+                end_offset: row.get_i64(),
+                bytes: row.get_u32(),
+            };
+            let range = position..position + u64::from(piece.bytes);
+            position = range.end;
+            rows.push(Row { piece, range, checksum: None });
+        }
+        let is_intact = u128::from_be_bytes(*stored) == checksum(index)
+            && rows.iter().all(|row| row.piece.bytes > 0)
+            && position == index_start;
+        if let Some(last) = rows.pop_if(|row| row.piece.chain == NO_CHAIN)
+            && last.piece.bytes as usize == checksums.len()
+        {
+            rows.iter_mut().for_each(|row| row.checksum = checksums.try_get_u64().ok());
+        }
+        is_intact.then_some(rows).ok_or_else(damage)
+    }
+
+    /// Splits all that the store has of the object, and keeps what is intact.
+    pub(crate) fn decode(&self, content: &Bytes) -> Unpacked {
+        let own = content.slice(..content.len().min(self.object.bytes as usize));
+        let has_all = checksum(&own) == self.object.checksum && own.len() as u64 == self.object.bytes;
+        let tail = own.get(self.tail_range().start as usize..).unwrap_or_default();
+        let rows = match self.decode_tail(tail) {
+            Ok(rows) => rows,
+            Err(error) => return Unpacked::lost(&error),
+        };
+        let batches_of = |row: &Row| own.slice(row.range.start as usize..row.range.end as usize);
+        // Damage that no piece shows could be anywhere, for example in a leader epoch, which no batch's checksum covers.
+        let is_located = has_all || rows.iter().any(|row| self.shows_damage(row, batches_of(row)));
+        let pieces = rows.iter().map(|row| {
+            let batches = batches_of(row);
+            (row.piece, (has_all || (is_located && self.is_intact(row, &batches))).then_some(batches))
+        });
+        let is_proven = has_all && own.len() == content.len();
+        Unpacked { pieces: pieces.collect(), fault: (!is_proven).then(|| self.wrong_checksum()), is_proven }
+    }
+
+    /// Without a checksum of its own, a piece needs valid batches that leave out no offset, which proves their base offsets.
+    pub(crate) fn is_intact(&self, row: &Row, batches: &Bytes) -> bool {
+        if let Some(stored) = row.checksum {
+            return stored == short_checksum(self.object.random, batches);
+        }
+        let valid = FetchedBatches::check(batches.clone(), LeaderEpoch(i32::MAX));
+        let end_offset = valid.headers().try_fold(row.piece.from_offset, |end_offset, header| {
+            (header.base_offset.0 <= end_offset).then_some(header.next_offset().0)
+        });
+        valid.bytes().len() == batches.len() && end_offset == Some(row.piece.end_offset)
+    }
+
+    fn shows_damage(&self, row: &Row, batches: Bytes) -> bool {
+        if row.checksum.is_some() {
+            return !self.is_intact(row, &batches);
+        }
+        FetchedBatches::check(batches, LeaderEpoch(i32::MAX)).bytes().len() != row.piece.bytes as usize
+    }
+
+    pub(crate) fn wrong_checksum(&self) -> String {
+        Error::damage(&self.object.name(), "its checksum is wrong").to_string()
     }
 }
+
+impl Unpacked {
+    pub(crate) fn lost(why: &Error) -> Self {
+        Self { fault: Some(why.to_string()), ..Self::default() }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,17 +1,20 @@
 //! The logs of a restored node. They are written as a follower writes them, which also builds indexes and producer state.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
 use fencepost_broker::log_config;
 use fencepost_config::{BrokerConfig, ConfigView, TopicConfig, is_internal};
 use fencepost_metadata::Image;
-use fencepost_storage::{FetchedBatches, FlushScope, Log, LogConfig, LogDir, LogOffsets};
+use fencepost_storage::{Disk, FetchedBatches, FlushScope, Log, LogConfig, LogDir, LogOffsets};
 use fencepost_types::{LeaderEpoch, Millis, Now, Offset, ProducerId, TopicPartition};
 
+use super::resumption::{OldLog, PieceList};
 use crate::error::{Error, Result};
 use crate::format::contents::LogId;
-use crate::format::pack::Piece;
+use crate::format::entry::Head;
+use crate::format::short_checksum;
 use crate::rules::image::restored_epoch;
 use crate::store::Entry;
 
@@ -23,6 +26,7 @@ pub(super) struct Logs {
     pub(super) highest_producer_id: ProducerId,
     pub(super) now: Now,
     point_time: Millis,
+    disk: Arc<dyn Disk>,
 }
 
 pub(super) struct Restoring {
@@ -32,12 +36,13 @@ pub(super) struct Restoring {
     start_offset: Offset,
     gaps_end: Option<Offset>,
     first_timestamp: Option<Millis>,
+    pieces: PieceList,
 }
 
 impl Logs {
     /// `image` has a partition for each chain of the point.
     pub(super) fn open(
-        log_dir: &LogDir,
+        (log_dir, disk): (&LogDir, Arc<dyn Disk>),
         point: &Entry,
         image: &Image,
         view: ConfigView<'_>,
@@ -57,20 +62,44 @@ impl Logs {
                 let chain =
                     point.contents.chains.get(&id).ok_or_else(|| Error::missing(&name.to_string()))?;
                 let (start_offset, epoch) = (Offset(chain.start_offset), restored_epoch(chain));
+                let Head { cluster_id, number, checksum, .. } = &point.head;
+                let identity = format!("{cluster_id} {number} {checksum} {}", String::from(id));
+                let pieces = PieceList::new(&name.to_string(), short_checksum(0, identity.as_bytes()));
                 let mut log = log_dir.open_log(name, topic.id, config.clone(), now)?;
                 if chain.start_offset == chain.end_offset && start_offset > Offset(0) {
                     log.truncate_fully_and_start_at(start_offset, now)?;
                     log.ensure_directory(now)?;
                 }
-                all.insert(id, Restoring { log, epoch, start_offset, gaps_end: None, first_timestamp: None });
+                all.insert(
+                    id,
+                    Restoring { log, epoch, start_offset, gaps_end: None, first_timestamp: None, pieces },
+                );
             }
         }
-        Ok(Self { all, highest_producer_id: ProducerId::NONE, now, point_time: Millis(point.head.time_ms) })
+        Ok(Self {
+            all,
+            highest_producer_id: ProducerId::NONE,
+            now,
+            point_time: Millis(point.head.time_ms),
+            disk,
+        })
+    }
+
+    /// What an interrupted restore of the same point has left of this log.
+    pub(super) fn old_log(&self, id: LogId) -> Result<Option<OldLog>> {
+        let Restoring { log, pieces, .. } = &self.all[&id];
+        OldLog::open(&self.disk, &log.partition().to_string(), pieces.seed())
+    }
+
+    pub(super) fn compacted(&self) -> BTreeSet<LogId> {
+        let is_compacted =
+            |log: &Log| log.config().cleanup_policy.compact && !is_internal(&log.partition().topic);
+        self.all.iter().filter(|(_, restoring)| is_compacted(&restoring.log)).map(|(id, _)| *id).collect()
     }
 
     /// Appends the batches that reach above the log's start, and returns them.
-    pub(super) fn append(&mut self, id: LogId, piece: &Piece, mut bytes: Bytes) -> Result<Bytes> {
-        let Restoring { log, epoch, start_offset, gaps_end, first_timestamp } =
+    pub(super) fn append(&mut self, id: LogId, end_offset: i64, mut bytes: Bytes) -> Result<Bytes> {
+        let Restoring { log, epoch, start_offset, gaps_end, first_timestamp, pieces } =
             self.all.get_mut(&id).expect("each chain has a log");
         let mut batches = FetchedBatches::check(bytes.clone(), *epoch);
         if !log.has_directory() {
@@ -91,7 +120,7 @@ impl Logs {
             self.highest_producer_id = self.highest_producer_id.max(header.producer_id);
             (end, newest) = (header.next_offset(), newest.max(header.max_timestamp));
         }
-        if batches.bytes().len() != bytes.len() || end.0 != piece.end_offset {
+        if batches.bytes().len() != bytes.len() || end.0 != end_offset {
             return Err(Error::damage(
                 &format!("the copy of {}", log.partition()),
                 format!("no valid batch follows offset {end}"),
@@ -107,6 +136,7 @@ impl Logs {
             ticket.run()?;
             log.mark_synced(&ticket);
         }
+        pieces.add(&*self.disk, end_offset, &bytes)?;
         Ok(bytes)
     }
 

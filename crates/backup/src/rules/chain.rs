@@ -140,6 +140,11 @@ impl Chain {
         self.delete_retention_ms = delete_retention_ms;
     }
 
+    /// Whether it has batches, and has reached a cut with them.
+    pub(crate) fn is_settled(&self) -> bool {
+        self.last_batch.is_some() && self.first_copy.is_none()
+    }
+
     /// A chain keeps the values that the source's cleaner removes later. Copying it anew at each doubling bounds both its size
     /// and the work.
     pub(crate) fn has_doubled(&self, bytes_min: u64) -> bool {

@@ -1,5 +1,7 @@
 //! Builds the metadata of a standalone node from that of a point.
 
+use std::collections::BTreeMap;
+
 use fencepost_config::{ConfigResource, ResourceType, is_internal};
 use fencepost_metadata::features::{self, ELIGIBLE_LEADER_REPLICAS_VERSION};
 use fencepost_metadata::{Image, ImageFold, MetadataRecord, is_valid_topic_name};
@@ -7,7 +9,7 @@ use fencepost_records::persisted::{ConfigRecord, PartitionRecord};
 use fencepost_types::{BrokerId, LeaderEpoch, Uuid};
 
 use crate::error::{Error, Result};
-use crate::format::contents::{Chain, Contents};
+use crate::format::contents::{Chain, LogId};
 
 /// How far the leader epochs are raised. Clients may have seen later ones than the point, and a coordinator epoch must not fall.
 const EPOCH_MARGIN: i32 = 1_000;
@@ -28,6 +30,20 @@ pub(crate) fn setting(resource: &ConfigResource, key: &str, value: &str) -> Meta
     ConfigRecord { resource_type, resource_name, name: key.to_owned(), value: Some(value.to_owned()) }.into()
 }
 
+pub(crate) fn is_replication_key(key: &str) -> bool {
+    REPLICATION_KEYS.iter().any(|ending| key.ends_with(ending))
+}
+
+/// The records of `image`, without the topics that are not `kept` and their settings.
+pub(crate) fn with_topics(image: &Image, is_kept: impl Fn(&str) -> bool) -> Vec<MetadataRecord> {
+    let is_left_out = |record: &MetadataRecord| {
+        matches!(record, MetadataRecord::Topic(topic) if !is_kept(&topic.name))
+            || matches!(record, MetadataRecord::Config(set)
+                if set.resource_type == ResourceType::TOPIC.0 && !is_kept(&set.resource_name))
+    };
+    image.to_records().into_iter().map(|versioned| versioned.record).filter(|it| !is_left_out(it)).collect()
+}
+
 pub(crate) fn restored_epoch(chain: &Chain) -> LeaderEpoch {
     LeaderEpoch(chain.leader_epoch.saturating_add(EPOCH_MARGIN))
 }
@@ -35,7 +51,7 @@ pub(crate) fn restored_epoch(chain: &Chain) -> LeaderEpoch {
 /// The records of `source`, with one replica of each log. As after a clean shutdown, none has a leader until the node registers.
 pub(crate) fn standalone(
     source: &Image,
-    contents: &Contents,
+    chains: &BTreeMap<LogId, Chain>,
     (node_id, directory_id): (BrokerId, Uuid),
 ) -> Result<Vec<MetadataRecord>> {
     // The names become paths.
@@ -45,7 +61,7 @@ pub(crate) fn standalone(
         return Err(Error::Damage(format!("the point has a topic with the invalid name {}", topic.name)));
     }
     let kept = source.to_records().into_iter().map(|versioned| versioned.record).filter(suits_one_node);
-    let partitions = contents.chains.iter().map(|(log, chain)| PartitionRecord {
+    let partitions = chains.iter().map(|(log, chain)| PartitionRecord {
         partition_id: log.partition,
         topic_id: log.topic_id,
         replicas: vec![node_id.0],
@@ -62,7 +78,7 @@ pub(crate) fn standalone(
 fn suits_one_node(record: &MetadataRecord) -> bool {
     if let MetadataRecord::Config(set) = record {
         let is_of_logs = [ResourceType::TOPIC.0, ResourceType::BROKER.0].contains(&set.resource_type);
-        return !(is_of_logs && REPLICATION_KEYS.iter().any(|key| set.name.ends_with(key)));
+        return !(is_of_logs && is_replication_key(&set.name));
     }
     // That feature needs a `min.insync.replicas` for the whole cluster, which would overrule the files of a later one.
     !matches!(record, MetadataRecord::FeatureLevel(feature) if feature.name == ELIGIBLE_LEADER_REPLICAS_VERSION)

@@ -2,10 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use fencepost_config::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC};
+use fencepost_config::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC, is_internal};
 use fencepost_protocol::messages::MetadataResponse;
 use fencepost_types::Uuid;
 
+use super::selection::Topics;
 use crate::error::{Error, Result};
 use crate::format::contents::LogId;
 
@@ -27,6 +28,8 @@ pub(crate) struct Layout {
     pub(crate) logs: BTreeMap<LogId, Leader>,
     /// The topics that have a replica on another broker than these.
     pub(crate) short_of_replicas: BTreeSet<String>,
+    /// The most replicas of a partition of each topic.
+    pub(crate) replicas: BTreeMap<String, usize>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -74,9 +77,14 @@ pub(crate) fn join_stages(stages: Vec<Offsets>) -> std::result::Result<Offsets, 
     Ok(ends)
 }
 
+/// The end of a sentence that says why `topic` prevents a point.
+pub(crate) fn way_around(topic: &str) -> String {
+    if is_internal(topic) { String::new() } else { format!("; --exclude {topic} would leave that topic out") }
+}
+
 impl Layout {
-    /// Errors: a partition is offline, or the user may not read it.
-    pub(crate) fn of(response: MetadataResponse) -> Result<Self> {
+    /// It knows nothing of the `excluded` topics. Errors: a partition is offline, or the user may not read it.
+    pub(crate) fn of(response: MetadataResponse, excluded: &Topics) -> Result<Self> {
         let cluster_id = response.cluster_id.filter(|id| id.len() <= CLUSTER_ID_BYTES_MAX);
         let cluster_id =
             cluster_id.ok_or_else(|| Error::Unusable("the source has no usable cluster id".into()))?;
@@ -90,6 +98,9 @@ impl Layout {
         }
         for topic in response.topics {
             let name = topic.name.unwrap_or_default();
+            if excluded.matches(&name) {
+                continue;
+            }
             if topic.error_code != 0 || topic.partitions.is_empty() || topic.topic_id.is_zero() {
                 return Err(Error::Unsettled(format!("the topic {name} has no id or no partitions yet")));
             }
@@ -99,8 +110,11 @@ impl Layout {
             for partition in topic.partitions {
                 let log = LogId { topic_id: topic.topic_id, partition: partition.partition_index };
                 if !layout.brokers.contains_key(&partition.leader_id) {
-                    return Err(Error::Unsettled(format!("{name}-{} is offline", log.partition)));
+                    let why = format!("{name}-{} is offline", log.partition);
+                    return Err(Error::Unsettled(why + &way_around(&name)));
                 }
+                let replicas = layout.replicas.entry(name.clone()).or_default();
+                *replicas = partition.replica_nodes.len().max(*replicas);
                 if partition.replica_nodes.iter().any(|id| !layout.brokers.contains_key(id)) {
                     layout.short_of_replicas.insert(name.clone());
                 }

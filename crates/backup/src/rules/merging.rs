@@ -2,8 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use bytes::{Buf, Bytes};
+use fencepost_storage::FetchedBatches;
+use fencepost_types::LeaderEpoch;
+
 use crate::format::contents::Contents;
-use crate::format::pack::Pack;
+use crate::format::pack::{Pack, Piece};
 
 /// A point waits for a merge, which reads at most this many objects.
 const MERGED_MAX: usize = 128;
@@ -28,6 +32,26 @@ impl Starts {
 
     pub(crate) fn needs(&self, chain: u64, end_offset: i64) -> bool {
         self.0.get(&chain).is_some_and(|start_offset| end_offset > *start_offset)
+    }
+
+    pub(crate) fn needs_piece(&self, piece: &Piece) -> bool {
+        self.needs(piece.chain, piece.end_offset)
+    }
+
+    /// Whether the piece may have a batch that the source has deleted.
+    pub(crate) fn has_erased(&self, piece: &Piece) -> bool {
+        self.0.get(&piece.chain).is_none_or(|start_offset| piece.from_offset < *start_offset)
+    }
+
+    /// A needed piece without its batches below the log's start.
+    pub(crate) fn trim(&self, piece: Piece, mut batches: Bytes) -> (Piece, Bytes) {
+        let Some(&from_offset) = self.0.get(&piece.chain).filter(|_| self.has_erased(&piece)) else {
+            return (piece, batches);
+        };
+        let headers = FetchedBatches::check(batches.clone(), LeaderEpoch(i32::MAX)).headers();
+        let below = headers.take_while(|header| header.next_offset().0 <= from_offset);
+        batches.advance(below.map(|header| header.total_bytes()).sum());
+        (Piece { from_offset, bytes: batches.len() as u32, ..piece }, batches)
     }
 }
 
@@ -65,6 +89,9 @@ pub(crate) fn plan(packs: &BTreeMap<u64, Pack>, starts: &Starts, policy: Policy)
 
 #[cfg(test)]
 mod tests {
+    use fencepost_records::BatchBuilder;
+    use fencepost_types::{Millis, Offset};
+
     use super::*;
     use crate::format::Object;
 
@@ -86,6 +113,25 @@ mod tests {
         };
         assert_eq!([19, 20].map(|start| is_chosen(start, true)), [false, true]);
         assert_eq!([39, 40].map(|start| is_chosen(start, false)), [false, true]);
+    }
+
+    #[test]
+    fn a_piece_loses_the_batches_below_its_start() {
+        let batch = |offset| {
+            let mut batch = BatchBuilder::new(Offset(offset), LeaderEpoch(0));
+            (0..2).for_each(|_| batch.append(Millis(0), None, None, &[]));
+            batch.build().unwrap().into_bytes()
+        };
+        let batches = Bytes::from([batch(4), batch(6)].concat());
+        let piece = Piece { chain: 0, from_offset: 4, end_offset: 8, bytes: batches.len() as u32 };
+        for (start, kept) in [(3, &batches), (4, &batches), (5, &batches), (6, &batch(6)), (7, &batch(6))] {
+            let starts = Starts([(0, start)].into());
+            let expected = Piece { from_offset: start.max(4), bytes: kept.len() as u32, ..piece };
+            assert_eq!(starts.trim(piece, batches.clone()), (expected, kept.clone()));
+            assert_eq!([piece, expected].map(|it| starts.has_erased(&it)), [start > 4, false]);
+        }
+        assert!(Starts(BTreeMap::new()).has_erased(&piece));
+        assert_eq!([7, 8].map(|start| Starts([(0, start)].into()).needs_piece(&piece)), [true, false]);
     }
 
     #[test]

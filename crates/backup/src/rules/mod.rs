@@ -3,5 +3,8 @@
 pub(crate) mod chain;
 pub(crate) mod coverage;
 pub(crate) mod image;
+pub(crate) mod keeping;
 pub(crate) mod layout;
 pub(crate) mod merging;
+pub(crate) mod selection;
+pub(crate) mod settings;

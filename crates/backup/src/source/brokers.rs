@@ -11,13 +11,15 @@ use fencepost_protocol::messages::describe_topic_partitions_request::{Cursor, To
 use fencepost_protocol::messages::list_transactions_request::EventFilter;
 use fencepost_protocol::messages::list_transactions_response::Events;
 use fencepost_protocol::messages::{
-    DescribeTopicPartitionsRequest, ListTransactionsRequest, MetadataRequest, metadata_request,
+    DescribeTopicPartitionsRequest, ListTransactionsRequest, MetadataRequest, MetadataResponse,
+    metadata_request,
 };
 use fencepost_types::ErrorCode;
 use futures_util::future::try_join_all;
 
 use crate::error::{Error, Result};
 use crate::rules::layout::Layout;
+use crate::rules::selection;
 use crate::world::{Connection, Network};
 
 /// From version 10 on, it has topic ids.
@@ -28,17 +30,19 @@ pub(crate) struct Source {
     network: Rc<dyn Network>,
     /// The first is asked next. They take turns, because any one may be cut off from the others.
     addresses: VecDeque<String>,
+    excluded: selection::Topics,
 }
 
 /// While this lasts, no log has changed its leader or lost a record unnoticed.
 pub(crate) struct Brokers {
     pub(crate) layout: Layout,
     pub(crate) connections: BTreeMap<i32, Rc<dyn Connection>>,
+    pub(super) excluded: selection::Topics,
 }
 
 impl Source {
-    pub(crate) fn new(network: Rc<dyn Network>) -> Self {
-        Self { addresses: network.bootstrap().into(), network }
+    pub(crate) fn new(network: Rc<dyn Network>, excluded: selection::Topics) -> Self {
+        Self { addresses: network.bootstrap().into(), network, excluded }
     }
 
     /// Reads a layout on which all brokers agree.
@@ -46,7 +50,7 @@ impl Source {
         let address =
             self.addresses.pop_front().ok_or(ClientError::Config("no broker address is given".into()))?;
         self.addresses.push_back(address.clone());
-        let layout = self.network.connect(&address).await?.layout().await?;
+        let layout = Layout::of(self.network.connect(&address).await?.all_topics().await?, &self.excluded)?;
         let known = [self.network.bootstrap(), layout.brokers.values().cloned().collect()].concat();
         self.addresses.retain(|address| known.contains(address));
         for address in known {
@@ -56,8 +60,8 @@ impl Source {
         }
         let connections =
             try_join_all(layout.brokers.values().map(|address| self.network.connect(address))).await?;
-        let brokers =
-            Brokers { connections: layout.brokers.keys().copied().zip(connections).collect(), layout };
+        let connections = layout.brokers.keys().copied().zip(connections).collect();
+        let brokers = Brokers { connections, layout, excluded: self.excluded.clone() };
         brokers.confirm().await?;
         Ok(brokers)
     }
@@ -68,7 +72,7 @@ impl Brokers {
     pub(crate) async fn confirm(&self) -> Result<()> {
         let confirmations = self.connections.iter().map(|(id, connection)| async move {
             self.check_successors(&**connection).await?;
-            if connection.layout().await? != self.layout {
+            if Layout::of(connection.all_topics().await?, &self.excluded)? != self.layout {
                 return Err(Error::Unsettled(format!(
                     "broker {id} reports a change of brokers, topics or leaders"
                 )));
@@ -164,14 +168,14 @@ impl dyn Connection + '_ {
         }
     }
 
-    async fn layout(&self) -> Result<Layout> {
+    pub(super) async fn all_topics(&self) -> Result<MetadataResponse> {
         let request = MetadataRequest {
             topics: None,
             allow_auto_topic_creation: false,
             include_topic_authorized_operations: true,
             ..Default::default()
         };
-        Layout::of(self.call(&request, METADATA_VERSIONS).await?)
+        self.call(&request, METADATA_VERSIONS).await
     }
 }
 

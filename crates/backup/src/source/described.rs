@@ -15,11 +15,13 @@ use fencepost_records::persisted::{
 };
 use fencepost_types::{ErrorCode, Uuid};
 
-use super::brokers::check;
+use super::brokers::{Brokers, check};
 use crate::error::{Error, Result};
 use crate::format::checksum;
+use crate::format::supplement::Supplement;
 use crate::rules::image::{check_feature, setting};
 use crate::rules::layout::Layout;
+use crate::rules::selection::Topics;
 use crate::world::Connection;
 
 const RESOURCES_PER_REQUEST_MAX: usize = 500;
@@ -30,28 +32,33 @@ const LITERAL: i8 = 3;
 /// The end of a topic name that no ACL is expected to have.
 const PROBE: &str = "_fencepost-backup-probe";
 
-struct Description<'a> {
+pub(super) struct Description<'a> {
     broker: &'a dyn Connection,
-    records: Vec<MetadataRecord>,
-    withheld: Vec<String>,
+    pub(super) records: Vec<MetadataRecord>,
+    /// What the broker does not give out.
+    pub(super) withheld: Vec<String>,
+    pub(super) supplement: Supplement,
 }
 
-/// The records, and what the broker has withheld.
-pub(super) async fn describe(
-    broker: &dyn Connection,
-    layout: &Layout,
-) -> Result<(Vec<MetadataRecord>, Vec<String>)> {
-    let mut all = Description { broker, records: Vec::new(), withheld: Vec::new() };
+pub(super) async fn describe(brokers: &Brokers) -> Result<Description<'_>> {
+    let Brokers { layout, connections, excluded } = brokers;
+    let broker = &**connections.values().next().expect("a layout has a broker");
+    let mut all =
+        Description { broker, records: Vec::new(), withheld: Vec::new(), supplement: Supplement::default() };
+    if !excluded.is_empty() {
+        let names = broker.all_topics().await?.topics.into_iter().filter_map(|topic| topic.name);
+        all.supplement.excluded = names.filter(|name| excluded.matches(name)).collect();
+    }
     all.features().await?;
     all.records.extend(
         layout.topics.iter().map(|(id, name)| TopicRecord { name: name.clone(), topic_id: *id }.into()),
     );
-    all.acls().await?;
+    all.acls(excluded).await?;
     all.settings(layout).await?;
     all.quotas().await?;
     all.users().await?;
     all.withheld.sort();
-    Ok((all.records, all.withheld))
+    Ok(all)
 }
 
 impl Description<'_> {
@@ -80,7 +87,7 @@ impl Description<'_> {
 
     /// Also proves that the layout has all topics. Names that match the same patterns get the same decision, so one name for
     /// each pattern tells whether any is hidden.
-    async fn acls(&mut self) -> Result<()> {
+    async fn acls(&mut self, excluded: &Topics) -> Result<()> {
         let request = DescribeAclsRequest {
             resource_type_filter: ANY,
             resource_name_filter: None,
@@ -118,7 +125,7 @@ impl Description<'_> {
                 self.records.push(record.into());
             }
         }
-        self.broker.require_describe(probes.into_iter()).await
+        self.broker.require_describe(probes.into_iter().filter(|name| !excluded.matches(name))).await
     }
 
     async fn settings(&mut self, layout: &Layout) -> Result<()> {
@@ -144,6 +151,12 @@ impl Description<'_> {
                 let resource = ConfigResource::new(ResourceType(result.resource_type), result.resource_name);
                 check(result.error_code, || format!("describing the settings of {resource}"))?;
                 for config in result.configs.iter().filter(|config| is_set(resource.kind, config)) {
+                    if resource.kind == ResourceType::TOPIC
+                        && config.config_source != ConfigSource::Topic.code()
+                    {
+                        let keys = self.supplement.inherited.entry(resource.name.clone()).or_default();
+                        keys.insert(config.name.clone());
+                    }
                     match &config.value {
                         Some(value) => self.records.push(setting(&resource, &config.name, value)),
                         None => self.withheld.push(format!("the setting {} of {resource}", config.name)),

@@ -13,6 +13,7 @@ use super::offsets::DEBUGGING_REPLICA_ID;
 use crate::error::{Error, Result};
 use crate::format::contents::LogId;
 use crate::rules::chain::Break;
+use crate::rules::layout::way_around;
 
 /// How long a leader waits for its high watermark.
 const WAIT_MS: i32 = 200;
@@ -85,7 +86,14 @@ impl Brokers {
         if row.error_code == ErrorCode::OffsetOutOfRange.code() {
             return Ok(Err(Break::Purged));
         }
-        check(row.error_code, || format!("reading {}", self.layout.name(log)))?;
+        let checked = check(row.error_code, || format!("reading {}", self.layout.name(log)));
+        let is_damaged = [ErrorCode::CorruptMessage, ErrorCode::KafkaStorageError].map(ErrorCode::code);
+        match checked {
+            Err(Error::Unsettled(why)) if is_damaged.contains(&row.error_code) => {
+                return Err(Error::Unsettled(why + &way_around(self.layout.topic(log))));
+            }
+            checked => checked?,
+        }
         if row.diverging_epoch.end_offset >= 0 {
             return Ok(Err(Break::Diverged));
         }
@@ -96,7 +104,8 @@ impl Brokers {
         match batches.fault() {
             None => Ok(Ok((batches, row.high_watermark))),
             Some(fault) => {
-                Err(Error::Unsettled(format!("{} is damaged in the source: {fault}", self.layout.name(log))))
+                let why = format!("{} is damaged in the source: {fault}", self.layout.name(log));
+                Err(Error::Unsettled(why + &way_around(self.layout.topic(log))))
             }
         }
     }

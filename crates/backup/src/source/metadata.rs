@@ -14,12 +14,16 @@ use fencepost_types::{BrokerId, LeaderEpoch, Millis, Offset, Uuid};
 use super::brokers::Brokers;
 use super::described;
 use crate::error::{Error, Result};
-use crate::rules::image::{fold, setting};
+use crate::format::supplement::Supplement;
+use crate::rules::image::{fold, setting, with_topics};
+use crate::rules::layout::way_around;
+use crate::rules::selection::Topics;
 
 pub(crate) struct Metadata {
     /// It has neither brokers nor partitions, so that an election does not change it. What a topic inherits from a broker's
     /// own settings is set on the topic.
     image: Image,
+    pub(crate) supplement: Supplement,
     pub(crate) withheld: Vec<String>,
     pub(crate) never_expire: Vec<String>,
     pub(crate) cleaning: BTreeMap<Uuid, Cleaning>,
@@ -42,7 +46,7 @@ impl Brokers {
             if events.is_empty() {
                 continue;
             }
-            let image = exported(&events)?;
+            let (image, supplement) = exported(&events, &self.excluded)?;
             let topics =
                 BTreeMap::from_iter(image.topics().iter().map(|topic| (topic.id, topic.name.to_string())));
             if topics != self.layout.topics {
@@ -51,18 +55,24 @@ impl Brokers {
             }
             return Metadata::new(
                 image,
+                Supplement { replicas: self.layout.replicas.clone(), ..supplement },
                 Vec::new(),
                 named(&events, "never_expire").map(Into::into).collect(),
             );
         }
-        let first = self.connections.values().next().expect("a layout has a broker");
-        let (records, withheld) = described::describe(&**first, &self.layout).await?;
-        Metadata::new(fold(records)?, withheld, Vec::new())
+        let all = described::describe(self).await?;
+        let supplement = Supplement { replicas: self.layout.replicas.clone(), ..all.supplement };
+        Metadata::new(fold(all.records)?, supplement, all.withheld, Vec::new())
     }
 }
 
 impl Metadata {
-    fn new(image: Image, withheld: Vec<String>, never_expire: Vec<String>) -> Result<Self> {
+    fn new(
+        image: Image,
+        supplement: Supplement,
+        withheld: Vec<String>,
+        never_expire: Vec<String>,
+    ) -> Result<Self> {
         let statics = StaticConfig::default();
         let view = ConfigView { statics: &statics, configs: image.configs(), node_id: BrokerId::NONE };
         let (mut cleaning, mut unclean_topics) = (BTreeMap::new(), BTreeSet::new());
@@ -70,8 +80,9 @@ impl Metadata {
             let value = |key| view.topic_value(&topic.name, Scope::Topic.find(key)?);
             if value("remote.storage.enable").as_ref().and_then(Value::as_bool) == Some(true) {
                 return Err(Error::Unusable(format!(
-                    "the topic {} has tiered storage, which a backup cannot copy",
-                    topic.name
+                    "the topic {} has tiered storage, which a backup cannot copy{}",
+                    topic.name,
+                    way_around(&topic.name)
                 )));
             }
             let is_compacted =
@@ -83,7 +94,7 @@ impl Metadata {
                 unclean_topics.insert(topic.name.to_string());
             }
         }
-        Ok(Self { image, withheld, never_expire, cleaning, unclean_topics })
+        Ok(Self { image, supplement, withheld, never_expire, cleaning, unclean_topics })
     }
 
     pub(crate) fn snapshot(&self) -> Bytes {
@@ -92,7 +103,7 @@ impl Metadata {
     }
 }
 
-fn exported(events: &[Events]) -> Result<Image> {
+fn exported(events: &[Events], excluded: &Topics) -> Result<(Image, Supplement)> {
     let unreadable = |why: String| Error::Unusable(format!("the source's metadata cannot be read: {why}"));
     let mut snapshot = Vec::new();
     for part in named(events, "snapshot") {
@@ -100,14 +111,21 @@ fn exported(events: &[Events]) -> Result<Image> {
     }
     let image = read_snapshot(snapshot.into(), Offset(0), LeaderEpoch(0));
     let image = image.map_err(|error| unreadable(error.to_string()))?;
-    let all = image.to_records().into_iter().map(|versioned| versioned.record);
-    let mut records = Vec::from_iter(all.filter(|record| !is_about_a_node(record)));
+    let mut records = with_topics(&image, |topic| !excluded.matches(topic));
+    records.retain(|record| !is_about_a_node(record));
+    let names = image.topics().iter().map(|topic| topic.name.to_string());
+    let (excluded, kept): (BTreeSet<_>, BTreeSet<_>) = names.partition(|name| excluded.matches(name));
+    let mut supplement = Supplement { excluded, ..Supplement::default() };
     for (key, value) in named(events, "inherited").filter_map(|pair| pair.split_once('=')) {
-        let topics = image.topics().iter().map(|topic| ConfigResource::topic(&topic.name));
-        let heirs = topics.filter(|topic| image.configs().value(topic, key).is_none());
-        records.extend(heirs.map(|topic| setting(&topic, key, value)));
+        let topics = kept.iter().map(|name| ConfigResource::topic(name));
+        for heir in topics.filter(|topic| image.configs().value(topic, key).is_none()) {
+            records.push(setting(&heir, key, value));
+            supplement.inherited.entry(heir.name).or_default().insert(key.to_owned());
+        }
     }
-    fold(records)
+    let brokers = image.configs().of_kind(ResourceType::BROKER).filter(|(broker, _)| !broker.name.is_empty());
+    supplement.broker_keys = brokers.flat_map(|(_, values)| values.keys().cloned()).collect();
+    Ok((fold(records)?, supplement))
 }
 
 fn is_about_a_node(record: &MetadataRecord) -> bool {

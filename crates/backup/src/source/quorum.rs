@@ -17,19 +17,23 @@ impl Brokers {
     /// agreeing with each other. This waits until one of them has the controllers' metadata, for [`Self::confirm`] to compare.
     ///
     /// Without such a topic it asks nothing, so that points go on while the controllers are down.
-    pub(crate) async fn await_unclean_elections(&self, host: &dyn Host, metadata: &Metadata) -> Result<()> {
+    ///
+    /// Returns whether a doubt remains.
+    pub(crate) async fn await_unclean_elections(&self, host: &dyn Host, metadata: &Metadata) -> Result<bool> {
         let Some(topic) = self.layout.short_of_replicas.intersection(&metadata.unclean_topics).next() else {
-            return Ok(());
+            return Ok(false);
         };
         let doubt = format!("an absent broker may have become a leader of {topic} in an unclean election");
         let id = self.choose_witness().await?;
         match await_metadata(host, id, &*self.connections[&id]).await {
             // This right is optional. The refusal comes from a controller, so the broker is at least not cut off.
             Err(Error::Denied(_)) => {
-                host.warn(&format!("{doubt}; to rule that out, this user needs Describe on the cluster"));
-                Ok(())
+                host.warn(&format!(
+                    "{doubt}, so the point is marked as doubtful; to rule that out, this user needs Describe on the cluster"
+                ));
+                Ok(true)
             }
-            result => result.map_err(|why| {
+            result => result.map(|()| false).map_err(|why| {
                 Error::Unsettled(format!(
                     "{doubt}, and broker {id} may be cut off from the controllers: {why}"
                 ))

@@ -1,30 +1,43 @@
 //! The next entry, and the objects on their way to the store. After an error of the store it must be abandoned.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+mod rewriting;
+
+use std::collections::{BTreeSet, VecDeque};
 
 use bytes::Bytes;
-use futures_util::TryStreamExt;
+use futures_util::future::{OptionFuture, join4};
 
 use super::options::Options;
 use crate::error::{Error, Result};
 use crate::format::contents::{Contents, StoredMetadata};
 use crate::format::entry::Head;
 use crate::format::pack::{OpenPack, Piece};
-use crate::format::{Object, POINTS, checksum, name_in, number_of};
-use crate::rules::merging::{self, Starts};
+use crate::format::{NUMBER_MAX, Object, POINTS, checksum, name_in, number_of};
 use crate::source::metadata::Metadata;
-use crate::store::{Entry, LARGE_CALLS_MAX, SMALL_CALLS_MAX, Store};
+use crate::store::{Entry, LARGE_CALLS_MAX, Store};
 use crate::world::Pending;
 
 /// At least every so many entries, one is full.
 const FULL_EVERY: u64 = 64;
+/// However short `--keep` is, erased records are looked for no more often.
+const ERASURE_EVERY_MS_MIN: i64 = 1_000;
+/// After so many damaged entries in a row, a writer copies everything anew.
+const SKIPPED_MAX: usize = 4 * FULL_EVERY as usize;
 
 pub(super) struct Draft {
     store: Store,
-    /// The newest entry, and its full one. Their number is 0 in an empty store.
+    /// The number of the newest entry, or 0 in an empty store.
+    pub(super) newest: u64,
+    /// The newest entry that can be read, and its full one. Their number is 0 if there is none.
     pub(super) last: Entry,
     base: Entry,
     pub(super) contents: Contents,
+    /// What the next entry says of the store and of its cut.
+    pub(super) keep_ms: Option<i64>,
+    pub(super) is_doubtful: bool,
+    excluded_topics: u64,
+    /// The objects that were found damaged since its last point.
+    pub(super) damaged: BTreeSet<Object>,
     open: OpenPack,
     uploads: VecDeque<Pending<Bytes>>,
     /// The objects that no entry can name yet.
@@ -36,13 +49,30 @@ pub(super) struct Draft {
 }
 
 impl Draft {
-    /// Continues from entry `number`, which is 0 in an empty store.
-    pub(super) async fn load(store: &Store, number: u64) -> Result<Self> {
+    /// Continues after entry `newest`, which is 0 in an empty store.
+    pub(super) async fn load(store: &Store, newest: u64) -> Result<Self> {
         let mut base = Entry::default();
-        let last = if number == 0 { Entry::default() } else { store.entry(number, &mut base).await? };
-        let draft = Self {
+        let last = match newest {
+            0 => Entry::default(),
+            NUMBER_MAX => {
+                return Err(Error::Unusable(format!("no number follows {}", name_in(POINTS, newest))));
+            }
+            _ => match store.entry(newest, &mut base).await {
+                Err(Error::Damage(text)) => {
+                    base = Entry::default();
+                    readable_before(store, newest, &text).await?
+                }
+                entry => entry?,
+            },
+        };
+        Ok(Self {
             store: store.clone(),
+            newest,
             contents: last.contents.clone(),
+            keep_ms: last.head.keep_ms,
+            is_doubtful: false,
+            excluded_topics: 0,
+            damaged: BTreeSet::new(),
             last,
             base,
             open: OpenPack::default(),
@@ -50,49 +80,65 @@ impl Draft {
             unpublished: Vec::new(),
             unsaved_since_ms: None,
             saved: Vec::new(),
-        };
-        draft.check_objects(&store.objects().await?)?;
-        Ok(draft)
-    }
-
-    /// Every later point would need what the last entry needs. `found` has the size of each object in the store.
-    pub(super) fn check_objects(&self, found: &BTreeMap<String, u64>) -> Result<()> {
-        self.last.contents.objects().try_for_each(|object| match found.get(&object.name()) {
-            None => Err(Error::missing(&object.name())),
-            Some(bytes) if *bytes != object.bytes => Err(Error::damage(&object.name(), "its size is wrong")),
-            Some(_) => Ok(()),
         })
     }
 
-    /// Fails unless the store still ends with the last entry.
+    /// Fails unless the store still ends with the last entry. It also tries the oldest object that is in use, which a lifecycle
+    /// rule takes first. These are reads, because a listing costs as much as an upload.
     pub(super) async fn check_entries(&mut self) -> Result<()> {
-        let (last, full) = (self.last.head.number, self.base.head.number);
-        let numbers = self.store.numbers_after(full.saturating_sub(1)).await?;
-        match numbers.last().copied().unwrap_or(0) {
-            newest if newest > last => return Err(Error::Overtaken),
-            newest if newest < last => {
-                return Err(Error::Store(format!("the store has lost its entry {last}")));
-            }
-            _ => {}
+        let store = &self.store;
+        let confirm = async |head: &Head| match head.number {
+            0 => Ok(()),
+            number if store.head(number).await? == *head => Ok(()),
+            number => Err(Error::damage(&name_in(POINTS, number), "it has been replaced")),
+        };
+        let oldest = self.last.contents.objects().min();
+        let next = store.bucket.read(&name_in(POINTS, self.number()), Some(0..1));
+        let touch = OptionFuture::from(oldest.map(|object| store.touch(object)));
+        let (next, last, full, touched) =
+            join4(next, confirm(&self.last.head), confirm(&self.base.head), touch).await;
+        if next?.is_some() {
+            return Err(Error::Overtaken);
         }
-        if full > 0 && numbers.first() != Some(&full) {
-            self.store
-                .host
-                .warn(&format!("the store has lost its entry {full}, which the points up to {last} need"));
-            self.base = Entry::default();
+        last?;
+        match full {
+            Err(Error::Damage(text)) => self.distrust_entries(&text),
+            full => full?,
+        }
+        match touched.transpose() {
+            Err(Error::Damage(_)) => self.damaged.extend(oldest),
+            touched => _ = touched?,
         }
         Ok(())
     }
 
+    /// Makes the next entry a full one, which needs no other.
+    pub(super) fn distrust_entries(&mut self, fault: &str) {
+        self.store.host.warn(&format!("{fault}; the next point will not need that entry"));
+        self.base = Entry::default();
+    }
+
+    /// Whether its last entry is a point, and nothing is known against it.
+    pub(super) fn is_whole(&self) -> bool {
+        let is_hit =
+            !self.damaged.is_empty() && self.last.contents.objects().any(|it| self.damaged.contains(&it));
+        self.last.head.is_point && self.base.head.number > 0 && !is_hit
+    }
+
+    /// How often compacted logs are renewed, and all packs are searched for erased records; `None` if nothing is deleted.
+    pub(super) fn erasure_every_ms(&self) -> Option<i64> {
+        self.keep_ms.map(|keep_ms| keep_ms.max(ERASURE_EVERY_MS_MIN))
+    }
+
     pub(super) fn number(&self) -> u64 {
-        self.last.head.number + 1
+        self.newest + 1
     }
 
     /// Whether a point would differ from the last entry in more than its time.
     pub(super) fn has_news(&self) -> bool {
-        let (old, new) = (&self.last.contents, &self.contents);
-        !self.last.head.is_point
-            || self.base.head.number == 0
+        let (head, old, new) = (&self.last.head, &self.last.contents, &self.contents);
+        !self.is_whole()
+            || (head.keep_ms, head.is_doubtful) != (self.keep_ms, self.is_doubtful)
             || (&old.chains, &old.renewals, &old.packs, &old.metadata)
                 != (&new.chains, &new.renewals, &new.packs, &new.metadata)
     }
@@ -111,44 +157,27 @@ impl Draft {
     }
 
     pub(super) async fn set_metadata(&mut self, metadata: &Metadata) -> Result<()> {
-        let content = metadata.snapshot();
-        let snapshot = match &self.contents.metadata {
-            Some(stored) if stored.snapshot.checksum == checksum(&content) => stored.snapshot,
-            Some(_) | None => {
-                let object = Object::of(self.number(), self.store.host.random(), &content);
-                self.upload(object, content).await.map(|_| object)?
-            }
-        };
-        let (withheld, never_expire) = (metadata.withheld.clone(), metadata.never_expire.clone());
-        self.contents.metadata = Some(StoredMetadata { snapshot, withheld, never_expire });
+        let (old, content) = (self.contents.metadata.take(), metadata.snapshot());
+        let supplement = metadata.supplement.encode(&content);
+        self.contents.metadata = Some(StoredMetadata {
+            snapshot: self.keep_or_upload(old.as_ref().map(|old| old.snapshot), content).await?,
+            supplement: Some(self.keep_or_upload(old.and_then(|old| old.supplement), supplement).await?),
+            withheld: metadata.withheld.clone(),
+            never_expire: metadata.never_expire.clone(),
+        });
+        self.excluded_topics = metadata.supplement.excluded.len() as u64;
         Ok(())
     }
 
-    /// Replaces small and mostly dead packs until `deadline_ms`. The samples only choose them; their indexes say what stays.
-    pub(super) async fn merge(&mut self, options: &Options, deadline_ms: i64) -> Result<()> {
-        self.flush().await?;
-        let (store, starts) = (self.store.clone(), Starts::of(&self.contents));
-        let is_needed = |piece: &Piece| starts.needs(piece.chain, piece.end_offset);
-        let merges = merging::plan(&self.contents.packs, &starts, options.merging());
-        for (done, places) in (0..).zip(&merges) {
-            if done > 0 && store.host.elapsed_ms() >= deadline_ms {
-                break;
+    async fn keep_or_upload(&mut self, stored: Option<Object>, content: Bytes) -> Result<Object> {
+        if let Some(stored) = stored.filter(|stored| stored.checksum == checksum(&content)) {
+            if !self.damaged.contains(&stored) {
+                return Ok(stored);
             }
-            store.host.progress("merging", done, merges.len() as u64);
-            let packs = Vec::from_iter(places.iter().filter_map(|place| self.contents.packs.remove(place)));
-            if let [pack] = &packs[..]
-                && !store.read_index(pack).await?.iter().any(is_needed)
-            {
-                continue;
-            }
-            let mut pieces = store.read_packs(packs.iter(), SMALL_CALLS_MAX).try_concat().await?;
-            pieces.retain(|(piece, _)| is_needed(piece));
-            // The sort is stable. Pieces of one chain then share a row of the index.
-            pieces.sort_by_key(|(piece, _)| piece.chain);
-            pieces.into_iter().for_each(|(piece, batches)| self.open.add(piece, &batches));
-            self.close_pack(Some(places[0])).await?;
+            self.store.host.warn(&format!("{} is missing or damaged, and is written anew", stored.name()));
         }
-        Ok(())
+        let object = Object::of(self.number(), self.store.host.random(), &content);
+        self.upload(object, content).await.map(|_| object)
     }
 
     /// Publishes a point that was cut at `time_ms`, or else only the progress. The entries below `oldest` leave the list.
@@ -168,6 +197,9 @@ impl Draft {
             time_ms: time_ms.unwrap_or_else(|| self.store.host.wall().0),
             partitions: self.contents.chains.len() as u64,
             bytes: self.contents.objects().map(|object| object.bytes).sum(),
+            excluded_topics: self.excluded_topics,
+            is_doubtful: self.is_doubtful,
+            keep_ms: self.keep_ms,
             is_point: time_ms.is_some(),
             base: (!is_full).then_some((full.number, full.checksum)),
             oldest: oldest.unwrap_or(self.last.head.oldest).max(1),
@@ -185,10 +217,9 @@ impl Draft {
             }
             created => drop(created?),
         }
-        // The number may have been free only because it was pruned.
-        if !self.store.numbers_after(number).await?.is_empty() {
-            return Err(Error::Overtaken);
-        }
+        self.confirm_published().await?;
+        self.newest = number;
+        self.damaged.retain(|_| time_ms.is_none());
         (self.last, self.unsaved_since_ms) = (Entry { head, contents: self.contents.clone() }, None);
         if is_full {
             self.base = self.last.clone();
@@ -196,6 +227,24 @@ impl Draft {
         self.saved.extend(named);
         self.delete_superseded().await;
         Ok(())
+    }
+
+    /// The new entry's number may have been free only because it was pruned, or because the store was lost during the round.
+    async fn confirm_published(&self) -> Result<()> {
+        let number = self.number();
+        let mut found = self.store.numbers_after(self.newest.saturating_sub(1)).await?;
+        if found == [number] && self.newest > 0 {
+            found = self.store.numbers_after(0).await?;
+            if found == [number] {
+                self.store.delete(vec![name_in(POINTS, number)]).await?;
+                return Err(Error::lost());
+            }
+        }
+        match found.last() {
+            Some(last) if *last == number => Ok(()),
+            Some(last) if *last > number => Err(Error::Overtaken),
+            Some(_) | None => Err(Error::missing(&name_in(POINTS, number))),
+        }
     }
 
     /// Deletes what has died before any point needed it. Rounds that keep failing would otherwise fill the store.
@@ -249,4 +298,20 @@ impl Draft {
             None => Ok(Bytes::new()),
         }
     }
+}
+
+/// The newest entry before the `damaged` one that can be read. Its objects may have been pruned, so they need a check.
+async fn readable_before(store: &Store, damaged: u64, fault: &str) -> Result<Entry> {
+    let (mut numbers, mut base) = (store.numbers_after(0).await?, Entry::default());
+    if numbers.pop() != Some(damaged) {
+        return Err(Error::Overtaken);
+    }
+    store.host.warn(&format!("{fault}; the backup continues from an earlier entry"));
+    for number in numbers.into_iter().rev().take(SKIPPED_MAX) {
+        match store.entry(number, &mut base).await {
+            Err(Error::Damage(_)) => {}
+            entry => return entry,
+        }
+    }
+    Ok(Entry::default())
 }

@@ -1,12 +1,27 @@
 //! What a writer is told.
 
 use crate::rules::merging::Policy;
+use crate::rules::selection::Topics;
+
+/// The longest time between two prunings, and between two checks of old objects.
+const PRUNING_EVERY_MS: i64 = 300_000;
+const CHECK_EVERY_MS: i64 = 60_000;
 
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Options {
     /// For how long points are kept; `None` if nothing is ever deleted.
     pub keep_ms: Option<i64>,
+    /// Prunes even if the store has kept its points for much longer.
+    pub confirms_keep: bool,
+    /// Topics that are not copied. It must not name an internal one.
+    pub excluded: Topics,
+    /// How fast old objects are read to find damage. With 0, only their presence and sizes are checked.
+    pub scrub_bytes_per_second: u64,
+    /// A point of another writer stands for its own while it is younger than this.
+    pub standby_ms: i64,
+    /// The cluster of which the store is known to have had points. An empty store then counts as lost.
+    pub known_cluster_id: Option<String>,
     /// Topics that must stand still during a cut, as `__transaction_state` must.
     pub guarded: Vec<String>,
     /// How long a point may wait for renewals, and again for merges. After a longer round, merges get as long as that took.
@@ -26,6 +41,11 @@ impl Options {
     pub fn new(keep_ms: Option<i64>) -> Self {
         Self {
             keep_ms,
+            confirms_keep: false,
+            excluded: Topics::default(),
+            scrub_bytes_per_second: 256 << 10,
+            standby_ms: 0,
+            known_cluster_id: None,
             guarded: Vec::new(),
             chores_ms: 500,
             pack_bytes_max: 16 << 20,
@@ -38,6 +58,14 @@ impl Options {
     /// Four full responses fit one pack, with its index.
     pub(super) fn fetch_bytes_max(&self) -> u64 {
         self.pack_bytes_max / 4 - self.pack_bytes_max / 256
+    }
+
+    pub(super) fn pruning_every_ms(&self) -> i64 {
+        self.keep_ms.map_or(PRUNING_EVERY_MS, |keep_ms| PRUNING_EVERY_MS.min(keep_ms / 8))
+    }
+
+    pub(super) fn check_every_ms(&self) -> i64 {
+        self.pruning_every_ms().min(CHECK_EVERY_MS)
     }
 
     pub(super) fn merging(&self) -> Policy {

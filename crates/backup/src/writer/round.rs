@@ -7,7 +7,8 @@ use super::options::Options;
 use crate::error::{Error, Result};
 use crate::format::contents::{Chain, LogId};
 use crate::rules::chain::{Break, Fetched};
-use crate::rules::layout::Offsets;
+use crate::rules::keeping::is_due;
+use crate::rules::layout::{Offsets, way_around};
 use crate::source::brokers::Brokers;
 use crate::source::cut::Cut;
 use crate::source::fetch::{Position, Read};
@@ -96,15 +97,18 @@ impl Round<'_> {
 
     /// A renewal has gaps, so it must replace its chain before the cut (BK2).
     async fn renew(&mut self, deadline_ms: i64) -> Result<()> {
+        let every_ms = self.draft.erasure_every_ms();
         let (contents, phase) = (&mut self.draft.contents, Phase::Renewal(deadline_ms));
-        let mut logs = Vec::new();
+        let (mut logs, now_ms) = (Vec::new(), self.host.wall().0);
         for (log, chain) in &mut contents.chains {
             let is_compacted = self.metadata.cleaning[&log.topic_id].is_compacted;
+            // The source's cleaner may have removed values that must leave the store too.
+            let is_old = chain.is_settled() && every_ms.is_some_and(|ms| is_due(chain.began_ms, ms, now_ms));
             if contents.renewals.contains_key(log)
-                || (is_compacted && chain.has_doubled(self.options.renewed_bytes_min))
+                || (is_compacted && (is_old || chain.has_doubled(self.options.renewed_bytes_min)))
             {
-                // If the renewal breaks, the next one waits for another doubling.
-                chain.first_bytes = chain.bytes;
+                // If the renewal breaks, the next one waits for another doubling or period.
+                (chain.first_bytes, chain.began_ms) = (chain.bytes, now_ms);
                 logs.push(*log);
             }
         }
@@ -141,7 +145,7 @@ impl Round<'_> {
         if let Some(why) = self.copy(Phase::Tail, &cut.ends).await? {
             return Ok(Some(why));
         }
-        self.brokers.await_unclean_elections(self.host, self.metadata).await?;
+        self.draft.is_doubtful = self.brokers.await_unclean_elections(self.host, self.metadata).await?;
         self.brokers.confirm().await?;
         let contents = &mut self.draft.contents;
         if let Some((log, _)) = contents.chains.iter().find(|(log, chain)| chain.end_offset != cut.ends[log])
@@ -172,9 +176,15 @@ impl Round<'_> {
                 chain.delete_retention_ms = chain.delete_retention_ms.min(delete_retention_ms);
                 continue;
             }
-            let (id, end_offset) = (self.draft.contents.take_id(), start_offset);
-            let chain =
-                Chain { id, start_offset, end_offset, leader_epoch, delete_retention_ms, ..Chain::default() };
+            let chain = Chain {
+                id: self.draft.contents.take_id(),
+                start_offset,
+                end_offset: start_offset,
+                leader_epoch,
+                delete_retention_ms,
+                began_ms: self.host.wall().0,
+                ..Chain::default()
+            };
             self.chains(phase).insert(log, chain);
         }
         Ok(ends)
@@ -203,7 +213,8 @@ impl Round<'_> {
                 let taken = self.take(phase, log, read, fetched).await?;
                 has_advanced |= taken != Ok(false);
                 let Err(why) = taken else { continue };
-                broken = Some(format!("{} cannot be copied: {why}", self.brokers.layout.name(log)));
+                let (name, topic) = (self.brokers.layout.name(log), self.brokers.layout.topic(log));
+                broken = Some(format!("{name} cannot be copied: {why}{}", way_around(topic)));
                 if phase == Phase::Tail {
                     return Ok(broken);
                 }
@@ -225,7 +236,8 @@ impl Round<'_> {
                 let name = self.brokers.layout.name(*first);
                 return Err(Error::Unsettled(match reads.throttle_ms {
                     0 => format!(
-                        "the high watermark of {name} stays below its log end, as when replicas are missing"
+                        "the high watermark of {name} stays below its log end, as when replicas are missing{}",
+                        way_around(self.brokers.layout.topic(*first))
                     ),
                     _ => format!("a quota keeps this client from reading {name}"),
                 }));
@@ -297,6 +309,10 @@ impl Round<'_> {
         // Streams purges its topics all the time.
         if why != Break::Purged && phase == Phase::CatchUp {
             self.host.warn(&format!("{} is copied anew: {why}", self.brokers.layout.name(log)));
+        } else if matches!(why, Break::TooSlow(_)) {
+            let name = self.brokers.layout.name(log);
+            self.host
+                .warn(&format!("values that the source has removed from {name} stay in the store: {why}"));
         }
     }
 

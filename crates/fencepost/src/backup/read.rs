@@ -1,12 +1,17 @@
 //! `backup list` and `backup verify`.
 
+use std::io::{self, IsTerminal};
 use std::time::Duration;
 
 use clap::Args;
+use fencepost_backup::Filter;
 use fencepost_cli::prelude::*;
 use fencepost_inspect::text;
 
-use super::store::{Location, POINT_TABLE, Point, failure, millis};
+use super::store::{Location, POINT_TABLE, Point, failure, millis, tell_time};
+
+/// A week has over 100,000 points, and reading them all takes minutes.
+const SHOWN_ON_A_TERMINAL: usize = 20;
 
 fencepost_inspect::view! {
     struct Verification {
@@ -20,6 +25,8 @@ fencepost_inspect::view! {
         newest: Option<Point>,
         /// A sentence for each entry or object that is damaged or missing.
         damage: Vec<String>,
+        /// The newest point that no damage hits.
+        newest_whole: Option<Point>,
     }
 }
 
@@ -27,6 +34,18 @@ fencepost_inspect::view! {
 pub struct List {
     #[command(flatten)]
     store: Location,
+    /// Only so many of the newest [default: 20 in a table on a terminal, and otherwise all].
+    #[arg(long, value_name = "N")]
+    last: Option<usize>,
+    /// All points, also on a terminal.
+    #[arg(long, conflicts_with = "last")]
+    all: bool,
+    /// Only the points up to this time, which is UTC unless it has a zone.
+    #[arg(long, value_name = "TIME", value_parser = parse::time_ms, allow_hyphen_values = true)]
+    at: Option<i64>,
+    /// Only the points that have this topic.
+    #[arg(long, value_name = "TOPIC")]
+    topic: Option<String>,
 }
 
 #[derive(Args)]
@@ -40,14 +59,29 @@ pub struct Verify {
 
 impl Command for List {
     const SPEC: Spec = Spec::new("backup list", "List the points of a store, oldest first")
-        .examples(&[("See to which times you can go back", "backup list backups")])
+        .examples(&[
+            ("See to which times you can go back", "backup list backups --all"),
+            ("Find the last point that has a deleted topic", "backup list backups --topic orders --last 1"),
+        ])
         .prints::<Vec<Point>>(POINT_TABLE)
         .offline();
 
     async fn run(&self, session: &Session) -> Result<(), Failure> {
-        let (points, damage) = self.store.open(false)?.0.list().await.map_err(failure)?;
+        let is_table = matches!(session.format(), Format::Table | Format::Wide);
+        let is_shortened = is_table && io::stdout().is_terminal() && !self.all && self.last.is_none();
+        let mut filter = Filter::default();
+        filter.last = self.last.or(is_shortened.then_some(SHOWN_ON_A_TERMINAL));
+        filter.until_ms = self.at.inspect(|at_ms| tell_time(session, *at_ms));
+        filter.topic.clone_from(&self.topic);
+        let (points, damage) = self.store.open(false)?.0.list_some(&filter).await.map_err(failure)?;
+        let count = points.len();
         session.print(&Vec::from_iter(points.into_iter().map(Point::from)))?;
-        report(session, &damage)
+        if is_shortened && count == SHOWN_ON_A_TERMINAL {
+            session.flush()?;
+            session
+                .hint(format!("these are the last {count} points; --at, --last and --all show older ones"));
+        }
+        report(session, &damage, "`fencepost backup verify` says which points are whole")
     }
 }
 
@@ -56,7 +90,7 @@ impl Command for Verify {
         .examples(&[("Check that a backup is whole and recent", "backup verify backups --max-age 1m")])
         .prints::<Verification>(&[Table::new(
             "",
-            "points objects size_bytes newest.point newest.time_ms DAMAGED=#damage",
+            "points objects size_bytes newest.point TIME=!newest.time_ms DAMAGED=#damage",
         )])
         .offline()
         .threaded();
@@ -71,9 +105,16 @@ impl Command for Verify {
             objects: found.objects,
             size_bytes: found.bytes,
             newest: newest.cloned().map(Point::from),
+            newest_whole: found.newest_whole.clone().map(Point::from),
             damage: found.damage.clone(),
         })?;
-        report(session, &found.damage)?;
+        let whole = found.newest_whole.as_ref().map_or("no point is whole".to_owned(), |head| {
+            format!("the newest whole point is {}, of {}", head.number, text::exact_timestamp(head.time_ms))
+        });
+        report(session, &found.damage, &format!("{whole}; a backup copies anew what it finds damaged"))?;
+        if newest.is_some_and(|head| head.is_doubtful) {
+            session.warn("the newest point is doubtful: it lacks records if an absent broker had won an unclean election");
+        }
         let problem = match newest.map(|head| began_ms.saturating_sub(head.time_ms)) {
             None => "the store has no point".to_owned(),
             Some(age_ms) if self.max_age.is_some_and(|max| age_ms > millis(max)) => {
@@ -85,11 +126,10 @@ impl Command for Verify {
     }
 }
 
-fn report(session: &Session, damage: &[String]) -> Result<(), Failure> {
+fn report(session: &Session, damage: &[String], hint: &str) -> Result<(), Failure> {
     damage.iter().for_each(|text| session.warn(text));
     if damage.is_empty() {
         return Ok(());
     }
-    Err(Failure::found("the store is damaged")
-        .hint("unless its newest point is whole, begin a new store now"))
+    Err(Failure::found("the store is damaged").hint(hint))
 }

@@ -1,12 +1,12 @@
 //! `backup restore`.
 
 use clap::Args;
-use fencepost_backup::Choice;
 use fencepost_backup::edge::{Directory, Unsynced};
+use fencepost_backup::{Choice, Error, Topics};
 use fencepost_cli::prelude::*;
 use fencepost_server::{Storage, open_disk};
 
-use super::store::{Location, failure};
+use super::store::{Location, failure, tell_time};
 use crate::serve::{SettingsArguments, read_settings};
 
 fencepost_inspect::view! {
@@ -31,6 +31,10 @@ fencepost_inspect::view! {
         expiring_topics: Vec<String>,
         /// All that you should read before you start the node.
         warnings: Vec<String>,
+        /// The topics of the source that the backup or the restore was told to leave out.
+        left_out_topics: Vec<String>,
+        /// The source connectors of Kafka Connect that have offsets in the point.
+        source_connectors: Vec<String>,
     }
 }
 
@@ -43,9 +47,15 @@ pub struct Restore {
     /// Restore this point [default: the newest].
     #[arg(long, value_name = "N", conflicts_with = "at")]
     point: Option<u64>,
-    /// Restore the newest point up to this time, such as 2026-01-31T09:30:00Z.
+    /// Restore the newest point up to this time, such as 2026-01-31T09:30:00Z. It is UTC unless it has a zone.
     #[arg(long, value_name = "TIME", value_parser = parse::time_ms, allow_hyphen_values = true)]
     at: Option<i64>,
+    /// Restore only this topic and the internal ones. A final * stands for any ending. Can be repeated.
+    #[arg(long, value_name = "TOPIC", value_delimiter = ',')]
+    topic: Vec<String>,
+    /// Leave this topic out. A final * stands for any ending. Can be repeated.
+    #[arg(long, value_name = "TOPIC", value_delimiter = ',')]
+    exclude: Vec<String>,
     /// Turn retention off for the topics that it would shorten at the first start.
     #[arg(long)]
     keep_records: bool,
@@ -60,10 +70,14 @@ impl Command for Restore {
                     "Go back to before a mistake",
                     "backup restore backups -c server.properties --at 2026-01-31T09:30:00Z --keep-records",
                 ),
+                (
+                    "Get a deleted topic back",
+                    "backup restore backups --data beside --point 41 --topic orders",
+                ),
             ])
             .prints::<Restored>(&[Table::new(
                 "",
-                "point time_ms directory cluster_id topics finished_transactions aborted_transactions",
+                "point TIME=!time_ms directory cluster_id topics finished_transactions aborted_transactions",
             )])
             .offline()
             .threaded();
@@ -77,12 +91,21 @@ impl Command for Restore {
         }
         let (store, operator) = self.store.open(false)?;
         let choice = self.point.map(Choice::Number).or(self.at.map(Choice::At)).unwrap_or(Choice::Newest);
-        let restore = fencepost_backup::Restore::find(&store, choice).await.map_err(failure)?;
+        self.at.inspect(|at_ms| tell_time(session, *at_ms));
+        let (included, excluded) = (Topics::new(&self.topic), Topics::new(&self.exclude));
+        let restore = fencepost_backup::Restore::find_topics(&store, choice, included, excluded).await;
+        let restore = restore.map_err(failure)?;
         restore.check_settings(&settings.broker).map_err(failure)?;
         let directory = Directory::claim(path).map_err(failure)?;
         let disk = Unsynced::over(open_disk(&Storage::Directory(directory.inner())).map_err(Failure::local)?);
-        let done = restore.write(disk, &settings.broker, self.keep_records).await.map_err(failure)?;
+        let done = restore.write_unfinished(disk, &settings.broker, self.keep_records).await;
         operator.end_step();
+        let done = done.map_err(|error| {
+            let can_go_on = matches!(error, Error::Outage(_) | Error::Store(_) | Error::Lost(_));
+            let hint =
+                format!("run the command again with --point {}, and it continues", restore.point().number);
+            if can_go_on { Failure::local(error).hint(hint) } else { failure(error) }
+        })?;
         let syncing = session.progress("syncing", None);
         directory.finish().map_err(failure)?;
         drop(syncing);
@@ -97,6 +120,8 @@ impl Command for Restore {
             aborted_transactions: done.aborted,
             exempt_ids: done.exempt,
             expiring_topics: done.expiring.into_iter().collect(),
+            left_out_topics: done.left_out.into_iter().collect(),
+            source_connectors: done.connectors.into_iter().collect(),
             warnings: done.warnings,
         };
         restored.warnings.extend(self.warnings(&restored));
@@ -118,7 +143,17 @@ impl Restore {
         };
         let exemption = "these transactional ids are not fenced, and their owners must resume from a checkpoint that was \
                          complete before the point";
-        let lists = [(retention, &restored.expiring_topics), (exemption, &restored.exempt_ids)];
+        let left_out = "these topics are left out, so a transaction that wrote to them has only its other records, the groups \
+                        that wrote them will not write them again, and the groups that read them lose those offsets";
+        let connectors = "these source connectors skip rows in silence if their source has forgotten what they acknowledged \
+                          after the point, as a replication slot of PostgreSQL does; follow \"Sources that forget\" in \
+                          `fencepost help backups` before you start them";
+        let lists = [
+            (retention, &restored.expiring_topics),
+            (exemption, &restored.exempt_ids),
+            (left_out, &restored.left_out_topics),
+            (connectors, &restored.source_connectors),
+        ];
         let filled = lists.into_iter().filter(|(_, names)| !names.is_empty());
         filled.map(|(text, names)| format!("{text}: {}", names.join(", "))).collect()
     }

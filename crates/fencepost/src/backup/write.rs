@@ -1,20 +1,16 @@
 //! `backup take` and `backup run`.
 
 use std::rc::Rc;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 use std::time::Duration;
 
-use axum::Router;
-use axum::http::header::CONTENT_TYPE;
-use axum::routing::get;
 use clap::Args;
-use fencepost_backup::{Choice, Error, Host, Options, Writer};
+use fencepost_backup::{Choice, Error, Head, Host, Options, Store, Topics, Writer};
 use fencepost_cli::prelude::*;
+use fencepost_config::is_internal;
 use fencepost_inspect::text;
-use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
 
+use super::metrics::{Metrics, Standing};
 use super::operator::Operator;
 use super::store::{Location, POINT_TABLE, Point, failure, millis};
 
@@ -22,6 +18,8 @@ use super::store::{Location, POINT_TABLE, Point, failure, millis};
 const IDLE_MS: i64 = 60_000;
 /// `take` runs seldom, and so has more to merge and to renew.
 const TAKE_CHORES_MS: i64 = 60_000;
+/// `take` tries so many points, if it finds damage in each.
+const TAKES_MAX: usize = 3;
 /// A round is not called slow below this time, and a failed one is not repeated sooner.
 const SECOND_MS: i64 = 1_000;
 
@@ -29,9 +27,18 @@ const SECOND_MS: i64 = 1_000;
 struct Writing {
     #[command(flatten)]
     store: Location,
-    /// Delete the points that are older than this, except the newest [default: nothing is deleted].
+    /// Delete the points that no time within this needs [default: nothing is deleted].
     #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
     keep: Option<Duration>,
+    /// Confirm a --keep that is less than half of the store's last one.
+    #[arg(long, short = 'y')]
+    yes: bool,
+    /// Leave this topic out. A final * stands for any ending. Can be repeated.
+    #[arg(long, value_name = "TOPIC", value_delimiter = ',')]
+    exclude: Vec<String>,
+    /// How much of the store to read each second, to find damage. With 0, only missing objects are found.
+    #[arg(long, value_name = "SIZE", default_value = "256KiB", value_parser = parse::size)]
+    scrub_rate: u64,
     /// A quiet topic that describes others, such as _schemas: it must not change during a cut. Can be repeated.
     #[arg(long, value_name = "TOPIC", value_delimiter = ',')]
     guard: Vec<String>,
@@ -59,10 +66,41 @@ pub struct Run {
 }
 
 impl Writing {
-    fn options(&self) -> Options {
+    fn options(&self) -> Result<Options, Failure> {
+        if let Some(topic) = self.exclude.iter().find(|topic| is_internal(topic)) {
+            return Err(Failure::usage(format!("--exclude cannot leave out the internal topic {topic}")));
+        }
         let mut options = Options::new(self.keep.map(millis));
         options.guarded.clone_from(&self.guard);
-        options
+        options.excluded = Topics::new(&self.exclude);
+        options.confirms_keep = self.yes;
+        options.scrub_bytes_per_second = self.scrub_rate;
+        options.known_cluster_id = self.store.memory().and_then(|memory| memory.cluster_id());
+        Ok(options)
+    }
+
+    /// Returns why it could not.
+    fn remember(&self, head: &Head) -> Option<String> {
+        let Some(memory) = self.store.memory() else { return Some("this user has no home".into()) };
+        memory.remember(&head.cluster_id).err().map(|error| error.to_string())
+    }
+
+    /// How to go on after [`Error::Lost`].
+    fn new_beginning(&self) -> String {
+        let file = self.store.memory().map(|memory| memory.path).filter(|path| path.exists());
+        let removal = file.map(|path| format!("remove {}, and ", path.display())).unwrap_or_default();
+        format!("to begin a new store there, {removal}start the backup again")
+    }
+
+    fn warn_of_unconfirmed(&self, operator: &Operator, writer: &Writer) {
+        if let Some((kept_ms, keep)) = writer.unconfirmed_keep_ms().zip(self.keep) {
+            operator.warn(&format!(
+                "nothing is deleted, because --keep is {} and the store has kept its points for {}; to confirm the shorter \
+                 time, run `fencepost backup take` once with these options and --yes",
+                text::duration(millis(keep)),
+                text::duration(kept_ms)
+            ));
+        }
     }
 }
 
@@ -76,15 +114,44 @@ impl Command for Take {
         .threaded();
 
     async fn run(&self, session: &Session) -> Result<(), Failure> {
-        let (cluster, mut options) = (session.cluster().await?, self.writing.options());
+        let (mut options, cluster) = (self.writing.options()?, session.cluster().await?);
         options.chores_ms = TAKE_CHORES_MS;
+        // A script may well move a single point away, and use the place again.
+        let known = options.known_cluster_id.take_if(|_| self.writing.keep.is_none());
         let (store, operator) = self.writing.store.open(true)?;
         let mut writer = Writer::new(store, Rc::new(cluster), options);
-        let taken = writer.take(millis(self.patience), 0).await;
+        let taken = self.take_whole(&mut writer).await;
         warn_of_withheld(&operator, writer.withheld());
+        self.writing.warn_of_unconfirmed(&operator, &writer);
+        let has_begun_anew = writer.has_found_empty_store();
         writer.close().await;
         operator.end_step();
-        session.print(&Point::from(taken.map_err(failure)?.0))
+        let head = taken?;
+        if has_begun_anew && known.as_ref() == Some(&head.cluster_id) {
+            session.warn("the store has had points, and was empty now; if that is a surprise, check that its disk is mounted");
+        }
+        // A single point is worth having without it.
+        self.writing.remember(&head);
+        session.print(&Point::from(head))
+    }
+}
+
+impl Take {
+    async fn take_whole(&self, writer: &mut Writer) -> Result<Head, Failure> {
+        for _ in 0..TAKES_MAX {
+            let (head, _) = match writer.take(millis(self.patience), 0).await {
+                Err(error @ Error::Lost(_)) => {
+                    return Err(Failure::found(error).hint(self.writing.new_beginning()));
+                }
+                taken => taken.map_err(failure)?,
+            };
+            writer.finish().await;
+            if writer.is_whole() {
+                return Ok(head);
+            }
+        }
+        Err(Failure::found("a point was written, but the store is damaged or cannot be read")
+            .hint("`fencepost backup verify` says which points are whole"))
     }
 }
 
@@ -114,56 +181,87 @@ impl Command for Run {
 
 impl Run {
     async fn write_points(&self, session: &Session) -> Result<(), Failure> {
-        let (cluster, every_ms) = (session.cluster().await?, millis(self.every));
+        let (mut options, cluster) = (self.writing.options()?, session.cluster().await?);
+        let (every_ms, round_ms) = (millis(self.every), millis(self.every).max(SECOND_MS));
+        options.standby_ms = every_ms + SECOND_MS;
         let (store, operator) = self.writing.store.open(true)?;
-        let newest_ms = Arc::new(AtomicI64::new(0));
-        if let Some(address) = &self.metrics {
-            // A restart must not make an old point look new, so one that cannot be read counts as from 1970.
-            match store.find(Choice::Newest).await {
-                Ok(head) => newest_ms.store(head.time_ms, Relaxed),
-                Err(Error::Unusable(_)) => newest_ms.store(text::now_ms(), Relaxed),
-                Err(_) => {}
-            }
-            serve_metrics(session, address, Arc::clone(&newest_ms)).await?;
-        }
-        let mut writer = Writer::new(store, Rc::new(cluster), self.writing.options());
+        let metrics = self.serve_metrics(session, &store).await?;
+        let mut writer = Writer::new(store, Rc::new(cluster), options);
         let (mut has_point, mut is_news, mut withheld) = (false, true, Vec::new());
         loop {
             let began_ms = operator.elapsed_ms();
-            let taken = writer.take(every_ms.max(SECOND_MS), IDLE_MS - 2 * every_ms.max(SECOND_MS)).await;
+            let taken = writer.take(round_ms, IDLE_MS - 2 * round_ms).await;
             let took_ms = operator.elapsed_ms() - began_ms;
             operator.end_step();
             let (head, cut_ms) = match taken {
                 Ok(point) => point,
-                // Wrong settings show at the start. Later, the operator can mend a right or a disk while this runs.
-                Err(error @ (Error::Damage(_) | Error::Unusable(_))) => return Err(failure(error)),
-                Err(error) if !has_point && !error.may_pass() && !matches!(error, Error::Store(_)) => {
-                    return Err(failure(error));
-                }
                 Err(error) => {
-                    operator.warn(&format!("no point yet: {error}"));
+                    self.endure(error, has_point, &operator, &metrics)?;
                     is_news = true;
                     operator.sleep(SECOND_MS - took_ms).await;
                     continue;
                 }
             };
-            newest_ms.store(cut_ms, Relaxed);
             if std::mem::take(&mut is_news) {
                 session.note(format!(
                     "point {} has the source as of {}",
                     head.number,
-                    text::timestamp(cut_ms)
+                    text::exact_timestamp(cut_ms)
                 ));
-            } else if took_ms > every_ms.max(SECOND_MS) {
+            } else if took_ms > round_ms {
                 operator.warn("the backup does not keep up: a round takes longer than --every, so a disaster would lose more");
             }
             if withheld != writer.withheld() {
                 withheld = writer.withheld().to_vec();
                 warn_of_withheld(&operator, &withheld);
             }
-            has_point = true;
-            operator.sleep(every_ms - took_ms).await;
+            self.writing.warn_of_unconfirmed(&operator, &writer);
+            if !std::mem::replace(&mut has_point, true)
+                && let Some(why) = self.writing.remember(&head)
+            {
+                operator.warn(&format!(
+                    "after a restart, a lost store would pass for a new one: {why}; set XDG_STATE_HOME"
+                ));
+            }
+            let whole_ms = |writer: &Writer| if writer.is_whole() { cut_ms } else { 0 };
+            let is_pruning_paused = writer.unconfirmed_keep_ms().is_some();
+            *metrics.lock() = Standing { whole_ms: whole_ms(&writer), newest: Some(head), is_pruning_paused };
+            writer.rest(every_ms - took_ms).await;
+            metrics.lock().whole_ms = whole_ms(&writer);
         }
+    }
+
+    /// Wrong settings show at the start. Later, the operator can mend a right or a disk while this runs.
+    fn endure(
+        &self,
+        error: Error,
+        has_point: bool,
+        operator: &Operator,
+        metrics: &Metrics,
+    ) -> Result<(), Failure> {
+        let is_of_store = matches!(error, Error::Store(_) | Error::Lost(_) | Error::Damage(_));
+        if matches!(error, Error::Unusable(_)) || !(has_point || is_of_store || error.may_pass()) {
+            return Err(failure(error));
+        }
+        if matches!(error, Error::Lost(_) | Error::Damage(_)) {
+            metrics.lock().whole_ms = 0;
+        }
+        let is_lost = matches!(error, Error::Lost(_));
+        let advice = if is_lost { format!("; {}", self.writing.new_beginning()) } else { String::new() };
+        operator.warn(&format!("no point yet: {error}{advice}"));
+        Ok(())
+    }
+
+    async fn serve_metrics(&self, session: &Session, store: &Store) -> Result<Metrics, Failure> {
+        let metrics = Metrics::default();
+        if let Some(address) = &self.metrics {
+            // A restart must not make an old point, or none, look new.
+            let newest = store.find(Choice::Newest).await.ok();
+            let whole_ms = newest.as_ref().map_or(0, |head| head.time_ms);
+            *metrics.lock() = Standing { whole_ms, newest, is_pruning_paused: false };
+            metrics.serve(session, address).await?;
+        }
+        Ok(metrics)
     }
 }
 
@@ -174,20 +272,4 @@ fn warn_of_withheld(operator: &Operator, withheld: &[String]) {
             withheld.join(", ")
         ));
     }
-}
-
-async fn serve_metrics(session: &Session, address: &str, newest_ms: Arc<AtomicI64>) -> Result<(), Failure> {
-    const AGE: &str = "fencepost_backup_point_age_seconds";
-    let socket = TcpListener::bind(address).await;
-    let socket = socket.map_err(|error| Failure::local(format!("cannot listen on {address}: {error}")))?;
-    session.note(format!("metrics are at http://{}/metrics", socket.local_addr()?));
-    let page = move || {
-        let age = text::now_ms().saturating_sub(newest_ms.load(Relaxed)).max(0) as f64 / 1e3;
-        let text = format!(
-            "# HELP {AGE} Time since the store last had all of the source.\n# TYPE {AGE} gauge\n{AGE} {age}\n"
-        );
-        std::future::ready(([(CONTENT_TYPE, "text/plain; version=0.0.4")], text))
-    };
-    tokio::spawn(fencepost_server::serve_http(socket, Router::new().route("/metrics", get(page))));
-    Ok(())
 }

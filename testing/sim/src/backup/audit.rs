@@ -20,7 +20,7 @@ impl Site {
         let judge = Judge::new(&witness, &self.handle.notebook().history.borrow());
         let (mut judged, count) = (BTreeMap::<u64, Objects>::new(), states.len());
         for (at, objects) in (1..).zip(states) {
-            let frozen = Rc::new(Frozen { objects, read: Default::default() });
+            let frozen = Rc::new(Frozen::of(objects, None));
             let store = Store::new(frozen.clone(), self.host());
             let (points, damage) = at_once(store.list());
             assert!(damage.is_empty(), "a damaged list: {damage:?}");
@@ -46,6 +46,15 @@ impl Site {
                 assert!(damage.is_empty(), "verify finds damage: {damage:?}");
             }
         }
+    }
+
+    /// Judges only the newest point, because damage has hit the others.
+    pub(crate) fn audit_newest(&self) {
+        let (witness, objects) = (self.witness.borrow(), self.server.objects.borrow().clone());
+        let store = Store::new(Rc::new(Frozen::of(objects.clone(), None)), self.host());
+        let head = at_once(store.find(Choice::Newest));
+        let judge = Judge::new(&witness, &self.handle.notebook().history.borrow());
+        judge.judge(&self.restore(&store, &head), self.times(&objects, &head));
     }
 
     /// A broker on the point. Its machine has lost power right after the restore.

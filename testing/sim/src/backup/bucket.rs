@@ -17,6 +17,8 @@ use crate::actors::{Actor, Handle};
 /// Long enough for another writer to publish and prune several points.
 const LATE_MS_MAX: u64 = 1_500;
 const POINTS: &str = "points/";
+/// Few enough that a listing needs several pages.
+const PAGE_NAMES: usize = 8;
 
 pub(super) type Objects = BTreeMap<Rc<str>, Bytes>;
 
@@ -67,6 +69,16 @@ pub(super) struct Frozen {
     pub(super) objects: Objects,
     /// The objects that were read.
     pub(super) read: RefCell<Objects>,
+    /// After so many reads, it responds no more.
+    reads_left: Cell<u64>,
+}
+
+impl Frozen {
+    pub(super) const OUTAGE: &str = "the store is down";
+
+    pub(super) fn of(objects: Objects, reads: Option<u64>) -> Self {
+        Self { objects, read: RefCell::default(), reads_left: reads.unwrap_or(u64::MAX).into() }
+    }
 }
 
 impl Server {
@@ -194,6 +206,17 @@ impl Bucket for Access {
         })
     }
 
+    fn list_page(&self, folder: &str, after: &str) -> Pending<(Vec<(String, u64)>, bool)> {
+        let listing = self.list(folder, after);
+        Box::pin(async {
+            let mut page = listing.await?;
+            page.sort();
+            page.truncate(PAGE_NAMES);
+            let has_more = page.len() == PAGE_NAMES;
+            Ok((page, has_more))
+        })
+    }
+
     fn delete(&self, name: &str) -> Pending<()> {
         let name = name.to_owned();
         self.server.call(format!("delete {name}"), move |server| {
@@ -211,6 +234,10 @@ impl Bucket for Frozen {
     }
 
     fn read(&self, name: &str, range: Option<Range<u64>>) -> Pending<Option<Bytes>> {
+        let Some(left) = self.reads_left.get().checked_sub(1) else {
+            return Box::pin(ready(Err(Error::Outage(Self::OUTAGE.into()))));
+        };
+        self.reads_left.set(left);
         self.read.borrow_mut().extend(self.objects.get(name).map(|content| (name.into(), content.clone())));
         Box::pin(ready(Ok(read(&self.objects, name, range))))
     }

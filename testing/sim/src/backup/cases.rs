@@ -1,6 +1,7 @@
 //! Races that few seeds reach. A case lets things happen between two requests of a backup, and the judge of the scenarios
 //! decides. `testing/mutations/backup-sim.txt` has the bug that each must find.
 
+mod aging;
 mod stores;
 mod unclean_elections;
 

@@ -108,7 +108,7 @@ impl Clerk {
         self.write(topic, index, &records).await
     }
 
-    async fn purge(&mut self, topic: &str, index: i32, before: i64) {
+    pub(crate) async fn purge(&mut self, topic: &str, index: i32, before: i64) {
         self.client.call(2, &deletion(&TopicPartition::new(topic, index), before)).await;
     }
 }

@@ -1,4 +1,4 @@
-//! One or two backups that are killed again and again, between a faulty source and a faulty store (invariants 19 to 23).
+//! One or two backups that are killed again and again, between a faulty source and a faulty store (invariants 19 to 25).
 //!
 //! In two runs of seven, the source loses acknowledged records in power cuts or unclean elections. Neither transactions nor groups
 //! survive that, so those runs have only plain producers.
@@ -222,7 +222,7 @@ fn back_up(stage: &Rc<Stage>, rng: &mut Rng, mut actors: Vec<Actor>, is_lossy: b
         );
     }
     actors.extend(stage.cast("verifier", keep_verifying(Rc::clone(&site), rng.fork())));
-    let mut last = site.launch(options);
+    let mut last = site.launch(options.clone());
     stage.run(vec![Box::pin(Rc::clone(&site).attend(async move {
         join_all(actors.into_iter()).await;
         last.take_in_peace().await;
@@ -231,6 +231,14 @@ fn back_up(stage: &Rc<Stage>, rng: &mut Rng, mut actors: Vec<Actor>, is_lossy: b
         finish(stage, &Bench::default(), &[], 0);
     }
     site.audit();
+    if stage.keeps("damaged-store") {
+        site.audit_damage(rng);
+        let (healed, mut rng) = (Rc::clone(&site), rng.fork());
+        stage.run(vec![Box::pin(
+            Rc::clone(&site).attend(async move { healed.heal(options, &mut rng).await }),
+        )]);
+        site.audit_newest();
+    }
 }
 
 /// Starts a backup, and kills it wherever it waits, until the faults end.
@@ -243,7 +251,7 @@ async fn supervise(site: Rc<Site>, options: Options, mut rng: Rng) {
         let mut life = pin!(async {
             while !handle.is_at_peace() {
                 _ = process.take(PATIENCE_MS, idle_ms).await;
-                handle.sleep(1 + rng.below(pause_ms_max)).await;
+                process.rest(1 + rng.below(pause_ms_max)).await;
             }
         });
         poll_fn(|context| {

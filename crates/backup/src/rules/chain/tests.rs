@@ -142,3 +142,13 @@ fn a_chain_has_doubled_when_it_has_twice_the_bytes_of_its_first_cut() {
     assert_eq!((piece.from_offset, piece.end_offset, u64::from(piece.bytes)), (2, 4, bytes));
     assert_eq!([2 * bytes, 2 * bytes + 1].map(|bytes_min| chain.has_doubled(bytes_min)), [true, false]);
 }
+
+#[test]
+fn a_chain_is_settled_once_its_batches_have_reached_a_cut() {
+    let last_batch = Some(LastBatch { leader_epoch: 0, bytes: 1, crc: None });
+    let first_copy = Some(FirstCopy { began_ms: 0, leader_epoch: 0 });
+    let chains = [(None, None), (last_batch, first_copy), (last_batch, None)];
+    let is_settled =
+        |(last_batch, first_copy)| Chain { last_batch, first_copy, ..Chain::default() }.is_settled();
+    assert_eq!(chains.map(is_settled), [false, false, true]);
+}

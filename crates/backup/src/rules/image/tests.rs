@@ -17,7 +17,7 @@ fn restored(topic: &str, others: &[MetadataRecord]) -> Result<Image> {
     let chain = Chain { leader_epoch: 5, ..Chain::default() };
     let chains = [(LogId { topic_id: TOPIC_ID, partition: 2 }, chain)].into();
     let source = fold([&first, others].concat())?;
-    fold(standalone(&source, &Contents { chains, ..Contents::default() }, (BrokerId(4), DIRECTORY_ID))?)
+    fold(standalone(&source, &chains, (BrokerId(4), DIRECTORY_ID))?)
 }
 
 #[test]

@@ -21,7 +21,7 @@ fn layout(change: fn(&mut MetadataResponse)) -> Result<Layout> {
         ..Default::default()
     };
     change(&mut response);
-    Layout::of(response)
+    Layout::of(response, &crate::Topics::new(["scratch"]))
 }
 
 #[test]
@@ -31,7 +31,7 @@ fn a_layout_has_each_log_with_its_leader() {
     assert_eq!(whole.by_leader([LOG].into_iter()), [(4, vec![LOG])].into());
     assert!(whole.short_of_replicas.is_empty());
     let short = layout(|it| it.topics[0].partitions[0].replica_nodes.push(5)).unwrap();
-    assert!(short.short_of_replicas.contains("t"));
+    assert!(short.short_of_replicas.contains("t") && short.replicas["t"] == 2);
 }
 
 #[test]
@@ -46,6 +46,18 @@ fn a_source_that_cannot_be_read_whole_has_no_layout() {
     assert_eq!(unsettled.map(|change| matches!(layout(change), Err(Error::Unsettled(_)))), [true; 5]);
     assert!(matches!(layout(|it| it.topics[0].topic_authorized_operations = !8), Err(Error::Denied(_))));
     assert!(matches!(layout(|it| it.cluster_id = Some("x".repeat(256))), Err(Error::Unusable(_))));
+}
+
+#[test]
+fn an_excluded_topic_may_be_offline() {
+    let offline = layout(|it| it.topics[0].partitions[0].leader_id = -1).unwrap_err();
+    assert_eq!(offline.to_string(), "t-0 is offline; --exclude t would leave that topic out");
+    assert_eq!(way_around(OFFSETS_TOPIC), "");
+    let beside = layout(|it| {
+        let partitions = vec![Partitions { leader_id: -1, ..Default::default() }];
+        it.topics.push(Topics { name: Some("scratch".into()), partitions, ..it.topics[0].clone() });
+    });
+    assert_eq!(beside.unwrap(), layout(|_| {}).unwrap());
 }
 
 #[test]

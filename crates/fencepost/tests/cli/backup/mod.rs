@@ -2,6 +2,7 @@
 
 mod restores;
 mod stores;
+mod topics;
 
 use std::fs;
 use std::path::PathBuf;
@@ -29,7 +30,12 @@ impl Site {
     }
 
     fn backup(&self, line: &str) -> Ran {
-        Ran::of(self.source.command(&format!("backup {line} -o json")).current_dir(&self.folder))
+        self.backup_as(line, "json")
+    }
+
+    fn backup_as(&self, line: &str, format: &str) -> Ran {
+        let mut command = self.source.command(&format!("backup {line} -o {format}"));
+        Ran::of(command.current_dir(&self.folder).env("XDG_STATE_HOME", self.path("state")))
     }
 
     #[track_caller]

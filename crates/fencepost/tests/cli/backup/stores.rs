@@ -31,13 +31,31 @@ fn a_point_is_chosen_by_number_or_by_time() {
 }
 
 #[test]
+fn a_printed_time_selects_its_point_and_one_in_the_future_gets_a_warning() {
+    let site = with_points(&["a", "b", "c"]);
+    let table = site.backup_as("list store", "table").ok();
+    let times = table.split_whitespace().filter(|word| word.starts_with("20") && word.ends_with('Z'));
+    assert_eq!(
+        Vec::from_iter(times.map(|time| site.restored_orders(&format!("--at {time}")))),
+        ["a", "ab", "abc"]
+    );
+    let said = site.backup("restore store --data late --at '2999-01-01 00:00'").stderr;
+    assert!(said.contains("2999-01-01T00:00:00.000Z") && said.contains("in the future"), "{said}");
+    assert!(site.backup("restore store --data now --at now").stderr.contains("read as UTC"));
+}
+
+/// Either object of the metadata is enough, and bytes behind a pack cost nothing.
+#[test]
 fn damage_to_any_file_is_named_and_spares_earlier_points() {
     let site = with_points(&["a", "b"]);
     for file in [site.files("store/objects"), site.files("store/points")].concat() {
         let (whole, name) = (fs::read(&file).unwrap(), file.file_name().unwrap().to_str().unwrap());
+        let is_metadata = whole.windows(16).any(|bytes| bytes == b"metadata.version");
         let mut flipped = whole.clone();
         flipped[whole.len() / 2] ^= 1;
         for content in [Some(flipped), Some([&whole[..], b"x"].concat()), Some(Vec::new()), None] {
+            let is_longer_object =
+                name.contains('-') && content.as_ref().is_some_and(|it| it.len() > whole.len());
             match content {
                 Some(content) => fs::write(&file, content).unwrap(),
                 // Nothing can tell that the newest entry was ever there.
@@ -45,9 +63,14 @@ fn damage_to_any_file_is_named_and_spares_earlier_points() {
                 None => fs::remove_file(&file).unwrap(),
             }
             site.backup("verify store").fails(1, name);
-            site.backup("restore store --data failed").fails(1, name);
+            if is_metadata || is_longer_object {
+                let (broker, restored) = site.restore("store");
+                assert!(restored["warnings"].to_string().contains(name), "{restored}");
+                assert_eq!(broker.ok("consume orders --exit"), "a\nb\n");
+            } else {
+                site.backup("restore store --data failed").fails(1, name);
+            }
         }
-        site.backup("take store").fails(1, name);
         if name.starts_with("000000000002") {
             assert_eq!(site.restored_orders("--point 1"), "a");
         }
@@ -55,6 +78,39 @@ fn damage_to_any_file_is_named_and_spares_earlier_points() {
     }
     assert_eq!(site.points(), json!([1, 2]));
     site.ok("restore store --data failed");
+}
+
+#[test]
+fn the_next_point_is_whole_whichever_file_is_lost() {
+    let site = with_points(&["a", "b"]);
+    let files = [site.files("store/objects"), site.files("store/points")].concat();
+    for (number, emptied) in files.iter().enumerate() {
+        let store = format!("store-{number}");
+        for file in &files {
+            let copy = site.path(&store).join(file.strip_prefix(site.path("store")).unwrap());
+            fs::create_dir_all(copy.parent().unwrap()).unwrap();
+            fs::write(copy, if file == emptied { Vec::new() } else { fs::read(file).unwrap() }).unwrap();
+        }
+        let taken = site.backup(&format!("take {store}"));
+        assert!(taken.code == 0 && taken.stderr.contains("warning"), "{taken:?}");
+        let (broker, restored) = site.restore(&store);
+        assert!(!restored["warnings"].to_string().contains("damaged"), "{restored}");
+        assert_eq!(broker.ok("consume orders --exit"), "a\nb\n");
+    }
+}
+
+#[test]
+fn a_lost_store_is_remembered() {
+    let site = with_points(&["a"]);
+    fs::rename(site.path("store"), site.path("unmounted")).unwrap();
+    site.backup("take store --keep 7d").fails(1, "has had points");
+    assert_eq!(site.points(), json!([]));
+    assert!(site.backup("take store").stderr.contains("has had points"));
+    assert!(!site.backup("take store").stderr.contains("has had points"));
+
+    fs::remove_dir_all(site.path("store")).unwrap();
+    fs::remove_file(site.files("state/fencepost").remove(0)).unwrap();
+    site.ok("take store --keep 7d");
 }
 
 #[test]
@@ -91,23 +147,28 @@ fn pruning_frees_what_the_source_has_deleted_and_leaves_other_files_alone() {
 
     site.take("c", "--keep 1h");
     assert!(site.points() == json!([1, 2, 3]) && (500_000..550_000).contains(&bytes()));
-    site.take("d", "--keep 1ms");
-    assert!(site.points() == json!([4]) && bytes() < 50_000);
+    let unconfirmed = site.backup("take store --keep 0s");
+    assert!(unconfirmed.stderr.contains("nothing is deleted") && site.points() == json!([1, 2, 3, 4]));
+    site.take("d", "--keep 0s --yes");
+    assert!(site.points() == json!([5]) && bytes() < 50_000);
     assert_eq!(left.map(|path| path.exists()), [true, false, false]);
     assert_eq!(site.restored_orders(""), "abcd");
 }
 
 /// A kill leaves such an entry, and so does a writer that was far behind.
 #[test]
-fn an_entry_in_a_pruned_place_is_not_listed() {
+fn an_entry_in_a_pruned_place_is_not_listed_but_can_be_restored_if_it_is_whole() {
     let site = with_points(&["a"]);
-    let first = site.files("store/points").remove(0);
-    let content = fs::read(&first).unwrap();
-    site.take("b", "--keep 1ms");
-    assert!(!first.exists());
-    fs::write(&first, content).unwrap();
-    assert_eq!(site.points(), json!([2]));
+    let files = [site.files("store/points"), site.files("store/objects")].concat();
+    let contents = Vec::from_iter(files.iter().map(|file| fs::read(file).unwrap()));
+    site.source.ok("topic delete orders --yes");
+    site.ok("take store --keep 0s");
     site.backup("restore store --data none --point 1").fails(1, "no point 1");
+    fs::write(&files[0], &contents[0]).unwrap();
+    assert_eq!(site.points(), json!([2]));
+    site.backup("restore store --data none --point 1").fails(1, "has been pruned");
+    files.iter().zip(&contents).for_each(|(file, content)| fs::write(file, content).unwrap());
+    assert_eq!(site.restored_orders("--point 1"), "a");
 }
 
 /// Never record `format-1` again: users have such stores.

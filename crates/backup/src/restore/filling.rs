@@ -1,0 +1,112 @@
+//! Fills the logs of a restore: first from an interrupted attempt, and then from the store.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use fencepost_config::TRANSACTION_STATE_TOPIC;
+use fencepost_storage::Disk;
+use futures_util::TryStreamExt;
+
+use super::connectors::Connectors;
+use super::logs::Logs;
+use super::transactions::Transactions;
+use super::{Restore, resumption};
+use crate::error::{Error, Result};
+use crate::format::contents::{Chain, LogId};
+use crate::format::pack::Piece;
+use crate::point::{Reading, Search};
+use crate::store::Wanted;
+
+/// An error names this many of the damaged objects.
+const NAMED_FAULTS_MAX: usize = 3;
+
+/// What the restore has learned from the batches.
+pub(super) struct Filled {
+    pub(super) transactions: Transactions,
+    pub(super) connectors: Connectors,
+    /// The damage that has not mattered.
+    pub(super) faults: Vec<String>,
+}
+
+impl Restore {
+    /// After damage it goes on with the other logs, so that it can name all that is lost, and a second attempt has those logs.
+    pub(super) async fn fill(
+        &self,
+        logs: &mut Logs,
+        disk: &dyn Disk,
+        chains: &BTreeMap<LogId, Chain>,
+    ) -> Result<Filled> {
+        let connectors = Connectors::among(logs.compacted());
+        let mut filled = Filled { transactions: Transactions::default(), connectors, faults: Vec::new() };
+        let (mut reading, mut is_resumed) = (Reading::of(chains), false);
+        for (done, (log, chain)) in (0..).zip(chains) {
+            self.store.host.progress("resuming", done, chains.len() as u64);
+            let Some(mut old) = logs.old_log(*log)? else { continue };
+            while let Some((end_offset, batches)) = old.next_piece()? {
+                self.append(logs, &mut filled, *log, end_offset, batches)?;
+                reading.coverage.skip(chain.id, end_offset);
+                is_resumed = true;
+            }
+        }
+        resumption::remove_old_logs(disk)?;
+
+        let needs = reading.coverage.clone();
+        let is_needed = |piece: &Piece| needs.needs(piece.chain, piece.end_offset).is_some();
+        let needs_all = self.selection.is_everything() && !is_resumed;
+        let wanted = if needs_all { Wanted::All } else { Wanted::Pieces(&is_needed) };
+        let mut packs = self.store.read_packs(self.point.entry.contents.packs.values(), wanted);
+        let (mut intact, mut done) = (BTreeSet::new(), 0u64);
+        while let Some((pack, unpacked)) = packs.try_next().await? {
+            intact.extend(unpacked.is_proven.then_some(pack.object));
+            for (log, piece, batches) in reading.take(pack, unpacked) {
+                self.append(logs, &mut filled, log, piece.end_offset, batches)?;
+            }
+            done = done.saturating_add(pack.object.bytes);
+            self.store.host.progress("restoring", done, self.point().bytes);
+        }
+
+        let number = self.point().number;
+        let broken = (reading.first_broken().unwrap_or(number), number);
+        let (lacks, mut faults) = (reading.coverage.finish(), reading.faults);
+        if lacks.is_empty() {
+            return Ok(Filled { faults, ..filled });
+        }
+        if faults.len() > NAMED_FAULTS_MAX {
+            let others = faults.drain(NAMED_FAULTS_MAX..).count();
+            faults.push(format!("{others} more objects are missing or damaged"));
+        }
+        faults.insert(0, format!("point {number} lacks {}", self.point.describe(&lacks)));
+        Err(explain(
+            Search { store: &self.store, selection: &self.selection, intact },
+            broken,
+            faults.join("; "),
+        )
+        .await)
+    }
+
+    fn append(
+        &self,
+        logs: &mut Logs,
+        filled: &mut Filled,
+        log: LogId,
+        end_offset: i64,
+        batches: Bytes,
+    ) -> Result<()> {
+        let appended = logs.append(log, end_offset, batches)?;
+        if self.point.topic(log) == Some(TRANSACTION_STATE_TOPIC) {
+            return filled.transactions.replay(log, appended);
+        }
+        filled.connectors.look(log, appended);
+        Ok(())
+    }
+}
+
+/// The error for the damage `text`, which has broken the points from `first` up to the `chosen` one.
+pub(super) async fn explain(mut search: Search<'_>, (first, chosen): (u64, u64), text: String) -> Error {
+    match search.store.oldest().await {
+        Ok(oldest) if oldest > chosen => Error::Unusable(format!(
+            "point {chosen} has been pruned; if a backup is running, stop it, and then choose another point"
+        )),
+        Ok(_) | Err(_) => Error::Damage(format!("{text}; {}", search.advise(chosen, first).await)),
+    }
+}

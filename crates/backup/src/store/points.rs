@@ -1,0 +1,260 @@
+//! Lists and finds points. Only a list of all points takes a time that grows with their number.
+
+use futures_util::StreamExt;
+
+use super::Store;
+use crate::error::{Error, Result};
+use crate::format::entry::Head;
+use crate::format::{POINTS, name_in, number_of};
+use crate::rules::selection::Topics;
+
+/// Entries are numbered without gaps. Beyond this many, a stray name has probably made one, so they are listed.
+const UNLISTED_MAX: u64 = 8 << 20;
+/// A search by time reads this many heads in each step, until it has no more than the second number left.
+const PROBES: usize = 16;
+const SCANNED_MAX: usize = 64;
+
+/// Which point to restore.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub enum Choice {
+    Newest,
+    /// It need not be on the list.
+    Number(u64),
+    /// The newest whose time is not after this one.
+    At(i64),
+}
+
+/// Which points to list.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Filter {
+    /// Only so many of the newest.
+    pub last: Option<usize>,
+    /// Only those up to this time.
+    pub until_ms: Option<i64>,
+    /// Only those that have this topic.
+    pub topic: Option<String>,
+}
+
+impl Store {
+    /// The points, oldest first, and what is wrong with the entries that cannot be read.
+    pub async fn list(&self) -> Result<(Vec<Head>, Vec<String>)> {
+        self.list_some(&Filter::default()).await
+    }
+
+    /// Like [`Self::list`]. It reports only the damage that it meets.
+    pub async fn list_some(&self, filter: &Filter) -> Result<(Vec<Head>, Vec<String>)> {
+        let mut numbers = if filter.last.is_some() { self.listed().await? } else { self.existing().await? };
+        let (count_max, until_ms) = (filter.last.unwrap_or(usize::MAX), filter.until_ms.unwrap_or(i64::MAX));
+        let (mut points, mut damaged) = (Vec::new(), gaps(&numbers));
+        self.drop_later(&mut numbers, until_ms).await?;
+        while !numbers.is_empty() && points.len() < count_max {
+            let first = match &filter.topic {
+                Some(topic) => self.drop_without(&mut numbers, &Topics::new([topic]), &mut damaged).await?,
+                None => 0,
+            };
+            let span = numbers.split_off(numbers.partition_point(|number| *number < first));
+            let mut heads = self.heads(span.iter().rev().copied());
+            for (done, number) in (0..).zip(span.iter().rev()) {
+                self.host.progress("listing", done, span.len().min(count_max) as u64);
+                match heads.next().await.expect("each number has a result") {
+                    Ok(head) => points.extend((head.is_point && head.time_ms <= until_ms).then_some(head)),
+                    Err(Error::Damage(text)) => damaged.push((*number, text)),
+                    Err(error) => return Err(error),
+                }
+                if points.len() >= count_max {
+                    break;
+                }
+            }
+        }
+        // A writer may have pruned meanwhile.
+        let oldest = self.oldest().await?;
+        points.retain(|head| head.number >= oldest);
+        points.reverse();
+        damaged.retain(|(number, _)| *number >= oldest);
+        damaged.sort();
+        Ok((points, damaged.into_iter().map(|(_, text)| text).collect()))
+    }
+
+    /// A damaged entry that might have been the chosen one is an error, so that nobody gets an older point unawares.
+    pub async fn find(&self, choice: Choice) -> Result<Head> {
+        let (found, lack) = match choice {
+            Choice::Newest => (self.find_at(i64::MAX).await?, "no point".to_owned()),
+            Choice::At(ms) => (self.find_at(ms).await?, "no point from that time or before".to_owned()),
+            Choice::Number(number) => (self.find_number(number).await?, format!("no point {number}")),
+        };
+        found.ok_or_else(|| Error::Unusable(format!("the store has {lack}")))
+    }
+
+    async fn find_number(&self, number: u64) -> Result<Option<Head>> {
+        match self.head(number).await {
+            Err(Error::Damage(_)) if !self.listed().await?.contains(&number) => Ok(None),
+            head => Ok(Some(head?).filter(|head| head.is_point)),
+        }
+    }
+
+    async fn find_at(&self, time_ms: i64) -> Result<Option<Head>> {
+        let mut numbers = self.listed().await?;
+        self.drop_later(&mut numbers, time_ms).await?;
+        let (mut heads, mut doubt) = (self.heads(numbers.iter().rev().copied()), None);
+        let mut above = numbers.last().map_or(0, |last| last + 1);
+        for &number in numbers.iter().rev() {
+            if number + 1 < above {
+                doubt.get_or_insert((above - 1, Error::missing(&name_in(POINTS, above - 1))));
+            }
+            above = number;
+            match heads.next().await.expect("each number has a result") {
+                // What follows this entry is too late as well, so its damage does not matter.
+                Ok(head) if head.time_ms > time_ms => doubt = None,
+                Ok(head) if head.is_point && doubt.is_none() => return Ok(Some(head)),
+                Ok(head) if head.is_point => break,
+                Ok(_) => {}
+                Err(error @ Error::Damage(_)) => _ = doubt.get_or_insert((number, error)),
+                Err(error) => return Err(error),
+            }
+        }
+        match doubt {
+            Some((number, error)) if number >= self.oldest().await? => Err(error),
+            Some(_) | None => Ok(None),
+        }
+    }
+
+    /// Shortens `numbers` until only a few at their end are later than `time_ms`. Each step keeps the last probe that is early
+    /// enough, so a few points from a clock that was ahead do not mislead it.
+    async fn drop_later(&self, numbers: &mut Vec<u64>, time_ms: i64) -> Result<()> {
+        let mut low = 0;
+        while time_ms < i64::MAX && numbers.len() - low > SCANNED_MAX {
+            let (count, mut end) = (numbers.len() - low, numbers.len());
+            let places = Vec::from_iter((0..PROBES).map(|probe| low + (count - 1) * (probe + 1) / PROBES));
+            let heads: Vec<_> = self.heads(places.iter().map(|place| numbers[*place])).collect().await;
+            for (place, head) in places.into_iter().zip(heads).rev() {
+                match head {
+                    Ok(head) if head.time_ms > time_ms => end = place,
+                    Ok(_) => {
+                        low = place;
+                        break;
+                    }
+                    Err(Error::Damage(_)) => {}
+                    Err(error) => return Err(error),
+                }
+            }
+            numbers.truncate(end);
+            if numbers.len() - low == count {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// The newest point that has one of `topics`.
+    pub(crate) async fn last_with(&self, topics: &Topics) -> Result<Option<Head>> {
+        let mut numbers = self.listed().await?;
+        while !numbers.is_empty() {
+            self.drop_without(&mut numbers, topics, &mut Vec::new()).await?;
+            let Some(number) = numbers.pop() else { break };
+            if let Some(head) = self.find_number(number).await? {
+                return Ok(Some(head));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Shortens `numbers` until their last entry has one of `topics`. Returns the first entry with the same metadata.
+    async fn drop_without(
+        &self,
+        numbers: &mut Vec<u64>,
+        topics: &Topics,
+        damaged: &mut Vec<(u64, String)>,
+    ) -> Result<u64> {
+        let total = numbers.len() as u64;
+        while let Some(&number) = numbers.last() {
+            self.host.progress("searching", total - numbers.len() as u64, total);
+            let mut first = number;
+            let has_topic = async {
+                let Some(metadata) = self.changes(number).await?.1.metadata else { return Ok(false) };
+                // All entries from this one on have the same snapshot (BK4).
+                first = number.min(metadata.snapshot.number);
+                let image = self.read_metadata(&metadata).await?.image;
+                Ok(image.topics().iter().any(|topic| topics.matches(&topic.name)))
+            };
+            match has_topic.await {
+                Ok(true) => return Ok(first),
+                Ok(false) => {}
+                Err(Error::Damage(text)) => damaged.push((number, text)),
+                Err(error) => return Err(error),
+            }
+            numbers.truncate(numbers.partition_point(|listed| *listed < first));
+        }
+        Ok(0)
+    }
+
+    /// The first number that is not pruned.
+    pub(crate) async fn oldest(&self) -> Result<u64> {
+        Ok(self.listed().await?.first().copied().unwrap_or(0))
+    }
+
+    /// The numbers that the newest readable entry has on the list. Some of their entries may be missing.
+    pub(crate) async fn listed(&self) -> Result<Vec<u64>> {
+        let Some(newest) = self.newest_after(0).await? else { return Ok(Vec::new()) };
+        match self.head(newest).await {
+            Ok(head) if newest - head.oldest < UNLISTED_MAX => Ok((head.oldest.max(1)..=newest).collect()),
+            Ok(_) | Err(Error::Damage(_)) => self.existing().await,
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Those of [`Self::listed`] whose entries exist, and the first in any case. It lists them all.
+    async fn existing(&self) -> Result<Vec<u64>> {
+        let (mut numbers, mut unread) = (Vec::new(), Vec::new());
+        loop {
+            // All that the last listing has shown may have been pruned since.
+            let newer = self.numbers_after(numbers.last().copied().unwrap_or(0)).await?;
+            numbers.extend(&newer);
+            unread.extend(newer);
+            let Some(number) = unread.pop() else { return Ok(numbers) };
+            match self.head(number).await {
+                Ok(Head { oldest, .. }) => {
+                    numbers.retain(|number| *number > oldest);
+                    return Ok([vec![oldest], numbers].concat());
+                }
+                Err(Error::Damage(_)) => {}
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    /// The highest entry above `number`. It skips ahead in growing steps, and in shrinking ones once it has passed the end.
+    pub(crate) async fn newest_after(&self, number: u64) -> Result<Option<u64>> {
+        let (mut newest, mut after) = (None, name_in(POINTS, number));
+        let (mut step, mut page_names, mut has_passed) = (0, 0, false);
+        loop {
+            let skipped = newest.filter(|_| step > 0).map(|newest| name_in(POINTS, newest + step));
+            let (page, has_more) = self.bucket.list_page(POINTS, skipped.as_ref().unwrap_or(&after)).await?;
+            let highest = page.iter().filter_map(|(name, _)| number_of(name)).max();
+            if skipped.is_some() && highest.is_none() {
+                has_passed = true;
+            } else {
+                newest = newest.max(highest);
+                page_names = page.len() as u64;
+                after = page.into_iter().map(|(name, _)| name).fold(after, Ord::max);
+                if !has_more {
+                    return Ok(newest);
+                }
+            }
+            step = if has_passed { step / 2 } else { page_names.max(2 * step) };
+            step = if step < page_names { 0 } else { step };
+        }
+    }
+}
+
+/// A sentence for each run of numbers that `numbers` leaves out, with the last of them.
+fn gaps(numbers: &[u64]) -> Vec<(u64, String)> {
+    let gap = |pair: &[u64]| {
+        (pair[1] - 1, format!("the entries between points {} and {} are missing", pair[0], pair[1]))
+    };
+    numbers.windows(2).filter(|pair| pair[0] + 1 < pair[1]).map(gap).collect()
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,221 @@
+//! Stores that are lost, rot, or outlive their `--keep`.
+
+use std::rc::Rc;
+use std::sync::Arc;
+
+use fencepost_backup::{Choice, Error, Options, Restore, Store};
+use fencepost_kit::{TestDisk, World};
+
+use super::{Case, MIDDLE, PLAIN, TABLE};
+use crate::backup::bucket::{Fault, Frozen, entry_name};
+
+const HOUR_MS: i64 = 3_600_000;
+/// A value that no other bytes of a store resemble.
+const SECRET: i64 = 0x5EC2_E75E_C2E7_5EC2;
+
+impl Case {
+    fn points(&self) -> Vec<u64> {
+        self.run(self.site.store().list()).unwrap().0.iter().map(|head| head.number).collect()
+    }
+
+    fn restart_with(&self, options: Options) {
+        self.process.replace(self.site.launch_behind(self.gate.clone(), options));
+    }
+
+    /// The objects that have the secret.
+    fn holders(&self) -> Vec<Rc<str>> {
+        let objects = self.site.server.objects.borrow();
+        let has_secret = |content: &[u8]| content.windows(8).any(|bytes| bytes == SECRET.to_be_bytes());
+        objects.iter().filter(|(_, content)| has_secret(content)).map(|(name, _)| name.clone()).collect()
+    }
+
+    /// Takes a point in a store that the audit would refuse, and judges only that point.
+    fn take_after_damage(&self) {
+        self.run(self.process.borrow_mut().take_in_peace());
+        assert!(self.process.borrow().writer.is_whole());
+        self.site.audit_newest();
+    }
+
+    fn rest(&self, ms: i64) -> bool {
+        let writer = &mut self.process.borrow_mut().writer;
+        self.run(writer.rest(ms));
+        writer.is_whole()
+    }
+}
+
+#[test]
+fn a_writer_does_not_begin_again_in_a_lost_store() {
+    let case = Case::alone(Options::new(None));
+    case.take();
+    let lost = case.site.server.objects.take();
+    for _ in 0..2 {
+        let taken = case.run(case.process.borrow_mut().writer.take(0, 0));
+        assert!(matches!(taken, Err(Error::Lost(_))), "{taken:?}");
+        assert!(case.site.server.objects.borrow().is_empty());
+    }
+    case.site.server.objects.replace(lost);
+    case.take();
+    assert_eq!(case.points(), [1, 2]);
+}
+
+#[test]
+fn a_store_that_is_lost_during_a_round_gets_no_entry() {
+    let case = Case::alone(Options::new(None));
+    case.take();
+    let mut process = case.process.borrow_mut();
+    let mut taking = std::pin::pin!(process.writer.take(0, 0));
+    assert!(crate::backup::poll_once(&mut taking).is_pending());
+    case.site.server.objects.take();
+    assert!(matches!(case.run(taking), Err(Error::Lost(_))));
+    assert!(!case.site.server.objects.borrow().contains_key(&*entry_name(2)));
+}
+
+#[test]
+fn a_running_writer_finds_a_flipped_bit_and_copies_anew() {
+    let case = Case::alone(Options::new(Some(8_000)));
+    case.write(PLAIN, 0, Some(SECRET));
+    case.take();
+    assert!(case.rest(3_000));
+    let name = case.holders().remove(0);
+    let mut content = case.site.server.objects.borrow()[&name].to_vec();
+    content[30] ^= 1;
+    case.site.server.objects.borrow_mut().insert(name, content.into());
+    assert!(!case.rest(3_000));
+    case.take_after_damage();
+}
+
+#[test]
+fn objects_that_the_store_refuses_to_read_are_copied_anew() {
+    let case = Case::alone(Options::new(None));
+    case.append(PLAIN);
+    case.take();
+    case.site.server.lasting.set(&[("read objects/000000000001", Fault::Refusal)]);
+    case.restart_with(Options::new(None));
+    case.take_after_damage();
+    case.site.server.objects.borrow_mut().retain(|name, _| !name.starts_with("objects/000000000001"));
+    case.site.audit_newest();
+}
+
+#[test]
+fn a_store_that_refuses_all_reads_is_not_copied_anew() {
+    let case = Case::alone(Options::new(None));
+    case.take();
+    let before = case.site.server.objects.borrow().clone();
+    case.site.server.lasting.set(&[("read objects/", Fault::Refusal)]);
+    assert!(!case.rest(100));
+    assert!(case.run(case.process.borrow_mut().take(0, 0)).is_err());
+    assert_eq!(*case.site.server.objects.borrow(), before);
+}
+
+#[test]
+fn the_last_point_before_the_window_stays() {
+    let case = Case::alone(Options::new(Some(1_000)));
+    (0..3).for_each(|_| case.take());
+    case.wait(3_000);
+    case.take();
+    assert_eq!(case.points(), [3, 4]);
+    let earliest = Choice::At(case.stage.handle.wall().0 - 1_000);
+    assert_eq!(case.run(case.site.store().find(earliest)).unwrap().number, 3);
+}
+
+#[test]
+fn a_much_shorter_keep_deletes_nothing_until_it_is_confirmed() {
+    let case = Case::alone(Options::new(Some(HOUR_MS)));
+    case.take();
+    let mut shorter = Options::new(Some(100));
+    for _ in 0..3 {
+        case.wait(500);
+        case.restart_with(shorter.clone());
+        case.take();
+        assert_eq!(case.process.borrow().writer.unconfirmed_keep_ms(), Some(HOUR_MS));
+    }
+    assert_eq!(case.points(), [1, 2, 3, 4]);
+    shorter.confirms_keep = true;
+    case.wait(500);
+    case.run(case.site.launch(shorter).take_in_peace());
+    case.wait(500);
+    case.take();
+    assert_eq!(case.points(), [5, 6]);
+}
+
+/// The value is a small part of its pack, and in the second topic also of its piece.
+#[test]
+fn what_the_source_has_erased_leaves_the_store_within_four_times_keep() {
+    const KEEP_MS: u64 = 1_000;
+    for topic in [TABLE, MIDDLE] {
+        let case = Case::alone(Options::new(Some(KEEP_MS as i64)));
+        let after = case.run(case.clerk.borrow_mut().write(topic, 0, &[(0, Some(SECRET))])).unwrap();
+        (0..20).for_each(|_| [PLAIN, topic].into_iter().for_each(|topic| case.append(topic)));
+        case.run(case.process.borrow_mut().take_in_peace());
+        if topic == TABLE {
+            // The backup keeps up, so that its chain goes on.
+            case.write(TABLE, 0, None);
+            case.clean();
+        } else {
+            case.run(case.clerk.borrow_mut().purge(topic, 0, after));
+        }
+        assert!(!case.holders().is_empty());
+        let end_ms = case.stage.handle.elapsed_ms() + 4 * KEEP_MS;
+        while case.stage.handle.elapsed_ms() < end_ms {
+            case.run(case.process.borrow_mut().take_in_peace());
+            case.wait(100);
+        }
+        assert_eq!(case.holders(), [], "{topic}");
+    }
+}
+
+#[test]
+fn a_second_writer_stands_by_and_takes_over() {
+    let mut options = Options::new(None);
+    options.standby_ms = 1_000;
+    let case = Case::alone(options.clone());
+    let mut second = case.site.launch(options);
+    case.run(second.take_in_peace());
+    for _ in 0..3 {
+        case.take();
+        case.run(second.take_in_peace());
+    }
+    assert_eq!(case.points(), [1, 2, 3, 4]);
+    case.run(second.take_in_peace());
+    assert_eq!(case.points().len(), 5);
+}
+
+/// Every other time, what the first attempt has written is damaged before the second.
+#[test]
+fn a_restore_continues_after_an_outage_at_any_read() {
+    let mut options = Options::new(None);
+    options.pack_bytes_max = 100;
+    let case = Case::alone(options);
+    for _ in 0..4 {
+        case.append(PLAIN);
+        case.take();
+    }
+    let objects = case.site.server.objects.borrow().clone();
+    let attempt = |world: &World, reads| {
+        let frozen = Rc::new(Frozen::of(objects.clone(), reads));
+        let store = Store::new(frozen, case.site.host());
+        let disk = Arc::new(world.disk.clone());
+        case.run(async {
+            Restore::find(&store, Choice::Newest).await?.write(disk, &world.settings, false).await
+        })
+    };
+    let segment = format!("{PLAIN}-0/00000000000000000000.log");
+    let new_world = || World::bare(TestDisk::new(), &[], case.stage.handle.wall());
+    let whole = new_world();
+    attempt(&whole, None).unwrap();
+    let mut resumed = 0;
+    for reads in 0.. {
+        let world = new_world();
+        if attempt(&world, Some(reads)).is_ok() {
+            break;
+        }
+        if world.disk.files().contains(&segment) {
+            // No batch's checksum covers its leader epoch.
+            world.disk.flip_bits(&segment, 15, (reads % 2) as u8);
+            resumed += 1;
+        }
+        attempt(&world, None).unwrap();
+        assert_eq!(world.disk.content(&segment), whole.disk.content(&segment), "after {reads} reads");
+    }
+    assert!(resumed > 2);
+}
