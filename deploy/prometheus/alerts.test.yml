@@ -377,6 +377,36 @@ tests:
         eval_time: 3m
         exp_samples: [{labels: '{instance="bad"}', value: 2}]
 
+  - name: FencepostBackupHistoryLost finds a store that begins again, and ignores a new pod
+    interval: 1m
+    input_series:
+      - series: fencepost_backup_point_number{job="emptied",instance="old"}
+        values: 900 stale
+      - series: fencepost_backup_point_number{job="emptied",instance="new"}
+        values: _ 1 13 25
+      - series: fencepost_backup_point_number{job="moved",instance="old"}
+        values: 900 stale
+      - series: fencepost_backup_point_number{job="moved",instance="new"}
+        values: _ 900 912 924
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="FencepostBackupHistoryLost",alertstate="firing"})
+        eval_time: 3m
+        exp_samples: [{labels: '{job="emptied"}', value: 1}]
+
+  - name: FencepostBackupNeedsAttention finds doubtful points and an unconfirmed --keep
+    interval: 1m
+    input_series:
+      - series: fencepost_backup_point_doubtful{job="doubtful",instance="bad"}
+        values: 1x15
+      - series: fencepost_backup_pruning_paused{job="paused",instance="bad"}
+        values: 1x15
+      - series: fencepost_backup_point_doubtful{job="brief",instance="good"}
+        values: 1x5 0x10
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="FencepostBackupNeedsAttention",alertstate="firing"})
+        eval_time: 15m
+        exp_samples: [{labels: '{instance="bad"}', value: 2}]
+
   - name: FencepostQuorumLost ignores an election and a wrong clock
     interval: 1m
     input_series:

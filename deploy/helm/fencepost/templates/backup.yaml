@@ -1,6 +1,6 @@
 {{- if and .Values.backup.store (not .Values.restore.store) }}
 {{- $name := print (include "fencepost.name" .) "-backup" }}
-{{- $files := list (and (include "fencepost.hasInternal" .) "identity") (and (hasPrefix "pvc:" .Values.backup.store) "store") }}
+{{- $files := list (and (include "fencepost.hasInternal" .) "identity") (and (hasPrefix "pvc:" .Values.backup.store) "store") "tmp" }}
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -43,6 +43,9 @@ spec:
           env:
             {{- include "fencepost.podVariables" . | nindent 12 }}
             {{- include "fencepost.clientVariable" . | nindent 12 }}
+            # A restarted container must still know that the store has had points.
+            - name: XDG_STATE_HOME
+              value: /tmp
           {{- include "fencepost.mounts" $files | nindent 10 }}
       {{- include "fencepost.volumes" (prepend $files .) | nindent 6 }}
 {{- end }}
