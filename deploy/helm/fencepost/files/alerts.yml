@@ -314,6 +314,25 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: The backup has no recent point
+          summary: The backup has no recent point that is whole
           description: A disaster would lose all that was written since its last one. Read the log of `fencepost backup run`.
+          runbook_url: https://github.com/fencepost/fencepost/blob/main/docs/runbook.md#stale-backup
+
+      # A backup in a new pod or on a new machine cannot know that an empty store has had points.
+      - alert: FencepostBackupHistoryLost
+        expr: max by (job) (fencepost_backup_point_number) < max by (job) (max_over_time(fencepost_backup_point_number[1d]))
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: The backup writes to a store that lacks its earlier points
+          description: Unless you have given it a new store, the old one was emptied or its disk is not mounted.
+          runbook_url: https://github.com/fencepost/fencepost/blob/main/docs/runbook.md#stale-backup
+
+      - alert: FencepostBackupNeedsAttention
+        expr: fencepost_backup_point_doubtful > 0 or fencepost_backup_pruning_paused > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: The backup writes doubtful points, or deletes no old ones
+          description: The log of `fencepost backup run` says which right or confirmation it lacks.
           runbook_url: https://github.com/fencepost/fencepost/blob/main/docs/runbook.md#stale-backup

@@ -50,7 +50,13 @@ spec:
               for volume in $volumes; do
                 if [ -e $volume/log ] && [ ! -e $volume/restoring ]; then echo 'restore.store needs empty volumes, and these have data.'; exit 1; fi
               done
-              for volume in $volumes; do touch $volume/restoring; rm -rf $volume/log $volume/handover; sync -f $volume; done
+              for volume in $volumes; do
+                touch $volume/restoring
+                # The command continues a restore that it has not finished.
+                if [ ! -d $volume/log/fencepost.unfinished.restore ]; then rm -rf $volume/log; fi
+                rm -rf $volume/handover
+                sync -f $volume
+              done
               fencepost backup restore "$@"
               {{- if .Values.cluster.enabled }}
               # Only the saved metadata is used, so the settings and these addresses do not matter.
