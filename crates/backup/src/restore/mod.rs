@@ -141,6 +141,7 @@ impl Restore {
         let cluster_id = formatted.ok_or_else(|| Error::unwritable("it is not empty"))?;
         let log_dir = LogDir::open(Arc::clone(&disk), MetaProperties::new(&cluster_id, node_id, Uuid::ZERO))?;
         disk.create_dir(WORK)?;
+        disk.sync_dir("")?;
 
         let chosen =
             fold(image::with_topics(&self.with_first_users(settings)?, |topic| self.selection.has(topic)))?;

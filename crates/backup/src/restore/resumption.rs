@@ -7,13 +7,15 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use fencepost_storage::{DirEntry, Disk, DiskErrorKind, DiskFile};
+use fencepost_storage::{DirEntry, Disk, DiskErrorKind, DiskFile, DiskResult};
 
 use crate::error::Result;
 use crate::format::short_checksum;
 
-/// The folder with the lists and the old logs. Its presence shows that all around it is from an unfinished restore.
-pub(crate) const WORK: &str = "fencepost.restore.work";
+/// The folder with the lists. Its presence shows that all around it is from an unfinished restore. It and the old logs are named
+/// like strays, because a log directory refuses any other folder beside its logs.
+pub(crate) const WORK: &str = "fencepost.restore-0.00-stray";
+const STRAY_ENDING: &str = "-stray";
 /// `end_offset:i64 bytes:u32 checksum_of_the_batches:u64 checksum_of_the_row:u64`
 const ROW_BYTES: usize = 28;
 const ROW_CHECKSUM_BYTES: usize = 8;
@@ -45,7 +47,8 @@ pub(super) fn set_aside(disk: &dyn Disk) -> Result<()> {
     if !found.iter().any(|entry| entry.name == WORK) {
         return Ok(());
     }
-    for DirEntry { name, is_dir, .. } in found.into_iter().filter(|entry| entry.name != WORK) {
+    for DirEntry { name, is_dir, .. } in found.into_iter().filter(|entry| !entry.name.ends_with(STRAY_ENDING))
+    {
         if !is_dir {
             disk.remove(&name)?;
             continue;
@@ -60,8 +63,9 @@ pub(super) fn set_aside(disk: &dyn Disk) -> Result<()> {
 
 /// Removes the old logs that were of no use.
 pub(super) fn remove_old_logs(disk: &dyn Disk) -> Result<()> {
-    let folders = disk.list(WORK)?.into_iter().filter(|entry| entry.is_dir);
-    Ok(folders.map(|entry| format!("{WORK}/{}", entry.name)).try_for_each(|path| disk.remove_all(&path))?)
+    let mut found = disk.list("")?;
+    found.retain(|entry| entry.name.ends_with(STRAY_ENDING) && entry.name != WORK);
+    Ok(found.iter().try_for_each(|entry| disk.remove_all(&entry.name))?)
 }
 
 impl PieceList {
@@ -133,22 +137,22 @@ impl OldLog {
 
 /// A topic's name can take all but a few characters of a file's name.
 fn short_name(log: &str) -> String {
-    format!("{WORK}/{:016x}", short_checksum(0, log.as_bytes()))
+    format!("{:016x}", short_checksum(0, log.as_bytes()))
 }
 
 fn list_path(log: &str) -> String {
-    short_name(log) + ".pieces"
+    format!("{WORK}/{}", short_name(log))
 }
 
 fn old_list_path(log: &str) -> String {
-    short_name(log) + ".old-pieces"
+    list_path(log) + ".old"
 }
 
 fn old_folder(log: &str) -> String {
-    short_name(log) + ".old"
+    format!("fencepost.restore-0.{}{STRAY_ENDING}", short_name(log))
 }
 
-fn unless_missing<T>(result: fencepost_storage::DiskResult<T>) -> Result<Option<T>> {
+fn unless_missing<T>(result: DiskResult<T>) -> Result<Option<T>> {
     match result {
         Err(error) if error.kind == DiskErrorKind::NotFound => Ok(None),
         result => Ok(Some(result?)),

@@ -36,6 +36,10 @@ impl Upkeep {
         (self.scrub, self.scrub_ms, self.listing_ms) = (None, 0, 0);
     }
 
+    fn is_idle(&self) -> bool {
+        self.scrub.is_none() && self.pruning.is_none()
+    }
+
     pub(super) fn may_prune(&self, now_ms: i64) -> bool {
         self.pruning.is_none() && now_ms >= self.pruning_ms
     }
@@ -60,7 +64,9 @@ impl Writer {
 
     /// Waits until the scrub and the pruning that are under way have ended.
     pub async fn finish(&mut self) {
-        self.tend(i64::MAX).await;
+        while !self.upkeep.is_idle() {
+            self.tend(RETRY_MS).await;
+        }
     }
 
     /// Returns whether one was due.
@@ -104,7 +110,7 @@ impl Writer {
                 self.upkeep.pruning = None;
                 self.end_pruning(done);
             }
-            if self.upkeep.scrub.is_none() && self.upkeep.pruning.is_none() {
+            if self.upkeep.is_idle() {
                 return Poll::Ready(());
             }
             timer.as_mut().poll(context)

@@ -7,13 +7,14 @@ use serde_json::json;
 use super::Site;
 use crate::support::column;
 
-/// One transaction has written to `orders` and to the larger `clicks`, and a group has read both.
+/// Transactions have written to `orders` and to the larger `clicks`, and a group has read both.
 fn shop() -> Site {
     let site = Site::with(&[]);
     site.source.ok("topic create clicks");
-    let lines = [("orders", "tea".to_owned()), ("clicks", "click".repeat(40_000))];
-    let lines = lines.map(|(topic, value)| json!({"topic": topic, "value": value}).to_string()).join("\n");
-    site.source.run_with_file("produce --from-file file --input ndjson --transactional-id till", &lines).ok();
+    site.source.ok("produce orders tea --transactional-id till");
+    site.source
+        .run_with_file("produce clicks --file file --transactional-id till", &"click".repeat(40_000))
+        .ok();
     for topic in ["orders", "clicks"] {
         site.source.ok(&format!("group seek billing {topic} --to 1 --yes"));
     }
