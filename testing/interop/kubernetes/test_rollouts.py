@@ -97,8 +97,9 @@ def test_cluster_rollback_on_every(lab, cluster, kind):
         cluster.await_whole()
 
 
-@pytest.mark.parametrize(('kind', 'names'), [(Cluster, BROKERS + CONTROLLERS), (SingleNode, [NODE])], ids=['cluster', 'node'])
+@pytest.mark.parametrize(('kind', 'names'), [(Cluster, BROKERS + CONTROLLERS[1:]), (SingleNode, [NODE])], ids=['cluster', 'node'])
 def test_rollback_at_a_first_start(lab, new_space, kind, names):
+    """The first controller does not fail: it waits for the others, to learn whether the cluster is new."""
     installation = new_space(kind)
     objects = list(filter(None, yaml.safe_load_all(installation.manifest())))
     for it in objects:
