@@ -1,6 +1,5 @@
 """The commands of `fencepost backup` on one store."""
 import json
-import os
 import pathlib
 import shutil
 import subprocess
@@ -8,15 +7,10 @@ import time
 from collections.abc import Sequence
 from typing import Any
 
+from fencepost_harness.bucket import environment
 from fencepost_harness.lab import RUN_S, Lab
 from fencepost_harness.process import Node
 from fencepost_harness.waiting import until
-
-
-def environment(**variables: str) -> dict[str, str]:
-    """Ours without its cloud account and proxies, so that a test reaches only what it has started."""
-    kept = {name: value for name, value in os.environ.items() if not name.startswith('AWS_') and not name.lower().endswith('_proxy')}
-    return kept | {'AWS_EC2_METADATA_DISABLED': 'true'} | variables
 
 
 class Store:
@@ -26,11 +20,12 @@ class Store:
         self.lab = lab
         self.location = location
         self.launcher = launcher
-        self.environment = environment(**variables)
+        # A backup remembers its stores there, and would miss those of an earlier run.
+        self.environment = environment(XDG_STATE_HOME=str(lab.folder / 'state'), **variables)
         self.writers: list[Node] = []
 
     def call(self, verb: str, *arguments: object, status: int = 0) -> subprocess.CompletedProcess[str]:
-        done = subprocess.run(self._command(verb, *arguments), env=self.environment, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=RUN_S)
+        done = subprocess.run(self.command(verb, *arguments), env=self.environment, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=RUN_S)
         assert done.returncode == status, f'{" ".join(done.args)} exited with {done.returncode}:\n{done.stdout}{done.stderr}'
         return done
 
@@ -48,10 +43,10 @@ class Store:
         shutil.rmtree(data, ignore_errors=True)
         self.call('restore', '--data', data, *arguments)
 
-    def run(self, bootstrap: str, *arguments: object) -> Node:
+    def run(self, bootstrap: str, *arguments: object, every: str = '500ms') -> Node:
         """Starts `backup run`. It is a `Node`, so that a failure shows its log."""
         writer = self.lab.adopt(Node(self.lab.executable, self.lab.folder / f'writer-{len(self.writers)}'))
-        writer.command = [*self._command('run', '-b', bootstrap, '--every', '500ms', *arguments)]
+        writer.command = [*self.command('run', '-b', bootstrap, '--every', every, *arguments)]
         writer.spawn(env=self.environment)
         self.writers.append(writer)
         return writer
@@ -72,5 +67,5 @@ class Store:
         while self.writers:
             self.writers.pop().kill()
 
-    def _command(self, verb: str, *arguments: object) -> list[str]:
+    def command(self, verb: str, *arguments: object) -> list[str]:
         return [*self.launcher, *map(str, (self.lab.executable, 'backup', verb, self.location, *arguments))]

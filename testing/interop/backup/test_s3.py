@@ -3,13 +3,14 @@ import json
 import urllib.request
 
 import pytest
+from fencepost_harness.bucket import environment
 from fencepost_harness.metrics import metric
 from fencepost_harness.process import Node, new_port
 from fencepost_harness.programs import conda
 from fencepost_harness.waiting import WAIT_S, until
 
 from .drill import Drill
-from .store import Store, environment
+from .store import Store
 
 pytestmark = pytest.mark.only_ours
 

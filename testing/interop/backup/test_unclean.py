@@ -27,11 +27,17 @@ def test_a_point_needs_the_controllers(lab, store, java):
     assert store.points() == [point]
     cluster.controllers[0].start()
     assert store.take(broker.bootstrap) > point
+    assert not any(one['doubtful'] for one in store.view('list'))
 
 
-def test_a_user_who_may_not_describe_the_quorum_is_warned(lab, store):
+def test_a_user_who_may_not_describe_the_quorum_is_warned_and_gets_a_doubtful_point(lab, store):
     cluster, broker = without_second_broker(lab, AUTHORIZER[0], 'allow.everyone.if.no.acl.found=true')
     cluster.fencepost('acl create --principal User:ANONYMOUS --operation All --cluster --yes')
     assert DOUBT not in store.call('take', '-b', broker.bootstrap).stderr
     cluster.tool('acls', '--add --deny-principal User:ANONYMOUS --operation Describe --cluster')
     until('the warning', lambda: 'needs Describe on the cluster' in store.call('take', '-b', broker.bootstrap).stderr)
+    sure, *_, doubtful = store.view('list')
+    assert (sure['doubtful'], doubtful['doubtful']) == (False, True)
+    for point in (sure, doubtful):
+        warnings = store.view('restore', '--point', point['point'], '--data', lab.folder / f'restored-{point["point"]}')['warnings']
+        assert any('doubtful' in warning for warning in warnings) == point['doubtful'], warnings
