@@ -86,6 +86,13 @@
     {{- end }}
   {{- end }}
 {{- end }}
+{{- /* The setup Job would draw a new id, with which no node starts on its volume. */}}
+{{- if and .Values.setup .Values.cluster.enabled (not .Values.cluster.id) }}
+  {{- $claim := lookup "v1" "PersistentVolumeClaim" .Release.Namespace (print "data-" $name "-broker-0") }}
+  {{- if and $claim (not $claim.metadata.deletionTimestamp) (not (lookup "v1" "Secret" .Release.Namespace (print $name "-identity"))) }}
+    {{- fail (printf "the Secret %s-identity is missing; set cluster.id to the id in meta.properties on the claim %s, or delete the claims" $name $claim.metadata.name) }}
+  {{- end }}
+{{- end }}
 {{- if .Values.restore.store }}
   {{- $first := lookup "v1" "Pod" .Release.Namespace (print (include "fencepost.brokers" .) "-0") }}
   {{- if eq (dig "status" "phase" "" $first) "Running" }}
