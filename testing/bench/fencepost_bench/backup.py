@@ -22,8 +22,9 @@ from fencepost_harness.metrics import metric
 from fencepost_harness.process import Node, new_port
 from fencepost_harness.waiting import WAIT_S, background, equal, until
 
-from . import machine
+from . import old_store
 from .brokers import Brokers
+from .costs import cost_after_sync
 from .loads import load
 from .markdown import SECTIONS_PAGE, number, paragraph, table
 from .results import Sample
@@ -37,13 +38,14 @@ EVERY_S = 5
 BATCH_RECORDS = 128
 RECORD_BYTES = 1024
 FILL_S_MAX = 600
-POLL_S = 0.01
 LOSS_S_MAX = 10
 HELD_PERCENT_MAX = 1
 SHARE_OF_CP_MIN = 0.5
 MEMORY_MIB_MAX = 256
 # Peaks count as the same if they differ by no more than two of the store's objects.
 MEMORY_SLACK_MIB = 32
+
+Goal = tuple[str, str, str, bool]
 
 
 class Sizes(NamedTuple):
@@ -57,25 +59,6 @@ class Sizes(NamedTuple):
 
 FULL = Sizes(100, 3_000, 10_000, 1, 10, 2 * EVERY_S)
 QUICK = Sizes(10, 30, 100, 0.01, 0.1, EVERY_S + 1)
-
-
-class Cost(NamedTuple):
-    seconds: float
-    peak_mib: float
-
-
-def cost(*command: object) -> Cost:
-    """Polls the peak, because the one that `wait4` reports includes this process's memory from before the `exec`."""
-    os.sync()
-    began = time.monotonic()
-    peak_mib = 0.0
-    with subprocess.Popen(list(map(str, command)), stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL) as process:
-        while process.poll() is None:
-            with contextlib.suppress(AssertionError, OSError):
-                peak_mib = machine.memory_mib([process.pid], 'VmHWM')
-            time.sleep(POLL_S)
-    assert process.returncode == 0, f'{command} exited with status {process.returncode}'
-    return Cost(time.monotonic() - began, peak_mib)
 
 
 class Source(Node):
@@ -171,10 +154,10 @@ def copies(source: Source, gigabytes: float, rounds: int, beside_cp: bool) -> It
     for _ in range(rounds):
         costs = {}
         if beside_cp:
-            costs['cp'] = cost('sh', '-c', 'mkdir "$0" && cp -r --reflink=never "$@" "$0" && sync -f "$0"', target, *source.data.glob(f'{TOPIC}-*'))
+            costs['cp'] = cost_after_sync('sh', '-c', 'mkdir "$0" && cp -r --reflink=never "$@" "$0" && sync -f "$0"', target, *source.data.glob(f'{TOPIC}-*'))
             shutil.rmtree(target)
-        costs['take'] = cost(*source.backup('take', '-b', source.bootstrap))
-        costs['restore'] = cost(*source.backup('restore', '--data', target))
+        costs['take'] = cost_after_sync(*source.backup('take', '-b', source.bootstrap))
+        costs['restore'] = cost_after_sync(*source.backup('restore', '--data', target))
         size = megabytes(target)
         assert size >= 990 * gigabytes, f'only {size} MB are restored'
         yield {f'{name}_rate': size / one.seconds for name, one in costs.items()} | {f'{name}_mib': one.peak_mib for name, one in costs.items()}
@@ -207,7 +190,7 @@ def measure(executable: pathlib.Path, scratch: pathlib.Path, sizes: Sizes, round
     return {case: {name: statistics.median(one[name] for one in found) for name in found[0]} for case, found in samples.items()}
 
 
-def goals(found: dict[str, Sample], sizes: Sizes) -> Iterator[tuple[str, str, str, bool]]:
+def goals(found: dict[str, Sample], sizes: Sizes) -> Iterator[Goal]:
     """What is measured, its goal, its figure, and whether that meets the goal."""
     loss_s, held_percent = found['many']['loss_s'], found['few']['held_percent']
     yield f'The most that a disaster loses, {sizes.many_partitions:,} partitions', f'under {LOSS_S_MAX} s', f'{number(loss_s)} s', loss_s < LOSS_S_MAX
@@ -241,6 +224,21 @@ def text(found: dict[str, Sample], sizes: Sizes, rounds: int, description: str) 
     ])
 
 
+def new_store_section(options: argparse.Namespace) -> tuple[str, list[Goal]]:
+    sizes, rounds = (QUICK, 1) if options.quick else (FULL, options.rounds)
+    found = measure(options.executable, options.scratch, sizes, rounds)
+    return text(found, sizes, rounds, options.machine), list(goals(found, sizes))
+
+
+def old_store_section(options: argparse.Namespace) -> tuple[str, list[Goal]]:
+    sizes = old_store.QUICK if options.quick else old_store.FULL
+    found = old_store.measure(options.executable, options.scratch, sizes)
+    return old_store.text(found, sizes, options.machine), list(old_store.goals(found, sizes))
+
+
+SECTIONS = {'backup': new_store_section, 'old-store': old_store_section}
+
+
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     for path in ('--executable', '--scratch'):
@@ -248,21 +246,24 @@ def main() -> int:
     parser.add_argument('--machine', required=True, help='its description, for the page')
     parser.add_argument('--rounds', type=int, default=3)
     parser.add_argument('--quick', action='store_true', help='one small round, which only prints and may miss the goals')
+    parser.add_argument('--only', choices=SECTIONS, help='measure and write only this section')
     options = parser.parse_args()
     if options.rounds < 1:
         parser.error('the rounds must be above 0')
     signal.signal(signal.SIGTERM, signal.default_int_handler)
-    sizes, rounds = (QUICK, 1) if options.quick else (FULL, options.rounds)
-    found = measure(options.executable, options.scratch, sizes, rounds)
-    section = text(found, sizes, rounds, options.machine)
-    print(f'\n{section}\n')
-    for what, goal, figure, is_met in goals(found, sizes):
-        print(f'{"OK" if is_met else "MISSED"} {what}: {figure}; the goal is {goal}')
-    if options.quick:
-        return 0
-    pages.write_section(paths.ROOT / SECTIONS_PAGE, 'backup', section)
-    print(f'bench: {SECTIONS_PAGE} is written')
-    return int(not all(is_met for *_, is_met in goals(found, sizes)))
+    # A backup remembers its stores there.
+    os.environ['XDG_STATE_HOME'] = str(options.scratch / 'state')
+    has_missed = False
+    for name in [options.only] if options.only else SECTIONS:
+        section, verdicts = SECTIONS[name](options)
+        print(f'\n{section}\n')
+        for what, goal, figure, is_met in verdicts:
+            print(f'{"OK" if is_met else "MISSED"} {what}: {figure}; the goal is {goal}')
+        if not options.quick:
+            pages.write_section(paths.ROOT / SECTIONS_PAGE, name, section)
+            print(f'bench: {SECTIONS_PAGE} is written')
+            has_missed |= not all(is_met for *_, is_met in verdicts)
+    return int(has_missed)
 
 
 if __name__ == '__main__':
