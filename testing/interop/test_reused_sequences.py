@@ -56,14 +56,16 @@ def committed(port, topic):
 
 @pytest.mark.quick
 @pytest.mark.check('reused sequences')
-@pytest.mark.parametrize(('values', 'of_kafka'), [([b'a'], []), ([b'a', b'b'], ['OUT_OF_ORDER_SEQUENCE_NUMBER'])])
+@pytest.mark.parametrize(('values', 'of_kafka'), [([b'a'], []), ([b'a', b'b'], ['OUT_OF_ORDER_SEQUENCE_NUMBER']),
+                                                  ([b'%d' % n for n in range(6)], ['OUT_OF_ORDER_SEQUENCE_NUMBER'])])
 def test_the_next_commit_lacks_its_records_only_on_kafka(lab, values, of_kafka):
     node = lab.shared(lambda: alarms.broker(lab))
     proxy, direct, topic = lab.proxy(node.port, advertise=True), node.probe(), f'reused-{uuid.uuid4().hex[:8]}'
     assert direct.create_topic(topic, 1) == 'NONE'
     assert direct.wait_topic(topic)
     producer = confluent_kafka.Producer({
-        'bootstrap.servers': proxy.bootstrap, 'transactional.id': topic, 'linger.ms': 200, 'reconnect.backoff.max.ms': 200, 'log_level': 0})
+        'bootstrap.servers': proxy.bootstrap, 'transactional.id': topic, 'linger.ms': 200, 'batch.num.messages': 2, 'reconnect.backoff.max.ms': 200,
+        'log_level': 0})
     producer.init_transactions(60)
     assert commit(producer, topic, [b'first']) == []
     abort_after_a_lost_response(producer, proxy, topic)

@@ -21,7 +21,8 @@ const PARTITIONS_KEPT: usize = 512;
 
 type Runs = Recent<u64, Option<Run>, PARTITIONS_KEPT>;
 
-/// For each producer and partition, the transactional batches on one connection that got a retriable error since the last success.
+/// For each producer and partition, the transactional batches on one connection that got a retriable error since the last success,
+/// or else the one that has reused a sequence.
 #[derive(Default)]
 pub(crate) struct AwaitedRetries(OnceLock<Box<Lock<Runs>>>);
 
@@ -30,13 +31,32 @@ pub(crate) struct AwaitedRetries(OnceLock<Box<Lock<Runs>>>);
 struct Run {
     first: Sequence,
     last: Sequence,
+    /// Whether it is one batch that was refused for good.
+    is_reuse: bool,
 }
 
 impl AwaitedRetries {
     pub(crate) fn note(&self, partition: &TopicPartition, producer: Producer, sequence: Sequence) {
         let first = self.ahead_of(partition, producer, sequence).unwrap_or(sequence);
-        let run = Run { first, last: sequence };
-        self.0.get_or_init(Box::default).lock().insert(key(partition, producer), Some(run));
+        self.put(partition, producer, Run { first, last: sequence, is_reuse: false });
+    }
+
+    pub(crate) fn note_reuse(&self, partition: &TopicPartition, producer: Producer, sequence: Sequence) {
+        self.put(partition, producer, Run { first: sequence, last: sequence, is_reuse: true });
+    }
+
+    /// The error for a batch that its log has refused with `code`. The gap behind a reused sequence gets the same error as that
+    /// sequence, because librdkafka would wait for a retry of this batch until its transaction times out.
+    pub(crate) fn error_for(
+        &self,
+        partition: &TopicPartition,
+        producer: Producer,
+        sequence: Sequence,
+        code: ErrorCode,
+    ) -> ErrorCode {
+        let is_behind_reuse = code == ErrorCode::OutOfOrderSequenceNumber
+            && self.run_before(partition, producer, sequence).is_some_and(|run| run.is_reuse);
+        if is_behind_reuse { ErrorCode::UnknownProducerId } else { code }
     }
 
     /// The first refused batch that was sent ahead of the one at `sequence`.
@@ -47,8 +67,7 @@ impl AwaitedRetries {
         producer: Producer,
         sequence: Sequence,
     ) -> Option<Sequence> {
-        let run = self.0.get()?.lock().get(&key(partition, producer))??;
-        is_before(run.last, sequence).then_some(run.first)
+        self.run_before(partition, producer, sequence).filter(|run| !run.is_reuse).map(|run| run.first)
     }
 
     #[inline]
@@ -59,6 +78,16 @@ impl AwaitedRetries {
             runs.insert(key, None);
         }
     }
+
+    fn put(&self, partition: &TopicPartition, producer: Producer, run: Run) {
+        self.0.get_or_init(Box::default).lock().insert(key(partition, producer), Some(run));
+    }
+
+    #[inline]
+    fn run_before(&self, partition: &TopicPartition, producer: Producer, sequence: Sequence) -> Option<Run> {
+        let run = self.0.get()?.lock().get(&key(partition, producer))??;
+        is_before(run.last, sequence).then_some(run)
+    }
 }
 
 fn key(partition: &TopicPartition, producer: Producer) -> u64 {
@@ -67,7 +96,7 @@ fn key(partition: &TopicPartition, producer: Producer) -> u64 {
 
 /// Checks a transactional batch that begins at `sequence`. `awaited` comes from [`AwaitedRetries::ahead_of`].
 ///
-/// Errors: `UNKNOWN_PRODUCER_ID`, on which clients abort and take a new epoch, if an aborted batch has this sequence.
+/// Errors: `UNKNOWN_PRODUCER_ID`, on which most clients abort and take a new epoch, if an aborted batch has this sequence.
 /// `NOT_ENOUGH_REPLICAS` if such a batch was ahead and will be retried, because librdkafka takes the success of a batch for
 /// that of all earlier ones.
 pub(crate) fn check_reuse(

@@ -68,6 +68,14 @@ fn an_aborted_sequence_is_refused_whatever_the_length_of_the_batch() {
 }
 
 #[test]
+fn the_batches_behind_a_refused_one_get_the_same_error() {
+    let scene = Scene::after(false);
+    assert_eq!(scene.write(6, 1), ErrorCode::OutOfOrderSequenceNumber);
+    assert_eq!([scene.write(3, 2), scene.write(5, 2), scene.write(7, 1)], [NEW_EPOCH; 3]);
+    assert_eq!([scene.write(4, 1), scene.write(6, 1)], [OK, ErrorCode::OutOfOrderSequenceNumber]);
+}
+
+#[test]
 fn a_new_leader_refuses_it_too() {
     let mut scene = Scene::after(false);
     scene.cluster.move_leader("u", 0, 2);

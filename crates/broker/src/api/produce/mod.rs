@@ -479,13 +479,20 @@ impl Part {
                 .map_err(|refusal| PartitionResult::content(&refusal, &replica.name, log_start_offset))?;
         if let (Err(code), Some((id, epoch, sequence))) = (reuse, self.transactional) {
             cx.emit(replica.rejection(asker, (id, epoch), "aborted_sequence", code).with("got", sequence));
+            if code == ErrorCode::UnknownProducerId {
+                retries.note_reuse(&replica.name, (id, epoch), sequence);
+            }
             return Err(result(code));
         }
         if let Some(offset) = first_at {
             job.admit_first(cx, self, offset == Offset(0)).map_err(result)?;
         }
         let (guard, tenure) = guard.map_or((None, tenure), |(guard, tenure)| (Some(guard), tenure));
-        let outcome = replica.append_as_leader(cx, tenure, &batch, guard, Some(asker)).map_err(result)?;
+        let outcome = replica.append_as_leader(cx, tenure, &batch, guard, Some(asker)).map_err(|code| {
+            let error_for =
+                |(id, epoch, sequence)| retries.error_for(&replica.name, (id, epoch), sequence, code);
+            result(self.transactional.map_or(code, error_for))
+        })?;
         if let Some((id, epoch, _)) = self.transactional {
             retries.note_success(&replica.name, (id, epoch));
         }
