@@ -32,7 +32,11 @@ pub(crate) fn check(facts: &Facts, found: &mut Vec<Anomaly>) {
             has_rival(facts, init, entry)
                 || (!facts.remedies.never_expires(init.transactional_id) && is_late())
         };
-        if !(FENCING_CODES.contains(&code.as_str()) && own.is_some_and(has_cause)) {
+        let is_fenced = FENCING_CODES.contains(&code.as_str()) && own.is_some_and(has_cause);
+        // The retry of a batch that an operator has aborted must not be confirmed.
+        let is_refused_retry = (request.as_str(), code.as_str()) == ("Produce", "UNKNOWN_PRODUCER_ID")
+            && own.is_some_and(|(_, init)| was_aborted_by_force(facts, init, entry));
+        if !(is_fenced || is_refused_retry) {
             let sentence = format!("{} did nothing to deserve {code} for {request}", entry.client);
             found.push(Anomaly::new(
                 Kind::FatalError,
@@ -56,6 +60,14 @@ fn zombie_commit<'a>(facts: &Facts<'a>, txn: &Txn<'a>) -> Option<[&'a Entry; 4]>
 fn has_rival(facts: &Facts, own: &Init, error: &Entry) -> bool {
     rivals(facts, own)
         .any(|it| it.asked.at_us <= error.at_us && it.done.is_none_or(|done| done.at_us >= own.asked.at_us))
+}
+
+/// Whether an operator has aborted records of this id between `own` and the error.
+fn was_aborted_by_force(facts: &Facts, own: &Init, error: &Entry) -> bool {
+    let mut between = facts.entries.iter().filter(|it| (own.asked.at_us..=error.at_us).contains(&it.at_us));
+    between.any(|it| {
+        matches!(&it.event, Event::ForceAbort { transactional_id, .. } if transactional_id == own.transactional_id)
+    })
 }
 
 /// Whether a transaction since that initialization can have been open for as long as its timeout.
