@@ -149,8 +149,10 @@ impl Program for RepairArguments {
             repair = plan()?;
         }
         repair.unchecked.iter().for_each(|why| session.warn(format!("not checked: {why}")));
-        if self.keep.is_none() {
-            check_cuts(session, &repair)?;
+        match self.keep {
+            None => check_cuts(session, &repair)?,
+            Some(Keep::Intact) => check_holes(session, &repair, !only.is_empty())?,
+            Some(Keep::Prefix) => {}
         }
         let repairs = !repair.damaged.is_empty() && !session.is_dry_run();
         if repairs {
@@ -170,6 +172,26 @@ impl Program for RepairArguments {
         Err(Failure::found("some logs could not be checked or repaired")
             .hint("`fencepost help storage` explains the repair"))
     }
+}
+
+/// A replica with a hole still counts as in sync, and would hide records that the others have once it leads. The metadata may be
+/// old, so an operator who names the partition overrules it.
+fn check_holes(session: &Session, repair: &Repair, are_named: bool) -> Result<(), Failure> {
+    let copied =
+        Vec::from_iter(repair.damaged.iter().filter(|log| repair.is_in_sync_elsewhere(log)).map(name_of));
+    if copied.is_empty() {
+        return Ok(());
+    }
+    let problem = format!(
+        "--keep intact would drop records of {} that another in-sync replica may have",
+        copied.join(", ")
+    );
+    let remedy = "name only the partitions of which no other replica has the records; the broker copies the others anew";
+    if are_named || session.is_dry_run() {
+        session.warn(format!("{problem}; {remedy}"));
+        return Ok(());
+    }
+    Err(Failure::usage(problem).hint(remedy))
 }
 
 /// The default relies on other replicas. An operator who needs a repair in a cluster often has none that is complete.

@@ -53,7 +53,7 @@ def move(cluster, ours, java, first, second):
 
 @pytest.mark.only_ours
 def test_last_replica(lab):
-    """`repair` cuts a log by default only if another replica was in sync."""
+    """`repair` cuts a log by default only if another replica was in sync, and then leaves no hole in it unless it is named."""
     cluster = lab.cluster()
     last, other = cluster.start(cluster.broker(11), cluster.broker(12))
     cluster.create('orders', [[last, other]])
@@ -69,6 +69,9 @@ def test_last_replica(lab):
         log = min(node.replica('orders', 0).glob('*.log'))
         log.write_bytes(log.read_bytes().replace(b'damaged', b'DAMAGED'))
         equal(repair(node, '--dry-run').returncode, 0)
+        if node is other:
+            holed = repair(node, '--keep', 'intact')
+            equal((holed.returncode, 'orders/0' in holed.stderr, b'DAMAGED' in log.read_bytes()), (2, True, True))
         done = repair(node)
         equal((done.returncode, 'needs --keep' in done.stderr, b'intact' in log.read_bytes()), (status, node is last, node is last))
     equal((repair(last, '--keep', 'intact').returncode, b'intact' in log.read_bytes()), (0, True))
