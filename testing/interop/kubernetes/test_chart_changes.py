@@ -49,6 +49,11 @@ def test_a_rendered_cluster_is_applied_twice_and_repaired(space):
                 and release.ask('topic describe copied')['partitions'][0]['leader'] == 0, 120)
     await_records(release, 'copied', 'onetwosix')
 
+    space.sh('kubectl delete secret fencepost-identity; kubectl delete jobs --all')
+    release.apply()
+    space.until('the refusal', lambda: 'has lost the id' in space.run('kubectl logs -l app.kubernetes.io/name=fencepost-setup').stdout)
+    assert space.run('kubectl get secret fencepost-identity').returncode
+
 
 def restart_all(release):
     release.space.sh(f'kubectl delete pod {NODES}')

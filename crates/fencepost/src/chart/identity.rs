@@ -22,6 +22,8 @@ pub struct Release<'a> {
     pub namespace: &'a str,
     pub is_cluster: bool,
     pub cluster_id: Option<&'a str>,
+    /// Whether a broker or controller of a cluster has started, which it cannot without an id.
+    pub has_running_node: bool,
 }
 
 impl Release<'_> {
@@ -30,6 +32,13 @@ impl Release<'_> {
         let (own, other) = if self.is_cluster { (CLUSTER_ID, STANDALONE) } else { (STANDALONE, CLUSTER_ID) };
         if !identity.contains_key(own) {
             self.check_claims(claims)?;
+            if self.is_cluster && self.has_running_node && self.cluster_id.is_none() {
+                return Err(Failure::usage(format!(
+                    "the Secret {}-identity has lost the id of a running cluster",
+                    self.name
+                ))
+                .hint("set cluster.id to the id in the nodes' meta.properties"));
+            }
             let id = self.cluster_id.map_or_else(|| random::uuid().to_text(), str::to_owned);
             identity.insert(own.to_owned(), if self.is_cluster { id.into() } else { "true".into() });
             identity.remove(other);
@@ -104,7 +113,13 @@ pub fn add_passwords(passwords: &mut Entries, users: &[String]) -> Result<(), Fa
 mod tests {
     use super::*;
 
-    const NODE: Release = Release { name: "shop", namespace: "eu", is_cluster: false, cluster_id: None };
+    const NODE: Release = Release {
+        name: "shop",
+        namespace: "eu",
+        is_cluster: false,
+        cluster_id: None,
+        has_running_node: false,
+    };
     const CLUSTER: Release = Release { is_cluster: true, ..NODE };
 
     fn completed(release: &Release, stored: &Entries, claims: &[&str]) -> Result<Entries, String> {
@@ -122,6 +137,14 @@ mod tests {
         let renamed = Release { cluster_id: Some("other"), ..CLUSTER };
         assert!(completed(&renamed, &first, &[]).unwrap_err().contains("cluster.id"));
         assert_eq!(completed(&renamed, &Entries::new(), &[]).unwrap()[CLUSTER_ID], b"other");
+    }
+
+    #[test]
+    fn a_running_cluster_gets_no_new_id() {
+        let running = Release { has_running_node: true, ..CLUSTER };
+        assert!(completed(&running, &Entries::new(), &[]).unwrap_err().contains("has lost the id"));
+        let told = completed(&Release { cluster_id: Some("old"), ..running }, &Entries::new(), &[]).unwrap();
+        assert_eq!(completed(&running, &told, &[]).unwrap()[CLUSTER_ID], b"old");
     }
 
     /// After a refused `kubectl apply`, the claims of both shapes exist, and the first shape must still work.

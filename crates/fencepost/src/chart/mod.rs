@@ -39,7 +39,11 @@ impl Program for Setup {
         // The certificate of the other listeners may not exist yet.
         fencepost_server::check_tls(&broker.statics, &["CLIENT", "EXTERNAL"]).map_err(Failure::usage)?;
         let api = Api::of_pod()?;
+        let (name, selector) = (&self.name, "labelSelector=app.kubernetes.io/name");
+        let nodes =
+            format!("{selector}+in+({name}-broker,{name}-controller)&fieldSelector=status.phase%3DRunning");
         let release = Release {
+            has_running_node: !api.list(&format!("pods?{nodes}"))?.is_empty(),
             name: &self.name,
             namespace: &api.namespace,
             is_cluster: !broker.statics.is_standalone(),
