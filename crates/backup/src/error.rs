@@ -5,6 +5,8 @@ use fencepost_storage::{DiskError, StorageError};
 
 pub(crate) type Result<T> = std::result::Result<T, Error>;
 
+const UNWRITABLE: &str = "cannot write the data directory";
+
 /// Each text is a sentence for the operator.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -61,7 +63,13 @@ impl Error {
     }
 
     pub(crate) fn unwritable(cause: impl std::fmt::Display) -> Self {
-        Self::Unusable(format!("cannot write the data directory: {cause}"))
+        Self::Unusable(format!("{UNWRITABLE}: {cause}"))
+    }
+
+    /// Whether a restore that has failed with it can continue once the cause is gone.
+    pub fn is_interruption(&self) -> bool {
+        matches!(self, Self::Outage(_) | Self::Store(_) | Self::Lost(_))
+            || matches!(self, Self::Unusable(text) if text.starts_with(UNWRITABLE))
     }
 }
 

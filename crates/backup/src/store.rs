@@ -3,7 +3,6 @@
 mod packs;
 mod points;
 
-use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::rc::Rc;
@@ -25,17 +24,17 @@ pub use points::{Choice, Filter};
 /// The most calls at a time that move few bytes, and that move a whole pack.
 pub(crate) const SMALL_CALLS_MAX: usize = 32;
 pub(crate) const LARGE_CALLS_MAX: usize = 4;
+/// A search for an entry that can be read gives up after so many damaged ones. A damaged full entry costs up to 64.
+pub(crate) const SKIPPED_MAX: usize = 256;
 /// No other writer prunes this number in the middle of the test of conditional writes.
 const PROBE_NUMBER: u64 = NUMBER_MAX;
-/// An object counts as damaged after so many refusals, between which an entry could be read.
+/// An object counts as damaged after so many refusals, between which the store has responded to another read.
 const REFUSALS_MAX: usize = 4;
 
 #[derive(Clone)]
 pub struct Store {
     pub(crate) bucket: Rc<dyn Bucket>,
     pub(crate) host: Rc<dyn Host>,
-    /// The highest entry that has been read.
-    readable: Rc<Cell<u64>>,
 }
 
 /// The source's metadata in a point.
@@ -55,7 +54,7 @@ pub(crate) struct Entry {
 
 impl Store {
     pub fn new(bucket: Rc<dyn Bucket>, host: Rc<dyn Host>) -> Self {
-        Self { bucket, host, readable: Rc::default() }
+        Self { bucket, host }
     }
 
     /// The numbers of the entries that exist above `number`, in order.
@@ -96,10 +95,7 @@ impl Store {
 
     pub(crate) async fn head(&self, number: u64) -> Result<Head> {
         let name = name_in(POINTS, number);
-        let beginning = self.bucket.read(&name, Some(0..HEAD_BYTES_MAX)).await?;
-        let beginning = beginning.ok_or_else(|| Error::missing(&name))?;
-        self.readable.update(|highest| highest.max(number));
-        Ok(Head::decode(number, &beginning)?.0)
+        Ok(Head::decode(number, &self.read_named(&name, Some(0..HEAD_BYTES_MAX)).await?)?.0)
     }
 
     /// Afterwards `base` is its full entry, which is read only if `base` was another.
@@ -125,8 +121,7 @@ impl Store {
 
     pub(crate) async fn changes(&self, number: u64) -> Result<(Head, Changes)> {
         let name = name_in(POINTS, number);
-        let content = self.bucket.read(&name, None).await?.ok_or_else(|| Error::missing(&name))?;
-        self.readable.update(|highest| highest.max(number));
+        let content = self.read_named(&name, None).await?;
         let (head, body) = Head::decode(number, &content)?;
         head.decode_changes(body).map(|changes| (head, changes))
     }
@@ -149,15 +144,20 @@ impl Store {
         if end.len() == 1 { Ok(()) } else { Err(Error::damage(&object.name(), "its size is wrong")) }
     }
 
-    /// A refusal is damage if it concerns only this object, as when it is archived or lies on a bad sector.
     async fn read_part(&self, object: Object, range: Range<u64>) -> Result<Bytes> {
-        let (name, mut refusals) = (object.name(), 0);
+        self.read_named(&object.name(), Some(range)).await
+    }
+
+    /// A refusal is damage if it concerns only this name, as when that is archived or lies on a bad sector. A store that refuses
+    /// the credentials also refuses to say that there is no entry 0.
+    async fn read_named(&self, name: &str, range: Option<Range<u64>>) -> Result<Bytes> {
+        let mut refusals = 0;
         loop {
-            let why = match self.bucket.read(&name, Some(range.clone())).await {
+            let why = match self.bucket.read(name, range.clone()).await {
                 Err(Error::Store(why)) => why,
-                read => return read?.ok_or_else(|| Error::missing(&name)),
+                read => return read?.ok_or_else(|| Error::missing(name)),
             };
-            self.bucket.read(&name_in(POINTS, self.readable.get()), Some(0..1)).await?;
+            self.bucket.read(&name_in(POINTS, 0), None).await?;
             refusals += 1;
             if refusals == REFUSALS_MAX {
                 return Err(Error::Damage(why));

@@ -36,6 +36,9 @@ pub(crate) struct Chain {
     /// When it began, or when a renewal of it last began.
     #[serde(default)]
     pub(crate) began_ms: i64,
+    /// Whether its topic has been compacted at any time since then.
+    #[serde(default)]
+    pub(crate) was_compacted: bool,
 }
 
 /// Enough to recognize a chain's last batch in the source.
@@ -69,9 +72,10 @@ pub(crate) struct StoredMetadata {
 
 /// How far the passes over all packs have come, so that a restarted writer continues them.
 #[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Eq, Serialize)]
+#[serde(default)]
 pub(crate) struct Passes {
-    /// The place of the next pack to check for damage.
-    pub(crate) scrub_place: u64,
+    /// The places that the check for damage has left in this pass. It ends before new packs, which could come faster than it reads.
+    pub(crate) scrub_places: (u64, u64),
     /// When the last search for erased records began, and the place of its next pack until it has ended.
     pub(crate) erasure_ms: i64,
     pub(crate) erasure_place: Option<u64>,

@@ -36,7 +36,7 @@ pub struct Head {
     /// Whether an unclean election could not be ruled out, so that it may lack records.
     #[serde(default)]
     pub is_doubtful: bool,
-    /// For how long the store keeps its points; `None` if its writer was not told.
+    /// For how long the store keeps its points; `None` if no writer was ever told.
     #[serde(default)]
     pub(crate) keep_ms: Option<i64>,
     /// False for saved progress, which cannot be restored.

@@ -25,6 +25,8 @@ const CHECKSUM_BYTES: usize = 16;
 const PIECE_CHECKSUM_BYTES: usize = 8;
 /// Stands for the chain in the row of the pieces' checksums.
 const NO_CHAIN: u64 = u64::MAX;
+/// The search for a flipped bit in an index takes a time that grows with the square of its size.
+const MENDED_BYTES_MAX: usize = 128 << 10;
 /// How many of its pieces stand for a pack in an entry.
 const SAMPLES: u64 = 4;
 
@@ -150,7 +152,8 @@ impl Pack {
         let index_start = self.index_range().start;
         let (mut checksums, index) =
             tail.split_at_checked((index_start - self.tail_range().start) as usize).ok_or_else(damage)?;
-        let (index, stored) = index.split_last_chunk::<CHECKSUM_BYTES>().ok_or_else(damage)?;
+        let is_complete = index.len() as u64 == self.object.bytes - index_start;
+        let index = is_complete.then(|| proven_rows(index)).flatten().ok_or_else(damage)?;
         let (mut rows, mut position) = (Vec::new(), 0);
         for mut row in index.chunks_exact(ROW_BYTES) {
             let piece = Piece {
@@ -163,9 +166,7 @@ impl Pack {
             position = range.end;
             rows.push(Row { piece, range, checksum: None });
         }
-        let is_intact = u128::from_be_bytes(*stored) == checksum(index)
-            && rows.iter().all(|row| row.piece.bytes > 0)
-            && position == index_start;
+        let is_intact = rows.iter().all(|row| row.piece.bytes > 0) && position == index_start;
         if let Some(last) = rows.pop_if(|row| row.piece.chain == NO_CHAIN)
             && last.piece.bytes as usize == checksums.len()
         {
@@ -184,38 +185,60 @@ impl Pack {
             Err(error) => return Unpacked::lost(&error),
         };
         let batches_of = |row: &Row| own.slice(row.range.start as usize..row.range.end as usize);
-        // Damage that no piece shows could be anywhere, for example in a leader epoch, which no batch's checksum covers.
-        let is_located = has_all || rows.iter().any(|row| self.shows_damage(row, batches_of(row)));
-        let pieces = rows.iter().map(|row| {
+        let are_valid =
+            Vec::from_iter(rows.iter().map(|row| has_all || self.is_valid(row, &batches_of(row))));
+        // Damage that shows nowhere could be anywhere, for example in a leader epoch, which no batch's checksum covers.
+        let is_located = has_all
+            || are_valid.contains(&false)
+            || rows_of(&own[self.index_range().start as usize..]).is_none();
+        let pieces = rows.iter().enumerate().map(|(at, row)| {
             let batches = batches_of(row);
-            (row.piece, (has_all || (is_located && self.is_intact(row, &batches))).then_some(batches))
+            // A run of wrong bytes can end in the base offset that begins the next piece.
+            let begins_right = || at == 0 || are_valid[at - 1] || begins_at(&batches, row.piece.from_offset);
+            let is_intact = are_valid[at] && (row.checksum.is_some() || (is_located && begins_right()));
+            (row.piece, is_intact.then_some(batches))
         });
         let is_proven = has_all && own.len() == content.len();
         Unpacked { pieces: pieces.collect(), fault: (!is_proven).then(|| self.wrong_checksum()), is_proven }
     }
 
-    /// Without a checksum of its own, a piece needs valid batches that leave out no offset, which proves their base offsets.
-    pub(crate) fn is_intact(&self, row: &Row, batches: &Bytes) -> bool {
+    /// Whether a piece has its checksum. If it has none, whether its batches have theirs, are in order, and reach its end.
+    pub(crate) fn is_valid(&self, row: &Row, batches: &Bytes) -> bool {
         if let Some(stored) = row.checksum {
             return stored == short_checksum(self.object.random, batches);
         }
         let valid = FetchedBatches::check(batches.clone(), LeaderEpoch(i32::MAX));
-        let end_offset = valid.headers().try_fold(row.piece.from_offset, |end_offset, header| {
-            (header.base_offset.0 <= end_offset).then_some(header.next_offset().0)
-        });
-        valid.bytes().len() == batches.len() && end_offset == Some(row.piece.end_offset)
-    }
-
-    fn shows_damage(&self, row: &Row, batches: Bytes) -> bool {
-        if row.checksum.is_some() {
-            return !self.is_intact(row, &batches);
-        }
-        FetchedBatches::check(batches, LeaderEpoch(i32::MAX)).bytes().len() != row.piece.bytes as usize
+        valid.bytes().len() == batches.len()
+            && valid.end_offset().is_some_and(|end| end.0 == row.piece.end_offset)
     }
 
     pub(crate) fn wrong_checksum(&self) -> String {
         Error::damage(&self.object.name(), "its checksum is wrong").to_string()
     }
+}
+
+fn begins_at(mut batches: &[u8], offset: i64) -> bool {
+    batches.try_get_i64().is_ok_and(|base_offset| base_offset == offset)
+}
+
+/// The rows of an index, if they have its checksum.
+fn rows_of(index: &[u8]) -> Option<&[u8]> {
+    let (rows, stored) = index.split_last_chunk::<CHECKSUM_BYTES>()?;
+    (u128::from_be_bytes(*stored) == checksum(rows)).then_some(rows)
+}
+
+/// Like [`rows_of`], but it mends one flipped bit, which would otherwise cost all topics of the pack.
+fn proven_rows(index: &[u8]) -> Option<Vec<u8>> {
+    if let Some(rows) = rows_of(index) {
+        return Some(rows.to_vec());
+    }
+    let mut mended = (index.len() <= MENDED_BYTES_MAX).then(|| index.to_vec())?;
+    (0..index.len() * 8).find_map(|bit| {
+        mended[bit / 8] ^= 1 << (bit % 8);
+        let rows = rows_of(&mended).map(<[u8]>::to_vec);
+        mended[bit / 8] ^= 1 << (bit % 8);
+        rows
+    })
 }
 
 impl Unpacked {

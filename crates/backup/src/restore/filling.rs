@@ -39,6 +39,7 @@ impl Restore {
         let connectors = Connectors::among(logs.compacted());
         let mut filled = Filled { transactions: Transactions::default(), connectors, faults: Vec::new() };
         let (mut reading, mut is_resumed) = (Reading::of(chains), false);
+        resumption::remove_old_logs(disk, logs.all.values().map(|it| it.log.partition().to_string()))?;
         for (done, (log, chain)) in (0..).zip(chains) {
             self.store.host.progress("resuming", done, chains.len() as u64);
             let Some(mut old) = logs.old_log(*log)? else { continue };
@@ -48,7 +49,7 @@ impl Restore {
                 is_resumed = true;
             }
         }
-        resumption::remove_old_logs(disk)?;
+        resumption::remove_old_logs(disk, [])?;
 
         let needs = reading.coverage.clone();
         let is_needed = |piece: &Piece| needs.needs(piece.chain, piece.end_offset).is_some();

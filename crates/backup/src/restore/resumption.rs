@@ -3,7 +3,7 @@
 //! For each log, a file lists the pieces that were appended, with checksums. The next attempt moves the old logs aside, and appends
 //! again what they still have of those pieces. So nothing needs a sync, and the result is that of a restore in one go.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
@@ -61,10 +61,11 @@ pub(super) fn set_aside(disk: &dyn Disk) -> Result<()> {
     Ok(())
 }
 
-/// Removes the old logs that were of no use.
-pub(super) fn remove_old_logs(disk: &dyn Disk) -> Result<()> {
+/// Removes the old logs but the `wanted` ones.
+pub(super) fn remove_old_logs(disk: &dyn Disk, wanted: impl IntoIterator<Item = String>) -> Result<()> {
+    let kept = BTreeSet::from_iter(wanted.into_iter().map(|log| old_folder(&log)).chain([WORK.to_owned()]));
     let mut found = disk.list("")?;
-    found.retain(|entry| entry.name.ends_with(STRAY_ENDING) && entry.name != WORK);
+    found.retain(|entry| entry.name.ends_with(STRAY_ENDING) && !kept.contains(&entry.name));
     Ok(found.iter().try_for_each(|entry| disk.remove_all(&entry.name))?)
 }
 

@@ -4,7 +4,7 @@
 const TRIFLE_MS: i64 = 60_000;
 
 /// For how long the store has kept its points, if that is over twice as long as `keep_ms`. Pruning then waits for a confirmation,
-/// because `3m` may have been meant as months. Without a `stored_ms`, the length of the store's history counts.
+/// because `3m` may have been meant as months. Without a `stored_ms`, the age of the store's oldest point counts.
 pub(crate) fn much_longer(keep_ms: i64, stored_ms: Option<i64>, history_ms: i64) -> Option<i64> {
     let before_ms = stored_ms.or(Some(history_ms).filter(|ms| *ms > TRIFLE_MS))?;
     (before_ms > keep_ms.saturating_mul(2)).then_some(before_ms)

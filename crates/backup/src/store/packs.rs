@@ -98,7 +98,7 @@ impl Store {
             let piece_of = |row: &Row| {
                 let within = |position: u64| content.len().min((position - start) as usize);
                 let batches = content.slice(within(row.range.start)..within(row.range.end));
-                (row.piece, pack.is_intact(row, &batches).then_some(batches))
+                (row.piece, pack.is_valid(row, &batches).then_some(batches))
             };
             Ok::<_, Error>(Vec::from_iter(run.iter().map(piece_of)))
         };

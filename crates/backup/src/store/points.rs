@@ -1,8 +1,9 @@
 //! Lists and finds points. Only a list of all points takes a time that grows with their number.
 
+use fencepost_types::Uuid;
 use futures_util::StreamExt;
 
-use super::Store;
+use super::{SKIPPED_MAX, Store};
 use crate::error::{Error, Result};
 use crate::format::entry::Head;
 use crate::format::{POINTS, name_in, number_of};
@@ -49,9 +50,12 @@ impl Store {
         let (count_max, until_ms) = (filter.last.unwrap_or(usize::MAX), filter.until_ms.unwrap_or(i64::MAX));
         let (mut points, mut damaged) = (Vec::new(), gaps(&numbers));
         self.drop_later(&mut numbers, until_ms).await?;
+        if let Some(topic) = &filter.topic {
+            self.warn_of_namesakes(numbers.clone(), topic).await?;
+        }
         while !numbers.is_empty() && points.len() < count_max {
             let first = match &filter.topic {
-                Some(topic) => self.drop_without(&mut numbers, &Topics::new([topic]), &mut damaged).await?,
+                Some(topic) => self.drop_without(&mut numbers, &Topics::new([topic]), &mut damaged).await?.0,
                 None => 0,
             };
             let span = numbers.split_off(numbers.partition_point(|number| *number < first));
@@ -99,6 +103,7 @@ impl Store {
         self.drop_later(&mut numbers, time_ms).await?;
         let (mut heads, mut doubt) = (self.heads(numbers.iter().rev().copied()), None);
         let mut above = numbers.last().map_or(0, |last| last + 1);
+        let mut skips = 0..SKIPPED_MAX;
         for &number in numbers.iter().rev() {
             if number + 1 < above {
                 doubt.get_or_insert((above - 1, Error::missing(&name_in(POINTS, above - 1))));
@@ -110,6 +115,7 @@ impl Store {
                 Ok(head) if head.is_point && doubt.is_none() => return Ok(Some(head)),
                 Ok(head) if head.is_point => break,
                 Ok(_) => {}
+                Err(Error::Damage(_)) if doubt.is_some() && skips.next().is_none() => break,
                 Err(error @ Error::Damage(_)) => _ = doubt.get_or_insert((number, error)),
                 Err(error) => return Err(error),
             }
@@ -160,33 +166,54 @@ impl Store {
         Ok(None)
     }
 
-    /// Shortens `numbers` until their last entry has one of `topics`. Returns the first entry with the same metadata.
+    /// A producer often creates a deleted topic again at once, and the points with that one are not what is wanted.
+    async fn warn_of_namesakes(&self, mut numbers: Vec<u64>, topic: &str) -> Result<()> {
+        let (topics, mut later_id) = (Topics::new([topic]), None);
+        while let (first, Some(id)) = self.drop_without(&mut numbers, &topics, &mut Vec::new()).await? {
+            let span = numbers.split_off(numbers.partition_point(|number| *number < first));
+            if later_id.replace(id).is_none_or(|later_id| later_id == id) {
+                continue;
+            }
+            for number in span.into_iter().rev() {
+                if self.head(number).await.is_ok_and(|head| head.is_point) {
+                    self.host.warn(&format!(
+                        "{topic} was deleted and created again; the last point before that is {number}"
+                    ));
+                    break;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Shortens `numbers` until their last entry has one of `topics`. Returns the first entry with the same metadata, and the
+    /// topic's id.
     async fn drop_without(
         &self,
         numbers: &mut Vec<u64>,
         topics: &Topics,
         damaged: &mut Vec<(u64, String)>,
-    ) -> Result<u64> {
+    ) -> Result<(u64, Option<Uuid>)> {
         let total = numbers.len() as u64;
         while let Some(&number) = numbers.last() {
             self.host.progress("searching", total - numbers.len() as u64, total);
             let mut first = number;
-            let has_topic = async {
-                let Some(metadata) = self.changes(number).await?.1.metadata else { return Ok(false) };
+            let topic_id = async {
+                let Some(metadata) = self.changes(number).await?.1.metadata else { return Ok(None) };
                 // All entries from this one on have the same snapshot (BK4).
                 first = number.min(metadata.snapshot.number);
                 let image = self.read_metadata(&metadata).await?.image;
-                Ok(image.topics().iter().any(|topic| topics.matches(&topic.name)))
+                Ok(image.topics().iter().find(|topic| topics.matches(&topic.name)).map(|topic| topic.id))
             };
-            match has_topic.await {
-                Ok(true) => return Ok(first),
-                Ok(false) => {}
+            match topic_id.await {
+                Ok(Some(id)) => return Ok((first, Some(id))),
+                Ok(None) => {}
                 Err(Error::Damage(text)) => damaged.push((number, text)),
                 Err(error) => return Err(error),
             }
             numbers.truncate(numbers.partition_point(|listed| *listed < first));
         }
-        Ok(0)
+        Ok((0, None))
     }
 
     /// The first number that is not pruned.
@@ -207,7 +234,7 @@ impl Store {
     /// Those of [`Self::listed`] whose entries exist, and the first in any case. It lists them all.
     async fn existing(&self) -> Result<Vec<u64>> {
         let (mut numbers, mut unread) = (Vec::new(), Vec::new());
-        loop {
+        for _ in 0..SKIPPED_MAX {
             // All that the last listing has shown may have been pruned since.
             let newer = self.numbers_after(numbers.last().copied().unwrap_or(0)).await?;
             numbers.extend(&newer);
@@ -222,6 +249,7 @@ impl Store {
                 Err(error) => return Err(error),
             }
         }
+        Ok(numbers)
     }
 
     /// The highest entry above `number`. It skips ahead in growing steps, and in shrinking ones once it has passed the end.

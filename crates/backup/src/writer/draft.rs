@@ -3,6 +3,7 @@
 mod rewriting;
 
 use std::collections::{BTreeSet, VecDeque};
+use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 use futures_util::future::{OptionFuture, join4};
@@ -14,15 +15,13 @@ use crate::format::entry::Head;
 use crate::format::pack::{OpenPack, Piece};
 use crate::format::{NUMBER_MAX, Object, POINTS, checksum, name_in, number_of};
 use crate::source::metadata::Metadata;
-use crate::store::{Entry, LARGE_CALLS_MAX, Store};
+use crate::store::{Entry, LARGE_CALLS_MAX, SKIPPED_MAX, Store};
 use crate::world::Pending;
 
 /// At least every so many entries, one is full.
 const FULL_EVERY: u64 = 64;
 /// However short `--keep` is, erased records are looked for no more often.
 const ERASURE_EVERY_MS_MIN: i64 = 1_000;
-/// After so many damaged entries in a row, a writer copies everything anew.
-const SKIPPED_MAX: usize = 4 * FULL_EVERY as usize;
 
 pub(super) struct Draft {
     store: Store,
@@ -126,8 +125,13 @@ impl Draft {
     }
 
     /// How often compacted logs are renewed, and all packs are searched for erased records; `None` if nothing is deleted.
-    pub(super) fn erasure_every_ms(&self) -> Option<i64> {
-        self.keep_ms.map(|keep_ms| keep_ms.max(ERASURE_EVERY_MS_MIN))
+    pub(super) fn erasure_every_ms(&self, options: &Options) -> Option<i64> {
+        options.keep_ms.and(self.keep_ms).map(|keep_ms| keep_ms.max(ERASURE_EVERY_MS_MIN))
+    }
+
+    /// The numbers on the list of points. They go beyond the last entry if later ones cannot be read.
+    pub(super) fn listed(&self) -> RangeInclusive<u64> {
+        self.last.head.oldest..=self.newest
     }
 
     pub(super) fn number(&self) -> u64 {

@@ -43,6 +43,8 @@ pub struct Writer {
     damaged: BTreeSet<Object>,
     /// The number of the newest entry that it has seen; `None` until the store has passed its test.
     newest: Option<u64>,
+    /// The time of the last entry that it could read then.
+    newest_ms: i64,
     /// That of the source, once it has passed its check.
     cluster_id: Option<String>,
     /// For how long the store has kept its points, while that holds pruning up.
@@ -64,6 +66,7 @@ impl Writer {
             upkeep: Upkeep::default(),
             damaged: BTreeSet::new(),
             newest: None,
+            newest_ms: i64::MAX,
             cluster_id: None,
             unconfirmed_ms: None,
             was_empty: false,
@@ -107,7 +110,7 @@ impl Writer {
     /// Removes the objects that no entry names.
     pub async fn close(&mut self) {
         if let Some(mut draft) = self.draft.take() {
-            self.newest = Some(draft.newest);
+            (self.newest, self.newest_ms) = (Some(draft.newest), draft.last.head.time_ms);
             self.damaged.append(&mut draft.damaged);
             draft.abandon().await;
         }
@@ -195,15 +198,21 @@ impl Writer {
         let mut newest = self.store.newest_after(seen.saturating_sub(1)).await?;
         if newest.is_none() && seen > 0 {
             newest = Some(self.store.newest_after(0).await?.ok_or_else(Error::lost)?);
-            self.store.host.warn(&format!("the store has lost its newest entries, up to number {seen}"));
         }
         self.was_empty |= newest.is_none();
         let mut draft = Draft::load(&self.store, newest.unwrap_or(0)).await?;
+        if draft.newest < seen {
+            // An older state of the same store has no later point.
+            if draft.last.head.time_ms > self.newest_ms {
+                return Err(Error::Lost("the store has had other points, and was begun anew".into()));
+            }
+            self.store.host.warn(&format!("the store has lost its newest entries, up to number {seen}"));
+        }
         if draft.last.head.number < draft.newest.max(seen) {
             self.upkeep.suspect();
         }
-        self.unconfirmed_ms = self.unconfirmed(&draft.last.head).await?;
-        draft.keep_ms = self.unconfirmed_ms.or(self.options.keep_ms);
+        self.unconfirmed_ms = self.unconfirmed(&draft).await?;
+        draft.keep_ms = self.unconfirmed_ms.or(self.options.keep_ms).or(draft.keep_ms);
         draft.damaged = std::mem::take(&mut self.damaged);
         self.recognized.clear();
         self.newest = Some(draft.newest);
@@ -220,16 +229,17 @@ impl Writer {
         (is_ours && is_fresh && self.is_whole()).then_some(head)
     }
 
-    async fn unconfirmed(&self, last: &Head) -> Result<Option<i64>> {
+    async fn unconfirmed(&self, draft: &Draft) -> Result<Option<i64>> {
         let Some(keep_ms) = self.options.keep_ms.filter(|_| !self.options.confirms_keep) else {
             return Ok(None);
         };
         let mut history_ms = 0;
-        if last.keep_ms.is_none() && last.number > 0 {
-            let all = Expiry::find(&self.store, last, i64::MAX, i64::MAX).await?;
-            history_ms = all.oldest().map_or(0, |first| last.time_ms.saturating_sub(first.time_ms));
+        if draft.keep_ms.is_none() && draft.newest > 0 {
+            let all = Expiry::find(&self.store, draft.listed(), i64::MAX, i64::MAX).await?;
+            history_ms =
+                all.first_kept.map_or(0, |first| self.store.host.wall().0.saturating_sub(first.time_ms));
         }
-        Ok(much_longer(keep_ms, last.keep_ms, history_ms))
+        Ok(much_longer(keep_ms, draft.keep_ms, history_ms))
     }
 
     async fn check_source(&mut self, Brokers { layout, .. }: &Brokers) -> Result<()> {
@@ -287,7 +297,11 @@ impl Writer {
         let mut expiry = Expiry::default();
         // Otherwise the new point is the last that has expired.
         if store.host.wall().0.saturating_sub(time_ms) <= keep_ms {
-            expiry = Expiry::find(&store, &draft.last.head, keep_ms, deadline_ms).await?;
+            expiry = Expiry::find(&store, draft.listed(), keep_ms, deadline_ms).await?;
+        }
+        if expiry.is_blocked() {
+            self.upkeep.pruning_ms = store.host.elapsed_ms() + every_ms;
+            return self.draft().publish(cluster_id, Some(time_ms), None).await;
         }
         let number = expiry.oldest().map_or(draft.number(), |head| head.number);
         draft.publish(cluster_id, Some(time_ms), Some(number)).await?;
@@ -301,8 +315,8 @@ impl Writer {
     async fn make_room(&mut self) -> Result<()> {
         let (store, Some(keep_ms)) = (self.store.clone(), self.pruned_after_ms()) else { return Ok(()) };
         let last = self.draft().last.head.clone();
-        let expiry = Expiry::find(&store, &last, keep_ms, i64::MAX).await?;
-        let Some(oldest) = expiry.oldest() else { return Ok(()) };
+        let expiry = Expiry::find(&store, self.draft().listed(), keep_ms, i64::MAX).await?;
+        let Some(oldest) = expiry.oldest().filter(|_| last.number > 0) else { return Ok(()) };
         // Otherwise a kill may have come between such an entry and its deletions.
         if oldest.number > last.oldest {
             self.draft().publish(&last.cluster_id, None, Some(oldest.number)).await?;

@@ -1,6 +1,7 @@
 //! Deletes old points and what only they need. An entry takes them off the list first, so a kill can come at any step (BK5).
 
 use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
 
 use futures_util::StreamExt;
 
@@ -12,25 +13,32 @@ use crate::store::{Entry, Store};
 /// So many heads are read even after the deadline.
 const HEADS_MIN: usize = 128;
 
-/// Where the list of points would begin, among the entries up to `last`.
+/// Where the list of points would begin, among the entries that are on it.
 #[derive(Default)]
 pub(super) struct Expiry {
     /// It stays, because it has the state at the beginning of `--keep`.
     pub(super) last_expired: Option<Head>,
     pub(super) first_kept: Option<Head>,
+    /// Whether an entry before `first_kept` cannot be read. It may be only archived, so it stays until a later one expires.
+    has_unread: bool,
     /// Whether later entries may have expired too.
     pub(super) is_partial: bool,
 }
 
 impl Expiry {
     /// It stops at `deadline_ms` if it has found something to delete by then.
-    pub(super) async fn find(store: &Store, last: &Head, keep_ms: i64, deadline_ms: i64) -> Result<Self> {
+    pub(super) async fn find(
+        store: &Store,
+        listed: RangeInclusive<u64>,
+        keep_ms: i64,
+        deadline_ms: i64,
+    ) -> Result<Self> {
         let (now_ms, mut expiry, mut count) = (store.host.wall().0, Self::default(), 0);
-        let mut after = name_in(POINTS, last.oldest.saturating_sub(1));
+        let mut after = name_in(POINTS, listed.start().saturating_sub(1));
         loop {
             let (page, has_more) = store.bucket.list_page(POINTS, &after).await?;
             let mut numbers = Vec::from_iter(page.iter().filter_map(|(name, _)| number_of(name)));
-            numbers.retain(|number| *number <= last.number);
+            numbers.retain(|number| listed.contains(number));
             numbers.sort_unstable();
             let mut heads = store.heads(numbers.into_iter());
             while let Some(head) = heads.next().await {
@@ -42,11 +50,14 @@ impl Expiry {
                         }
                     }
                     Ok(_) => {}
-                    Err(Error::Damage(text)) => store.host.warn(&text),
+                    Err(Error::Damage(text)) => {
+                        expiry.has_unread = true;
+                        store.host.warn(&text);
+                    }
                     Err(error) => return Err(error),
                 }
                 let is_late = count >= HEADS_MIN && store.host.elapsed_ms() >= deadline_ms;
-                if is_late && expiry.oldest().is_some_and(|it| it.number > last.oldest) {
+                if is_late && expiry.oldest().is_some_and(|it| it.number > *listed.start()) {
                     return Ok(Self { is_partial: true, ..expiry });
                 }
             }
@@ -71,7 +82,12 @@ impl Expiry {
 
     /// The first point that stays.
     pub(super) fn oldest(&self) -> Option<&Head> {
-        self.last_expired.as_ref().or(self.first_kept.as_ref())
+        self.last_expired.as_ref().or(self.first_kept.as_ref().filter(|_| !self.has_unread))
+    }
+
+    /// Whether the list must begin where it does.
+    pub(super) fn is_blocked(&self) -> bool {
+        self.has_unread && self.last_expired.is_none()
     }
 }
 

@@ -97,15 +97,15 @@ impl Round<'_> {
 
     /// A renewal has gaps, so it must replace its chain before the cut (BK2).
     async fn renew(&mut self, deadline_ms: i64) -> Result<()> {
-        let every_ms = self.draft.erasure_every_ms();
+        let every_ms = self.draft.erasure_every_ms(self.options);
         let (contents, phase) = (&mut self.draft.contents, Phase::Renewal(deadline_ms));
         let (mut logs, now_ms) = (Vec::new(), self.host.wall().0);
         for (log, chain) in &mut contents.chains {
-            let is_compacted = self.metadata.cleaning[&log.topic_id].is_compacted;
+            chain.was_compacted |= self.metadata.cleaning[&log.topic_id].is_compacted;
             // The source's cleaner may have removed values that must leave the store too.
             let is_old = chain.is_settled() && every_ms.is_some_and(|ms| is_due(chain.began_ms, ms, now_ms));
             if contents.renewals.contains_key(log)
-                || (is_compacted && (is_old || chain.has_doubled(self.options.renewed_bytes_min)))
+                || (chain.was_compacted && (is_old || chain.has_doubled(self.options.renewed_bytes_min)))
             {
                 // If the renewal breaks, the next one waits for another doubling or period.
                 (chain.first_bytes, chain.began_ms) = (chain.bytes, now_ms);
@@ -183,6 +183,7 @@ impl Round<'_> {
                 leader_epoch,
                 delete_retention_ms,
                 began_ms: self.host.wall().0,
+                was_compacted: self.metadata.cleaning[&log.topic_id].is_compacted,
                 ..Chain::default()
             };
             self.chains(phase).insert(log, chain);

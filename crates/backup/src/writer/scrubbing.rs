@@ -1,6 +1,7 @@
 //! Looks for damage in what the newest entry needs, and so every later point would.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 use futures_util::{StreamExt, stream};
 
@@ -17,8 +18,8 @@ const PAGE_NAMES: usize = 1_000;
 pub(super) struct Scrub {
     /// The entry whose needs are checked.
     pub(super) number: u64,
-    /// It reads objects from this place on, and at least one unless `bytes_max` is 0.
-    pub(super) place: u64,
+    /// It reads the objects in these places first, and at least one object unless `bytes_max` is 0.
+    pub(super) places: (u64, u64),
     pub(super) bytes_max: u64,
     /// Whether it also lists all objects, to find those that are missing.
     pub(super) may_list: bool,
@@ -31,19 +32,20 @@ pub(super) struct Findings {
     pub(super) entry_fault: Option<String>,
     pub(super) damaged: BTreeSet<Object>,
     /// Where the next scrub goes on.
-    pub(super) place: u64,
+    pub(super) places: (u64, u64),
     pub(super) bytes: u64,
     pub(super) listings: usize,
 }
 
 impl Scrub {
     pub(super) async fn run(self, store: Store) -> Result<Findings> {
-        let mut findings = Findings { number: self.number, place: self.place, ..Findings::default() };
+        let mut findings = Findings { number: self.number, places: self.places, ..Findings::default() };
         let contents = match store.entry(self.number, &mut Entry::default()).await {
             Err(Error::Damage(fault)) => return Ok(Findings { entry_fault: Some(fault), ..findings }),
             entry => entry?.contents,
         };
-        let mut objects = in_turn(&contents, self.place);
+        let pass = self.places.0..self.places.1;
+        let mut objects = in_turn(&contents, &pass);
         while let Some(&(place, object)) = objects.last() {
             let bytes = findings.bytes.saturating_add(object.bytes.max(COUNTED_BYTES_MIN));
             // The objects of the metadata share a place, so a scrub must not stop between them.
@@ -51,7 +53,8 @@ impl Scrub {
                 break;
             }
             findings.note(object, store.read(object).await.map(drop))?;
-            (findings.place, findings.bytes) = (place + 1, bytes);
+            let end = if pass.contains(&place) { pass.end } else { contents.next_id.saturating_add(1) };
+            (findings.places, findings.bytes) = ((place.saturating_add(1), end), bytes);
             objects.pop();
         }
         if self.may_list && !objects.is_empty() {
@@ -80,12 +83,11 @@ impl Findings {
 }
 
 /// All objects with their places, the one whose turn is next at the end. The metadata has the place 0, before the packs.
-fn in_turn(contents: &Contents, first: u64) -> Vec<(u64, Object)> {
+fn in_turn(contents: &Contents, pass: &Range<u64>) -> Vec<(u64, Object)> {
     let metadata = contents.metadata.iter().flat_map(|it| it.objects()).map(|object| (0, object));
     let packs = contents.packs.iter().map(|(place, pack)| (place.saturating_add(1), pack.object));
     let mut objects = Vec::from_iter(metadata.chain(packs));
-    let done = objects.partition_point(|(place, _)| *place < first);
-    objects.rotate_left(done);
+    objects.sort_by_key(|(place, _)| !pass.contains(place));
     objects.reverse();
     objects
 }

@@ -82,7 +82,7 @@ impl Writer {
         let seconds = unscrubbed_ms.clamp(SCRUBBED_MS.0, SCRUBBED_MS.1) as u64 / 1_000;
         let scrub = Scrub {
             number: draft.last.head.number,
-            place: draft.contents.passes.scrub_place,
+            places: draft.contents.passes.scrub_places,
             bytes_max: self.options.scrub_bytes_per_second.saturating_mul(seconds),
             may_list: host.elapsed_ms() >= upkeep.listing_ms,
         };
@@ -136,7 +136,7 @@ impl Writer {
             upkeep.listing_ms = now_ms + LISTING_EVERY_MS_MIN.max(found.listings as i64 * LISTING_PAUSE_MS);
         }
         let Some(draft) = &mut self.draft else { return self.damaged.extend(found.damaged) };
-        draft.contents.passes.scrub_place = found.place;
+        draft.contents.passes.scrub_places = found.places;
         draft.damaged.extend(found.damaged);
         if let Some(fault) = found.entry_fault.filter(|_| found.number >= draft.last.head.oldest) {
             draft.distrust_entries(&fault);

@@ -2,7 +2,7 @@
 
 use clap::Args;
 use fencepost_backup::edge::{Directory, Unsynced};
-use fencepost_backup::{Choice, Error, Topics};
+use fencepost_backup::{Choice, Topics};
 use fencepost_cli::prelude::*;
 use fencepost_server::{Storage, open_disk};
 
@@ -101,10 +101,9 @@ impl Command for Restore {
         let done = restore.write_unfinished(disk, &settings.broker, self.keep_records).await;
         operator.end_step();
         let done = done.map_err(|error| {
-            let can_go_on = matches!(error, Error::Outage(_) | Error::Store(_) | Error::Lost(_));
             let hint =
                 format!("run the command again with --point {}, and it continues", restore.point().number);
-            if can_go_on { Failure::local(error).hint(hint) } else { failure(error) }
+            if error.is_interruption() { Failure::local(error).hint(hint) } else { failure(error) }
         })?;
         let syncing = session.progress("syncing", None);
         directory.finish().map_err(failure)?;

@@ -20,6 +20,8 @@ const IDLE_MS: i64 = 60_000;
 const TAKE_CHORES_MS: i64 = 60_000;
 /// `take` tries so many points, if it finds damage in each.
 const TAKES_MAX: usize = 3;
+/// While another backup publishes points that are no later than this, `run` only stands by.
+const STANDBY_LAG_MS: i64 = 30_000;
 /// A round is not called slow below this time, and a failed one is not repeated sooner.
 const SECOND_MS: i64 = 1_000;
 
@@ -183,7 +185,7 @@ impl Run {
     async fn write_points(&self, session: &Session) -> Result<(), Failure> {
         let (mut options, cluster) = (self.writing.options()?, session.cluster().await?);
         let (every_ms, round_ms) = (millis(self.every), millis(self.every).max(SECOND_MS));
-        options.standby_ms = every_ms + SECOND_MS;
+        options.standby_ms = every_ms + STANDBY_LAG_MS;
         let (store, operator) = self.writing.store.open(true)?;
         let metrics = self.serve_metrics(session, &store).await?;
         let mut writer = Writer::new(store, Rc::new(cluster), options);

@@ -57,7 +57,7 @@ fn a_flipped_bit_costs_only_its_piece() {
         let expected = match (bit / piece_bits, bit.saturating_sub(2 * piece_bits) / 64) {
             (0, _) | (2.., 0) => vec![2],
             (1, _) | (2.., 1) => vec![1],
-            _ => Vec::new(),
+            _ => vec![1, 2],
         };
         assert_eq!(survivors(&written, bit), expected, "bit {bit}");
     }
@@ -70,6 +70,23 @@ fn an_older_pack_keeps_the_other_piece_if_a_batch_shows_the_damage() {
     let (last_value, last_epoch) = (pieces()[0].1.len() - 2, pieces()[0].1.len() / 2 + 15);
     assert_eq!(survivors(&written, last_value * 8), [2]);
     assert!(survivors(&written, last_epoch * 8 + 2).is_empty());
+}
+
+#[test]
+fn an_older_piece_with_gaps_is_kept_unless_it_follows_the_damage() {
+    let (mut pack, content) = without_checksums();
+    let (start, mut content) = (pack.index_range().start as usize, content.to_vec());
+    // Both chains then begin before their first batches.
+    [8, 8 + ROW_BYTES].into_iter().for_each(|at| content[start + at..][..8].fill(0xff));
+    let of_index = checksum(&content[start..][..2 * ROW_BYTES]);
+    content[start + 2 * ROW_BYTES..].copy_from_slice(&of_index.to_be_bytes());
+    pack.object = Object::of(1, 7, &content);
+    for (at, expected) in [(start - 2, [true, false]), (start / 2 - 2, [false, false])] {
+        content[at] ^= 1;
+        let pieces = pack.decode(&content.clone().into()).pieces;
+        assert!(pieces.iter().map(|(_, batches)| batches.is_some()).eq(expected));
+        content[at] ^= 1;
+    }
 }
 
 #[test]

@@ -28,7 +28,7 @@ impl Draft {
             host.progress("merging", done, merges.len() as u64);
             self.rewrite(places, &starts).await?;
         }
-        if let Some(every_ms) = self.erasure_every_ms() {
+        if let Some(every_ms) = self.erasure_every_ms(options) {
             self.erase(every_ms, &starts, deadline_ms).await?;
         }
         if self.damaged.len() > damaged_before && self.drop_broken_chains().await? {

@@ -83,6 +83,11 @@ fn the_last_point_with_a_deleted_topic_is_found() {
     assert_eq!([listed("--last 2"), listed("--topic never")], [json!([4, 5]), json!([])]);
     site.backup("restore store --data none --topic brief").fails(1, "the last that has it is 3");
     assert!(!site.path("none").exists());
+
+    site.source.ok("produce brief again");
+    site.ok("take store");
+    let said = site.backup("list store --topic brief --last 1").stderr;
+    assert!(said.contains("created again; the last point before that is 3"), "{said}");
 }
 
 #[test]

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use fencepost_backup::{Choice, Error, Options, Restore, Store};
 use fencepost_kit::{TestDisk, World};
 
-use super::{Case, MIDDLE, PLAIN, TABLE};
+use super::{Case, MIDDLE, PLAIN, RELAYED, TABLE};
 use crate::backup::bucket::{Fault, Frozen, entry_name};
 
 const HOUR_MS: i64 = 3_600_000;
@@ -108,6 +108,48 @@ fn a_store_that_refuses_all_reads_is_not_copied_anew() {
 }
 
 #[test]
+fn a_store_that_another_process_has_begun_anew_stays_lost() {
+    let case = Case::alone(Options::new(None));
+    (0..3).for_each(|_| case.take());
+    case.site.server.objects.take();
+    case.wait(10);
+    case.run(case.site.launch(Options::new(None)).take_in_peace());
+    assert!(matches!(case.run(case.process.borrow_mut().writer.take(0, 0)), Err(Error::Lost(_))));
+}
+
+#[test]
+fn a_scrub_returns_to_old_packs_although_new_ones_come_faster_than_it_reads() {
+    let mut options = Options::new(None);
+    (options.scrub_bytes_per_second, options.pack_bytes_max) = (1, 100);
+    let case = Case::alone(options.clone());
+    case.write(PLAIN, 0, Some(SECRET));
+    let take_anew = || {
+        (0..2).for_each(|_| case.append(RELAYED));
+        case.restart_with(options.clone());
+        case.run(case.process.borrow_mut().take_in_peace());
+    };
+    (0..12).for_each(|_| take_anew());
+    let name = case.holders().remove(0);
+    let mut content = case.site.server.objects.borrow()[&name].to_vec();
+    content[30] ^= 1;
+    case.site.server.objects.borrow_mut().insert(name, content.into());
+    (0..40).for_each(|_| take_anew());
+    case.site.audit_newest();
+}
+
+/// It may be only archived, so it is not pruned either.
+#[test]
+fn an_entry_that_cannot_be_read_stops_no_point() {
+    let case = Case::alone(Options::new(Some(HOUR_MS)));
+    (0..2).for_each(|_| case.take());
+    case.site.server.lasting.set(&[("read points/000000000001", Fault::Refusal)]);
+    case.restart_with(Options::new(Some(HOUR_MS)));
+    case.take_after_damage();
+    case.site.server.lasting.set(&[]);
+    assert_eq!(case.points(), [1, 2, 3]);
+}
+
+#[test]
 fn the_last_point_before_the_window_stays() {
     let case = Case::alone(Options::new(Some(1_000)));
     (0..3).for_each(|_| case.take());
@@ -122,6 +164,7 @@ fn the_last_point_before_the_window_stays() {
 fn a_much_shorter_keep_deletes_nothing_until_it_is_confirmed() {
     let case = Case::alone(Options::new(Some(HOUR_MS)));
     case.take();
+    case.run(case.site.launch(Options::new(None)).take_in_peace());
     let mut shorter = Options::new(Some(100));
     for _ in 0..3 {
         case.wait(500);
@@ -129,13 +172,13 @@ fn a_much_shorter_keep_deletes_nothing_until_it_is_confirmed() {
         case.take();
         assert_eq!(case.process.borrow().writer.unconfirmed_keep_ms(), Some(HOUR_MS));
     }
-    assert_eq!(case.points(), [1, 2, 3, 4]);
+    assert_eq!(case.points(), [1, 2, 3, 4, 5]);
     shorter.confirms_keep = true;
     case.wait(500);
     case.run(case.site.launch(shorter).take_in_peace());
     case.wait(500);
     case.take();
-    assert_eq!(case.points(), [5, 6]);
+    assert_eq!(case.points(), [6, 7]);
 }
 
 /// The value is a small part of its pack, and in the second topic also of its piece.
@@ -180,7 +223,7 @@ fn a_second_writer_stands_by_and_takes_over() {
     assert_eq!(case.points().len(), 5);
 }
 
-/// Every other time, what the first attempt has written is damaged before the second.
+/// Every other time, what the first attempt has written is damaged before the second. Every third time, the power fails.
 #[test]
 fn a_restore_continues_after_an_outage_at_any_read() {
     let mut options = Options::new(None);
@@ -213,6 +256,9 @@ fn a_restore_continues_after_an_outage_at_any_read() {
             // No batch's checksum covers its leader epoch.
             world.disk.flip_bits(&segment, 15, (reads % 2) as u8);
             resumed += 1;
+        }
+        if reads % 3 == 0 {
+            world.disk.crash(reads);
         }
         attempt(&world, None).unwrap();
         assert_eq!(world.disk.content(&segment), whole.disk.content(&segment), "after {reads} reads");
