@@ -251,6 +251,7 @@ mod tests {
             [
                 ADVISORIES,
                 "ci",
+                "backup-full",
                 "released-docs",
                 "conformance",
                 "matrix",

@@ -280,10 +280,10 @@ fn only_a_forced_abort_explains_a_refused_retry() {
     let open = new().init("a").begin("a1");
     let abort = |id| json!({"op": "force_abort", "partition": "p", "transactional_id": id, "from": 0});
     let refusal = json!({"op": "fatal", "request": "Produce", "code": "UNKNOWN_PRODUCER_ID"});
-    open.clone().add("o", abort("id")).add("a", refusal.clone()).finish(&[]).has(&[]);
-    open.clone().add("o", abort("other")).add("a", refusal.clone()).finish(&[]).has(&[FatalError]);
-    open.clone().add("a", refusal).add("o", abort("id")).finish(&[]).has(&[FatalError]);
-    open.add("o", abort("id")).fatal("a", "PRODUCER_FENCED").finish(&[]).has(&[FatalError]);
+    open.clone().add("o", abort("id")).add("a", refusal.clone()).finish(&[("p", &[])]).has(&[]);
+    open.clone().add("o", abort("other")).add("a", refusal.clone()).finish(&[("p", &[])]).has(&[FatalError]);
+    open.clone().add("a", refusal).add("o", abort("id")).finish(&[("p", &[])]).has(&[FatalError]);
+    open.add("o", abort("id")).fatal("a", "PRODUCER_FENCED").finish(&[("p", &[])]).has(&[FatalError]);
 }
 
 #[test]
