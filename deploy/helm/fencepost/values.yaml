@@ -78,6 +78,8 @@ backup:
   # Keeps a backup running to s3://BUCKET/PREFIX, or to pvc://CLAIM/FOLDER on a claim of yours.
   store: ""
   keep: 7d
+  # More options of `fencepost backup run`, such as --exclude=scratch.
+  options: []
   # A Secret with AWS_ variables, or a service account with a role. A restore uses them too.
   secret: ""
   serviceAccount: ""

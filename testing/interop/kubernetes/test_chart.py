@@ -82,12 +82,13 @@ def test_passwords_survive_rendering_and_reinstalling(space):
 
 def test_a_node_is_repaired_and_restored(space):
     create_claim(space, 'backups')
-    release = Release(space, backup=BACKUP)
+    release = Release(space, backup=BACKUP | {'options': ['--exclude=mark-*']})
     release.install()
     release.command('topic create orders')
     for value in ('one', 'two', 'six'):
         release.command(f'produce orders {value}')
     await_backup(space)
+    assert not json.loads(space.sh('kubectl exec deploy/fencepost-backup -- fencepost backup list /store/first --topic "mark-*" -o json'))['data']
     space.sh('kubectl delete deploy fencepost-backup --cascade=foreground')
     space.sh('kubectl exec -i fencepost-0 -- dd of=/var/lib/kafka/data/log/orders-0/00000000000000000000.log bs=1 seek=138 conv=notrunc', 'X')
     assert 'wrong checksum' in release.follow('Repair a log')

@@ -29,6 +29,9 @@ spec:
             - run
             - {{ include "fencepost.store" .Values.backup.store }}
             - --keep={{ .Values.backup.keep }}
+            {{- range .Values.backup.options }}
+            - {{ quote . }}
+            {{- end }}
           {{- if .Values.metrics.enabled }}
             - --metrics=0.0.0.0:9404
           ports:
