@@ -90,7 +90,7 @@ def test_cluster_partition_offline_because_of_another_broker(cluster):
 
 
 def test_cluster_long_reassignment(lab, cluster):
-    """A replica that is being added keeps its broker neither from staying ready nor from becoming ready again."""
+    """A replica that is being added keeps its broker neither from staying ready nor from becoming ready again, so a rollout ends."""
     cluster.sh('fencepost topic create moving --replica-assignment 0:1 -c min.insync.replicas=1')
     cluster.fill('moving')
     plan = {'version': 1, 'partitions': [{'topic': 'moving', 'partition': 0, 'replicas': [0, 1, 2]}]}
@@ -102,6 +102,9 @@ def test_cluster_long_reassignment(lab, cluster):
             cluster.until(f'the eviction of {name}', lambda: cluster.evict(name), 60)
             cluster.await_ready(*BROKERS)
             assert cluster.gone(before) == {name}
+        before = cluster.pods()
+        cluster.sh('kubectl rollout restart statefulset fencepost-broker')
+        cluster.await_ready(*BROKERS, after=before, limit_s=600)
         assert 'moving' in cluster.sh('fencepost reassign status')
     cluster.sh('fencepost reassign cancel --yes')
     assert cluster.count('moving') == LARGE_RECORDS
