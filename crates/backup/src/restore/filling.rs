@@ -29,7 +29,8 @@ pub(super) struct Filled {
 }
 
 impl Restore {
-    /// After damage it goes on with the other logs, so that it can name all that is lost, and a second attempt has those logs.
+    /// Writes the point's records into the logs. If one log is damaged, the others are still written. The error can then list
+    /// every loss, and a second attempt does not have to download the intact logs again.
     pub(super) async fn fill(
         &self,
         logs: &mut Logs,

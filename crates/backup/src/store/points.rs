@@ -81,7 +81,8 @@ impl Store {
         Ok((points, damaged.into_iter().map(|(_, text)| text).collect()))
     }
 
-    /// A damaged entry that might have been the chosen one is an error, so that nobody gets an older point unawares.
+    /// Finds the point that the user has asked for. It fails if a damaged entry could be that point, because falling back to
+    /// an older point would restore less data without telling the user.
     pub async fn find(&self, choice: Choice) -> Result<Head> {
         let (found, lack) = match choice {
             Choice::Newest => (self.find_at(i64::MAX).await?, "no point".to_owned()),
