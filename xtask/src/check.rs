@@ -54,7 +54,8 @@ const STEPS: &[Step] = &[
 const ONLY_IF_NAMED: &str = "api";
 
 /// The Rust files that `cargo fmt --all` does not see.
-const OUTSIDE_THE_WORKSPACE: [&str; 3] = ["testing/bench/", "testing/fuzz/", "testing/lint/"];
+const OUTSIDE_THE_WORKSPACE: [&str; 4] =
+    ["testing/bench/", "testing/fuzz/", "testing/harness/", "testing/lint/"];
 /// It is older than the check of those files.
 const UNFORMATTED: &str = "testing/fuzz/fuzz_targets/tls_store.rs";
 

@@ -35,6 +35,9 @@ SHUTDOWN = 0x8004587D
 NO_LOG_FLUSH = 2
 # The three flags of sync_file_range: wait, write, and wait again.
 WRITE_AND_WAIT = 7
+# The position of the written sectors in a block device's `stat`, and their size.
+WRITTEN_SECTORS = 6
+SECTOR_BYTES = 512
 BOOT_ID = '/proc/sys/kernel/random/boot_id'
 
 
@@ -54,8 +57,9 @@ class Disk:
     `data` is a directory on it, with the same path inside and outside of that namespace. A test that cannot mount fails.
     """
 
-    def __init__(self, lab: Owner, kind: str, free_bytes: int = 96 * MIB, name: str = 'disk') -> None:
+    def __init__(self, lab: Owner, kind: str, free_bytes: int = 96 * MIB, name: str = 'disk', image_bytes: int = IMAGE_BYTES) -> None:
         self.kind = kind
+        self._image_bytes = image_bytes
         self._boot_id: uuid.UUID | None = None
         self.image = lab.folder / f'{name}.img'
         self._mount_point = lab.folder / name
@@ -94,6 +98,11 @@ class Disk:
         status = os.statvfs(self._root)
         return status.f_bavail * status.f_frsize
 
+    def written_bytes(self) -> int:
+        """A counter of all that is written to the loop device, with the file system's own records."""
+        device = self._root.stat().st_dev
+        return SECTOR_BYTES * int(pathlib.Path(f'/sys/dev/block/{os.major(device)}:{os.minor(device)}/stat').read_text().split()[WRITTEN_SECTORS])
+
     def add_ballast(self) -> None:
         """Takes all free space, as another program might."""
         with (self._root / 'ballast').open('ab', buffering=0) as file:
@@ -102,7 +111,7 @@ class Disk:
                 os.posix_fallocate(file.fileno(), file.tell(), self.free_bytes() - MIB)
             for size in (MIB, PAGE_BYTES):
                 try:
-                    for _ in range(IMAGE_BYTES // size):
+                    for _ in range(self._image_bytes // size):
                         file.write(bytes(size))
                 except OSError as error:
                     if error.errno != errno.ENOSPC:
@@ -171,7 +180,7 @@ class Disk:
         package, *command = MAKERS[self.kind]
         debian(package, pathlib.Path(command[0]))
         with self.image.open('xb') as image:
-            image.truncate(IMAGE_BYTES)
+            image.truncate(self._image_bytes)
         subprocess.run([*command, self.image], check=True)
 
     def _mount(self) -> None:

@@ -5,7 +5,7 @@ import pathlib
 import random
 import ssl
 import subprocess
-from collections.abc import Container, Iterator
+from collections.abc import Container, Iterable, Iterator
 from typing import Any, cast
 
 from .certificates import make_certificates
@@ -71,25 +71,31 @@ class Machine(Member):
 
 
 class Machines(Cluster):
-    """Three running controllers and three running brokers. The test is on their network from here on, and can download nothing."""
+    """Three running controllers and three running brokers. The test is on their network from here on, and can download nothing.
+
+    `timeouts` are the settings that shorten the default waits. `round_trip_ms` overrides the option --round-trip-ms.
+    """
 
     member_class = Machine
 
-    def __init__(self, lab: Lab, *settings: str, java: Container[int] = ()) -> None:
+    def __init__(self, lab: Lab, *settings: str, java: Container[int] = (), timeouts: Iterable[str] = (*BRISK, *PATIENT),
+                 round_trip_ms: float | None = None) -> None:
         lab.end_clusters()
         self.ca = lab.folder / 'ca.crt'
         self.trust = ['ssl.truststore.type=PEM', f'ssl.truststore.location={self.ca}']
         tls = ['listener.security.protocol.map=CONTROLLER:SSL,SSL:SSL,INTERNAL:SSL', *self.trust,
                'ssl.keystore.type=PEM', f'ssl.keystore.location={lab.folder}/node.pem',
                'listener.name.controller.ssl.client.auth=required', 'listener.name.internal.ssl.client.auth=required']
-        super().__init__(lab.release(), lab.executable, lab.folder / 'cluster', [*BRISK, *PATIENT, *REPLICATED, *tls, *settings])
+        super().__init__(lab.release(), lab.executable, lab.folder / 'cluster', [*timeouts, *REPLICATED, *tls, *settings])
         lab.clusters.append(self)
         debian('iproute2', pathlib.Path('/sbin/ip'))
         debian('nftables', pathlib.Path('/usr/sbin/nft'))
         debian('strace')
         self.disks = {name: Disk(lab, kind, FREE_BYTES, f'disk-{name}') for name, kind in FILE_SYSTEMS.items()}
-        network = Network(lab)
+        network = Network(lab, lab.options.round_trip_ms if round_trip_ms is None else round_trip_ms)
         self.links = {name: network.host() for name in FILE_SYSTEMS}
+        if network.round_trip_ms:
+            lab.note(f'a round trip takes {self.links["1"].measure_round_trip_ms():.1f} ms')
         make_certificates(lab.folder, 'node', addresses=[link.address for link in self.links.values()])
         try:
             self.start_quorum(3)

@@ -1,5 +1,11 @@
 """Linux namespaces that have no name, so nothing is left of one after its last process."""
+import contextlib
+import ctypes
+import os
 import subprocess
+from collections.abc import Iterator
+
+CLONE_NEWNET = 0x40000000
 
 
 class Namespace:
@@ -18,3 +24,31 @@ class Namespace:
     def close(self) -> None:
         with self._holder:
             self._holder.kill()
+
+
+class NetworkNamespace(Namespace):
+    """A new network, which has only its loopback."""
+
+    def __init__(self) -> None:
+        super().__init__('net')
+        self.ip('link set dev lo up')
+
+    def ip(self, *commands: str) -> None:
+        done = subprocess.run([*self.launcher, 'ip', '-batch', '-'], input='\n'.join(commands) + '\n', stderr=subprocess.PIPE, text=True)
+        if done.returncode:
+            raise OSError(f'ip {commands}: {done.stderr.strip()}')
+
+    @contextlib.contextmanager
+    def entered(self) -> Iterator[None]:
+        """Within the block, the calling thread is on this network. The sockets, threads and programs that it makes stay there."""
+        with open('/proc/thread-self/ns/net') as outside, open(f'/proc/{self.pid}/ns/net') as inside:
+            _enter(inside.fileno())
+            try:
+                yield
+            finally:
+                _enter(outside.fileno())
+
+
+def _enter(descriptor: int) -> None:
+    if ctypes.CDLL(None, use_errno=True).setns(descriptor, CLONE_NEWNET):
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))

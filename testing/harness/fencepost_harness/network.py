@@ -1,17 +1,16 @@
 """A network of a test's own: a bridge, and hosts in network namespaces. It has no route out, and changes nothing in the machine's network."""
 import contextlib
-import ctypes
 import itertools
-import os
+import socket
 import subprocess
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator
 
 import pytest
 
+from .delay import Delay, measure_round_trip_ms
 from .lab import Lab
-from .namespace import Namespace
+from .namespace import NetworkNamespace
 
-CLONE_NEWNET = 0x40000000
 # Reserved for examples by RFC 5737.
 SUBNET = '198.51.100'
 CLIENTS = f'{SUBNET}.254'
@@ -22,31 +21,34 @@ VERDICTS = {'accept': 'accept', 'drop': 'drop', 'refuse': 'reject with tcp reset
 
 
 class Network:
-    """Moves the calling thread, and so all that it starts, to the address `CLIENTS` until the test ends. Download what the test needs first."""
+    """Moves the calling thread, and so all that it starts, to the address `CLIENTS` until the test ends. Download what the test needs first.
 
-    def __init__(self, lab: Lab) -> None:
+    TCP between any two addresses has a round trip of `round_trip_ms`. A packet is delayed where it arrives, so it has passed the faults of its sender by then.
+    """
+
+    def __init__(self, lab: Lab, round_trip_ms: float = 0) -> None:
+        self.round_trip_ms = round_trip_ms
         self._lab = lab
         self._numbers = itertools.count(1)
+        stack = contextlib.ExitStack()
+        lab.defer(stack.close)
         try:
-            self._namespace = Namespace('net')
-            lab.defer(self._namespace.close)
-            self.ip('link set dev lo up', f'link add name {BRIDGE} address {_hardware_address(254)} type bridge',
+            self._namespace = stack.enter_context(contextlib.closing(NetworkNamespace()))
+            self.ip(f'link add name {BRIDGE} address {_hardware_address(254)} type bridge',
                     f'address add {CLIENTS}/24 dev {BRIDGE}', f'link set dev {BRIDGE} up')
-            outside = open('/proc/thread-self/ns/net')
-            lab.defer(outside.close)
-            with open(f'/proc/{self._namespace.pid}/ns/net') as inside:
-                _enter(inside.fileno())
-            lab.defer(lambda: _enter(outside.fileno()))
+            if round_trip_ms:
+                stack.enter_context(contextlib.closing(Delay(self._namespace, BRIDGE, CLIENTS))).set(round_trip_ms)
+            stack.enter_context(self._namespace.entered())
         except OSError as error:
             pytest.fail(f'cannot make a network namespace, so this test has shown nothing. It needs root and iproute2. {error}', pytrace=False)
 
     def host(self) -> 'Host':
         host = Host(self, next(self._numbers))
-        self._lab.defer(lambda: host.namespace.close())
+        self._lab.defer(host.close)
         return host
 
     def ip(self, *commands: str) -> None:
-        _ip(self._namespace, commands)
+        self._namespace.ip(*commands)
 
 
 class Host:
@@ -57,14 +59,25 @@ class Host:
         self._number = number
         self._cable = f'cable{number}'
         self.address = f'{SUBNET}.{number}'
+        self._booted = contextlib.ExitStack()
         self._connect()
+
+    def close(self) -> None:
+        self._booted.close()
+
+    def measure_round_trip_ms(self) -> float:
+        """The round trip from the calling thread's address to this host."""
+        with self.namespace.entered():
+            listener = socket.create_server((self.address, 0))
+        with listener:
+            return measure_round_trip_ms(listener)
 
     def drop_packets_to(self, addresses: Iterable[str]) -> None:
         """They vanish without an error to either side, until `mend`."""
-        _ip(self.namespace, [f'neighbour replace {address} lladdr {NOWHERE} dev eth0 nud permanent' for address in addresses])
+        self.namespace.ip(*(f'neighbour replace {address} lladdr {NOWHERE} dev eth0 nud permanent' for address in addresses))
 
     def mend(self) -> None:
-        _ip(self.namespace, ['neighbour flush dev eth0 nud permanent'])
+        self.namespace.ip('neighbour flush dev eth0 nud permanent')
 
     @contextlib.contextmanager
     def firewall(self, port: int, inbound: str = 'accept', outbound: str = 'accept') -> Iterator[None]:
@@ -90,26 +103,18 @@ class Host:
     def reboot(self) -> None:
         """Gives the address to a new namespace, which knows none of the old connections."""
         self._network.ip(f'link delete dev {self._cable}')
-        self.namespace.close()
+        self.close()
         self._connect()
 
     def _connect(self) -> None:
-        self.namespace = Namespace('net')
+        self.namespace = self._booted.enter_context(contextlib.closing(NetworkNamespace()))
         self._network.ip(f'link add name {self._cable} type veth peer name eth0 address {_hardware_address(self._number)} netns {self.namespace.pid}',
                          f'link set dev {self._cable} master {BRIDGE} up')
-        _ip(self.namespace, ['link set dev lo up', f'address add {self.address}/24 dev eth0', 'link set dev eth0 up'])
+        self.namespace.ip(f'address add {self.address}/24 dev eth0', 'link set dev eth0 up')
+        if round_trip_ms := self._network.round_trip_ms:
+            self._booted.enter_context(contextlib.closing(Delay(self.namespace, 'eth0', self.address))).set(round_trip_ms)
+            assert self.measure_round_trip_ms() >= round_trip_ms, f'the delay to {self.address} is not in force'
 
 
 def _hardware_address(number: int) -> str:
     return f'02:00:00:00:00:{number:02x}'
-
-
-def _ip(namespace: Namespace, commands: Sequence[str]) -> None:
-    done = subprocess.run([*namespace.launcher, 'ip', '-batch', '-'], input='\n'.join(commands) + '\n', stderr=subprocess.PIPE, text=True)
-    if done.returncode:
-        raise OSError(f'ip {commands}: {done.stderr.strip()}')
-
-
-def _enter(descriptor: int) -> None:
-    if ctypes.CDLL(None, use_errno=True).setns(descriptor, CLONE_NEWNET):
-        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))

@@ -33,6 +33,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     group.addoption('--methods', help="only the methods of Apache Kafka's tests that match this regular expression")
     group.addoption('--rounds', type=int, help='how often a test repeats its fault; each has its own default')
     group.addoption('--seconds', type=int, help='how long the pipelines run under kills; by default 600 in the tier full, and for one kill in quick')
+    group.addoption('--round-trip-ms', type=float, default=0, help='between all hosts and clients of the part machines')
     group.addoption('--swaps', type=int, help='how often the brokers take turns on one directory')
     group.addoption('--partitions', type=int, help='how many partitions the search for hanging transactions covers')
     group.addoption('--seed', type=int, default=1, help='of the random choices')
