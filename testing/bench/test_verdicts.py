@@ -5,7 +5,9 @@ from unittest import mock
 
 import pytest
 from fencepost_bench import counts, everyday_page, failover_page, in_memory, limits, machine, memory, page, results, sustained, table, terminal, ticker, warming
-from fencepost_bench.rows import BY_NAME, ROWS
+from fencepost_bench.lab import Lab
+from fencepost_bench.link import Link
+from fencepost_bench.rows import BY_NAME, IN_README, ROWS
 
 LIMITS = {'round_trip_us': 10, 'sync_us': 240, 'socket_mb_s': 4000, 'file_mb_s': 2000}
 
@@ -75,6 +77,41 @@ def test_the_readme_has_the_rate_of_the_default_durability(found):
     assert 'Fencepost reaches 268,000 records a second' in ' '.join(readme.split())
 
 
+def test_the_readme_has_ranges_and_no_kafka_that_is_still_warming(found):
+    marks = '<!-- figures: begin -->\n<!-- figures: end -->'
+    assert {name for _, name, _ in everyday_page.HEADLINES} == {*IN_README, results.START}
+    assert '| 2,000 (1,000–3,000) | 500 |' in everyday_page.with_figures(marks, found)
+    for name in ('fsync-java-txn', 'small'):
+        found['parts'][name]['warm_up'] = {'seconds': 9, 'is_steady': False}
+    assert results.incomplete(found) == ['fsync-java-txn'] and not results.failed(found)
+    assert '| 2,000 (1,000–3,000) | – |' in everyday_page.with_figures(marks, found)
+
+
+def test_the_page_has_the_cost_of_a_visible_commit_and_the_losses_at_a_distance(found):
+    found['parts']['rtt20-visible'] = part(fencepost=[{'p50_us': 167e3, 'commit_us': 83e3}], kafka=[{'p50_us': 185e3, 'commit_us': 43e3}])
+    found['parts']['rtt20-txn-12'] = part(fencepost=[{'p50_us': 233e3, 'round_trips': 11.6}], kafka=[{'p50_us': 200e3, 'round_trips': 10}])
+    text = ' '.join(page.text(found).split())
+    assert '| `rtt20-visible` | 40 ms later | 18 ms sooner |' in text and 'returns sooner in `rtt20-visible`.' in text
+    assert '| 233 | 200 | 0.86 | 11.6 / 10.0 |' in text and 'Kafka is faster in `rtt20-txn-12`.' in text
+
+
+def test_a_row_that_can_have_no_delay_says_why_and_starts_nothing():
+    lab = mock.Mock()
+    lab.loads.link = Link()
+    with mock.patch('fencepost_bench.link.NetworkNamespace', side_effect=PermissionError), lab.loads.link.opened():
+        assert 'needs root' in table.Run(lab, table.FULL).measure('rtt2-txn')['errors']['fencepost']
+    lab.brokers.assert_not_called()
+
+
+def test_the_rows_with_a_delay_share_their_warm_ups_on_loopback(tmp_path):
+    lab = Lab({}, tmp_path, mock.Mock(), mock.Mock(), 80, IN_README)
+    lab.running['kafka'] = (BY_NAME['rtt2-txn'].setup, mock.Mock(), mock.Mock())
+    with mock.patch.object(warming, 'warm') as warm:
+        for name in ('rtt0-txn', 'rtt2-txn', 'rtt2-bulk', 'rtt20-txn-64', 'rtt20-bulk'):
+            lab.warm_kafka(BY_NAME[name])
+    assert [(call.args[1].round_trip_ms, call.args[3]) for call in warm.call_args_list] == [(0, 800), (0, 60)]
+
+
 def warmed(slices, bound_s):
     spent = []
 
@@ -123,7 +160,7 @@ def test_the_limit_of_an_outer_cgroup_caps_the_touched_memory(tmp_path, controll
 
 
 def test_the_page_says_where_the_warm_up_hit_its_bound(found):
-    assert 'No row hit it' in ' '.join(page.text(found).split())
+    assert 'No row hit the bound' in ' '.join(page.text(found).split())
     found['parts']['small']['warm_up'] = {'seconds': 9, 'is_steady': False}
     assert '| `small` † |' in page.text(found) and '† Kafka was still' in page.text(found)
 

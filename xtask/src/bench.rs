@@ -128,6 +128,13 @@ pub fn run(options: &Bench) -> Result<Summary> {
         {
             println!("bench: syncs will not be counted: {error:#}");
         }
+        if options.name.is_none() {
+            for (program, package) in [("ip", "iproute2"), ("strace", "strace")] {
+                if let Err(error) = prerequisites::install_program(program, &[package]) {
+                    println!("bench: the rows that need {program} will fail: {error:#}");
+                }
+            }
+        }
         command.arg("--executable").arg(executable.map_or_else(dist::shipped, existing)?);
         if !matches!(options.name, Some(Name::Scale | Name::Backup)) {
             Program::Kafka.prepare()?;

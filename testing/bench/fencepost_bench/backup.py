@@ -25,7 +25,7 @@ from fencepost_harness.waiting import WAIT_S, background, equal, until
 from . import old_store
 from .brokers import Brokers
 from .costs import cost_after_sync
-from .loads import load
+from .prebuilt import load
 from .markdown import SECTIONS_PAGE, number, paragraph, table
 from .results import Sample
 

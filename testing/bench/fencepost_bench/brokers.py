@@ -2,11 +2,13 @@
 import contextlib
 import dataclasses
 import pathlib
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from fencepost_harness.client import TIMEOUT_MS, Client, check
 from fencepost_harness.process import Node
 from fencepost_harness.waiting import until
+
+from . import machine
 
 DELETION_S = 20
 
@@ -33,10 +35,27 @@ class Brokers:
     def pids(self) -> list[int]:
         return [node.child().pid for node in self.nodes]
 
+    @property
+    def executable(self) -> pathlib.Path:
+        return pathlib.Path(self.nodes[0].command[0])
+
+    def peak_mib(self) -> float:
+        """The peak memory of the largest broker."""
+        return max(machine.memory_mib([pid], 'VmHWM') for pid in self.pids)
+
     def create(self, topic: str, partitions: int) -> None:
         wanted = {'name': topic, 'num_partitions': partitions, 'replication_factor': len(self.nodes)}
         with self.nodes[0].connect() as client:
             check(client.call('CreateTopics', 5, topics=[wanted], timeout_ms=TIMEOUT_MS).topics[0].error_code)
+        self._adopt(topic)
+
+    def place(self, topic: str, assignment: Sequence[Sequence[int]], *configs: str) -> None:
+        """Creates a topic with these replicas for each partition, of which the first leads."""
+        with self.nodes[0].connect() as client:
+            client.create_topic(topic, assignment, *configs)
+        self._adopt(topic)
+
+    def _adopt(self, topic: str) -> None:
         self.topics.add(topic)
 
         # Followers can take a second to start on a new partition, which is longer than the warm-up of a round.

@@ -23,7 +23,7 @@ from collections.abc import Iterator
 from fencepost_harness.process import Node
 from fencepost_harness.waiting import WAIT_S, matches
 
-from .loads import load
+from .prebuilt import load
 
 BUDGETS = pathlib.Path(__file__).resolve().parents[1] / 'budgets.json'
 SHIPPED_BUDGETS = BUDGETS.with_name('budgets-shipped.json')

@@ -1,5 +1,6 @@
 """The first section of docs/performance.md, and the README's figures."""
 import re
+import statistics
 
 from . import results
 from .markdown import MISSING, PAGE, label, number, paragraph, rate_cell, table
@@ -12,6 +13,7 @@ HEADLINES = (
     ('A Java producer with lz4, 5,000 records in a transaction: records a second', 'lz4', 'records_per_second'),
     ("The broker's processor time for one of those records, µs", 'lz4', 'record_cpu_us'),
     ('A Java producer, one record in a transaction, both brokers syncing to disk: commits a second', 'fsync-java-txn', 'operations_per_second'),
+    ('The same on three replicas with round trips of 2 ms, neither syncing: ms for a transaction', 'rtt2-txn', 'p50_us'),
     ('From the start of the process to the first commit, ms', START, 'commit_ms'),
     ('Memory when idle, MiB', START, 'idle_mib'),
 )
@@ -38,17 +40,26 @@ def section(found: Results) -> list[str]:
 
 
 def with_figures(readme: str, found: Results) -> str:
-    rows = [[about, *(number(results.median(found, part, side, figure)) for side in (FENCEPOST, KAFKA))] for about, part, figure in HEADLINES]
-    caveat = 'Kafka was still warming up in those rows, so its best may be better. ' if 'lz4' in results.still_warming(found) else ''
-    syncing = number(results.median(found, 'lz4', FENCEPOST + SYNCING, 'records_per_second'))
+    rows = [[about, *(_with_range(found, part, side, figure) for side in (FENCEPOST, KAFKA))] for about, part, figure in HEADLINES]
+    syncing = _with_range(found, 'lz4', FENCEPOST + SYNCING, 'records_per_second')
     figures = '\n\n'.join([
         table([f'On {found["cores"]} cores, shared with the clients', 'Fencepost', f'Apache Kafka {found["kafka_version"]}'], rows),
-        paragraph('Neither broker syncs in the first two rows. With large transactions the clients limit the rate, so the processor time says more. '
-                  f'{caveat}With its default of syncing every write, Fencepost reaches {syncing} records a second in the first row. '
+        paragraph('A figure is the median of the rounds, with their range in parentheses. Neither broker syncs in the first two rows. '
+                  'With large transactions the clients limit the rate, so the processor time says more. '
+                  f'With its default of syncing every write, Fencepost reaches {syncing} records a second in the first row. '
                   f'[Performance]({PAGE}) has all rows, and how Kafka was tuned and warmed up.')])
     changed, count = README_FIGURES.subn(lambda _: f'\n{figures}\n\n', readme)
     assert count == 1, 'README.md needs the lines <!-- figures: begin --> and <!-- figures: end --> once'
     return changed
+
+
+def _with_range(found: Results, part: str, side: str, figure: str) -> str:
+    """A latency is in milliseconds. A Kafka that was still warming up has no figure."""
+    values = [value / (1000 if figure == 'p50_us' else 1) for value in results.values(found, part, side, figure)]
+    if not values or (side == KAFKA and part in results.still_warming(found)):
+        return MISSING
+    middle = number(statistics.median(values))
+    return f'{middle} ({number(min(values))}–{number(max(values))})' if len(values) > 1 else middle
 
 
 def _ratio(value: float | None) -> str:

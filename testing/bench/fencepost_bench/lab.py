@@ -1,11 +1,13 @@
 """Starts the brokers that a row needs. A JVM takes long to warm up, so Kafka is kept for as long as its settings fit."""
 import contextlib
+import dataclasses
 import json
 import pathlib
 import shutil
 import subprocess
 import sys
 import time
+from collections.abc import Collection
 
 from fencepost_harness import paths
 from fencepost_harness.certificates import make_certificates
@@ -19,11 +21,12 @@ from fencepost_harness.waiting import WAIT_S, equal, until
 from . import machine, warming
 from .brokers import Brokers
 from .loads import Loads
+from .network_disk import OnNetworkDisk
 from .results import EARLIER, KAFKA, SYNCING, Sample, WarmUp
 from .rows import BULK, BY_NAME, CLUSTER_BROKERS, Row, Setup
 
-# Fencepost's default.
-SEND_BUFFER = 'socket.send.buffer.bytes=-1'
+# With its fixed default sizes, Kafka would be slow over a link with a delay.
+SOCKET_BUFFERS = ('socket.send.buffer.bytes=-1', 'socket.receive.buffer.bytes=-1', 'replica.socket.receive.buffer.bytes=-1')
 SHORT_BACK_OFF = 'add.partitions.to.txn.retry.backoff.ms=1'
 FLUSH = 'log.flush.interval.messages'
 NEVER = 2 ** 63 - 1
@@ -34,7 +37,7 @@ PROMPT_DELETION = ('log.segment.delete.delay.ms=50', 'log.initial.task.delay.ms=
 COORDINATORS = 'fencepost.cluster.coordinators=true'
 IDLE_S = 1
 # Kafka's setting for syncs is changed while it runs.
-KAFKAS_SETUP = {Setup.FSYNC: Setup.PAGE_CACHE, Setup.CLUSTER_FSYNC: Setup.CLUSTER}
+KAFKAS_SETUP = {Setup.FSYNC: Setup.PAGE_CACHE, Setup.NETWORK_DISK: Setup.PAGE_CACHE, Setup.CLUSTER_FSYNC: Setup.CLUSTER}
 # What a new Kafka runs first, and the share of the bound by which each must end. Many producers reach the compilers' thresholds soonest.
 FIRST_LOADS = {'txn-64': 0.7, 'java-txn': 1}
 # The bounds of that warm-up, as multiples of `kafka_warm_up_s`. The back-off hides all else. Three JVMs share the cores for compiling.
@@ -42,20 +45,29 @@ WARM_UP_FACTORS = {Setup.PAGE_CACHE: 1, Setup.DEFAULT_BACK_OFF: 0.5, Setup.CLUST
 # The bound for each row's own load, as a share of that.
 ROW_WARM_UP_SHARE = 0.3
 # These rows run code that no earlier row has run, or run it too seldom to reach the compilers' thresholds soon.
-SLOW_ROW_SHARES = {'lz4': 1.5, 'tls': 0.75, 'share-1': 0.75, 'share-16': 0.4, 'default-txn-1': 0.4, 'rdkafka-copy': 0.5, 'fsync-rdkafka-copy': 0.5}
+SLOW_ROW_SHARES = {'tls': 0.75, 'share-1': 0.75, 'share-16': 0.4, 'default-txn-1': 0.4, 'rdkafka-copy': 0.5, 'fsync-rdkafka-copy': 0.5}
 # These loads run the same code as a row that spends most of its time on the disk.
 STAND_INS = {'sustained': BULK, 'catch-up': BY_NAME['fetch']}
+# A delay leaves the compilers little to count. So the rows with one share three warm-ups without it.
+DISTANT_TRANSACTIONS = dataclasses.replace(BY_NAME['rtt0-txn'], clients=12)
+STAND_INS |= {'write': BY_NAME['rtt0-bulk'], 'read': BY_NAME['rtt0-fetch']}
+STAND_INS |= dict.fromkeys(('commit', 'visible', 'beside-write', 'beside-catch-up'), DISTANT_TRANSACTIONS)
+# The bound for a row that must be fully warm, as a multiple of `kafka_warm_up_s`. It only ends a warm-up that never gets steady.
+FULL_WARM_UP_FACTOR = 10
 
 
 class Lab:
-    """`executables` are by side."""
+    """`executables` are by side. `fully_warm` names the rows whose warm-up must end by steadiness."""
 
-    def __init__(self, executables: dict[str, pathlib.Path], folder: pathlib.Path, kafka: Release, loads: Loads, kafka_warm_up_s: float) -> None:
+    def __init__(self, executables: dict[str, pathlib.Path], folder: pathlib.Path, kafka: Release, loads: Loads, kafka_warm_up_s: float,
+                 fully_warm: Collection[str] = ()) -> None:
         self.executables = executables
         self.folder = folder
         self.kafka = kafka
         self.loads = loads
         self.kafka_warm_up_s = kafka_warm_up_s
+        self.fully_warm = {stand_in(BY_NAME[name]) for name in fully_warm}
+        self.warm_ups: dict[Row, WarmUp] = {}
         self.running: dict[str, tuple[Setup, Brokers, contextlib.ExitStack]] = {}
 
     def close(self) -> None:
@@ -80,6 +92,7 @@ class Lab:
             with contextlib.ExitStack() as stack:
                 brokers = self._start(side, setup, stack)
                 if is_kafka:
+                    self.warm_ups.clear()
                     self._warm_up(brokers, self.kafka_warm_up_s * WARM_UP_FACTORS[setup])
                 self.running[side] = (setup, brokers, stack.pop_all())
         brokers = self.running[side][1]
@@ -90,7 +103,15 @@ class Lab:
     def warm_kafka(self, row: Row) -> WarmUp:
         setup, brokers, _ = self.running[KAFKA]
         bound_s = self.kafka_warm_up_s * WARM_UP_FACTORS[setup] * SLOW_ROW_SHARES.get(row.name, ROW_WARM_UP_SHARE)
-        return warming.warm(self.loads, STAND_INS.get(row.mode, row), brokers, bound_s)
+        load = stand_in(row)
+        if load in self.fully_warm:
+            bound_s = self.kafka_warm_up_s * FULL_WARM_UP_FACTOR
+        if not row.is_distant:
+            return warming.warm(self.loads, load, brokers, bound_s)
+        if load not in self.warm_ups:
+            self.warm_ups[load] = warming.warm(self.loads, load, brokers, bound_s)
+            brokers.delete_topics()
+        return self.warm_ups[load]
 
     def start_up(self, side: str) -> Sample:
         """The time to the first commit on a new directory, and the memory of an idle broker."""
@@ -133,7 +154,9 @@ class Lab:
         if side != KAFKA:
             settings.append(f'fencepost.durability={"fsync" if setup.syncs else "page-cache"}')
         elif setup is not Setup.DEFAULT_BACK_OFF:
-            settings += [SHORT_BACK_OFF, SEND_BUFFER]
+            settings += [SHORT_BACK_OFF, *SOCKET_BUFFERS]
+        if setup is Setup.NETWORK_DISK:
+            return OnNetworkDisk(self.executables[side], folder, stack, *settings)
         if not setup.is_cluster:
             port, tls_port = new_port(), new_port()
             settings += with_tls(folder, port, tls_port, has_controller=side == KAFKA)
@@ -159,6 +182,11 @@ class Lab:
         for name, share in FIRST_LOADS.items():
             warming.warm(self.loads, BY_NAME[name], brokers, began + share * bound_s - time.monotonic())
             brokers.delete_topics()
+
+
+def stand_in(row: Row) -> Row:
+    """The load that warms a JVM up for this row."""
+    return STAND_INS.get(row.mode, row)
 
 
 def with_tls(folder: pathlib.Path, port: int, tls_port: int, has_controller: bool = False) -> list[str]:

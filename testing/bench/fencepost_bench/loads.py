@@ -1,20 +1,19 @@
 """Puts the load of a row on brokers. Each measurement checks the log against what was acknowledged."""
 import dataclasses
 import functools
-import json
 import os
 import pathlib
-import queue
-import subprocess
-import threading
 
 from fencepost_harness.release import Release
-from fencepost_harness.waiting import WAIT_S, equal, until
+from fencepost_harness.waiting import WAIT_S
 
-from . import libraries, librdkafka, machine, memory, sustained, syncs
-from .brokers import Brokers, ClientFailed
+from . import distance, libraries, librdkafka, machine, memory, sustained, syncs, wide
+from .brokers import Brokers
+from .java_client import JavaClient
+from .link import Link
+from .prebuilt import load
 from .results import Sample
-from .rows import BULK, CLUSTER_BROKERS, RECORDS_PER_S, WRITTEN_BYTES_MAX, Client, Row
+from .rows import BULK, CLUSTER_BROKERS, WIDE_PARTITIONS, WRITTEN_BYTES_MAX, Client, Row
 
 WARM_UP_S = 0.2
 # With many producers, the first transactions can take longer than that.
@@ -26,67 +25,6 @@ FILL_S = 5
 SUSTAINED_S_MAX = 120
 # So a very short round needs less memory.
 WRITTEN_BYTES_PER_S_MAX = 5_000_000_000
-ERROR_LINES = 3
-
-
-def load(executable: pathlib.Path, bootstrap: str, *arguments: object, limit_s: float = WAIT_S) -> Sample:
-    """Runs `fencepost bench load`."""
-    command = [str(executable), 'bench', 'load', '--yes', '--output=json', f'--brokers={bootstrap}', '--timeout=1m', *map(str, arguments)]
-    done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=limit_s)
-    if done.returncode:
-        raise ClientFailed(' '.join(done.stderr.splitlines()[:ERROR_LINES]))
-    return {name: value for name, value in json.loads(done.stdout)['data'].items() if value is not None}
-
-
-class JavaClient:
-    """JavaLoad.java, with the JVM options of Kafka's start script."""
-
-    def __init__(self, kafka: Release) -> None:
-        classes = kafka.compile(pathlib.Path(__file__).parent / 'java')
-        with kafka.log.open('ab') as log:
-            self.process = subprocess.Popen(kafka.java('JavaLoad', True, classes), stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, text=True)
-        self.lines: queue.Queue[str] = queue.Queue()
-        threading.Thread(target=self._read, daemon=True).start()
-
-    def close(self) -> None:
-        self.process.kill()
-        self.process.wait()
-
-    def measure(self, row: Row, brokers: Brokers, topic: str, warm_up_s: float, seconds: float, operations_max: int = 0) -> Sample:
-        first = brokers.offsets(topic)
-        words: list[object] = [row.mode, brokers.bootstrap, topic, row.size, warm_up_s, seconds, operations_max or row.operations_max, RECORDS_PER_S]
-        if row.stream:
-            words += [row.batch, row.stream.codec, row.stream.consumers]
-            if row.stream.has_tls:
-                words[1] = brokers.tls_bootstrap
-                words.append(brokers.folder / 'ca.crt')
-        print(*words, sep='\t', file=self.process.stdin, flush=True)
-        equal(self._line(WAIT_S), 'warm')
-        before_s = machine.processor_s(brokers.pids)
-        sample: Sample = json.loads(self._line(seconds + WAIT_S))
-        sample['broker_cpu_us'] = 1e6 * (machine.processor_s(brokers.pids) - before_s) / sample['operations']
-        sample['operations_per_second'] = sample['operations'] / sample['seconds']
-        if row.stream:
-            # Its consumers have counted the records.
-            return sample | {'records_per_second': sample['operations_per_second'] * row.batch, 'record_cpu_us': sample['broker_cpu_us'] / row.batch}
-        sample['megabytes_per_second'] = sample['operations_per_second'] * row.size / 1e6
-        until('the acknowledged offsets', lambda: equal(brokers.offsets(topic) - first, sample['offsets']))
-        return sample
-
-    def _read(self) -> None:
-        for line in self.process.stdout or ():
-            self.lines.put(line.strip())
-        self.lines.put('failed: the JVM has exited')
-
-    def _line(self, limit_s: float) -> str:
-        try:
-            line = self.lines.get(timeout=limit_s)
-        except queue.Empty:
-            self.close()
-            raise ClientFailed(f'the Java client gave no answer within {limit_s} s') from None
-        if line.startswith('failed'):
-            raise ClientFailed(f'the Java client {line}')
-        return line
 
 
 class Loads:
@@ -97,6 +35,7 @@ class Loads:
         self.fill_s = fill_s
         self.kafka = kafka
         self.java: JavaClient | None = None
+        self.link = Link()
         self.topics_made = 0
 
     def close(self) -> None:
@@ -105,6 +44,9 @@ class Loads:
 
     def sample(self, row: Row, brokers: Brokers, seconds: float, is_warm_up: bool = False) -> Sample:
         """One measurement. It leaves its topic for the next round, unless that would be large or hold an open transaction."""
+        self.link.set(row.round_trip_ms or 0)
+        if row.is_distant:
+            return distance.Round(row, brokers, self.executable, self.link, seconds).measure(self._java, is_warm_up)
         keeps_topic = False
         try:
             topic = self._topic(row, brokers)
@@ -117,7 +59,7 @@ class Loads:
             if row.stream and not is_warm_up:
                 sample['library_us'] = libraries.record_us(row.stream, brokers, topic)
             keeps_topic = row.mode == 'fetch' or not (row.is_bulk or (row.stream and row.stream.codec == 'none'))
-            return sample | {'peak_mib': max(machine.memory_mib([pid], 'VmHWM') for pid in brokers.pids)}
+            return sample | {'peak_mib': brokers.peak_mib()}
         finally:
             if not keeps_topic:
                 brokers.delete_topics()
@@ -132,11 +74,16 @@ class Loads:
         transactions = (brokers.offsets(topic) - first) / 2
         return {figure: count / transactions for figure, count in counts.items()}
 
+    def _java(self) -> JavaClient:
+        if not self.java or self.java.process.poll() is not None:
+            self.java = JavaClient(self.kafka)
+        return self.java
+
     def _run(self, row: Row, brokers: Brokers, topic: str, warm_up_s: float, seconds: float) -> Sample:
         if row.is_java:
-            if not self.java or self.java.process.poll() is not None:
-                self.java = JavaClient(self.kafka)
-            return self.java.measure(row, brokers, topic, warm_up_s, seconds)
+            return self._java().measure(row, brokers, topic, warm_up_s, seconds)
+        if row.mode == 'wide':
+            return wide.measure(row, brokers, topic, seconds)
         if row.client is Client.LIBRDKAFKA:
             return librdkafka.measure(row, brokers, topic, warm_up_s, seconds)
         write = functools.partial(self._fill, row, brokers, topic, SUSTAINED_S_MAX)
@@ -153,6 +100,8 @@ class Loads:
             self.topics_made += 1
             topic = f'{row.name}.{self.topics_made}'
             partitions = {Client.PREBUILT: row.clients, Client.JAVA: CLUSTER_BROKERS, Client.LIBRDKAFKA: librdkafka.PARTITIONS}[row.client]
+            if row.mode == 'wide':
+                partitions = WIDE_PARTITIONS
             brokers.create(topic, row.stream.partitions if row.stream else partitions)
             if row.mode in FILLED_BATCHES:
                 self._fill(row, brokers, topic, self.fill_s, FILLED_BATCHES[row.mode])

@@ -36,10 +36,11 @@ def label(found: Results, row: Row) -> str:
     return f'`{row.name}` {STILL_WARMING}' if row.name in results.still_warming(found) else f'`{row.name}`'
 
 
-def rate_cell(found: Results, row: Row, side: str, unit: str = '') -> str:
-    rates = results.values(found, row.name, side, results.rate(row))
+def rate_cell(found: Results, row: Row, side: str, unit: str = '', figure: str = '', divisor: int = 1) -> str:
+    """The median and the spread of a figure, by default the row's main one."""
+    rates = [value / divisor for value in results.values(found, row.name, side, figure or results.rate(row))]
     if not rates:
         return f'as `{SAME_FOR_FENCEPOST[row.name]}`' if side == FENCEPOST and row.name in SAME_FOR_FENCEPOST else MISSING
     middle = statistics.median(rates)
-    spread = f' ±{(max(rates) - min(rates)) / 2 / middle:.0%}' if len(rates) > 1 else ''
+    spread = f' ±{(max(rates) - min(rates)) / 2 / middle:.0%}' if len(rates) > 1 and middle else ''
     return f'{number(middle)}{unit}{spread}'

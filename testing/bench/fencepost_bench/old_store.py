@@ -19,7 +19,7 @@ from fencepost_harness.waiting import WAIT_S, equal, until
 
 from . import machine
 from .costs import Cost, cost
-from .loads import load
+from .prebuilt import load
 from .markdown import number, paragraph, table
 from .results import Sample
 

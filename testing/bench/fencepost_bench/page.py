@@ -1,8 +1,10 @@
 """Writes docs/performance.md, its plot, and the README's figures."""
 import pathlib
 
-from . import everyday_page, limits, memory, plot, results, sustained, syncs, warming
-from .lab import FIRST_LOADS, FLUSH, ROW_WARM_UP_SHARE, SHORT_BACK_OFF, SLOW_ROW_SHARES, WARM_UP_FACTORS
+from fencepost_harness import delay
+
+from . import distance_page, everyday_page, limits, link, memory, plot, results, sustained, syncs, warming
+from .lab import FIRST_LOADS, FLUSH, FULL_WARM_UP_FACTOR, ROW_WARM_UP_SHARE, SHORT_BACK_OFF, SLOW_ROW_SHARES, SOCKET_BUFFERS, WARM_UP_FACTORS
 from .markdown import MISSING, PAGE, SECTIONS_PAGE, STILL_WARMING, label, number, paragraph, rate_cell, table
 from .results import FENCEPOST, KAFKA, LIMITS, START, SYNCING, Results
 from .rows import AT_FIXED_RATE, AT_FULL_LOAD, BY_NAME, EVERYDAY, LATENCY_ROUNDS, RECORDS_PER_S, ROWS, WRITTEN_BYTES_MAX, Row, Setup
@@ -58,13 +60,14 @@ def text(found: Results) -> str:
                    f'± is half the range of the rounds. {_losses(found)}'),
         *_warnings(found),
         *everyday_page.section(found),
+        *distance_page.sections(found),
         '## Throughput',
         paragraph('These loads use small transactions or clients that cost little, so they show the limits of the broker itself. A rate is in transactions '
                   "or requests a second, unless it has a unit. The last column compares Fencepost with an estimate of what [the machine](#the-machines-limits) "
                   'allows if each request takes a round trip of its own. It can exceed 100%, because pipelined requests share their packets.'),
         table(['Row', 'Load', 'Fencepost', 'Kafka', 'Ratio', 'Of the limit'], [_throughput(found, row) for row in AT_FULL_LOAD], text_columns=2),
         *_notes(found),
-        f"![Each row's rate and processor cost, relative to Kafka]({pathlib.Path(PLOT).name})",
+        f"![The rates and processor costs on loopback, relative to Kafka]({pathlib.Path(PLOT).name})",
         '## Latency, processor time and memory',
         paragraph("Each cell is Fencepost / Kafka. Latency is that of one operation at full load, so it includes the wait behind the others. Processor time "
                    'is that of all brokers, and memory that of the largest. An operation of `java-bulk` is one record, and one of `catch-up` is 1 MiB. '
@@ -108,6 +111,10 @@ def _warnings(found: Results) -> list[str]:
 def _losses(found: Results) -> str:
     lost = [row.name for row in ROWS if (results.lead(found, row) or 1) < 1]
     sentences = [f'Kafka is faster in {_listed(lost)}.'] if lost else []
+    if lost := [name for name in distance_page.NEIGHBORS if (results.ratio(found, name, 'megabytes_per_second') or 1) < 1]:
+        sentences.append(f'Kafka moves more data beside the transactions of {_listed(lost)}.')
+    if lost := [row.name for row in ROWS if row.mode == 'visible' and (results.ratio(found, row.name, 'commit_us') or 1) > 1]:
+        sentences.append(f"Kafka's [commit call](#what-a-visible-commit-costs) returns sooner in {_listed(lost)}.")
     if lost := [row.name for row in EVERYDAY if (results.ratio(found, row.name, results.rate(row), of=FENCEPOST + SYNCING) or 1) < 1]:
         sentences.append(f'A Fencepost that syncs is slower than a Kafka that does not in these everyday loads: {_listed(lost)}.')
     return ' '.join(sentences)
@@ -117,8 +124,8 @@ def _notes(found: Results) -> list[str]:
     notes = [
         "The `rdkafka-` rows measure the client's timer more than the broker. librdkafka waits 1 ms before it adds a partition to a transaction, and "
         'rounds what is left of that wait up to a whole millisecond whenever a response wakes it. In `rdkafka-copy`, the responses for the offset arrive '
-        'during that wait. A quick one prolongs it, and one that comes just after the millisecond does not. So a broker that syncs can get a higher rate '
-        'or a lower latency than one that does not.',
+        'at about that time. If a response arrives within the millisecond, the client starts a whole millisecond anew. If it arrives just after that, '
+        'the wait is already over. So a broker that syncs, and thus responds later, can get a higher rate or a lower latency than one that does not.',
         'Only the sides of one row take turns, and the speed of the machine drifts between two rows. So compare figures within a row: the same load '
         'on the same broker can get different rates in two rows.',
     ]
@@ -198,19 +205,25 @@ def _method(found: Results) -> str:
         f'{warming.COMPILING_SHARE_MAX:.0%} of that time. The bound is {method["kafka_warm_up_s"]:g} s at first and '
         f'{method["kafka_warm_up_s"] * ROW_WARM_UP_SHARE:.0f} s for a row, or up to {method["kafka_warm_up_s"] * max(SLOW_ROW_SHARES.values()):.0f} s '
         f'for one that warms slowly. Three brokers get {WARM_UP_FACTORS[Setup.CLUSTER]:g} times as much. '
-        f'{f"{STILL_WARMING} marks the rows that" if results.still_warming(found) else "No row"} hit it.',
-        'Kafka has a 1 GiB heap. Like Fencepost, it leaves the size of send buffers to '
-        f'the system. It has `{SHORT_BACK_OFF}`. With the default of 20 ms, '
+        f'The rows of the README get up to {method["kafka_warm_up_s"] * FULL_WARM_UP_FACTOR:g} s, and count only with a warm Kafka. '
+        f'{f"{STILL_WARMING} marks the rows that" if results.still_warming(found) else "No row"} hit the bound.',
+        'The `rtt` rows share three such warm-ups on loopback: transactions of 12 producers, bulk writes, and reads. For the delay, a routing rule leads '
+        f"every TCP packet through a program that holds it for half of the round trip, so TCP's windows are real. The link has an MTU of {delay.MTU:,} "
+        'bytes and no limit on its bandwidth, and its program shares the processors. A lost packet fails the row. After each rise of the delay, open '
+        f'connections get {link.SETTLING_S} s to adapt.',
+        f'Fencepost has its default socket buffers. Kafka leaves their sizes to the system, with {_listed(list(SOCKET_BUFFERS))}. '
+        f'It has a 1 GiB heap and `{SHORT_BACK_OFF}`. With the default of 20 ms, '
         'a transaction often waits that long for the previous one to complete; `default-txn-1` shows the effect, after a shorter warm-up.',
         f"The `fsync-` rows compare `fencepost.durability=fsync`, a standalone broker's default, with Kafka's `{FLUSH}=1`. "
-        'The `replicated-fsync-` rows compare it with a Kafka that does not sync. All others compare '
+        'The `replicated-fsync-` rows and `wide` compare it with a Kafka that does not sync. All others compare '
         "`fencepost.durability=page-cache` with Kafka's default, which does not wait for the disk either.",
-        'Except for the reader of `catch-up`, rows without Java or librdkafka use `fencepost bench load`, which sends prebuilt requests and so '
-        'leaves most of the processors to the broker. Each client has its own '
+        'Except for the reader of `catch-up` and the `rtt` rows, rows without Java or librdkafka use `fencepost bench load`, which sends prebuilt requests '
+        'and so leaves most of the processors to the broker. Each client has its own '
         f'connection and partition. Producers are idempotent and use `acks=all`. Outside transactions they have {BY_NAME["bulk"].depth} requests in flight. '
         f'A record has {BY_NAME["small"].size} bytes, or 1 KiB in the rows in MB/s. '
         'Transactions use version 2. Consumers read cached data with `read_committed`.',
-        'Outside the everyday loads, the Java producer writes to three partitions, with `linger.ms=0` for transactions and `batch.size=131072` otherwise.',
+        'Outside the everyday loads and the `rtt` rows, the Java producer writes to three partitions, '
+        'with `linger.ms=0` for transactions and `batch.size=131072` otherwise.',
         'librdkafka speaks the older transaction protocol. When it sends an offset while the previous transaction is still completing, it backs off.',
         f'A share consumer has a partition of its own. Each ShareFetch accepts the previous records and acquires {BY_NAME["share-1"].batch} more, '
         f'of {BY_NAME["share-1"].size} bytes each. A round ends early if a partition is used up.',

@@ -4,7 +4,7 @@ import pathlib
 import statistics
 from typing import TypedDict
 
-from .rows import ROWS, Row
+from .rows import IN_README, ROWS, Row
 
 FENCEPOST = 'fencepost'
 KAFKA = 'kafka'
@@ -18,7 +18,7 @@ PARTS = (LIMITS, START, *(row.name for row in ROWS))
 SAME_FOR_FENCEPOST = {'default-txn-1': 'txn-1'}
 # Above this share of the processors, other work decides the result.
 FOREIGN_SHARE_MAX = 0.1
-RATES = {'share': 'records_per_second', 'stream': 'records_per_second', 'latency': 'p50_us'}
+RATES = {'share': 'records_per_second', 'stream': 'records_per_second'}
 
 Sample = dict[str, float]
 
@@ -83,13 +83,15 @@ def ratio(results: Results, part: str, figure: str, to: str = KAFKA, of: str = F
 
 def rate(row: Row) -> str:
     """The figure that says how fast a row is."""
+    if row.is_timed:
+        return 'p50_us'
     return 'megabytes_per_second' if row.is_bulk else RATES.get(row.mode, 'operations_per_second')
 
 
 def lead(results: Results, row: Row, to: str = KAFKA) -> float | None:
     """How many times as fast as another side Fencepost is."""
     found = ratio(results, row.name, rate(row), to)
-    return 1 / found if found and row.mode == 'latency' else found
+    return 1 / found if found and row.is_timed else found
 
 
 def still_warming(results: Results) -> list[str]:
@@ -97,10 +99,16 @@ def still_warming(results: Results) -> list[str]:
     return [name for name, part in results['parts'].items() if (warm_up := part.get('warm_up')) and not warm_up['is_steady']]
 
 
-def incomplete(results: Results) -> list[str]:
+def failed(results: Results) -> list[str]:
     """The parts that are missing or have failed. The earlier build is not needed."""
     parts = results['parts']
     return [name for name in PARTS if name not in parts or parts[name]['errors'].keys() - {EARLIER, EARLIER + SYNCING}]
+
+
+def incomplete(results: Results) -> list[str]:
+    """The parts that cannot be published: those that have failed, and the README's rows whose Kafka was not warm."""
+    unfit = {*failed(results), *(name for name in still_warming(results) if name in IN_README)}
+    return [name for name in PARTS if name in unfit]
 
 
 def disturbed(results: Results) -> list[str]:

@@ -11,6 +11,9 @@ RECORDS_PER_S = 1000
 LATENCY_ROUNDS = 5
 # The length of the rounds of a Java client that keeps the processors busy, and so varies more.
 STREAM_ROUNDS = 2
+# The size of a record of the bulk loads with a delay.
+DISTANT_RECORD_BYTES = 10_000
+WIDE_PARTITIONS = 500
 
 
 class Setup(enum.Enum):
@@ -19,6 +22,8 @@ class Setup(enum.Enum):
     PAGE_CACHE = enum.auto()
     FSYNC = enum.auto()
     DEFAULT_BACK_OFF = enum.auto()
+    # Only Fencepost syncs, and each of its syncs is delayed.
+    NETWORK_DISK = enum.auto()
     CLUSTER = enum.auto()
     # Only Fencepost syncs.
     CLUSTER_FSYNC = enum.auto()
@@ -29,13 +34,15 @@ class Setup(enum.Enum):
 
     @property
     def syncs(self) -> bool:
-        return self in (Setup.FSYNC, Setup.CLUSTER_FSYNC)
+        return self in (Setup.FSYNC, Setup.NETWORK_DISK, Setup.CLUSTER_FSYNC)
 
 
 class Client(enum.Enum):
     PREBUILT = enum.auto()
     JAVA = enum.auto()
     LIBRDKAFKA = enum.auto()
+    # A command of the build that is measured. Such a row leaves Kafka out.
+    OWN = enum.auto()
 
 
 @dataclasses.dataclass(frozen=True)
@@ -52,7 +59,8 @@ class Stream:
 class Row:
     """`mode` and the numbers after it are the options of `fencepost bench load`.
 
-    The modes `latency`, `copy`, `sustained`, `catch-up` and `stream` are this package's. In `stream`, `batch` counts the records of a transaction.
+    The modes `latency`, `copy`, `sustained`, `catch-up`, `stream` and `wide` are this package's, and so are all of the rows with `round_trip_ms`.
+    In `stream` and `wide`, `batch` counts the records of a transaction.
     """
 
     name: str
@@ -65,6 +73,17 @@ class Row:
     size: int = 100
     client: Client = Client.PREBUILT
     stream: Stream | None = None
+    round_trip_ms: int | None = None
+
+    @property
+    def is_distant(self) -> bool:
+        """Whether it has a load of `distance.py`. Some of those also run with no delay, for comparison."""
+        return self.round_trip_ms is not None
+
+    @property
+    def is_timed(self) -> bool:
+        """Whether its main figure is a time, so that less is better."""
+        return self.mode in ('latency', 'wide') or (self.is_distant and not self.is_bulk)
 
     @property
     def is_java(self) -> bool:
@@ -77,7 +96,9 @@ class Row:
     @property
     def unit(self) -> str:
         """What follows its main figure. Operations a second need nothing."""
-        return ' MB/s' if self.is_bulk else {'share': ' records/s', 'stream': ' records/s', 'latency': ' µs'}.get(self.mode, '')
+        if self.is_timed:
+            return ' µs'
+        return ' MB/s' if self.is_bulk else {'share': ' records/s', 'stream': ' records/s'}.get(self.mode, '')
 
     @property
     def is_bulk(self) -> bool:
@@ -101,6 +122,25 @@ def _everyday(name: str, about: str, stream: Stream, records: int = 5000, setup:
     return Row(name, about, setup, 'stream', batch=records, size=300, client=Client.JAVA, stream=stream)
 
 
+def _distant(name: str, about: str, mode: str, round_trips_ms: tuple[int, ...], clients: int = 1, size: int = 100) -> list[Row]:
+    client = Client.OWN if mode.startswith('own-') else Client.JAVA
+    return [Row(f'rtt{ms}-{name}', about, Setup.CLUSTER, mode, clients, size=size, client=client, round_trip_ms=ms) for ms in round_trips_ms]
+
+
+DISTANT = (
+    *_distant('txn', '1 producer', 'commit', (0, 2, 20)),
+    *_distant('visible', '1 producer, until a consumer has the record', 'visible', (0, 2, 20)),
+    *_distant('txn-12', '12 producers', 'commit', (2, 20), clients=12),
+    *_distant('txn-64', '64 producers', 'commit', (20,), clients=64),
+    *_distant('beside-bulk', '1 producer beside a bulk writer', 'beside-write', (20,)),
+    *_distant('beside-catch-up', '1 producer beside a replica that catches up', 'beside-catch-up', (20,)),
+    *_distant('bulk', '1 Java producer', 'write', (0, 2, 20), size=DISTANT_RECORD_BYTES),
+    *_distant('fetch', '1 Java consumer', 'read', (0, 20), size=DISTANT_RECORD_BYTES),
+    *_distant('produce', '`fencepost produce`', 'own-produce', (20,), size=DISTANT_RECORD_BYTES),
+    *_distant('consume', '`fencepost consume`', 'own-consume', (20,), size=DISTANT_RECORD_BYTES),
+    *_distant('backup', '`fencepost backup take`', 'own-backup', (20,), size=DISTANT_RECORD_BYTES),
+)
+WIDE = Row('wide', f'librdkafka, {WIDE_PARTITIONS} partitions', Setup.NETWORK_DISK, 'wide', batch=1000, size=1000, client=Client.LIBRDKAFKA)
 CODECS = ('lz4', 'snappy', 'zstd', 'gzip')
 BULK = Row('bulk', '2 producers, batches of 128 KiB', Setup.PAGE_CACHE, 'produce', clients=2, depth=5, batch=128, size=1024)
 # Rows that can use the same brokers follow each other.
@@ -120,6 +160,7 @@ ROWS = (
     Row('latency', 'One node', Setup.PAGE_CACHE, 'latency', client=Client.JAVA),
     Row('rdkafka-txn', '1 librdkafka producer, one-record transactions', Setup.PAGE_CACHE, 'txn', client=Client.LIBRDKAFKA),
     Row('rdkafka-copy', 'The same with a consumed offset in each', Setup.PAGE_CACHE, 'copy', client=Client.LIBRDKAFKA),
+    WIDE,
     Row('share-1', '1 share consumer', Setup.PAGE_CACHE, 'share', batch=500, size=10),
     Row('share-16', '16 share consumers', Setup.PAGE_CACHE, 'share', clients=16, batch=500, size=10),
     dataclasses.replace(BULK, name='sustained', about='`bulk`, until all is [on the disk](#the-disk)', mode='sustained'),
@@ -139,8 +180,12 @@ ROWS = (
     Row('replicated-fsync-1', '`replicated-txn`; only Fencepost syncs', Setup.CLUSTER_FSYNC, 'txn', client=Client.JAVA),
     Row('replicated-fsync-12', '12 producers as in `txn-64`, three replicas; only Fencepost syncs', Setup.CLUSTER_FSYNC, 'txn', clients=12),
     Row('replicated-fsync-64', '`txn-64`, three replicas; only Fencepost syncs', Setup.CLUSTER_FSYNC, 'txn', clients=64),
+    # Each rise of the delay costs a wait.
+    *sorted(DISTANT, key=lambda row: row.round_trip_ms or 0),
 )
+# The README quotes these rows, so their Kafka must be fully warm.
+IN_README = ('lz4', 'fsync-java-txn', 'rtt2-txn')
 BY_NAME = {row.name: row for row in ROWS}
 EVERYDAY = [row for row in ROWS if row.stream]
 AT_FIXED_RATE = [row for row in ROWS if row.mode == 'latency']
-AT_FULL_LOAD = [row for row in ROWS if row.mode != 'latency' and not row.stream]
+AT_FULL_LOAD = [row for row in ROWS if not (row.is_timed or row.stream or row.is_distant)]

@@ -12,13 +12,13 @@ from collections.abc import Callable, Iterator
 from fencepost_harness import paths
 from fencepost_harness.release import NEWEST, Release
 
-from . import libraries, limits, machine, page, results, syncs, terminal
+from . import libraries, limits, machine, network_disk, page, results, syncs, terminal
 from .brokers import Brokers, ClientFailed
-from .lab import Lab
+from .lab import Lab, stand_in
 from .loads import Loads
 from .markdown import PAGE
 from .results import EARLIER, FENCEPOST, KAFKA, LIMITS, PARTS, START, SYNCING, Method, Part, Results, Sample
-from .rows import BY_NAME, EVERYDAY, LATENCY_ROUNDS, STREAM_ROUNDS, Row, Setup
+from .rows import BY_NAME, EVERYDAY, IN_README, LATENCY_ROUNDS, STREAM_ROUNDS, Client, Row, Setup
 
 FULL = Method(rounds=3, seconds=2, kafka_warm_up_s=80)
 QUICK = Method(rounds=1, seconds=1, kafka_warm_up_s=15)
@@ -43,9 +43,16 @@ class Run:
             self._rounds([FENCEPOST], lambda _: limits.measure(self.lab.folder, LIMIT_S))
         elif name == START:
             self._start()
+        elif obstacle := self._obstacle(BY_NAME[name]):
+            self.part['errors'][FENCEPOST] = f'this row cannot run here: {obstacle}'
         else:
             self._row(BY_NAME[name])
         return self.part
+
+    def _obstacle(self, row: Row) -> str:
+        if row.setup is Setup.NETWORK_DISK:
+            return network_disk.obstacle()
+        return self.lab.loads.link.obstacle if row.round_trip_ms else ''
 
     def _start(self) -> None:
         self._rounds(list(self.lab.executables), self.lab.start_up)
@@ -58,8 +65,7 @@ class Run:
         brokers = {}
         syncing = [side + SYNCING for side in self.lab.executables if side != KAFKA and row.stream]
         for side in [*self.lab.executables, *syncing]:
-            # Fencepost has no back-off, so this row would repeat txn-1.
-            if side == KAFKA or row.setup is not Setup.DEFAULT_BACK_OFF:
+            if takes_part(side, row):
                 with self._guarded(side):
                     brokers[side] = self.lab.brokers(side, row)
                     if side == KAFKA:
@@ -76,10 +82,15 @@ class Run:
                 # The Java client now and then sends EndTxn before its record, and fails.
                 print(f'bench: {row.name}, {side}, once more: {error}', flush=True)
                 return self.lab.loads.sample(row, brokers[side], seconds, is_warm_up)
-        if row.is_java and FENCEPOST in brokers and (row.stream or row.mode not in self.warm_java_modes):
-            self.warm_java_modes.add(row.mode)
+        java_warm_up_s = (1 if row.is_distant else JAVA_WARM_UP_ROUNDS) * self.method['seconds']
+        is_cold = stand_in(row).mode not in self.warm_java_modes
+        if row.stream:
+            # Each everyday row runs other code of the client, which Kafka's warm-up may have run for long enough.
+            is_cold = not self.part['warm_up'] or self.part['warm_up']['seconds'] < 2 * java_warm_up_s
+        if row.is_java and FENCEPOST in brokers and is_cold:
+            self.warm_java_modes.add(stand_in(row).mode)
             with self._guarded(FENCEPOST):
-                sample(FENCEPOST, JAVA_WARM_UP_ROUNDS * self.method['seconds'], is_warm_up=True)
+                sample(FENCEPOST, java_warm_up_s, is_warm_up=True)
         self._rounds(list(brokers), sample)
         if row.counts_calls and syncs.can_count():
             for side in self.part['samples'].keys() - {KAFKA}:
@@ -115,6 +126,13 @@ class Run:
             self.part['samples'].pop(side, None)
 
 
+def takes_part(side: str, row: Row) -> bool:
+    if side == KAFKA:
+        return row.client is not Client.OWN
+    # Fencepost has no back-off, so that row would repeat txn-1.
+    return row.setup is not Setup.DEFAULT_BACK_OFF
+
+
 def serves(brokers: Brokers, row: Row) -> bool:
     with brokers.nodes[0].connect() as client:
         return row.mode != 'share' or client.feature('share.version') > 0
@@ -138,7 +156,10 @@ def measure(options: argparse.Namespace, found: Results, saved: pathlib.Path) ->
     with contextlib.ExitStack() as stack:
         kafka = stack.enter_context(contextlib.closing(Release(NEWEST, options.scratch / 'java.log')))
         loads = stack.enter_context(contextlib.closing(Loads(options.executable, kafka, FILL_ROUNDS * found['method']['seconds'])))
-        lab = stack.enter_context(contextlib.closing(Lab(executables, options.scratch, kafka, loads, found['method']['kafka_warm_up_s'])))
+        # Nothing can be downloaded from here on.
+        stack.enter_context(loads.link.opened())
+        fully_warm = () if options.quick else IN_README
+        lab = stack.enter_context(contextlib.closing(Lab(executables, options.scratch, kafka, loads, found['method']['kafka_warm_up_s'], fully_warm)))
         run = Run(lab, found['method'])
         began = time.monotonic()
         for name in PARTS:
@@ -151,7 +172,7 @@ def measure(options: argparse.Namespace, found: Results, saved: pathlib.Path) ->
 def parse() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog='cargo xtask bench')
     for path in ('--executable', '--earlier', '--scratch', '--results'):
-        parser.add_argument(path, type=pathlib.Path)
+        parser.add_argument(path, type=lambda given: pathlib.Path(given).absolute())
     parser.add_argument('--machine', default='')
     parser.add_argument('--rounds', type=int)
     parser.add_argument('--seconds', type=float)
@@ -190,11 +211,12 @@ def main() -> int:
     print(f'\n{terminal.table(found)}\n\nbench: the results are in {saved}')
     incomplete = results.incomplete(found)
     disturbed = results.disturbed(found)
-    failed = [name for name in incomplete if name in (options.only or PARTS)]
+    unfit = results.failed(found) if only_prints or options.quick else incomplete
+    failed = [name for name in unfit if name in (options.only or PARTS)]
     if warming := results.still_warming(found):
         print(f"bench: Kafka's warm-up hit its bound, which --warm-up raises, in {','.join(warming)}")
     if incomplete and not only_prints:
-        print(f'bench: missing or failed; measure them with --only {",".join(incomplete)}')
+        print(f'bench: missing, failed, or in the README without a warm Kafka; measure them with --only {",".join(incomplete)}')
     if disturbed:
         print(f'bench: NO VERDICT: the machine was too busy; measure again with --only {",".join(disturbed)}')
     if options.render or not (only_prints or options.quick or incomplete or disturbed):

@@ -6,6 +6,8 @@ from .results import EARLIER, FENCEPOST, KAFKA, START, SYNCING, Results
 from .rows import BY_NAME, EVERYDAY, ROWS
 
 DETAILS = {'latency': ['p99_us', 'p999_us'], 'sustained': ['acknowledged_mb_s'], 'catch-up': ['writer_mb_s'], 'stream': ['record_cpu_us']}
+DETAILS |= dict.fromkeys(('commit', 'visible', 'beside-write', 'beside-catch-up'), ['round_trips', 'commit_us', 'megabytes_per_second'])
+DETAILS['wide'] = ['journal_syncs', 'device_bytes_per_byte']
 
 
 def progress(found: Results, name: str) -> str:
@@ -13,7 +15,7 @@ def progress(found: Results, name: str) -> str:
     words = [name]
     for side, samples in part['samples'].items():
         figures = [results.rate(BY_NAME[name]), *DETAILS.get(BY_NAME[name].mode, [])] if name in BY_NAME else list(samples[0])
-        words += [f'{side} {figure} {" ".join(map(number, results.values(found, name, side, figure)))}' for figure in figures]
+        words += [f'{side} {figure} {" ".join(map(number, results.values(found, name, side, figure)))}' for figure in figures if figure in samples[0]]
     words += [f'{side} FAILED: {error}' for side, error in part['errors'].items()]
     if name in results.disturbed(found):
         words.append(f'TOO BUSY: other work took {part["foreign_share"]:.0%} of the processors')

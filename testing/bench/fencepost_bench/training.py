@@ -14,7 +14,7 @@ from fencepost_harness.release import NEWEST, Release
 
 from .brokers import Brokers
 from .lab import with_tls
-from .loads import JavaClient
+from .java_client import JavaClient
 from .rows import EVERYDAY
 
 # The arguments of `fencepost bench load`, and the number of operations.

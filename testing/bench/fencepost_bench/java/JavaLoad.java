@@ -12,7 +12,7 @@ import org.apache.kafka.common.serialization.ByteArraySerializer;
  *
  * <p>For each input line {@code txn|produce|latency|stream BOOTSTRAP TOPIC VALUE_BYTES WARM_UP_S SECONDS OPERATIONS_MAX RATE}, with tabs between
  * the words, it prints {@code warm} after the warm-up, and then the figures as JSON. Only {@code latency} keeps to the rate.
- * An exception prints a line that starts with {@code failed}.
+ * An exception prints a line that starts with {@code failed}. {@link DistantLoad} describes its own lines.
  */
 final class JavaLoad {
     private static final int LATENCIES_MAX = 2_000_000;
@@ -37,7 +37,7 @@ final class JavaLoad {
     public static void main(String[] arguments) {
         for (Scanner lines = new Scanner(System.in); lines.hasNextLine();) {
             try {
-                measure(lines.nextLine().split("\t"));
+                measure(lines.nextLine().split("\t"), lines);
             } catch (Exception e) {
                 e.printStackTrace();
                 System.out.println("failed: " + e.toString().replace('\n', ' '));
@@ -45,7 +45,11 @@ final class JavaLoad {
         }
     }
 
-    private static void measure(String[] words) throws Exception {
+    private static void measure(String[] words, Scanner lines) throws Exception {
+        if (words[0].equals("distant")) {
+            DistantLoad.measure(words, lines);
+            return;
+        }
         if (words[0].equals("stream")) {
             StreamLoad.measure(words);
             return;
