@@ -2,6 +2,7 @@
 
 pub(crate) mod chain;
 pub(crate) mod coverage;
+pub(crate) mod distance;
 pub(crate) mod image;
 pub(crate) mod keeping;
 pub(crate) mod layout;

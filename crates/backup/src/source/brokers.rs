@@ -1,5 +1,6 @@
 //! One layout, with a connection to each of its brokers.
 
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt::Display;
 use std::ops::RangeInclusive;
@@ -18,6 +19,7 @@ use fencepost_types::ErrorCode;
 use futures_util::future::try_join_all;
 
 use crate::error::{Error, Result};
+use crate::rules::distance::Distance;
 use crate::rules::layout::Layout;
 use crate::rules::selection;
 use crate::world::{Connection, Network};
@@ -38,6 +40,9 @@ pub(crate) struct Brokers {
     pub(crate) layout: Layout,
     pub(crate) connections: BTreeMap<i32, Rc<dyn Connection>>,
     pub(super) excluded: selection::Topics,
+    pub(crate) distance: Cell<Distance>,
+    /// The brokers that may be able to conduct a cut. The first is asked next.
+    pub(super) conductors: RefCell<VecDeque<i32>>,
 }
 
 impl Source {
@@ -61,7 +66,13 @@ impl Source {
         let connections =
             try_join_all(layout.brokers.values().map(|address| self.network.connect(address))).await?;
         let connections = layout.brokers.keys().copied().zip(connections).collect();
-        let brokers = Brokers { connections, layout, excluded: self.excluded.clone() };
+        let brokers = Brokers {
+            connections,
+            conductors: RefCell::new(layout.brokers.keys().copied().collect()),
+            layout,
+            excluded: self.excluded.clone(),
+            distance: Cell::new(Distance::UNKNOWN),
+        };
         brokers.confirm().await?;
         Ok(brokers)
     }

@@ -1,5 +1,7 @@
 //! Reads the ends of all logs while the transaction coordinators stand still.
 
+mod conducted;
+
 use fencepost_config::TRANSACTION_STATE_TOPIC;
 use futures_util::future::try_join_all;
 
@@ -9,9 +11,12 @@ use crate::error::Result;
 use crate::format::contents::LogId;
 use crate::rules::layout::{Offsets, STAGES, Stage, join_stages};
 use crate::world::Host;
+use conducted::Conducted;
 
 /// A broker asks for at most nine times its longest hold.
 const WAIT_MS_MAX: i64 = 20_000;
+/// The cut of another backup has usually ended after this time.
+const BUSY_WAIT_MS: i64 = 100;
 
 /// Log ends that agree, if the layout is confirmed afterwards.
 pub(crate) struct Cut {
@@ -37,6 +42,27 @@ enum Answer {
     Unknown,
 }
 
+/// What the requests of a cut have found, whoever has sent them.
+struct Readings {
+    /// The ends for each of the [`STAGES`].
+    stages: Vec<Offsets>,
+    answers: Vec<(i32, Answer)>,
+    took_ms: i64,
+    /// All ends were read by this time.
+    time_ms: i64,
+}
+
+impl Answer {
+    fn of(name: &str, message: &str) -> Self {
+        match name {
+            "held" | "released" => Self::Done,
+            "wait" => Self::Wait(message.parse().unwrap_or(0).clamp(0, WAIT_MS_MAX)),
+            "expired" => Self::Expired,
+            _ => Self::Unknown,
+        }
+    }
+}
+
 impl Brokers {
     /// After an error, the caller closes the connections, which ends the holds.
     pub(crate) async fn cut(
@@ -46,13 +72,29 @@ impl Brokers {
     ) -> Result<std::result::Result<Cut, Miss>> {
         let layout = &self.layout;
         let logs = || layout.logs.keys().copied();
-        let listings = STAGES.map(|stage| {
-            Listing::new(
-                self,
-                logs().filter(|log| Stage::of(layout.topic(*log), guarded) == stage),
-                Bound::End,
-            )
+        let stages = STAGES.map(|stage| {
+            Vec::from_iter(logs().filter(|log| Stage::of(layout.topic(*log), guarded) == stage))
         });
+        let began_ms = host.wall().0;
+        let readings = match self.read_through_conductor(host, &stages).await? {
+            Conducted::Read(readings) => readings,
+            Conducted::Busy(id) => {
+                let why = format!("broker {id} is busy with the cut of another backup");
+                return Ok(Err(Miss { why, wait_ms: BUSY_WAIT_MS }));
+            }
+            Conducted::No => self.read_directly(host, &stages).await?,
+        };
+        Ok(match join_stages(readings.stages) {
+            Ok(ends) => Ok(Cut { ends, began_ms, time_ms: readings.time_ms }),
+            Err(grown) => Err(self.explain(grown, &readings.answers, readings.took_ms)),
+        })
+    }
+
+    async fn read_directly(&self, host: &dyn Host, stages: &[Vec<LogId>]) -> Result<Readings> {
+        let layout = &self.layout;
+        let logs = || layout.logs.keys().copied();
+        let listings =
+            Vec::from_iter(stages.iter().map(|logs| Listing::new(self, logs.iter().copied(), Bound::End)));
         let coordinators =
             layout.by_leader(logs().filter(|log| layout.topic(*log) == TRANSACTION_STATE_TOPIC));
 
@@ -68,22 +110,13 @@ impl Brokers {
         answers.extend(self.ask(holders.into_iter(), "?release").await?);
 
         let stages = replies.into_iter().map(|reply| reply.decode(self)).collect::<Result<_>>()?;
-        Ok(match join_stages(stages) {
-            Ok(ends) => Ok(Cut { ends, began_ms, time_ms }),
-            Err(grown) => Err(self.explain(grown, &answers, time_ms - began_ms)),
-        })
+        Ok(Readings { stages, answers, took_ms: time_ms - began_ms, time_ms })
     }
 
     async fn ask(&self, brokers: impl Iterator<Item = i32>, subject: &str) -> Result<Vec<(i32, Answer)>> {
         let calls = brokers.map(|id| async move {
             let event = self.connections[&id].inquire(subject, &[]).await?.pop().unwrap_or_default();
-            let answer = match event.name.as_str() {
-                "held" | "released" => Answer::Done,
-                "wait" => Answer::Wait(event.message.parse().unwrap_or(0).clamp(0, WAIT_MS_MAX)),
-                "expired" => Answer::Expired,
-                _ => Answer::Unknown,
-            };
-            Ok((id, answer))
+            Ok((id, Answer::of(&event.name, &event.message)))
         });
         try_join_all(calls).await
     }

@@ -41,7 +41,7 @@ pub(super) struct Description<'a> {
 }
 
 pub(super) async fn describe(brokers: &Brokers) -> Result<Description<'_>> {
-    let Brokers { layout, connections, excluded } = brokers;
+    let Brokers { layout, connections, excluded, .. } = brokers;
     let broker = &**connections.values().next().expect("a layout has a broker");
     let mut all =
         Description { broker, records: Vec::new(), withheld: Vec::new(), supplement: Supplement::default() };

@@ -34,6 +34,8 @@ pub(crate) struct Reads {
     pub(crate) logs: Vec<(LogId, Read)>,
     /// The longest pause that a quota demands.
     pub(crate) throttle_ms: i64,
+    /// Whether a response has used over half of its limit.
+    pub(crate) is_large: bool,
 }
 
 impl Brokers {
@@ -70,6 +72,7 @@ impl Brokers {
         for (response, (leader, asked)) in try_join_all(calls).await?.into_iter().zip(&led) {
             check(response.error_code, || format!("a Fetch from broker {leader}"))?;
             reads.throttle_ms = reads.throttle_ms.max(response.throttle_time_ms.into());
+            let first = reads.logs.len();
             for topic in response.responses {
                 for row in topic.partitions {
                     let log = LogId { topic_id: topic.topic_id, partition: row.partition_index };
@@ -78,6 +81,9 @@ impl Brokers {
                     }
                 }
             }
+            let batches = reads.logs[first..].iter().filter_map(|(_, read)| read.as_ref().ok());
+            let bytes: usize = batches.map(|(batches, _)| batches.bytes().len()).sum();
+            reads.is_large |= bytes > max_bytes as usize / 2;
         }
         Ok(reads)
     }

@@ -134,6 +134,6 @@ fn is_about_a_node(record: &MetadataRecord) -> bool {
         || matches!(record, RegisterBroker(_) | RegisterController(_) | Partition(_))
 }
 
-fn named<'a>(events: &'a [Events], name: &'a str) -> impl Iterator<Item = &'a str> {
+pub(super) fn named<'a>(events: &'a [Events], name: &'a str) -> impl Iterator<Item = &'a str> {
     events.iter().filter(move |event| event.name == name).map(|event| event.message.as_str())
 }

@@ -11,13 +11,15 @@ use crate::rules::keeping::is_due;
 use crate::rules::layout::{Offsets, way_around};
 use crate::source::brokers::Brokers;
 use crate::source::cut::Cut;
-use crate::source::fetch::{Position, Read};
+use crate::source::fetch::{Position, Read, Reads};
 use crate::source::metadata::Metadata;
 use crate::source::offsets::Bound;
 use crate::world::Host;
 
 /// A pass that takes no longer leaves little for the tail.
 const SHORT_PASS_MS: i64 = 250;
+/// Even the shortest pass asks for starts, ends and batches, so the time of those round trips does not count.
+const PASS_ROUND_TRIPS_MIN: i64 = 3;
 const PASSES_MAX: usize = 8;
 /// Further cuts are tried for this long, before the round fails and says why.
 const CUTTING_MS: i64 = 1_000;
@@ -128,7 +130,8 @@ impl Round<'_> {
             let ends = self.survey(Phase::CatchUp, &logs).await?;
             broken = self.copy(Phase::CatchUp, &ends).await?;
             let took_ms = self.host.elapsed_ms() - began_ms;
-            if broken.is_none() && (took_ms <= SHORT_PASS_MS || took_ms > before_ms / 2) {
+            let short_ms = SHORT_PASS_MS + PASS_ROUND_TRIPS_MIN * self.brokers.distance.get().round_trip_ms();
+            if broken.is_none() && (took_ms <= short_ms || took_ms > before_ms / 2) {
                 break;
             }
             before_ms = took_ms;
@@ -161,8 +164,8 @@ impl Round<'_> {
 
     /// Gives each of `logs` a chain that can go on, and returns their ends.
     async fn survey(&mut self, phase: Phase, logs: &[LogId]) -> Result<Offsets> {
-        let starts = self.brokers.offsets(logs.iter().copied(), Bound::Start).await?;
-        let ends = self.brokers.offsets(logs.iter().copied(), Bound::End).await?;
+        let starts = self.offsets(logs, Bound::Start).await?;
+        let ends = self.offsets(logs, Bound::End).await?;
         for (log, start_offset) in starts {
             let delete_retention_ms = self.metadata.cleaning[&log.topic_id].delete_retention_ms;
             let leader_epoch = self.brokers.layout.logs[&log].epoch;
@@ -191,6 +194,25 @@ impl Round<'_> {
         Ok(ends)
     }
 
+    /// A leader responds to this at once, so its time shows the distance.
+    async fn offsets(&self, logs: &[LogId], bound: Bound) -> Result<Offsets> {
+        let began_ms = self.host.elapsed_ms();
+        let offsets = self.brokers.offsets(logs.iter().copied(), bound).await?;
+        if logs.len() == self.brokers.layout.logs.len() {
+            self.brokers.distance.update(|it| it.after_round_trip(self.host.elapsed_ms() - began_ms));
+        }
+        Ok(offsets)
+    }
+
+    /// Each Fetch begins where the last has ended, so only a larger one makes up for a long round trip.
+    async fn fetch(&self, positions: &BTreeMap<LogId, Position>) -> Result<Reads> {
+        let began_ms = self.host.elapsed_ms();
+        let bytes_max = self.options.fetch_bytes_max() * self.brokers.distance.get().fetch_factor;
+        let reads = self.brokers.fetch(positions, bytes_max).await?;
+        self.brokers.distance.update(|it| it.after_fetch(self.host.elapsed_ms() - began_ms, reads.is_large));
+        Ok(reads)
+    }
+
     /// Fetches until each chain has reached its end in `ends`, or is broken. Returns what has broken one.
     async fn copy(&mut self, phase: Phase, ends: &Offsets) -> Result<Option<String>> {
         let (mut broken, mut advanced_ms, mut total) = (None, self.host.elapsed_ms(), None);
@@ -205,7 +227,7 @@ impl Round<'_> {
             self.host.progress("copying", total.saturating_sub(left), total);
 
             let asked_ms = self.host.wall().0;
-            let reads = self.brokers.fetch(&positions, self.options.fetch_bytes_max()).await?;
+            let reads = self.fetch(&positions).await?;
             let (answered_ms, cut_ms, mut has_advanced) =
                 (self.host.wall().0, self.draft.contents.cut_ms, false);
             for (log, read) in reads.logs {

@@ -3,7 +3,7 @@
 //! The backup proves its cut by a second look at these logs, so a hold that ends early or misses a shard does no harm.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::time::Duration;
 
 use fencepost_engine::{ConnectionId, Cx, Lane, Lock};
@@ -26,7 +26,11 @@ pub(crate) struct Holds {
     state: Lock<State>,
     /// The connection of the latest hold. Others close without the lock, which waits for any shard whose append has stalled.
     last_owner: AtomicU64,
+    is_conducting: AtomicBool,
 }
+
+/// The right to conduct a cut. Two cuts would share this broker's connections to the others, and end each other's holds.
+pub(crate) struct Turn(Arc<Holds>);
 
 #[derive(Default)]
 struct State {
@@ -76,6 +80,11 @@ impl Holds {
         self.end_if(cx, |_, _| true);
     }
 
+    /// `None` while this broker conducts another cut.
+    pub(crate) fn take_turn(self: &Arc<Self>) -> Option<Turn> {
+        (!self.is_conducting.swap(true, SeqCst)).then(|| Turn(Arc::clone(self)))
+    }
+
     /// The number of holds since startup, and the time of those that have ended.
     pub(crate) fn totals(&self) -> (u64, Duration) {
         let state = self.state.lock();
@@ -92,5 +101,11 @@ impl Holds {
         state.paused_until = Nanos(cx.now.mono.0 + held_ns.min(COUNTED_NS_MAX) * PAUSE_FACTOR);
         hold.cells.iter().for_each(|cell| cell.release(cx));
         true
+    }
+}
+
+impl Drop for Turn {
+    fn drop(&mut self) {
+        self.0.is_conducting.store(false, SeqCst);
     }
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use fencepost_config::TRANSACTION_STATE_TOPIC;
 use fencepost_kit::requests::{commit_offset, committed_values, inquiry, transaction_state};
 use fencepost_kit::{Client, Producer, World};
+use fencepost_protocol::messages::MetadataRequest;
 use fencepost_types::ErrorCode;
 
 fn ask(client: &Client, subject: &str) -> String {
@@ -81,4 +82,31 @@ fn all_clients_together_hold_for_a_tenth_of_the_time() {
     }
     assert_eq!(world.broker().backup_holds(), (4, Duration::from_millis(200)));
     assert_eq!([ask(&backup, "?release"), ask(&backup, "?hold")], ["expired", "wait 10"]);
+}
+
+/// The error code of a cut, and its events.
+fn cut(world: &Rc<World>, questions: &[String]) -> (i16, Vec<String>) {
+    let mut request = inquiry("?cut");
+    request.event_filter.as_mut().unwrap().names.extend_from_slice(questions);
+    let response = world.client().call(0, &request);
+    let events = response.event_log.into_iter().flat_map(|log| log.events);
+    (response.error_code, events.map(|it| format!("{} {}", it.name, it.message).trim().to_owned()).collect())
+}
+
+#[test]
+fn a_cut_gives_all_ends_or_none_and_leaves_no_hold() {
+    let (world, backup, _producer) = held(60_000);
+    ask(&backup, "?release");
+    let id = backup.call(12, &MetadataRequest::default()).brokers[0].node_id;
+    let with = |question| cut(&world, &[format!("0 {id} {TRANSACTION_STATE_TOPIC} 0:0"), question]);
+    for stale in [format!("1 {id} t 0:9"), format!("1 {id} t 9:0"), "1 99 t 0:0".to_owned()] {
+        assert_eq!(with(stale), (0, vec!["failed".to_owned()]));
+    }
+    for malformed in ["", "8 1 t 0:0", "1 1 t", "1 1 t 0", &format!("1 1 t{}", " 0:0".repeat(1_001))] {
+        assert_eq!(with(malformed.to_owned()).0, ErrorCode::InvalidRequest.code());
+    }
+    world.advance_ms(20);
+    let (_, events) = with(format!("1 {id} t 0:0"));
+    assert_eq!(events[1], format!("hold {id} released"));
+    assert_eq!(events[3], "ends 1");
 }

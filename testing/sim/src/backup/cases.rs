@@ -2,6 +2,7 @@
 //! decides. `testing/mutations/backup-sim.txt` has the bug that each must find.
 
 mod aging;
+mod distance;
 mod stores;
 mod unclean_elections;
 
@@ -94,6 +95,8 @@ impl Case {
             process,
             numbers: Cell::new(0),
         };
+        // A case can act within a cut only if the backup sends its requests itself.
+        case.gate.hides_conductors.set(true);
         case.relay();
         case
     }

@@ -35,6 +35,10 @@ pub(super) struct Gate {
     /// How often it has let the waiting requests pass; `None` while it stands open.
     pub(super) openings: Cell<Option<u64>>,
     pub(super) waiting: Cell<Option<ApiKey>>,
+    /// How much longer than a client's each request of the backup takes.
+    pub(super) distance_ms: Cell<u64>,
+    /// Whether the brokers seem to be of a release that conducts no cuts.
+    pub(super) hides_conductors: Cell<bool>,
 }
 
 struct Link {
@@ -103,9 +107,15 @@ impl Connection for Link {
         &self.apis
     }
 
-    async fn exchange(&self, request: Encoded) -> Result<Reply, ClientError> {
+    async fn exchange(&self, mut request: Encoded) -> Result<Reply, ClientError> {
         assert!(!self.is_waiting.replace(true), "the backup uses a connection that is busy or broken");
-        restless(self.gate.pass(request.api_key)).await;
+        match self.gate.disguise(&request.body) {
+            Some(body) => request.body = body,
+            None => restless(self.gate.pass(request.api_key)).await,
+        }
+        if let distance_ms @ 1.. = self.gate.distance_ms.get() {
+            restless(self.handle.sleep(distance_ms)).await;
+        }
         let body = restless(self.send(&request)).await.ok_or_else(|| broken(&self.address))?;
         self.is_waiting.set(false);
         Ok(Reply { api_key: request.api_key, version: request.version, body })
@@ -152,6 +162,13 @@ impl Drop for Link {
 }
 
 impl Gate {
+    /// The same request with a subject that no broker knows, if it asks for a conductor that is hidden.
+    fn disguise(&self, body: &[u8]) -> Option<Bytes> {
+        let at =
+            body.windows(4).position(|bytes| bytes == b"?cut").filter(|_| self.hides_conductors.get())?;
+        Some([&body[..at], b"!", &body[at + 1..]].concat().into())
+    }
+
     async fn pass(&self, api_key: ApiKey) {
         let Some(openings) = self.openings.get() else { return };
         self.waiting.set(Some(api_key));

@@ -225,6 +225,9 @@ pub(crate) fn list_transactions(
     exchange: Exchange,
     request: ListTransactionsRequest,
 ) {
+    if let Some(questions) = super::backup::questions_of_cut(&request) {
+        return super::backup::cut(node, cx, exchange, questions);
+    }
     if let Some(response) = super::inquiries::response(node, cx, &exchange, &request)
         .or_else(|| super::backup::response(node, cx, &exchange, &request))
     {

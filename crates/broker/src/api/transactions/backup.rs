@@ -1,4 +1,7 @@
-//! What a backup asks beyond Kafka's protocol: a hold, its release, and the metadata (docs/protocol-extension.md).
+//! What a backup asks beyond Kafka's protocol: a hold, its release, a whole cut, and the metadata (docs/protocol-extension.md).
+
+mod conductor;
+mod plan;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -14,8 +17,12 @@ use crate::api::Node;
 use crate::api::request::exchange::Exchange;
 use crate::api::request::rights::{CLUSTER, Operation, Right};
 use crate::transactions::hold::{HOLD, RELEASE};
+use conductor::Conductor;
+use plan::Plan;
 
+const CUT: &str = "?cut";
 const IMAGE: &str = "?image";
+const HELD: &str = "held";
 /// A part of this size fits a string of the protocol in base64.
 const PART_BYTES: usize = 24_000;
 /// The largest snapshot that is exported: about a million partitions.
@@ -34,23 +41,54 @@ pub(super) fn response(
     }
     let allowed = node.rights(cx, exchange).require(Right::Cluster(Operation::ClusterAction), CLUSTER);
     let events = allowed.and_then(|()| match subject {
-        HOLD => Ok(vec![match node.holds.begin(cx, &node.transactions, exchange.connection.id) {
-            Ok(()) => event("held", String::new()),
-            Err(wait_ms) => event("wait", wait_ms.to_string()),
-        }]),
-        RELEASE => {
-            let was_held = node.holds.release(cx, exchange.connection.id);
-            Ok(vec![event(if was_held { "released" } else { "expired" }, String::new())])
-        }
+        HOLD => Ok(vec![hold_event(node.holds.begin(cx, &node.transactions, exchange.connection.id))]),
+        RELEASE => Ok(vec![release_event(node.holds.release(cx, exchange.connection.id))]),
         _ => export(node),
     });
-    Some(match events {
+    Some(response_of(events))
+}
+
+/// The questions of `request`, if it asks for a whole cut.
+pub(super) fn questions_of_cut(request: &ListTransactionsRequest) -> Option<&[String]> {
+    let (subject, questions) = request.event_filter.as_ref()?.names.split_first()?;
+    (subject == CUT).then_some(questions)
+}
+
+/// The other brokers see only this broker's principal, so the client's rights are checked here.
+pub(super) fn cut(node: &Node, cx: &mut Cx, exchange: Exchange, questions: &[String]) {
+    let rights = node.rights(cx, &exchange);
+    let plan = rights.require(Right::Cluster(Operation::ClusterAction), CLUSTER).and_then(|()| {
+        let plan = Plan::parse(questions).ok_or(ErrorCode::InvalidRequest)?;
+        for reading in &plan.readings {
+            rights.require(Right::Topic(Operation::Describe), &reading.topic)?;
+        }
+        Ok(plan)
+    });
+    match plan {
+        Ok(plan) => Conductor::start(node, cx, exchange, plan),
+        Err(code) => exchange.respond(response_of(Err(code))),
+    }
+}
+
+fn response_of(events: Result<Vec<Events>, ErrorCode>) -> ListTransactionsResponse {
+    match events {
         Ok(events) => ListTransactionsResponse {
             event_log: Some(EventLog { events, ..Default::default() }),
             ..Default::default()
         },
         Err(code) => ListTransactionsResponse { error_code: code.code(), ..Default::default() },
-    })
+    }
+}
+
+fn hold_event(begun: Result<(), u64>) -> Events {
+    match begun {
+        Ok(()) => event(HELD, String::new()),
+        Err(wait_ms) => event("wait", wait_ms.to_string()),
+    }
+}
+
+fn release_event(was_held: bool) -> Events {
+    event(if was_held { "released" } else { "expired" }, String::new())
 }
 
 /// A snapshot of the image, and what a restored node would not get from it.

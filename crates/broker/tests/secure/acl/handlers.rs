@@ -265,13 +265,13 @@ fn the_inquiries_of_a_backup_need_cluster_action() {
         stage(&[(Topic(All), "*"), (Cluster(Describe), CLUSTER), (Cluster(DescribeConfigs), CLUSTER)]);
     let results = || {
         let responses =
-            ["?hold", "?release", "?image"].map(|subject| alice.call(0, &requests::inquiry(subject)));
+            ["?hold", "?release", "?image", "?cut"].map(|subject| alice.call(0, &requests::inquiry(subject)));
         (
             responses.map(|response| (response.error_code, response.event_log.is_some())),
             world.broker().backup_holds().0,
         )
     };
-    assert_eq!(results(), ([(CLUSTER_DENIED, false); 3], 0));
+    assert_eq!(results(), ([(CLUSTER_DENIED, false); 4], 0));
     grant(&world, &[(Cluster(ClusterAction), CLUSTER)]);
-    assert_eq!(results(), ([(0, true); 3], 1));
+    assert_eq!(results(), ([(0, true); 4], 1));
 }
