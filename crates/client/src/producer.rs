@@ -1,5 +1,7 @@
-//! A plain, idempotent or transactional producer. It has one batch in flight for each partition, so a retry cannot
-//! reorder records.
+//! A plain, idempotent or transactional producer. It has one batch in flight for each partition, or a series whose
+//! sequences keep their order, so a retry cannot reorder records.
+
+mod series;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime};
@@ -19,6 +21,11 @@ use crate::{ClientError, Cluster, Target};
 /// How often a topic that may be under creation is looked for, and the pause in between.
 const CREATION_POLLS_MAX: u32 = 30;
 const CREATION_POLL: Duration = Duration::from_millis(100);
+
+/// The batches of one send, with their sequences.
+type Sealed = BTreeMap<TopicPartition, Bytes>;
+/// The base offset of each batch of one send.
+type Outcomes = BTreeMap<TopicPartition, Result<Offset, ClientError>>;
 
 /// What a producer guarantees.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -182,6 +189,14 @@ impl Producer {
         &mut self,
         batches: BTreeMap<TopicPartition, BatchBuilder>,
     ) -> Result<Vec<(TopicPartition, Result<Offset, ClientError>)>, ClientError> {
+        let sealed = self.prepare(batches).await?;
+        Ok(self.deliver(&sealed).await.into_iter().collect())
+    }
+
+    async fn prepare(
+        &mut self,
+        batches: BTreeMap<TopicPartition, BatchBuilder>,
+    ) -> Result<Sealed, ClientError> {
         let partitions: Vec<_> = batches.keys().cloned().collect();
         if self.is_transactional() && !self.version.bumps_epoch() {
             self.add(&partitions).await?;
@@ -191,10 +206,13 @@ impl Producer {
             let bytes = self.seal(&partition, batch)?;
             sealed.insert(partition, bytes);
         }
-        let build = |partitions: &[TopicPartition]| self.request(partitions, &sealed);
-        let written =
-            self.cluster_at(|versions| versions.produce).to_leaders(&partitions, build, base_offsets).await;
-        Ok(written.into_iter().collect())
+        Ok(sealed)
+    }
+
+    async fn deliver(&self, sealed: &Sealed) -> Outcomes {
+        let partitions: Vec<_> = sealed.keys().cloned().collect();
+        let build = |partitions: &[TopicPartition]| self.request(partitions, sealed);
+        self.cluster_at(|versions| versions.produce).to_leaders(&partitions, build, base_offsets).await
     }
 
     async fn add(&mut self, partitions: &[TopicPartition]) -> Result<(), ClientError> {

@@ -1,9 +1,11 @@
 //! The producer, with its coordinator on broker 1, the partition on broker 0 and the group on broker 2.
 
+use std::collections::BTreeMap;
+
 use fencepost_client::ClientError;
 use fencepost_client::producer::{Delivery, Producer, batch, partition_for_key};
 use fencepost_protocol::{ApiKey, RequestBody};
-use fencepost_records::BatchHeader;
+use fencepost_records::{BatchBuilder, BatchHeader};
 use fencepost_types::TransactionResult::{Abort, Commit};
 use fencepost_types::{ErrorCode, Millis, Offset, TopicPartition};
 
@@ -65,6 +67,46 @@ async fn retries_repeat_the_same_batch() {
     assert_eq!(batches(&fake), [(3, 0), (3, 0), (3, 0), (3, 1), (3, 1)]);
     producer.end(Commit).await.unwrap();
     assert_eq!(fake.asked(ApiKey::EndTxn), [1, 2]);
+}
+
+fn series(count: usize) -> Vec<BTreeMap<TopicPartition, BatchBuilder>> {
+    let one = |_| {
+        let mut batch = batch();
+        batch.append(Millis(1), None, Some(b"v"), &[]);
+        [(TopicPartition::new("t", 0), batch)].into()
+    };
+    (0..count).map(one).collect()
+}
+
+/// The leader responds only once it has all five requests.
+#[tokio::test]
+async fn five_sends_are_in_flight_after_the_first_batch() {
+    let (fake, mut producer) = open(2).await;
+    assert!(!producer.may_follow(&series(1)));
+    send(&mut producer).await.unwrap();
+    assert!(!producer.may_follow(&series(5)));
+    fake.fail(ApiKey::Produce, (0..4).map(|_| Fault::Hold));
+    producer.send_series(series(5)).await.unwrap();
+    assert_eq!(batches(&fake), [0, 1, 2, 3, 4, 5].map(|sequence| (3, sequence)));
+    producer.end(Commit).await.unwrap();
+}
+
+/// The later batches are refused for their sequences. They are sent again only if the first gets through.
+#[tokio::test]
+async fn a_series_keeps_its_order_after_a_refusal() {
+    for (first, sequences, commits) in [
+        (ErrorCode::NotEnoughReplicas, &[0, 1, 2, 3, 1, 2, 3][..], true),
+        (ErrorCode::InvalidRecord, &[0, 1, 2, 3], false),
+    ] {
+        let (fake, mut producer) = open(2).await;
+        send(&mut producer).await.unwrap();
+        let gap = ErrorCode::OutOfOrderSequenceNumber;
+        fake.fail(ApiKey::Produce, [first, gap, gap].map(Fault::Code));
+        let outcomes = producer.send_series(series(3)).await.unwrap();
+        assert_eq!(Vec::from_iter(batches(&fake).iter().map(|it| it.1)), sequences);
+        assert_eq!(outcomes[2].is_empty(), !commits);
+        assert_eq!(producer.end(Commit).await.is_ok(), commits);
+    }
 }
 
 /// K6.

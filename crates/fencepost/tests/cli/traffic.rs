@@ -33,6 +33,32 @@ fn lines_arrive_once_and_in_order() {
     assert_eq!((&*cut.stdout, &*cut.stderr), ("1\n", ""));
 }
 
+/// The backlog takes several Fetch requests, of which the later ones are sent ahead.
+#[test]
+fn a_backlog_is_read_once_and_in_order() {
+    let broker = Broker(TestBroker::builder().topic("t", 2).start().unwrap());
+    for partition in 0..2 {
+        shell(&broker, &format!("seq -f '{partition} %01000g' 9000 | fencepost produce t/{partition}")).ok();
+    }
+    let output = broker.ok("consume t -e");
+    for prefix in ["0 ", "1 "] {
+        let numbers = output.lines().filter_map(|line| line.strip_prefix(prefix)?.parse::<u32>().ok());
+        assert!(numbers.eq(1..=9_000));
+    }
+}
+
+/// The topic refuses a record without a key, while later requests are in flight.
+#[test]
+fn nothing_is_written_behind_a_refused_batch() {
+    let broker = Broker(TestBroker::builder().topic("t", 1).start().unwrap());
+    broker.ok("config set --topic t cleanup.policy=compact --yes");
+    let script = "seq 40 | sed '23!s/.*/&:&/' | fencepost produce t -K : --batch-bytes 1";
+    let ran = shell(&broker, script);
+    assert!(ran.stderr.contains("wrote 22 records to t\n"), "{}", ran.stderr);
+    assert!(ran.stderr.contains("INVALID_RECORD"), "{}", ran.stderr);
+    assert_eq!(broker.ok("consume t -e").lines().count(), 22);
+}
+
 #[test]
 fn records_keep_their_parts() {
     let broker = Broker(TestBroker::builder().topic("t", 7).start().unwrap());

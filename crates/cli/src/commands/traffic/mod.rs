@@ -23,6 +23,7 @@ mod pattern;
 mod printing;
 pub(super) mod produce;
 mod properties;
+mod read_ahead;
 mod reader;
 pub(super) mod saved;
 mod share;
@@ -70,7 +71,19 @@ impl Place {
             }
             other => other?,
         };
-        if self.partition.zip(partition).is_some_and(|(own, other)| own != other) && may_create {
+        self.choose(session, all, partition, may_create)
+    }
+
+    /// Its partitions among `all` of its topic.
+    fn choose(
+        &self,
+        session: &Session,
+        all: Vec<TopicPartition>,
+        partition: Option<usize>,
+        is_for_writing: bool,
+    ) -> Result<Vec<TopicPartition>, Failure> {
+        let topic = &self.topic;
+        if self.partition.zip(partition).is_some_and(|(own, other)| own != other) && is_for_writing {
             session.warn(format!("-p has no effect, because {topic} is named with a partition"));
         }
         let Some(index) = self.partition.or(partition) else { return Ok(all) };

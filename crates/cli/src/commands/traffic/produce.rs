@@ -78,7 +78,7 @@ pub(crate) struct Produce {
     /// Compress the batches.
     #[arg(long, short = 'z', value_name = "CODEC", alias = "compression-codec", default_value = "none", value_parser = WithSource(codecs()))]
     compression: Defaulted<Compression>,
-    /// The most bytes that are sent at once, before compression. A larger record is sent alone. Batches also fit the
+    /// The most bytes in one request, before compression. A larger record is sent alone. Batches also fit the
     /// topic's max.message.bytes.
     #[arg(long, alias = "batch-size", value_name = "SIZE", default_value = "900000", value_parser = batch_bytes)]
     batch_bytes: usize,
@@ -216,6 +216,9 @@ impl Command for Produce {
             turn: producer::now().0 as usize,
             batches: BTreeMap::new(),
             pending_bytes: 0,
+            series: Vec::new(),
+            is_link_quick: false,
+            lingers_until: tokio::time::Instant::now(),
             has_sent: false,
             is_in_doubt: false,
             written: BTreeMap::new(),
@@ -268,8 +271,9 @@ impl Produce {
         let topic = &self.place.topic;
         let found = session.cluster().await?.partitions(topic, false).await;
         let is_new = match found {
+            Ok(all) => return Ok((self.place.choose(session, all, self.partition, true)?, false)),
             Err(error) if error.code().is_none() => return Err(error.into()),
-            found => found.is_err_and(|error| error.code() == Some(ErrorCode::UnknownTopicOrPartition)),
+            Err(error) => error.code() == Some(ErrorCode::UnknownTopicOrPartition),
         };
         if is_new && properties::flag(session, "allow.auto.create.topics")? == Some(false) {
             return Err(Failure::not_found(Name::Topic, topic));

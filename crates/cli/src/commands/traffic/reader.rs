@@ -12,7 +12,9 @@ use fencepost_client::records::{BatchError, Batches};
 use fencepost_client::types::{Offset, TopicPartition};
 use fencepost_client::{ClientError, Cluster, ErrorKind};
 use fencepost_inspect::decoding::{Decoder, Registry};
+use futures_util::future::{join, try_join};
 
+use super::read_ahead::{Answers, ReadAhead, positions_after};
 use super::topic_ids::TopicIds;
 use crate::prelude::*;
 
@@ -76,6 +78,9 @@ pub(super) struct Reader {
     pub(super) registry: Option<Arc<dyn Registry>>,
     pub(super) topic_ids: TopicIds,
     is_idle: bool,
+    /// Many readers want only a few records, so the first Fetch has no other behind it.
+    has_fetched: bool,
+    ahead: Option<ReadAhead>,
 }
 
 impl Reader {
@@ -86,9 +91,13 @@ impl Reader {
         isolation: Isolation,
         follows: bool,
     ) -> Result<Self, Failure> {
-        let ends = offsets(&cluster, partitions, LATEST, isolation).await?;
-        let time = if let Start::Time(time) = start { time } else { EARLIEST };
-        let mut positions = offsets(&cluster, partitions, time, Isolation::ReadUncommitted).await?;
+        let ends = offsets(&cluster, partitions, LATEST, isolation);
+        let starts = |time| offsets(&cluster, partitions, time, Isolation::ReadUncommitted);
+        let (ends, mut positions) = match start {
+            // A search that finds nothing starts at the end, which must therefore be older than the search.
+            Start::Time(time) => (ends.await?, starts(time).await?),
+            Start::At(_) | Start::BeforeEnd(_) => try_join(ends, starts(EARLIEST)).await?,
+        };
         for (position, end) in positions.values_mut().zip(ends.values()) {
             position.0 = match start {
                 Start::At(offset) => offset.max(position.0),
@@ -109,6 +118,8 @@ impl Reader {
             registry: None,
             topic_ids: TopicIds::default(),
             is_idle: false,
+            has_fetched: false,
+            ahead: None,
         };
         reader.resume(&Offsets::new());
         Ok(reader)
@@ -234,6 +245,48 @@ impl Reader {
         Ok(())
     }
 
+    /// Fetches, and then checks the ids of the topics.
+    async fn answers(
+        &mut self,
+        asked: &Offsets,
+        isolation: Isolation,
+        wait_ms: i32,
+    ) -> Result<Answers, Failure> {
+        let answers = if let Some(ahead) = self.ahead.take()
+            && isolation == self.isolation
+            && let Some(answers) = ahead.finish(asked).await
+        {
+            answers
+        } else {
+            self.cluster.fetch(asked, isolation, wait_ms).await
+        };
+        let next = self.next_positions(asked, &answers);
+        self.has_fetched = true;
+        let is_quiet = |it: &Partitions| it.records.clone().unwrap_or_default().into_bytes().is_empty();
+        if self.topic_ids.is_due() || !answers.values().all(|it| it.as_ref().is_ok_and(is_quiet)) {
+            // If no broker has answered, asking again would only double the wait.
+            if !answers.values().all(|it| it.as_ref().is_err_and(|error| error.code().is_none())) {
+                // The check is sent first, so that its response does not wait behind the next records.
+                let ahead =
+                    async { next.map(|next| ReadAhead::start(self.cluster.clone(), next, isolation)) };
+                let (checked, ahead) = join(self.topic_ids.check(&self.cluster), ahead).await;
+                checked?;
+                self.ahead = ahead;
+            }
+        }
+        Ok(answers)
+    }
+
+    /// Where to read ahead. A round that alternates between the isolation levels cannot be guessed.
+    fn next_positions(&self, asked: &Offsets, answers: &Answers) -> Option<Offsets> {
+        if !self.has_fetched || (self.needs_outcomes && self.isolation == Isolation::ReadUncommitted) {
+            return None;
+        }
+        let mut next = positions_after(asked, answers)?;
+        next.retain(|partition, at| self.follows || *at < self.ends[partition]);
+        (!next.is_empty()).then_some(next)
+    }
+
     async fn fetch(
         &mut self,
         asked: &Offsets,
@@ -241,14 +294,7 @@ impl Reader {
         wait_ms: i32,
         visit: Visit<'_>,
     ) -> Result<(), Failure> {
-        let answers = self.cluster.fetch(asked, isolation, wait_ms).await;
-        let is_quiet = |it: &Partitions| it.records.clone().unwrap_or_default().into_bytes().is_empty();
-        if self.topic_ids.is_due() || !answers.values().all(|it| it.as_ref().is_ok_and(is_quiet)) {
-            // If no broker has answered, asking again would only double the wait.
-            if !answers.values().all(|it| it.as_ref().is_err_and(|error| error.code().is_none())) {
-                self.topic_ids.check(&self.cluster).await?;
-            }
-        }
+        let answers = self.answers(asked, isolation, wait_ms).await?;
         if !self.topic_ids.recreated.is_empty() {
             return Ok(());
         }

@@ -5,13 +5,15 @@ use std::fmt::Display;
 use std::fs::File;
 use std::io::{self, IsTerminal, Read};
 use std::path::Path;
+use std::time::Duration;
 
 use fencepost_client::ClientError;
 use fencepost_client::producer::{self, Producer};
 use fencepost_client::records::{BatchBuilder, Compression, RecordHeader};
-use fencepost_client::types::{ErrorCode, Millis, TopicPartition, TransactionResult};
+use fencepost_client::types::{ErrorCode, Millis, Offset, TopicPartition, TransactionResult};
 use fencepost_inspect::text::shell_quote;
 use fencepost_inspect::view::ConfigResource;
+use tokio::time::{Instant, timeout_at};
 
 use super::{End, Input, Produce, Produced, Written};
 use crate::commands::traffic::interruption;
@@ -29,6 +31,12 @@ const BATCH_OVERHEAD_BYTES: usize = 128;
 const CAUTIOUS_BATCH_BYTES: usize = 16 << 10;
 /// The lines without a separator that are named one by one.
 const NAMED_LINES_MAX: u64 = 5;
+/// After a send, further input is collected for as long as that send took, and at most for this time.
+const LINGER_MAX: Duration = Duration::from_millis(50);
+/// Sends go in a series only while this many of them would fit the timeout of one.
+const SENDS_PER_TIMEOUT_MIN: u32 = 20;
+/// A series ends once it has this size, so that a large `--batch-bytes` does not multiply the memory.
+const SERIES_BYTES_MAX: usize = 16 << 20;
 
 fn open(path: Option<&Path>) -> Result<Box<dyn Read + Send>, Failure> {
     match path.filter(|path| *path != Path::new("-")) {
@@ -86,10 +94,15 @@ pub(super) struct Writer<'a> {
     /// The subjects of the warnings that are given only once.
     pub(super) warned_of: BTreeSet<&'static str>,
     pub(super) producer: Producer,
-    /// Picks the partition for records without a key. It moves on after each send. Source: KIP-480.
+    /// Picks the partition for records without a key. It moves on after each series. Source: KIP-480.
     pub(super) turn: usize,
     pub(super) batches: BTreeMap<TopicPartition, BatchBuilder>,
     pub(super) pending_bytes: usize,
+    /// Full sends that wait to share a round trip with the next one.
+    pub(super) series: Vec<BTreeMap<TopicPartition, BatchBuilder>>,
+    pub(super) is_link_quick: bool,
+    /// Until this time, an input that has nothing ready does not count as pausing.
+    pub(super) lingers_until: Instant,
     pub(super) has_sent: bool,
     /// Whether records may be written that were not acknowledged.
     pub(super) is_in_doubt: bool,
@@ -141,8 +154,12 @@ impl Writer<'_> {
         let mut blocks =
             read_blocks(open(command.from_file.as_deref())?, !command.reads_text(), delimiter.clone());
         loop {
+            let deadline = (!self.batches.is_empty()).then_some(self.lingers_until);
             let next = async {
-                let block = blocks.recv().await;
+                let block = match deadline.filter(|_| blocks.is_empty()) {
+                    Some(deadline) => timeout_at(deadline, blocks.recv()).await,
+                    None => Ok(blocks.recv().await),
+                };
                 // Ctrl-C also ends the program that feeds us. That end of input must not commit, so look for signals.
                 tokio::task::yield_now().await;
                 block
@@ -152,7 +169,19 @@ impl Writer<'_> {
                 () = &mut interrupted => return Err(Failure::local("interrupted").hint("the end of the input commits")),
                 block = next => block,
             };
-            let Some(block) = block.transpose()? else { return Ok(()) };
+            let block = match block {
+                Ok(Some(Ok(block))) => block,
+                Ok(None) => return Ok(()),
+                Ok(Some(Err(error))) => {
+                    self.send().await?;
+                    return Err(error.into());
+                }
+                Err(_paused) => {
+                    self.send().await?;
+                    progress.iter().for_each(|bar| bar.set_message(self.summary()));
+                    continue;
+                }
+            };
             // An unfinished line comes as a block of its own.
             if needs_delimiter && !block.ends_with(&delimiter) {
                 let what =
@@ -166,7 +195,7 @@ impl Writer<'_> {
                     return Ok(());
                 }
             }
-            if blocks.is_empty() {
+            if blocks.is_empty() && Instant::now() >= self.lingers_until {
                 self.send().await?;
             }
             progress.iter().for_each(|bar| bar.set_message(self.summary()));
@@ -305,7 +334,10 @@ impl Writer<'_> {
             None => false,
         };
         if is_batch_full || self.pending_bytes + bytes > self.send_bytes_max {
-            self.send().await?;
+            self.close_batches().await?;
+            if !self.may_extend_series() {
+                self.send_series().await?;
+            }
         }
         self.pending_bytes += bytes;
         self.records += 1;
@@ -331,14 +363,66 @@ impl Writer<'_> {
         Ok(*self.batch_bytes_max.insert((limit - limit / 64).saturating_sub(BATCH_OVERHEAD_BYTES)))
     }
 
+    /// Sends all that was read.
     async fn send(&mut self) -> Result<(), Failure> {
+        self.close_batches().await?;
+        self.send_series().await
+    }
+
+    /// Makes the open batches the last send of the series.
+    async fn close_batches(&mut self) -> Result<(), Failure> {
         if self.batches.is_empty() {
             return Ok(());
         }
-        let counts: BTreeMap<_, i64> =
-            self.batches.iter().map(|(at, batch)| (at.clone(), batch.record_count().into())).collect();
-        (self.pending_bytes, self.has_sent, self.turn) = (0, true, self.turn + 1);
-        let outcomes = self.producer.send_each(std::mem::take(&mut self.batches)).await?;
+        // If a send to one partition is refused, exactly the input before it must be written. Only that partition would
+        // refuse the next send too.
+        if self.series.last().is_some_and(|last| last.len() == 1 && !last.keys().eq(self.batches.keys())) {
+            self.send_series().await?;
+        }
+        self.series.push(std::mem::take(&mut self.batches));
+        self.pending_bytes = 0;
+        Ok(())
+    }
+
+    /// Nothing follows a batch that the topic may refuse for its size.
+    fn may_extend_series(&self) -> bool {
+        let sizes = || self.series.iter().flat_map(BTreeMap::values).map(BatchBuilder::plain_bytes);
+        self.is_link_quick
+            && self.producer.may_follow(&self.series)
+            && sizes().sum::<usize>() < SERIES_BYTES_MAX
+            && sizes().all(|bytes| self.batch_bytes_max.is_none_or(|bytes_max| bytes <= bytes_max))
+    }
+
+    async fn send_series(&mut self) -> Result<(), Failure> {
+        if self.series.is_empty() {
+            return Ok(());
+        }
+        let counts: Vec<BTreeMap<_, i64>> = self
+            .series
+            .iter()
+            .map(|batches| {
+                batches.iter().map(|(at, batch)| (at.clone(), batch.record_count().into())).collect()
+            })
+            .collect();
+        self.has_sent = true;
+        self.turn += 1;
+        let timeout = self.session.cluster().await?.timeout();
+        let began = Instant::now();
+        let sends = self.producer.send_series(std::mem::take(&mut self.series)).await?;
+        self.is_link_quick = began.elapsed() / counts.len() as u32 <= timeout / SENDS_PER_TIMEOUT_MIN;
+        self.lingers_until = Instant::now() + began.elapsed().min(LINGER_MAX);
+        let mut result = Ok(());
+        for (outcomes, counts) in sends.into_iter().zip(&counts) {
+            result = result.and(self.note_outcomes(outcomes, counts));
+        }
+        result
+    }
+
+    fn note_outcomes(
+        &mut self,
+        outcomes: BTreeMap<TopicPartition, Result<Offset, ClientError>>,
+        counts: &BTreeMap<TopicPartition, i64>,
+    ) -> Result<(), Failure> {
         let mut first_error = None;
         for (partition, outcome) in outcomes {
             let base_offset = match outcome {
