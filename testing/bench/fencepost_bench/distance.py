@@ -25,7 +25,7 @@ WARM_UP_S = 0.3
 BULK_WARM_UP_S = 1
 # A longer slice of Kafka's warm-up would fill the disk.
 WRITE_S_MAX = 4
-# The data of our own commands, and that of a consumer or a replica that catches up.
+# Our own commands move the first amount. A consumer and a replica that catches up are behind by the second.
 OWN_BYTES = 80_000_000
 BEHIND_BYTES = 300_000_000
 BACKLOG_BYTES = {'read': BEHIND_BYTES, 'beside-catch-up': BEHIND_BYTES, 'own-consume': OWN_BYTES, 'own-backup': OWN_BYTES}

@@ -15,7 +15,7 @@ def sections(found: Results) -> list[str]:
         paragraph('The other sections use loopback, where processor time decides. Between zones or regions, round trips decide. Here each side has three '
                   'brokers that do not sync, and every connection of a client, a broker or the controller has the round trip that the name of the row '
                   'gives in milliseconds. The `rtt0` rows run the same loads on plain loopback. In a cluster over three zones, some of these connections '
-                  "would stay within a zone. *Link* is the round trip that was measured before each of Fencepost's rounds. A ratio above 1 means that "
+                  "would stay within a zone. *Link* is the shortest round trip that was measured between the rounds. A ratio above 1 means that "
                   'Fencepost is faster, and a cell with two figures is Fencepost / Kafka.'),
         *_transactions(found),
         *_visible_commits(found),

@@ -19,6 +19,7 @@ class Link:
     def __init__(self) -> None:
         self.obstacle = 'the run has no network of its own'
         self._delay: Delay | None = None
+        self._shortest_ms: dict[float, float] = {}
 
     @contextlib.contextmanager
     def opened(self) -> Iterator[None]:
@@ -50,7 +51,10 @@ class Link:
         return self._delay.dropped() if self._delay else 0
 
     def measure_ms(self) -> float:
+        """The shortest round trip so far with the present delay. A probe that had to wait for a processor would make a transaction look shorter."""
+        delay_ms = self._delay.round_trip_ms if self._delay else 0
         with socket.create_server((LOOPBACK, 0)) as listener:
             found_ms = measure_round_trip_ms(listener)
-        assert not self._delay or found_ms >= self._delay.round_trip_ms, f'the delay is not in force: a round trip takes {found_ms} ms'
-        return found_ms
+        assert found_ms >= delay_ms, f'the delay is not in force: a round trip takes {found_ms} ms'
+        self._shortest_ms[delay_ms] = min(found_ms, self._shortest_ms.get(delay_ms, found_ms))
+        return self._shortest_ms[delay_ms]
