@@ -41,7 +41,10 @@ pub fn run(part: &Part, options: &Interop, fencepost: Option<&Path>) -> Result<C
     if part.name == "dev" && options.scenario.as_deref().is_none_or(|names| names.contains("starts")) {
         command.env("FENCEPOST_TESTKIT_BROKERS", dist::release("examples/brokers")?);
     }
-    if part.name.starts_with("history") || matches!(&*part.name, "power" | "machines" | "share-kills") {
+    if part.name.starts_with("history")
+        || part.name.starts_with("machines")
+        || matches!(&*part.name, "power" | "share-kills")
+    {
         command.env("FENCEPOST_HISTORY", dist::release("fencepost-history")?);
     }
 

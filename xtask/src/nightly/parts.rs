@@ -106,6 +106,8 @@ const LISTED: &[Part] = &[
     interop("exactly-once-measured", 45).alone(),
     interop("exactly-once-full", 120).scaled("--seconds", 600).alone(),
     interop("machines", 135).scaled("--seconds", 1_800),
+    interop("machines-2ms", 105).scaled("--seconds", 600),
+    interop("machines-20ms", 105).scaled("--seconds", 600),
     interop("systemd", 45).reads_documents(),
     interop("systemd-short", 30).reads_documents().within("systemd"),
     interop("kubernetes", 240).alone(),
