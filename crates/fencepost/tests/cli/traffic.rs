@@ -1,8 +1,10 @@
 //! `produce`, `consume`, `bench` and `raw`.
 
-use std::io::{BufRead, BufReader, Write};
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
+use std::time::Duration;
 
 use fencepost_testkit::TestBroker;
 use serde_json::json;
@@ -33,6 +35,24 @@ fn lines_arrive_once_and_in_order() {
     assert_eq!((&*cut.stdout, &*cut.stderr), ("1\n", ""));
 }
 
+/// An address for one connection, over which `broker` is a few milliseconds away.
+fn from_afar(broker: &Broker) -> SocketAddr {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap();
+    let mut server = TcpStream::connect(broker.bootstrap()).unwrap();
+    std::thread::spawn(move || {
+        let mut client = listener.accept().unwrap().0;
+        let [mut from, mut to] = [&server, &client].map(|stream| stream.try_clone().unwrap());
+        std::thread::spawn(move || std::io::copy(&mut from, &mut to));
+        let mut bytes = [0; 4_096];
+        while let Ok(count @ 1..) = client.read(&mut bytes) {
+            std::thread::sleep(Duration::from_millis(3));
+            server.write_all(&bytes[..count]).unwrap();
+        }
+    });
+    address
+}
+
 /// The backlog takes several Fetch requests, of which the later ones are sent ahead.
 #[test]
 fn a_backlog_is_read_once_and_in_order() {
@@ -40,7 +60,7 @@ fn a_backlog_is_read_once_and_in_order() {
     for partition in 0..2 {
         shell(&broker, &format!("seq -f '{partition} %01000g' 9000 | fencepost produce t/{partition}")).ok();
     }
-    let output = broker.ok("consume t -e");
+    let output = broker.ok(&format!("consume t -e -b {}", from_afar(&broker)));
     for prefix in ["0 ", "1 "] {
         let numbers = output.lines().filter_map(|line| line.strip_prefix(prefix)?.parse::<u32>().ok());
         assert!(numbers.eq(1..=9_000));

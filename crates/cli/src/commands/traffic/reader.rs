@@ -22,6 +22,8 @@ use crate::prelude::*;
 const IDLE_WAIT_MS: i32 = 200;
 /// The pause between idle rounds, in case a broker does not hold the fetch.
 const IDLE_PAUSE: Duration = Duration::from_millis(5);
+/// With a shorter round trip, the fresh memory for a second response costs more than reading ahead saves.
+const READ_AHEAD_ROUND_TRIP_MIN: Duration = Duration::from_millis(2);
 /// The offsets of each partition in the first look for its last records. Each further look takes eight times as many.
 const LOOK_BACK_OFFSETS_MIN: i64 = 16;
 /// The offsets of all partitions in one such look.
@@ -279,7 +281,8 @@ impl Reader {
 
     /// Where to read ahead. A round that alternates between the isolation levels cannot be guessed.
     fn next_positions(&self, asked: &Offsets, answers: &Answers) -> Option<Offsets> {
-        if !self.has_fetched || (self.needs_outcomes && self.isolation == Isolation::ReadUncommitted) {
+        let alternates = self.needs_outcomes && self.isolation == Isolation::ReadUncommitted;
+        if !self.has_fetched || alternates || self.topic_ids.round_trip? < READ_AHEAD_ROUND_TRIP_MIN {
             return None;
         }
         let mut next = positions_after(asked, answers)?;

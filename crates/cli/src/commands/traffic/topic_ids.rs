@@ -15,6 +15,8 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) struct TopicIds {
     ids: BTreeMap<String, Option<Uuid>>,
     checked_at: Option<Instant>,
+    /// The time of the quickest check, which shows how far away the cluster is.
+    pub(super) round_trip: Option<Duration>,
     /// The topics whose id has changed.
     pub(super) recreated: BTreeSet<TopicName>,
 }
@@ -35,6 +37,7 @@ impl TopicIds {
         if self.ids.is_empty() {
             return Ok(());
         }
+        let began = Instant::now();
         for topic in cluster.metadata(Some(&Vec::from_iter(self.ids.keys().cloned()))).await?.topics {
             let name = topic.name.unwrap_or_default();
             // A missing topic has no id, and neither has any before Kafka 2.8.
@@ -43,6 +46,7 @@ impl TopicIds {
                 self.recreated.insert(name.into());
             }
         }
+        self.round_trip = Some(began.elapsed().min(self.round_trip.unwrap_or(Duration::MAX)));
         self.checked_at = Some(Instant::now());
         Ok(())
     }
