@@ -55,7 +55,7 @@ pub(super) const KEYS: &[Key] = &[
     key("socket.listen.backlog.size", Int, Some("50"), AtLeast(1), ReadOnly,
         "Connections that may wait to be accepted.").used(),
     key("socket.receive.buffer.bytes", Int, Some("102400"), Any, ReadOnly,
-        "Receive buffer of each connection; -1 is the system's choice.").used(),
+        "Receive buffer of each connection; -1 is the system's choice. Unless this is set, the buffer of a distant sender grows.").used(),
     key("socket.request.max.bytes", Int, Some("104857600"), AtLeast(1), ReadOnly,
         "Largest request that is taken in.").used(),
     key("socket.send.buffer.bytes", Int, Some("-1"), Any, ReadOnly,

@@ -20,6 +20,7 @@ pub(crate) mod load;
 mod outbox;
 pub(crate) mod outgoing;
 pub(crate) mod pending_logins;
+pub(crate) mod receive_buffer;
 mod rest;
 mod shortcut;
 pub(crate) mod transport;
@@ -47,6 +48,7 @@ use hang_up::{HUNG_UP, hung_up};
 use incoming::{BROKEN, Incoming, READ_AHEAD_BYTES, TOO_SLOW};
 use load::{Arriving, Held, Load, Lost, Progress, is_fetch};
 use outbox::Outbox;
+use receive_buffer::ReceiveBudget;
 use rest::{ORPHAN_GRACE, rest, was_muted_within};
 use shortcut::Shortcut;
 use transport::{Reading, Writing};
@@ -69,6 +71,8 @@ pub(crate) struct Service {
     pub(crate) idle: Duration,
     /// The memory held by all connections.
     pub(crate) held: Arc<Held>,
+    /// `None` if `socket.receive.buffer.bytes` is set.
+    pub(crate) receive_budget: Option<Arc<ReceiveBudget>>,
     pub(crate) stop: Stop,
     pub(crate) cutoff: Arc<Cutoff>,
 }

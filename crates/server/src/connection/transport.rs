@@ -20,6 +20,7 @@ use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 
 use super::pending_logins::PendingLogin;
+use super::receive_buffer::ReceiveBuffer;
 
 /// The most encrypted bytes that a connection buffers in each direction.
 const TLS_BUFFER_BYTES_MAX: usize = 64 * 1024;
@@ -63,7 +64,7 @@ impl Session {
 pub(crate) fn split(stream: TcpStream) -> (Reading, Writing) {
     let (reading, writing) = stream.into_split();
     (
-        Reading { socket: reading, login: None, session: None, encrypted: BytesMut::new() },
+        Reading { socket: reading, login: None, buffer: None, session: None, encrypted: BytesMut::new() },
         Writing { socket: Arc::new(writing), session: None, has_unsent: false },
     )
 }
@@ -80,6 +81,8 @@ pub(crate) struct Reading {
     pub(crate) socket: OwnedReadHalf,
     /// Until the client has logged in, every byte from the socket is counted here.
     pub(crate) login: Option<PendingLogin>,
+    /// Set if the socket's buffer may grow, which it does only after the login.
+    pub(crate) buffer: Option<ReceiveBuffer>,
     session: Option<Session>,
     /// Received and not yet decrypted. Freed whenever the socket has nothing more.
     encrypted: BytesMut,
@@ -90,35 +93,48 @@ impl Reading {
         let counted = self.login.as_ref().map_or(Some(()), |login| login.received(bytes));
         counted.ok_or(ErrorKind::ConnectionAborted.into())
     }
-}
 
-impl AsyncRead for Reading {
-    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        let (this, before) = (self.get_mut(), into.filled().len());
-        let Some(session) = &this.session else {
-            ready!(Pin::new(&mut this.socket).poll_read(cx, into))?;
-            return Poll::Ready(this.count(into.filled().len() - before));
+    fn poll_plain(&mut self, cx: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        let before = into.filled().len();
+        let Some(session) = &self.session else {
+            ready!(Pin::new(&mut self.socket).poll_read(cx, into))?;
+            return Poll::Ready(self.count(into.filled().len() - before));
         };
         loop {
-            let wants_more = decrypt(&mut session.lock(), &mut this.encrypted, into, this.socket.as_ref())?;
+            let wants_more = decrypt(&mut session.lock(), &mut self.encrypted, into, self.socket.as_ref())?;
             if !wants_more || into.filled().len() > before {
                 return Poll::Ready(Ok(()));
             }
             let wanted = into.remaining().clamp(TLS_READ_BYTES_MIN, TLS_BUFFER_BYTES_MAX);
-            if !this.encrypted.try_reclaim(wanted) {
-                this.encrypted = BytesMut::with_capacity(wanted);
+            if !self.encrypted.try_reclaim(wanted) {
+                self.encrypted = BytesMut::with_capacity(wanted);
             }
-            let read = pin!(this.socket.read_buf(&mut this.encrypted)).poll(cx)?;
+            let read = pin!(self.socket.read_buf(&mut self.encrypted)).poll(cx)?;
             match read {
                 // Frames carry their length, so an end without close_notify cannot truncate one unnoticed.
                 Poll::Ready(0) => return Poll::Ready(Ok(())),
-                Poll::Ready(bytes) => this.count(bytes)?,
+                Poll::Ready(bytes) => self.count(bytes)?,
                 Poll::Pending => {
-                    this.encrypted = BytesMut::new();
+                    self.encrypted = BytesMut::new();
                     return Poll::Pending;
                 }
             }
         }
+    }
+}
+
+impl AsyncRead for Reading {
+    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        let before = into.filled().len();
+        let reading = self.get_mut();
+        let read = reading.poll_plain(cx, into);
+        if let Self { buffer: Some(buffer), login: None, socket, .. } = reading {
+            match read {
+                Poll::Ready(_) => buffer.note_read(socket.as_ref(), into.filled().len() - before),
+                Poll::Pending => buffer.note_empty(socket.as_ref(), cx),
+            }
+        }
+        read
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use fencepost_broker::{Broker, BrokerState, FENCE_WAIT_MS};
+use fencepost_broker::{Broker, BrokerState, FENCE_WAIT_MS, SocketOptions};
 use tokio::net::TcpListener;
 
 use crate::clock::Clock;
@@ -21,12 +21,16 @@ pub(crate) struct Member<'a> {
 impl Member<'_> {
     /// Lets clients connect as soon as the broker is unfenced (E2, cluster §9.2). Until then their connections are refused, and
     /// they try another broker.
-    pub(crate) async fn listen(&self, bound: Vec<Bound>) -> Result<Vec<TcpListener>, ServerError> {
+    pub(crate) async fn listen(
+        &self,
+        bound: Vec<Bound>,
+        options: SocketOptions,
+    ) -> Result<Vec<TcpListener>, ServerError> {
         let listening = tokio::select! {
             biased;
             () = self.edge.state(self.broker, BrokerState::Running) => {
                 self.edge.health.begin(Step::Listeners);
-                listen_all(bound, self.broker.socket_options())
+                listen_all(bound, options)
             }
             message = self.edge.failure() => Err(self.error(message)),
         };

@@ -20,6 +20,7 @@ use crate::configuration::{ServerSettings, Storage};
 use crate::connection::Service;
 use crate::connection::farewell::Stop;
 use crate::connection::load::{HELD_BYTES_MAX, Held};
+use crate::connection::receive_buffer::ReceiveBudget;
 use crate::disk::directories::open_disks;
 use crate::disk::file_modes::check_mode;
 use crate::disk::handles::HandleLimits;
@@ -122,7 +123,11 @@ impl Server {
             .map(|it| it.start(Arc::downgrade(&broker), Arc::clone(&cutoff), clock.clone()))
             .transpose()?;
         hooks.iter().for_each(|hooks| hooks.loaded(&broker));
-        let sockets = Member { broker: &broker, edge: &edge, clock: &clock }.listen(bound).await?;
+        let mut socket_options = broker.socket_options();
+        let is_default = statics.get("socket.receive.buffer.bytes").is_none();
+        let first_window_bytes = socket_options.receive_buffer_bytes.take_if(|_| is_default);
+        let sockets =
+            Member { broker: &broker, edge: &edge, clock: &clock }.listen(bound, socket_options).await?;
         let (stopping, stop) = watch::channel(false);
         let held = Held::new(HELD_BYTES_MAX, broker.queued_request_bytes_max(), clock.clone());
         let service = Service {
@@ -133,6 +138,7 @@ impl Server {
             request_bytes_max: broker.request_bytes_max(),
             idle: Duration::from_millis(broker.connection_idle_ms_max() as u64),
             held: Arc::clone(&held),
+            receive_budget: first_window_bytes.map(|bytes| ReceiveBudget::new(bytes as usize)),
             stop: Stop::new(stop),
             cutoff,
         };

@@ -20,6 +20,7 @@ use crate::connection::answers::{Patience, write_frames};
 use crate::connection::load::Load;
 use crate::connection::outgoing::Prefixed;
 use crate::connection::pending_logins::{Entered, HandshakeThreads};
+use crate::connection::receive_buffer::ReceiveBuffer;
 use crate::connection::transport::{Reading, Writing, split};
 use crate::connection::{Service, serve};
 use crate::tls::{HandshakeError, handshake};
@@ -54,7 +55,9 @@ impl Accepted {
     pub(super) async fn run(self, stream: TcpStream, pending: Option<Entered>, last_request: Arc<AtomicU64>) {
         // Responses are written whole, so Nagle's algorithm would only delay them.
         let _ = stream.set_nodelay(true);
+        let buffer = self.service.receive_budget.as_ref().map(|budget| ReceiveBuffer::new(budget, &stream));
         let (mut reading, mut writing) = split(stream);
+        reading.buffer = buffer;
         let connected = match pending {
             Some(pending) => self.log_in_within_limits(pending, &mut reading, &mut writing).await,
             None => Some(self.connect(&reading, None)),
