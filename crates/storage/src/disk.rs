@@ -197,6 +197,10 @@ pub trait DiskFile: Send + Sync + fmt::Debug {
         })
     }
 
+    /// Begins to write the content to the device, because [`Self::sync`] follows soon. It promises nothing, and leaves any error for
+    /// that call to report.
+    fn begin_sync(&self) {}
+
     /// Makes the content durable. After a failure, even for lack of space, no later sync of the file may succeed.
     fn sync(&self) -> DiskResult<()>;
 

@@ -203,6 +203,10 @@ impl Disk for WatchedDisk {
 }
 
 impl DiskFile for WatchedFile {
+    fn begin_sync(&self) {
+        self.file.begin_sync();
+    }
+
     fn sync(&self) -> DiskResult<()> {
         self.failure.watch(self.file.sync(), parent)
     }

@@ -2,6 +2,7 @@
 
 use std::rc::Rc;
 
+use fencepost_broker::Edge;
 use fencepost_kit::requests::{committed_values, transaction_state};
 use fencepost_kit::{Producer, World};
 use fencepost_protocol::messages::ProduceResponse;
@@ -136,4 +137,40 @@ fn a_cleaned_segment_is_not_overwritten() {
     // The replay would keep the journal if it had entries for them, and only the cleaner's checkpoint had saved them.
     assert!(!world.disk.files().iter().any(|file| file.ends_with("journal.kept")));
     assert_eq!(transaction_state(&world.client(), "x0"), "CompleteCommit");
+}
+
+/// Once requests have kept coming in fives, a commit waits for the fifth. A request counts once, however many partitions it has.
+/// Covers: journal/gathering
+#[test]
+fn a_commit_waits_for_a_pipeline_but_not_for_a_lone_request() {
+    for depth in [5, 1] {
+        let world = World::new();
+        let producer = warm(&world, 5).remove(0);
+        (0..5).for_each(|partition| producer.produce(12, "t", partition, &["adds"]));
+        world.edge.step_stopwatch_ms(1);
+        let mut waits = Vec::new();
+        for number in 0..20 {
+            let send = |partition: i32| {
+                let mut request = producer.produce_request("t", partition, &["a"]);
+                if depth == 1 && number < 19 {
+                    let second = producer.produce_request("t", 1, &["b"]).topic_data.remove(0);
+                    request.topic_data[0].partition_data.extend(second.partition_data);
+                }
+                producer.client.send(12, &request)
+            };
+            let mut calls = vec![send(0)];
+            let round = world.broker().begin_sync().unwrap();
+            if number < 19 {
+                calls.extend((1..depth).map(send));
+            }
+            waits.push(round.awaits_requests(world.edge.stopwatch()));
+            // The sync takes 10 ms.
+            (0..10).for_each(|_| _ = world.edge.stopwatch());
+            let synced = round.run();
+            world.broker().end_sync(world.now(), round, synced);
+            world.settle();
+            assert!(calls.iter().all(|call| code(&call.response()) == 0));
+        }
+        assert_eq!((waits.pop(), waits.contains(&true)), (Some(depth == 5), false));
+    }
 }

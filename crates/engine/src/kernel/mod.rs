@@ -50,11 +50,27 @@ pub struct Cx<'k> {
     /// Who pays for this thread's time, and since which reading of the stopwatch.
     payer: Option<(Arc<dyn Payer>, Nanos)>,
     needs_sync: Cell<bool>,
+    /// One bit for each log directory in which this entry has appended for a producer.
+    produced_in: u64,
 }
 
 impl<'k> Cx<'k> {
     fn new(kernel: &'k Arc<Kernel>, now: Now) -> Self {
-        Self { now, kernel, tasks: VecDeque::new(), payer: None, needs_sync: Cell::new(false) }
+        Self {
+            now,
+            kernel,
+            tasks: VecDeque::new(),
+            payer: None,
+            needs_sync: Cell::new(false),
+            produced_in: 0,
+        }
+    }
+
+    /// Notes a producer's append, and returns whether it is this entry's first in that log directory.
+    pub(crate) fn note_produced_in(&mut self, directory: usize) -> bool {
+        let before = self.produced_in;
+        self.produced_in |= 1_u64.rotate_left(directory as u32);
+        self.produced_in != before
     }
 
     /// Asks the edge for a sync when this entry ends, so that all its appends share that sync.

@@ -18,6 +18,7 @@ mod deleting;
 pub(crate) mod directory;
 pub(crate) mod fetch_wait;
 pub(crate) mod following;
+mod gathering;
 mod handover;
 mod healing;
 pub(crate) mod idle;
@@ -328,6 +329,7 @@ impl Replica {
             self.prepare_for_truncations(cx, state);
             self.time_replicas(cx, state);
             self.offer_to_followers(cx, state, writer == Writer::UnhurriedBroker);
+            self.note_for_gathering(cx, state, writer);
             self.acknowledge_or_queue(cx, state, writer == Writer::UnhurriedBroker);
         }
         Ok(appended)

@@ -12,7 +12,7 @@ use fencepost_types::{ErrorCode, Offset};
 
 use super::config::HighWatermarkRule;
 use super::directory::Directory;
-use super::{Replica, ReplicaState};
+use super::{Replica, ReplicaState, Writer};
 use crate::kernel::deadlines::Lane;
 use crate::kernel::{Cx, Task};
 
@@ -111,6 +111,22 @@ impl Replica {
                     state.offer_withheld(cx);
                 });
             });
+        }
+    }
+
+    /// Tells the directory's [`Gathering`](super::gathering::Gathering) of an append. With followers, it is not the commit that
+    /// answers the request.
+    pub(super) fn note_for_gathering(&self, cx: &mut Cx, state: &ReplicaState, writer: Writer) {
+        if !state.log.awaits_only_journal() {
+            return;
+        }
+        let waiting = &self.sync_directory().syncs.waiting;
+        match writer {
+            Writer::Producer if !state.has_followers() && cx.note_produced_in(self.home.index()) => {
+                waiting.lock().gathering.note_request(|| cx.kernel.edge.stopwatch());
+            }
+            Writer::Broker => waiting.lock().gathering.note_urgent(),
+            Writer::Producer | Writer::UnhurriedBroker => {}
         }
     }
 

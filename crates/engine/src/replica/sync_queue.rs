@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 
 use super::Replica;
+use super::gathering::Gathering;
 use crate::kernel::lock::Lock;
 
 /// The most rounds of single replicas that wait for one disk at once. More would gain little, and a slow disk would take the
@@ -28,6 +29,7 @@ pub(super) struct Waiting {
     /// For the next commit of the journal.
     pub(super) for_commit: Vec<Arc<Replica>>,
     pub(super) is_committing: bool,
+    pub(super) gathering: Gathering,
     /// For how many more commits the journal counts as crowded.
     pub(super) crowded_commits: u8,
     /// The replica whose append has found the journal's maintenance due.

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering::SeqCst;
 
 use fencepost_coordinator::ordering::LogKind;
 use fencepost_storage::{FlushTicket, Journal, Shortage, StorageError};
-use fencepost_types::TopicPartition;
+use fencepost_types::{Nanos, TopicPartition};
 
 use super::Replica;
 use super::directory::Directory;
@@ -14,6 +14,7 @@ use super::sync::SYNC_RETRY_MS;
 use super::sync_queue::REPLICA_ROUNDS_MAX;
 use crate::kernel::Cx;
 use crate::kernel::deadlines::Lane;
+use crate::kernel::edge::Edge;
 
 /// A commit for this many logs shows concurrent writers. A lone transaction on one partition has two at most.
 const CROWD_MIN: usize = 3;
@@ -117,12 +118,30 @@ impl SyncRound {
         is_crowded && self.replica.log_kind() == LogKind::Replicated
     }
 
+    /// Whether the round should wait a moment for requests that are on their way. The edge asks until it need not, and then runs it.
+    #[doc(hidden)]
+    pub fn awaits_requests(&self, stopwatch: Nanos) -> bool {
+        matches!(self.job, Job::Commit)
+            && !self.directory().syncs.waiting.lock().gathering.try_begin(stopwatch)
+    }
+
     fn directory(&self) -> &Directory {
         &self.replica.set.directories[self.directory]
     }
 
     fn journal(&self) -> &Journal {
         self.directory().log_dir.journal().expect("only a directory with a journal queues its rounds")
+    }
+
+    /// [`Self::run`], but a checkpoint of many segments borrows threads from `edge`.
+    #[doc(hidden)]
+    pub fn run_with(&self, edge: &dyn Edge) -> Result<(), StorageError> {
+        match self.job {
+            Job::Maintenance => {
+                Ok(self.journal().maintain_with(&|threads, job| edge.in_parallel(threads, job))?)
+            }
+            Job::Replica(_) | Job::Commit => self.run(),
+        }
     }
 
     /// Syncs the files. This is the slow step, and it holds no replica's lock.
@@ -168,6 +187,7 @@ impl SyncRound {
     fn end_commit(self, cx: &mut Cx) {
         let mut waiting = self.directory().syncs.waiting.lock();
         assert!(waiting.is_committing, "no second commit began during this one");
+        waiting.gathering.end(|| cx.kernel.edge.stopwatch());
         let waited = std::mem::take(&mut waiting.for_commit);
         waiting.crowded_commits = if waited.len() >= CROWD_MIN {
             CROWDED_COMMITS

@@ -306,6 +306,18 @@ impl DiskFile for RealFile {
         self.file.get().and_then(|file| allocate(&file, bytes)).map_err(self.failed("allocate"))
     }
 
+    /// A file that is not open was synced when it was closed. The flags that wait would also use up the report of a failed write.
+    #[cfg(target_os = "linux")]
+    #[allow(unsafe_code, reason = "neither std nor rustix has sync_file_range")]
+    fn begin_sync(&self) {
+        use std::os::fd::AsRawFd;
+        let Some(file) = self.file.held() else { return };
+        // SAFETY: the call takes no pointer, and the file stays open.
+        waiting_for_disk(|| unsafe {
+            libc::sync_file_range(file.as_raw_fd(), 0, 0, libc::SYNC_FILE_RANGE_WRITE)
+        });
+    }
+
     fn sync(&self) -> DiskResult<()> {
         self.file.sync().map_err(self.failed("sync"))
     }

@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::Read;
 use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use fencepost_broker::events::Event;
 use fencepost_broker::{Broker, BrokerState, Edge, Lane, Lock, Recovering, Work};
@@ -23,6 +23,8 @@ use crate::response_turns::{AFTER_SYNC, with_response_turns};
 
 /// Random bytes are read from the system in pieces of this size.
 const RANDOM_POOL_BYTES: usize = 512;
+/// How often a commit that waits for requests looks whether they have come. The system's timer adds about 50 µs.
+const GATHERING_STEP: Duration = Duration::from_micros(10);
 
 /// Wakes the timers, the syncers and the workers on behalf of the engine.
 pub(crate) struct RealEdge {
@@ -227,8 +229,11 @@ impl SyncWork {
                     // Unlike a pause, this takes no time while a core is free.
                     std::thread::yield_now();
                 }
+                while round.awaits_requests(edge.stopwatch()) {
+                    std::thread::sleep(GATHERING_STEP);
+                }
                 let begun = Instant::now();
-                let synced = round.run();
+                let synced = round.run_with(&**edge);
                 edge.meters.iter().for_each(|meters| meters.sync_times.record_time(begun.elapsed()));
                 with_response_turns(AFTER_SYNC, || broker.end_sync(clock.now(), round, synced));
             }

@@ -20,6 +20,7 @@ mod format;
 mod inspect;
 mod replay;
 mod ring;
+mod segments;
 mod survey;
 mod token;
 mod verdict;
@@ -30,6 +31,7 @@ use std::sync::{Arc, Weak};
 use crate::disk::{Disk, DiskError, DiskErrorKind, DiskFile, DiskResult, remove_if_there, write_atomically};
 use crate::lock::Lock;
 use format::{JOURNAL_FILE, JOURNALED_FILE, SECTOR_BYTES, sectors_for};
+use segments::{InParallel, MANY_FILES, on_this_thread};
 
 pub(crate) use format::{SegmentName, Write};
 pub use inspect::JournaledBatches;
@@ -288,13 +290,19 @@ impl Journal {
     ///
     /// Errors: as for [`Self::commit`].
     pub fn maintain(&self) -> DiskResult<()> {
+        self.maintain_with(&on_this_thread)
+    }
+
+    /// [`Self::maintain`] with borrowed threads. `in_parallel` runs a job on at least one and up to so many, and waits for all.
+    #[doc(hidden)]
+    pub fn maintain_with(&self, in_parallel: InParallel<'_>) -> DiskResult<()> {
         let _turn = self.maintenance.lock();
         let state = self.state.lock();
         let must_grow = self.is_growth_due(&state);
         let is_half_full = self.is_checkpoint_due(&state);
         drop(state);
         let grown = if must_grow { self.grow() } else { Ok(()) };
-        let done = grown.and_then(|()| if is_half_full { self.move_tail() } else { Ok(()) });
+        let done = grown.and_then(|()| if is_half_full { self.move_tail(in_parallel) } else { Ok(()) });
         self.needs_maintenance.store(false, Ordering::Release);
         done
     }
@@ -314,36 +322,33 @@ impl Journal {
         }
         let _turn = self.maintenance.lock();
         self.commit()?;
-        self.move_tail()
+        self.move_tail(&on_this_thread)
     }
 
-    fn move_tail(&self) -> DiskResult<()> {
+    fn move_tail(&self, in_parallel: InParallel<'_>) -> DiskResult<()> {
         let state = self.state.lock();
         let has_entries = state.newest >= state.tail && state.tail < state.next;
         drop(state);
         if has_entries {
-            let tail = self.sync_written()?;
+            let tail = self.sync_written(in_parallel)?;
             self.state.lock().tail = tail;
         }
         self.commit()
     }
 
     /// Syncs the segments of all entries so far, and returns a group that no earlier entry follows.
-    fn sync_written(&self) -> DiskResult<u64> {
+    fn sync_written(&self, in_parallel: InParallel<'_>) -> DiskResult<u64> {
         let mut state = self.state.lock();
         state.checkpoints += 1;
         let mut written = std::mem::take(&mut state.written);
         let next = state.next;
         drop(state);
-        while let Some(file) = written.last() {
-            if let Err(error) = file.upgrade().map_or(Ok(()), |file| sync(&*file)) {
-                self.state.lock().written.append(&mut written);
-                if error.shortage().is_none() {
-                    self.writer.lock().failure.get_or_insert(error.clone());
-                }
-                return Err(error);
+        if let Err(error) = segments::sync_all(&mut written, sync, in_parallel) {
+            self.state.lock().written.append(&mut written);
+            if error.shortage().is_none() {
+                self.writer.lock().failure.get_or_insert(error.clone());
             }
-            written.pop();
+            return Err(error);
         }
         Ok(next)
     }
@@ -397,7 +402,7 @@ impl Journal {
     pub(crate) fn close(&self) -> DiskResult<()> {
         let _turn = self.maintenance.lock();
         self.commit()?;
-        self.sync_written()?;
+        self.sync_written(&on_this_thread)?;
         if let Some(failure) = self.writer.lock().failure.clone() {
             return Err(failure);
         }
@@ -427,8 +432,10 @@ impl Journal {
             && free <= (state.allocated / 2).min(GROWTH_SECTORS_MAX)
     }
 
+    /// A checkpoint rewrites a page and an inode of each segment, however little that has grown. So with many, it comes later.
     fn is_checkpoint_due(&self, state: &State) -> bool {
-        state.next - state.durable_tail > self.capacity / 2
+        let quarters = if state.written.len() >= MANY_FILES { 3 } else { 2 };
+        state.next - state.durable_tail > self.capacity * quarters / 4
     }
 }
 

@@ -153,6 +153,10 @@ impl DiskFile for Counted<dyn DiskFile> {
         self.calls.count(|| self.inner.bytes())
     }
 
+    fn begin_sync(&self) {
+        self.calls.count(|| self.inner.begin_sync());
+    }
+
     fn sync(&self) -> DiskResult<()> {
         self.calls.count(|| self.inner.sync())
     }

@@ -112,6 +112,10 @@ impl DiskFile for ReservingFile {
         self.reserve.with_room(WritePriority::Essential, || self.file.truncate(bytes))
     }
 
+    fn begin_sync(&self) {
+        self.file.begin_sync();
+    }
+
     /// Never repeated: a sync that lacked space may have dropped pages.
     fn sync(&self) -> DiskResult<()> {
         self.file.sync()
