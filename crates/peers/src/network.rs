@@ -78,6 +78,9 @@ impl Channel {
     pub const REFUSALS: Self = Self::SideFetcher(u16::MAX - 3);
     /// A share partition's dead letters.
     pub const DEAD_LETTERS: Self = Self::SideFetcher(u16::MAX - 2);
+    /// The calls of a backup's cut. Producers wait for them.
+    #[doc(hidden)]
+    pub const CUT: Self = Self::SideFetcher(u16::MAX - 15);
     /// Requests to share coordinators. A response waits for its slowest log, so there are several.
     pub const SHARE_STATE: [Self; 4] = [
         Self::SideFetcher(u16::MAX - 16),
@@ -85,6 +88,31 @@ impl Channel {
         Self::SideFetcher(u16::MAX - 18),
         Self::SideFetcher(u16::MAX - 19),
     ];
+    /// WriteTxnMarkers while [`Self::Markers`] is busy.
+    #[doc(hidden)]
+    pub const FURTHER_MARKERS: [Self; 7] = Self::series(u16::MAX - 32);
+    /// AddPartitionsToTxn while [`Self::Verification`] is busy.
+    #[doc(hidden)]
+    pub const FURTHER_VERIFICATIONS: [Self; 7] = Self::series(u16::MAX - 64);
+
+    const fn series<const COUNT: usize>(highest_stripe: u16) -> [Self; COUNT] {
+        let mut channels = [Self::SideFetcher(highest_stripe); COUNT];
+        let mut at = 1;
+        while at < COUNT {
+            channels[at] = Self::SideFetcher(highest_stripe - at as u16);
+            at += 1;
+        }
+        channels
+    }
+
+    /// Whether it only saves time: its user falls back on another channel. The fetchers of heavy partitions and of those that are
+    /// behind have the stripes from 64 to 191.
+    #[doc(hidden)]
+    pub fn is_optional(self) -> bool {
+        matches!(self, Self::Fetcher(64..192) | Self::SideFetcher(64..192))
+            || Self::FURTHER_MARKERS.contains(&self)
+            || Self::FURTHER_VERIFICATIONS.contains(&self)
+    }
 
     /// Whether its peers are controllers. That decides the security protocol.
     pub fn is_to_controller(self) -> bool {
@@ -101,13 +129,15 @@ impl Channel {
             | Self::Internal
             | Self::Forwarding => node.to_string(),
             Self::REVIEWS | Self::LOG_SEARCH => format!("broker-{node}-txn-reviewer"),
-            Self::INQUIRIES | Self::REFUSALS => format!("broker-{node}-inquirer"),
+            Self::INQUIRIES | Self::REFUSALS | Self::CUT => format!("broker-{node}-inquirer"),
             Self::MENDING => format!("broker-{node}-mender"),
             Self::WATCH => format!("broker-{node}-watcher"),
             Self::HEALTH => "fencepost-health".to_owned(),
             Self::LAG => format!("broker-{node}-lag-reporter"),
             Self::DEAD_LETTERS => format!("broker-{node}-dead-letters"),
             _ if Self::SHARE_STATE.contains(&self) => format!("Persister-client-{node}"),
+            _ if Self::FURTHER_MARKERS.contains(&self) => Self::Markers.client_id(BrokerId(node)),
+            _ if Self::FURTHER_VERIFICATIONS.contains(&self) => Self::Verification.client_id(BrokerId(node)),
             Self::Fetcher(stripe) | Self::SideFetcher(stripe) => format!("broker-{node}-fetcher-{stripe}"),
             Self::Markers => format!("broker-{node}-txn-marker-sender"),
             Self::Verification => format!("AddPartitionsManager-client-{node}"),

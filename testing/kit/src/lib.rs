@@ -51,6 +51,8 @@ pub use disk::{CrashModel, ErrorRates, Faults, TestDisk};
 #[cfg(feature = "edge")]
 pub use edge::TestEdge;
 pub use effort::{scaled, seed};
+#[cfg(feature = "world")]
+pub use fencepost_peers::Channel;
 pub use rng::Rng;
 #[cfg(feature = "wire")]
 pub use wire::{PATIENCE, SocketClient, decode_response};

@@ -17,6 +17,8 @@ const WATCH_AGE_MS_MAX: i64 = 4_000;
 #[derive(Default)]
 pub(crate) struct PeerTraffic {
     fetched_at: AtomicU64,
+    /// When the responses leave that are being held for distant followers.
+    pub(crate) fetch_hold_end: AtomicU64,
     /// The latest connection by which each registered broker watches this one.
     watchers: Lock<BTreeMap<BrokerId, Watcher>>,
     /// One entry for each fetcher, with its leader.
@@ -34,6 +36,8 @@ pub(crate) struct FetcherTimes(Lock<Times>, Arc<dyn Network>, [Route; 2]);
 
 #[derive(Clone, Copy, Default)]
 struct Times {
+    /// A fetcher without partitions says nothing about its leader.
+    is_used: bool,
     /// Since when it has been sending requests without getting any response.
     unanswered_since: Option<Nanos>,
     syncing_since: Option<Nanos>,
@@ -95,7 +99,7 @@ impl PeerTraffic {
     /// For how long each leader that this broker follows has left all of its fetchers without a response.
     pub(crate) fn unanswered_ms(&self, now: Nanos) -> BTreeMap<BrokerId, i64> {
         let mut waits = BTreeMap::new();
-        for (leader, times) in self.times() {
+        for (leader, times) in self.times().into_iter().filter(|(_, times)| times.is_used) {
             let shortest_ms = waits.entry(leader).or_insert(i64::MAX);
             *shortest_ms = times.unanswered_since.map_or(0, |since| ms_since(now, since)).min(*shortest_ms);
         }
@@ -122,6 +126,16 @@ impl FetcherTimes {
         let times = *times.lock();
         let parts = routes.iter().filter_map(|route| network.last_received_at(route));
         Times { unanswered_since: times.unanswered_since.map(|since| parts.fold(since, Nanos::max)), ..times }
+    }
+
+    /// Notes whether the fetcher has partitions. Without any, it waits for nothing.
+    pub(crate) fn note_use(&self, is_used: bool) {
+        let mut times = self.0.lock();
+        times.is_used = is_used;
+        if !is_used {
+            times.unanswered_since = None;
+            times.syncing_since = None;
+        }
     }
 
     /// The next request waits for a sync.

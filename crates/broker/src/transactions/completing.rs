@@ -15,7 +15,7 @@ use super::stripes::Stripes;
 
 /// The longest a request stays parked in all. It then gets `CONCURRENT_TRANSACTIONS`.
 const PARKED_MS_MAX: i64 = 1_000;
-/// The same for a request of another broker. That has one request in flight, so its other producers wait as well.
+/// The same for a request of another broker. That request has the entries of other producers, which wait as well.
 const PARKED_FOR_BROKER_MS_MAX: i64 = 20;
 /// Such a request is parked only this long after the decision. A transaction that is still completing then may be stuck.
 const FRESH_DECISION_MS: i64 = 50;

@@ -6,6 +6,7 @@ mod availability;
 mod coordinators;
 mod directories;
 mod discovery;
+mod distance;
 mod failover;
 mod fetchers;
 mod following;

@@ -196,6 +196,8 @@ fn a_marker_follows_its_leader() {
 fn no_marker_is_sent_after_the_unload() {
     let cluster = coordinated(&[]);
     let producers = ["in flight", "waiting"].map(|id| begun(&cluster, id));
+    // With a second connection, no marker would have to wait.
+    crate::distance::refuse_probes(&cluster);
     cluster
         .intercept::<WriteTxnMarkersRequest>(|it| if it.from == 1 { Verdict::Hold } else { Verdict::Pass });
     producers.iter().for_each(|producer| producer.end(4, true));

@@ -16,7 +16,9 @@ const SCHEDULES: u64 = 10;
 const IDLE_MS: i64 = 5;
 /// The producer that uses transaction version 1.
 const OLD: &str = "old";
-const SETTINGS: [(&str, &str); 4] = [
+const SETTINGS: [(&str, &str); 5] = [
+    // Every batch then makes a large response, so partitions move between fetchers.
+    ("replica.fetch.max.bytes", "200"),
     ("broker.heartbeat.interval.ms", "100"),
     ("broker.session.timeout.ms", "500"),
     ("replica.fetch.wait.max.ms", "100"),

@@ -14,7 +14,7 @@ use fencepost_types::wire::{Reader, Writer};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, ReadHalf, WriteHalf};
 use tokio::sync::mpsc::error::TryRecvError;
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::{Encoded, Reply, response_version};
 use crate::{ClientError, Stream};
@@ -29,6 +29,8 @@ const RESERVED_BYTES_MAX: usize = 1 << 20;
 const REUSED_BYTES_MIN: usize = 64 << 10;
 /// That memory is freed when a response has taken this long to begin.
 const REUSED_WAIT_MAX: Duration = Duration::from_millis(200);
+/// More memory than this is also freed by a small response, and when no request has followed for that time.
+const KEPT_BYTES_MAX: usize = 2 << 20;
 
 type Respond = oneshot::Sender<Result<Reply, ClientError>>;
 type Input = BufReader<ReadHalf<Box<dyn Stream>>>;
@@ -113,6 +115,7 @@ impl Pipeline {
 
     async fn read_all(&self, mut input: Input, in_flight: &mut mpsc::Receiver<InFlight>) {
         let mut reused = BytesMut::new();
+        let mut holds_much = false;
         loop {
             // Watching an idle connection shows that the broker has closed it before a request is lost on it.
             let next = tokio::select! {
@@ -123,13 +126,24 @@ impl Pipeline {
                     Ok(_) => in_flight.try_recv().map_err(|_| io::Error::other("bytes arrived without a request")),
                     Err(cause) => Err(cause),
                 },
+                () = async { sleep(REUSED_WAIT_MAX).await }, if holds_much => {
+                    reused = BytesMut::new();
+                    holds_much = false;
+                    continue;
+                }
             };
             let request = match next {
                 Ok(request) => request,
                 Err(cause) => return self.fail(ClientError::io(&self.address, cause)),
             };
             match timeout(self.request_timeout, self.read(&mut input, &mut reused, &request)).await {
-                Ok(Ok(reply)) => drop(request.respond.send(Ok(reply))),
+                Ok(Ok(reply)) => {
+                    if reply.body.len() < REUSED_BYTES_MIN && std::mem::take(&mut holds_much) {
+                        reused = BytesMut::new();
+                    }
+                    holds_much |= reply.body.len() > KEPT_BYTES_MAX;
+                    drop(request.respond.send(Ok(reply)));
+                }
                 Ok(Err(error)) => return self.fail(error),
                 Err(late) => return self.fail(ClientError::io(&self.address, late)),
             }

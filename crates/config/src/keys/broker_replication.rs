@@ -42,7 +42,7 @@ pub(super) const KEYS: &[Key] = &[
     key("replica.fetch.backoff.ms", Int, Some("1000"), AtLeast(0), ReadOnly,
         "Longest pause of a follower after failed fetches; the first pauses are shorter.").used(),
     key("replica.fetch.max.bytes", Int, Some("1048576"), AtLeast(0), ReadOnly,
-        "Bytes a follower asks of each partition.").used(),
+        "Bytes a follower asks of each partition. Unless this is set, it asks up to 4 MiB of a busy one.").used(),
     key("replica.fetch.min.bytes", Int, Some("1"), Any, ReadOnly,
         "Bytes a follower waits for.").used(),
     key("replica.fetch.response.max.bytes", Int, Some("10485760"), AtLeast(0), ReadOnly,

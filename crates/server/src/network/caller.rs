@@ -32,6 +32,8 @@ pub(super) enum Purpose {
     Exchange(Outgoing, Instant),
     /// Ends with [`PeerError::Unreachable`] when the peer's process is gone.
     Watch,
+    /// Closes the connection after the earlier calls.
+    Close,
 }
 
 pub(super) struct Call {
@@ -135,6 +137,7 @@ impl Caller {
                 timeout_at(deadline, self.exchange(&request)).await.unwrap_or(Err(PeerError::TimedOut))
             }
             Purpose::Watch => Err(self.watch().await),
+            Purpose::Close => Err(PeerError::Disconnected),
         }
     }
 
@@ -188,6 +191,9 @@ impl Caller {
         });
         let link = connecting.await;
         self.connecting = None;
+        if link.is_err() && !self.route.channel.is_optional() {
+            network.make_room_at(&self.route.peer);
+        }
         let link = Arc::new(link.map_err(peer_error)?);
         if let Some(open) = network.routes.lock().as_mut().and_then(|routes| routes.get_mut(&self.route)) {
             open.link = Arc::downgrade(&link);

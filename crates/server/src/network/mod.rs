@@ -16,7 +16,7 @@ use std::time::Duration;
 use fencepost_broker::Lock;
 use fencepost_client::Link;
 use fencepost_config::ConfigView;
-use fencepost_peers::{Answer, Done, Network, Outgoing, PeerError, Route};
+use fencepost_peers::{Answer, Done, Network, Outgoing, Peer, PeerError, Route};
 use fencepost_types::{Nanos, Now};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
@@ -28,6 +28,10 @@ pub(crate) use security::shared_properties;
 
 /// The most outgoing connections, and so the most threads.
 const ROUTES_MAX: usize = 1024;
+/// The most optional ones in addition. They must never take the place of another.
+const OPTIONAL_ROUTES_MAX: usize = 256;
+/// For how long the optional connections to a peer stay closed after another has failed to open. Every caller retries sooner.
+const YIELD_FOR: Duration = Duration::from_secs(10);
 /// The most calls that wait for one connection.
 const WAITING_MAX: usize = 1024;
 
@@ -46,6 +50,8 @@ struct OpenRoute {
     disconnects: watch::Sender<u64>,
     thread: JoinHandle<()>,
     link: Weak<Link>,
+    /// Until then it takes no call.
+    yields_until: Option<Instant>,
 }
 
 impl PeerNetwork {
@@ -90,7 +96,7 @@ impl PeerNetwork {
         let runtime = caller::Runtime::new()?;
         let thread = thread::Builder::new().name(format!("peer-{}", route.peer.id));
         let thread = thread.spawn(move || runtime.run(caller, waiting))?;
-        Ok(OpenRoute { calls, disconnects, thread, link: Weak::new() })
+        Ok(OpenRoute { calls, disconnects, thread, link: Weak::new(), yields_until: None })
     }
 
     /// Forgets a route, unless a call has just arrived for it.
@@ -100,11 +106,32 @@ impl PeerNetwork {
         }
     }
 
+    /// Closes the optional connections to `peer`, which may have used up its limit. Their calls end first, because an abandoned
+    /// marker could arrive after its retry.
+    fn make_room_at(&self, peer: &Peer) {
+        let mut routes = self.routes.lock();
+        let optional =
+            routes.iter_mut().flatten().filter(|(it, _)| it.peer == *peer && it.channel.is_optional());
+        for (_, open) in optional {
+            let now = Instant::now();
+            if open.yields_until.replace(now + YIELD_FOR).is_none_or(|end| end <= now) {
+                let disconnects = *open.disconnects.borrow();
+                drop(open.calls.try_send(Call {
+                    purpose: Purpose::Close,
+                    disconnects,
+                    done: Box::new(|_, _| {}),
+                }));
+            }
+        }
+    }
+
     fn enqueue(&self, route: &Route, purpose: Purpose, done: Done) -> Result<(), PeerError> {
         let mut routes = self.routes.lock();
         let routes = routes.as_mut().ok_or(PeerError::Disconnected)?;
         if !routes.contains_key(route) {
-            if routes.len() >= ROUTES_MAX {
+            let is_optional = route.channel.is_optional();
+            let count = routes.keys().filter(|it| it.channel.is_optional() == is_optional).count();
+            if count >= if is_optional { OPTIONAL_ROUTES_MAX } else { ROUTES_MAX } {
                 return Err(PeerError::Overloaded);
             }
             let unreachable =
@@ -112,6 +139,9 @@ impl PeerNetwork {
             routes.insert(route.clone(), self.open(route).map_err(unreachable)?);
         }
         let open = &routes[route];
+        if open.yields_until.is_some_and(|end| Instant::now() < end) {
+            return Err(PeerError::Disconnected);
+        }
         let call = Call { purpose, disconnects: *open.disconnects.borrow(), done };
         open.calls.try_send(call).map_err(|_| PeerError::Overloaded)
     }

@@ -71,7 +71,9 @@ impl Security {
         let client_id = channel.client_id(self.node_id);
         let config = Config { client_id, request_timeout: Duration::MAX, ..login.config.clone() };
         let link = Link::open(&*connector, &peer.to_string(), &config).await?;
-        if matches!(channel, Channel::Fetcher(_) | Channel::SideFetcher(_)) {
+        let is_for_transactions =
+            Channel::FURTHER_MARKERS.contains(&channel) || Channel::FURTHER_VERIFICATIONS.contains(&channel);
+        if matches!(channel, Channel::Fetcher(_) | Channel::SideFetcher(_)) && !is_for_transactions {
             // A follower must take any batch that its leader has accepted.
             link.set_frame_bytes_max(i32::MAX);
         }

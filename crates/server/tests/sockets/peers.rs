@@ -318,3 +318,34 @@ fn host_names_are_matched_as_by_java() {
         assert_eq!(verified.is_ok(), is_match, "{name} {alternative:?} {host}: {verified:?}");
     }
 }
+
+/// The peer takes one connection from this address, and an optional channel has it.
+#[test]
+fn an_optional_connection_makes_room_for_a_needed_one() {
+    let server = TestServer::with(&[("max.connections.per.ip", "1")]);
+    let network = network("").unwrap();
+    let [optional, needed] =
+        [Channel::Fetcher(64), Channel::Markers].map(|it| route(server.address().port(), it));
+    let works = |route| send(&network, route, metadata(), NEVER_MS).recv_timeout(PATIENCE).unwrap().is_ok();
+    assert_eq!([works(&optional), works(&needed)], [true, false]);
+    assert!((0..10_000).any(|_| works(&needed)));
+    assert_eq!(
+        network.send(&optional, metadata(), NEVER_MS, Box::new(|_, _| {})),
+        Err(PeerError::Disconnected)
+    );
+}
+
+#[test]
+fn optional_connections_have_a_limit_of_their_own() {
+    let server = TestServer::ephemeral();
+    let network = network("").unwrap();
+    let open =
+        |channel| network.send(&route(server.address().port(), channel), metadata(), 0, Box::new(|_, _| {}));
+    for stripe in 64..192 {
+        assert_eq!([Channel::Fetcher(stripe), Channel::SideFetcher(stripe)].map(open), [Ok(()), Ok(())]);
+    }
+    assert_eq!(
+        [Channel::FURTHER_MARKERS[0], Channel::Markers].map(open),
+        [Err(PeerError::Overloaded), Ok(())]
+    );
+}

@@ -11,6 +11,7 @@
 mod admin;
 mod bandwidth;
 mod nodes;
+mod order;
 mod quorum;
 mod script;
 mod watches;

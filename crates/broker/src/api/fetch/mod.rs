@@ -12,6 +12,7 @@
 mod budget;
 pub(crate) mod list_offsets;
 mod notes;
+mod pace;
 mod parked;
 mod pending;
 mod quota;
@@ -187,8 +188,21 @@ pub(crate) fn fetch(node: &Node, cx: &mut Cx, exchange: Exchange, request: Fetch
     let notebook = notes::begin(&node.notebook, &exchange, &reading, &wanted);
     let wanted = Arc::new(wanted);
     let changed = Vec::new();
-    let pending =
-        Pending { exchange, rights, authorized_at, plan, wanted, changed, quota, notebook, _permit: permit };
+    let note_request =
+        |session: &mut Session| session.pace.note_request(cx.now.mono, &node.cluster.traffic.fetch_hold_end);
+    let held_until = follower.and_then(|_| plan.while_latest(note_request)?);
+    let pending = Pending {
+        exchange,
+        held_until,
+        rights,
+        authorized_at,
+        plan,
+        wanted,
+        changed,
+        quota,
+        notebook,
+        _permit: permit,
+    };
     Parked::begin(cx, &node.cluster, reading, pending, has_idle);
 }
 

@@ -11,6 +11,8 @@ use fencepost_engine::{ConnectionId, IdleSet, IdleWatch, Lock, Replica};
 use fencepost_security::Principal;
 use fencepost_types::{BrokerId, ErrorCode, Nanos, Offset, PartitionIndex, TopicName, Uuid};
 
+use super::pace::Pace;
+
 /// How many more topic names than partitions a session keeps.
 const SPARE_NAMES_MAX: usize = 64;
 
@@ -88,6 +90,7 @@ pub(crate) struct Session {
     pub(super) next_epoch: i32,
     pub(super) uses_topic_ids: bool,
     pub(super) last_used: Nanos,
+    pub(super) pace: Pace,
     /// Its slots are turns.
     pub(super) idle: Arc<IdleSet>,
     /// The turns of the partitions that are not idle.
@@ -161,6 +164,7 @@ impl Session {
             next_epoch: 1,
             uses_topic_ids,
             last_used: now,
+            pace: Pace::default(),
             idle: Arc::default(),
             active: BTreeSet::new(),
             circumstances: None,

@@ -1,4 +1,4 @@
-//! The fetchers, which copy the logs that this broker follows. There is one for each leader and stripe.
+//! The fetchers, which copy the logs that this broker follows. There is one for each leader, stripe and [class].
 //!
 //! ```text
 //! image ─► Fetchers: which leader ─► roster.rs: what has changed ─► round.rs: Fetch ─► response.rs ─► Replica
@@ -8,12 +8,14 @@
 //!
 //! Source: cluster §10.3, cluster §11.1, Kafka ReplicaFetcherManager.
 
+mod class;
 mod epochs;
 mod full;
 mod range;
 mod response;
 mod roster;
 mod round;
+mod stripe;
 
 use std::sync::Arc;
 
@@ -26,9 +28,9 @@ use fencepost_types::{LeaderEpoch, TopicPartition};
 use crate::cluster::appliers::{Applier, Change};
 use crate::cluster::view::ClusterView;
 use roster::Key;
-use round::Fetcher;
+use round::Stripe;
 
-/// The highest `num.replica.fetchers` that has an effect. Each stripe takes up to two connections to each leader.
+/// The highest `num.replica.fetchers` that has an effect. Each fetcher takes up to two connections to its leader.
 const STRIPES_MAX: i32 = 64;
 
 /// All fetchers of this broker.
@@ -52,7 +54,7 @@ struct Shared {
 struct Running {
     stripes: u16,
     /// Those that have partitions. Continuations refer to them weakly.
-    fetchers: Vec<Arc<Fetcher>>,
+    fetchers: Vec<Arc<Stripe>>,
 }
 
 /// Where a replica fetches from.
@@ -97,7 +99,7 @@ impl Fetchers {
     /// The readings for the metrics.
     pub(crate) fn report(&self) -> FetcherReport {
         let (fetchers, mut report) = (self.running.lock().fetchers.clone(), FetcherReport::default());
-        for fetcher in fetchers {
+        for fetcher in fetchers.iter().flat_map(|stripe| &stripe.fetchers) {
             for entry in fetcher.state.lock().roster.entries() {
                 report.failed_partitions += usize::from(entry.has_failed);
                 report.max_lag = report.max_lag.max(entry.lag.unwrap_or(0));
@@ -156,7 +158,7 @@ impl Applier for Fetchers {
             keys.into_iter().map(|key| (key, self.assignment(image, key, stripes))).collect();
         for assignment in assignments.iter().filter_map(|(_, assignment)| assignment.as_ref()) {
             if !running.fetchers.iter().any(|fetcher| fetcher.serves(assignment)) {
-                running.fetchers.push(Fetcher::new(Arc::clone(&self.shared), assignment));
+                running.fetchers.push(Stripe::new(&self.shared, assignment));
             }
         }
         running.fetchers.retain(|fetcher| fetcher.assign(cx, &assignments));

@@ -5,12 +5,14 @@
 use std::fmt::Display;
 use std::sync::Arc;
 
+use fencepost_config::is_internal;
 use fencepost_engine::{Cx, FetchPosition, Lane, Replica, Setback, Truncation, TruncationTarget};
 use fencepost_peers::PeerError;
 use fencepost_protocol::messages::{FetchResponse, fetch_response};
 use fencepost_storage::FetchedBatches;
 use fencepost_types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex};
 
+use super::class::large_bytes;
 use super::epochs::EpochSearch;
 use super::roster::{Entry, Key, Line, Pause, Phase, Roster};
 use super::round::{Fetcher, State};
@@ -35,6 +37,10 @@ impl Fetcher {
         line: Line,
         response: Result<FetchResponse, PeerError>,
     ) {
+        self.note_ending(cx.now.mono, line, response.is_ok());
+        let parts = response.iter().flat_map(|it| &it.responses).flat_map(|topic| &topic.partitions);
+        let record_bytes: usize = parts.flat_map(|part| &part.records).map(|records| records.len()).sum();
+        let was_large = record_bytes >= self.large_bytes();
         let keeps_session = match response {
             Ok(response) if response.error_code == 0 => {
                 state.failures = 0;
@@ -65,6 +71,12 @@ impl Fetcher {
             Line::Main => state.roster.restart_session(),
         }
         state.main_wait_ms = None;
+        self.adapt_width(cx.now.mono, state, was_large);
+        self.sort(cx, state, was_large);
+    }
+
+    fn large_bytes(&self) -> usize {
+        large_bytes(self.shared.cluster.config().replica_fetch_max_bytes)
     }
 
     fn request_failed(&self, cx: &Cx, state: &mut State, error: &dyn Display, has_timed_out: bool) {
@@ -147,6 +159,10 @@ impl Fetcher {
         let records = part.records.take().map(|records| records.into_bytes()).unwrap_or_default();
         if !records.is_empty() && entry.is_throttled() {
             self.shared.cluster.throttles.follower.record(cx.now.mono, records.len());
+        }
+        // Transactions and groups wait for a coordinator's log, however busy it is.
+        if part.high_watermark <= position.fetch_offset.0 && !is_internal(&entry.replica.name.topic) {
+            entry.volume.add(cx.now.mono, records.len(), self.large_bytes());
         }
         let mut batches = FetchedBatches::check(records, position.leader_epoch);
         if batches.may_hide_epochs(position.fetch_offset, position.last_fetched_epoch) {

@@ -9,6 +9,8 @@ use std::sync::Arc;
 use fencepost_engine::{FetchPosition, Replica};
 use fencepost_types::{LeaderEpoch, Offset, PartitionIndex, Uuid};
 
+use super::class::Volume;
+
 /// A partition as a Fetch names it.
 pub(super) type Key = (Uuid, PartitionIndex);
 
@@ -45,6 +47,7 @@ pub(super) struct Entry {
     pub(super) leader_epoch: LeaderEpoch,
     /// Offsets behind the leader's high watermark; `None` before the first good response.
     pub(super) lag: Option<i64>,
+    pub(super) volume: Volume,
     /// Responses without progress, since the last with.
     pub(super) setbacks: u32,
     /// Whether it counts as failed in the metrics.
@@ -70,6 +73,10 @@ impl Entry {
     /// Whether it pauses while the rate is exceeded. A follower that has caught up never does, also not under a new leader.
     pub(super) fn yields_to_throttle(&self) -> bool {
         self.lag.map_or(!self.began_in_sync, |lag| lag > 0) && self.is_throttled()
+    }
+
+    pub(super) fn is_of(&self, replica: &Arc<Replica>, leader_epoch: LeaderEpoch) -> bool {
+        Arc::ptr_eq(&self.replica, replica) && self.leader_epoch == leader_epoch
     }
 
     fn is_in_session(&self) -> bool {
@@ -104,7 +111,7 @@ impl Roster {
         is_in_sync: bool,
     ) -> bool {
         let old = self.get(key);
-        if old.is_some_and(|old| Arc::ptr_eq(&old.replica, replica) && old.leader_epoch == leader_epoch) {
+        if old.is_some_and(|old| old.is_of(replica, leader_epoch)) {
             return false;
         }
         let (replica, is_due) = (Arc::clone(replica), old.is_some_and(|old| old.is_due));
@@ -113,6 +120,7 @@ impl Roster {
             replica,
             leader_epoch,
             lag: None,
+            volume: Volume::default(),
             setbacks: 0,
             has_failed: false,
             epoch_starts: None,
@@ -131,6 +139,26 @@ impl Roster {
             self.entries.remove(key);
         }
         self.due.retain(|key| self.entries.contains_key(key));
+    }
+
+    /// Removes and returns the partitions whose pauses still last.
+    pub(super) fn take_paused(&mut self, pauses: &[Pause]) -> Vec<(Key, Entry)> {
+        let taken = pauses.iter().filter_map(|pause| {
+            self.paused(*pause)?;
+            self.entries.remove_entry(&pause.key)
+        });
+        let taken = taken.collect();
+        self.due.retain(|key| self.entries.contains_key(key));
+        taken
+    }
+
+    /// Adds the partitions that another roster has given up.
+    pub(super) fn adopt(&mut self, entries: Vec<(Key, Entry)>) {
+        for (key, entry) in entries {
+            let earlier = self.entries.insert(key, Entry { phase: Phase::Waiting, is_due: false, ..entry });
+            assert!(earlier.is_none(), "{key:?} had two fetchers");
+            self.make_due(key);
+        }
     }
 
     pub(super) fn set_phase(&mut self, key: Key, phase: Phase) {
@@ -216,6 +244,10 @@ impl Roster {
 
     pub(super) fn entries(&self) -> impl Iterator<Item = &Entry> {
         self.entries.values()
+    }
+
+    pub(super) fn keys_where(&self, is_meant: impl Fn(&Entry) -> bool) -> Vec<Key> {
+        self.entries.iter().filter(|(_, entry)| is_meant(entry)).map(|(key, _)| *key).collect()
     }
 
     /// The due partitions that are not paused, in the order in which they became due.

@@ -8,9 +8,11 @@ use std::sync::{Arc, Weak};
 use fencepost_engine::{Cx, DeadlineKey, FetchPosition, Lane, Lock, Outage, Readiness, Task};
 use fencepost_peers::{Channel, Peer, Route};
 use fencepost_protocol::messages::{FetchRequest, fetch_request};
+use fencepost_types::Nanos;
 
+use super::class::Class;
 use super::roster::{Key, Line, Pause, Phase, Roster};
-use super::{Assignment, Shared};
+use super::{Assignment, STRIPES_MAX, Shared};
 use crate::cluster::peer_traffic::FetcherTimes;
 
 /// The longest wait of a Fetch while partitions are joining the session.
@@ -19,16 +21,43 @@ const BRIEF_WAIT_MS: i32 = 25;
 const BACKOFF_FIRST_MS: i64 = 5;
 /// The most record bytes that a Fetch asks for. A larger batch still arrives, alone.
 const RESPONSE_BYTES_MAX: i32 = 64 << 20;
+/// A partition gets one response in each round trip. So unless `replica.fetch.max.bytes` is set, a fetcher that delays no light
+/// partition asks for this much of each.
+const WIDE_PARTITION_BYTES: i32 = 4 << 20;
+/// It does so only after a large response that came within this time. On a slow link, a wider one could outlast the timeout.
+const BRISK_RESPONSE_MS: i64 = 1_000;
 
-/// Fetches one stripe of partitions from one leader.
+/// The fetchers that share some partitions of one leader.
+pub(super) struct Stripe {
+    pub(super) number: u16,
+    /// By class. One without partitions sends nothing.
+    pub(super) fetchers: [Arc<Fetcher>; Class::ALL.len()],
+    /// Held while partitions come, go or move. It is taken before a fetcher's lock.
+    pub(super) turn: Lock<()>,
+}
+
+/// What is known of one connection. A partition moves only to connections that work, so that its producers do not wait for a
+/// login, or for a leader that has reached its limit on connections.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Proof {
+    pub(super) valid_until: Nanos,
+    pub(super) next_probe_at: Nanos,
+}
+
+/// Fetches one class of a stripe's partitions from one leader.
 pub(super) struct Fetcher {
     pub(super) shared: Arc<Shared>,
     pub(super) leader: Peer,
     /// Held while a response is appended. It is taken after the publisher's lock, and before a replica's.
     pub(super) state: Lock<State>,
     pub(super) outage: Outage,
+    pub(super) stripe: Weak<Stripe>,
+    pub(super) class: Class,
+    /// By line. The lock is a leaf.
+    pub(super) proofs: Lock<[Proof; 2]>,
     times: Arc<FetcherTimes>,
-    stripe: u16,
+    /// Tells its connections from the others to this leader.
+    number: u16,
     this: Weak<Self>,
 }
 
@@ -43,13 +72,24 @@ pub(super) struct State {
     pub(super) failures: u32,
     /// The end of the pause after such a request.
     pub(super) backoff: Option<DeadlineKey>,
+    pub(super) next_sort_at: Nanos,
+    main_sent_at: Nanos,
+    /// Whether the next Fetch may ask for [`WIDE_PARTITION_BYTES`].
+    is_wide: bool,
 }
 
 impl Fetcher {
-    pub(super) fn new(shared: Arc<Shared>, first: &Assignment) -> Arc<Self> {
-        let (leader, stripe) = (first.leader.clone(), first.stripe);
-        let routes = [Channel::Fetcher(stripe), Channel::SideFetcher(stripe)]
+    pub(super) fn new(
+        shared: Arc<Shared>,
+        first: &Assignment,
+        stripe: Weak<Stripe>,
+        class: Class,
+    ) -> Arc<Self> {
+        let leader = first.leader.clone();
+        let number = first.stripe + class as u16 * STRIPES_MAX as u16;
+        let routes = [Channel::Fetcher(number), Channel::SideFetcher(number)]
             .map(|channel| Route { peer: leader.clone(), channel });
+        assert_eq!(routes[0].channel.is_optional(), class != Class::Light, "fetcher {number}");
         Arc::new_cyclic(|this| Self {
             times: shared.cluster.traffic.add_fetcher(Arc::clone(&shared.network), routes),
             shared,
@@ -57,20 +97,35 @@ impl Fetcher {
             state: Lock::default(),
             outage: Outage::default(),
             stripe,
+            class,
+            proofs: Lock::default(),
+            number,
             this: this.clone(),
         })
     }
 
-    pub(super) fn serves(&self, assignment: &Assignment) -> bool {
-        self.stripe == assignment.stripe && self.leader == assignment.leader
+    /// Keeps its partitions whose leader epoch stays, and takes them out of `changes`. It drops the others that are named there.
+    /// Returns whether any partition is left.
+    pub(super) fn keep_unchanged(&self, cx: &mut Cx, changes: &mut Vec<(Key, Option<&Assignment>)>) -> bool {
+        let mut state = self.state.lock();
+        let mut dropped = Vec::new();
+        changes.retain(|(key, assignment)| {
+            let Some(entry) = state.roster.get(*key) else { return true };
+            let has_changed = !assignment.is_some_and(|it| entry.is_of(&it.replica, it.leader_epoch));
+            dropped.extend(has_changed.then_some(*key));
+            has_changed
+        });
+        state.roster.remove(&dropped);
+        self.send(cx, &mut state);
+        state.roster.entries().next().is_some()
     }
 
-    /// Takes the partitions that it serves, and drops the others. If none is left, it disconnects and returns false.
-    pub(super) fn assign(&self, cx: &mut Cx, assignments: &[(Key, Option<Assignment>)]) -> bool {
+    /// Takes the partitions with an assignment, and drops the others. Returns whether any partition is left.
+    pub(super) fn assign(&self, cx: &mut Cx, assignments: &[(Key, Option<&Assignment>)]) -> bool {
         let mut state = self.state.lock();
         let (mut others, mut has_grown) = (Vec::new(), false);
         for (key, assignment) in assignments {
-            match assignment.as_ref().filter(|assignment| self.serves(assignment)) {
+            match assignment {
                 Some(own) if state.roster.add(*key, &own.replica, own.leader_epoch, own.is_in_sync) => {
                     has_grown = true;
                     if own.replica.take_full() && !own.is_in_sync {
@@ -82,19 +137,27 @@ impl Fetcher {
             }
         }
         state.roster.remove(&others);
-        if state.roster.entries().next().is_none() {
-            [Line::Main, Line::Side]
-                .into_iter()
-                .for_each(|line| self.shared.network.disconnect(&self.route(line)));
-            return false;
-        }
         // A broker that was just elected is probably reachable again.
         if let Some(backoff) = state.backoff.take_if(|_| has_grown) {
             cx.kernel.cancel(backoff);
             state.failures = 0;
         }
         self.send(cx, &mut state);
-        true
+        state.roster.entries().next().is_some()
+    }
+
+    pub(super) fn disconnect(&self) {
+        [Line::Main, Line::Side]
+            .into_iter()
+            .for_each(|line| self.shared.network.disconnect(&self.route(line)));
+    }
+
+    /// Decides from the main line's last response how much its next Fetch asks for.
+    pub(super) fn adapt_width(&self, now: Nanos, state: &mut State, was_large: bool) {
+        state.is_wide = self.class != Class::Light
+            && was_large
+            && now < state.main_sent_at.plus_ms(BRISK_RESPONSE_MS)
+            && self.shared.cluster.statics().get("replica.fetch.max.bytes").is_none();
     }
 
     /// A continuation that runs `act` under the lock, and then sends the next request if it can.
@@ -135,8 +198,8 @@ impl Fetcher {
 
     pub(super) fn route(&self, line: Line) -> Route {
         let channel = match line {
-            Line::Main => Channel::Fetcher(self.stripe),
-            Line::Side => Channel::SideFetcher(self.stripe),
+            Line::Main => Channel::Fetcher(self.number),
+            Line::Side => Channel::SideFetcher(self.number),
         };
         Route { peer: self.leader.clone(), channel }
     }
@@ -152,6 +215,7 @@ impl Fetcher {
     }
 
     fn send(&self, cx: &mut Cx, state: &mut State) {
+        self.times.note_use(state.roster.entries().next().is_some());
         let line = match state.main_wait_ms {
             None => Line::Main,
             Some(wait_ms) if wait_ms > BRIEF_WAIT_MS && state.on_side.is_empty() => Line::Side,
@@ -166,7 +230,9 @@ impl Fetcher {
         if moved.is_empty() && (line == Line::Side || roster.is_session_empty()) {
             return;
         }
-        let mut request = self.request(&moved);
+        // A throttle can only pause between two responses, so wide ones would make its bursts larger.
+        let is_wide = |key| state.is_wide && roster.get(key).is_some_and(|entry| !entry.is_throttled());
+        let mut request = self.request(&moved, is_wide);
         // Kafka holds back the error for a topic that it does not know yet until the wait is over.
         let is_in_doubt =
             |(key, _): &(Key, _)| roster.get(*key).is_some_and(|it| it.lag.is_none() || it.setbacks > 0);
@@ -178,6 +244,7 @@ impl Fetcher {
                 (request.session_id, request.session_epoch) = (roster.session_id, roster.session_epoch);
                 request.forgotten_topics_data = forgotten_topics(&roster.take_forgotten());
                 state.main_wait_ms = Some(request.max_wait_ms);
+                state.main_sent_at = cx.now.mono;
             }
             Line::Side => state.on_side = moved.iter().map(|(key, _)| *key).collect(),
         }
@@ -243,15 +310,19 @@ impl Fetcher {
     }
 
     /// A Fetch without a session.
-    fn request(&self, positions: &[(Key, FetchPosition)]) -> FetchRequest {
+    fn request(&self, positions: &[(Key, FetchPosition)], is_wide: impl Fn(Key) -> bool) -> FetchRequest {
         let (cluster, config) = (&self.shared.cluster, self.shared.cluster.config());
-        let partition = |((_, index), position): &(Key, FetchPosition)| fetch_request::Partitions {
+        let partition = |(key @ (_, index), position): &(Key, FetchPosition)| fetch_request::Partitions {
             partition: index.0,
             current_leader_epoch: position.leader_epoch.0,
             fetch_offset: position.fetch_offset.0,
             last_fetched_epoch: position.last_fetched_epoch.0,
             log_start_offset: position.log_start_offset.0,
-            partition_max_bytes: config.replica_fetch_max_bytes,
+            partition_max_bytes: if is_wide(*key) {
+                WIDE_PARTITION_BYTES
+            } else {
+                config.replica_fetch_max_bytes
+            },
             ..Default::default()
         };
         let topics = positions.chunk_by(|((a, _), _), ((b, _), _)| a == b).map(|of_topic| {

@@ -93,6 +93,7 @@ impl Leaders {
 
 impl Entry for SentMarker {
     type Key = TransactionalId;
+    const FURTHER_CHANNELS: &[Channel] = &Channel::FURTHER_MARKERS;
 
     fn channel(&self) -> Channel {
         Channel::Markers

@@ -188,6 +188,7 @@ impl Verification {
 
 impl Entry for Verification {
     type Key = TransactionalId;
+    const FURTHER_CHANNELS: &[Channel] = &Channel::FURTHER_VERIFICATIONS;
 
     fn channel(&self) -> Channel {
         Channel::Verification

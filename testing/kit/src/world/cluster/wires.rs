@@ -5,7 +5,7 @@
 //!              └────────────► Lost ◄──────────┘
 //! ```
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
@@ -17,6 +17,7 @@ use fencepost_types::{BrokerId, Nanos, Now};
 
 use super::bandwidth::Transfer;
 use super::nodes::{Node, listener};
+use super::order::assert_none_overtaken;
 use super::quorum::Served;
 use super::script::Verdict;
 use super::watches::Watch;
@@ -123,6 +124,7 @@ pub(super) struct Wires {
     lines: BTreeMap<(i32, Route), Line>,
     connections: BTreeMap<Line, Arc<Connection>>,
     responds_as_work: bool,
+    used_channels: BTreeSet<Channel>,
 }
 
 struct Call {
@@ -216,6 +218,11 @@ impl Cluster {
         self.wires.borrow_mut().responds_as_work = true;
     }
 
+    /// The channels on which any broker has sent more than a probe since the last call.
+    pub fn take_used_channels(&self) -> BTreeSet<Channel> {
+        std::mem::take(&mut self.wires.borrow_mut().used_channels)
+    }
+
     /// Puts the brokers' new requests and responses on their way.
     pub(super) fn collect(&self) {
         for node in &self.nodes {
@@ -252,6 +259,7 @@ impl Cluster {
     fn take_order(&self, node: &Node, route: Route, call: Option<(Outgoing, i64, Done)>) {
         let client_id = Some(route.channel.client_id(BrokerId(node.id)));
         let to = route.peer.host.rsplit('-').next().and_then(|id| id.parse().ok()).unwrap_or(i32::MAX);
+        let channel = route.channel;
         let mut wires = self.wires.borrow_mut();
         let bears_late = self.jitter.borrow().as_ref().is_none_or(|it| it.has_late_requests);
         let new = Line {
@@ -269,6 +277,7 @@ impl Cluster {
             return open.for_each(|call| call.deadline = (self.elapsed_ms(), PeerError::Disconnected));
         };
         let responds_as_work = wires.responds_as_work;
+        wires.used_channels.extend((request.api_key != ApiKey::ApiVersions).then_some(channel));
         drop(wires);
         let ((api_version, body), mut header) =
             (request.encode(request.versions.clone()).unwrap(), Writer::new());
@@ -280,6 +289,11 @@ impl Cluster {
             if responds_as_work { world.edge.work(work) } else { work.run(world.now()) }
         };
         self.post(line, frame, timeout_ms, Box::new(finish));
+        let wires = self.wires.borrow();
+        let (new, earlier) = wires.calls.split_last().expect("a call was posted");
+        let kind = |call: &Call| (call.line.from, call.line.to, call.request.api_key);
+        let awaited = earlier.iter().filter(|call| call.finish.is_some() && kind(call) == kind(new));
+        assert_none_overtaken(request.api_key, &new.request.body, awaited.map(|call| &call.request.body));
     }
 
     fn transmit(&self, call: &mut Call) {

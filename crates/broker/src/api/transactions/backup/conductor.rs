@@ -21,8 +21,6 @@ use crate::cluster::peer_traffic::ms_since;
 use crate::transactions::TransactionCoordinator;
 use crate::transactions::hold::{HOLD, Holds, RELEASE, Turn};
 
-/// Producers wait for the calls of a cut, so those have a connection of their own. No fetcher has this stripe.
-const CHANNEL: Channel = Channel::SideFetcher(u16::MAX - 15);
 /// No hold can be configured to last longer.
 const CALL_TIMEOUT_MS: i64 = 2_000;
 
@@ -80,7 +78,7 @@ impl Conductor {
             } else {
                 routes.insert(
                     reading.leader,
-                    Route { peer: node.cluster.peer(reading.leader)?, channel: CHANNEL },
+                    Route { peer: node.cluster.peer(reading.leader)?, channel: Channel::CUT },
                 );
             }
         }

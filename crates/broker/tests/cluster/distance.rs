@@ -1,0 +1,229 @@
+//! What a transaction and a small write wait for when the brokers are far apart.
+
+use std::rc::Rc;
+
+use fencepost_config::TRANSACTION_STATE_TOPIC;
+use fencepost_kit::requests::committed_values;
+use fencepost_kit::{Cluster, Producer, Verdict};
+use fencepost_peers::{Channel, PeerError};
+use fencepost_protocol::messages::*;
+
+use crate::coordinators::{begun, coordinated};
+
+const ROUND_TRIP_MS: i64 = 20;
+const LIGHT: Channel = Channel::Fetcher(0);
+const HEAVY: Channel = Channel::Fetcher(64);
+const BEHIND: Channel = Channel::Fetcher(128);
+
+fn move_apart(cluster: &Cluster) {
+    for from in cluster.ids() {
+        cluster.ids().into_iter().for_each(|to| cluster.delay(from, to, ROUND_TRIP_MS / 2));
+    }
+}
+
+pub(crate) fn refuse_probes(cluster: &Cluster) {
+    cluster.intercept::<ApiVersionsRequest>(|_| Verdict::Fail(PeerError::Disconnected));
+}
+
+/// Gives the next request of type `R` this fate.
+fn once<R: fencepost_protocol::Request>(cluster: &Cluster, verdict: Verdict<R::Response>)
+where
+    R::Response: 'static,
+{
+    let mut verdict = Some(verdict);
+    cluster.intercept::<R>(move |_| verdict.take().unwrap_or(Verdict::Pass));
+}
+
+/// The add, the batch, the decision and the marker are replicated one after the other, and two of them cross to another broker
+/// first. With the client's two requests, that makes eight round trips.
+#[test]
+fn no_step_runs_ahead_of_its_replication() {
+    let cluster = coordinated(&[]);
+    let producer = Producer::start(cluster.client(1), "x");
+    cluster.advance_ms(100);
+    move_apart(&cluster);
+    let written = cluster.client(3).send(12, &producer.produce_request("t", 0, &["v"]));
+    assert_eq!(cluster.run_until(|| written.is_done()), 3 * ROUND_TRIP_MS);
+    cluster.advance_ms(ROUND_TRIP_MS);
+    let ended = producer.send_end(5, true);
+    assert_eq!(cluster.run_until(|| ended.is_done()), 3 * ROUND_TRIP_MS);
+}
+
+/// Writes to a partition with an open transaction keep its follower busy. Then one comes just after a Fetch that has found records.
+#[test]
+fn an_append_just_after_a_fetch_still_gets_its_response() {
+    let cluster = coordinated(&[]);
+    let producer = begun(&cluster, "x");
+    move_apart(&cluster);
+    let send = || cluster.client(3).send(12, &producer.produce_request("t", 0, &["v"]));
+    let mut took_ms = Vec::new();
+    for _ in 0..12 {
+        let call = send();
+        cluster.advance_ms(5);
+        send();
+        took_ms.push(5 + cluster.run_until(|| call.is_done()));
+    }
+    assert_eq!(took_ms[2], 2 * ROUND_TRIP_MS, "{took_ms:?}");
+    assert!(took_ms[11] <= ROUND_TRIP_MS + 2, "{took_ms:?}");
+}
+
+#[test]
+fn a_verification_waits_only_for_those_of_its_own_producer() {
+    let cluster = coordinated(&[]);
+    cluster.create_topic("u", &[&[3]], &[]);
+    let [slow, other] = ["slow", "other"].map(|id| Producer::start(cluster.client(1), id));
+    once::<AddPartitionsToTxnRequest>(&cluster, Verdict::Hold);
+    let calls = [(&slow, "t"), (&slow, "u"), (&other, "t")]
+        .map(|(producer, topic)| cluster.client(3).send(12, &producer.produce_request(topic, 0, &["v"])));
+    cluster.advance_ms(10);
+    assert_eq!(calls.each_ref().map(|call| call.is_done()), [false, false, true]);
+    cluster.heal();
+    cluster.settle();
+    assert_eq!(calls.map(|call| call.response().responses[0].partition_responses[0].error_code), [0; 3]);
+}
+
+/// The first marker is lost on its way, and repeated once its request has failed.
+#[test]
+fn a_marker_does_not_wait_for_that_of_another_producer() {
+    let cluster = coordinated(&[]);
+    let [other, slow] = ["other", "slow"].map(|id| begun(&cluster, id));
+    once::<WriteTxnMarkersRequest>(&cluster, Verdict::Lose);
+    let calls = [&slow, &other].map(|producer| producer.send_end(5, true));
+    cluster.advance_ms(10);
+    assert_eq!(calls.each_ref().map(|call| call.is_done()), [false, true]);
+    assert_eq!(committed_values(&cluster.client(3), "t", 0), ["other"]);
+    cluster.heal();
+    cluster.advance_ms(100);
+    assert_eq!(committed_values(&cluster.client(3), "t", 0), ["other", "slow"]);
+    assert_eq!(cluster.seen::<WriteTxnMarkersRequest>().len(), 3);
+}
+
+/// The coordinator has reached its limit on connections.
+#[test]
+fn a_refused_connection_fails_no_verification() {
+    let cluster = coordinated(&[]);
+    let producers = ["a", "b"].map(|id| Producer::start(cluster.client(1), id));
+    move_apart(&cluster);
+    refuse_probes(&cluster);
+    cluster.clear_seen();
+    let calls =
+        producers.map(|producer| cluster.client(3).send(12, &producer.produce_request("t", 0, &["v"])));
+    cluster.run_until(|| calls.iter().all(|call| call.is_done()));
+    assert_eq!(calls.map(|call| call.response().responses[0].partition_responses[0].error_code), [0; 2]);
+    assert_eq!(cluster.seen::<ApiVersionsRequest>().len(), 1);
+}
+
+/// A fenced coordinator may never respond, on any connection.
+#[test]
+fn a_fence_ends_the_requests_on_all_connections() {
+    let cluster = coordinated(&[]);
+    let producers = ["a", "b"].map(|id| Producer::start(cluster.client(1), id));
+    cluster.intercept::<AddPartitionsToTxnRequest>(|_| Verdict::Lose);
+    let calls =
+        producers.map(|producer| cluster.client(3).send(12, &producer.produce_request("t", 0, &["v"])));
+    cluster.advance_ms(10);
+    assert_eq!(cluster.seen::<AddPartitionsToTxnRequest>().len(), 2);
+    cluster.pause(1);
+    cluster.run_until(|| cluster.leader(TRANSACTION_STATE_TOPIC, 0) != 1);
+    assert!(cluster.run_until(|| calls.iter().all(|call| call.is_done())) < 100);
+}
+
+/// Broker 2 follows `small`, and `bulk` has these replicas. A batch of [`write_bulk`] takes 100 ms on the link.
+fn beside_bulk(replicas: &[i32], settings: &[(&str, &str)]) -> Rc<Cluster> {
+    let cluster = Cluster::with(2, settings);
+    cluster.create_topic("small", &[&[1, 2]], &[]);
+    cluster.create_topic("bulk", &[replicas], &[]);
+    cluster.advance_ms(600);
+    move_apart(&cluster);
+    cluster.limit_bandwidth(1, 2, 3_000_000);
+    cluster
+}
+
+fn write_bulk(cluster: &Cluster, acks: i16, batches: usize) {
+    let value = "x".repeat(300_000);
+    (0..batches).for_each(|_| assert_eq!(cluster.produce("bulk", 0, acks, &[&value]), 0));
+}
+
+fn small_write_ms(cluster: &Cluster) -> i64 {
+    let begun_ms = cluster.elapsed_ms();
+    assert_eq!(cluster.produce("small", 0, -1, &["v"]), 0);
+    cluster.elapsed_ms() - begun_ms
+}
+
+/// The fetchers that send a request within the next second.
+fn fetchers(cluster: &Cluster) -> Vec<Channel> {
+    cluster.take_used_channels();
+    cluster.advance_ms(1_000);
+    cluster.take_used_channels().into_iter().filter(|it| [LIGHT, HEAVY, BEHIND].contains(it)).collect()
+}
+
+#[test]
+fn a_small_write_does_not_wait_for_a_heavy_partition() {
+    let cluster = beside_bulk(&[1, 2], &[]);
+    write_bulk(&cluster, -1, 6);
+    write_bulk(&cluster, 1, 3);
+    assert!(small_write_ms(&cluster) <= 2 * ROUND_TRIP_MS);
+    assert_eq!(fetchers(&cluster), [LIGHT, HEAVY]);
+    cluster.advance_ms(12_000);
+    assert_eq!(fetchers(&cluster), [LIGHT]);
+    write_bulk(&cluster, -1, 1);
+    cluster.advance_ms(100);
+    cluster.assert_replicas_equal("bulk", 0);
+}
+
+#[test]
+fn a_small_write_does_not_wait_for_a_replica_that_catches_up() {
+    let cluster = beside_bulk(&[1], &[]);
+    write_bulk(&cluster, 1, 30);
+    assert_eq!(cluster.reassign("bulk", 0, &[1, 2]), 0);
+    cluster.advance_ms(1_500);
+    assert!(small_write_ms(&cluster) <= 2 * ROUND_TRIP_MS);
+    assert_eq!(cluster.isr("bulk", 0), [1]);
+    cluster.run_until(|| cluster.isr("bulk", 0).len() == 2);
+    cluster.advance_ms(1_500);
+    assert_eq!(fetchers(&cluster), [LIGHT]);
+    cluster.assert_replicas_equal("bulk", 0);
+}
+
+#[test]
+fn a_heavy_partition_stays_if_the_leader_takes_no_further_connection() {
+    let cluster = beside_bulk(&[1, 2], &[]);
+    refuse_probes(&cluster);
+    write_bulk(&cluster, -1, 6);
+    assert_eq!(fetchers(&cluster), [LIGHT]);
+}
+
+#[test]
+fn a_heavy_partition_returns_if_its_fetches_fail() {
+    let cluster = beside_bulk(&[1, 2], &[]);
+    write_bulk(&cluster, -1, 6);
+    let session_id = cluster.seen::<FetchRequest>().iter().rfind(|it| it.to == 1).unwrap().request.session_id;
+    cluster.intercept::<FetchRequest>(move |seen| match seen.request.session_id == session_id {
+        true => Verdict::Fail(PeerError::Disconnected),
+        false => Verdict::Pass,
+    });
+    write_bulk(&cluster, -1, 2);
+    assert_eq!((fetchers(&cluster), cluster.isr("bulk", 0).len()), (vec![LIGHT], 2));
+}
+
+/// A Fetch asks for more than the default only if nobody has chosen a size, and the link is fast enough.
+#[test]
+fn a_heavy_partition_gets_a_wider_fetch() {
+    let chosen = [("replica.fetch.max.bytes", "1048576")];
+    for (settings, bytes_per_s, widest) in
+        [(&[][..], 3_000_000, 4 << 20), (&chosen, 3_000_000, 1 << 20), (&[], 250_000, 1 << 20)]
+    {
+        let cluster = beside_bulk(&[1, 2], settings);
+        write_bulk(&cluster, -1, 6);
+        cluster.limit_bandwidth(1, 2, bytes_per_s);
+        cluster.clear_seen();
+        write_bulk(&cluster, 1, 1);
+        cluster.advance_ms(2_000);
+        let topics = cluster
+            .seen::<FetchRequest>()
+            .into_iter()
+            .filter(|it| it.to == 1)
+            .flat_map(|it| it.request.topics);
+        assert_eq!(topics.flat_map(|it| it.partitions).map(|it| it.partition_max_bytes).max(), Some(widest));
+    }
+}
