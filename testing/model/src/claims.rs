@@ -3,7 +3,7 @@
 use fencepost_types::ProducerId;
 use stateright::{Expectation, Property};
 
-use crate::message::Record;
+use crate::message::{Message, Record};
 use crate::producer::Phase;
 use crate::scenario::Scenario;
 use crate::world::{Sight, World};
@@ -84,6 +84,33 @@ pub const NO_FATAL_ERROR: Claim = always("no fatal error", |scenario, world| {
     })
 });
 
+/// A coordinator that waits for the response to a marker is still completing that decision. So it has neither verified a batch of
+/// the producer's next transaction nor sent a marker for it, whichever connections carry them.
+pub const MARKERS_KEEP_THEIR_ORDER: Claim = always("a producer's markers keep their order", |_, world| {
+    world.in_flight.iter().all(|message| match message {
+        Message::Marker(marker) if marker.is_awaited => {
+            world.coordinators[marker.coordinator].owed_decision() == Some(marker.decided_at)
+        }
+        _ => true,
+    })
+});
+
+/// The markers of two producers are on their way to one leader, so either can arrive first.
+pub const MARKERS_OVERLAP: Claim = sometimes("two producers' markers overlap", |_, world| {
+    overlap(world, |message| match message {
+        Message::Marker(marker) => Some((marker.partition, marker.coordinator)),
+        _ => None,
+    })
+});
+
+/// The same for the verifications of one leader.
+pub const VERIFICATIONS_OVERLAP: Claim = sometimes("two producers' verifications overlap", |_, world| {
+    overlap(world, |message| match message {
+        Message::Verify(waiting) => Some((waiting.batch.partition, waiting.batch.sender.producer)),
+        _ => None,
+    })
+});
+
 /// Every transaction of every script is committed and read.
 pub const ALL_COMMIT: Claim = sometimes("all transactions commit", |scenario, world| {
     let records = scenario.producers.iter().flat_map(|script| script.transactions).map(|it| it.len());
@@ -155,6 +182,12 @@ pub const SETTLED: Claim =
 /// A leader goes on without a proof.
 pub const IN_DOUBT: Claim =
     sometimes("records are in doubt", |_, world| world.partitions.iter().any(|it| it.in_doubt != 0));
+
+/// Whether two messages in flight have the same partition and different owners.
+fn overlap(world: &World, partition_and_owner: fn(&Message) -> Option<(usize, usize)>) -> bool {
+    let all = || world.in_flight.iter().filter_map(partition_and_owner);
+    all().any(|(partition, owner)| all().any(|other| other.0 == partition && other.1 != owner))
+}
 
 const fn always(name: &'static str, condition: fn(&Scenario, &World) -> bool) -> Claim {
     Property { expectation: Expectation::Always, name, condition }

@@ -78,6 +78,11 @@ impl Coordinator {
         self.txn().is_some_and(|txn| txn.state == TransactionState::Ongoing)
     }
 
+    /// The offset of the decision whose markers it owes.
+    pub(crate) fn owed_decision(&self) -> Option<Offset> {
+        self.shard.markers_owed_by(&ID).map(|owed| owed.decided_at)
+    }
+
     pub(crate) fn is_completing(&self) -> bool {
         self.shard.is_completing(&ID)
     }

@@ -101,6 +101,8 @@ pub enum Rule {
     SettlingBeforeBatch,
     /// It does the same before the marker of a later transaction.
     SettlingBeforeMarker,
+    /// A producer's next transaction waits for the responses to its markers, and not only until they have left.
+    MarkersAreAwaited,
 }
 
 impl Scenario {

@@ -8,7 +8,7 @@ use crate::disk::Disk;
 use crate::message::{Marker, Message, Output, Sender};
 use crate::partition::Partition;
 use crate::producer::{Phase, Producer};
-use crate::scenario::{Brokers, Fault, Scenario};
+use crate::scenario::{Brokers, Fault, Rule, Scenario};
 use crate::shared::Shared;
 
 pub(crate) const PARTITIONS: usize = 2;
@@ -307,6 +307,12 @@ impl Turn<'_> {
     pub(crate) fn release(&mut self, output: Output) {
         match output {
             Output::Respond(to, response) => self.respond(to, response),
+            Output::Send(message @ Message::Marker(marker))
+                if !self.scenario.has(Rule::MarkersAreAwaited) =>
+            {
+                self.send(message);
+                self.settle(marker, ErrorCode::None);
+            }
             Output::Send(message) => self.send(message),
             Output::Written(marker) => self.settle(marker, ErrorCode::None),
         }

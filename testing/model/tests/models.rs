@@ -125,6 +125,16 @@ mod holds {
         holds(model(producers, ALL_FAULTS, 1), &[INTERLEAVED, FENCED]);
     }
 
+    /// Requests between two brokers use several connections, so those of different producers arrive in any order.
+    #[test]
+    fn while_requests_between_brokers_overtake_each_other() {
+        let claims = [MARKERS_KEEP_THEIR_ORDER, MARKERS_OVERLAP, VERIFICATIONS_OVERLAP];
+        let new = const { &[script(0, V2, &[&[0], &[0]]), script(1, V2, &[&[0]])] };
+        holds(model(new, &[Resend, ResendMarker, Leaderless], 1), &claims);
+        let old = const { &[script(0, V1, &[&[0], &[0]]), script(1, V1, &[&[0]])] };
+        holds(model(old, &[Resend, Leaderless], 1), &claims);
+    }
+
     /// A batch that joins an open transaction is not verified.
     #[test]
     fn for_two_batches_in_one_partition() {
@@ -218,6 +228,13 @@ mod finds {
     fn markers_sent_for_an_uncommitted_prepare() {
         let story = ["PrepareAbort", "appends the marker", "loads Ongoing", "commit is confirmed"];
         breaks(single(&[Failover, Timeout]), Rule::MarkersAwaitDecision, NOTHING_TEARS, &story);
+    }
+
+    #[test]
+    fn a_producer_that_overtakes_its_own_marker() {
+        let scenario = model(const { &[script(0, V1, &[&[0], &[0]])] }, &[], 0);
+        breaks(scenario.clone(), Rule::MarkersAreAwaited, MARKERS_KEEP_THEIR_ORDER, &["Complete"]);
+        breaks(scenario, Rule::MarkersAreAwaited, NO_ABORTED_READ, &["record A2.1", "appends the marker"]);
     }
 
     #[test]

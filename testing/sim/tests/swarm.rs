@@ -25,6 +25,17 @@ fn reaches(scenario: Scenario, seeds_max: u64, marks: &[&str]) {
 }
 
 #[test]
+fn a_crowd_uses_the_further_connections() {
+    let marks = [
+        "broker: markers overlap",
+        "broker: verifications overlap",
+        "broker: fetches a heavy partition apart",
+        "broker: catches up apart",
+    ];
+    reaches(Scenario::ClusterCrowd, 20, &marks);
+}
+
+#[test]
 fn every_actor_reaches_its_paths_on_one_broker() {
     let marks = [
         "teller: V0 Commit Confirmed",

@@ -5,11 +5,12 @@
 //! state must equal the replayed logs (invariant 3).
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::rc::Rc;
 
 use fencepost_broker::BrokerSettings;
 use fencepost_config::StaticConfig;
-use fencepost_kit::Rng;
+use fencepost_kit::{Channel, Rng};
 
 use crate::actors::{Actor, Handle};
 use crate::cast::ending::finish;
@@ -30,6 +31,13 @@ pub(super) const ACCOUNTS: &str = "accounts";
 const INTERNAL_PARTITIONS: &str = "2";
 /// The pause after each of the last restarts, in which the cleaner and the checkpoints get their turn.
 const RESTART_PAUSE_MS: u64 = 2_000;
+/// The connections that only a busy cluster uses.
+const CHANNEL_MARKS: [(Channel, &str); 4] = [
+    (Channel::FURTHER_MARKERS[0], "broker: markers overlap"),
+    (Channel::FURTHER_VERIFICATIONS[0], "broker: verifications overlap"),
+    (Channel::Fetcher(64), "broker: fetches a heavy partition apart"),
+    (Channel::Fetcher(128), "broker: catches up apart"),
+];
 
 /// Runs the scenario.
 pub fn run(seed: u64, trace: Trace) -> Summary {
@@ -54,14 +62,23 @@ pub fn run(seed: u64, trace: Trace) -> Summary {
 
 /// Runs the scenario on three brokers. The accounts and both coordinators fail over independently.
 pub fn run_in_cluster(seed: u64, trace: Trace) -> Summary {
+    run_with_tellers(seed, trace, 2..5, &[])
+}
+
+/// The same with many tellers, and with so small a Fetch that their accounts count as heavy.
+pub(super) fn run_with_crowd(seed: u64, trace: Trace) -> Summary {
+    run_with_tellers(seed, trace, 8..13, &[("replica.fetch.max.bytes", "1200")])
+}
+
+fn run_with_tellers(seed: u64, trace: Trace, tellers: Range<u64>, settings: &[Setting]) -> Summary {
     let mut rng = Rng::new(seed);
     let promise = rng.pick(&[Promise::AnyPowerCut, Promise::OnePowerCut, Promise::AnyKill]);
-    let world = ClusterWorld::new(rng.fork(), promise, &[], trace);
+    let world = ClusterWorld::new(rng.fork(), promise, settings, trace);
     let (stage, bench) = (Stage::new(Handle::Cluster(Rc::clone(&world))), Bench::default());
     world.create_internal_topics();
     stage.create_topic(ACCOUNTS, &[]);
 
-    let tellers = rng.range(2, 5);
+    let tellers = rng.range(tellers.start, tellers.end);
     let mut all: Vec<Actor> = vec![Box::pin(disturb(Rc::clone(&world)))];
     all.extend(auditor(&stage, &bench));
     for number in 0..tellers {
@@ -74,6 +91,10 @@ pub fn run_in_cluster(seed: u64, trace: Trace) -> Summary {
     }
     Extras::of(seed).run_beside(&world, &stage, all);
     finish(&stage, &bench, &[], 0);
+    let used = world.cluster.take_used_channels();
+    for (_, mark) in CHANNEL_MARKS.iter().filter(|(channel, _)| used.contains(channel)) {
+        stage.handle.notebook().mark(mark);
+    }
     world.summary(stage.outcomes())
 }
 

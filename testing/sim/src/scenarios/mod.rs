@@ -57,11 +57,13 @@ pub enum Scenario {
     ClusterBackup,
     /// Writers with `acks=1`, unclean topics and moves on three live brokers with bad links.
     ClusterStrained,
+    /// The bank with so many tellers that requests between brokers overlap, and partitions change their fetchers.
+    ClusterCrowd,
 }
 
 impl Scenario {
     /// All scenarios that must pass.
-    pub const ALL: [Self; 18] = [
+    pub const ALL: [Self; 19] = [
         Self::Bank,
         Self::Hanging,
         Self::Replication,
@@ -80,6 +82,7 @@ impl Scenario {
         Self::Backup,
         Self::ClusterBackup,
         Self::ClusterStrained,
+        Self::ClusterCrowd,
     ];
 
     /// Its name on the command line.
@@ -104,6 +107,7 @@ impl Scenario {
             Self::Backup => "backup",
             Self::ClusterBackup => "cluster-backup",
             Self::ClusterStrained => "cluster-strained",
+            Self::ClusterCrowd => "cluster-crowd",
         }
     }
 
@@ -117,6 +121,7 @@ impl Scenario {
             | Self::ClusterSwarm
             | Self::ClusterSick
             | Self::ClusterStrained
+            | Self::ClusterCrowd
             | Self::ClusterBackup
             | Self::ClusterRemedies
             | Self::ClusterShareResets
@@ -153,6 +158,7 @@ impl Scenario {
             Self::Backup => backup::run(seed, trace),
             Self::ClusterBackup => backup::run_in_cluster(seed, trace),
             Self::ClusterStrained => strained::run(seed, trace),
+            Self::ClusterCrowd => bank::run_with_crowd(seed, trace),
         }
     }
 }
