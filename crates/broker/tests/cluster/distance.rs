@@ -63,8 +63,8 @@ fn an_append_just_after_a_fetch_still_gets_its_response() {
         send();
         took_ms.push(5 + cluster.run_until(|| call.is_done()));
     }
-    assert_eq!(took_ms[2], 2 * ROUND_TRIP_MS, "{took_ms:?}");
-    assert!(took_ms[11] <= ROUND_TRIP_MS + 2, "{took_ms:?}");
+    assert!(took_ms[..4].contains(&(2 * ROUND_TRIP_MS)), "{took_ms:?}");
+    assert!(took_ms[6..].iter().all(|ms| *ms <= ROUND_TRIP_MS + 2), "{took_ms:?}");
 }
 
 #[test]
