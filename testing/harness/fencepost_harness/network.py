@@ -10,6 +10,7 @@ import pytest
 from .delay import Delay, measure_round_trip_ms
 from .lab import Lab
 from .namespace import NetworkNamespace
+from .waiting import until
 
 # Reserved for examples by RFC 5737.
 SUBNET = '198.51.100'
@@ -70,7 +71,8 @@ class Host:
         with self.namespace.entered():
             listener = socket.create_server((self.address, 0))
         with listener:
-            return measure_round_trip_ms(listener)
+            # A search for the hardware address may have begun while the host was off, and then fails the first connection.
+            return until(f'a route to {self.address}', lambda: measure_round_trip_ms(listener))
 
     def drop_packets_to(self, addresses: Iterable[str]) -> None:
         """They vanish without an error to either side, until `mend`."""
