@@ -122,13 +122,7 @@ fn share_groups_follow_unclean_elections() {
 /// Backups are killed, merge and prune, and their points have open transactions. The source of seed 3 loses records.
 #[test]
 fn every_listed_point_of_a_backup_is_restored() {
-    let notebooks = [1, 3].map(|seed| {
-        let trace = Trace::new(false);
-        let notebook = trace.notebook();
-        Scenario::Backup.run(seed, trace);
-        notebook
-    });
-    for mark in [
+    let mut missing = vec![
         "backup: is killed",
         "backup: merging",
         "store: deletes from points",
@@ -136,9 +130,18 @@ fn every_listed_point_of_a_backup_is_restored() {
         "restore: is interrupted",
         "restore: refuses",
         "backup: mending",
-    ] {
-        assert!(notebooks.iter().any(|notebook| notebook.count(mark) > 0), "{mark} was not reached");
+    ];
+    // The backup's timing decides whether the damage hits an object that is still needed, and so how many seeds this takes.
+    for seed in 1..20 {
+        let trace = Trace::new(false);
+        let notebook = trace.notebook();
+        Scenario::Backup.run(seed, trace);
+        missing.retain(|mark| notebook.count(mark) == 0);
+        if seed >= 3 && missing.is_empty() {
+            return;
+        }
     }
+    panic!("{missing:?} were not reached");
 }
 
 /// Every saved seed can be read.
