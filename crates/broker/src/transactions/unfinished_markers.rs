@@ -49,10 +49,20 @@ impl UnfinishedMarkers {
         }
         let unfinished =
             Unfinished { marker, replica: Arc::downgrade(replica), tenure: *tenure, offset: *offset };
-        if markers.insert(key.clone(), unfinished).is_none() {
-            let this = Arc::clone(self);
-            cx.after(Lane::Chores, KEPT_MS, move |_| drop(this.0.of_producer(key.1).lock().remove(&key)));
+        if markers.insert(key.clone(), unfinished).is_none_or(|earlier| earlier.offset != *offset) {
+            self.forget_later(cx, key, *offset);
         }
+    }
+
+    /// The producer may have a later marker by then, whose retry is still to come.
+    fn forget_later(self: &Arc<Self>, cx: &Cx, key: (TopicPartition, ProducerId), offset: Offset) {
+        let this = Arc::clone(self);
+        cx.after(Lane::Chores, KEPT_MS, move |_| {
+            let mut markers = this.0.of_producer(key.1).lock();
+            if markers.get(&key).is_some_and(|it| it.offset == offset) {
+                markers.remove(&key);
+            }
+        });
     }
 
     /// The first copy of `marker`, if appending another would change nothing. Below transaction version 2 the marker of the

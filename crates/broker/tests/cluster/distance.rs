@@ -3,12 +3,13 @@
 use std::rc::Rc;
 
 use fencepost_config::TRANSACTION_STATE_TOPIC;
-use fencepost_kit::requests::committed_values;
+use fencepost_kit::requests::{add_batch, batch_entry, committed_values};
 use fencepost_kit::{Cluster, Producer, Verdict};
 use fencepost_peers::{Channel, PeerError};
 use fencepost_protocol::messages::*;
+use fencepost_types::ErrorCode;
 
-use crate::coordinators::{begun, coordinated};
+use crate::coordinators::{begun, coordinated, write};
 
 const ROUND_TRIP_MS: i64 = 20;
 const LIGHT: Channel = Channel::Fetcher(0);
@@ -65,6 +66,43 @@ fn an_append_just_after_a_fetch_still_gets_its_response() {
     }
     assert!(took_ms[..4].contains(&(2 * ROUND_TRIP_MS)), "{took_ms:?}");
     assert!(took_ms[6..].iter().all(|ms| *ms <= ROUND_TRIP_MS + 2), "{took_ms:?}");
+}
+
+/// The second add just misses a Fetch, and so takes two round trips of 150 ms.
+#[test]
+fn a_distant_follower_does_not_count_as_silent() {
+    let cluster = coordinated(&[]);
+    let ids = ["a", "b"].map(|id| (id, Producer::start(cluster.client(1), id).id.get()));
+    [1, 3].into_iter().for_each(|follower| cluster.delay(2, follower, 150));
+    cluster.move_leader(TRANSACTION_STATE_TOPIC, 0, 2);
+    cluster.advance_ms(2_000);
+    Producer::start(cluster.client(2), "first write");
+    let calls = ids.map(|(name, id)| {
+        cluster.advance_ms(5);
+        let request = add_batch(vec![batch_entry(name, id, false, &[("t", 0)])]);
+        cluster.client(2).send(4, &request)
+    });
+    assert!(cluster.run_until(|| calls.iter().all(|call| call.is_done())) > 250);
+    let results = calls.map(|call| call.response().results_by_transaction.remove(0).topic_results.remove(0));
+    assert_eq!(results.map(|topic| topic.results_by_partition[0].partition_error_code), [0; 2]);
+}
+
+/// The leader remembers a marker that has timed out for a minute. The end of that minute must spare the producer's next one.
+#[test]
+fn a_marker_is_written_once_a_minute_after_an_earlier_timeout() {
+    let cluster = coordinated(&[]);
+    let producer = Producer::start(cluster.client(1), "x");
+    cluster.advance_ms(100);
+    for _ in 0..2 {
+        assert_eq!(write(&cluster, &producer, 12, "v"), ErrorCode::None);
+        cluster.hold(2, 3);
+        let call = producer.send_end(5, true);
+        cluster.advance_ms(900);
+        cluster.heal();
+        cluster.advance_ms(58_800);
+        producer.ended(&call.response());
+    }
+    assert_eq!(cluster.node(3).standing("t", 0).log_end_offset.0, 4);
 }
 
 #[test]

@@ -25,6 +25,8 @@ use crate::kernel::edge::ConnectionId;
 
 /// A follower that has sent no Fetch for this long after a response counts as silent.
 const SILENT_AFTER_MS: i64 = 250;
+/// A write needs up to two of a follower's round trips, so it gets those in addition. A longer one counts as this long.
+const ROUND_TRIP_MS_MAX: u64 = 500;
 const NS_PER_MS: u64 = 1_000_000;
 
 /// The contacts of one tenure.
@@ -43,6 +45,8 @@ struct Contact {
     fetched_at: Nanos,
     /// Set from a response until the next Fetch.
     response: Option<Response>,
+    /// The shortest time from a response to the next Fetch. Unlike an average, it does not grow when the follower falls sick.
+    round_trip_ms: Option<u64>,
     /// The latest question that it has confirmed.
     confirmed: u64,
     /// While this is set, the follower's session has later times than `fetched_at` and `response`.
@@ -162,9 +166,13 @@ impl Replica {
     pub fn patience_ms(&self, cx: &Cx) -> i64 {
         let state = self.state.lock();
         let awaited = state.isr().followers().iter().filter(|follower| self.awaits(cx, &state, follower.id));
-        let oldest = awaited.filter_map(|follower| state.leading.contacts.owes_since(follower.id)).min();
+        let contacts = &state.leading.contacts;
+        let round_trips_ms =
+            awaited.clone().filter_map(|follower| contacts.followers.get(&follower.id)?.round_trip_ms);
+        let allowed_ms = SILENT_AFTER_MS + 2 * round_trips_ms.max().unwrap_or(0) as i64;
+        let oldest = awaited.filter_map(|follower| contacts.owes_since(follower.id)).min();
         let silence_ms = oldest.map_or(0, |since| cx.now.mono.0.saturating_sub(since.0) / NS_PER_MS);
-        (SILENT_AFTER_MS - silence_ms as i64).max(0)
+        (allowed_ms - silence_ms as i64).max(0)
     }
 
     /// [`Self::watch_idle`] for the follower `id`, after [`ReplicaState::note_response_to`] under the same lock. `None` if
@@ -243,6 +251,8 @@ impl ReplicaState {
         contact.fetched_at = now;
         if let Some(response) = contact.response.take().filter(|response| response.connection == connection) {
             contact.confirmed = response.asked;
+            let away_ms = now.0.saturating_sub(response.at.0) / NS_PER_MS;
+            contact.round_trip_ms = Some(away_ms.min(contact.round_trip_ms.unwrap_or(ROUND_TRIP_MS_MAX)));
         }
     }
 
