@@ -8,9 +8,14 @@ use std::collections::BTreeSet;
 
 use fencepost_types::Nanos;
 
-/// While a request is in flight, the next leaves no sooner than this after it. A near broker responds earlier, and more requests
-/// would only cost processor time.
+/// While a request is in flight, the next leaves no sooner than this after it.
 const SPACING_MS: i64 = 2;
+/// The same for a near broker. If that is slow, it is probably short of processor time, and more requests would cost it more.
+const NEAR_SPACING_MS: i64 = 20;
+/// A broker that responds to a request within this time is near.
+const NEAR_RESPONSE_MS: i64 = 3;
+/// For how long one such response counts.
+const NEAR_FOR_MS: i64 = 1_000;
 /// A line that has not responded for this long needs a new probe, because the network closes idle connections.
 const PROVEN_FOR_MS: i64 = 60_000;
 /// The pause between a failure and the next probe.
@@ -20,6 +25,7 @@ pub(super) struct Lines<K> {
     lines: Vec<Line<K>>,
     next_request_at: Nanos,
     next_probe_at: Nanos,
+    near_until: Nanos,
 }
 
 enum Line<K> {
@@ -28,8 +34,8 @@ enum Line<K> {
     Idle {
         proven_until: Nanos,
     },
-    /// It has a request in flight, with these keys.
-    Busy(BTreeSet<K>),
+    /// It has a request in flight, with these keys, since this time.
+    Busy(BTreeSet<K>, Nanos),
 }
 
 /// What to do for the entries that wait.
@@ -43,13 +49,18 @@ pub(super) enum Choice {
 
 impl<K: Ord> Lines<K> {
     pub(super) fn new() -> Self {
-        Self { lines: vec![Line::Unproven], next_request_at: Nanos(0), next_probe_at: Nanos(0) }
+        Self {
+            lines: vec![Line::Unproven],
+            next_request_at: Nanos(0),
+            next_probe_at: Nanos(0),
+            near_until: Nanos(0),
+        }
     }
 
     pub(super) fn begin_request(&mut self, now: Nanos, line: usize, keys: BTreeSet<K>) {
         assert!(!keys.iter().any(|key| self.carries(key)), "a request must not overtake one with its key");
-        self.begin(line, Line::Busy(keys));
-        self.next_request_at = now.plus_ms(SPACING_MS);
+        self.begin(line, Line::Busy(keys, now));
+        self.next_request_at = now.plus_ms(if now < self.near_until { NEAR_SPACING_MS } else { SPACING_MS });
     }
 
     pub(super) fn begin_probe(&mut self, line: usize) {
@@ -58,13 +69,16 @@ impl<K: Ord> Lines<K> {
 
     /// The request or the probe on `line` has got its response.
     pub(super) fn responded(&mut self, now: Nanos, line: usize) {
+        if matches!(self.lines[line], Line::Busy(_, sent_at) if now < sent_at.plus_ms(NEAR_RESPONSE_MS)) {
+            self.near_until = now.plus_ms(NEAR_FOR_MS);
+        }
         self.lines[line] = Line::Idle { proven_until: now.plus_ms(PROVEN_FOR_MS) };
     }
 
     /// The request or the probe on `line` has failed.
     pub(super) fn failed(&mut self, now: Nanos, line: usize) {
         // What has broken a connection that worked has probably broken the idle ones too.
-        if matches!(std::mem::replace(&mut self.lines[line], Line::Unproven), Line::Busy(_)) {
+        if matches!(std::mem::replace(&mut self.lines[line], Line::Unproven), Line::Busy(..)) {
             self.lines.iter_mut().filter(|it| !it.is_in_use()).for_each(|it| *it = Line::Unproven);
         }
         self.next_probe_at = now.plus_ms(PROBE_BACKOFF_MS);
@@ -72,7 +86,7 @@ impl<K: Ord> Lines<K> {
 
     /// Prefers the lower lines, so that those which the load no longer needs become idle and close.
     pub(super) fn choose(&self, now: Nanos, lines_max: usize) -> Choice {
-        if !self.lines.iter().any(|line| matches!(line, Line::Busy(_))) {
+        if !self.lines.iter().any(|line| matches!(line, Line::Busy(..))) {
             return Choice::Send(0);
         }
         let mut free = (0..lines_max).filter(|line| !self.lines.get(*line).is_some_and(Line::is_in_use));
@@ -88,7 +102,7 @@ impl<K: Ord> Lines<K> {
 
     /// Whether a request in flight has an entry with `key`.
     pub(super) fn carries(&self, key: &K) -> bool {
-        self.lines.iter().any(|line| matches!(line, Line::Busy(keys) if keys.contains(key)))
+        self.lines.iter().any(|line| matches!(line, Line::Busy(keys, _) if keys.contains(key)))
     }
 
     /// The lines with a request or a probe in flight.
@@ -111,7 +125,7 @@ impl<K: Ord> Lines<K> {
 
 impl<K> Line<K> {
     fn is_in_use(&self) -> bool {
-        matches!(self, Self::Probing | Self::Busy(_))
+        matches!(self, Self::Probing | Self::Busy(..))
     }
 }
 
@@ -139,6 +153,19 @@ mod tests {
         let mut lines = probing();
         lines.responded(ms(0), 0);
         assert_eq!(lines.choose(ms(0), 3), Choice::Send(0));
+    }
+
+    #[test]
+    fn a_near_broker_gets_fewer_requests() {
+        for (took_ms, at_ms, spacing_ms) in
+            [(1, 100, NEAR_SPACING_MS), (4, 100, SPACING_MS), (1, 2_000, SPACING_MS)]
+        {
+            let mut lines = Lines::new();
+            lines.begin_request(ms(0), 0, ['a'].into());
+            lines.responded(ms(took_ms), 0);
+            lines.begin_request(ms(at_ms), 0, ['b'].into());
+            assert_eq!(lines.choose(ms(at_ms), 3), Choice::WaitUntil(ms(at_ms + spacing_ms)));
+        }
     }
 
     #[test]
