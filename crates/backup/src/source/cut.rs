@@ -42,7 +42,7 @@ enum Answer {
     Unknown,
 }
 
-/// What the requests of a cut have found, whoever has sent them.
+/// The results of a cut. They have the same form whether the backup or a broker has sent its requests.
 struct Readings {
     /// The ends for each of the [`STAGES`].
     stages: Vec<Offsets>,

@@ -244,7 +244,7 @@ fn a_heavy_partition_returns_if_its_fetches_fail() {
     assert_eq!((fetchers(&cluster), cluster.isr("bulk", 0).len()), (vec![LIGHT], 2));
 }
 
-/// A Fetch asks for more than the default only if nobody has chosen a size, and the link is fast enough.
+/// A follower asks for 4 MiB only if `replica.fetch.max.bytes` is unset, and its last response came within a second.
 #[test]
 fn a_heavy_partition_gets_a_wider_fetch() {
     let chosen = [("replica.fetch.max.bytes", "1048576")];
