@@ -4,11 +4,12 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use fencepost_client::{
     ClientError, Config, Connecting, Connector, Encoded, ErrorKind, Link, Resolving, Sasl, Stream, Target,
 };
 use fencepost_protocol::messages::{
-    EndTxnRequest, EndTxnResponse, ListGroupsRequest, SaslAuthenticateResponse,
+    EndTxnRequest, EndTxnResponse, ListGroupsRequest, SaslAuthenticateRequest, SaslAuthenticateResponse,
 };
 use fencepost_protocol::{ApiKey, RequestBody};
 use fencepost_types::ErrorCode;
@@ -56,6 +57,34 @@ async fn requests_are_pipelined_up_to_a_bound() {
     drop((link, cluster));
     settle().await;
     assert_eq!(fake.state().connections, 0);
+}
+
+/// A response with this many bytes. It is unique once the connection has let go of its buffer.
+async fn response_of(fake: &Fake, link: &Link, bytes: usize) -> Bytes {
+    let response = SaslAuthenticateResponse { auth_bytes: vec![0; bytes].into(), ..Default::default() };
+    fake.fail(ApiKey::SaslAuthenticate, [Fault::Body(Box::new(|_| response.into()))]);
+    link.exchange(Encoded::new(&SaslAuthenticateRequest::default(), 1)).await.unwrap().body
+}
+
+#[tokio::test]
+async fn a_small_response_frees_a_large_buffer() {
+    let (fake, cluster) = Fake::start();
+    let link = cluster.link(&Target::Any).await.unwrap();
+    let large = response_of(&fake, &link, 3 << 20).await;
+    response_of(&fake, &link, 10).await;
+    assert!(large.is_unique());
+}
+
+#[tokio::test]
+async fn an_idle_connection_frees_only_a_large_buffer() {
+    let (fake, cluster) = Fake::start();
+    let link = cluster.link(&Target::Any).await.unwrap();
+    for (bytes, is_freed) in [(1 << 20, false), (3 << 20, true)] {
+        let response = response_of(&fake, &link, bytes).await;
+        tokio::time::sleep(Duration::from_millis(250)).await;
+        settle().await;
+        assert_eq!(response.is_unique(), is_freed);
+    }
 }
 
 /// K1, K2, K3: each is an error, and the next call gets a new connection.
