@@ -19,6 +19,7 @@ pub(crate) mod observer;
 pub(crate) mod outbox;
 pub(crate) mod peer_traffic;
 pub(crate) mod placement;
+pub(crate) mod probes;
 pub(crate) mod rebuild;
 pub(crate) mod replicas;
 #[cfg(test)]

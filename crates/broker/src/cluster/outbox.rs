@@ -12,11 +12,11 @@ use std::sync::Arc;
 
 use fencepost_engine::{Cx, DeadlineKey, Lane, Lock, Outage};
 use fencepost_peers::{Answer, Channel, Network, Outgoing, PeerError, Route};
-use fencepost_protocol::messages::ApiVersionsRequest;
 use fencepost_storage::StorageError;
 use fencepost_types::{BrokerId, Nanos};
 
 use crate::cluster::appliers::{Applier, Change};
+use crate::cluster::probes::probe;
 use crate::cluster::view::ClusterView;
 use lines::{Choice, Lines};
 
@@ -137,10 +137,7 @@ impl<E: Entry> Outbox<E> {
         while let Some((line, mut entries)) = self.take_next(cx, &route) {
             let (timeout_ms, request) = match entries.first() {
                 Some(first) => (first.timeout_ms(&self.cluster), E::request(&mut entries)),
-                None => {
-                    let probe = Outgoing::new(ApiVersionsRequest::default(), 0..=0);
-                    (self.cluster.config().request_timeout_ms.into(), probe)
-                }
+                None => (self.cluster.config().request_timeout_ms.into(), probe()),
             };
             let outbox = Arc::clone(self);
             let of_queue = route.clone();

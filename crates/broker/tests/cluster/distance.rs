@@ -1,5 +1,6 @@
 //! What a transaction and a small write wait for when the brokers are far apart.
 
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use fencepost_config::TRANSACTION_STATE_TOPIC;
@@ -264,4 +265,39 @@ fn a_heavy_partition_gets_a_wider_fetch() {
             .flat_map(|it| it.request.topics);
         assert_eq!(topics.flat_map(|it| it.partitions).map(|it| it.partition_max_bytes).max(), Some(widest));
     }
+}
+
+/// The different `max_bytes` of the requests to broker 1 since the last call, in MiB.
+fn response_sizes(cluster: &Cluster) -> BTreeSet<i32> {
+    let requests = cluster.seen::<FetchRequest>();
+    cluster.clear_seen();
+    requests.iter().filter(|it| it.to == 1).map(|it| it.request.max_bytes >> 20).collect()
+}
+
+#[test]
+fn the_fetchers_of_a_leader_share_the_default_size_of_a_response() {
+    let chosen = [("replica.fetch.response.max.bytes", "10485760")];
+    for (settings, alone, together) in [(&[][..], [2, 10], [2, 5]), (&chosen, [10; 2], [10; 2])] {
+        let cluster = beside_bulk(&[1, 2], settings);
+        cluster.create_topic("backlog", &[&[1]], &[]);
+        let value = "x".repeat(900_000);
+        (0..20).for_each(|_| assert_eq!(cluster.produce("backlog", 0, 1, &[&value]), 0));
+        write_bulk(&cluster, -1, 6);
+        assert_eq!(response_sizes(&cluster), alone.into());
+        assert_eq!(cluster.reassign("backlog", 0, &[1, 2]), 0);
+        cluster.advance_ms(2_000);
+        cluster.clear_seen();
+        cluster.advance_ms(1_500);
+        assert_eq!(response_sizes(&cluster), together.into());
+    }
+}
+
+#[test]
+fn a_light_fetcher_that_keeps_its_busy_partitions_asks_for_the_whole_size() {
+    let cluster = beside_bulk(&[1, 2], &[]);
+    refuse_probes(&cluster);
+    write_bulk(&cluster, -1, 3);
+    assert_eq!(response_sizes(&cluster), [2].into());
+    write_bulk(&cluster, -1, 12);
+    assert_eq!(response_sizes(&cluster), [2, 10].into());
 }

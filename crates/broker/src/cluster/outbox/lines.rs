@@ -8,6 +8,8 @@ use std::collections::BTreeSet;
 
 use fencepost_types::Nanos;
 
+use crate::cluster::probes::{PROBE_BACKOFF_MS, PROVEN_FOR_MS};
+
 /// While a request is in flight, the next leaves no sooner than this after it.
 const SPACING_MS: i64 = 2;
 /// The same for a near broker. If that is slow, it is probably short of processor time, and more requests would cost it more.
@@ -16,10 +18,6 @@ const NEAR_SPACING_MS: i64 = 20;
 const NEAR_RESPONSE_MS: i64 = 3;
 /// For how long one such response counts.
 const NEAR_FOR_MS: i64 = 1_000;
-/// A line that has not responded for this long needs a new probe, because the network closes idle connections.
-const PROVEN_FOR_MS: i64 = 60_000;
-/// The pause between a failure and the next probe.
-const PROBE_BACKOFF_MS: i64 = 5_000;
 
 pub(super) struct Lines<K> {
     lines: Vec<Line<K>>,

@@ -16,6 +16,7 @@ mod response;
 mod roster;
 mod round;
 mod stripe;
+mod width;
 
 use std::sync::Arc;
 

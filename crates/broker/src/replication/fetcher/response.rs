@@ -71,7 +71,7 @@ impl Fetcher {
             Line::Main => state.roster.restart_session(),
         }
         state.main_wait_ms = None;
-        self.adapt_width(cx.now.mono, state, was_large);
+        state.width.note_response(cx.now.mono, was_large);
         self.sort(cx, state, was_large);
     }
 

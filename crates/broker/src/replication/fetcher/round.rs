@@ -12,6 +12,7 @@ use fencepost_types::Nanos;
 
 use super::class::Class;
 use super::roster::{Key, Line, Pause, Phase, Roster};
+use super::width::{NARROW_RESPONSE_BYTES, Width};
 use super::{Assignment, STRIPES_MAX, Shared};
 use crate::cluster::peer_traffic::FetcherTimes;
 
@@ -21,11 +22,6 @@ const BRIEF_WAIT_MS: i32 = 25;
 const BACKOFF_FIRST_MS: i64 = 5;
 /// The most record bytes that a Fetch asks for. A larger batch still arrives, alone.
 const RESPONSE_BYTES_MAX: i32 = 64 << 20;
-/// A partition gets one response in each round trip. So unless `replica.fetch.max.bytes` is set, a fetcher that delays no light
-/// partition asks for this much of each.
-const WIDE_PARTITION_BYTES: i32 = 4 << 20;
-/// It does so only after a large response that came within this time. On a slow link, a wider one could outlast the timeout.
-const BRISK_RESPONSE_MS: i64 = 1_000;
 
 /// The fetchers that share some partitions of one leader.
 pub(super) struct Stripe {
@@ -58,6 +54,8 @@ pub(super) struct Fetcher {
     times: Arc<FetcherTimes>,
     /// Tells its connections from the others to this leader.
     number: u16,
+    is_partition_size_set: bool,
+    is_response_size_set: bool,
     this: Weak<Self>,
 }
 
@@ -73,9 +71,7 @@ pub(super) struct State {
     /// The end of the pause after such a request.
     pub(super) backoff: Option<DeadlineKey>,
     pub(super) next_sort_at: Nanos,
-    main_sent_at: Nanos,
-    /// Whether the next Fetch may ask for [`WIDE_PARTITION_BYTES`].
-    is_wide: bool,
+    pub(super) width: Width,
 }
 
 impl Fetcher {
@@ -90,6 +86,7 @@ impl Fetcher {
         let routes = [Channel::Fetcher(number), Channel::SideFetcher(number)]
             .map(|channel| Route { peer: leader.clone(), channel });
         assert_eq!(routes[0].channel.is_optional(), class != Class::Light, "fetcher {number}");
+        let statics = shared.cluster.statics();
         Arc::new_cyclic(|this| Self {
             times: shared.cluster.traffic.add_fetcher(Arc::clone(&shared.network), routes),
             shared,
@@ -100,6 +97,8 @@ impl Fetcher {
             class,
             proofs: Lock::default(),
             number,
+            is_partition_size_set: statics.get("replica.fetch.max.bytes").is_some(),
+            is_response_size_set: statics.get("replica.fetch.response.max.bytes").is_some(),
             this: this.clone(),
         })
     }
@@ -150,14 +149,6 @@ impl Fetcher {
         [Line::Main, Line::Side]
             .into_iter()
             .for_each(|line| self.shared.network.disconnect(&self.route(line)));
-    }
-
-    /// Decides from the main line's last response how much its next Fetch asks for.
-    pub(super) fn adapt_width(&self, now: Nanos, state: &mut State, was_large: bool) {
-        state.is_wide = self.class != Class::Light
-            && was_large
-            && now < state.main_sent_at.plus_ms(BRISK_RESPONSE_MS)
-            && self.shared.cluster.statics().get("replica.fetch.max.bytes").is_none();
     }
 
     /// A continuation that runs `act` under the lock, and then sends the next request if it can.
@@ -230,9 +221,15 @@ impl Fetcher {
         if moved.is_empty() && (line == Line::Side || roster.is_session_empty()) {
             return;
         }
-        // A throttle can only pause between two responses, so wide ones would make its bursts larger.
-        let is_wide = |key| state.is_wide && roster.get(key).is_some_and(|entry| !entry.is_throttled());
-        let mut request = self.request(&moved, is_wide);
+        let mut request = self.request(&moved, roster, state.width);
+        if !self.is_response_size_set {
+            request.max_bytes = match line {
+                Line::Main => state
+                    .width
+                    .response_bytes(cx.now.mono, self.class, request.max_bytes, || self.used_siblings()),
+                Line::Side => NARROW_RESPONSE_BYTES,
+            };
+        }
         // Kafka holds back the error for a topic that it does not know yet until the wait is over.
         let is_in_doubt =
             |(key, _): &(Key, _)| roster.get(*key).is_some_and(|it| it.lag.is_none() || it.setbacks > 0);
@@ -244,7 +241,7 @@ impl Fetcher {
                 (request.session_id, request.session_epoch) = (roster.session_id, roster.session_epoch);
                 request.forgotten_topics_data = forgotten_topics(&roster.take_forgotten());
                 state.main_wait_ms = Some(request.max_wait_ms);
-                state.main_sent_at = cx.now.mono;
+                state.width.note_request(cx.now.mono);
             }
             Line::Side => state.on_side = moved.iter().map(|(key, _)| *key).collect(),
         }
@@ -267,6 +264,13 @@ impl Fetcher {
                 then(cx, response);
             },
         );
+    }
+
+    /// How many of the stripe's heavy and behind fetchers have partitions.
+    fn used_siblings(&self) -> i32 {
+        let Some(stripe) = self.stripe.upgrade() else { return 0 };
+        let [_light, siblings @ ..] = &stripe.fetchers;
+        siblings.iter().map(|sibling| i32::from(sibling.times.is_used())).sum()
     }
 
     /// While the rate is exceeded, pauses the throttled partitions that lag. That includes those which are idle in the
@@ -310,19 +314,19 @@ impl Fetcher {
     }
 
     /// A Fetch without a session.
-    fn request(&self, positions: &[(Key, FetchPosition)], is_wide: impl Fn(Key) -> bool) -> FetchRequest {
+    fn request(&self, positions: &[(Key, FetchPosition)], roster: &Roster, width: Width) -> FetchRequest {
         let (cluster, config) = (&self.shared.cluster, self.shared.cluster.config());
+        let usual_bytes = config.replica_fetch_max_bytes;
+        let wide_bytes = width.wide_partition_bytes(self.class).filter(|_| !self.is_partition_size_set);
+        // A throttle can only pause between two responses, so wide ones would make its bursts larger.
+        let is_unthrottled = |key| roster.get(key).is_some_and(|entry| !entry.is_throttled());
         let partition = |(key @ (_, index), position): &(Key, FetchPosition)| fetch_request::Partitions {
             partition: index.0,
             current_leader_epoch: position.leader_epoch.0,
             fetch_offset: position.fetch_offset.0,
             last_fetched_epoch: position.last_fetched_epoch.0,
             log_start_offset: position.log_start_offset.0,
-            partition_max_bytes: if is_wide(*key) {
-                WIDE_PARTITION_BYTES
-            } else {
-                config.replica_fetch_max_bytes
-            },
+            partition_max_bytes: wide_bytes.filter(|_| is_unthrottled(*key)).unwrap_or(usual_bytes),
             ..Default::default()
         };
         let topics = positions.chunk_by(|((a, _), _), ((b, _), _)| a == b).map(|of_topic| {

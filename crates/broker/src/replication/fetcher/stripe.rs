@@ -9,20 +9,17 @@
 use std::sync::{Arc, Weak};
 
 use fencepost_engine::{Cx, Lock};
-use fencepost_protocol::messages::ApiVersionsRequest;
+use fencepost_peers::{Answer, PeerError};
 use fencepost_types::Nanos;
 
 use super::class::Class;
 use super::roster::{Key, Line, Pause, Phase};
 use super::round::{Fetcher, Proof, State, Stripe};
 use super::{Assignment, Shared};
+use crate::cluster::probes::{PROBE_BACKOFF_MS, PROVEN_FOR_MS, probe};
 
 /// Sorting visits every partition of a fetcher, so it happens at most this often.
 const SORT_INTERVAL_MS: i64 = 50;
-/// A connection that has not responded for this long needs a new probe, because the network closes idle ones.
-const PROVEN_FOR_MS: i64 = 60_000;
-/// The pause between a failure and the next probe.
-const PROBE_BACKOFF_MS: i64 = 5_000;
 
 impl Stripe {
     pub(super) fn new(shared: &Arc<Shared>, first: &Assignment) -> Arc<Self> {
@@ -119,12 +116,12 @@ impl Fetcher {
             proof.next_probe_at = now.plus_ms(timeout_ms);
             drop(proofs);
             let this = Arc::downgrade(self);
-            let probe = ApiVersionsRequest::default();
-            self.shared.network.call(cx, &self.route(line), probe, 0..=0, timeout_ms, move |cx, response| {
+            let then = move |cx: &mut Cx, response: Result<Answer, PeerError>| {
                 if let Some(fetcher) = this.upgrade() {
                     fetcher.note_ending(cx.now.mono, line, response.is_ok());
                 }
-            });
+            };
+            self.shared.network.exchange(cx, &self.route(line), probe(), timeout_ms, Box::new(then));
         }
         is_proven
     }
