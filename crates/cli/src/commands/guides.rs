@@ -24,6 +24,7 @@ static PAGES: &[(&str, &str)] = &[
     ("install", INSTALL),
     ("kubernetes", page!("kubernetes")),
     ("first-steps", page!("first-steps")),
+    ("exactly-once", page!("exactly-once")),
     ("guarantees", GUARANTEES),
     ("cli", CLI),
     ("decoding", page!("decoding")),
