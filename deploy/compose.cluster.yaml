@@ -3,6 +3,9 @@
 #
 # Three Fencepost brokers under three controllers of Apache Kafka. Clients on the host use localhost:9092 to 9094, and other containers use
 # broker-1:19092 to broker-3:19092. The console is at http://localhost:9644.
+#
+# These brokers share one machine and do not sync each write, so a power failure can lose acknowledged records. For data that you need, add
+# `KAFKA_FENCEPOST_DURABILITY: fsync` to x-broker-environment.
 name: fencepost-cluster
 
 x-cluster: &cluster
