@@ -6,6 +6,7 @@ import struct
 import pytest
 from fencepost_harness import programs
 from fencepost_harness.client import api_key
+from fencepost_harness.lab import Lab
 from fencepost_harness.waiting import WAIT_S
 
 import alarms
@@ -18,6 +19,9 @@ BORN_AT_THE_END = 'fencepost.test.initial.producer.epoch=32766'
 # The commits of a race, and those for each stage and cause of an abort.
 ROUNDS = 100
 HELD_ROUNDS = 5
+# A transaction must be written before it times out, so a busy machine gets the next timeout. All end before the client gives up its held request.
+HELD_TIMEOUTS_MS = (4_000, 12_000, 25_000)
+TOO_SLOW = 'too slow: '
 # The combinations of an abort's stage and cause, and the operations that are tried with a replaced producer id.
 POINTS = 5 * 2
 DEEDS = 4
@@ -60,10 +64,10 @@ class Proxies:
         return ERROR_CODE.unpack_from(responses[0])[0] if responses else None
 
 
-def start(lab, epoch, count, heals=True):
+def start(lab, epoch, count, heals=True, name='broker'):
     """A broker, and the arguments that name `count` ids if they must exist. Kafka's reach the last epoch by repeated initialization."""
     settings = [POLLING, BORN_AT_THE_END] if epoch and not lab.is_kafka else [POLLING]
-    node = alarms.broker(lab, *settings) if heals else lab.broker(*settings)
+    node = alarms.broker(lab, *settings) if heals else lab.broker(*settings, name=name)
     if not (epoch and lab.is_kafka):
         return node, []
     names = [f'exhausted-{number}' for number in range(count)]
@@ -102,14 +106,29 @@ def test_a_commit_around_the_abort(lab, race, epoch):
 @pytest.mark.check('held commits{epoch}')
 @both_epochs
 def test_a_commit_at_each_stage_of_the_abort(lab, epoch):
+    for timeout_ms in HELD_TIMEOUTS_MS:
+        said = hold_commits(lab, epoch, HELD_ROUNDS, timeout_ms)
+        if TOO_SLOW not in said:
+            break
+    judge(lab, said)
+
+
+@pytest.mark.only_ours
+def test_a_timeout_before_the_commit_is_held_asks_for_another_try(lab: Lab) -> None:
+    assert TOO_SLOW in hold_commits(lab, '', rounds=1, timeout_ms=1)
+
+
+def hold_commits(lab: Lab, epoch: str, rounds: int, timeout_ms: int) -> str:
     """The program pauses an abort by making it hang in a topic that refuses markers. Healing would end the pause."""
-    node, ids = start(lab, epoch, POINTS, heals=False)
+    node, ids = start(lab, epoch, POINTS, heals=False, name=f'broker-{timeout_ms}')
     proxies = Proxies(lab, node)
     verbs = {'proxy': proxies.open, 'held': proxies.held, 'release': proxies.release, 'first-error': proxies.first_error,
              'restart': lambda: node.restart(signal.SIGTERM if lab.is_kafka else signal.SIGKILL)}
-    rounds = 1 if ids else HELD_ROUNDS
-    judge(lab, lab.serve([*programs.java(), 'held-commit', '--bootstrap', node.bootstrap, '--rounds', rounds, *ids], verbs))
+    options = ['--bootstrap', node.bootstrap, '--rounds', 1 if ids else rounds, '--timeout-ms', timeout_ms, *ids]
+    said = lab.serve([*programs.java(), 'held-commit', *options], verbs)
     assert not [line for line in node.output().splitlines() if 'txn.hanging_detected' in line and '-refuses' not in line], 'a false alarm'
+    node.kill()
+    return said
 
 
 @pytest.mark.check('late task')

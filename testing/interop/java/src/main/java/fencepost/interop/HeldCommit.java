@@ -16,6 +16,7 @@ import java.util.Set;
 import java.util.TreeMap;
 import java.util.UUID;
 import java.util.concurrent.Callable;
+import java.util.concurrent.ExecutionException;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.Future;
@@ -37,11 +38,11 @@ import org.apache.kafka.common.protocol.Errors;
  * <p>An abort of many partitions is slow enough to hit without pausing it. The first response, or the state described after sending the
  * commit, confirms the hit. A round that was too late is repeated.
  *
- * <p>A round that does not reach its point fails. Results are checked as in {@link LateCommit}.
+ * <p>If a transaction times out before its commit is held, the run has shown nothing. It prints "too slow", and the test starts it again
+ * with a longer timeout. Any other round that does not reach its point fails. Results are checked as in {@link LateCommit}.
  */
 final class HeldCommit {
-    private static final int TIMEOUT_MS = 2_000;
-    /** The timeout for a transaction with enough partitions that its markers take a while. */
+    /** The least timeout for a transaction with enough partitions that its markers take a while. */
     private static final int WIDE_TIMEOUT_MS = 6_000;
     private static final int WIDE = 300;
     private static final int TRIES = 10;
@@ -72,6 +73,16 @@ final class HeldCommit {
     private record Told(String round, String told, Set<String> visible) {
     }
 
+    /** The machine was so busy that a transaction timed out while its round was being prepared. */
+    private static final class TooSlow extends Exception {
+        private static final long serialVersionUID = 1;
+
+        TooSlow(Exception cause) {
+            super(cause);
+        }
+    }
+
+    private final int shortTimeoutMs;
     private final Clients clients;
     private final Admin admin;
     /** Has a connection of its own, so that no other request waits behind one that is answered after the markers. */
@@ -80,6 +91,7 @@ final class HeldCommit {
 
     private HeldCommit(Options options) throws Exception {
         String bootstrap = options.text("bootstrap");
+        shortTimeoutMs = options.number("timeout-ms", 2_000);
         clients = new Clients(bootstrap);
         admin = Admin.create(Map.of("bootstrap.servers", bootstrap));
         waiting = Admin.create(Map.of("bootstrap.servers", bootstrap));
@@ -126,6 +138,8 @@ final class HeldCommit {
             List<Told> told = each(threads, all, Round::end);
             run.clients.checkVisible(run.topic, told.stream().flatMap(one -> one.visible().stream()).collect(Collectors.toSet()));
             return table(told);
+        } catch (TooSlow e) {
+            return "too slow: " + e.getMessage();
         } finally {
             for (Round round : all) {
                 round.close();
@@ -153,7 +167,11 @@ final class HeldCommit {
         List<Callable<T>> steps = rounds.stream().<Callable<T>>map(round -> () -> step.take(round)).toList();
         List<T> results = new ArrayList<>();
         for (Future<T> one : threads.invokeAll(steps)) {
-            results.add(one.get());
+            try {
+                results.add(one.get());
+            } catch (ExecutionException e) {
+                throw e.getCause() instanceof TooSlow slow ? slow : e;
+            }
         }
         return results;
     }
@@ -163,6 +181,7 @@ final class HeldCommit {
         private final String id;
         private final boolean isTimeout;
         private final Point point;
+        private final int timeoutMs;
         private final Harness.Proxy commits;
         /** Holds the successor's second InitProducerId. The first aborts, and the second gets the id and epoch. */
         private final Harness.Proxy pairs;
@@ -182,9 +201,10 @@ final class HeldCommit {
             commits = new Harness.Proxy("EndTxn", 0);
             boolean waits = !isTimeout && point != Point.SUCCESSOR;
             pairs = new Harness.Proxy("InitProducerId", waits ? 1 : Integer.MAX_VALUE);
-            int timeoutMs = point == Point.WHILE_MARKERS_ARE_WRITTEN ? WIDE_TIMEOUT_MS : TIMEOUT_MS;
+            int abortAfterMs = point == Point.WHILE_MARKERS_ARE_WRITTEN ? Math.max(WIDE_TIMEOUT_MS, shortTimeoutMs) : shortTimeoutMs;
             boolean mayTimeOut = isTimeout && point != Point.BEFORE_THE_ABORT;
-            Map<String, Object> settings = Map.of("transactional.id", id, "transaction.timeout.ms", mayTimeOut ? timeoutMs : 60_000, "max.block.ms", BLOCK_MS);
+            timeoutMs = mayTimeOut ? abortAfterMs : BLOCK_MS;
+            Map<String, Object> settings = Map.of("transactional.id", id, "transaction.timeout.ms", timeoutMs, "max.block.ms", BLOCK_MS);
             producer = new Clients(commits.address()).producer(settings);
             other = new Clients(pairs.address()).producer(settings);
         }
@@ -200,21 +220,12 @@ final class HeldCommit {
             if (point.isHeld()) {
                 clients.createTopics(refusing());
             }
-            producer.beginTransaction();
-            if (point != Point.BEFORE_THE_MARKERS) {
-                values.addAll(Clients.sendAll(producer, topic, id + "-late"));
+            long began = System.nanoTime();
+            try {
+                holdCommit();
+            } catch (Exception e) {
+                throw System.nanoTime() - began >= Duration.ofMillis(timeoutMs).toNanos() ? new TooSlow(e) : e;
             }
-            if (point.isHeld()) {
-                Clients.sendAll(producer, refusing(), id);
-                refuse();
-            }
-            if (point == Point.WHILE_MARKERS_ARE_WRITTEN) {
-                Clients.sendAll(producer, wide(), WIDE, id);
-            }
-            expect(TransactionState.ONGOING);
-            producerId = described().producerId();
-            verdict = own.submit(() -> Verdict.of(producer::commitTransaction));
-            commits.awaitHeld();
             if (point == Point.BEFORE_THE_ABORT) {
                 commits.letGo();
                 verdict.get();
@@ -230,6 +241,25 @@ final class HeldCommit {
                 throw new Failure(id + ", " + point.words + ": the commit was first told " + first);
             }
             return null;
+        }
+
+        /** Writes the transaction, and returns when the proxy holds its commit. */
+        private void holdCommit() throws Exception {
+            producer.beginTransaction();
+            if (point != Point.BEFORE_THE_MARKERS) {
+                values.addAll(Clients.sendAll(producer, topic, id + "-late"));
+            }
+            if (point.isHeld()) {
+                Clients.sendAll(producer, refusing(), id);
+                refuse();
+            }
+            if (point == Point.WHILE_MARKERS_ARE_WRITTEN) {
+                Clients.sendAll(producer, wide(), WIDE, id);
+            }
+            expect(TransactionState.ONGOING);
+            producerId = described().producerId();
+            verdict = own.submit(() -> Verdict.of(producer::commitTransaction));
+            commits.awaitHeld();
         }
 
         /** Makes one attempt and returns whether the commit arrived in time. */
