@@ -1,4 +1,5 @@
 """Each test here is a scenario: `test_admin_tools` is `--scenario admin-tools`. After each, all replicas are compared byte for byte.
+A scenario fails if that compares nothing, unless it is marked `leaves_no_replicas`.
 
 A scenario runs on the newest and the oldest release of Kafka, unless it is marked `newest` or `measured`. In the tier quick it runs on the
 oldest only if it is marked `quick_on_oldest`. `--kafka` replaces these choices.
@@ -8,6 +9,7 @@ import os
 import pytest
 from fencepost_harness.release import NEWEST, OLDEST
 
+from . import comparison
 from .by_tools import Cluster
 
 TIERS = ('quick', 'newest', 'measured')
@@ -16,6 +18,7 @@ TIERS = ('quick', 'newest', 'measured')
 def pytest_configure(config):
     config.addinivalue_line('markers', f'newest: runs only with Kafka {NEWEST}')
     config.addinivalue_line('markers', f'quick_on_oldest: the tier quick also runs it with Kafka {OLDEST}')
+    config.addinivalue_line('markers', 'leaves_no_replicas(reason): ends without a record on two running brokers')
     if config.option.record and (config.option.against == 'kafka' or 'FENCEPOST_MACHINE' not in os.environ):
         raise pytest.UsageError("only Fencepost's runs through `cargo xtask interop`, which describes the machine, are recorded")
 
@@ -85,8 +88,9 @@ def pytest_pyfunc_call(pyfuncitem):
     """The comparison is part of the test, so that its failure shows the logs and ends the cluster."""
     result = yield
     lab = pyfuncitem.funcargs['lab']
-    size = sum(cluster.compare() for cluster in lab.clusters)
-    lab.note(f'{scenario_name(pyfuncitem.function)} on Kafka {lab.release().version}: replicas equal in {size:,} bytes')
+    mark = pyfuncitem.get_closest_marker('leaves_no_replicas')
+    outcome = comparison.compare(lab.clusters, mark.args[0] if mark else None)
+    lab.note(f'{scenario_name(pyfuncitem.function)} on Kafka {lab.release().version}: {outcome}')
     if 'shared' in pyfuncitem.fixturenames:
         cluster, = lab.clusters
         if topics := [topic for topic in cluster.topics() if not topic.startswith('__')]:

@@ -95,6 +95,7 @@ def test_secured(lab):
 
 
 @pytest.mark.newest
+@pytest.mark.leaves_no_replicas('the script stops its own cluster')
 def test_script(lab):
     """testing/cluster.sh starts a cluster that runs an exactly-once pipeline, and stops it."""
     lab.end_clusters()

@@ -52,6 +52,7 @@ def move(cluster, ours, java, first, second):
 
 
 @pytest.mark.only_ours
+@pytest.mark.leaves_no_replicas('it damages both replicas')
 def test_last_replica(lab):
     """`repair` cuts a log by default only if another replica was in sync, and then leaves no hole in it unless it is named."""
     cluster = lab.cluster()

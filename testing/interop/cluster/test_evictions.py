@@ -60,6 +60,7 @@ def test_stopping_brokers(lab):
     one.await_metric('kafka_controller_kafkacontroller_fencedbrokercount', lambda count: count == 0)
 
 
+@pytest.mark.leaves_no_replicas('it writes no record')
 def test_stopping_controllers(lab):
     cluster = lab.cluster(controllers=3)
     first, second, third = cluster.controllers

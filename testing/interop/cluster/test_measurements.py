@@ -113,10 +113,11 @@ def wide_round(cluster, brokers):
     write()
     killed.kill()
     figures['start after `kill -9`, until in sync'] = rejoin(killed)
-    cluster.compare(topic)
+    assert cluster.compare(topic)
     return figures
 
 
+@pytest.mark.leaves_no_replicas('each round compares its own')
 def test_wide(lab):
     """Writes, a shutdown and restarts with thousands of replicas on each broker, beside Java brokers."""
     sides = []
@@ -169,6 +170,7 @@ def measure(cluster, brokers, topic):
     return figures
 
 
+@pytest.mark.leaves_no_replicas('each round compares its own')
 def test_throughput(lab):
     """Throughput, latency and memory with three replicas, beside three Java brokers under the same controllers."""
     cluster = lab.cluster('log.segment.delete.delay.ms=500', 'log.initial.task.delay.ms=0', controllers=3, brisk=False)

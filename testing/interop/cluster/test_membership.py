@@ -54,6 +54,7 @@ def test_observer(lab):
     lab.note(f'images equal in {len(expected)} records; {load}')
 
 
+@pytest.mark.leaves_no_replicas('it writes no record')
 def test_refusals(lab, shared):
     """A broker with a wrong cluster id or a duplicate node id exits and says why. The cluster tool unregisters a broker."""
     cluster, _, ours, _ = shared()
@@ -74,6 +75,7 @@ def test_refusals(lab, shared):
 
 @pytest.mark.newest
 @pytest.mark.only_ours
+@pytest.mark.leaves_no_replicas('it has one broker')
 def test_failed_shutdown(lab):
     """A fatal error during a controlled shutdown is reported, and sets the exit code."""
     cluster = lab.cluster('broker.session.timeout.ms=60000', 'replica.high.watermark.checkpoint.interval.ms=500')
@@ -112,6 +114,7 @@ def test_static_voters(lab):
 
 
 @pytest.mark.newest
+@pytest.mark.leaves_no_replicas('it writes no record')
 def test_future_version(lab):
     """A registered broker blocks a metadata.version beyond its claim, and cannot join a cluster that has one."""
     # The controller's first unreleased level stands in for a future release.

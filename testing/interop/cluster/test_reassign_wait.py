@@ -25,6 +25,7 @@ def test_a_wait_restores_throttles_and_outlasts_a_restart(lab, monkeypatch):
 
 
 @pytest.mark.newest
+@pytest.mark.leaves_no_replicas('it writes no record')
 def test_an_emptied_broker_is_told_from_a_stopped_one(lab, monkeypatch):
     monkeypatch.setenv('XDG_STATE_HOME', str(lab.folder))
     cluster = lab.cluster()

@@ -46,6 +46,7 @@ def test_java_coordinator(lab, shared):
 
 @pytest.mark.newest
 @pytest.mark.only_ours
+@pytest.mark.leaves_no_replicas('it has one broker')
 def test_tools_without_controllers(lab):
     """The tools blame the controllers, and `doctor` still checks the transactions."""
     cluster = lab.cluster()

@@ -2,6 +2,7 @@
 import shutil
 import subprocess
 
+import pytest
 from fencepost_harness.cluster import FIRST_CONTROLLER
 from fencepost_harness.process import Node
 from fencepost_harness.release import NEWEST, OLDEST
@@ -88,6 +89,7 @@ def test_formats(lab):
     java.await_metric('kafka_server_broker_metadata_metrics_last_applied_record_lag_ms', lambda lag_ms: 0 < lag_ms < 5000)
 
 
+@pytest.mark.leaves_no_replicas('it has one broker')
 def test_combined(lab):
     """A standalone node continues the directory of Kafka's combined node, and hands it back."""
     cluster = lab.cluster(*ONE_REPLICA, controllers=0)
@@ -162,6 +164,7 @@ def replace_voter(cluster, bridge, controller):
     bridge.stop()
 
 
+@pytest.mark.leaves_no_replicas('it has one broker')
 def test_upgrade_static(lab):
     """With kraft.version 0, a controller of another id continues the standalone log directly."""
     cluster = lab.cluster(controllers=0)
