@@ -23,6 +23,9 @@ struct Options {
     /// Run new seeds for this long instead, with an equal share of the time for each scenario.
     #[arg(long, conflicts_with = "seed")]
     minutes: Option<u64>,
+    /// With --minutes: go on until each scenario has had this many seeds, however busy the machine is.
+    #[arg(long, requires = "minutes")]
+    seeds_min: Option<u64>,
     /// The first of these seeds.
     #[arg(long, default_value_t = 0)]
     base: u64,
@@ -101,7 +104,8 @@ fn run(options: &Options) -> Result<ExitCode, String> {
     let times = if options.once { "once" } else { "twice" };
     if let Some(minutes) = options.minutes {
         println!("seeds from {} for {minutes} minutes, each {times}", options.base);
-        play_for(Duration::from_mins(minutes), &scenarios, options.base, passes);
+        let seeds_min = options.seeds_min.unwrap_or(1);
+        play_for(Duration::from_mins(minutes), &scenarios, options.base, seeds_min, passes);
         return Ok(summarise(options));
     }
     let seeds = options.base..options.base + options.seeds;
@@ -164,16 +168,16 @@ fn play_all(runs: &[Run], passes: fn(Run) -> bool) {
     });
 }
 
-/// Always plays the next seed of the scenario that has had the least time.
+/// Plays seeds until `span` is over and each scenario has had `seeds_min` of them.
 #[expect(clippy::disallowed_methods, reason = "the clock is outside the simulation")]
-fn play_for(span: Duration, scenarios: &[Scenario], base: u64, passes: fn(Run) -> bool) {
+fn play_for(span: Duration, scenarios: &[Scenario], base: u64, seeds_min: u64, passes: fn(Run) -> bool) {
     let began = Instant::now();
     let shares = Mutex::new(vec![(Duration::ZERO, base); scenarios.len()]);
     let lock = || shares.lock().expect("counting does not panic");
     on_each_core(&|| {
-        while began.elapsed() < span {
+        loop {
             let mut shares = lock();
-            let Some(at) = (0..scenarios.len()).min_by_key(|at| shares[*at]) else { return };
+            let Some(at) = next_scenario(&shares, began.elapsed() < span, base + seeds_min) else { return };
             let (run, started) = (Run { scenario: scenarios[at], seed: shares[at].1 }, Instant::now());
             shares[at].1 += 1;
             drop(shares);
@@ -185,6 +189,12 @@ fn play_for(span: Duration, scenarios: &[Scenario], base: u64, passes: fn(Run) -
     for (scenario, (_, next)) in scenarios.iter().zip(lock().iter()) {
         println!("{:>10}  {}", next - base, scenario.name());
     }
+}
+
+/// The scenario that has had the least time. A share is that time and the next seed. When the time is over, only the scenarios
+/// that have not reached `end_seed` go on.
+fn next_scenario(shares: &[(Duration, u64)], has_time: bool, end_seed: u64) -> Option<usize> {
+    (0..shares.len()).filter(|at| has_time || shares[*at].1 < end_seed).min_by_key(|at| shares[*at])
 }
 
 /// Each run is single-threaded.
@@ -271,4 +281,17 @@ fn print_summary() -> u8 {
     let failed = if cfg!(panic = "abort") { usize::from(passed < runs) } else { runs - passed };
     println!("{runs} seeds: {passed} passed, {failed} failed");
     u8::from(failed > 0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Duration, next_scenario};
+
+    #[test]
+    fn a_slow_scenario_gets_its_minimum_of_seeds_after_the_time_is_over() {
+        let shares = [(Duration::from_secs(1), 500), (Duration::from_secs(9), 19)];
+        assert_eq!(next_scenario(&shares, true, 20), Some(0));
+        assert_eq!(next_scenario(&shares, false, 20), Some(1));
+        assert_eq!(next_scenario(&shares, false, 19), None);
+    }
 }
