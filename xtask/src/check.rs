@@ -5,7 +5,7 @@ mod arrows;
 mod ban;
 mod built;
 mod circles;
-mod dependencies;
+pub mod dependencies;
 mod key_tests;
 pub mod linters;
 pub mod rings;

@@ -66,7 +66,7 @@ pub fn run() -> Summary {
     let line = format!("{passed} passed, {failed} failed");
     if failed == 0 {
         // Without this note, as outside a git clone, the release check merely runs `ci` again.
-        let _ = sources.and_then(|sources| release::note_ci(sources, &line, began.elapsed()));
+        let _ = sources.and_then(|sources| release::note_ci(sources, passed, began.elapsed()));
     }
     Summary { line, passed, failed }
 }

@@ -63,6 +63,9 @@ pub struct Interop {
     /// Seconds of kills for the pipelines of exactly-once-full; 600 by default.
     #[arg(long)]
     seconds: Option<u32>,
+    /// Run only this percentage of the tests of each module, and at least one. The seed chooses them.
+    #[arg(long, conflicts_with = "record")]
+    percent: Option<u32>,
     /// Number of swaps; 20 by default.
     #[arg(long)]
     swaps: Option<u32>,
@@ -99,26 +102,27 @@ pub fn run(options: &Interop) -> Result<Summary> {
         (Program::Fencepost, Some(path)) => Some(workspace::root().join(path)),
         (Program::Fencepost, None) => Some(dist::build()?),
     };
-    let mut checks = Vec::new();
+    let mut tests = Vec::new();
     for part in &parts {
-        checks.extend(pytest::run(part, options, fencepost.as_deref()).unwrap_or_else(|error| {
+        tests.extend(pytest::run(part, options, fencepost.as_deref()).unwrap_or_else(|error| {
             println!("FAIL {}: {error:#}", part.name);
             vec![(part.name.clone(), false)]
         }));
     }
-    let failed: Vec<&str> =
-        checks.iter().filter(|(_, has_passed)| !has_passed).map(|(name, _)| name.as_str()).collect();
-    let passed = checks.len() - failed.len();
+    let mut failed: Vec<&str> =
+        tests.iter().filter(|(_, has_passed)| !has_passed).map(|(name, _)| name.as_str()).collect();
+    let passed = tests.len() - failed.len();
+    failed.dedup();
     let names: Vec<&str> = parts.iter().map(|part| part.name.as_str()).collect();
     let outcome = if failed.is_empty() { String::new() } else { format!(", failed: {}", failed.join(", ")) };
     let line = format!(
-        "interop: {} against {}: {passed} of {} checks passed{outcome}; {} s",
+        "interop: {} against {}: {passed} of {} tests passed{outcome}; {} s",
         names.join(", "),
         options.against.name(),
-        checks.len(),
+        tests.len(),
         began.elapsed().as_secs()
     );
-    Ok(Summary { line, passed, failed: failed.len() })
+    Ok(Summary { line, passed, failed: tests.len() - passed })
 }
 
 fn list() -> Summary {

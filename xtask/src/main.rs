@@ -117,7 +117,7 @@ fn main() -> Result<ExitCode> {
         Task::Release(options) => release::run(&options)?,
         Task::Fuzz(options) => fuzz::run(&options)?,
     };
-    Ok(summary.finish())
+    summary.finish()
 }
 
 fn generate(check: bool) -> Result<summary::Summary> {

@@ -22,7 +22,7 @@ use results::Results;
 use runner::Runner;
 
 /// The name of its results and of its report.
-pub const NAME: &str = "nightly";
+const NAME: &str = "nightly";
 
 /// What to run.
 #[derive(Args, Debug)]
@@ -32,10 +32,10 @@ pub struct Nightly {
     /// Print one line per part and run nothing.
     #[arg(long)]
     list: bool,
-    /// Multiplies property test cases, crash points, rounds, and the time for seeds and fuzzing. May be below 1.
+    /// Multiplies property test cases, crash points, rounds, samples of tests, and the time for seeds and fuzzing. May be below 1.
     #[arg(long, default_value_t = 1.0)]
     effort: f64,
-    /// Seed of all random choices; a new one by default.
+    /// Seed of all random choices; by default that of a part's open failure, or else a new one.
     #[arg(long, value_parser = seed::parser())]
     seed: Option<u32>,
     /// Leave out the parts that have passed on these sources, with at least this effort.
@@ -58,7 +58,7 @@ pub fn run(options: &Nightly) -> Result<Summary> {
     let deadline = options.minutes.map(|minutes| Instant::now() + Duration::from_mins(minutes));
     let given = options.executable.as_ref().map(|path| workspace::root().join(path));
     let name = if given.is_some() { "nightly-executable" } else { NAME };
-    let results = Results::named(name);
+    let results = Results::named(name)?;
     let mut jobs = select(options, &results)?;
     if options.list {
         return Ok(list(NAME, &jobs));
@@ -71,8 +71,8 @@ pub fn run(options: &Nightly) -> Result<Summary> {
     if options.resume {
         jobs.retain(|job| !results.has_passed(job, &sources));
     }
-    let (earlier, seed) = (selected - jobs.len(), options.seed.unwrap_or_else(seed::draw));
-    println!("nightly: --seed {seed}, {} parts to run, {earlier} passed earlier", jobs.len());
+    let earlier = selected - jobs.len();
+    println!("nightly: {} parts to run, {earlier} passed earlier", jobs.len());
     // Built first, so that the build does not count as the duration of a part.
     let shipped = || jobs.iter().any(|job| job.part.starts_broker()).then(dist::shipped).transpose();
     let runner = Runner {
@@ -81,7 +81,7 @@ pub fn run(options: &Nightly) -> Result<Summary> {
         sources: &sources,
         executable: if given.is_some() { given.clone() } else { shipped()? },
         results: &results,
-        seed,
+        seed: options.seed,
         lanes: options.jobs.get(),
         deadline,
         keeps_going: true,
@@ -105,7 +105,7 @@ fn select(options: &Nightly, results: &Results) -> Result<Vec<Job>> {
         // So that runs with `--minutes` reach every part in turn.
         parts.sort_by_cached_key(|part| results.get(part.name).map(|record| record.began));
     }
-    Ok(parts.into_iter().map(|part| Job { part, effort: options.effort }).collect())
+    Ok(parts.into_iter().map(|part| Job::new(part, options.effort)).collect())
 }
 
 /// Prints one line for each job.
@@ -128,7 +128,7 @@ mod tests {
     fn the_oldest_result_comes_first() {
         let results = Results::empty("test-nightly-order");
         for (name, began) in [("advisories", "2026-02"), ("crash", "2026-01")] {
-            results.put(name, Record { began: began.into(), ..Record::default() }).unwrap();
+            results.put(Record { part: name.into(), began: began.into(), ..Record::default() }).unwrap();
         }
         let crate::Task::Nightly(options) = crate::Task::parse_from(["xtask", "nightly"]) else { panic!() };
         let names: Vec<_> = select(&options, &results).unwrap().iter().map(|job| job.part.name).collect();

@@ -1,8 +1,10 @@
 //! `cargo xtask release`: builds the shipped executable once, and runs the parts that guard users on it.
 //!
-//! It works on a copy of the tree, so that work can go on. The same command continues an interrupted run.
+//! It works on a copy of the tree, so that work can go on. The same command continues an interrupted run, also on another
+//! machine, because the results are committed.
 
 mod record;
+mod selection;
 
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
@@ -11,64 +13,29 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use clap::Args;
 
-use crate::nightly::parts::{self, Job};
-use crate::nightly::results::{Outcome, Record, Results};
+use crate::nightly::parts::{CI, Job};
+use crate::nightly::results::{Outcome, Record, Results, VERSION};
 use crate::nightly::runner::{self, Runner};
 use crate::nightly::{self, page};
-use crate::sources::Sources;
-use crate::summary::Summary;
-use crate::{reports, seed, tools, workspace};
+use crate::sources::{RESULTS, Sources};
+use crate::summary::{Counts, Summary};
+use crate::{check, reports, seed, tools, workspace};
+use selection::{ADVISORIES, BUILD};
 
 const NAME: &str = "release";
-/// The part that builds the executable. It always runs, and takes seconds if nothing has changed.
-const BUILD: &str = "dist";
-/// It always runs too, because the database changes.
-const ADVISORIES: &str = "advisories";
-
-/// The parts and their efforts, in order of harm: lost or repeated records, then clients that stop working, then cost.
-const SELECTION: &[(&str, f64)] = &[
-    (BUILD, 1.0),
-    (ADVISORIES, 1.0),
-    ("ci", 1.0),
-    ("power", 0.1),
-    ("sim", 0.1),
-    ("restarts", 0.3),
-    ("crash", 0.1),
-    ("full-disk", 1.0),
-    ("damage", 0.05),
-    ("swap", 0.1),
-    ("backup-full", 0.5),
-    ("machines", 0.05),
-    ("cluster-full", 0.1),
-    ("share-kills", 0.1),
-    ("mutate-changed", 1.0),
-    ("api", 1.0),
-    ("released-docs", 1.0),
-    ("conformance", 1.0),
-    ("conformance-secure", 1.0),
-    ("matrix", 1.0),
-    ("streams", 0.1),
-    ("connect", 0.3),
-    ("flink", 0.3),
-    ("spring", 0.3),
-    ("quick-kafka-tests", 1.0),
-    ("packages", 1.0),
-    ("systemd-short", 1.0),
-    ("kubernetes-short", 1.0),
-    ("chart-short", 1.0),
-    ("exactly-once-full", 0.1),
-    ("bench-counts", 1.0),
-];
 
 /// How to run.
 #[derive(Args, Debug)]
 pub struct Release {
     /// Run only these of the parts for now (see --list).
     names: Vec<String>,
+    /// Run the other nightly parts instead, in a short form, unless they have passed on this version. A failure stops no other part.
+    #[arg(long)]
+    rest: bool,
     /// Print one line per part and run nothing.
     #[arg(long)]
     list: bool,
-    /// Seed of all random choices; a new one by default.
+    /// Seed of all random choices; by default that of a part's open failure, or else a new one.
     #[arg(long, value_parser = seed::parser())]
     seed: Option<u32>,
     /// Start no further part after this many minutes.
@@ -88,18 +55,14 @@ pub struct Release {
     executable: Option<PathBuf>,
 }
 
-/// Runs the parts that have not passed on these sources. Succeeds only if all have, and then records the release.
+/// Runs the parts that have not passed on these sources. If all have, and each other nightly part has a valid pass, it records the release.
 pub fn run(options: &Release) -> Result<Summary> {
-    let jobs = selection(options)?;
+    let jobs = selected(options)?;
+    let rest = selection::rest()?;
     if options.list {
-        return Ok(nightly::list(NAME, &jobs));
+        return Ok(nightly::list(NAME, if options.rest { &rest } else { &jobs }));
     }
-    for name in &options.names {
-        ensure!(
-            jobs.iter().any(|job| job.part.name == name),
-            "{name} is no part of the release check; see --list"
-        );
-    }
+    let named = selection::named(&options.names)?;
     let deadline = options.minutes.map(|minutes| Instant::now() + Duration::from_mins(minutes));
     let _running = workspace::lock(NAME)?;
     let tree = workspace::target_dir().join("xtask/release");
@@ -108,16 +71,16 @@ pub fn run(options: &Release) -> Result<Summary> {
         Some(path) => ("release-executable", Sources::copy_to(&tree)?.with_executable(path)?),
         None => (NAME, Sources::copy_to(&tree)?),
     };
-    let results = Results::named(name);
-    let text = || page::release(&jobs, &results, &sources, options.without_advisories);
-    let (build, due) = due(&jobs, &options.names, &results, &sources);
-    let seed = options.seed.unwrap_or_else(seed::draw);
-    println!(
-        "release: {}, --seed {seed}, {} of {} parts to run",
-        sources.name(),
-        build.len() + due.len(),
-        jobs.len()
-    );
+    let results = if given.is_some() { Results::named(name)? } else { Results::committed(name)? };
+    adopt_ci(&Results::named(CI)?, &jobs, &results, &sources)?;
+    let caveat = caveat(options)?;
+    let text = || page::release(&jobs, &rest, &results, &sources, &caveat);
+    let build: Vec<Job> = jobs.iter().copied().filter(|job| job.part.name == BUILD).collect();
+    let due = match options.rest {
+        true => due_on_this_version(if named.is_empty() { &rest } else { &named }, &results),
+        false => due(&jobs, &named, &results, &sources),
+    };
+    println!("release: {}, {} parts to run", sources.name(), build.len() + due.len());
 
     let mut runner = Runner {
         xtask: &build_xtask(&tree)?,
@@ -125,10 +88,10 @@ pub fn run(options: &Release) -> Result<Summary> {
         sources: &sources,
         executable: given.clone(),
         results: &results,
-        seed,
+        seed: options.seed,
         lanes: options.jobs.get(),
         deadline,
-        keeps_going: options.keep_going,
+        keeps_going: options.keep_going || options.rest,
         report: &|| reports::write(name, &text()).map(drop),
     };
     let executable = given.clone().unwrap_or_else(|| tree.join("target/dist/fencepost"));
@@ -140,7 +103,16 @@ pub fn run(options: &Release) -> Result<Summary> {
     }
     println!("release: the report is {}", reports::write(name, &text())?.display());
 
-    let summary = summary(&jobs, &ended, &results, &sources);
+    if given.is_none() {
+        println!("release: commit {RESULTS}, so that another machine can continue");
+    }
+    if options.rest {
+        return Ok(summary_of_rest(&rest, &results));
+    }
+    let mut summary = summary(&jobs, &ended, &results, &sources);
+    if given.is_none() {
+        require_passes(&mut summary, &rest, &results);
+    }
     if summary.failed == 0 && given.is_none() {
         record::write(&tree, &executable, &sources, &text())?;
     }
@@ -148,32 +120,85 @@ pub fn run(options: &Release) -> Result<Summary> {
 }
 
 /// Lets a later release check count a run of `ci` that has passed on `sources`, unless they have changed meanwhile.
-pub fn note_ci(sources: Sources, line: &str, took: Duration) -> Result<()> {
+pub fn note_ci(sources: Sources, passed: usize, took: Duration) -> Result<()> {
     let now = Sources::current()?;
     ensure!(
         now.code == sources.code && now.documents == sources.documents,
         "the tree has changed during the run"
     );
-    let (command, figures, seconds, began) = ("ci".into(), line.into(), took.as_secs(), runner::now()?);
-    let record =
-        Record { outcome: Outcome::Passed, command, figures, seconds, began, sources, ..Record::default() };
-    Results::named(NAME).put("ci", record)
+    let record = Record {
+        command: CI.into(),
+        counts: Some(Counts { passed, failed: 0 }),
+        seconds: took.as_secs(),
+        began: runner::now()?,
+        sources,
+        ..Record::new(CI, Outcome::Passed)
+    };
+    // The note stays below the build directory, because `ci` must not change a committed file.
+    Results::named(CI)?.put(record)
 }
 
-fn selection(options: &Release) -> Result<Vec<Job>> {
+/// Counts the run that [`note_ci`] has noted. A failure of `ci` in the release check must be settled there.
+fn adopt_ci(notes: &Results, jobs: &[Job], results: &Results, sources: &Sources) -> Result<()> {
+    let is_news = |job: &Job| notes.has_passed(job, sources) && !results.has_passed(job, sources);
+    match notes.last_pass(CI) {
+        Some(pass) if jobs.iter().any(is_news) && results.open_failure(CI).is_none() => results.put(pass),
+        _ => Ok(()),
+    }
+}
+
+/// What the page must say about the check for advisories.
+fn caveat(options: &Release) -> Result<String> {
+    if options.without_advisories {
+        return Ok(page::WITHOUT_ADVISORIES.into());
+    }
+    let Some((_, date)) = check::dependencies::local_advisories()? else { return Ok(String::new()) };
+    Ok(format!("\nThe advisories come from a local database, last changed on {date}.\n"))
+}
+
+fn selected(options: &Release) -> Result<Vec<Job>> {
     let is_left_out = |name| {
         (name == ADVISORIES && options.without_advisories) || (name == BUILD && options.executable.is_some())
     };
-    let chosen = SELECTION.iter().filter(|(name, _)| !is_left_out(*name));
-    chosen.map(|(name, effort)| Ok(Job { part: parts::find(name)?, effort: *effort })).collect()
+    Ok(selection::check()?.into_iter().filter(|job| !is_left_out(job.part.name)).collect())
 }
 
-/// The build, and the other jobs to run now.
-fn due(jobs: &[Job], names: &[String], results: &Results, sources: &Sources) -> (Vec<Job>, Vec<Job>) {
-    let (build, mut others): (Vec<Job>, Vec<Job>) = jobs.iter().partition(|job| job.part.name == BUILD);
-    let is_named = |job: &Job| names.is_empty() || names.iter().any(|name| name == job.part.name);
-    others.retain(|job| job.part.name == ADVISORIES || (is_named(job) && !results.has_passed(job, sources)));
-    (build, others)
+/// The jobs to run after the build.
+fn due(jobs: &[Job], named: &[Job], results: &Results, sources: &Sources) -> Vec<Job> {
+    let always = jobs.iter().filter(|job| job.part.name == ADVISORIES);
+    let wanted = if named.is_empty() { jobs } else { named };
+    let is_due =
+        |job: &&Job| !matches!(job.part.name, BUILD | ADVISORIES) && !results.has_passed(job, sources);
+    always.chain(wanted.iter().filter(is_due)).copied().collect()
+}
+
+/// A pass of the rest outlasts a change of the code, or else each fix would cost hours.
+fn due_on_this_version(rest: &[Job], results: &Results) -> Vec<Job> {
+    let is_due = |job: &&Job| results.valid_pass(job.part.name).is_none_or(|pass| pass.version != VERSION);
+    rest.iter().filter(is_due).copied().collect()
+}
+
+fn summary_of_rest(rest: &[Job], results: &Results) -> Summary {
+    let names = due_on_this_version(rest, results).into_iter().map(|job| job.part.name);
+    let (failed, left): (Vec<_>, Vec<_>) = names.partition(|name| results.open_failure(name).is_some());
+    let passed = rest.len() - failed.len() - left.len();
+    let line = format!(
+        "release --rest: {passed} passed, {} still to run, {} failed {}",
+        left.len(),
+        failed.len(),
+        failed.join(" ")
+    );
+    Summary { line, passed, failed: rest.len() - passed }
+}
+
+/// Fails the release for each part of the rest that has never passed, or that has an open failure.
+fn require_passes(summary: &mut Summary, rest: &[Job], results: &Results) {
+    let lacking = rest.iter().filter(|job| results.valid_pass(job.part.name).is_none()).count();
+    if lacking > 0 {
+        summary.line =
+            format!("{}. {lacking} other parts lack a pass: run `cargo xtask release --rest`", summary.line);
+        summary.failed += lacking;
+    }
 }
 
 /// A part that has not run counts as failed, and so does one whose failure could not be stored.
@@ -181,20 +206,17 @@ fn summary(jobs: &[Job], ended: &[(&str, bool)], results: &Results, sources: &So
     let failed: Vec<&str> =
         ended.iter().filter(|(_, has_passed)| !has_passed).map(|(name, _)| *name).collect();
     let has_passed = |job: &&Job| match job.part.name {
-        name @ (BUILD | ADVISORIES) => ended.contains(&(name, true)),
+        name @ (BUILD | ADVISORIES) => ended.contains(&(name, true)) && results.open_failure(name).is_none(),
         name => !failed.contains(&name) && results.has_passed(job, sources),
     };
     let passed = jobs.iter().filter(has_passed).count();
-    let line = match (&failed[..], jobs.len() - passed) {
-        (_, 0) => format!("release: all {passed} parts have passed"),
+    let left = jobs.iter().filter(|job| !has_passed(job) && !failed.contains(&job.part.name)).count();
+    let line = match (&failed[..], left) {
+        ([], 0) => format!("release: all {passed} parts have passed"),
         ([], left) => format!("release: {passed} passed, {left} still to run; the same command continues"),
-        (_, left) => format!(
-            "release: {passed} passed, {} still to run, failed: {}",
-            left - failed.len(),
-            failed.join(" ")
-        ),
+        (_, left) => format!("release: {passed} passed, {left} still to run, failed: {}", failed.join(" ")),
     };
-    Summary { line, passed, failed: jobs.len() - passed }
+    Summary { line, passed, failed: left + failed.len() }
 }
 
 /// The copy has a build directory of its own, because cargo could take the code of one tree for that of the other.
@@ -220,19 +242,18 @@ mod tests {
         else {
             panic!()
         };
-        selection(&options).unwrap()
+        selected(&options).unwrap()
     }
 
     fn all_passed(test: &str, sources: &Sources) -> Results {
         let results = Results::empty(test);
         for job in jobs(&[]) {
             let record = Record {
-                outcome: Outcome::Passed,
                 size: job.size(),
                 sources: sources.clone(),
-                ..Record::default()
+                ..Record::new(job.part.name, Outcome::Passed)
             };
-            results.put(job.part.name, record).unwrap();
+            results.put(record).unwrap();
         }
         results
     }
@@ -241,9 +262,8 @@ mod tests {
     fn a_document_discards_only_the_results_that_it_can_affect() {
         let (jobs, before) = (jobs(&[]), Sources::default());
         let results = all_passed("test-release-due", &before);
-        let again = |sources| {
-            due(&jobs, &[], &results, &sources).1.iter().map(|job| job.part.name).collect::<Vec<_>>()
-        };
+        let again =
+            |sources| due(&jobs, &[], &results, &sources).iter().map(|job| job.part.name).collect::<Vec<_>>();
         assert_eq!(again(Sources { commit: "later".into(), ..before.clone() }), [ADVISORIES]);
         let after_a_document = again(Sources { documents: "other".into(), ..before.clone() });
         assert_eq!(
@@ -270,7 +290,9 @@ mod tests {
         let always = [(BUILD, true), (ADVISORIES, true)];
         let failed = |ended| summary(&jobs, ended, &results, &sources).failed;
         assert_eq!([&always[..], &always[..1], &[(BUILD, true), (ADVISORIES, false)]].map(failed), [0, 1, 1]);
-        results.put("power", Record::default()).unwrap();
+        let with_another = [always[0], always[1], ("flink", false)];
+        assert_eq!(summary(&jobs, &with_another, &results, &sources).failed, 1);
+        results.put(Record::new("power", Outcome::Failed)).unwrap();
         let cut_short = summary(&jobs, &always, &results, &sources);
         assert!(cut_short.failed == 1 && cut_short.line.contains("1 still to run"), "{cut_short:?}");
     }
@@ -279,5 +301,35 @@ mod tests {
     fn the_advisories_are_left_out_only_on_request() {
         let has_advisories = |flags| jobs(flags).iter().any(|job| job.part.name == ADVISORIES);
         assert_eq!([&[][..], &["--without-advisories"]].map(has_advisories), [true, false]);
+    }
+
+    #[test]
+    fn the_rest_is_due_on_each_version_and_blocks_a_release_without_a_valid_pass() {
+        let results = Results::empty("test-release-rest");
+        let rest = selection::named(&["fuzz".into()]).unwrap();
+        let due_and_blocking = || {
+            let mut summary = Summary { line: String::new(), passed: 1, failed: 0 };
+            require_passes(&mut summary, &rest, &results);
+            (summary_of_rest(&rest, &results).failed, summary.failed)
+        };
+        assert_eq!(due_and_blocking(), (1, 1));
+        results.put(Record { version: "0.0.1".into(), ..Record::new("fuzz", Outcome::Passed) }).unwrap();
+        assert_eq!(due_and_blocking(), (1, 0));
+        results.put(Record::new("fuzz", Outcome::Failed)).unwrap();
+        assert_eq!(due_and_blocking(), (1, 1));
+        results.put(Record::new("fuzz", Outcome::Passed)).unwrap();
+        assert_eq!(due_and_blocking(), (0, 0));
+    }
+
+    #[test]
+    fn a_noted_run_of_ci_counts_but_settles_no_failure() {
+        let notes = Results::empty("test-release-notes");
+        notes.put(Record::new(CI, Outcome::Passed)).unwrap();
+        let results = Results::empty("test-release-adopt");
+        for counts in [true, false] {
+            adopt_ci(&notes, &jobs(&[]), &results, &Sources::default()).unwrap();
+            assert_eq!(results.valid_pass(CI).is_some(), counts);
+            results.put(Record::new(CI, Outcome::Failed)).unwrap();
+        }
     }
 }

@@ -1,9 +1,10 @@
 //! `cargo xtask sim`: the simulator of the whole engine, built in release mode.
 
+use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use clap::Args;
 
 use crate::dist;
@@ -19,12 +20,18 @@ pub struct Sim {
     /// Run new seeds for this long instead, with an equal share of the time for each scenario.
     #[arg(long, conflicts_with_all = ["seeds", "seed"])]
     minutes: Option<u64>,
+    /// With --minutes: go on until each scenario has had this many seeds, however busy the machine is.
+    #[arg(long, requires = "minutes")]
+    seeds_min: Option<u64>,
     /// The first of these seeds.
     #[arg(long, default_value_t = 0)]
     base: u64,
     /// Run only this seed.
     #[arg(long)]
     seed: Option<u64>,
+    /// Run this seed first, and stop if it fails.
+    #[arg(long, value_name = "SCENARIO:SEED")]
+    replay: Vec<String>,
     /// Run only this scenario.
     #[arg(long)]
     scenario: Option<String>,
@@ -66,6 +73,14 @@ impl Sim {
 
 /// Runs it; the simulator prints failing seeds and how to replay them.
 pub fn run(options: &Sim) -> Result<Summary> {
+    for replay in &options.replay {
+        let (scenario, seed) = replay.split_once(':').context("--replay takes SCENARIO:SEED")?;
+        let summary =
+            run(&Sim { seed: Some(seed.parse()?), scenario: Some(scenario.into()), ..Sim::default() })?;
+        if summary.failed > 0 {
+            return Ok(summary);
+        }
+    }
     let mut command = Command::new(dist::release("fencepost-sim")?);
     match options.seed {
         Some(seed) => command.args(["--seed", &seed.to_string()]),
@@ -74,6 +89,7 @@ pub fn run(options: &Sim) -> Result<Summary> {
     let values = [
         ("scenario", options.scenario.clone()),
         ("minutes", options.minutes.map(|minutes| minutes.to_string())),
+        ("seeds-min", options.seeds_min.map(|seeds| seeds.to_string())),
         ("only", options.only.clone()),
         ("steps", options.steps.map(|steps| steps.to_string())),
         ("timing", options.timing.map(|timing| timing.to_string())),
@@ -104,6 +120,16 @@ pub fn run(options: &Sim) -> Result<Summary> {
     Ok(Summary { line: format!("sim: {passed} seeds passed, {failed} failed"), passed, failed })
 }
 
+/// The options that replay each failure in the simulator's output. From the same base, a slower run could end before it reaches them.
+pub fn replays(log: impl Iterator<Item = String>) -> BTreeSet<String> {
+    let replay = |line: String| {
+        let (_, command) = line.split_once("cargo xtask sim --seed ")?;
+        let (seed, rest) = command.split_once(" --scenario ")?;
+        Some(format!("--replay={}:{seed}", rest.split_once(' ')?.0))
+    };
+    log.filter_map(replay).collect()
+}
+
 /// Passed and failed of the simulator's closing line, `N seeds: N passed, N failed`.
 fn counts(line: &str) -> Option<(usize, usize)> {
     let (_, rest) = line.split_once(" seeds: ")?;
@@ -113,12 +139,22 @@ fn counts(line: &str) -> Option<(usize, usize)> {
 
 #[cfg(test)]
 mod tests {
-    use super::counts;
+    use super::{counts, replays};
 
     // Only the closing line counts.
     #[test]
     fn the_closing_line() {
         assert_eq!(counts("212 seeds: 210 passed, 2 failed"), Some((210, 2)));
         assert_eq!(counts("seeds 0 to 199, each twice"), None);
+    }
+
+    #[test]
+    fn a_failed_seed_is_replayed_once() {
+        let log = [
+            "FAILED bank seed 7; again: cargo xtask sim --seed 7 --scenario bank --trace",
+            "SHRUNK to: cargo xtask sim --seed 7 --scenario bank --steps=2 --story",
+            "8 seeds: 7 passed, 1 failed",
+        ];
+        assert_eq!(Vec::from_iter(replays(log.into_iter().map(String::from))), ["--replay=bank:7"]);
     }
 }

@@ -11,8 +11,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::{tools, workspace};
 
+/// The results of the release check. They are committed, because the build directory does not last.
+pub const RESULTS: &str = "testing/releases/results.jsonl";
 /// What the checks write, the record of this release included.
-const OUTPUTS: [&str; 3] = [
+const OUTPUTS: [&str; 4] = [
+    RESULTS,
     concat!("testing/releases/", env!("CARGO_PKG_VERSION"), "/"),
     "testing/consumer/src/lib.rs",
     "testing/interop/matrix/results",
@@ -152,6 +155,7 @@ mod tests {
             ["crates/a.rs", "Cargo.lock", "testing/releases/0.7.0/offer.txt"].map(changes),
             [(true, false); 3]
         );
+        assert_eq!(changes(RESULTS), (false, false));
         assert_eq!(["README.md", "crates/README.md", "docs/images/a.png"].map(changes), [(false, true); 3]);
         assert_eq!(
             changes(concat!("testing/releases/", env!("CARGO_PKG_VERSION"), "/commit")),

@@ -1,5 +1,6 @@
 //! Checks of the Rust dependencies: `cargo deny` with the rules of `deny.toml`, and `cargo machete` for unused ones.
 
+use std::path::PathBuf;
 use std::process::Command;
 use std::{env, fs};
 
@@ -35,9 +36,7 @@ pub fn deny() -> Result<()> {
 /// Security advisories and yanked versions.
 pub fn advisories() -> Result<()> {
     let mut command = cargo_deny()?;
-    if let Some(local) = env::var_os(LOCAL_DATABASE) {
-        let local = fs::canonicalize(local).context(LOCAL_DATABASE)?;
-        let date = tools::run(tools::command("git").current_dir(&local).args(["log", "-1", "--format=%cs"]))?;
+    if let Some((local, date)) = local_advisories()? {
         println!("advisories: using a local database, last changed on {date}");
         // cargo-deny fetches with git, which this redirects to the clone.
         let key = format!("url.{}.insteadOf", local.display());
@@ -52,6 +51,14 @@ pub fn advisories() -> Result<()> {
             .context(NotChecked)?;
     }
     tools::run(command.args(["check", "advisories"])).map(drop)
+}
+
+/// The local clone of the advisory database, if one is set, and the date of its last change.
+pub fn local_advisories() -> Result<Option<(PathBuf, String)>> {
+    let Some(local) = env::var_os(LOCAL_DATABASE) else { return Ok(None) };
+    let local = fs::canonicalize(local).context(LOCAL_DATABASE)?;
+    let date = tools::run(tools::command("git").current_dir(&local).args(["log", "-1", "--format=%cs"]))?;
+    Ok(Some((local, date)))
 }
 
 /// Dependencies that a crate declares and does not use.

@@ -21,11 +21,11 @@ const SCENARIO: &str = "{scenario}";
 /// The exit status of pytest if it has selected no test.
 const NO_TESTS: i32 = 5;
 
-/// The name of each check, and whether all of its tests have passed.
-pub type Checks = Vec<(String, bool)>;
+/// For each test, the name of its check and whether it has passed.
+pub type Tests = Vec<(String, bool)>;
 
 /// Without `fencepost`, the tests run against Apache Kafka.
-pub fn run(part: &Part, options: &Interop, fencepost: Option<&Path>) -> Result<Checks> {
+pub fn run(part: &Part, options: &Interop, fencepost: Option<&Path>) -> Result<Tests> {
     // One directory per part, because the nightly run may start several parts at once.
     let scratch = workspace::scratch(&format!("interop/{}", part.name))?;
     let results = scratch.join("results.txt");
@@ -51,18 +51,18 @@ pub fn run(part: &Part, options: &Interop, fencepost: Option<&Path>) -> Result<C
     let limit = limit(part, options);
     let status = process::run_in_group(&mut command, limit)?;
     let status = status.with_context(|| format!("no end within {} s", limit.as_secs()))?;
-    let checks = read(&fs::read_to_string(results).unwrap_or_default());
-    if checks.iter().any(|(_, has_passed)| !has_passed) {
+    let tests = read(&fs::read_to_string(results).unwrap_or_default());
+    if tests.iter().any(|(_, has_passed)| !has_passed) {
         println!("the logs are in {}", scratch.display());
     } else if status.code() == Some(NO_TESTS) {
         ensure!(options.names.is_empty(), "none of its tests runs with these options");
     } else {
         ensure!(status.success(), "pytest ended with {status}");
     }
-    Ok(checks)
+    Ok(tests)
 }
 
-/// The plugin has an option for each flag of this command.
+/// The plugin has an option for each flag of this command, except that `sample.py` has `--percent`.
 fn arguments(part: &Part, options: &Interop) -> Vec<String> {
     fn each(flag: &str, values: impl IntoIterator<Item = impl ToString>) -> Vec<String> {
         values.into_iter().map(|value| format!("--{flag}={}", value.to_string())).collect()
@@ -82,6 +82,10 @@ fn arguments(part: &Part, options: &Interop) -> Vec<String> {
         each("seconds", options.seconds),
         each("swaps", options.swaps),
         each("partitions", options.partitions),
+        options
+            .percent
+            .map(|percent| vec!["-psample".into(), format!("--percent={percent}")])
+            .unwrap_or_default(),
         each("seed", options.seed),
         switches.iter().filter(|(_, is_on)| *is_on).map(|(switch, _)| (*switch).into()).collect(),
     ]
@@ -96,19 +100,16 @@ fn limit(part: &Part, options: &Interop) -> Duration {
 }
 
 /// Prints the notes. A skipped test counts for nothing.
-fn read(results: &str) -> Checks {
-    let mut checks = Checks::new();
+fn read(results: &str) -> Tests {
+    let mut tests = Tests::new();
     for (outcome, rest) in results.lines().filter_map(|line| line.split_once(' ')) {
         match outcome {
             "note" => println!("{rest}"),
             "skipped" => println!("skipped: {rest}"),
-            _ => match checks.iter_mut().find(|(name, _)| name == rest) {
-                Some((_, has_passed)) => *has_passed &= outcome == "passed",
-                None => checks.push((rest.into(), outcome == "passed")),
-            },
+            _ => tests.push((rest.into(), outcome == "passed")),
         }
     }
-    checks
+    tests
 }
 
 #[cfg(test)]
@@ -136,8 +137,8 @@ mod tests {
     }
 
     #[test]
-    fn a_check_passes_only_if_all_of_its_tests_do() {
-        let checks = read("passed a b\nfailed a b\npassed a b\nnote c: 5 s\npassed c\nskipped d\n");
-        assert_eq!(checks, [("a b".into(), false), ("c".into(), true)]);
+    fn each_test_counts_unless_it_is_skipped() {
+        let tests = read("passed a b\nfailed a b\nnote c: 5 s\npassed c\nskipped d\n");
+        assert_eq!(tests, [("a b".into(), true), ("a b".into(), false), ("c".into(), true)]);
     }
 }

@@ -1,9 +1,7 @@
 //! The reports of the nightly run and of the release check, made from their results.
 
-use std::fmt::Write;
-
-use super::parts::{Job, PARTS, Part};
-use super::results::{Outcome, Record, Results};
+use super::parts::{Job, PARTS};
+use super::results::{Outcome, Record, Results, VERSION};
 use crate::sources::Sources;
 
 const NIGHTLY: &str = "\
@@ -12,56 +10,51 @@ const NIGHTLY: &str = "\
 `cargo xtask nightly` runs the long tests that `cargo xtask ci` leaves out, and writes this page. Each row shows the latest run of one
 part, so rows may come from different commits. `cargo xtask nightly --list` describes the parts.
 
-The figures are the closing lines of the part's log. Dates are in UTC. `cargo xtask nightly PART --seed SEED` makes the same random
+The column Tests counts a part's tests, seeds, mutations or steps. Dates are in UTC. `cargo xtask nightly PART --seed SEED` makes the same random
 choices again.
 ";
 const COLUMNS: &str = "
-| Part | Result | Figures | Command | Duration | Date | Commit | Executable | Seed |
-|---|---|---|---|---|---|---|---|---|
+| Part | Result | Tests | Command | Duration | Date | Version | Commit | Executable | Seed |
+|---|---|---|---|---|---|---|---|---|---|
 ";
 /// What the page of a release says if it was made without that check.
 pub const WITHOUT_ADVISORIES: &str = "\n**The dependencies were not checked for security advisories.**\n";
-const FIGURES_WORDS_MAX: usize = 60;
+/// Begins the sections that can change while the sources stay the same.
+pub const FAILED_ATTEMPTS: &str = "\n## Failed attempts\n";
 
 /// The latest result of each nightly part.
 pub fn nightly(results: &Results) -> String {
     let rows = PARTS.iter().map(|part| (part, results.get(part.name)));
     let shown = rows.filter(|(part, record)| part.is_nightly() || record.is_some());
-    format!(
-        "{NIGHTLY}{COLUMNS}{}",
-        shown.map(|(part, record)| row(part, record.as_ref())).collect::<String>()
-    )
+    let table: String = shown.map(|(part, record)| row(part.name, record.as_ref(), "not run")).collect();
+    format!("{NIGHTLY}{COLUMNS}{table}{}", failures(results))
 }
 
-/// The results that count for `sources`, and what is known of the parts that a release leaves to the nightly run.
-pub fn release(jobs: &[Job], results: &Results, sources: &Sources, is_without_advisories: bool) -> String {
+/// The results of `jobs` that count for `sources`, the failed attempts, and the last passes of the `rest`.
+pub fn release(jobs: &[Job], rest: &[Job], results: &Results, sources: &Sources, caveat: &str) -> String {
     let mut page = format!(
         "# The checks of {}\n\n`cargo xtask release` has written this page for commit {}. {}\n\n\
          The column Executable has the beginning of the SHA-256 of the broker that a part was given. `ci` builds one of its own, with \
-         debug assertions. A row with another commit or executable comes from sources that differ only in documents.\n",
-        env!("CARGO_PKG_VERSION"),
+         debug assertions. A row with another commit or executable comes from another machine, or from sources that differ only in \
+         documents and results. The column Tests counts a part's tests, seeds, mutations or steps.\n",
+        VERSION,
         sources.name(),
         fingerprint(sources),
     );
-    if is_without_advisories {
-        page += WITHOUT_ADVISORIES;
-    }
+    page += caveat;
     page += COLUMNS;
     for job in jobs {
         let is_current = |record: &Record| match record.outcome {
             Outcome::Passed => record.covers(job, sources),
             Outcome::Failed | Outcome::TimedOut => record.sources.code == sources.code,
         };
-        page += &row(job.part, results.get(job.part.name).filter(is_current).as_ref());
+        page += &row(job.part.name, results.get(job.part.name).filter(is_current).as_ref(), "not run");
     }
-    page += "\n## Left to the nightly run\n\n| Part | Last passed on this machine |\n|---|---|\n";
-    let nightly = Results::named(super::NAME);
-    for part in
-        PARTS.iter().filter(|part| part.is_nightly() && jobs.iter().all(|job| job.part.name != part.name))
-    {
-        let passed = nightly.get(part.name).and_then(|record| record.last_passed);
-        let _ =
-            writeln!(page, "| {} | {} |", part.name, passed.map_or("never".into(), |sources| sources.name()));
+    page += &failures(results);
+    page += "\n## The last pass of each other part\n";
+    page += COLUMNS;
+    for job in rest {
+        page += &row(job.part.name, results.last_pass(job.part.name).as_ref(), "never");
     }
     page
 }
@@ -80,79 +73,74 @@ pub fn word(outcome: Outcome) -> &'static str {
     }
 }
 
-fn row(part: &Part, record: Option<&Record>) -> String {
-    let Some(Record { outcome, figures, command, seconds, began, sources, executable, seed, .. }) = record
-    else {
-        return format!("| {} | not run | | | | | | | |\n", part.name);
-    };
-    let executable = executable.as_deref().unwrap_or_default();
-    let (name, result, commit) = (part.name, word(*outcome), sources.name());
-    format!(
-        "| {name} | {result} | {figures} | `{command}` | {seconds} s | {began:.10} | {commit} | {executable:.12} | {seed} |\n"
-    )
+/// The counts of a record in words.
+pub fn tests(record: &Record) -> String {
+    record
+        .counts
+        .map(|counts| format!("{} passed, {} failed", counts.passed, counts.failed))
+        .unwrap_or_default()
 }
 
-/// The summary at the end of a log as a table cell, without local paths.
-pub fn figures(log: &str) -> String {
-    let mut lines = log.lines().rev().filter(|line| !line.is_empty() && !line.starts_with([' ', '|']));
-    let last = lines.next().unwrap_or_default();
-    // Interop's summary only counts checks. The line before it has the figures of the last check.
-    let text = match last.strip_prefix("interop: ").and_then(|rest| rest.split_once(": ")?.1.rsplit_once(';'))
-    {
-        Some((checks, _duration)) => format!("{checks}. Last: {}", lines.next().unwrap_or_default()),
-        // The line before it gives the age of a local advisory database.
-        None if last.starts_with("check: ") => {
-            let note = lines.find(|line| line.starts_with("advisories: "));
-            note.map_or(last.to_owned(), |note| format!("{last}; {note}"))
-        }
-        None => last.to_owned(),
-    };
-    let words = text.split_whitespace().map(|word| if word.matches('/').count() > 1 { "…" } else { word });
-    words.take(FIGURES_WORDS_MAX).collect::<Vec<_>>().join(" ").replace('|', "\\|")
+fn failures(results: &Results) -> String {
+    let rows: String = results.failures().iter().map(|record| row(&record.part, Some(record), "")).collect();
+    let head = if rows.is_empty() { "\nNo attempt has failed on this version.\n" } else { COLUMNS };
+    format!("{FAILED_ATTEMPTS}{head}{rows}")
+}
+
+fn row(name: &str, record: Option<&Record>, if_missing: &str) -> String {
+    let Some(record) = record else { return format!("| {name} | {if_missing} | | | | | | | | |\n") };
+    let Record { command, seconds, began, version, seed, .. } = record;
+    format!(
+        "| {name} | {} | {} | `{command}` | {seconds} s | {began:.10} | {version} | {} | {:.12} | {seed} |\n",
+        word(record.outcome),
+        tests(record),
+        record.sources.name(),
+        record.executable.as_deref().unwrap_or_default(),
+    )
 }
 
 #[cfg(test)]
 mod tests {
+    use super::super::parts;
     use super::*;
 
     #[test]
-    fn a_release_shows_only_the_results_of_its_sources() {
+    fn a_release_shows_the_results_of_its_sources_the_failed_attempts_and_the_last_passes() {
         let results = Results::empty("test-page");
         let sources =
             |code: &str| Sources { commit: "0123456789".into(), code: code.into(), ..Sources::default() };
-        let mut jobs = Vec::new();
         for (name, outcome, code) in [
+            ("matrix", Outcome::Failed, "old"),
             ("matrix", Outcome::Passed, "new"),
-            ("api", Outcome::Failed, "new"),
             ("ci", Outcome::Passed, "old"),
+            ("model", Outcome::Passed, "old"),
         ] {
-            let (command, began) = ("task".into(), "2026-01-02T03:04:05Z".into());
-            let executable = (name == "matrix").then(|| "a".repeat(64));
-            let record =
-                Record { outcome, command, began, executable, sources: sources(code), ..Record::default() };
-            results.put(name, record).unwrap();
-            jobs.push(Job { part: super::super::parts::find(name).unwrap(), effort: 1.0 });
+            let record = Record {
+                command: "task".into(),
+                began: "2026-01-02T03:04:05Z".into(),
+                executable: Some("a".repeat(64)),
+                sources: sources(code),
+                seed: 7,
+                ..Record::new(name, outcome)
+            };
+            results.put(record).unwrap();
         }
-        let page = release(&jobs, &results, &sources("new"), true);
+        let jobs = ["matrix", "ci", "model", "fuzz"].map(|name| Job::new(parts::find(name).unwrap(), 1.0));
+        let page = release(&jobs[..2], &jobs[2..], &results, &sources("new"), WITHOUT_ADVISORIES);
         for line in [
-            "| matrix | passed |  | `task` | 0 s | 2026-01-02 | 01234567 | aaaaaaaaaaaa | 0 |",
-            "| api | FAILED |  | `task` | 0 s | 2026-01-02 | 01234567 |  | 0 |",
+            "| matrix | passed |",
+            &format!(
+                "| matrix | FAILED |  | `task` | 0 s | 2026-01-02 | {VERSION} | 01234567 | aaaaaaaaaaaa | 7 |"
+            ),
             "| ci | not run |",
             "not checked for security advisories",
-            "| fuzz | ",
+            "| model | passed |",
+            "| fuzz | never |",
         ] {
             assert!(page.contains(line), "{line} is not in {page}");
         }
         assert!(
             nightly(&results).contains("| ci | passed |") && nightly(&results).contains("| fuzz | not run |")
         );
-    }
-
-    // Figures neither break the table nor name a local path.
-    #[test]
-    fn figures_fit_a_cell() {
-        assert_eq!(figures("x\nsim: a|b in /srv/data\n"), "sim: a\\|b in …");
-        let log = "OK 5 rounds\ninterop: crash against Fencepost: 3 of 3 checks passed; 8 s\n";
-        assert_eq!(figures(log), "3 of 3 checks passed. Last: OK 5 rounds");
     }
 }

@@ -16,7 +16,7 @@ const SEED_VARIABLES: [&str; 2] = ["FENCEPOST_SEED", "PROPTEST_RNG_SEED"];
 const SIM_SEEDS_PER_SEED: u64 = 1_000_000;
 
 /// The one part that the nightly run has only if it is named.
-const CI: &str = "ci";
+pub const CI: &str = "ci";
 
 /// The time limit of an interop part that has no row here.
 const UNLISTED_MINUTES: u64 = 60;
@@ -59,7 +59,7 @@ const LISTED: &[Part] = &[
     interop("released-docs", 30).reads_documents(),
     interop("tools-full", 15),
     interop("examples-full", 15),
-    interop("verify-full", 120),
+    interop("verify-full", 120).scaled("--percent", 100),
     interop("groups-tool", 10),
     interop("transactions-tool", 10),
     interop("delayed-requests", 15),
@@ -103,23 +103,33 @@ const LISTED: &[Part] = &[
     interop("share-kills", 30).scaled("--seconds", 600),
     interop("matrix", 45).reads_documents(),
     interop("cluster-full", 90).scaled("--rounds", 50),
+    task(
+        "cluster-newest",
+        "interop cluster-full --kafka 4.4.0",
+        60,
+        "The cluster scenarios on one release of Kafka",
+    )
+    .scaled("--rounds", 50)
+    .within("cluster-full"),
     interop("exactly-once-measured", 45).alone(),
     interop("exactly-once-full", 120).scaled("--seconds", 600).alone(),
     interop("machines", 135).scaled("--seconds", 1_800),
     interop("machines-2ms", 105).scaled("--seconds", 600),
     interop("machines-20ms", 105).scaled("--seconds", 600),
-    interop("systemd", 45).reads_documents(),
+    interop("systemd", 45).scaled("--percent", 100).reads_documents(),
     interop("systemd-short", 30).reads_documents().within("systemd"),
-    interop("kubernetes", 240).alone(),
+    interop("kubernetes", 240).scaled("--percent", 100).alone(),
     interop("kubernetes-short", 45).alone().within("kubernetes"),
-    interop("chart", 120).alone().reads_documents(),
+    interop("chart", 120).scaled("--percent", 100).alone().reads_documents(),
     interop("chart-short", 45).alone().reads_documents().within("chart"),
     interop("scrape", 10).alone(),
     interop("console", 20).alone(),
     interop("hostile", 15).alone(),
     interop("txn-commands", 30).alone(),
-    task("sim-twice", "sim", 40, "Each seed gives the same run again").scaled("--minutes", 10).computes(),
-    task("sim", "sim --once", 240, "New seeds of every scenario of the simulator")
+    task("sim-twice", "sim --seeds-min 2", 90, "Each seed gives the same run again")
+        .scaled("--minutes", 10)
+        .computes(),
+    task("sim", "sim --once --seeds-min 20", 240, "New seeds of every scenario of the simulator")
         .scaled("--minutes", 180)
         .computes(),
     interop("quick-kafka-tests", 45).within("kafka-tests"),
@@ -171,8 +181,8 @@ const LISTED: &[Part] = &[
         .scaled("--percent", 100)
         .computes(),
     interop("suites", 250).reads_documents(),
-    interop("kafka-tests", 250),
-    interop("streams-tests", 250),
+    interop("kafka-tests", 250).scaled("--percent", 100),
+    interop("streams-tests", 250).scaled("--percent", 100),
 ];
 
 /// One xtask command of the nightly run.
@@ -260,15 +270,25 @@ pub struct Job {
     pub part: &'static Part,
     /// Multiplies its size.
     pub effort: f64,
+    /// Further options of its command.
+    pub options: &'static str,
 }
 
 impl Job {
+    /// A job without further options.
+    pub fn new(part: &'static Part, effort: f64) -> Self {
+        Self { part, effort, options: "" }
+    }
+
     /// The arguments of xtask.
     pub fn arguments(&self) -> Vec<String> {
         let Part { name, task, scaled, .. } = self.part;
         let command = task.map_or_else(|| format!("interop {name}"), |(command, _)| command.into());
         let size = scaled.zip(self.size()).map(|((option, _), size)| format!("{option} {size}"));
-        format!("{command} {}", size.unwrap_or_default()).split_whitespace().map(String::from).collect()
+        format!("{command} {} {}", size.unwrap_or_default(), self.options)
+            .split_whitespace()
+            .map(String::from)
+            .collect()
     }
 
     /// The arguments that give it the seed of the run. The Rust tests read [`SEED_VARIABLES`], and other tasks choose nothing.
@@ -306,7 +326,7 @@ mod tests {
     use super::*;
 
     fn job(name: &str, effort: f64) -> Job {
-        Job { part: find(name).unwrap(), effort }
+        Job::new(find(name).unwrap(), effort)
     }
 
     fn is_nightly(task: &str, name: &str) -> bool {

@@ -1,14 +1,20 @@
-//! The latest result of each part, as one JSON file. The pages are made from these.
+//! The last pass of each part and its failed attempts, in one file with a line of JSON for each. The pages are made from these.
 
 use std::fs;
-use std::path::PathBuf;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, MutexGuard};
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
 
 use super::parts::Job;
-use crate::sources::Sources;
+use crate::sources::{self, Sources};
+use crate::summary::Counts;
 use crate::workspace;
+
+/// The version that is being tested.
+pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// How a part ended.
 #[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Eq, Serialize)]
@@ -16,7 +22,7 @@ use crate::workspace;
 pub enum Outcome {
     /// It exited with 0.
     Passed,
-    /// It exited with another code, or did not start.
+    /// It exited with another code, did not start, or skipped all of its tests.
     #[default]
     Failed,
     /// It was killed at its time limit.
@@ -26,14 +32,18 @@ pub enum Outcome {
 /// One run of one part.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 pub struct Record {
+    /// The name of the part.
+    pub part: String,
+    /// The version of Fencepost.
+    pub version: String,
     /// How it ended.
     pub outcome: Outcome,
     /// The arguments of xtask, with the seed.
     pub command: String,
     /// The value of its scaled option.
     pub size: Option<u32>,
-    /// The closing lines of its log.
-    pub figures: String,
+    /// What the task counted, if it came to its summary.
+    pub counts: Option<Counts>,
     /// Wall-clock time.
     pub seconds: u64,
     /// When it began, in UTC and ISO 8601.
@@ -44,11 +54,18 @@ pub struct Record {
     pub sources: Sources,
     /// The SHA-256 of the broker that it was given.
     pub executable: Option<String>,
-    /// The sources on which this part has last passed, in this run or an earlier one.
-    pub last_passed: Option<Sources>,
+    /// For a failure, whether the part has since passed with the same seed.
+    pub is_settled: bool,
+    /// For a failure, the last lines of the log. The whole log is lost with the build directory.
+    pub log_end: Vec<String>,
 }
 
 impl Record {
+    /// A run of `part` on this version.
+    pub fn new(part: &str, outcome: Outcome) -> Self {
+        Self { part: part.into(), version: VERSION.into(), outcome, ..Self::default() }
+    }
+
     /// Whether it shows all that `job` would show on `sources`.
     pub fn covers(&self, job: &Job, sources: &Sources) -> bool {
         self.outcome == Outcome::Passed
@@ -59,49 +76,115 @@ impl Record {
 }
 
 /// The records of one kind of run.
-pub struct Results(PathBuf);
+pub struct Results {
+    file: PathBuf,
+    logs: PathBuf,
+    /// The oldest comes first.
+    records: Mutex<Vec<Record>>,
+}
 
 impl Results {
-    /// Those with this name, below the build directory.
-    pub fn named(name: &str) -> Self {
-        Self(workspace::target_dir().join("xtask/results").join(name))
+    /// The results with this name, below the build directory.
+    pub fn named(name: &str) -> Result<Self> {
+        Self::open(folder(name).join("results.jsonl"), folder(name))
     }
 
-    /// The latest record of `part`. One that cannot be read counts as none.
+    /// The results that are committed. Only their logs are below the build directory.
+    pub fn committed(name: &str) -> Result<Self> {
+        Self::open(workspace::root().join(sources::RESULTS), folder(name))
+    }
+
+    fn open(file: PathBuf, logs: PathBuf) -> Result<Self> {
+        fs::create_dir_all(&logs)?;
+        Ok(Self { records: Mutex::new(read(&file)?), file, logs })
+    }
+
+    /// Adds a record. A pass replaces the part's last pass, and settles its failures with the same seed.
+    pub fn put(&self, record: Record) -> Result<()> {
+        let _writing = workspace::lock("results")?;
+        // Another process may have added records.
+        let mut records = read(&self.file)?;
+        if record.outcome == Outcome::Passed {
+            records.retain(|old| old.part != record.part || old.outcome != Outcome::Passed);
+            for failure in records.iter_mut().filter(|old| old.part == record.part) {
+                failure.is_settled |= failure.seed == record.seed;
+            }
+        }
+        // The page of an earlier release lists its own failures.
+        records.retain(|old| !old.is_settled || old.version == VERSION);
+        records.push(record);
+        let lines = records.iter().map(serde_json::to_string).collect::<Result<Vec<_>, _>>()?;
+        let draft = self.file.with_extension("jsonl.new");
+        fs::write(&draft, lines.join("\n") + "\n")?;
+        fs::rename(draft, &self.file)?;
+        *self.records() = records;
+        Ok(())
+    }
+
+    /// The latest record of `part`.
     pub fn get(&self, part: &str) -> Option<Record> {
-        serde_json::from_slice(&fs::read(self.path(part)).ok()?).ok()
+        self.latest(part, |_| true)
     }
 
-    /// Replaces the record of `part`.
-    pub fn put(&self, part: &str, mut record: Record) -> Result<()> {
-        record.last_passed = match record.outcome {
-            Outcome::Passed => Some(record.sources.clone()),
-            Outcome::Failed | Outcome::TimedOut => self.get(part).and_then(|earlier| earlier.last_passed),
-        };
-        fs::create_dir_all(&self.0)?;
-        Ok(fs::write(self.path(part), serde_json::to_vec_pretty(&record)?)?)
+    /// The last pass of `part`, on any version.
+    pub fn last_pass(&self, part: &str) -> Option<Record> {
+        self.latest(part, |record| record.outcome == Outcome::Passed)
     }
 
-    /// Whether the latest record [covers](Record::covers) `job`.
+    /// The latest failure of `part` whose seed has not passed since.
+    pub fn open_failure(&self, part: &str) -> Option<Record> {
+        self.latest(part, |record| record.outcome != Outcome::Passed && !record.is_settled)
+    }
+
+    /// The last pass of `part`, unless a failure is open.
+    pub fn valid_pass(&self, part: &str) -> Option<Record> {
+        self.last_pass(part).filter(|_| self.open_failure(part).is_none())
+    }
+
+    /// Whether a valid pass [covers](Record::covers) `job`.
     pub fn has_passed(&self, job: &Job, sources: &Sources) -> bool {
-        self.get(job.part.name).is_some_and(|record| record.covers(job, sources))
+        self.valid_pass(job.part.name).is_some_and(|record| record.covers(job, sources))
+    }
+
+    /// Every failed attempt of this version.
+    pub fn failures(&self) -> Vec<Record> {
+        let is_listed = |record: &&Record| record.outcome != Outcome::Passed && record.version == VERSION;
+        self.records().iter().filter(is_listed).cloned().collect()
     }
 
     /// Where the output of `part` goes.
-    pub fn log(&self, part: &str) -> Result<PathBuf> {
-        fs::create_dir_all(&self.0)?;
-        Ok(self.path(part).with_extension("log"))
+    pub fn log(&self, part: &str) -> PathBuf {
+        self.logs.join(format!("{part}.log"))
     }
 
-    fn path(&self, part: &str) -> PathBuf {
-        self.0.join(format!("{part}.json"))
+    fn latest(&self, part: &str, is_wanted: impl Fn(&Record) -> bool) -> Option<Record> {
+        self.records().iter().rfind(|record| record.part == part && is_wanted(record)).cloned()
     }
+
+    fn records(&self) -> MutexGuard<'_, Vec<Record>> {
+        self.records.lock().expect("no part panics")
+    }
+}
+
+fn folder(name: &str) -> PathBuf {
+    workspace::target_dir().join("xtask/results").join(name)
+}
+
+/// A damaged file is an error, because to start afresh would forget its failures.
+fn read(file: &Path) -> Result<Vec<Record>> {
+    let name = || file.display().to_string();
+    let text = match fs::read_to_string(file) {
+        Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
+        text => text.with_context(name)?,
+    };
+    serde_json::Deserializer::from_str(&text).into_iter().map(|record| record.with_context(name)).collect()
 }
 
 #[cfg(test)]
 impl Results {
     pub fn empty(test: &str) -> Self {
-        Self(workspace::scratch(test).unwrap())
+        let folder = workspace::scratch(test).unwrap();
+        Self::open(folder.join("results.jsonl"), folder).unwrap()
     }
 }
 
@@ -116,7 +199,7 @@ mod tests {
 
     #[test]
     fn a_result_counts_for_the_same_code_and_no_larger_size() {
-        let job = |name, effort| Job { part: parts::find(name).unwrap(), effort };
+        let job = |name, effort| Job::new(parts::find(name).unwrap(), effort);
         let record = Record {
             outcome: Outcome::Passed,
             size: Some(10),
@@ -134,12 +217,36 @@ mod tests {
     }
 
     #[test]
-    fn a_failure_keeps_the_last_pass() {
-        let results = Results::empty("test-results");
-        for (outcome, code) in [(Outcome::Passed, "a"), (Outcome::Failed, "b"), (Outcome::TimedOut, "c")] {
-            results.put("sim", Record { outcome, sources: sources(code, ""), ..Record::default() }).unwrap();
+    fn only_a_pass_with_its_seed_settles_a_failure() {
+        let results = Results::empty("test-results-seed");
+        let attempts =
+            [(Outcome::Passed, 1), (Outcome::TimedOut, 2), (Outcome::Passed, 3), (Outcome::Passed, 2)];
+        let valid = attempts.map(|(outcome, seed)| {
+            results.put(Record { seed, ..Record::new("sim", outcome) }).unwrap();
+            results.valid_pass("sim").is_some()
+        });
+        assert_eq!(valid, [true, false, false, true]);
+        assert_eq!(results.failures().len(), 1);
+    }
+
+    #[test]
+    fn the_file_carries_passes_and_open_failures_to_another_machine_and_version() {
+        let results = Results::empty("test-results-file");
+        for (outcome, seed) in [(Outcome::Failed, 1), (Outcome::Passed, 1), (Outcome::Failed, 2)] {
+            results.put(Record { seed, version: "0.0.1".into(), ..Record::new("sim", outcome) }).unwrap();
         }
-        let record = results.get("sim").unwrap();
-        assert_eq!((record.outcome, record.last_passed.unwrap().code), (Outcome::TimedOut, "a".into()));
+        let later = Results::open(results.file, results.logs.join("elsewhere")).unwrap();
+        assert_eq!(later.last_pass("sim").unwrap().seed, 1);
+        assert_eq!(later.open_failure("sim").unwrap().seed, 2);
+        assert_eq!(later.records().len(), 2);
+        assert!(later.failures().is_empty());
+    }
+
+    #[test]
+    fn a_damaged_file_is_refused() {
+        let results = Results::empty("test-results-damaged");
+        fs::write(&results.file, "<<<<<<<").unwrap();
+        assert!(results.put(Record::default()).is_err());
+        read(&workspace::root().join(sources::RESULTS)).unwrap();
     }
 }

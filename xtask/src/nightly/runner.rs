@@ -15,7 +15,11 @@ use super::page;
 use super::parts::Job;
 use super::results::{Outcome, Record, Results};
 use crate::sources::Sources;
-use crate::{check, dist, process, tools};
+use crate::{check, dist, process, seed, sim, summary, tools, workspace};
+
+/// How much of a failed attempt's log goes into its record.
+const LOG_END_LINES_MAX: usize = 100;
+const LOG_LINE_CHARS_MAX: usize = 240;
 
 /// What all parts of a run have in common.
 pub struct Runner<'a> {
@@ -29,8 +33,8 @@ pub struct Runner<'a> {
     pub executable: Option<PathBuf>,
     /// Where the results go.
     pub results: &'a Results,
-    /// The seed of all random choices.
-    pub seed: u32,
+    /// The seed of all random choices. Without it, a part gets the seed of its open failure, or else a new one.
+    pub seed: Option<u32>,
     /// How many parts that mostly wait run at once.
     pub lanes: usize,
     /// No part starts after this.
@@ -72,9 +76,15 @@ impl Runner<'_> {
     }
 
     fn part(&self, job: &Job) -> Result<Outcome> {
-        let (name, seed) = (job.part.name, self.seed);
-        let (arguments, log) =
-            ([job.arguments(), job.seed_arguments(seed)].concat(), self.results.log(name)?);
+        let name = job.part.name;
+        let failed_seed = self.results.open_failure(name).map(|failure| failure.seed);
+        let seed = self.seed.or(failed_seed).unwrap_or_else(seed::draw);
+        let mut arguments = [job.arguments(), job.seed_arguments(seed)].concat();
+        if arguments[0] == "sim" {
+            let failures = self.results.failures().into_iter().chain(self.results.open_failure(name));
+            arguments.extend(sim::replays(failures.filter(|it| it.part == name).flat_map(|it| it.log_end)));
+        }
+        let log = self.results.log(name);
         let executable = self.executable.as_deref().filter(|_| job.part.starts_broker());
         let mut record = Record {
             command: arguments.join(" "),
@@ -83,7 +93,7 @@ impl Runner<'_> {
             seed,
             sources: self.sources.clone(),
             executable: executable.map(sha256).transpose()?,
-            ..Record::default()
+            ..Record::new(name, Outcome::Failed)
         };
         println!("{name}: started `cargo xtask {}`, log in {}", record.command, log.display());
         let mut command = tools::command("nice");
@@ -91,25 +101,45 @@ impl Runner<'_> {
         // These would let a part pass on another executable, or on a part of its subject.
         command.env_remove(dist::GIVEN).env_remove(check::API_CRATES);
         command.current_dir(self.tree).envs(executable.map(|path| (dist::GIVEN, path)));
-        if self.tree != crate::workspace::root() {
+        if self.tree != workspace::root() {
             command.env_remove("CARGO_TARGET_DIR");
         }
         command.envs(job.variables(seed));
         let file = File::create(&log)?;
         command.env("PYTHONUNBUFFERED", "1").stdout(file.try_clone()?).stderr(file);
+        let counts = log.with_extension("counts");
+        fs::write(&counts, "")?;
+        command.env(summary::COUNTS_FILE, &counts);
         let began = Instant::now();
-        record.outcome = match process::run_in_group(&mut command, job.limit())? {
-            Some(status) if status.success() => Outcome::Passed,
+        let status = process::run_in_group(&mut command, job.limit())?;
+        record.seconds = began.elapsed().as_secs();
+        record.counts = serde_json::from_slice(&fs::read(counts)?).ok();
+        // pytest succeeds even if it skips every test, as it may on a machine without root.
+        let is_skipped =
+            record.command.starts_with("interop") && record.counts.is_none_or(|counts| counts.passed == 0);
+        let outcome = match status {
+            Some(status) if status.success() && !is_skipped => Outcome::Passed,
             Some(_) => Outcome::Failed,
             None => Outcome::TimedOut,
         };
-        record.seconds = began.elapsed().as_secs();
-        record.figures = page::figures(&String::from_utf8_lossy(&fs::read(log)?));
-        println!("{name}: {} after {} s. {}", page::word(record.outcome), record.seconds, record.figures);
-        let outcome = record.outcome;
-        self.results.put(name, record)?;
+        record.outcome = outcome;
+        println!("{name}: {} after {} s. {}", page::word(outcome), record.seconds, page::tests(&record));
+        if outcome != Outcome::Passed {
+            record.log_end = keep(&log, &record.began)?;
+        }
+        self.results.put(record)?;
         (self.report)().map(|()| outcome)
     }
+}
+
+/// Copies the log of a failure to where the next attempt does not overwrite it. Returns its last lines, without this checkout's path.
+fn keep(log: &Path, began: &str) -> Result<Vec<String>> {
+    let kept = log.with_extension(format!("{}.log", began.replace(':', "")));
+    fs::copy(log, &kept)?;
+    println!("the log stays in {}", kept.display());
+    let text = String::from_utf8_lossy(&fs::read(log)?).replace(&*workspace::root().to_string_lossy(), ".");
+    let left_out = text.lines().count().saturating_sub(LOG_END_LINES_MAX);
+    Ok(text.lines().skip(left_out).map(|line| line.chars().take(LOG_LINE_CHARS_MAX).collect()).collect())
 }
 
 /// The time in UTC, in a form that sorts.
@@ -130,29 +160,44 @@ mod tests {
 
     use super::super::parts;
     use super::*;
-    use crate::workspace;
 
-    /// Runs the named parts with an xtask whose `crash` fails. Returns what has ended, and the results.
+    /// Stands in for xtask. Its `crash` fails with seed 7 until there is a file `fixed`, and its `trim` skips every test.
+    const XTASK: &str = r#"#!/bin/sh
+echo "$* on ${FENCEPOST_DIST##*/}"
+[ "$2" = trim ] && passed=0 || passed=3
+echo '{"passed":'$passed',"failed":0}' > "$FENCEPOST_COUNTS_FILE"
+[ "$2 $6" != "crash 7" ] || [ -e fixed ]
+"#;
+
+    /// Returns what has ended, and the results.
     fn run(test: &str, names: &[&str], keeps_going: bool) -> (Vec<(&'static str, bool)>, Results) {
-        let (tree, results) = (workspace::scratch(test).unwrap(), Results::empty(&format!("{test}/results")));
-        let xtask = tree.join("xtask");
-        fs::write(&xtask, "#!/bin/sh\necho \"$* on ${FENCEPOST_DIST##*/}\"\n[ \"$2\" != crash ]\n").unwrap();
+        let results = Results::empty(test);
+        (run_with(&results, names, Some(7), keeps_going), results)
+    }
+
+    fn run_with(
+        results: &Results,
+        names: &[&str],
+        seed: Option<u32>,
+        keeps_going: bool,
+    ) -> Vec<(&'static str, bool)> {
+        let xtask = results.log("any").with_file_name("xtask");
+        fs::write(&xtask, XTASK).unwrap();
         fs::set_permissions(&xtask, fs::Permissions::from_mode(0o755)).unwrap();
         let runner = Runner {
             xtask: &xtask,
-            tree: &tree,
+            tree: xtask.parent().unwrap(),
             sources: &Sources::default(),
             executable: Some(xtask.clone()),
-            results: &results,
-            seed: 7,
+            results,
+            seed,
             lanes: 1,
             deadline: None,
             keeps_going,
             report: &|| Ok(()),
         };
-        let jobs: Vec<_> =
-            names.iter().map(|name| Job { part: parts::find(name).unwrap(), effort: 0.5 }).collect();
-        (runner.run(&jobs), results)
+        let jobs: Vec<_> = names.iter().map(|name| Job::new(parts::find(name).unwrap(), 0.5)).collect();
+        runner.run(&jobs)
     }
 
     #[test]
@@ -160,7 +205,7 @@ mod tests {
         let (ended, results) = run("test-runner-part", &["power"], false);
         let record = results.get("power").unwrap();
         assert_eq!(
-            (ended, &*record.figures),
+            (ended, fs::read_to_string(results.log("power")).unwrap().trim()),
             (vec![("power", true)], "interop power --rounds 20 --seed 7 on xtask")
         );
         assert_eq!((record.size, record.executable.unwrap().len()), (Some(20), 64));
@@ -173,5 +218,25 @@ mod tests {
         assert_eq!(ended, [("power", true), ("crash", false)]);
         assert_eq!(results.get("crash").unwrap().outcome, Outcome::Failed);
         assert_eq!(run("test-runner-go", &names, true).0.last(), Some(&("hanging", true)));
+    }
+
+    #[test]
+    fn a_failed_part_runs_again_with_its_seed_and_its_log_stays() {
+        let (_, results) = run("test-runner-again", &["crash"], false);
+        assert_eq!(run_with(&results, &["crash"], None, false), [("crash", false)]);
+        fs::write(results.log("crash").with_file_name("fixed"), "").unwrap();
+        run_with(&results, &["crash"], None, false);
+        assert_eq!(results.valid_pass("crash").unwrap().seed, 7);
+        let failures = results.failures();
+        assert_eq!(failures.len(), 2);
+        assert_eq!(failures[0].log_end, ["interop crash --rounds 10 --seed 7 on xtask"]);
+        assert!(results.log(&format!("crash.{}", failures[0].began.replace(':', ""))).exists());
+    }
+
+    #[test]
+    fn tests_are_counted_and_a_part_that_skips_all_fails() {
+        let (ended, results) = run("test-runner-counts", &["power", "trim"], false);
+        assert_eq!(ended, [("power", true), ("trim", false)]);
+        assert_eq!(page::tests(&results.get("power").unwrap()), "3 passed, 0 failed");
     }
 }

@@ -6,10 +6,10 @@ use std::path::Path;
 use anyhow::Result;
 
 use crate::nightly::page;
+use crate::nightly::results::VERSION;
 use crate::sources::Sources;
 use crate::{codegen, tools, workspace};
 
-const VERSION: &str = env!("CARGO_PKG_VERSION");
 const CONSUMER: &str = "testing/consumer/src/lib.rs";
 
 /// What the version offers and writes is recorded once, because users may have it by the next run. Its commit and results are replaced.
@@ -55,6 +55,7 @@ fn is_recorded(folder: &Path, sources: &Sources, checks: &str) -> bool {
     let [recorded, commit] =
         ["checks.md", "commit"].map(|name| fs::read_to_string(folder.join(name)).unwrap_or_default());
     recorded.contains(&page::fingerprint(sources))
+        && recorded.split(page::FAILED_ATTEMPTS).nth(1) == checks.split(page::FAILED_ATTEMPTS).nth(1)
         && (checks.contains(page::WITHOUT_ADVISORIES) || !recorded.contains(page::WITHOUT_ADVISORIES))
         && tools::run(tools::command("git").args([
             "merge-base",
