@@ -59,7 +59,7 @@ def section(suites):
         'toxiproxy. librdkafka runs in full mode with its test timeouts tripled.', '',
         "A fourth suite, `%s`, runs franz-go's tests with `KGO_TEST_RF=3` on three brokers under a controller of Apache Kafka 4.4.0." % CLUSTER,
         'On Fencepost, %d pass.' % len(kept(CLUSTER, 'fencepost')), '',
-        'Differences:' if told else 'There is no difference.', '', *told, *([''] if told else []),
+        'Differences:' if told else 'Each test that passes on one of the two brokers also passes on the other.', '', *told, *([''] if told else []),
         'Tests excluded on both brokers, with what they require:', '', *neither, '', END])
 
 
