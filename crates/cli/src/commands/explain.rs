@@ -7,7 +7,7 @@ use fencepost_client::types::ErrorCode;
 use fencepost_events::reference::{self, Page};
 use fencepost_events::{ClusterEvent, Kind, Level};
 
-use super::guides::ADVICE;
+use super::guides::{ADVICE, about_kip};
 use crate::prelude::*;
 use crate::{page, terminal};
 
@@ -115,9 +115,11 @@ fn simplified(name: &str) -> String {
 }
 
 fn unknown(name: &str) -> Failure {
-    Failure::usage(format!("there is no error code or event `{name}`"))
-        .hint("`fencepost explain` lists them all")
-        .suggest(similar(name, pages().map(|page| page.name)))
+    let failure = Failure::usage(format!("there is no error code or event `{name}`"));
+    if let Some(topic) = about_kip(name) {
+        return failure.hint(format!("`fencepost help {topic}` describes it"));
+    }
+    failure.hint("`fencepost explain` lists them all").suggest(similar(name, pages().map(|page| page.name)))
 }
 
 fn explanation(page: Page) -> Explanation {

@@ -11,6 +11,7 @@ pub(super) static ADVICE: &str = page!("advice");
 static BACKUP: &str = page!("backup");
 static CLI: &str = page!("cli");
 static CONSOLE: &str = page!("console");
+static EXACTLY_ONCE: &str = page!("exactly-once");
 static GUARANTEES: &str = page!("guarantees");
 static HANGING: &str = page!("design/hanging");
 static INSTALL: &str = page!("install");
@@ -24,7 +25,7 @@ static PAGES: &[(&str, &str)] = &[
     ("install", INSTALL),
     ("kubernetes", page!("kubernetes")),
     ("first-steps", page!("first-steps")),
-    ("exactly-once", page!("exactly-once")),
+    ("exactly-once", EXACTLY_ONCE),
     ("guarantees", GUARANTEES),
     ("cli", CLI),
     ("decoding", page!("decoding")),
@@ -123,6 +124,13 @@ pub(super) fn text(name: &str) -> Option<String> {
         text += body;
     }
     Some(text)
+}
+
+/// The topic that describes a KIP or a ticket of Kafka, such as `KIP-1228`.
+pub(super) fn about_kip(name: &str) -> Option<&'static str> {
+    let name = name.to_uppercase();
+    let is_kip = name.starts_with("KIP-") || name.starts_with("KAFKA-");
+    (is_kip && EXACTLY_ONCE.contains(&format!("\n| {name} |"))).then_some("exactly-once")
 }
 
 #[cfg(test)]

@@ -54,7 +54,7 @@ impl Program for Help {
 
     fn run(self, session: &Session) -> Result<(), Failure> {
         let name = self.topic.join(" ");
-        if let Some(text) = guide(session, name.trim_end_matches(".md")) {
+        if let Some(text) = guide(session, guides::about_kip(&name).unwrap_or(name.trim_end_matches(".md"))) {
             if self.markdown {
                 return session.write(text.as_bytes());
             }

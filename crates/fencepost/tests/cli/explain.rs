@@ -34,6 +34,9 @@ fn a_code_is_found_by_any_of_its_names() {
     }
     run("explain PRODUCER_FENCD").fails(2, "PRODUCER_FENCED");
     run("explain 9999").fails(2, "lists them all");
+    run("explain KAFKA-20785").fails(2, "help exactly-once");
+    run("explain KIP-122").fails(2, "lists them all");
+    assert!(run("help kip-1228").ok().contains("late marker"));
 }
 
 /// The Rust code below `path`, without tests.
