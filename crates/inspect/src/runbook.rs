@@ -25,14 +25,15 @@ impl Inspector {
             Verdict::Ongoing if it.timeout_left_ms.is_none() => step(
                 "transaction-without-a-timeout",
                 "Transaction without a timeout",
-                "It never times out, and a checkpoint may have prepared it. Restore its job, or commit it. Fencing loses its records, \
-                 and Flink does not write them again.",
+                "It never times out, and a checkpoint may have prepared it. Restore its job. Commit it only if the last \
+                 completed checkpoint has prepared it. Fencing loses its records, and Flink does not write them again.",
                 vec![on_id("describe"), records, on_id("commit")],
             ),
             Verdict::Ongoing if it.is_producer_gone() => step(
                 "producer-gone",
                 "Producer gone",
-                "Its connections are closed. Restart the application with the same id, or fence it to abort now, unless it is Flink.",
+                "Its connections are closed. Restart the application with the same id, or fence it to abort now. \
+                 Do not fence a Flink job: it would lose the output that a checkpoint has prepared.",
                 vec![on_id("describe"), on_id("fence")],
             ),
             Verdict::Ongoing => step(

@@ -35,7 +35,10 @@ pub(super) async fn abort(visit: &Visit) -> Result<Reply> {
             @if live.timeout_left_ms.is_some() {
                 p { "Fencing the producer aborts the whole transaction, but Flink then loses the output that a checkpoint has prepared." }
             } @else {
-                p { "It never times out, so restore its job or commit it. Fencing Flink loses the output that a checkpoint has prepared." }
+                p {
+                    "It never times out, so restore its job. Commit it only if the last completed checkpoint has prepared it. "
+                    "Fencing Flink loses the output that a checkpoint has prepared."
+                }
             }
         }
         form method="post" action="abort" {

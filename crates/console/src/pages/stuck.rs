@@ -93,7 +93,7 @@ pub(super) async fn partition(visit: &Visit) -> Result<Reply> {
 
 fn held(visit: &Visit, it: &HeldPartition, now_ms: i64) -> Markup {
     let ((tone, title), step) = (verdict(it.holder.verdict), &it.next_step);
-    // The step for a transaction without a timeout advises against fencing, so only the page of its id offers that.
+    // The step for a transaction without a timeout advises against any abort, so only the page of its id offers to fence it.
     let may_be_prepared = it.holder.verdict == Verdict::Ongoing && it.holder.timeout_left_ms.is_none();
     let to_fence =
         it.holder.transactional_id.as_deref().filter(|_| it.holder.fencing_helps() && !may_be_prepared);
@@ -121,7 +121,7 @@ fn held(visit: &Visit, it: &HeldPartition, now_ms: i64) -> Markup {
                 h2 { "Runbook: " (step.title) }
                 p { (step.advice) }
                 @for line in &step.commands { (command(line)) }
-                div.tools { (fence_button(visit, to_fence)) (abort_button(visit, &it.holder)) }
+                div.tools { (fence_button(visit, to_fence)) @if !may_be_prepared { (abort_button(visit, &it.holder)) } }
                 small { "The whole runbook: " code { "fencepost help runbook" } }
             }
         }

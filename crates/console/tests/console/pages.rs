@@ -56,6 +56,20 @@ fn the_brokers_own_finding_reaches_the_console() {
 }
 
 #[test]
+fn a_transaction_that_may_be_prepared_has_no_button_that_aborts() {
+    let with_buttons = builder().set("fencepost.console.access", "read-write");
+    let site = Site::of(with_buttons.set("fencepost.transaction.never.expire.prefixes", "sink-"));
+    let mut sink = site.producer("sink-1");
+    let mut plain = site.producer("plain");
+    write(&mut sink, &orders(0), "v");
+    write(&mut plain, &orders(1), "v");
+    site.page("partition?topic=orders&partition=0")
+        .has(&["Commit it only if"])
+        .lacks("Abort in this partition");
+    site.page("partition?topic=orders&partition=1").has(&["Abort in this partition"]);
+}
+
+#[test]
 fn advice_names_the_mistake_and_its_remedy() {
     let site = Site::of(builder());
     let mut slow = site.producer("slow");
