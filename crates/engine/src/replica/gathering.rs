@@ -16,8 +16,11 @@ use fencepost_types::Nanos;
 const WINDOW_NS_MIN: u64 = 150_000;
 /// One stalled sync must not cause a long wait.
 const WINDOW_NS_MAX: u64 = 5_000_000;
-/// How many of the last 16 windows must have brought the expected requests. Independent producers seldom reach that.
-const HITS_MIN: u32 = 14;
+/// Commits begin to wait once this many of the last 16 windows have brought the expected requests. Independent producers seldom
+/// reach that.
+const HITS_TO_BEGIN: u32 = 14;
+/// They go on while this many have. A busy processor makes the same producer miss some windows, and so does each end of a transaction.
+const HITS_TO_GO_ON: u32 = 8;
 
 #[derive(Default)]
 pub(super) struct Gathering {
@@ -32,6 +35,7 @@ pub(super) struct Gathering {
     window_end: Nanos,
     /// One bit for each recent window, set if its requests came. The lowest is that of the newest.
     hits: u16,
+    is_worth_waiting: bool,
 }
 
 impl Gathering {
@@ -50,7 +54,7 @@ impl Gathering {
 
     /// Notes that a commit begins, unless it should wait. Returns whether it begins.
     pub(super) fn try_begin(&mut self, now: Nanos) -> bool {
-        let is_promising = self.expected > 0 && now < self.window_end && self.hits.count_ones() >= HITS_MIN;
+        let is_promising = self.expected > 0 && now < self.window_end && self.is_worth_waiting;
         if is_promising && !self.is_urgent {
             return false;
         }
@@ -66,6 +70,8 @@ impl Gathering {
         let window_ns = (now.0.saturating_sub(begun.0) / 4 * 3).min(WINDOW_NS_MAX);
         self.expected = if window_ns < WINDOW_NS_MIN { 0 } else { answered };
         self.window_end = Nanos(now.0 + window_ns);
+        let hits_min = if self.is_worth_waiting { HITS_TO_GO_ON } else { HITS_TO_BEGIN };
+        self.is_worth_waiting = self.hits.count_ones() >= hits_min;
         self.hits <<= 1;
     }
 }
@@ -89,8 +95,12 @@ mod tests {
         Nanos(count * 1_000)
     }
 
-    /// A producer keeps `depth` requests in flight. It sends one `away_us` after each response, and at most one in 20 µs.
     fn run(depth: u64, away_us: u64) -> Run {
+        run_with(depth, |_| away_us)
+    }
+
+    /// A producer keeps `depth` requests in flight. It sends one some time after each response, and at most one in 20 µs.
+    fn run_with(depth: u64, away_us_after_commit: impl Fn(usize) -> u64) -> Run {
         let mut run = Run::default();
         let mut due: Vec<u64> = (0..depth).map(|number| 20 * number).collect();
         let mut answered = 0;
@@ -100,6 +110,7 @@ mod tests {
             match run.gathering.running {
                 Some((begun, taken)) if now.0 - begun.0 >= us(SYNC_US).0 => {
                     run.gathering.end(|| now);
+                    let away_us = away_us_after_commit(run.commits);
                     due.extend((0..taken as u64).map(|number| run.end_us + away_us + 20 * number));
                     answered += taken;
                     run.commits += 1;
@@ -119,6 +130,19 @@ mod tests {
         let Run { commits, end_us, .. } = run(5, 100);
         assert!(commits <= REQUESTS / 5 + 10, "{commits}");
         assert!(end_us < commits as u64 * (SYNC_US + 200), "{end_us}");
+    }
+
+    #[test]
+    fn commits_keep_waiting_for_a_producer_that_is_sometimes_late() {
+        let Run { commits, .. } =
+            run_with(5, |commit| if commit > 20 && commit % 5 == 0 { 800 } else { 100 });
+        assert!(commits <= REQUESTS / 5 * 13 / 10, "{commits}");
+    }
+
+    #[test]
+    fn commits_stop_waiting_for_a_producer_that_stays_late() {
+        let Run { waited_us, .. } = run_with(5, |commit| if commit < 20 { 100 } else { 900 });
+        assert!(waited_us < 10 * SYNC_US, "{waited_us}");
     }
 
     #[test]
