@@ -10,6 +10,7 @@ use std::thread;
 use std::time::Instant;
 
 use anyhow::{Context, Result};
+use regex::Regex;
 
 use super::page;
 use super::parts::Job;
@@ -138,8 +139,16 @@ fn keep(log: &Path, began: &str) -> Result<Vec<String>> {
     fs::copy(log, &kept)?;
     println!("the log stays in {}", kept.display());
     let text = String::from_utf8_lossy(&fs::read(log)?).replace(&*workspace::root().to_string_lossy(), ".");
+    let text = without_this_machine(&text);
     let left_out = text.lines().count().saturating_sub(LOG_END_LINES_MAX);
     Ok(text.lines().skip(left_out).map(|line| line.chars().take(LOG_LINE_CHARS_MAX).collect()).collect())
+}
+
+/// The record is committed, so it names no directory of this machine, and no host in a URL.
+fn without_this_machine(text: &str) -> String {
+    let hosts = Regex::new(r"(https?://)[^/\s]+").expect("the pattern is valid");
+    let directories = Regex::new(r#"(^|[\s"'`=(:\[])/([\w.@+-]+/)+"#).expect("the pattern is valid");
+    directories.replace_all(&hosts.replace_all(text, "${1}…"), "${1}…/").into_owned()
 }
 
 /// The time in UTC, in a form that sorts.
@@ -231,6 +240,16 @@ echo '{"passed":'$passed',"failed":0}' > "$FENCEPOST_COUNTS_FILE"
         assert_eq!(failures.len(), 2);
         assert_eq!(failures[0].log_end, ["interop crash --rounds 10 --seed 7 on xtask"]);
         assert!(results.log(&format!("crash.{}", failures[0].began.replace(':', ""))).exists());
+    }
+
+    #[test]
+    fn a_kept_log_names_no_directory_and_no_host() {
+        assert_eq!(
+            without_this_machine(
+                "/usr/bin/mvn: https://me:key@cache.example:8443/a/b.jar to '/home/me/b.jar' in ./src/a.rs"
+            ),
+            "…/mvn: https://…/a/b.jar to '…/b.jar' in ./src/a.rs"
+        );
     }
 
     #[test]

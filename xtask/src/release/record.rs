@@ -70,7 +70,8 @@ fn is_recorded(folder: &Path, sources: &Sources, checks: &str) -> bool {
 fn with_import(program: &str, version: &str) -> String {
     let module = version.replace(['.', '-'], "_");
     let import = format!("#[path = \"../../releases/{version}/names.rs\"]\nmod release_{module};\n");
-    if program.contains(&import) { program.into() } else { format!("{program}{import}") }
+    // Without the empty line, rustfmt would want 0.10.0 before 0.9.1.
+    if program.contains(&import) { program.into() } else { format!("{program}\n{import}") }
 }
 
 #[cfg(test)]
@@ -92,6 +93,9 @@ mod tests {
     fn a_release_is_imported_once() {
         let program = fs::read_to_string(workspace::root().join(CONSUMER)).unwrap();
         assert_eq!(with_import(&program, "0.1.0-preview"), program);
-        assert!(with_import(&program, "9.0.0").ends_with("releases/9.0.0/names.rs\"]\nmod release_9_0_0;\n"));
+        assert!(
+            with_import(&program, "9.0.0")
+                .ends_with(";\n\n#[path = \"../../releases/9.0.0/names.rs\"]\nmod release_9_0_0;\n")
+        );
     }
 }
