@@ -232,6 +232,8 @@ rows! {
         has_several: bool,
         /// A bit for each of those partitions below 48.
         partitions: i64,
+        /// The higher ones, in blocks: a multiple of 64, and a bit for each partition from there.
+        high_partitions: Vec<(i32, u64)>,
         /// When it first sent any.
         first_at_ms: i64,
         /// When it last did.

@@ -17,15 +17,18 @@
 
 extern crate alloc;
 
+mod connect;
 mod facts;
 mod finding;
 mod names;
 mod notes;
+mod partitions;
 mod recent;
 mod rules;
 mod silence;
 mod wire;
 
+pub use connect::ConnectClient;
 pub use facts::{
     Broker, Committer, Facts, Link, Lookup, Producer, Reader, Refusal, Subscriber, Takeover, TransactionLog,
     Unfenced, Who,

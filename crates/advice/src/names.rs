@@ -3,14 +3,13 @@
 use alloc::format;
 use alloc::string::String;
 
+use crate::connect::ConnectClient;
 use crate::facts::Who;
 
 /// Client ids that a library gives to all of its clients.
 const DEFAULT_IDS: [&str; 4] = ["rdkafka", "sarama", "kgo", "kafkajs"];
 /// The same, followed by a version or a counter.
 const DEFAULT_PREFIXES: [&str; 3] = ["aiokafka-", "kafka-python-", "consumer-null-"];
-/// Streams' restore consumers and Connect's readers of its own topics. The framework sets their isolation level.
-const INTERNAL_READERS: [&str; 4] = ["-restore-consumer", "-configs", "-offsets", "-statuses"];
 
 impl Who {
     /// What all connections of a client have in common.
@@ -28,8 +27,7 @@ impl Who {
     }
 
     pub(crate) fn has_own_id(&self) -> bool {
-        let id = self.client_id.as_str();
-        !(id.is_empty() || DEFAULT_IDS.contains(&id) || DEFAULT_PREFIXES.iter().any(|it| id.starts_with(it)))
+        !(self.client_id.is_empty() || is_default_id(&self.client_id))
     }
 
     /// Fencepost's commands and Java's admin client look at records and move offsets on purpose.
@@ -58,9 +56,18 @@ impl Who {
         self.client_id.starts_with("connector-") || self.client_id.ends_with("-configs-leader")
     }
 
+    /// Streams' restore consumers and Connect's readers of its own topics. The framework sets their isolation level.
     pub(crate) fn is_internal_reader(&self) -> bool {
-        self.is_java() && INTERNAL_READERS.iter().any(|it| self.client_id.ends_with(it))
+        let is_of_worker = matches!(
+            ConnectClient::of(&self.client_id),
+            Some(ConnectClient::Worker | ConnectClient::MirrorWorker(_))
+        );
+        self.is_java() && (is_of_worker || self.client_id.ends_with("-restore-consumer"))
     }
+}
+
+pub(crate) fn is_default_id(client_id: &str) -> bool {
+    DEFAULT_IDS.contains(&client_id) || DEFAULT_PREFIXES.iter().any(|it| client_id.starts_with(it))
 }
 
 /// The id with `*` for each part that looks generated: a UUID, a time, a process id or a pod's suffix. `None` if it has

@@ -381,3 +381,111 @@ fn the_old_protocol_is_noted_once_for_each_library() {
     assert_eq!(found(&facts, 0), "old-protocol old-protocol");
     assert!(advise(&facts, 0, &[])[1].evidence.contains("2 transactional ids"));
 }
+
+#[test]
+fn two_ids_for_one_partition_are_found_whatever_its_number() {
+    for partition in [0, 47, 48, 63, 64, 128, 4_095, 100_000, i32::MAX] {
+        for (other, is_same) in [(partition, true), (partition ^ 1, false), (partition ^ 128, false)] {
+            let mut stage = Stage::default();
+            for (id, partition) in [("left", 1_000), ("right", 1_001), ("left", partition), ("right", other)]
+            {
+                stage.commit("producer", ["g", "", "in"], Some(id), partition);
+            }
+            let mut facts = stage.facts();
+            facts.unfenced.iter_mut().for_each(|it| it.members = 2);
+            let found = advise(&facts, stage.now_ms(), &[]).remove(0);
+            assert_eq!(found.is_guess, !is_same, "{partition} {other}");
+            assert_eq!(found.evidence.contains(&format!("partition {partition} too")), is_same);
+        }
+    }
+}
+
+/// A1. A plain commit of one partition is also never taken for that of another.
+#[test]
+fn the_partitions_of_a_note_are_bounded_and_exact() {
+    let mut stage = Stage::default();
+    for number in -1..1_000 {
+        stage.commit("producer", ["g", "", "in"], Some("x"), number * 256);
+    }
+    assert_eq!(stage.facts().unfenced[0].high_partitions.len(), 64);
+    for (partition, expected) in [(128, ""), (256, "offsets-outside-transaction?")] {
+        stage.commit("consumer", ["g", "", "in"], None, partition);
+        assert_eq!(stage.found(), expected);
+    }
+}
+
+#[test]
+fn a_timeout_is_advised_under_the_key_that_connect_reads() {
+    let producer = |id: &str, client_id: &str| Producer {
+        id: id.into(),
+        who: Arc::new(Who { client_id: client_id.into(), library: JAVA.into(), ..Who::default() }),
+        ..Producer::default()
+    };
+    let leaders = [
+        producer("connect-cluster-etl", "etl--configs-leader"),
+        producer("connect-cluster-old-mm2", "old-mm2-old->new-configs-leader"),
+    ];
+    for (id, client_id, prefix) in [
+        ("other-files-0", "connector-producer-files-0", "producer.override."),
+        ("etl-my-files-0", "renamed", "producer.override."),
+        ("etl-service-0", "producer-etl-service-0", ""),
+        ("billing", "billing-offsets", ""),
+        ("connect-cluster-other", "other--configs-leader", ""),
+        ("connect-cluster-a-mm2", "a-mm2-a->us-east-configs-leader", "us-east."),
+        ("old-mm2-MirrorSourceConnector-0", "connector-producer-MirrorSourceConnector-0", "new.producer."),
+        (
+            "a-mm2-MirrorSourceConnector-0",
+            "connector-producer-MirrorSourceConnector-0",
+            "TARGET_ALIAS.producer.",
+        ),
+    ] {
+        for slowest_ms in [5, 110_000] {
+            let mut facts = Facts { producers: leaders.to_vec(), ..Facts::default() };
+            facts.producers.push(Producer {
+                timeout_ms: 120_000,
+                slowest_ms,
+                transactions: 20,
+                ..producer(id, client_id)
+            });
+            let remedy = advise(&facts, 0, &[]).remove(0).remedy;
+            assert!(remedy.starts_with(&format!("Set {prefix}transaction.timeout.ms=")), "{id}: {remedy}");
+        }
+    }
+}
+
+#[test]
+fn the_isolation_level_is_advised_under_the_key_that_connect_reads() {
+    for (client_id, group, prefix) in [
+        ("connector-consumer-files-0", Some("renamed"), Some("consumer.override.")),
+        ("renamed", Some("connect-files"), Some("consumer.override.")),
+        ("consumer-connect-four-1", Some("connect-four"), Some("")),
+        ("order-statuses", Some("orders"), Some("")),
+        ("old->new|MirrorSourceConnector-0|replication-consumer", None, Some("old.consumer.")),
+        ("mine|old->new|copy-0|replication-consumer", None, Some("old.consumer.")),
+        ("old->new|MirrorCheckpointConnector-0|checkpoints-target-consumer", None, None),
+    ] {
+        let mut stage = Stage::default();
+        if let Some(group) = group {
+            stage.notes.subscribed(START_MS, &java(client_id), group, "t", true);
+        }
+        stage.notes.served(START_MS, &java(client_id), "t", (0, 0..1), 1);
+        let found = advise(&stage.facts(), START_MS, &[]);
+        let key = found.first().map(|it| String::from(it.remedy.split([' ', '=']).nth(1).unwrap()));
+        assert_eq!(key, prefix.map(|prefix| format!("{prefix}isolation.level")), "{client_id}");
+    }
+}
+
+#[test]
+fn connect_is_not_told_to_choose_a_transactional_id() {
+    for (connector, expected) in [("files", "group.id"), ("MirrorSourceConnector", "alias")] {
+        let mut stage = Stage::default();
+        for host in [1, 2, 1, 2] {
+            stage.epoch += 1;
+            let task = client(&format!("connector-producer-{connector}-0"), host);
+            stage.emit("x", &task, Event::new(Kind::ProducerEpochBumped).with("why", "new_instance"));
+            stage.emit("x", &task, Event::new(Kind::ProducerFenced).with("request_epoch", stage.epoch));
+        }
+        let remedy = advise(&stage.facts(), START_MS, &[]).remove(0).remedy;
+        assert!(remedy.contains(expected) && !remedy.contains("transactional.id"), "{remedy}");
+    }
+}

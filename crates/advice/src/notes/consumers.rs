@@ -7,13 +7,12 @@ use core::ops::Range;
 use super::{Notes, Sender};
 use crate::WINDOW_MS;
 use crate::facts::{Committer, Facts, Reader, Unfenced};
+use crate::partitions::{self, Block};
 
 /// The most ranges of offsets for one reader and topic.
 const RANGES_MAX: usize = 64;
 /// The most ids that send offsets without a member id, for one group, topic and host.
 const UNFENCED_MAX: usize = 8;
-/// The bits of [`Unfenced::partitions`]. The wire clamps larger numbers.
-const PARTITION_BITS: i32 = 48;
 
 /// A partition, and consecutive offsets that a reader got from it.
 pub type Served = (i32, Range<i64>);
@@ -30,8 +29,9 @@ pub(super) struct ReaderNote {
 #[derive(Default)]
 pub(super) struct CommitterNote {
     fact: Committer,
-    /// A bit for each partition, modulo 128, whose offset was sent in a transaction.
-    staged: u128,
+    /// The set of the partitions whose offsets were sent in a transaction.
+    staged_low: i64,
+    staged_high: Vec<Block>,
     /// Of the offsets of the last plain commit.
     sum: i64,
     heard_at_ms: i64,
@@ -39,23 +39,47 @@ pub(super) struct CommitterNote {
 }
 
 impl CommitterNote {
-    /// The entry of `id`, unless there is no room for it.
-    fn unfenced(&mut self, now_ms: i64, id: &str, partition: i32) -> Option<&mut Unfenced> {
-        if let Some(at) = self.unfenced.iter().position(|it| it.id == id) {
-            return self.unfenced.get_mut(at);
+    /// A transaction of `id` includes the offsets of the partitions in `sent`.
+    fn stage(&mut self, sender: &Sender, id: &str, is_member: bool, sent: impl Iterator<Item = i32>) {
+        if self.fact.id != id && fencepost_events::clip(id) == id {
+            self.fact.id = id.into();
         }
-        self.unfenced.retain(|it| now_ms - it.last_at_ms < WINDOW_MS);
-        if self.unfenced.len() == UNFENCED_MAX || fencepost_events::clip(id) != id {
-            return None;
+        let mut sent = sent.filter(|partition| *partition >= 0).peekable();
+        let mut unfenced = None;
+        if !is_member
+            && let Some(first) = sent.peek()
+            && let Some(it) = entry(&mut self.unfenced, self.heard_at_ms, id, *first)
+        {
+            it.who = Arc::clone(&sender.who);
+            it.last_at_ms = self.heard_at_ms;
+            unfenced = Some(it);
         }
-        self.unfenced.push(Unfenced {
-            id: id.into(),
-            partition: partition.into(),
-            first_at_ms: now_ms,
-            ..Unfenced::default()
-        });
-        self.unfenced.last_mut()
+        for partition in sent {
+            partitions::insert(&mut self.staged_low, &mut self.staged_high, partition);
+            if let Some(it) = &mut unfenced {
+                it.has_several |= it.partition != i64::from(partition);
+                partitions::insert(&mut it.partitions, &mut it.high_partitions, partition);
+            }
+        }
     }
+}
+
+/// The entry of `id`, unless there is no room for it.
+fn entry<'a>(all: &'a mut Vec<Unfenced>, now_ms: i64, id: &str, partition: i32) -> Option<&'a mut Unfenced> {
+    if let Some(at) = all.iter().position(|it| it.id == id) {
+        return all.get_mut(at);
+    }
+    all.retain(|it| now_ms - it.last_at_ms < WINDOW_MS);
+    if all.len() == UNFENCED_MAX || fencepost_events::clip(id) != id {
+        return None;
+    }
+    all.push(Unfenced {
+        id: id.into(),
+        partition: partition.into(),
+        first_at_ms: now_ms,
+        ..Unfenced::default()
+    });
+    all.last_mut()
 }
 
 impl Notes {
@@ -126,37 +150,25 @@ impl Notes {
         if sender.is_tool {
             return;
         }
-        let (mut lowest, mut highest, mut low_bits) = (i32::MAX, -1, 0_i64);
-        let (partitions, sum) = offsets.fold((0_u128, 0_i64), |(partitions, sum), (partition, offset)| {
-            (lowest, highest) = (lowest.min(partition), highest.max(partition));
-            low_bits |= if (0..PARTITION_BITS).contains(&partition) { 1 << partition } else { 0 };
-            (partitions | 1 << (partition & 127), sum.wrapping_add(offset))
-        });
         self.committers.update(now_ms, &[group, topic, member, &sender.who.host], |note| {
-            let fact = &mut note.fact;
             note.heard_at_ms = now_ms;
             if let Some(id) = id {
-                note.staged |= partitions;
-                if fact.id != id && fencepost_events::clip(id) == id {
-                    fact.id = id.into();
-                }
-                if member.is_empty()
-                    && highest >= 0
-                    && let Some(it) = note.unfenced(now_ms, id, lowest)
-                {
-                    (it.who, it.last_at_ms) = (Arc::clone(&sender.who), now_ms);
-                    it.has_several |= lowest != highest || it.partition != i64::from(lowest);
-                    it.partitions |= low_bits;
-                }
-                return;
+                return note.stage(sender, id, !member.is_empty(), offsets.map(|(partition, _)| partition));
             }
+            let mut sum = 0_i64;
+            let mut was_staged = false;
+            for (partition, offset) in offsets {
+                sum = sum.wrapping_add(offset);
+                was_staged |= partitions::contains(note.staged_low, &note.staged_high, partition);
+            }
+            let fact = &mut note.fact;
             // Without a member id, only its connection shows that a consumer has restarted.
             if member.is_empty() && fact.who.address != sender.who.address {
                 fact.advances = 0;
             }
             fact.who = Arc::clone(&sender.who);
             // Spring commits the position of a partition that has no offset yet, before its first transaction.
-            fact.mixed += i64::from(note.staged & partitions != 0);
+            fact.mixed += i64::from(was_staged);
             if fact.advances == 0 {
                 fact.first_at_ms = now_ms;
             } else if fact.advances == 1 && sum != note.sum {

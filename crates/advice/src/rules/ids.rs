@@ -25,6 +25,12 @@ const OWN_IDS: &str = "Give each instance its own transactional.id, and do not r
      A client that sends offsets without group metadata needs an id for each input partition instead.";
 const STABLE_IDS: &str = "Give each instance a transactional.id that it keeps over restarts, so that it fences its predecessor. \
      A client that sends offsets without group metadata needs one for each input partition instead.";
+const OWN_GROUPS: &str = "Connect makes this id from the workers' group.id and, for a task, the connector's name. Give each Connect \
+     cluster a group.id that does not begin with that of another, and stop any worker that has lost contact with its group.";
+const OWN_ALIASES: &str = "MirrorMaker makes this id from the alias of the source cluster. Give each source its own alias in clusters, \
+     and set dedicated.mode.enable.internal.rest=true on all nodes that copy the same source.";
+const RESTART_WORKER: &str = "Restart the worker of Connect or MirrorMaker, or its failed task, which then aborts the transaction. If the \
+     connector was removed, abort with the command fencepost txn fence. fencepost.transaction.abort.on.disconnect.prefixes lets the broker abort.";
 
 pub(super) fn find(case: &Case) -> Vec<Finding> {
     let contested =
@@ -34,10 +40,19 @@ pub(super) fn find(case: &Case) -> Vec<Finding> {
     for it in &case.facts.producers {
         let shared = contested.get(&it.id).and_then(|turns| shared_id(turns));
         let shared = shared.or_else(|| shared_behind_timeouts(case.rivals.get(it.id.as_str())?));
-        findings.extend(shared.map(|found| found.about(it)));
+        if let Some(mut found) = shared {
+            // Connect ignores a transactional.id that the user sets.
+            if let Some(client) = case.workers.client(it) {
+                found.remedy = if client.is_mirror() { OWN_ALIASES } else { OWN_GROUPS }.into();
+            }
+            findings.push(found.about(it));
+        }
         findings.extend(producer_gone(case, it));
     }
-    let chosen = || case.producers().filter(|it| !it.who.is_streams() && !it.who.is_connect());
+    let chosen = || {
+        case.producers()
+            .filter(|it| !it.who.is_streams() && !it.who.is_connect() && case.workers.client(it).is_none())
+    };
     let by_stem = grouped(chosen(), |it| (random_stem(&it.id), &it.who.principal));
     for ((stem, _), ids) in &by_stem {
         if let Some(stem) = stem {
@@ -127,6 +142,7 @@ fn producer_gone(case: &Case, it: &Producer) -> Option<Finding> {
              the output that a checkpoint has prepared. fencepost.transaction.abort.on.disconnect.prefixes lets the broker abort.",
         ),
     };
+    let remedy = if case.workers.client(it).is_some() { RESTART_WORKER } else { remedy };
     let evidence = format!(
         "The producer's connections closed {} ago. Its open transaction holds back read_committed consumers, {outlook}.",
         span(gone_ms)

@@ -8,6 +8,7 @@ mod readers;
 mod rivals;
 mod timeouts;
 mod unfenced;
+mod workers;
 
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -20,6 +21,7 @@ use crate::finding::{Finding, Mistake};
 use crate::names::family;
 use crate::silence::Silence;
 pub(crate) use ids::shared_id;
+use workers::Workers;
 
 /// More findings of one kind about similar ids are shown as one.
 const SIMILAR_MAX: usize = 5;
@@ -27,7 +29,14 @@ const SIMILAR_MAX: usize = 5;
 /// All findings, the worst first. Those that `silences` or a broker's setting cover are marked.
 pub fn advise(facts: &Facts, now_ms: i64, silences: &[Silence]) -> Vec<Finding> {
     let refused = facts.refusals.iter().map(|it| ((it.id.as_str(), it.epoch), it.at_ms)).collect();
-    let mut case = Case { facts, now_ms, refused, gone: facts.gone(), rivals: BTreeMap::new() };
+    let mut case = Case {
+        facts,
+        now_ms,
+        refused,
+        gone: facts.gone(),
+        rivals: BTreeMap::new(),
+        workers: Workers::new(facts),
+    };
     case.rivals = rivals::behind_timeouts(&case);
     let rules = [
         readers::find,
@@ -57,6 +66,7 @@ struct Case<'a> {
     gone: BTreeMap<&'a str, i64>,
     /// See [`rivals::behind_timeouts`].
     rivals: BTreeMap<&'a str, Vec<&'a Takeover>>,
+    workers: Workers<'a>,
 }
 
 impl Case<'_> {

@@ -10,6 +10,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use super::{Case, grouped};
+use crate::connect::ConnectClient;
 use crate::facts::{Committer, Producer, Who};
 use crate::finding::{Finding, Mistake};
 
@@ -32,7 +33,11 @@ pub(super) fn find(case: &Case) -> Vec<Finding> {
         }
     }
     let suspects = case.producers().filter(|it| {
-        it.transactions >= 2 && !it.sends_offsets && !inputs.contains_key(&it.id) && !is_framework(&it.who)
+        it.transactions >= 2
+            && !it.sends_offsets
+            && !inputs.contains_key(&it.id)
+            && !is_framework(&it.who)
+            && case.workers.client(it).is_none()
     });
     let suspects = grouped(suspects, |it| it.who.process());
     let by_id: BTreeMap<_, _> = case.producers().map(|it| (&it.id, it)).collect();
@@ -119,8 +124,14 @@ fn mixed(it: &Committer) -> Finding {
          aborts, so input is lost.",
         it.topic
     );
-    let remedy = "Set enable.auto.commit=false, and remove the consumer's own commits.";
-    Finding { is_guess: !it.is_member, ..finding(it, &it.id, evidence, remedy) }
+    let remedy = match ConnectClient::of_member(&it.group, &it.who.client_id).filter(|_| it.who.is_java()) {
+        Some(sink) => format!(
+            "Set {}. The task's preCommit must return no offsets, or Connect commits them itself.",
+            sink.setting("enable.auto.commit=false")
+        ),
+        None => "Set enable.auto.commit=false, and remove the consumer's own commits.".into(),
+    };
+    Finding { is_guess: !it.is_member, ..finding(it, &it.id, evidence, &remedy) }
 }
 
 fn in_step(it: &Committer, producer: &Producer) -> Finding {

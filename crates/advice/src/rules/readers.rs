@@ -7,10 +7,11 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use super::{Case, grouped};
+use crate::connect::ConnectClient;
 use crate::facts::{Facts, Reader};
 use crate::finding::{Finding, Mistake};
 
-const REMEDY: &str = "Set isolation.level=read_committed in this consumer.";
+const READ_COMMITTED: &str = "isolation.level=read_committed";
 
 /// One consumer of one topic, over all brokers.
 struct Consumer<'a> {
@@ -28,13 +29,21 @@ pub(super) fn find(case: &Case) -> Vec<Finding> {
             "The group has committed an offset of {topic} beyond the last stable offset. Unless a tool has moved it there, \
              it has read records that may yet be aborted."
         );
+        let client = ConnectClient::of_member(group, "");
         let (group, topic) = (Some(group.clone()), Some(topic.clone()));
         if !findings.iter().any(|it| it.group == group && it.topic == topic) {
-            let finding = Finding::new(Mistake::ReadsUncommitted, evidence, REMEDY);
+            let finding = Finding::new(Mistake::ReadsUncommitted, evidence, remedy(client));
             findings.push(Finding { is_guess: true, group, topic, ..finding });
         }
     }
     findings
+}
+
+fn remedy(client: Option<ConnectClient<'_>>) -> String {
+    match client {
+        Some(client) => format!("Set {}.", client.setting(READ_COMMITTED)),
+        None => format!("Set {READ_COMMITTED} in this consumer."),
+    }
 }
 
 impl Facts {
@@ -75,6 +84,14 @@ impl Consumer<'_> {
         self.groups.first().filter(|_| self.groups.len() == 1).map(|it| (*it).clone())
     }
 
+    fn connect_client(&self) -> Option<ConnectClient<'_>> {
+        let who = &self.reads[0].who;
+        let named = ConnectClient::of(&who.client_id)
+            .filter(|it| matches!(it, ConnectClient::Sink | ConnectClient::MirrorReader(_)));
+        let group = self.groups.first().filter(|_| who.is_java());
+        named.or_else(|| ConnectClient::of_member(group?, &who.client_id))
+    }
+
     fn finding(&self) -> Finding {
         let Reader { who, topic, .. } = self.reads[0];
         let mut evidence = format!("It reads topic {topic}, which has transactions, with read_uncommitted. ");
@@ -99,7 +116,7 @@ impl Consumer<'_> {
             group: self.group(),
             topic: Some(topic.clone()),
             seen_at_ms: self.reads.iter().map(|it| it.last_at_ms).max(),
-            ..Finding::new(Mistake::ReadsUncommitted, evidence, REMEDY)
+            ..Finding::new(Mistake::ReadsUncommitted, evidence, remedy(self.connect_client()))
         }
     }
 }

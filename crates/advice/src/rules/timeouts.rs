@@ -4,6 +4,7 @@ use alloc::format;
 use alloc::vec::Vec;
 
 use super::{Case, span};
+use crate::connect::ConnectClient;
 use crate::facts::Producer;
 use crate::finding::{Finding, Mistake};
 
@@ -23,7 +24,7 @@ const SAMPLES_SURE: i64 = 20;
 
 pub(super) fn find(case: &Case) -> Vec<Finding> {
     let limited = case.producers().filter(|it| it.timeout_ms > 0);
-    limited.filter_map(|it| Some(too_short(case, it).or_else(|| too_long(it))?.about(it))).collect()
+    limited.filter_map(|it| Some(too_short(case, it).or_else(|| too_long(case, it))?.about(it))).collect()
 }
 
 /// The timeout of a producer that has died is no mistake: that is what it is for.
@@ -58,7 +59,16 @@ fn too_short(case: &Case, it: &Producer) -> Option<Finding> {
         };
     let advised_ms = advised_ms(needed_ms);
     let limit = if advised_ms > BROKER_LIMIT_MS { " if transaction.max.timeout.ms allows it" } else { "" };
-    let remedy = format!("Set transaction.timeout.ms={advised_ms}{limit}, or do less in one transaction.");
+    let property = format!("transaction.timeout.ms={advised_ms}");
+    let remedy = match case.workers.client(it) {
+        None => format!("Set {property}{limit}, or do less in one transaction."),
+        Some(client @ ConnectClient::Source) => format!(
+            "Set {}{limit}. With transaction.boundary=interval, you can lower the connector's \
+             transaction.boundary.interval.ms instead.",
+            client.setting(&property)
+        ),
+        Some(client) => format!("Set {}{limit}.", client.setting(&property)),
+    };
     let has_rival = case.rivals.contains_key(it.id.as_str());
     let remedy =
         if has_rival { format!("Rule out shared-id first, which can cause this. {remedy}") } else { remedy };
@@ -68,7 +78,7 @@ fn too_short(case: &Case, it: &Producer) -> Option<Finding> {
     })
 }
 
-fn too_long(it: &Producer) -> Option<Finding> {
+fn too_long(case: &Case, it: &Producer) -> Option<Finding> {
     if it.has_overrun
         || it.transactions < SAMPLES_MIN
         || it.timeout_ms <= DEFAULT_MS.max(it.slowest_ms * TOO_LONG_FACTOR)
@@ -81,10 +91,11 @@ fn too_long(it: &Producer) -> Option<Finding> {
         span(it.slowest_ms),
         span(it.timeout_ms)
     );
-    let remedy = format!(
-        "Set transaction.timeout.ms={}. Silence this for Flink, whose timeout must outlast its recovery.",
-        advised_ms(it.slowest_ms)
-    );
+    let property = format!("transaction.timeout.ms={}", advised_ms(it.slowest_ms));
+    let remedy = match case.workers.client(it) {
+        None => format!("Set {property}. Silence this for Flink, whose timeout must outlast its recovery."),
+        Some(client) => format!("Set {}.", client.setting(&property)),
+    };
     Some(Finding {
         is_guess: it.transactions < SAMPLES_SURE,
         ..Finding::new(Mistake::TimeoutTooLong, evidence, remedy)

@@ -25,10 +25,10 @@ fn of_group(all: &[&Unfenced]) -> Finding {
     let senders = Vec::from_iter(all.iter().copied().filter(|old| !all.iter().any(|new| succeeds(new, old))));
     for of_topic in grouped(&senders, |it| &it.topic).values() {
         for it in of_topic {
-            if let Some(other) =
-                of_topic.iter().find(|other| other.id != it.id && other.partitions & it.partitions != 0)
+            let mut others = of_topic.iter().filter(|other| other.id != it.id);
+            if let Some((other, partition)) =
+                others.find_map(|other| Some((other, it.common_partition(other)?)))
             {
-                let partition = (other.partitions & it.partitions).trailing_zeros();
                 return finding(
                     it,
                     &format!(
@@ -51,8 +51,11 @@ fn of_group(all: &[&Unfenced]) -> Finding {
 /// Whether the application has given up `old` for an id for each partition. Ids of one pattern are rather two instances.
 fn succeeds(new: &Unfenced, old: &Unfenced) -> bool {
     let is_later = old.last_at_ms < new.first_at_ms.min(new.last_at_ms);
-    let overlaps = new.partitions & old.partitions != 0 && new.topic == old.topic;
-    is_later && overlaps && is_for_one_partition(new) && family(&new.id) != family(&old.id)
+    is_later
+        && new.topic == old.topic
+        && is_for_one_partition(new)
+        && new.common_partition(old).is_some()
+        && family(&new.id) != family(&old.id)
 }
 
 fn is_for_one_partition(it: &Unfenced) -> bool {

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use clap::{ArgGroup, Args};
+use fencepost_advice::ConnectClient;
 use fencepost_client::protocol::messages::{
     DeleteGroupsRequest, OffsetCommitRequest, OffsetDeleteRequest, offset_commit_request,
     offset_delete_request,
@@ -117,7 +118,13 @@ impl Command for Describe {
                 .iter()
                 .any(|(group, _)| *group == self.group)
         {
-            session.hint("the group does not wait for open transactions, so it can read aborted records; set isolation.level=read_committed");
+            let member = view.groups.iter().find_map(|group| group.members.first());
+            let sink = ConnectClient::of_member(&self.group, member.map_or("", |it| &it.client_id));
+            let property = "isolation.level=read_committed";
+            let setting = sink.map_or_else(|| property.to_owned(), |sink| sink.setting(property));
+            session.hint(format!(
+                "the group does not wait for open transactions, so it can read aborted records; set {setting}"
+            ));
         } else if let Some(held) = offsets().find(|it| it.last_stable_offset < it.high_watermark) {
             let command = session.inspector().await?.command(&["txn", "who-holds", &held.topic]);
             session.hint(format!("an open transaction holds back read_committed readers; see `{command}`"));

@@ -12,6 +12,17 @@ use super::stage::*;
 use crate::support::{Broker, column, run};
 
 #[test]
+fn the_group_of_a_sink_connector_is_told_the_key_that_connect_reads() {
+    let broker = Broker(start());
+    let _producer = begin(&broker.0, "billing", 0);
+    let mut commit = requests::commit_offset("connect-files", 1);
+    commit.topics[0].name = "orders".into();
+    SocketClient::connect(broker.0.address()).call(8, &commit);
+    let said = broker.run("group describe connect-files").stderr;
+    assert!(said.contains("consumer.override.isolation.level=read_committed"), "{said}");
+}
+
+#[test]
 fn a_reader_of_aborted_records_is_named_and_does_not_wait() {
     let broker = Broker(start());
     let (mut producer, mut reader) =
