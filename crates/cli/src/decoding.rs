@@ -35,7 +35,7 @@ impl Decoding {
         if registry.is_some() {
             self.announce(session)?;
         }
-        Ok(inspector.with_registry(registry))
+        Ok(inspector.with_registry(registry).with_mirror_topics(!self.no_decode))
     }
 
     /// Tells a user who may not expect it that a file has turned decoding on.

@@ -95,7 +95,7 @@ impl Gate {
                 let user = admission.principal.as_ref().map(|principal| principal.name().to_owned());
                 match (
                     admission.mechanisms.take(),
-                    OwnBroker::inspector(admission).with_registry(registry.clone()),
+                    OwnBroker::inspector(admission).with_registry(registry.clone()).with_mirror_topics(true),
                 ) {
                     (None, inspector) => Ok(Entered { inspector, user }),
                     (Some(mechanisms), inspector) => log_in(&inspector, mechanisms, given, last).await,

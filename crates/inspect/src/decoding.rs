@@ -1,17 +1,19 @@
 //! Finds the schema that a key or value names, and decodes it with that. `fencepost-schemas` has the registry's client
 //! and the formats, so that users of this crate need not build them.
-//!
-//! Source: Confluent Schema Registry, "Wire format".
 
-use std::collections::BTreeMap;
+mod frame;
+mod mirror;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::Range;
 use std::pin::Pin;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use fencepost_client::protocol::messages::fetch_response::Partitions;
 use fencepost_records::{Batches, Record};
+use frame::Frame;
+pub use mirror::{MirrorFormat, MirrorRecord};
 
 use crate::limits::SCHEMAS_MAX;
 use crate::unframed;
@@ -27,6 +29,22 @@ pub enum SchemaId {
     Number(i32),
     /// Its GUID.
     Guid(u128),
+    /// Apicurio's global id, from a header.
+    Global(i64),
+    /// Apicurio's content id, from a header.
+    Content(i64),
+    /// A number in eight bytes, which is one of Apicurio's two ids.
+    Long(i64),
+}
+
+/// What Apicurio's headers say about a key or value besides its id.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Hints {
+    /// The name of its Protobuf message.
+    pub message: Option<String>,
+    /// Whether it is in Avro's JSON encoding.
+    pub is_json: bool,
 }
 
 /// A schema that can decode.
@@ -37,6 +55,11 @@ pub trait Schema: Send + Sync {
     /// The same, with what else the schema can tell.
     fn read(&self, bytes: &[u8]) -> Result<Reading, String> {
         self.to_json(bytes).map(|json| Reading::new(json, None))
+    }
+
+    /// The same for a key or value whose id is in Apicurio's headers.
+    fn read_with(&self, bytes: &[u8], _hints: &Hints) -> Result<Reading, String> {
+        self.read(bytes)
     }
 }
 
@@ -101,10 +124,16 @@ pub struct Decoder {
     schemas: [BTreeMap<SchemaId, Found>; 2],
     /// Whether binary data without a schema deserves a warning.
     expects_schemas: bool,
+    mirror: Option<MirrorFormat>,
     outage: Option<String>,
 }
 
 impl Decoder {
+    /// One that reads only MirrorMaker's records, if `topic` is named like one of its topics.
+    pub(crate) fn without_registry(topic: &str) -> Self {
+        Self { mirror: MirrorFormat::of_topic(topic), ..Self::default() }
+    }
+
     /// Like [`Self::load_of`] without a topic, so that ids are those of the registry's default context.
     pub async fn load(
         registry: &dyn Registry,
@@ -123,21 +152,40 @@ impl Decoder {
         offsets: Range<i64>,
         bytes_max: usize,
     ) -> Self {
+        let mut decoder = topic.map(Self::without_registry).unwrap_or_default();
         // Kafka's internal topics have binary formats of their own.
-        let mut decoder =
-            Self { expects_schemas: topic.is_some_and(|it| !it.starts_with("__")), ..Self::default() };
-        for (at, ids) in named_in(answer, offsets, bytes_max).into_iter().enumerate() {
+        decoder.expects_schemas = topic.is_some_and(|it| !it.starts_with("__"));
+        let mut may_be_stale = false;
+        let named = decoder.named_in(answer, &offsets, bytes_max, |_, frame| {
+            may_be_stale |= frame.without_headers().is_some();
+            Some(frame.id)
+        });
+        decoder.look_up(registry, topic, named).await;
+        if may_be_stale {
+            // Much Avro begins like an id, so that id is looked up only if the header's schema does not fit.
+            let mut tried = BTreeSet::new();
+            let named = decoder.named_in(answer, &offsets, bytes_max, |at, frame| {
+                let id = frame.without_headers()?.id;
+                let is_new = tried.len() < SCHEMAS_MAX && tried.insert((at, id));
+                (is_new && decoder.reading(at, frame).is_err()).then_some(id)
+            });
+            decoder.look_up(registry, topic, named).await;
+        }
+        decoder
+    }
+
+    async fn look_up(&mut self, registry: &dyn Registry, topic: Option<&str>, named: [Vec<SchemaId>; 2]) {
+        for (at, ids) in named.into_iter().enumerate() {
             for id in ids {
-                let found = match (&decoder.outage, topic) {
+                let found = match (&self.outage, topic) {
                     (Some(why), _) => Err(why.clone()),
                     (None, Some(topic)) => registry.find_for(id, &format!("{topic}-{}", PARTS[at])).await,
                     (None, None) => registry.find(id).await,
                 };
-                let found = found.unwrap_or_else(|why| Err(decoder.outage.insert(why).clone()));
-                decoder.schemas[at].insert(id, found);
+                let found = found.unwrap_or_else(|why| Err(self.outage.insert(why).clone()));
+                self.schemas[at].insert(id, found);
             }
         }
-        decoder
     }
 
     /// Why the registry gave no answer.
@@ -152,84 +200,98 @@ impl Decoder {
 
     /// The same, with their types and warnings.
     pub fn read(&self, record: &Record) -> [Part; 2] {
+        if let Some(format) = self.mirror
+            && let Some(read) = format.read(record)
+        {
+            return read.json.map(|json| Part::new(format.name().to_owned(), Ok(Reading::new(json, None))));
+        }
         if !self.expects_schemas && self.schemas.iter().all(BTreeMap::is_empty) {
             return Default::default();
         }
-        let frames = frames(record);
-        std::array::from_fn(|at| match (&frames[at], [&record.key, &record.value][at]) {
-            (Some((id, bytes)), _) => self.part(at, *id, &bytes.concat()),
-            (None, Some(bytes)) if self.expects_schemas => {
-                Part { warning: unframed::warning(record, PARTS[at], bytes), ..Part::default() }
-            }
-            (None, _) => Part::default(),
-        })
+        std::array::from_fn(|at| self.part(record, at))
     }
 
-    fn part(&self, at: usize, id: SchemaId, bytes: &[u8]) -> Part {
-        let reading = match self.schemas[at].get(&id) {
-            Some(found) => found.clone().and_then(|schema| schema.read(bytes)),
-            None => Err(format!("the records around it name more than {SCHEMAS_MAX} schemas")),
+    fn part(&self, record: &Record, at: usize) -> Part {
+        let unframed = || {
+            let bytes = [&record.key, &record.value][at].as_ref().filter(|_| self.expects_schemas)?;
+            unframed::warning(record, PARTS[at], bytes)
         };
-        let decoded = |json, error| Some(Decoded { schema_id: id.to_string(), json, error });
+        let Some(frame) = Frame::of(record, at) else {
+            return Part { warning: unframed(), ..Part::default() };
+        };
+        let reading = self.reading(at, &frame);
+        if let Err(why) = &reading {
+            // Data that begins with a small number looks like an id of eight bytes too.
+            if matches!(frame.id, SchemaId::Long(_))
+                && !matches!(self.schemas[at].get(&frame.id), Some(Ok(_)))
+            {
+                return Part { warning: unframed().map(|it| format!("{it} ({why})")), ..Part::default() };
+            }
+            if let Some(inner) = frame.without_headers()
+                && let Ok(reading) = self.reading(at, &inner)
+            {
+                return Part::new(inner.id.to_string(), Ok(reading));
+            }
+        }
+        Part::new(frame.id.to_string(), reading)
+    }
+
+    fn reading(&self, at: usize, frame: &Frame) -> Result<Reading, String> {
+        let too_many = || format!("the records around it name more than {SCHEMAS_MAX} schemas");
+        let schema = self.schemas[at].get(&frame.id).ok_or_else(too_many)?.clone()?;
+        let bytes = frame.bytes.concat();
+        match &frame.hints {
+            Some(hints) => schema.read_with(&bytes, hints),
+            None => schema.read(&bytes),
+        }
+    }
+
+    /// The ids that `wanted` picks. Keys and values have a limit each, because keys that are plain numbers can look like
+    /// many ids.
+    fn named_in(
+        &self,
+        answer: &Partitions,
+        offsets: &Range<i64>,
+        bytes_max: usize,
+        mut wanted: impl FnMut(usize, &Frame) -> Option<SchemaId>,
+    ) -> [Vec<SchemaId>; 2] {
+        let (mut named, mut spent_bytes) = ([Vec::new(), Vec::new()], 0);
+        // The reader of the records reports a damaged batch.
+        for batch in
+            Batches::new(answer.records.clone().unwrap_or_default().into_bytes()).map_while(Result::ok)
+        {
+            let header = batch.header();
+            if header.base_offset.0 >= offsets.end || spent_bytes >= bytes_max {
+                break;
+            }
+            let Ok(records) = batch.records() else { break };
+            spent_bytes += records.payload().len();
+            for record in records.map_while(Result::ok) {
+                if header.is_control()
+                    || !offsets.contains(&header.record_offset(record.offset_delta).0)
+                    || self.mirror.is_some_and(|format| format.read(&record).is_some())
+                {
+                    continue;
+                }
+                for (at, ids) in named.iter_mut().enumerate() {
+                    let id = Frame::of(&record, at).and_then(|frame| wanted(at, &frame));
+                    let new = id.filter(|id| ids.len() < SCHEMAS_MAX && !ids.contains(id));
+                    ids.extend(new);
+                }
+            }
+        }
+        named
+    }
+}
+
+impl Part {
+    fn new(schema_id: String, reading: Result<Reading, String>) -> Self {
+        let decoded = |json, error| Some(Decoded { schema_id, json, error });
         match reading {
             Ok(Reading { json, plain_json, type_name, warning }) => {
-                Part { decoded: decoded(Some(json), None), plain_json, type_name, warning }
+                Self { decoded: decoded(Some(json), None), plain_json, type_name, warning }
             }
-            Err(why) => Part { decoded: decoded(None, Some(why)), ..Part::default() },
-        }
-    }
-}
-
-/// Keys and values have a limit each, because keys that are plain numbers can look like many ids.
-fn named_in(answer: &Partitions, offsets: Range<i64>, bytes_max: usize) -> [Vec<SchemaId>; 2] {
-    let (mut named, mut spent_bytes) = ([Vec::new(), Vec::new()], 0);
-    // The reader of the records reports a damaged batch.
-    for batch in Batches::new(answer.records.clone().unwrap_or_default().into_bytes()).map_while(Result::ok) {
-        let header = batch.header();
-        if header.base_offset.0 >= offsets.end || spent_bytes >= bytes_max {
-            break;
-        }
-        let Ok(records) = batch.records() else { break };
-        spent_bytes += records.payload().len();
-        for record in records.map_while(Result::ok) {
-            if header.is_control() || !offsets.contains(&header.record_offset(record.offset_delta).0) {
-                continue;
-            }
-            for (ids, frame) in named.iter_mut().zip(frames(&record)) {
-                let new = frame.map(|(id, _)| id).filter(|id| ids.len() < SCHEMAS_MAX && !ids.contains(id));
-                ids.extend(new);
-            }
-        }
-    }
-    named
-}
-
-/// For the key and the value: the id, what follows it in a header, and the rest.
-fn frames(record: &Record) -> [Option<(SchemaId, [Bytes; 2])>; 2] {
-    [(&record.key, "__key_schema_id"), (&record.value, "__value_schema_id")].map(|(bytes, name)| {
-        let bytes = bytes.as_ref()?;
-        match record.headers.iter().filter(|it| it.key == name).last().and_then(|it| it.value) {
-            Some(header) => {
-                SchemaId::split(&header).map(|(id, at)| (id, [header.slice(at..), bytes.clone()]))
-            }
-            // Serializers put a GUID only into a header, and much other data begins with the byte 1.
-            None => SchemaId::split(bytes)
-                .filter(|(id, _)| matches!(id, SchemaId::Number(_)))
-                .map(|(id, at)| (id, [Bytes::new(), bytes.slice(at..)])),
-        }
-    })
-}
-
-impl SchemaId {
-    /// The id at the start of `bytes`, and its length. Ids begin at 1, so a small number in eight bytes is none.
-    fn split(bytes: &[u8]) -> Option<(Self, usize)> {
-        match bytes.split_first()? {
-            (0, rest) => {
-                let id = i32::from_be_bytes(*rest.first_chunk()?);
-                (id > 0).then_some((Self::Number(id), 1 + size_of::<i32>()))
-            }
-            (1, rest) => Some((Self::Guid(u128::from_be_bytes(*rest.first_chunk()?)), 1 + size_of::<u128>())),
-            _ => None,
+            Err(why) => Self { decoded: decoded(None, Some(why)), ..Self::default() },
         }
     }
 }
@@ -238,6 +300,7 @@ impl fmt::Display for SchemaId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Number(id) => write!(f, "{id}"),
+            Self::Global(id) | Self::Content(id) | Self::Long(id) => write!(f, "{id}"),
             Self::Guid(guid) => {
                 let hex = format!("{guid:032x}");
                 f.write_str(&[&hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..]].join("-"))

@@ -19,12 +19,19 @@ pub struct Inspector {
     /// How far the brokers' clock is ahead of this machine's.
     pub(crate) clock_skew_ms: Arc<AtomicI64>,
     pub(crate) registry: Option<Arc<dyn Registry>>,
+    pub(crate) reads_mirror_topics: bool,
 }
 
 impl Inspector {
     /// An inspector of `cluster`.
     pub fn new(cluster: Cluster) -> Self {
-        Self { cluster, arguments: Arc::default(), clock_skew_ms: Arc::default(), registry: None }
+        Self {
+            cluster,
+            arguments: Arc::default(),
+            clock_skew_ms: Arc::default(),
+            registry: None,
+            reads_mirror_topics: false,
+        }
     }
 
     /// Sets the options with which a suggested command reaches the same cluster. They must hold no secret.
@@ -35,6 +42,11 @@ impl Inspector {
     /// Sets the registry through which keys and values are decoded.
     pub fn with_registry(self, registry: Option<Arc<dyn Registry>>) -> Self {
         Self { registry, ..self }
+    }
+
+    /// Sets whether the records of MirrorMaker's own topics are decoded even without a registry.
+    pub fn with_mirror_topics(self, reads_mirror_topics: bool) -> Self {
+        Self { reads_mirror_topics, ..self }
     }
 
     /// The same inspector over other connections, such as another user's.

@@ -7,11 +7,9 @@ use std::time::Instant;
 
 use fencepost_inspect::decoding::{Found, Registry, SchemaId};
 
-use crate::client::Client;
 use crate::limits::{CACHE_BYTES_MAX, FAILURE_TIME, MESSAGE_CHARS_MAX};
-use crate::options::Options;
-use crate::schema::compile;
-use crate::sources::{Contexts, Fault, Lookup};
+use crate::loader::{Loader, NOT_APICURIO};
+use crate::sources::Fault;
 
 /// The estimated size of an entry without its texts.
 const ENTRY_BYTES: usize = 16 << 10;
@@ -20,9 +18,7 @@ const ENTRY_BYTES: usize = 16 << 10;
 type Key = (SchemaId, Option<String>);
 
 pub(crate) struct Cache {
-    client: Client,
-    contexts: Contexts,
-    options: Options,
+    loader: Loader,
     state: Mutex<State>,
 }
 
@@ -34,8 +30,8 @@ struct State {
 }
 
 impl Cache {
-    pub(crate) fn new(client: Client, options: Options) -> Self {
-        Self { client, contexts: Contexts::default(), options, state: Mutex::default() }
+    pub(crate) fn new(loader: Loader) -> Self {
+        Self { loader, state: Mutex::default() }
     }
 
     fn known(&self, key: &Key) -> Option<Result<Found, String>> {
@@ -52,8 +48,9 @@ impl Cache {
             return known;
         }
         let id = key.0;
-        let (found, bytes) = match self.load(id, key.1.as_deref()).await {
+        let (found, bytes) = match self.loader.load(id, key.1.as_deref()).await {
             Ok(loaded) => loaded,
+            Err(Fault::Schema(why)) if why == NOT_APICURIO => return Ok(Err(why)),
             Err(Fault::Schema(why)) => (Err(why), 0),
             Err(Fault::Outage(why)) => {
                 self.state().outage = Some((Instant::now(), why.clone()));
@@ -68,23 +65,6 @@ impl Cache {
         state.bytes += ENTRY_BYTES + bytes;
         state.schemas.insert(key, (Instant::now(), found.clone()));
         Ok(found)
-    }
-
-    /// The schema, and the size of its texts.
-    async fn load(&self, id: SchemaId, subject: Option<&str>) -> Result<(Found, usize), Fault> {
-        let mut lookup = Lookup { client: &self.client, contexts: &self.contexts, id, subject, format: None };
-        let sources = lookup.sources().await?;
-        let found = compile(id, &sources, &self.options);
-        if found.is_err() && sources.format == "PROTOBUF" {
-            // The registry's parser takes texts that ours refuses, and most registries can give its result.
-            lookup.format = Some("serialized");
-            if let Ok(sources) = lookup.sources().await
-                && let Ok(schema) = compile(id, &sources, &self.options)
-            {
-                return Ok((Ok(schema), sources.bytes()));
-            }
-        }
-        Ok((found, sources.bytes()))
     }
 
     fn state(&self) -> MutexGuard<'_, State> {

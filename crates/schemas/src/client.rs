@@ -2,11 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use fencepost_client::web::reqwest::{self, RequestBuilder, StatusCode, Url};
 use fencepost_client::{Config, web};
 use serde::de::DeserializeOwned;
 
+use crate::address::{Address, Api};
 use crate::limits::{REQUEST_TIME_MAX, SCHEMA_BYTES_MAX};
 use crate::options::{Options, TokenSource};
 
@@ -19,7 +21,9 @@ const HEADERS: [(&str, &str); 2] = [
 
 pub(crate) struct Client {
     http: reqwest::Client,
-    urls: Vec<Url>,
+    addresses: Vec<Address>,
+    /// The address that has answered last. It is asked first, so that a dead one delays only one request.
+    preferred: AtomicUsize,
     /// Without [`PREFIX`], which is optional.
     properties: BTreeMap<String, String>,
     tokens: Option<Arc<dyn TokenSource>>,
@@ -27,6 +31,7 @@ pub(crate) struct Client {
 }
 
 /// Why a request has no usable answer.
+#[derive(Clone)]
 pub(crate) struct Failure {
     /// That of the last response.
     pub(crate) status: Option<StatusCode>,
@@ -34,6 +39,11 @@ pub(crate) struct Failure {
 }
 
 impl Failure {
+    /// Whether the login is wrong, or lacks a right.
+    pub(crate) fn is_refusal(&self) -> bool {
+        matches!(self.status, Some(StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN))
+    }
+
     /// Whether the registry might answer the same request later.
     pub(crate) fn is_transient(&self) -> bool {
         self.status.is_none_or(|status| {
@@ -55,32 +65,30 @@ impl Client {
         properties: &[(String, String)],
         options: &Options,
     ) -> Result<Self, String> {
-        let url =
-            |text: &str| Url::parse(text.trim()).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
-        let urls: Option<Vec<Url>> = urls.split(',').map(url).collect();
-        let mut urls = urls.ok_or("the schema registry's address is not a URL with http:// or https://")?;
-        // The default context is named `.`, which a URL's parser drops. The registry also takes it between colons.
-        for url in urls.iter_mut().filter(|url| url.path().ends_with("/contexts/")) {
-            url.set_path(&format!("{}:.:", url.path()));
-        }
         let plain = |(key, value): &(String, String)| {
             (key.trim_start_matches(PREFIX).to_owned(), value.trim().to_owned())
         };
         let properties: Vec<_> = properties.iter().map(plain).collect();
+        let has_login = options.tokens.is_some() || properties.iter().any(|(key, _)| key.contains(".auth."));
+        let urls = urls.split(',').map(str::trim).filter(|it| !it.is_empty());
+        let addresses: Option<Vec<_>> = urls.map(|it| Address::parse(it, has_login)).collect();
+        let addresses = addresses
+            .filter(|it| !it.is_empty())
+            .ok_or("the schema registry's address is not a URL with http:// or https://")?;
         let invalid = |why: String| format!("the schema registry's TLS settings: {why}");
         let tls = Config::from_properties(&properties).map_err(|error| invalid(error.to_string()))?.tls;
         let http = web::builder(&tls.unwrap_or_default()).map_err(invalid)?;
         // A proxy could read a login that travels without TLS, and cannot reach this machine.
-        let has_login = options.tokens.is_some() || properties.iter().any(|(key, _)| key.contains(".auth."));
         let is_direct = |url: &Url| {
             matches!(url.host_str(), Some("localhost" | "127.0.0.1" | "[::1]"))
                 || (url.scheme() == "http" && (has_login || url.authority().contains('@')))
         };
-        let http = if urls.iter().any(is_direct) { http.no_proxy() } else { http };
+        let http = if addresses.iter().any(|it| is_direct(&it.url)) { http.no_proxy() } else { http };
         let http = http.timeout(REQUEST_TIME_MAX).build().map_err(web::describe)?;
         Ok(Self {
             http,
-            urls,
+            addresses,
+            preferred: AtomicUsize::new(0),
             tokens: options.tokens.clone(),
             login_problem: options.login_problem.clone(),
             properties: properties.into_iter().filter(|(_, value)| !value.is_empty()).collect(),
@@ -89,7 +97,16 @@ impl Client {
 
     /// Whether the address ends in `/contexts/NAME`, so that the registry applies that context to every request.
     pub(crate) fn has_context(&self) -> bool {
-        self.urls.iter().all(|url| url.path().contains("/contexts/"))
+        self.addresses.iter().all(|it| it.url.path().contains("/contexts/"))
+    }
+
+    /// Which of Apicurio's APIs the address names, if any.
+    pub(crate) fn named_api(&self) -> Option<Api> {
+        self.addresses.iter().find_map(|it| it.named)
+    }
+
+    pub(crate) fn property(&self, key: &str) -> Option<&str> {
+        self.properties.get(key).map(String::as_str)
     }
 
     /// `None` if the registry does not have it. A parameter without a value is left out.
@@ -98,34 +115,71 @@ impl Client {
         path: &[&str],
         query: &[(&str, Option<&str>)],
     ) -> Result<Option<T>, Failure> {
+        self.get_from(Api::Confluent, path, query).await
+    }
+
+    /// Like [`Self::get`], from any API.
+    pub(crate) async fn get_from<T: DeserializeOwned>(
+        &self,
+        api: Api,
+        path: &[&str],
+        query: &[(&str, Option<&str>)],
+    ) -> Result<Option<T>, Failure> {
+        self.ask(api, path, query, |body| serde_json::from_slice(&body).ok()).await
+    }
+
+    /// Like [`Self::get_from`], for an answer that need not be JSON.
+    pub(crate) async fn text(&self, api: Api, path: &[&str]) -> Result<Option<String>, Failure> {
+        self.ask(api, path, &[], |body| String::from_utf8(body).ok()).await
+    }
+
+    async fn ask<T>(
+        &self,
+        api: Api,
+        path: &[&str],
+        query: &[(&str, Option<&str>)],
+        parse: fn(Vec<u8>) -> Option<T>,
+    ) -> Result<Option<T>, Failure> {
         let (mut reasons, mut status) = (Vec::new(), None);
-        for base in &self.urls {
-            let mut url = base.clone();
+        let first = self.preferred.load(Ordering::Relaxed);
+        for at in (first..self.addresses.len()).chain(0..first) {
+            let address = &self.addresses[at];
+            let mut url = address.of(api);
             url.path_segments_mut().expect("an HTTP URL has a path").pop_if_empty().extend(path);
-            url.set_query(None);
             for (name, value) in query {
                 if let Some(value) = value {
                     url.query_pairs_mut().append_pair(name, value);
                 }
             }
-            let failure = match self.request(url).await {
-                Ok(found) => return Ok(found),
+            let failure = match self.request(api, url, parse).await {
+                Ok(found) => {
+                    self.preferred.store(at, Ordering::Relaxed);
+                    return Ok(found);
+                }
                 Err(failure) => failure,
             };
             status = failure.status.or(status);
             reasons.push(format!(
                 "the schema registry {}: {}",
-                base.origin().ascii_serialization(),
+                address.url.origin().ascii_serialization(),
                 failure.why
             ));
         }
         Err(Failure { status, why: reasons.join("; ") })
     }
 
-    async fn request<T: DeserializeOwned>(&self, url: Url) -> Result<Option<T>, Failure> {
+    async fn request<T>(
+        &self,
+        api: Api,
+        url: Url,
+        parse: fn(Vec<u8>) -> Option<T>,
+    ) -> Result<Option<T>, Failure> {
         let has_login = !url.username().is_empty();
-        let mut request =
-            self.http.get(url).header("Accept", "application/vnd.schemaregistry.v1+json, application/json");
+        let accepted = match api {
+            Api::Confluent => "application/vnd.schemaregistry.v1+json, application/json",
+            Api::Apicurio(_) => "*/*",
+        };
+        let mut request = self.http.get(url).header("Accept", accepted);
         if !has_login {
             request = self.with_login(request).await?;
         }
@@ -140,9 +194,9 @@ impl Client {
             StatusCode::NOT_FOUND => Ok(None),
             StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => Err(format!("{status}; {}", self.advice())),
             _ if !status.is_success() => Err(status.to_string()),
-            _ => serde_json::from_slice(&web::body(response, SCHEMA_BYTES_MAX).await?)
+            _ => parse(web::body(response, SCHEMA_BYTES_MAX).await?)
                 .map(Some)
-                .map_err(|_| "its answer is not a schema".to_owned()),
+                .ok_or_else(|| "its answer is not a schema".to_owned()),
         };
         answer.map_err(|why| Failure { status: Some(status), why })
     }

@@ -1,7 +1,7 @@
-//! Decodes Avro, Protobuf and JSON through a schema registry with Confluent's API.
+//! Decodes Avro, Protobuf and JSON through a schema registry with Confluent's API or Apicurio's.
 //!
 //! ```text
-//! inspect::decoding ─► cache ─► sources: a schema and its references ─► avro, protobuf, json ─► one line of JSON
+//! inspect::decoding ─► cache ─► loader ─► sources or apicurio: the texts ─► avro, protobuf, json ─► one line of JSON
 //! ```
 //!
 //! Invariants
@@ -12,6 +12,8 @@
 
 #![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm))]
 
+mod address;
+mod apicurio;
 mod avro;
 mod cache;
 mod client;
@@ -19,11 +21,13 @@ mod client;
 pub mod fuzzing;
 mod json;
 mod limits;
+mod loader;
 mod options;
 mod protobuf;
 mod rules;
 mod schema;
 mod sources;
+mod subjects;
 #[cfg(test)]
 mod tests;
 
@@ -51,5 +55,5 @@ pub fn registry_with(
     options: Options,
 ) -> Result<Arc<dyn Registry>, String> {
     let client = client::Client::new(urls, properties, &options)?;
-    Ok(Arc::new(cache::Cache::new(client, options)))
+    Ok(Arc::new(cache::Cache::new(loader::Loader::new(client, options)?)))
 }

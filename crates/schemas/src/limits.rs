@@ -14,6 +14,12 @@ pub(crate) const CONTEXTS_MAX: usize = 32;
 pub(crate) const SEARCH_TIME_MAX: Duration = Duration::from_secs(10);
 /// How long the list of contexts is remembered.
 pub(crate) const CONTEXTS_TIME: Duration = Duration::from_secs(10);
+/// The aliases of clusters that are taken off a topic's name in search of its subject.
+pub(crate) const MIRRORS_MAX: usize = 3;
+/// The artifacts whose versions are listed for one of Apicurio's ids, which takes a request for each.
+pub(crate) const ARTIFACTS_MAX: usize = 16;
+/// The artifacts or versions in one of Apicurio's lists.
+pub(crate) const LISTED_MAX: usize = 1_000;
 /// The cache starts anew when the texts of its schemas exceed this.
 pub(crate) const CACHE_BYTES_MAX: usize = 16 << 20;
 /// How long an outage, or an id without a usable schema, is remembered.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use fencepost_inspect::decoding::{Found, Reading, Schema, SchemaId};
+use fencepost_inspect::decoding::{Found, Hints, Reading, Schema, SchemaId};
 
 use crate::avro::Avro;
 use crate::json::{self, Json};
@@ -46,9 +46,30 @@ impl Schema for Compiled {
     }
 
     fn read(&self, bytes: &[u8]) -> Result<Reading, String> {
+        self.decode(bytes, None)
+    }
+
+    fn read_with(&self, bytes: &[u8], hints: &Hints) -> Result<Reading, String> {
+        self.decode(bytes, Some(hints))
+    }
+}
+
+impl Compiled {
+    fn decode(&self, bytes: &[u8], hints: Option<&Hints>) -> Result<Reading, String> {
         let reading = match &self.format {
-            Format::Avro(it) => it.read(bytes, self.shows_schema),
-            Format::Protobuf(it) => it.read(bytes),
+            Format::Avro(_) if hints.is_some_and(|it| it.is_json) => Json::default().read(bytes),
+            // Without headers, only the bytes show that Apicurio's serializer has used Avro's JSON encoding.
+            Format::Avro(it) => it.read(bytes, self.shows_schema).or_else(|why| {
+                let mut reading =
+                    Json::default().read(bytes).ok().filter(|_| bytes.starts_with(b"{")).ok_or(why)?;
+                reading.warning =
+                    Some("it is JSON and not binary Avro, so it is shown as written".to_owned());
+                Ok(reading)
+            }),
+            Format::Protobuf(it) => match hints {
+                Some(hints) => it.read_as(hints.message.as_deref(), bytes),
+                None => it.read(bytes),
+            },
             Format::Json(it) => it.read(bytes),
         };
         // A warning about the schema may be the reason why the bytes do not fit it.

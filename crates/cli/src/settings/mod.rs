@@ -277,7 +277,7 @@ pub(crate) fn shown<'a>(key: &str, value: &'a str) -> &'a str {
         return "[hidden]";
     }
     let is_parameter = is_provider_key(key) && key.contains(".param.");
-    let has_login = key == records::REGISTRY_URL && value.contains('@');
+    let has_login = matches!(key, records::REGISTRY_URL | records::APICURIO_URL) && value.contains('@');
     if config::is_secret(key) || has_login || !is_known(key) || is_parameter { "[hidden]" } else { value }
 }
 

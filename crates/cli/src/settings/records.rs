@@ -41,6 +41,8 @@ const CONSUMER: &[&[&str]] = &[
     &["value.deserializer"],
 ];
 pub(super) const REGISTRY_URL: &str = "schema.registry.url";
+pub(super) const APICURIO_URL: &str = "apicurio.registry.url";
+const APICURIO_KEYS: [&str; 2] = [APICURIO_URL, "apicurio.registry.use-id"];
 const REGISTRY_PREFIXES: [&str; 3] = ["schema.registry.", "basic.auth.", "bearer.auth."];
 /// Those that the environment can set.
 pub(super) const VARIABLES: [&str; 3] =
@@ -56,7 +58,7 @@ fn is_in(table: &[&[&str]], key: &str) -> bool {
 }
 
 fn is_of_registry(key: &str) -> bool {
-    REGISTRY_PREFIXES.iter().any(|prefix| key.starts_with(prefix))
+    REGISTRY_PREFIXES.iter().any(|prefix| key.starts_with(prefix)) || APICURIO_KEYS.contains(&key)
 }
 
 impl Settings {
@@ -109,6 +111,10 @@ impl Settings {
         let counts =
             |it: &&Setting| it.origin == "-X" || (command.starts_with("bench") && !is_of_registry(&it.key));
         let unread = self.all.iter().filter(counts).filter(|it| is_key(&it.key) && !is_read(&it.key));
+        let is_passed_over = |it: &&Setting| {
+            it.key == APICURIO_URL && it.origin != "-X" && DECODING_COMMANDS.contains(&command)
+        };
+        let unread = unread.chain(self.all.iter().filter(is_passed_over));
         unread.map(|it| format!("ignored property {} from {}", it.key, it.origin)).collect()
     }
 
@@ -127,13 +133,17 @@ impl Settings {
         let properties = self.resolved_alone(|key| key == REGISTRY_URL)?;
         let named =
             properties.iter().find(|(key, _)| key == REGISTRY_URL).map(|(_, url)| url.trim().to_owned());
+        // In an application's file, Apicurio's property must not change the bytes that a script gets.
+        let typed = self.all.iter().find(|it| it.key == APICURIO_URL && it.origin == "-X");
+        let url = url.or(typed.map(|it| it.value.trim()));
         let Some(url) = url.or(named.as_deref()).filter(|url| !url.is_empty()) else { return Ok(None) };
         let is_stored_one = is_stored(REGISTRY_URL) && named.as_deref() == Some(url);
         let has_other_issuer =
             self.all.iter().any(|it| it.key.ends_with(registry_login::ISSUER) && !is_stored(&it.key));
         let may_send =
             |key: &str| !is_stored(key) || (is_stored_one && !(has_other_issuer && is_secret(key)));
-        let mut properties = self.resolved_alone(|key| is_of_registry(key) && may_send(key))?;
+        let mut properties =
+            self.resolved_alone(|key| is_of_registry(key) && key != APICURIO_URL && may_send(key))?;
         let inherited = self.try_resolve(|key| registry_login::inherits(&properties, key) && may_send(key));
         let tokens = inherited.and_then(|inherited| {
             properties.extend(registry_login::fixed_token(&properties, &inherited));

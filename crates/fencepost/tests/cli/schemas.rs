@@ -1,6 +1,8 @@
 //! Records that Confluent's Python serializers wrote, decoded through a mock of the registry.
 
+mod apicurio;
 mod field;
+mod mirror;
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};

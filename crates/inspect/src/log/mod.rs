@@ -171,6 +171,8 @@ impl Inspector {
                 let topic = Some(&*key[0].topic);
                 scan.decoder =
                     Decoder::load_of(&**registry, topic, &answer, at..end_offset, WINDOW_BYTES_MAX).await;
+            } else if self.reads_mirror_topics {
+                scan.decoder = Decoder::without_registry(&key[0].topic);
             }
             scan.read(answer)
                 .map_err(|source| ClientError::Records { partition: key[0].to_string(), source })?;

@@ -37,10 +37,52 @@ impl Protobuf {
     }
 
     pub(crate) fn read(&self, bytes: &[u8]) -> Result<Reading, String> {
-        let read = |message: &MessageDescriptor, bytes| mapping::read(message, bytes, self.shows_defaults);
-        if let Some((message, bytes)) = self.named(bytes) {
-            return Ok(read(&message, bytes)?.reading);
+        match self.named(bytes) {
+            Some((name, bytes)) => self.read_by_name(&name, bytes),
+            None => self.read_by_path(bytes),
         }
+    }
+
+    /// For an id in Apicurio's headers, which may have the message's `name`. Apicurio 3 repeats it in the bytes.
+    pub(crate) fn read_as(&self, name: Option<&str>, bytes: &[u8]) -> Result<Reading, String> {
+        match (self.named(bytes), name) {
+            (Some((name, bytes)), _) => self.read_by_name(&name, bytes),
+            (None, Some(name)) => self.read_by_name(name, bytes),
+            (None, None) if begins_with_path(bytes) => self.read_by_path(bytes),
+            (None, None) => {
+                let first = self.at(&[0], true).ok_or(NO_MESSAGE)?;
+                self.read_one_of(self.root.message_type.len(), &first, bytes)
+            }
+        }
+    }
+
+    fn read_by_name(&self, name: &str, bytes: &[u8]) -> Result<Reading, String> {
+        // Apicurio 3 can write the path as well.
+        if begins_with_path(bytes) {
+            return self.read_by_path(bytes);
+        }
+        let messages = self.called(name);
+        self.read_one_of(messages.len(), messages.first().ok_or(NO_MESSAGE)?, bytes)
+    }
+
+    /// Reads the bytes as `message`, which is one of `count` that the record may mean.
+    fn read_one_of(
+        &self,
+        count: usize,
+        message: &MessageDescriptor,
+        bytes: &[u8],
+    ) -> Result<Reading, String> {
+        let mut reading = mapping::read(message, bytes, self.shows_defaults)?.reading;
+        if count > 1 {
+            let name = message.full_name();
+            reading.warning =
+                Some(format!("it is shown as {name}, but may be another message of its schema"));
+        }
+        Ok(reading)
+    }
+
+    fn read_by_path(&self, bytes: &[u8]) -> Result<Reading, String> {
+        let read = |message: &MessageDescriptor, bytes| mapping::read(message, bytes, self.shows_defaults);
         let (path, bytes) = path(bytes).ok_or(NO_MESSAGE)?;
         // Java counts the messages in the text. Clients that go by descriptors count the entries of maps too.
         let (likely, other) = match [self.at(&path, !self.is_text), self.at(&path, self.is_text)] {
@@ -63,10 +105,18 @@ impl Protobuf {
     }
 
     /// Apicurio's serializer writes the name of the message in place of its path.
-    fn named<'a>(&self, mut bytes: &'a [u8]) -> Option<(MessageDescriptor, &'a [u8])> {
+    fn named<'a>(&self, mut bytes: &'a [u8]) -> Option<(String, &'a [u8])> {
         let name = String::decode_length_delimited(&mut bytes).ok().filter(|name| !name.is_empty())?;
-        let index = self.root.message_type.iter().position(|it| it.name() == name)?;
-        Some((self.at(&[index], true)?, bytes))
+        (!self.called(&name).is_empty()).then_some((name, bytes))
+    }
+
+    /// The outer message with this name, or else all nested ones.
+    fn called(&self, name: &str) -> Vec<MessageDescriptor> {
+        if let Some(index) = self.root.message_type.iter().position(|it| it.name() == name) {
+            return Vec::from_iter(self.at(&[index], true));
+        }
+        let own = self.pool.all_messages().filter(|it| it.parent_file().name() == ROOT && !it.is_map_entry());
+        own.filter(|it| it.name() == name || it.full_name() == name).collect()
     }
 
     fn at(&self, path: &[usize], counts_map_entries: bool) -> Option<MessageDescriptor> {
@@ -80,6 +130,11 @@ impl Protobuf {
         }
         self.pool.get_message_by_name(name.trim_start_matches('.')).filter(|it| !it.is_map_entry())
     }
+}
+
+/// No message begins with a byte below 8, which would be the tag of a field with the number 0.
+fn begins_with_path(bytes: &[u8]) -> bool {
+    bytes.first().is_some_and(|byte| *byte < 8)
 }
 
 /// Splits off the path to the message in its file: a count, and as many indexes. An empty path means the first message.

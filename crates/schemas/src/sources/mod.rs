@@ -2,6 +2,7 @@
 //!
 //! Source: Confluent Schema Registry API, and "Schema contexts".
 
+mod ownership;
 mod search;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -15,6 +16,7 @@ use crate::client::{Client, Failure};
 use crate::limits::{REFERENCES_MAX, SCHEMA_BYTES_MAX};
 use crate::rules::RuleSet;
 
+pub(crate) const MISSING: &str = "the registry does not have it";
 const DEFAULT_CONTEXT: &str = ".";
 /// Old records outlive the deletion of their subjects.
 const WITH_DELETED: (&str, Option<&str>) = ("deleted", Some("true"));
@@ -88,8 +90,9 @@ impl Sources {
 impl Lookup<'_> {
     pub(crate) async fn sources(mut self) -> Result<Sources, Fault> {
         let mut warnings = Vec::new();
+        let subject = self.subject;
         let root = self.root(&mut warnings).await?;
-        let root = root.ok_or_else(|| Fault::Schema("the registry does not have it".to_owned()))?;
+        let root = root.ok_or_else(|| Fault::Schema(MISSING.to_owned()))?;
         let rules = root.rule_set.unwrap_or_default();
         if let Some(why) = rules.obstacle() {
             return Err(Fault::Schema(why));
@@ -109,6 +112,9 @@ impl Lookup<'_> {
             sources.warnings.push(format!(
                 "{doubt}, so this may be the wrong one; name the context by adding /contexts/NAME to the registry's URL"
             ));
+        }
+        if let Some(subject) = subject {
+            sources.warnings.extend(self.foreign(subject, root.subject.as_deref()).await);
         }
         Ok(sources)
     }
@@ -175,8 +181,7 @@ impl Lookup<'_> {
             if let Some(first) = fetched.iter().find(|it| it.name == *name) {
                 // Protobuf's fields have numbers, but Avro's are told apart only by their order.
                 if sources.format == "AVRO" && (&first.subject, first.version) != (subject, *version) {
-                    conflict =
-                        Some(format!("it refers to two versions of {name}, and only the first is used"));
+                    conflict = Some(two_versions(name));
                 }
                 continue;
             }
@@ -235,6 +240,15 @@ fn qualified(mut references: Vec<Reference>, context: Option<&str>) -> Result<Ve
     Ok(references.into())
 }
 
-fn too_large() -> Fault {
+/// `orders-value` for the subject `:.eu:orders-value`.
+fn unqualified(subject: &str) -> &str {
+    subject.strip_prefix(":.").and_then(|rest| rest.split_once(':')).map_or(subject, |(_, name)| name)
+}
+
+pub(crate) fn two_versions(name: &str) -> String {
+    format!("it refers to two versions of {name}, and only the first is used")
+}
+
+pub(crate) fn too_large() -> Fault {
     Fault::Schema(format!("it has more than {REFERENCES_MAX} references or {SCHEMA_BYTES_MAX} bytes"))
 }

@@ -10,7 +10,7 @@ use std::time::Instant;
 use fencepost_client::web::reqwest::StatusCode;
 use fencepost_inspect::decoding::SchemaId;
 
-use super::{DEFAULT_CONTEXT, Fault, Lookup, Registered, Sources, qualified};
+use super::{DEFAULT_CONTEXT, Fault, Lookup, Registered, Sources, qualified, unqualified};
 use crate::client::{Client, Failure};
 use crate::limits::{CONTEXTS_MAX, CONTEXTS_TIME, SEARCH_TIME_MAX};
 
@@ -104,9 +104,4 @@ impl Lookup<'_> {
         self.add_references(&mut other, wanted).await?;
         Ok(other.references != found.references)
     }
-}
-
-/// `orders-value` for the subject `:.eu:orders-value`.
-fn unqualified(subject: &str) -> &str {
-    subject.strip_prefix(":.").and_then(|rest| rest.split_once(':')).map_or(subject, |(_, name)| name)
 }

@@ -49,6 +49,7 @@ impl Command for Consume {
             ("See what transactions hide", "consume orders/0 -e --isolation read_uncommitted --show-markers"),
             ("Follow from the last ten records of each partition", r"consume orders --offset -10 -f '%p:%o %k=%s\n'"),
             ("Decode Avro or Protobuf", "consume orders -e --schema-registry http://localhost:8081"),
+            ("See how MirrorMaker translates offsets", "consume old.checkpoints.internal -e --formatter checkpoints"),
             ("Go on where the group has stopped, in all matching topics", "consume -g audit --regex 'orders-.*'"),
             ("Take ten records from a queue", "consume jobs --share-group workers -c 10"),
             ("Print from the first record of one day to the first of the next", "consume orders --from 2026-03-01 --until 2026-03-02"),
@@ -86,6 +87,7 @@ impl Consume {
         let mut registry = self.decoding.registry(session)?;
         if !self.decoding.no_decode {
             printer.follow_deserializers(registry.is_some(), self.decoding.is_asked_for())?;
+            printer.recognize_mirror_topics(registry.is_some());
         }
         registry.take_if(|_| !printer.uses_schemas.contains(&true));
         if registry.is_some() {

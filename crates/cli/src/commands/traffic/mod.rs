@@ -15,6 +15,7 @@ mod assignor;
 pub(super) mod bench;
 pub(super) mod consume;
 mod escapes;
+mod formatter;
 mod line;
 mod member;
 mod ndjson;

@@ -1,6 +1,7 @@
 //! How `consume` prints a record: decoded or not, by a format string or as a row.
 
 mod exact;
+mod mirror;
 
 use std::collections::BTreeMap;
 use std::io::{self, IsTerminal};
@@ -11,7 +12,7 @@ use clap::Args;
 use fencepost_client::committed::{Classified, Status};
 use fencepost_client::json;
 use fencepost_client::types::TopicPartition;
-use fencepost_inspect::decoding::Decoder;
+use fencepost_inspect::decoding::{Decoder, MirrorFormat};
 use serde::Serialize;
 use serde_json::Value;
 
@@ -21,6 +22,7 @@ use super::properties::{self, LineProperties, class};
 use super::reader::name;
 use crate::prelude::*;
 use exact::Exact;
+use mirror::Mirror;
 
 /// The warnings about records that could not be decoded.
 const WARNINGS_MAX: usize = 10;
@@ -48,6 +50,10 @@ pub(super) struct Appearance {
     #[arg(long, alias = "formatter-property", value_name = "KEY=VALUE")]
     #[arg(conflicts_with_all = ["format_string", "key_separator", "delimiter", "shows_offset", "kcat_json"])]
     property: Vec<String>,
+    /// Read MirrorMaker's records as Kafka's formatter does: heartbeats, checkpoints, offset-syncs, or the formatter's
+    /// class.
+    #[arg(long, value_name = "NAME", value_parser = super::formatter::parse, conflicts_with = "no_decode")]
+    formatter: Option<MirrorFormat>,
     /// Print null keys and values as NULL.
     #[arg(long, short = 'Z')]
     show_null: bool,
@@ -122,6 +128,9 @@ pub(super) struct Printer<'a> {
     session: &'a Session,
     pattern: Option<Pattern>,
     line: Line,
+    mirror: Mirror,
+    /// Whether a record of MirrorMaker is one line as from Kafka's formatter, and not a key and a value in JSON.
+    has_formatter_lines: bool,
     /// For the key and the value.
     numbers: [Option<Number>; 2],
     pub(super) uses_schemas: [bool; 2],
@@ -145,13 +154,20 @@ impl<'a> Printer<'a> {
                 "-f cannot be combined with -o or FENCEPOST_OUTPUT, nor can -J, -K, -D or --property",
             ));
         }
+        // Kafka's formatters for MirrorMaker ignore their properties.
+        let ignores_pattern = appearance.formatter.is_some() && !appearance.property.is_empty();
+        let pattern = pattern.filter(|_| !ignores_pattern);
         Ok(Self {
             session,
+            mirror: appearance.formatter.map_or(Mirror::Stored, Mirror::Given),
+            has_formatter_lines: pattern.is_none() && !has_rows,
             pattern: pattern.or_else(|| (!has_rows).then(|| Pattern::delimited(false, None, b"\n"))),
             line: Line { is_terminal: io::stdout().is_terminal(), null, ..Line::default() },
             numbers: [None; 2],
             uses_schemas: PARTS.map(|part| {
-                appearance.decode_only.is_empty() || appearance.decode_only.iter().any(|it| it == part)
+                appearance.formatter.is_none()
+                    && (appearance.decode_only.is_empty()
+                        || appearance.decode_only.iter().any(|it| it == part))
             }),
             warned_of: Warnings::default(),
             cautioned_of: Warnings::default(),
@@ -253,6 +269,9 @@ impl<'a> Printer<'a> {
         it: &Classified,
         decoder: &Decoder,
     ) -> [Option<String>; 2] {
+        if let Some(read) = self.read_mirror(partition, it) {
+            return if self.has_formatter_lines { [None, Some(read.line)] } else { read.json.map(Some) };
+        }
         let mut by_schema = decoder.read(&it.record);
         std::array::from_fn(|at| {
             let bytes = [&it.record.key, &it.record.value][at].as_deref()?;

@@ -37,8 +37,14 @@ const CONSUME: Renamed = &[
 /// Twenty years. A larger number with a unit counts from 1970.
 const RANGE_SECONDS_MAX: u64 = 20 * 365 * 86_400;
 /// The starts of the `--property` keys that are client properties here.
-const CLIENT_PROPERTIES: [&str; 5] =
-    ["schema.registry.", "basic.auth.", "bearer.auth.", "key.deserializer=", "value.deserializer="];
+const CLIENT_PROPERTIES: [&str; 6] = [
+    "schema.registry.",
+    "apicurio.registry.",
+    "basic.auth.",
+    "bearer.auth.",
+    "key.deserializer=",
+    "value.deserializer=",
+];
 
 /// The arguments of the command at `path`, as `parser` takes them.
 pub(crate) fn translate(
@@ -217,9 +223,11 @@ fn of_consumer(flag: &str, value: &str) -> Result<Option<Vec<String>>, Failure> 
         "-s" => deserializers(value)?,
         "--formatter" if value.ends_with(".DefaultMessageFormatter") => Vec::new(),
         "--formatter" if value.starts_with("io.confluent.") => vec!["--use-schema-registry".to_owned()],
+        "--formatter" if super::formatter::parse(value).is_ok() => vec![format!("{flag}={value}")],
         "--formatter" => {
             return Err(Failure::usage(format!("the formatter {value} is not supported"))
-                .hint("-f takes a format; `fencepost dump-log` decodes the internal topics"));
+                .hint("it takes heartbeats, checkpoints or offset-syncs, and Connect's topics need none; -f takes a format; \
+                 `fencepost dump-log` decodes the broker's internal topics"));
         }
         "--property" | "--formatter-property" if CLIENT_PROPERTIES.iter().any(|it| value.starts_with(it)) => {
             vec![format!("-X{value}")]
