@@ -56,6 +56,8 @@ pub struct Surroundings {
     pub port: Option<u16>,
     /// Chooses the moments of `kill-while-working`.
     pub seed: u32,
+    /// Topics that are neither created nor compared. A name can end with `*`.
+    pub ignored_topics: Vec<String>,
 }
 
 impl Surroundings {
@@ -63,4 +65,9 @@ impl Surroundings {
     pub(crate) fn has_commands(&self) -> bool {
         self.in_command.is_some() || self.out_command.is_some()
     }
+}
+
+/// Whether one of the [`Surroundings::ignored_topics`] stands for `topic`.
+pub(crate) fn covers(patterns: &[String], topic: &str) -> bool {
+    patterns.iter().any(|it| it.strip_suffix('*').map_or(it == topic, |prefix| topic.starts_with(prefix)))
 }

@@ -13,7 +13,7 @@ use crate::judge::gaps;
 use crate::judge::obstacles::{OWN_INPUT, unfit, unsteady};
 use crate::judge::report::{Case, Finding, Report, Status};
 use crate::judge::story::judge;
-use crate::plan::{Plan, Surroundings};
+use crate::plan::{Plan, Surroundings, covers};
 use crate::run::entrance::Entrance;
 use crate::run::script::{Setting, run, run_with_loss};
 
@@ -97,7 +97,7 @@ pub fn verify_in(
     let mut gaps = gaps::of_input(&plan.input);
     let named = BTreeSet::from_iter(plan.topics.iter().map(|(name, _)| name).chain(&plan.input.topics));
     let mut written = written.into_inner().expect("no run panics");
-    written.retain(|name| !named.contains(name));
+    written.retain(|name| !named.contains(name) && !covers(&surroundings.ignored_topics, name));
     gaps.extend(gaps::of_output(&plan.outputs, &written, &reference));
     gaps.extend(gaps::of_comparison(&plan.compare, &reference.output, &second.output));
     if report.verdict == Status::Passed && gaps::may_hide_loss(&plan.compare, &plan.input, &reference) {

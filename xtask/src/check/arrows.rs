@@ -77,7 +77,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "testkit", "verify", "backup",
         ],
     ),
-    ("fencepost-verify", &["client", "inspect", "testkit"]),
+    ("fencepost-verify", &["advice", "client", "inspect", "testkit"]),
     (
         "fencepost-backup",
         &[

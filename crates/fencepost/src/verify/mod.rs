@@ -70,6 +70,9 @@ pub struct Verify {
     /// Create another topic that the application needs. It is not compared.
     #[arg(long, value_name = "NAME[:PARTITIONS]", value_delimiter = ',', value_parser = crate::dev::topic)]
     topic: Vec<(String, i32)>,
+    /// Neither create nor compare this topic, which the application uses. The name can end with *.
+    #[arg(long, value_name = "NAME", value_delimiter = ',', value_parser = topic_pattern)]
+    ignore_topic: Vec<String>,
     /// Set a broker property.
     #[arg(short = 'X', value_name = "kafka.property=value")]
     settings: Vec<String>,
@@ -147,6 +150,7 @@ impl Verify {
         surroundings.setup.clone_from(&self.setup);
         surroundings.in_command.clone_from(&self.source.in_command);
         surroundings.out_command.clone_from(&self.out_command);
+        surroundings.ignored_topics.clone_from(&self.ignore_topic);
         surroundings.port = self.port;
         surroundings.seed = self.seed.unwrap_or_else(|| RandomState::new().hash_one(0) as u32);
         surroundings
@@ -159,6 +163,7 @@ impl Verify {
             .topics()
             .chain(further.filter(|it| !self.outputs.contains(it)))
             .chain(&self.outputs)
+            .chain(&self.ignore_topic)
             .collect();
         names.sort();
         if let Some(pair) = names.windows(2).find(|pair| pair[0] == pair[1]) {
@@ -239,6 +244,14 @@ fn stall_timeout(text: &str) -> Result<Duration, String> {
     Some(parse::duration(text)?)
         .filter(|it| allowed.contains(it))
         .ok_or_else(|| "it must be from 1s to 24h".into())
+}
+
+fn topic_pattern(text: &str) -> Result<String, &'static str> {
+    let name = text.strip_suffix('*').unwrap_or(text);
+    if text.is_empty() || !name.chars().all(|it| it.is_ascii_alphanumeric() || "._-".contains(it)) {
+        return Err("it must be the name of a topic, or the beginning of one followed by *");
+    }
+    Ok(text.to_owned())
 }
 
 fn unwritable(path: &Path) -> impl Fn(io::Error) -> Failure {

@@ -7,6 +7,7 @@ use fencepost_client::protocol::ApiKey;
 use fencepost_client::types::TopicPartition;
 
 use super::compare::Output;
+use super::connect::ConnectHabits;
 use crate::fault::Fault;
 use crate::hook::Hook;
 
@@ -26,6 +27,8 @@ pub(crate) struct Habits {
     pub(crate) has_committed_part: bool,
     pub(crate) changes_group: bool,
     pub(crate) is_streams: bool,
+    /// It keeps its positions among the source offsets of Connect, as MirrorMaker does.
+    pub(crate) has_source_offsets: bool,
     pub(crate) reads_uncommitted: bool,
     /// It reads topics beside its input, so its work may have several stages.
     pub(crate) reads_other_topics: bool,
@@ -61,9 +64,11 @@ impl Habits {
         self.sends(ApiKey::OffsetCommit) || self.sends(ApiKey::TxnOffsetCommit)
     }
 
-    /// Whether it keeps its progress in a database, so that no offsets will ever say that it is done.
+    /// Whether it keeps its progress outside a group, so that no offsets will ever say that it is done.
     pub(crate) fn hides_progress(&self) -> bool {
-        self.is_fed_by_command || (self.is_read_by_command && !self.commits_offsets())
+        self.is_fed_by_command
+            || self.has_source_offsets
+            || (self.is_read_by_command && !self.commits_offsets())
     }
 
     /// Why `fault` cannot happen to this application.
@@ -112,6 +117,7 @@ pub(crate) struct CommandFailure {
 pub(crate) struct Evidence {
     pub(crate) output: Vec<Output>,
     pub(crate) habits: Habits,
+    pub(crate) connect: ConnectHabits,
     pub(crate) is_hit: bool,
     /// Why the run was given up, as a clause.
     pub(crate) stall: Option<String>,
@@ -123,7 +129,7 @@ pub(crate) struct Evidence {
     /// The groups for which it has sent offsets.
     pub(crate) groups: BTreeSet<String>,
     pub(crate) fetched_input: BTreeSet<TopicPartition>,
-    /// The topics that it has read besides its input, and those that it has written.
+    /// The topics that it has read besides its input, and those that it has written. Connect's own are left out.
     pub(crate) fetched: BTreeSet<String>,
     pub(crate) written: BTreeSet<String>,
     /// The topics that the commands have read.

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use super::compare::{Compare, Output, steady_fields};
+use super::connect::read_committed;
 use super::evidence::Evidence;
 use super::obstacles::{AWAIT_SENDS, NO_NEWS, PARTIAL_COMMIT, SAME_DATABASE};
 use super::report::Gap;
-use super::story::READ_COMMITTED;
 use crate::input::Input;
 
 const PRINT_STEADY_PARTS: &str =
@@ -27,7 +27,7 @@ pub(crate) fn of_input(input: &Input) -> Vec<Gap> {
     gaps
 }
 
-/// `written` has the topics that the application has written, without those that `--in` and `--topic` name.
+/// `written` has the topics that the application has written, without those that `--in`, `--topic` and `--ignore-topic` name.
 pub(crate) fn of_output(outputs: &[String], written: &BTreeSet<String>, reference: &Evidence) -> Vec<Gap> {
     let mut gaps = Vec::new();
     for topic in outputs.iter().filter(|topic| reference.output.iter().all(|it| *it.topic != ***topic)) {
@@ -40,7 +40,9 @@ pub(crate) fn of_output(outputs: &[String], written: &BTreeSet<String>, referenc
         if !outputs.contains(topic) && !reference.is_of_streams(topic) {
             gaps.push(gap(
                 format!("the application writes to the topic {topic}, which no option names"),
-                format!("compare it with --out {topic}, or add --topic {topic} if it holds no results"),
+                format!(
+                    "compare it with --out {topic}, or add --ignore-topic {topic} if it holds no results"
+                ),
             ));
         }
     }
@@ -50,7 +52,7 @@ pub(crate) fn of_output(outputs: &[String], written: &BTreeSet<String>, referenc
     if reference.habits.has_no_input_topic && reference.habits.reads_uncommitted {
         gaps.push(gap(
             "it reads with read_uncommitted, and --in-command gives it no aborted records",
-            READ_COMMITTED,
+            format!("set {}", read_committed(reference)),
         ));
     }
     if reference.habits.has_committed_part {

@@ -1,6 +1,7 @@
 //! From what the runs have left to a verdict and its story. Nothing here does I/O or reads a clock.
 
 pub(crate) mod compare;
+pub(crate) mod connect;
 pub(crate) mod evidence;
 pub(crate) mod gaps;
 mod mistakes;

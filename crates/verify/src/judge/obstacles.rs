@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt::Display;
 
 use super::compare::{Compare, Output};
+use super::connect;
 use super::evidence::{CommandFailure, Evidence};
 use super::report::{Case, NO_FAULT, Status};
 use super::samples::with_records;
@@ -32,7 +33,7 @@ pub(crate) fn unfit(compare: &Compare, input: &Input, run: &Evidence) -> Option<
     }
     let is_silent = !run.has_printed_news && run.output.iter().all(Output::is_printed);
     let (reason, hint) = match &run.stall {
-        Some(_) if run.habits.writes_input && run.is_restless => return Some(own_input(NO_FAULT)),
+        Some(_) if run.habits.writes_input && run.is_restless => return Some(own_input(NO_FAULT, run)),
         Some(reason) => (reason.clone(), cause(input, run)),
         None if is_silent && run.habits.is_read_by_command && !run.habits.apis.is_empty() => {
             return Some(no_news(run));
@@ -68,7 +69,7 @@ pub(crate) fn unsteady(
         return None;
     }
     if first.habits.writes_input {
-        return Some(own_input(NO_FAULT));
+        return Some(own_input(NO_FAULT, first));
     }
     if second.stall.is_some() && !first.holds_input_back() {
         return unfit(compare, input, second);
@@ -120,7 +121,10 @@ pub(super) fn failed_command(fault: impl Display, run: &Evidence) -> Option<Case
 }
 
 /// Each start then changes the input, so the output of two runs may rightly differ.
-pub(super) fn own_input(fault: impl Display) -> Case {
+pub(super) fn own_input(fault: impl Display, run: &Evidence) -> Case {
+    if run.connect.is_mirror {
+        return undecided(fault, OWN_INPUT, connect::ONE_BROKER);
+    }
     undecided(fault, OWN_INPUT, "turn off the part that makes input, or let it write to another topic")
 }
 
@@ -145,7 +149,9 @@ fn cause(input: &Input, run: &Evidence) -> String {
             _ => format!("the command must stay in the foreground; {FIXED_ADDRESS}"),
         };
     }
-    if run.habits.has_committed_part {
+    if let Some(hint) = connect::cause(run) {
+        hint
+    } else if run.habits.has_committed_part {
         format!("{PARTIAL_COMMIT}; {AWAIT_SENDS}")
     } else if run.habits.changes_group {
         "give it a fixed group.id; with a changing group, each start reads the input again".into()

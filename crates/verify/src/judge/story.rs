@@ -3,6 +3,7 @@
 use fencepost_client::protocol::ApiKey::{EndTxn, OffsetCommit, Produce};
 
 use super::compare::Compare;
+use super::connect;
 use super::evidence::Evidence;
 use super::mistakes::mistake;
 use super::obstacles::{failed_command, own_input};
@@ -12,7 +13,6 @@ use crate::fault::Fault;
 
 const SHORT_INTERVALS: &str =
     "let it poll, flush and commit at least every few seconds, and give it input that it does not filter out";
-pub(super) const READ_COMMITTED: &str = "set isolation.level=read_committed";
 const OWN_PORT: &str = "let each instance listen on the free port in FENCEPOST_PORT, as in `sh -c './app --port $FENCEPOST_PORT'`, \
                         and keep its local files in FENCEPOST_STATE_DIR";
 
@@ -31,18 +31,17 @@ pub(crate) fn judge(compare: &Compare, fault: Fault, reference: &Evidence, run: 
         }
         let is_decisive = matches!(fault, Fault::KillBefore(api) | Fault::KillAfter(api) if [Produce, OffsetCommit, EndTxn].contains(&api));
         let hint = if is_untested {
-            Some(READ_COMMITTED)
+            Some(format!("set {}", connect::read_committed(run)))
         } else if is_decisive {
-            Some(SHORT_INTERVALS)
+            Some(SHORT_INTERVALS.into())
         } else {
-            run.idle_instance.as_ref().map(|_| OWN_PORT)
+            run.idle_instance.as_ref().map(|_| OWN_PORT.into())
         };
         let log = run.idle_instance.clone().unwrap_or_default();
-        return Case { status: Status::NotHit, hint: hint.map(Into::into), log, ..case }
-            .because(miss(fault, run));
+        return Case { status: Status::NotHit, hint, log, ..case }.because(miss(fault, run));
     }
     if reference.habits.writes_input {
-        return with_records(own_input(fault), &mismatches);
+        return with_records(own_input(fault, run), &mismatches);
     }
     case.reason.clone_from(&run.stall);
     if run.stall.is_some() {
@@ -73,7 +72,8 @@ pub(crate) fn judge(compare: &Compare, fault: Fault, reference: &Evidence, run: 
     let is_printed =
         mismatches.iter().flat_map(|it| it.expected.iter().chain(&it.found)).all(|it| it.is_printed());
     let is_in_database = is_printed && run.habits.is_read_by_command && run.printed_topics.is_empty();
-    let likely_mistake = Some(mistake(fault, finding, is_in_database, reference, run).into());
+    let likely_mistake = connect::mistake(fault, finding, reference, run)
+        .or_else(|| Some(mistake(fault, finding, is_in_database, reference, run).into()));
     Case { status: Status::Failed, finding: Some(finding), likely_mistake, ..case }
 }
 

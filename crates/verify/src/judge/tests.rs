@@ -300,3 +300,22 @@ fn a_missed_kill_at_the_commit_is_a_gap() {
     let (reason, _) = Report::new(3, 3, runs).with_gaps(&Compare::Records, vec![]).shortfall().unwrap();
     assert!(reason.contains("kill-after:EndTxn was not hit"), "{reason}");
 }
+
+#[test]
+fn a_mirror_is_told_the_keys_that_it_reads() {
+    let mirror = |words| {
+        let mut run = committing(&[Produce], words);
+        run.habits.reads_uncommitted = true;
+        run.connect.is_seen = true;
+        run.connect.mirror_target = Some("new".into());
+        run.connect.read_committed = Some("old.consumer.isolation.level=read_committed".into());
+        run
+    };
+    for (fault, found, key) in [
+        (Fault::AbortedInput, "x=1 a=1", "old.consumer.isolation.level"),
+        (Fault::KillAfter(Produce), "a=1 a=1", "new.exactly.once.source.support"),
+    ] {
+        let mistake = judge(&Compare::Records, fault, &mirror("a=1"), &mirror(found)).likely_mistake.unwrap();
+        assert!(mistake.contains(key), "{mistake}");
+    }
+}

@@ -1,6 +1,7 @@
 //! One run of the application, with a broker of its own.
 
 mod commands;
+mod connect;
 pub(crate) mod entrance;
 mod job;
 pub(crate) mod keeper;

@@ -142,9 +142,14 @@ impl Relay {
         let encode = |response: &ResponseBody| {
             encode_response(header.correlation_id, api, version, response).into_bytes()
         };
-        self.shared.admit(self.process, None)?.note_request(self.process, &request);
+        let client_id = header.client_id.as_deref().unwrap_or_default();
+        let is_work = self.shared.admit(self.process, None)?.note_request(self.process, client_id, &request);
         self.shared.lock().habits.is_streams |= is_streams(header);
-        let action = self.shared.lock().spring(self.process, Moment::Before(api), &request);
+        let action = if is_work {
+            self.shared.lock().spring(self.process, Moment::Before(api), &request)
+        } else {
+            None
+        };
         if matches!(action, Some(Action::Refuse | Action::RefusePlain)) {
             let response = refusal(header, &request)?;
             self.shared.lock().note_refusals(&request, &response, true);
@@ -172,7 +177,11 @@ impl Relay {
         let mut reader = Reader::new(frame.clone());
         ResponseHeader::decode(&mut reader, api, version).ok()?;
         if let Ok(mut response) = ResponseBody::decode(api, version, &mut reader) {
-            self.obey(Moment::After(api), self.note_response(&request, &response, version))?;
+            if let ResponseBody::Metadata(metadata) = &response {
+                self.shared.lock().connect.note_metadata(metadata);
+            }
+            let action = if is_work { self.note_response(&request, &response, version) } else { None };
+            self.obey(Moment::After(api), action)?;
             if readdress(&mut response, self.address.port().into()) {
                 frame = encode(&response);
             }

@@ -500,7 +500,8 @@ impl<'a> Script<'a> {
 /// end offsets.
 fn is_ready_for_input(stage: &Stage<'_>) -> bool {
     let has_finished = stage.supervisor.exits > 0 && stage.supervisor.instances[FIRST].exit_code == 0;
-    let is_watching = stage.peer(FIRST, |it| it.reading_since.is_some_and(|at| at.elapsed() > LULL));
+    let is_watching = stage.peer(FIRST, |it| it.reading_since.is_some_and(|at| at.elapsed() > LULL))
+        && !stage.shared.lock().awaits_task();
     (stage.unread_partition().is_none() || has_finished || is_watching) && stage.takes_input()
 }
 

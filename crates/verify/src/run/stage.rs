@@ -9,13 +9,14 @@ use fencepost_testkit::LogLine;
 
 use super::commands::Commands;
 use super::setting::{Setting, Step, Stop};
-use super::supervisor::Supervisor;
+use super::supervisor::{Instance, Supervisor};
 use super::topics::{OUTPUT_MIB_MAX, Topics};
 use super::traffic::{Gate, LONG_SESSION, Peer, Shared, TopicRef, find};
 use crate::error::Error;
 use crate::hook::Hook;
 use crate::input::Placed;
 use crate::judge::compare::Output;
+use crate::judge::connect::Side;
 use crate::judge::evidence::{Evidence, Habits, Offsets};
 
 /// The indexes of the instances.
@@ -68,6 +69,9 @@ pub(super) struct Stage<'a> {
     consumed_at: Instant,
     /// The highest sum of the committed input offsets so far.
     consumed: i64,
+    /// How many processes have started a task of Connect, and how many were restarted because a task had failed.
+    started_workers: usize,
+    failed_workers: u32,
 }
 
 impl<'a> Stage<'a> {
@@ -82,6 +86,11 @@ impl<'a> Stage<'a> {
             traffic.habits.is_fed_by_command = in_command.is_some();
             traffic.habits.is_read_by_command = setting.surroundings.out_command.is_some();
             traffic.habits.has_no_input_topic = plan.input.topics.is_empty();
+            traffic.ignored.clone_from(&setting.surroundings.ignored_topics);
+            traffic.connect.tested = plan.input.topics.iter().chain(&plan.outputs).cloned().collect();
+            if !traffic.habits.is_read_by_command {
+                traffic.connect.ignored.clone_from(&traffic.ignored);
+            }
         });
         Ok(Self {
             setting,
@@ -103,13 +112,17 @@ impl<'a> Stage<'a> {
             changed_at: now,
             consumed_at: now,
             consumed: 0,
+            started_workers: 0,
+            failed_workers: 0,
         })
     }
 
     pub(super) fn into_evidence(mut self) -> Result<Evidence, Error> {
         let ids = self.topics.ids(|_| true)?;
+        let connect = self.shared.lock().connect.habits.clone();
         let names = |topics: &BTreeSet<TopicRef>| {
-            topics.iter().filter_map(|(id, name)| find(&ids, *id, name)).map(str::to_owned).collect()
+            let all = topics.iter().filter_map(|(id, name)| find(&ids, *id, name));
+            all.filter(|name| !connect.topics.contains(*name)).map(str::to_owned).collect()
         };
         let mut traffic = self.shared.lock();
         // The proxies know only the refusals of faults.
@@ -131,6 +144,7 @@ impl<'a> Stage<'a> {
             written: names(&traffic.written),
             printed_topics: names(&self.commands.fetched_topics()),
             uses_run_dir: self.supervisor.run_dir().read_dir().is_ok_and(|mut files| files.next().is_some()),
+            connect,
             ..self.evidence
         })
     }
@@ -215,6 +229,11 @@ impl<'a> Stage<'a> {
                     .broker
                     .advance(session.max(habits.transaction_timeout).max(BROKER_SESSION_MAX) + SECOND)?;
                 has_skipped_timeouts = true;
+                // Connect's leader keeps the tasks of a worker that has left unassigned for five minutes. A new leader does not.
+                if self.supervisor.instances.len() > 1 && self.shared.lock().connect.habits.is_distributed {
+                    self.supervisor.instances.iter_mut().for_each(Instance::kill);
+                    self.forget_positions();
+                }
             }
         }
     }
@@ -293,7 +312,8 @@ impl<'a> Stage<'a> {
     /// Whether the application has asked for what follows the input.
     pub(super) fn has_fetched_all(&self) -> bool {
         let traffic = self.shared.lock();
-        self.topics.fed.iter().all(|(partition, end)| traffic.positions.get(partition) >= Some(end))
+        !traffic.awaits_task()
+            && self.topics.fed.iter().all(|(partition, end)| traffic.positions.get(partition) >= Some(end))
     }
 
     pub(super) fn lag(&self) -> Offsets {
@@ -360,6 +380,7 @@ impl<'a> Stage<'a> {
             return Err(Error::TooMuchOutput(OUTPUT_MIB_MAX).into());
         }
         std::thread::sleep(TICK);
+        self.tend_workers()?;
         self.supervisor.reap()?;
         self.end_sessions()?;
         self.abort_orphans()?;
@@ -370,6 +391,55 @@ impl<'a> Stage<'a> {
             self.look()?;
         }
         self.run_commands()
+    }
+
+    /// Connect neither restarts a task that has failed nor exits. So its worker is restarted, as an operator would do it.
+    fn tend_workers(&mut self) -> Step {
+        if let Some(reason) = self.obstacle_in_connect().filter(|_| self.setting.reference.is_none()) {
+            return Err(Stop::Stall(reason));
+        }
+        let started = self.shared.lock().peers.iter().filter(|it| it.has_run_task).count();
+        if started > self.started_workers {
+            if self.started_workers == 0 {
+                self.evidence.startup = self.begun.elapsed();
+            }
+            self.started_workers = started;
+            // A worker that exits after each start must still end in a stall.
+            if self.supervisor.exits < FAILURES_MAX {
+                self.touch();
+            }
+        }
+        for index in 0..self.supervisor.instances.len() {
+            let has_failed = self.peer(index, |it| it.has_failed_task && it.gate == Gate::Open);
+            if has_failed
+                && self.supervisor.instances[index].is_restarted
+                && self.failed_workers < FAILURES_MAX
+            {
+                self.failed_workers += 1;
+                self.supervisor.instances[index].kill();
+                self.forget_positions();
+            }
+        }
+        Ok(())
+    }
+
+    /// Why it is no use to wait for the first run of Connect or MirrorMaker.
+    fn obstacle_in_connect(&self) -> Option<String> {
+        let traffic = self.shared.lock();
+        let connect = &traffic.connect;
+        if let Some(cause) = &connect.habits.failure {
+            return Some(format!("a connector failed even without faults: {cause}"));
+        }
+        if connect.habits.is_mirror && traffic.habits.writes_input {
+            return Some("MirrorMaker copies its input to the same topic".into());
+        }
+        // The user's commands can reach another cluster.
+        let side = match connect.foreign_side(Instant::now())? {
+            Side::Source if !self.setting.plan.input.topics.is_empty() => "source",
+            Side::Target if !self.setting.plan.outputs.is_empty() => "target",
+            Side::Source | Side::Target => return None,
+        };
+        Some(format!("MirrorMaker's {side} cluster is not the broker of this test"))
     }
 
     fn run_commands(&mut self) -> Step {

@@ -9,9 +9,11 @@ use fencepost_client::protocol::messages::FetchRequest;
 use fencepost_client::protocol::{ApiKey, RequestBody, ResponseBody};
 use fencepost_client::types::{TopicPartition, Uuid};
 
+use super::connect::{Connect, TaskStatus, statuses};
 use super::refusals::Refusals;
 use crate::fault::STARTING;
 use crate::judge::evidence::{Habits, Offsets};
+use crate::plan::covers;
 
 /// The longest session that the broker allows by default. It outlasts every transaction timeout.
 pub(super) const LONG_SESSION: Duration = Duration::from_secs(30 * 60);
@@ -61,6 +63,9 @@ pub(super) struct Traffic {
     inputs: BTreeMap<Uuid, String>,
     outputs: BTreeMap<Uuid, String>,
     pub(super) habits: Habits,
+    pub(super) connect: Connect,
+    /// The patterns of `--ignore-topic`.
+    pub(super) ignored: Vec<String>,
     /// One for each process, in the order of their starts.
     pub(super) peers: Vec<Peer>,
     /// The groups for which offsets were sent.
@@ -105,6 +110,9 @@ pub(super) struct Peer {
     pub(super) has_fetched_input: bool,
     pub(super) has_asked_to_join: bool,
     pub(super) has_joined: bool,
+    /// What it has reported as a worker of Connect.
+    pub(super) has_run_task: bool,
+    pub(super) has_failed_task: bool,
     /// The answers to its EndTxn and OffsetCommit requests.
     pub(super) ends: u64,
 }
@@ -182,7 +190,59 @@ impl Traffic {
         Some(action)
     }
 
-    pub(super) fn note_request(&mut self, process: usize, request: &RequestBody) {
+    /// Returns whether the request is a part of the application's work, which a fault may meet.
+    pub(super) fn note_request(&mut self, process: usize, client_id: &str, request: &RequestBody) -> bool {
+        let is_housekeeping = self.connect.note_request(client_id, request);
+        self.habits.has_source_offsets = self.connect.habits.is_mirror;
+        let peer = &mut self.peers[process];
+        peer.connected_at.get_or_insert_with(Instant::now);
+        if matches!(request.api_key(), ApiKey::Fetch | ApiKey::OffsetFetch | ApiKey::ListOffsets) {
+            peer.reading_since.get_or_insert_with(Instant::now);
+        }
+        if let RequestBody::Produce(it) = request {
+            let batches = it.topic_data.iter().flat_map(|it| &it.partition_data).flat_map(|it| &it.records);
+            self.produced_bytes += batches.map(|it| it.len()).sum::<usize>();
+        }
+        if is_housekeeping {
+            self.note_housekeeping(process, client_id, request);
+        } else {
+            self.note_work(process, request);
+        }
+        !is_housekeeping
+    }
+
+    /// Whether the application is Connect, and no live worker has started a task yet. Its silence then says nothing.
+    pub(super) fn awaits_task(&self) -> bool {
+        self.connect.habits.is_distributed
+            && !self.peers.iter().any(|it| it.gate == Gate::Open && it.has_run_task)
+    }
+
+    fn note_housekeeping(&mut self, process: usize, client_id: &str, request: &RequestBody) {
+        match request {
+            RequestBody::ApiVersions(_) => self.note_work(process, request),
+            // A dead leader's transaction would hold back its successor's reader of the configurations.
+            RequestBody::InitProducerId(it) => {
+                self.owners.extend(it.transactional_id.clone().map(|id| (id, process)))
+            }
+            RequestBody::Produce(it) if client_id.ends_with("-statuses") => {
+                for status in statuses(it) {
+                    match status {
+                        TaskStatus::Running => {
+                            self.peers[process].has_run_task = true;
+                            self.connect.habits.has_run_task = true;
+                        }
+                        TaskStatus::Failed(cause) => {
+                            self.peers[process].has_failed_task = true;
+                            self.connect.habits.failure = Some(cause);
+                        }
+                    }
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn note_work(&mut self, process: usize, request: &RequestBody) {
         // A second consumer that restores state may commit as it likes.
         if let RequestBody::OffsetCommit(commit) = request
             && !self.habits.is_fed_by_command
@@ -193,10 +253,6 @@ impl Traffic {
         let (habits, peer) = (&mut self.habits, &mut self.peers[process]);
         let span = |ms: i32| Duration::from_millis(ms.try_into().unwrap_or(0));
         habits.apis.insert(request.api_key());
-        peer.connected_at.get_or_insert_with(Instant::now);
-        if matches!(request.api_key(), ApiKey::Fetch | ApiKey::OffsetFetch | ApiKey::ListOffsets) {
-            peer.reading_since.get_or_insert_with(Instant::now);
-        }
         match request {
             RequestBody::ApiVersions(it) => {
                 habits.is_librdkafka |=
@@ -219,9 +275,6 @@ impl Traffic {
                 peer.has_asked_to_join = true
             }
             RequestBody::Produce(it) => {
-                let batches =
-                    it.topic_data.iter().flat_map(|it| &it.partition_data).flat_map(|it| &it.records);
-                self.produced_bytes += batches.map(|it| it.len()).sum::<usize>();
                 self.written.extend(it.topic_data.iter().map(|it| (it.topic_id, it.name.clone())));
                 habits.writes_input |=
                     it.topic_data.iter().any(|it| find(&self.inputs, it.topic_id, &it.name).is_some());
@@ -254,8 +307,9 @@ impl Traffic {
             let Some(name) = find(&self.inputs, topic.topic_id, &topic.topic) else {
                 self.habits.reads_other_topics = true;
                 // What the input command is given may arrive in any topic.
-                self.habits.reads_uncommitted |=
-                    self.habits.is_fed_by_command && request.isolation_level == 0;
+                self.habits.reads_uncommitted |= self.habits.is_fed_by_command
+                    && request.isolation_level == 0
+                    && !covers(&self.ignored, &self.connect.topic_name(topic.topic_id, &topic.topic));
                 self.fetched.insert((topic.topic_id, topic.topic.clone()));
                 continue;
             };
