@@ -70,6 +70,8 @@ const LISTED: &[Part] = &[
     interop("remedies", 40),
     interop("advise", 30),
     interop("connect", 30).scaled("--rounds", 3),
+    interop("ecosystem", 60).scaled("--rounds", 2),
+    interop("ecosystem-verify", 60).scaled("--percent", 100),
     interop("spring", 30).scaled("--rounds", 3),
     interop("flink", 30).scaled("--rounds", 3),
     interop("secure", 30).reads_documents(),

@@ -45,6 +45,7 @@ const SELECTION: &[Row] = &[
     ("streams", 0.1, ""),
     // `flink` and `spring` put the same Java client through the same kills, so they are left to the rest.
     ("connect", 0.3, ""),
+    ("ecosystem", 0.5, ""),
     ("quick-kafka-tests", 1.0, ""),
     ("groups-tool", 1.0, ""),
     ("transactions-tool", 1.0, ""),
