@@ -109,7 +109,7 @@ fn refusal(inspector: &Inspector, abort: &AbortPlan, why: &str) -> Failure {
     let live = abort.transaction.as_ref().filter(|it| it.verdict == Verdict::Ongoing);
     let advice = match live.and_then(|it| it.transactional_id.as_deref()) {
         Some(id) if live.is_some_and(|it| it.timeout_left_ms.is_none()) => format!(
-            "it never times out, so restore its job or run `{}`; fencing Flink loses the output that a checkpoint has prepared",
+            "it never times out, so restore its job; run `{}` only if the last completed checkpoint has prepared it; fencing Flink loses such output",
             inspector.command_on(&["txn", "commit"], id, &[])
         ),
         Some(id) => format!(
