@@ -361,6 +361,22 @@ fn doctor_fails_while_dead_letters_are_stuck() {
 }
 
 #[test]
+fn doctor_reports_the_dead_letters_that_a_new_leader_has_not_loaded() {
+    let broker = queue("a");
+    broker.ok("config set --group g errors.deadletterqueue.topic.name=dlq.t");
+    take(&broker, "-c 1 --reject");
+    broker.crash().unwrap();
+    broker.restart().unwrap();
+    broker.ok("topic create dlq.t -c errors.deadletterqueue.group.enable=true");
+    let is_reported = || broker.ok("doctor").contains("g has unwritten dead letters in t/0");
+    until(is_reported);
+    broker.ok("produce t b");
+    take(&broker, "-c 1");
+    until(|| !is_reported());
+    assert_eq!(broker.ok("consume dlq.t -e -f %o"), "0");
+}
+
+#[test]
 fn a_member_outlasts_a_restart_and_leaves_at_a_signal() {
     let broker = queue("a");
     let mut member =

@@ -6,7 +6,7 @@ use fencepost_types::{LeaderEpoch, Millis, Offset};
 
 use super::record::{Snapshot, Update};
 use crate::merge::merge;
-use crate::stored::StateSummary;
+use crate::stored::{RecordState, StateSummary};
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct KeyState {
@@ -42,6 +42,15 @@ impl KeyState {
 }
 
 impl Snapshot {
+    /// The first offset whose dead letter has not been written.
+    #[doc(hidden)]
+    pub fn first_owed_letter(&self) -> Option<Offset> {
+        self.batches
+            .iter()
+            .find(|batch| batch.state == RecordState::Archiving)
+            .map(|batch| batch.first_offset)
+    }
+
     pub(super) fn empty(snapshot_epoch: i32, summary: StateSummary, now: Millis) -> Self {
         Self { snapshot_epoch, summary, create_timestamp: now, write_timestamp: now, batches: Vec::new() }
     }

@@ -33,6 +33,9 @@ pub(super) fn event_log(node: &Node, cx: &Cx, rights: &Rights, filter: &EventFil
     if filter.names == [stuck_letters::SUBJECT] {
         return stuck_letters::event_log(node, rights);
     }
+    if filter.names == [stuck_letters::OWED_SUBJECT] {
+        return stuck_letters::owed(node, rights);
+    }
     let (events, id) = (&cx.kernel.events, filter.transactional_id.as_deref());
     let recent = events.recent(id);
     let id = id.filter(|id| filter.names.is_empty() && rights.allows(Right::TransactionalId(Describe), id));

@@ -104,12 +104,15 @@ fn stuck_letters_are_told_to_those_with_the_rights() {
     member.fetch();
     assert_eq!(member.acknowledge(0, 0, REJECT), 0);
     queue.pass_ms(30_000);
-    let filter = list_transactions_request::EventFilter {
-        names: vec!["?dead-letters".to_owned()],
-        ..Default::default()
+    let ask = |subject: &str| {
+        let filter =
+            list_transactions_request::EventFilter { names: vec![subject.to_owned()], ..Default::default() };
+        let request = ListTransactionsRequest { event_filter: Some(filter), ..Default::default() };
+        let clients = [queue.world.client(), queue.world.client().certified_as("stranger")];
+        clients.map(|client| client.call(0, &request).event_log.unwrap().events)
     };
-    let request = ListTransactionsRequest { event_filter: Some(filter), ..Default::default() };
-    let clients = [queue.world.client(), queue.world.client().certified_as("stranger")];
-    let [told, hidden] = clients.map(|client| client.call(0, &request).event_log.unwrap().events);
+    let [told, hidden] = ask("?dead-letters");
     assert!(told[0].message.contains("dlq.missing") && hidden.is_empty(), "{told:?}, {hidden:?}");
+    queue.cut_power();
+    assert_eq!(ask("?owed-letters").map(|events| events.len()), [1, 0]);
 }

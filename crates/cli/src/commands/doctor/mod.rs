@@ -8,6 +8,7 @@ mod inherited;
 mod machine;
 mod settings;
 mod share;
+mod stuck_letters;
 mod transactions;
 
 use std::collections::BTreeSet;

@@ -1,15 +1,12 @@
 //! Whether share groups can store their state and write their dead letters.
 
 use fencepost_advice::{Level, TransactionLog};
-use fencepost_client::protocol::messages::ListTransactionsRequest;
-use fencepost_client::protocol::messages::list_transactions_request::EventFilter;
-use fencepost_client::protocol::messages::list_transactions_response::Events;
-use fencepost_client::types::{ErrorCode, ProducerId};
+use fencepost_client::types::ErrorCode;
 use fencepost_config::SHARE_STATE_TOPIC;
 use fencepost_inspect::view::{ConfigResource, Configs};
 use fencepost_inspect::{InspectError, Inspector};
 
-use super::Finding;
+use super::{Finding, stuck_letters};
 
 pub(super) const SHARE_GROUPS: &str = "share-groups";
 /// The most groups whose settings are read.
@@ -20,8 +17,6 @@ const ENABLE: &str = "errors.deadletterqueue.group.enable";
 const COPY: &str = "errors.deadletterqueue.copy.record.enable";
 const REPLICAS: &str = "share.coordinator.state.topic.replication.factor";
 const MIN_ISR: &str = "share.coordinator.state.topic.min.isr";
-/// The inquiry about dead letters that cannot be written; see `docs/protocol-extension.md`.
-const STUCK_LETTERS: &str = "?dead-letters";
 
 /// Holds the topic to the rules for the transaction log.
 pub(super) async fn state_topic(inspector: &Inspector, brokers: usize) -> Option<Finding> {
@@ -76,7 +71,7 @@ pub(super) async fn check(inspector: &Inspector) -> Result<Vec<Finding>, Inspect
             "members get no partitions without it; share.coordinator.state.topic.replication.factor must not exceed the number of brokers",
         ));
     }
-    findings.extend(stuck_letters(inspector).await?);
+    findings.extend(stuck_letters::check(inspector).await?);
     let broker = match inspector.configs(&ConfigResource::Broker(None)).await {
         Ok(broker) => broker,
         Err(error) => {
@@ -100,42 +95,6 @@ pub(super) async fn check(inspector: &Inspector) -> Result<Vec<Finding>, Inspect
         findings.push(Finding::skipped(SHARE_GROUPS, format!("only {GROUPS_MAX} were checked")));
     }
     Ok(findings)
-}
-
-/// Asks the leaders, which alone know every cause. Apache Kafka drops such letters, and lists nothing.
-async fn stuck_letters(inspector: &Inspector) -> Result<Vec<Finding>, InspectError> {
-    let request = ListTransactionsRequest {
-        producer_id_filters: vec![ProducerId::NONE.0],
-        event_filter: Some(EventFilter { names: vec![STUCK_LETTERS.to_owned()], ..Default::default() }),
-        ..Default::default()
-    };
-    let mut findings = Vec::new();
-    for (broker, response) in inspector.cluster().to_brokers(&request, |response| response.error_code).await?
-    {
-        let skipped = |why: &str| Finding::skipped(SHARE_GROUPS, format!("broker {broker}: {why}"));
-        match response.map(|response| response.event_log.unwrap_or_default()) {
-            Ok(log) => {
-                findings.extend(log.events.iter().filter_map(stuck_partition));
-                findings.extend(log.is_truncated.then(|| skipped("more dead letters are stuck")));
-            }
-            Err(error) => findings.push(skipped(&error.to_string())),
-        }
-    }
-    Ok(findings)
-}
-
-fn stuck_partition(event: &Events) -> Option<Finding> {
-    let field = |name| event.fields.iter().find(|field| field.name == name);
-    let (group, topic) = (field("group")?.text.as_ref()?, field("topic")?.text.as_ref()?);
-    let detail = format!(
-        "{group} has dead letters stuck in {topic}/{}: {}",
-        field("partition")?.number,
-        event.message
-    );
-    Some(Finding::ok(SHARE_GROUPS, detail).fail_if(
-        true,
-        "the partition soon delivers nothing new; remove the cause, or name another errors.deadletterqueue.topic.name",
-    ))
 }
 
 /// `None` if the group has no dead-letter topic. A broker checks that topic only when a letter is due.
