@@ -275,9 +275,14 @@ fn response_sizes(cluster: &Cluster) -> BTreeSet<i32> {
 }
 
 #[test]
-fn the_fetchers_of_a_leader_share_the_default_size_of_a_response() {
+fn only_one_fetcher_asks_for_a_whole_response_unless_a_size_is_set() {
     let chosen = [("replica.fetch.response.max.bytes", "10485760")];
-    for (settings, alone, together) in [(&[][..], [2, 10], [2, 5]), (&chosen, [10; 2], [10; 2])] {
+    let chosen_for_partitions = [("replica.fetch.max.bytes", "4194304")];
+    for (settings, alone, together) in [
+        (&[][..], [2, 10], [2, 5, 10]),
+        (&chosen, [10; 2], [10; 3]),
+        (&chosen_for_partitions, [10; 2], [10; 3]),
+    ] {
         let cluster = beside_bulk(&[1, 2], settings);
         cluster.create_topic("backlog", &[&[1]], &[]);
         let value = "x".repeat(900_000);

@@ -12,7 +12,7 @@ use fencepost_types::Nanos;
 
 use super::class::Class;
 use super::roster::{Key, Line, Pause, Phase, Roster};
-use super::width::{NARROW_RESPONSE_BYTES, Width};
+use super::width::{NARROW_RESPONSE_BYTES, SIZE_KEYS, Width};
 use super::{Assignment, STRIPES_MAX, Shared};
 use crate::cluster::peer_traffic::FetcherTimes;
 
@@ -55,7 +55,7 @@ pub(super) struct Fetcher {
     /// Tells its connections from the others to this leader.
     number: u16,
     is_partition_size_set: bool,
-    is_response_size_set: bool,
+    is_any_size_set: bool,
     this: Weak<Self>,
 }
 
@@ -98,7 +98,7 @@ impl Fetcher {
             proofs: Lock::default(),
             number,
             is_partition_size_set: statics.get("replica.fetch.max.bytes").is_some(),
-            is_response_size_set: statics.get("replica.fetch.response.max.bytes").is_some(),
+            is_any_size_set: SIZE_KEYS.iter().any(|key| statics.get(key).is_some()),
             this: this.clone(),
         })
     }
@@ -222,11 +222,11 @@ impl Fetcher {
             return;
         }
         let mut request = self.request(&moved, roster, state.width);
-        if !self.is_response_size_set {
+        if !self.is_any_size_set {
             request.max_bytes = match line {
                 Line::Main => state
                     .width
-                    .response_bytes(cx.now.mono, self.class, request.max_bytes, || self.used_siblings()),
+                    .response_bytes(cx.now.mono, self.class, request.max_bytes, || self.is_heavy_used()),
                 Line::Side => NARROW_RESPONSE_BYTES,
             };
         }
@@ -266,11 +266,10 @@ impl Fetcher {
         );
     }
 
-    /// How many of the stripe's heavy and behind fetchers have partitions.
-    fn used_siblings(&self) -> i32 {
-        let Some(stripe) = self.stripe.upgrade() else { return 0 };
-        let [_light, siblings @ ..] = &stripe.fetchers;
-        siblings.iter().map(|sibling| i32::from(sibling.times.is_used())).sum()
+    /// Whether the stripe's heavy fetcher has partitions.
+    fn is_heavy_used(&self) -> bool {
+        let Some(stripe) = self.stripe.upgrade() else { return false };
+        stripe.fetchers.iter().any(|sibling| sibling.class == Class::Heavy && sibling.times.is_used())
     }
 
     /// While the rate is exceeded, pauses the throttled partitions that lag. That includes those which are idle in the

@@ -1,12 +1,15 @@
 //! How many bytes a Fetch asks for.
 //!
 //! A partition gets one response in each round trip, so a distant follower needs large ones. But each response is in memory as a
-//! whole, so the fetchers of a stripe divide what Kafka's one fetcher would ask for. A size that the operator has set is used as it is.
+//! whole, so only the fetcher of a stripe that needs it most asks for as much as Kafka's one fetcher.
 
 use fencepost_types::Nanos;
 
 use super::class::Class;
 
+/// An operator who sets any of these has chosen the sizes, and no response is made narrower.
+pub(super) const SIZE_KEYS: [&str; 3] =
+    ["replica.fetch.response.max.bytes", "replica.fetch.max.bytes", "replica.fetch.min.bytes"];
 /// What a fetcher that delays no light partition asks of each partition.
 const WIDE_PARTITION_BYTES: i32 = 4 << 20;
 /// It does so only after a large response that came within this time. On a slow link, a wider one could outlast the timeout.
@@ -41,20 +44,20 @@ impl Width {
         is_wide.then_some(WIDE_PARTITION_BYTES)
     }
 
-    /// What replaces the default of `replica.fetch.response.max.bytes` on the main line. `siblings` counts the stripe's heavy and
-    /// behind fetchers that have partitions.
+    /// What replaces the default of `replica.fetch.response.max.bytes` on the main line. Producers wait for the heavy fetcher,
+    /// so it is the behind one that yields while both have partitions.
     pub(super) fn response_bytes(
         self,
         now: Nanos,
         class: Class,
         default: i32,
-        siblings: impl FnOnce() -> i32,
+        is_heavy_used: impl FnOnce() -> bool,
     ) -> i32 {
         let is_lasting = self.large_since.is_some_and(|since| now >= since.plus_ms(LASTING_MS));
         match class {
-            Class::Light if is_lasting => default,
-            Class::Light => NARROW_RESPONSE_BYTES,
-            Class::Heavy | Class::Behind => default / siblings().max(1),
+            Class::Light if !is_lasting => NARROW_RESPONSE_BYTES,
+            Class::Behind if is_heavy_used() => default / 2,
+            Class::Light | Class::Heavy | Class::Behind => default,
         }
     }
 }
