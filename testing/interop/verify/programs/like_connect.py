@@ -7,19 +7,21 @@ import os
 import pathlib
 import sys
 import time
+from typing import Any
 
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaException, Producer, TopicPartition
-from confluent_kafka.admin import AdminClient, NewTopic
+from confluent_kafka.admin import AdminClient
+from confluent_kafka.cimpl import NewTopic
 
 TRAITS = sys.argv[1:]
 LINES = pathlib.Path(os.environ['FENCEPOST_RUN_DIR'], 'lines')
 
 
-def settings(client_id):
+def settings(client_id: str) -> dict[str, Any]:
     return {'bootstrap.servers': os.environ['FENCEPOST_BROKERS'], 'client.id': client_id}
 
 
-def create_topics():
+def create_topics() -> None:
     """Fails if `verify` has created one of them, since the first start creates all three."""
     admin = AdminClient(settings('etl--shared-admin'))
     if 'positions' not in admin.list_topics().topics:
@@ -27,22 +29,22 @@ def create_topics():
             created.result()
 
 
-def read(client_id, topic, isolation):
+def read(client_id: str, topic: str, isolation: str) -> list[bytes]:
     consumer = Consumer(settings(client_id) | {'group.id': 'etl', 'enable.auto.commit': False, 'enable.partition.eof': True, 'isolation.level': isolation})
     consumer.assign([TopicPartition(topic, 0, OFFSET_BEGINNING)])
     values = []
-    while not (record := consumer.poll()).error():
-        values.append(record.value())
+    while (record := consumer.poll()) is not None and not record.error():
+        values.append(record.value() or b'')
     consumer.close()
     return values
 
 
-def report(statuses, state, trace=None):
+def report(statuses: Producer, state: str, trace: str | None = None) -> None:
     statuses.produce('states', json.dumps({'state': state, 'trace': trace}), 'status-task-files-0')
     statuses.flush()
 
 
-def run_task(statuses):
+def run_task(statuses: Producer) -> None:
     if 'broken' in TRAITS:
         raise KafkaException('no such file')
     is_atomic = 'at-least-once' not in TRAITS
@@ -70,7 +72,7 @@ def run_task(statuses):
             producer.commit_transaction()
 
 
-def main():
+def main() -> None:
     create_topics()
     read('etl--statuses', 'states', 'read_uncommitted')
     statuses = Producer(settings('etl--statuses') | {'compression.type': 'gzip'})
