@@ -41,7 +41,7 @@ impl Relation {
 
     /// Whether the names alone settle which of two schemas a record means.
     pub(crate) fn rules_out(self, other: Self) -> bool {
-        self > other && (self >= Self::Mirrored || (self == Self::Similar && other != Self::Unknown))
+        self > other && (self >= Self::Mirrored || (self == Self::Similar && other == Self::Foreign))
     }
 }
 

@@ -109,7 +109,11 @@ impl Lookup<'_> {
         for (kind, text) in texts {
             candidates.extend(self.candidate(kind, text, &holders).await?);
         }
-        candidates.sort_by_key(|it| Reverse(it.relation));
+        // A schema that is named after its record type can be in any topic, so no name overrules the compatible API then.
+        let may_be_anywhere = |it: &Candidate| matches!(it.relation, Relation::Neutral | Relation::Unknown);
+        if !(self.is_for_compatible_api() && candidates.first().is_some_and(may_be_anywhere)) {
+            candidates.sort_by_key(|it| Reverse(it.relation));
+        }
         Ok(candidates)
     }
 
@@ -126,9 +130,13 @@ impl Lookup<'_> {
         }
     }
 
+    fn is_for_compatible_api(&self) -> bool {
+        self.client.named_api() == Some(Api::Confluent) && matches!(self.id, SchemaId::Number(_))
+    }
+
     /// Whether the user has named the compatible API, and that gives `text`. In its legacy mode, it takes global ids.
     async fn is_compatible_answer(&self, text: &str) -> bool {
-        if self.client.named_api() != Some(Api::Confluent) || !matches!(self.id, SchemaId::Number(_)) {
+        if !self.is_for_compatible_api() {
             return false;
         }
         let answer = self.client.get::<Value>(&["schemas", "ids", &self.id.to_string()], &[]).await;

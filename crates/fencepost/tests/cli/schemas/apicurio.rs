@@ -101,6 +101,15 @@ fn the_topic_or_the_bytes_choose_between_two_kinds_of_id() {
 }
 
 #[test]
+fn a_schema_named_after_its_record_type_is_not_ruled_out_by_the_topic() {
+    let lab = Lab::new("/apis/ccompat/v6");
+    for topic in ["sales", "eu.sales", "sales-refunds"] {
+        assert_eq!(lab.warns(topic, &short(15, "*"), "use-id"), r#"{"refund":21}"#);
+    }
+    Lab::new("").warns("sales-refunds", &short(15, "*"), "use-id");
+}
+
+#[test]
 fn an_id_that_stays_ambiguous_gets_a_warning_in_every_reader() {
     let lab = Lab::new("");
     lab.warns("copy", &short(3, "*"), "use-id");

@@ -38,6 +38,8 @@ fn rows() -> Vec<Row> {
         (12, 11, "default", "events-shop.Row", number("event")),
         (13, 12, "default", "disabled-value", number("old")),
         (14, 13, "default", "other-value", number("other")),
+        (15, 14, "default", "sales-value", number("price")),
+        (16, 15, "default", "shop.Refund", number("refund")),
     ];
     rows.map(|(global_id, content_id, group, name, text)| Row { global_id, content_id, group, name, text })
         .into()
