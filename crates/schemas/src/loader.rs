@@ -4,7 +4,7 @@ use fencepost_inspect::decoding::{Found, SchemaId};
 
 use crate::address::{Api, Version};
 use crate::apicurio::{self, Discovery, IdKind, USE_ID};
-use crate::client::Client;
+use crate::client::{Client, Failure};
 use crate::options::Options;
 use crate::schema::compile;
 use crate::sources::{Contexts, Fault, Lookup};
@@ -74,15 +74,23 @@ impl Loader {
             Ok(None) if self.client.named_api().is_some() => self.by_apicurio(Version::V2, id, subject).await,
             Ok(None) => Err(Fault::Schema(NOT_APICURIO.to_owned())),
             // Another registry may refuse a path that it does not know, although the login is right.
-            Err(failure) if failure.is_refusal() && self.is_login_accepted().await => {
+            Err(failure) if self.is_only_of_this_path(&failure).await => {
                 Err(Fault::Schema(format!("asked for Apicurio's API, {}", failure.why)))
             }
             Err(failure) => Err(failure.into()),
         }
     }
 
-    async fn is_login_accepted(&self) -> bool {
-        matches!(self.client.text(Api::Confluent, &["schemas", "types"]).await, Ok(Some(_)))
+    /// Whether Confluent's API works, although Apicurio's has failed. A gateway may pass on only the requests for ids, and
+    /// answer the others with any status.
+    async fn is_only_of_this_path(&self, failure: &Failure) -> bool {
+        let may_be_unrouted = failure.status.is_some() && self.client.named_api().is_none();
+        (failure.is_refusal() || may_be_unrouted)
+            && (self.serves(&["schemas", "types"]).await || self.serves(&["schemas", "ids", "1"]).await)
+    }
+
+    async fn serves(&self, path: &[&str]) -> bool {
+        matches!(self.client.get::<serde_json::Value>(path, &[]).await, Ok(Some(_)))
     }
 
     async fn by_apicurio(&self, version: Version, id: SchemaId, subject: Option<&str>) -> Loaded {

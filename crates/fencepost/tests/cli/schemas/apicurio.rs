@@ -150,6 +150,18 @@ fn the_compatible_api_serves_alone_if_the_other_is_refused() {
 }
 
 #[test]
+fn a_gateway_without_apicurios_paths_stops_no_reader() {
+    // Kafka Streams writes the key of a window as a number and a time, which looks like an id of eight bytes.
+    let mut windowed = short(2, "*");
+    windowed["key"] = [7, 1].map(eight_bytes).concat().into();
+    for lab in ["/403", "/503"].map(Lab::new) {
+        for record in [&windowed, &header(4, "\0\0\0\0\x02*")] {
+            assert_eq!(lab.read("rooms", record, "").ok().trim_end(), CELSIUS);
+        }
+    }
+}
+
+#[test]
 fn headers_serve_keys_references_and_json() {
     for lab in ["", "/three"].map(Lab::new) {
         // The key has the global id of the same schema in another artifact.

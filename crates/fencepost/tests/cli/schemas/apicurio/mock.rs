@@ -1,5 +1,5 @@
 //! A registry that answers like Apicurio 2, and below `/three` like Apicurio 3. Below `/plain` it has only Confluent's
-//! API, and below `/closed` it refuses Apicurio's own.
+//! API, and below `/closed` it refuses Apicurio's own. Below `/403` and `/503`, that is the status of an unknown path.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
@@ -57,6 +57,8 @@ pub(super) fn start() -> String {
                 _ if target.starts_with("/closed/apis/registry") => (403, String::new()),
                 Some(Value::String(text)) => (200, text),
                 Some(body) => (200, body.to_string()),
+                None if target.starts_with("/403/") => (403, String::new()),
+                None if target.starts_with("/503/") => (503, String::new()),
                 None => (404, String::new()),
             };
             let _ = stream.write_all(format!("HTTP/1.0 {status} X\r\n\r\n{body}").as_bytes());
@@ -70,7 +72,7 @@ fn answer(target: &str) -> Option<Value> {
     match &Vec::from_iter(path.split('/'))[1..] {
         ["apis", "registry", "v2", rest @ ..] => own(rest, query, false),
         ["three", "apis", "registry", "v3", rest @ ..] => own(rest, query, true),
-        ["plain", rest @ ..]
+        ["plain" | "403" | "503", rest @ ..]
         | ["apis", "ccompat", "v6", rest @ ..]
         | [_, "apis", "ccompat", "v7", rest @ ..] => compatible(rest),
         _ => None,
