@@ -7,6 +7,8 @@ use alloc::string::String;
 
 /// The ends of the client ids with which a worker reads and writes its three topics.
 const STORES: [&str; 4] = ["-configs", "-configs-leader", "-offsets", "-statuses"];
+/// How the last part begins in the client ids of MirrorMaker's connectors, which are `SOURCE->TARGET|CONNECTOR|ROLE`.
+const MIRROR_ROLES: [&str; 4] = ["replication-", "offset-syncs-", "checkpoint", "heartbeats-"];
 /// The names of the connectors in a MirrorMaker that runs without a Connect cluster.
 pub(crate) const MIRROR_CONNECTORS: [&str; 3] =
     ["MirrorSourceConnector", "MirrorCheckpointConnector", "MirrorHeartbeatConnector"];
@@ -34,19 +36,23 @@ impl<'a> ConnectClient<'a> {
     /// [`Self::Worker`], so that result needs a second sign.
     pub fn of(client_id: &'a str) -> Option<Self> {
         if let Some((label, role)) = client_id.rsplit_once('|')
+            && label.contains('|')
+            && MIRROR_ROLES.iter().any(|it| role.starts_with(it))
             && let Some((source, target)) = label.split('|').find_map(|part| part.split_once("->"))
         {
             let is_reader = role == "replication-consumer";
             return Some(if is_reader { Self::MirrorReader(source) } else { Self::MirrorWorker(target) });
         }
-        if let Some(task) = client_id.strip_prefix("connector-producer-") {
-            let is_mirror = task.rsplit_once('-').is_some_and(|(name, _)| MIRROR_CONNECTORS.contains(&name));
+        if let Some(task) = client_id.strip_prefix("connector-producer-")
+            && let Some((name, _)) = task.rsplit_once('-')
+        {
+            let is_mirror = MIRROR_CONNECTORS.contains(&name);
             return Some(if is_mirror { Self::MirrorWriter(None) } else { Self::Source });
         }
         if client_id.starts_with("connector-offset-producer-") {
             return Some(Self::Source);
         }
-        if client_id.starts_with("connector-consumer-") {
+        if client_id.strip_prefix("connector-consumer-").is_some_and(|rest| rest.parse::<u32>().is_err()) {
             return Some(Self::Sink);
         }
         let worker = STORES.iter().find_map(|store| client_id.strip_suffix(store))?;

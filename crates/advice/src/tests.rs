@@ -476,6 +476,15 @@ fn the_isolation_level_is_advised_under_the_key_that_connect_reads() {
 }
 
 #[test]
+fn an_id_that_only_resembles_those_of_connect_is_an_applications() {
+    for id in
+        ["words->shouts|1", "words->shouts|host|producer", "connector-consumer-1", "connector-producer-1"]
+    {
+        assert_eq!(crate::ConnectClient::of(id), None, "{id}");
+    }
+}
+
+#[test]
 fn connect_is_not_told_to_choose_a_transactional_id() {
     for (connector, expected) in [("files", "group.id"), ("MirrorSourceConnector", "alias")] {
         let mut stage = Stage::default();
