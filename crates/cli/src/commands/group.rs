@@ -119,9 +119,14 @@ impl Command for Describe {
                 .any(|(group, _)| *group == self.group)
         {
             let member = view.groups.iter().find_map(|group| group.members.first());
-            let sink = ConnectClient::of_member(&self.group, member.map_or("", |it| &it.client_id));
+            let client_id = member.map_or("", |it| &it.client_id);
             let property = "isolation.level=read_committed";
-            let setting = sink.map_or_else(|| property.to_owned(), |sink| sink.setting(property));
+            let setting = match ConnectClient::of_member(&self.group, client_id) {
+                Some(sink) if ConnectClient::of(client_id) == Some(sink) => sink.setting(property),
+                // Only the group's name suggests Connect, and an application can choose such a name too.
+                Some(sink) => format!("{property}, or for a sink connector {}", sink.setting(property)),
+                None => property.to_owned(),
+            };
             session.hint(format!(
                 "the group does not wait for open transactions, so it can read aborted records; set {setting}"
             ));

@@ -20,6 +20,7 @@ fn the_group_of_a_sink_connector_is_told_the_key_that_connect_reads() {
     SocketClient::connect(broker.0.address()).call(8, &commit);
     let said = broker.run("group describe connect-files").stderr;
     assert!(said.contains("consumer.override.isolation.level=read_committed"), "{said}");
+    assert!(said.contains("set isolation.level=read_committed"), "{said}");
 }
 
 #[test]
