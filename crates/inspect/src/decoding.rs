@@ -15,7 +15,7 @@ use fencepost_records::{Batches, Record};
 use frame::Frame;
 pub use mirror::{MirrorFormat, MirrorRecord};
 
-use crate::limits::SCHEMAS_MAX;
+use crate::limits::{RIVAL_IDS_MAX, SCHEMAS_MAX};
 use crate::unframed;
 use crate::view::Decoded;
 
@@ -162,12 +162,13 @@ impl Decoder {
         });
         decoder.look_up(registry, topic, named).await;
         if may_be_stale {
-            // Much Avro begins like an id, so that id is looked up only if the header's schema does not fit.
+            // Much Avro begins like an id, so only a few such ids are looked up if the header's schema fits.
             let mut tried = BTreeSet::new();
             let named = decoder.named_in(answer, &offsets, bytes_max, |at, frame| {
                 let id = frame.without_headers()?.id;
                 let is_new = tried.len() < SCHEMAS_MAX && tried.insert((at, id));
-                (is_new && decoder.reading(at, frame).is_err()).then_some(id)
+                (is_new && (tried.len() <= RIVAL_IDS_MAX || decoder.reading(at, frame).is_err()))
+                    .then_some(id)
             });
             decoder.look_up(registry, topic, named).await;
         }
@@ -227,11 +228,17 @@ impl Decoder {
             {
                 return Part { warning: unframed().map(|it| format!("{it} ({why})")), ..Part::default() };
             }
-            if let Some(inner) = frame.without_headers()
-                && let Ok(reading) = self.reading(at, &inner)
-            {
-                return Part::new(inner.id.to_string(), Ok(reading));
+        }
+        if let Some(inner) = frame.without_headers()
+            && let Ok(mut by_inner) = self.reading(at, &inner)
+        {
+            if reading.is_ok() {
+                by_inner.warning = Some(format!(
+                    "schema {}: it may be the wrong one, because a header names schema {}, which fits too",
+                    inner.id, frame.id
+                ));
             }
+            return Part::new(inner.id.to_string(), Ok(by_inner));
         }
         Part::new(frame.id.to_string(), reading)
     }

@@ -197,6 +197,7 @@ fn a_protobuf_message_is_named_by_a_header_or_a_prefix() {
 fn stale_or_broken_headers_mislead_no_reader() {
     let lab = Lab::new("");
     lab.prints("rooms", &header(4, "\0\0\0\0\x02*"), CELSIUS);
+    assert_eq!(lab.warns("rooms", &header(17, "\0\0\0\0\x02*"), "fits too"), CELSIUS);
     assert_eq!(lab.warns("rooms", &header(3, "text"), "cannot decode"), "text");
     assert_eq!(lab.warns("rooms", &with(header(3, "*"), "value.globalId", "3"), "no valid globalId"), "*");
     for record in [header(99, "*"), long(99, "*")] {

@@ -40,6 +40,7 @@ fn rows() -> Vec<Row> {
         (14, 13, "default", "other-value", number("other")),
         (15, 14, "default", "sales-value", number("price")),
         (16, 15, "default", "shop.Refund", number("refund")),
+        (17, 16, "default", "shop.Mac", json!({ "type": "fixed", "name": "Mac", "size": 6 }).to_string()),
     ];
     rows.map(|(global_id, content_id, group, name, text)| Row { global_id, content_id, group, name, text })
         .into()
