@@ -68,7 +68,7 @@ async fn ask(inspector: &Inspector, subject: &str) -> Result<(Vec<Letters>, Vec<
         match response.map(|response| response.event_log.unwrap_or_default()) {
             Ok(log) => {
                 listed.extend(log.events.iter().filter_map(letters));
-                gaps.extend(log.is_truncated.then(|| skipped("more dead letters are stuck")));
+                gaps.extend(log.is_truncated.then(|| skipped("more partitions have unwritten dead letters")));
             }
             Err(error) => gaps.push(skipped(&error.to_string())),
         }
