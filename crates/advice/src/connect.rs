@@ -5,6 +5,8 @@
 use alloc::format;
 use alloc::string::String;
 
+use crate::facts::Who;
+
 /// The ends of the client ids with which a worker reads and writes its three topics.
 const STORES: [&str; 4] = ["-configs", "-configs-leader", "-offsets", "-statuses"];
 /// How the last part begins in the client ids of MirrorMaker's connectors, which are `SOURCE->TARGET|CONNECTOR|ROLE`.
@@ -96,5 +98,16 @@ impl<'a> ConnectClient<'a> {
     /// Whether the client belongs to MirrorMaker.
     pub(crate) fn is_mirror(self) -> bool {
         matches!(self, Self::MirrorReader(_) | Self::MirrorWriter(_) | Self::MirrorWorker(_))
+    }
+}
+
+impl Who {
+    /// Streams' restore consumers and Connect's readers of its own topics. The framework sets their isolation level.
+    pub(crate) fn is_internal_reader(&self) -> bool {
+        let is_of_worker = matches!(
+            ConnectClient::of(&self.client_id),
+            Some(ConnectClient::Worker | ConnectClient::MirrorWorker(_))
+        );
+        self.is_java() && (is_of_worker || self.client_id.ends_with("-restore-consumer"))
     }
 }

@@ -3,7 +3,6 @@
 use alloc::format;
 use alloc::string::String;
 
-use crate::connect::ConnectClient;
 use crate::facts::Who;
 
 /// Client ids that a library gives to all of its clients.
@@ -54,15 +53,6 @@ impl Who {
 
     pub(crate) fn is_connect(&self) -> bool {
         self.client_id.starts_with("connector-") || self.client_id.ends_with("-configs-leader")
-    }
-
-    /// Streams' restore consumers and Connect's readers of its own topics. The framework sets their isolation level.
-    pub(crate) fn is_internal_reader(&self) -> bool {
-        let is_of_worker = matches!(
-            ConnectClient::of(&self.client_id),
-            Some(ConnectClient::Worker | ConnectClient::MirrorWorker(_))
-        );
-        self.is_java() && (is_of_worker || self.client_id.ends_with("-restore-consumer"))
     }
 }
 

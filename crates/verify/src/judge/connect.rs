@@ -1,7 +1,5 @@
 //! The hints and likely mistakes for Kafka Connect and MirrorMaker, whose users change settings and not a consumer's loop.
 
-use std::collections::BTreeSet;
-
 use fencepost_advice::ConnectClient;
 use fencepost_client::protocol::ApiKey;
 
@@ -13,25 +11,6 @@ pub(super) const ONE_BROKER: &str = "verify has one broker, so set the bootstrap
      FENCEPOST_BROKERS, keep the default replication.policy.class, and use --in TOPIC --out SOURCE_ALIAS.TOPIC";
 const ONE_REPLICA: &str =
     "set each replication.factor to 1, and do not create Connect's own topics with --topic";
-
-/// What the requests have shown of Connect. For any other application, it is the default.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct ConnectHabits {
-    pub(crate) is_seen: bool,
-    /// Whether its workers have a status topic on this broker.
-    pub(crate) is_distributed: bool,
-    pub(crate) is_mirror: bool,
-    /// The alias of MirrorMaker's target cluster.
-    pub(crate) mirror_target: Option<String>,
-    /// Whether a worker has reported that a task runs.
-    pub(crate) has_run_task: bool,
-    /// Why a task or a connector has last failed.
-    pub(crate) failure: Option<String>,
-    /// The topics of the workers' housekeeping.
-    pub(crate) topics: BTreeSet<String>,
-    /// The setting that a task's `read_uncommitted` consumer lacks.
-    pub(crate) read_committed: Option<String>,
-}
 
 /// One of MirrorMaker's two clusters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

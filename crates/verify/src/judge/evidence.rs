@@ -7,11 +7,29 @@ use fencepost_client::protocol::ApiKey;
 use fencepost_client::types::TopicPartition;
 
 use super::compare::Output;
-use super::connect::ConnectHabits;
 use crate::fault::Fault;
 use crate::hook::Hook;
 
 pub(crate) type Offsets = BTreeMap<TopicPartition, i64>;
+
+/// What the requests have shown of Connect. For any other application, it is the default.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ConnectHabits {
+    pub(crate) is_seen: bool,
+    /// Whether its workers have a status topic on this broker.
+    pub(crate) is_distributed: bool,
+    pub(crate) is_mirror: bool,
+    /// The alias of MirrorMaker's target cluster.
+    pub(crate) mirror_target: Option<String>,
+    /// Whether a worker has reported that a task runs.
+    pub(crate) has_run_task: bool,
+    /// Why a task or a connector has last failed.
+    pub(crate) failure: Option<String>,
+    /// The topics of the workers' housekeeping.
+    pub(crate) topics: BTreeSet<String>,
+    /// The setting that a task's `read_uncommitted` consumer lacks.
+    pub(crate) read_committed: Option<String>,
+}
 
 /// What the application's requests have shown about it.
 #[derive(Clone, Debug, Default)]

@@ -13,7 +13,8 @@ use fencepost_client::protocol::RequestBody;
 use fencepost_client::protocol::messages::{MetadataResponse, ProduceRequest, fetch_response};
 use fencepost_client::types::{Offset, Uuid};
 
-use crate::judge::connect::{ConnectHabits, Side};
+use crate::judge::connect::Side;
+use crate::judge::evidence::ConnectHabits;
 use crate::plan::covers;
 
 /// The most client ids, transactional ids or topics in each table.

@@ -8,7 +8,6 @@ mod inherited;
 mod machine;
 mod settings;
 mod share;
-mod stuck_letters;
 mod transactions;
 
 use std::collections::BTreeSet;

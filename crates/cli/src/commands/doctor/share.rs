@@ -1,12 +1,14 @@
 //! Whether share groups can store their state and write their dead letters.
 
+mod stuck_letters;
+
 use fencepost_advice::{Level, TransactionLog};
 use fencepost_client::types::ErrorCode;
 use fencepost_config::SHARE_STATE_TOPIC;
 use fencepost_inspect::view::{ConfigResource, Configs};
 use fencepost_inspect::{InspectError, Inspector};
 
-use super::{Finding, stuck_letters};
+use super::Finding;
 
 pub(super) const SHARE_GROUPS: &str = "share-groups";
 /// The most groups whose settings are read.

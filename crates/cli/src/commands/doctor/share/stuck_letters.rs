@@ -8,8 +8,7 @@ use fencepost_client::protocol::messages::list_transactions_response::Events;
 use fencepost_client::types::ProducerId;
 use fencepost_inspect::{InspectError, Inspector};
 
-use super::Finding;
-use super::share::SHARE_GROUPS;
+use super::{Finding, SHARE_GROUPS};
 
 /// The inquiries for the partitions' leaders and for the share coordinators; see `docs/protocol-extension.md`.
 const STUCK_LETTERS: &str = "?dead-letters";
