@@ -120,10 +120,6 @@ impl PeerTraffic {
 }
 
 impl FetcherTimes {
-    pub(crate) fn is_used(&self) -> bool {
-        self.0.lock().is_used
-    }
-
     /// A large response takes long on a slow link, so each part of it counts as an answer.
     fn read(&self) -> Times {
         let Self(times, network, routes) = self;

@@ -275,34 +275,19 @@ fn response_sizes(cluster: &Cluster) -> BTreeSet<i32> {
 }
 
 #[test]
-fn only_one_fetcher_asks_for_a_whole_response_unless_a_size_is_set() {
-    let chosen = [("replica.fetch.response.max.bytes", "10485760")];
-    let chosen_for_partitions = [("replica.fetch.max.bytes", "4194304")];
-    for (settings, alone, together) in [
-        (&[][..], [2, 10], [2, 5, 10]),
-        (&chosen, [10; 2], [10; 3]),
-        (&chosen_for_partitions, [10; 2], [10; 3]),
-    ] {
+fn every_fetcher_asks_for_a_whole_response() {
+    let chosen = [("replica.fetch.response.max.bytes", "6291456")];
+    for (settings, sizes) in [(&[][..], [10]), (&chosen, [6])] {
         let cluster = beside_bulk(&[1, 2], settings);
         cluster.create_topic("backlog", &[&[1]], &[]);
         let value = "x".repeat(900_000);
         (0..20).for_each(|_| assert_eq!(cluster.produce("backlog", 0, 1, &[&value]), 0));
         write_bulk(&cluster, -1, 6);
-        assert_eq!(response_sizes(&cluster), alone.into());
+        assert_eq!(response_sizes(&cluster), sizes.into());
         assert_eq!(cluster.reassign("backlog", 0, &[1, 2]), 0);
         cluster.advance_ms(2_000);
         cluster.clear_seen();
         cluster.advance_ms(1_500);
-        assert_eq!(response_sizes(&cluster), together.into());
+        assert_eq!(response_sizes(&cluster), sizes.into());
     }
-}
-
-#[test]
-fn a_light_fetcher_that_keeps_its_busy_partitions_asks_for_the_whole_size() {
-    let cluster = beside_bulk(&[1, 2], &[]);
-    refuse_probes(&cluster);
-    write_bulk(&cluster, -1, 3);
-    assert_eq!(response_sizes(&cluster), [2].into());
-    write_bulk(&cluster, -1, 12);
-    assert_eq!(response_sizes(&cluster), [2, 10].into());
 }

@@ -46,7 +46,7 @@ pub(super) const KEYS: &[Key] = &[
     key("replica.fetch.min.bytes", Int, Some("1"), Any, ReadOnly,
         "Bytes a follower waits for.").used(),
     key("replica.fetch.response.max.bytes", Int, Some("10485760"), AtLeast(0), ReadOnly,
-        "Bytes a follower asks of each request. Unless a fetch size is set, it asks less for quiet partitions, and for those that catch up beside busy ones.").used(),
+        "Bytes a follower asks of each request.").used(),
     key("replica.fetch.wait.max.ms", Int, Some("500"), Any, ReadOnly,
         "Longest a follower's fetch waits for data.").used(),
     key("replica.high.watermark.checkpoint.interval.ms", Long, Some("5000"), Any, ReadOnly,

@@ -12,7 +12,7 @@ use fencepost_types::Nanos;
 
 use super::class::Class;
 use super::roster::{Key, Line, Pause, Phase, Roster};
-use super::width::{NARROW_RESPONSE_BYTES, SIZE_KEYS, Width};
+use super::width::Width;
 use super::{Assignment, STRIPES_MAX, Shared};
 use crate::cluster::peer_traffic::FetcherTimes;
 
@@ -55,7 +55,6 @@ pub(super) struct Fetcher {
     /// Tells its connections from the others to this leader.
     number: u16,
     is_partition_size_set: bool,
-    is_any_size_set: bool,
     this: Weak<Self>,
 }
 
@@ -98,7 +97,6 @@ impl Fetcher {
             proofs: Lock::default(),
             number,
             is_partition_size_set: statics.get("replica.fetch.max.bytes").is_some(),
-            is_any_size_set: SIZE_KEYS.iter().any(|key| statics.get(key).is_some()),
             this: this.clone(),
         })
     }
@@ -222,14 +220,6 @@ impl Fetcher {
             return;
         }
         let mut request = self.request(&moved, roster, state.width);
-        if !self.is_any_size_set {
-            request.max_bytes = match line {
-                Line::Main => state
-                    .width
-                    .response_bytes(cx.now.mono, self.class, request.max_bytes, || self.is_heavy_used()),
-                Line::Side => NARROW_RESPONSE_BYTES,
-            };
-        }
         // Kafka holds back the error for a topic that it does not know yet until the wait is over.
         let is_in_doubt =
             |(key, _): &(Key, _)| roster.get(*key).is_some_and(|it| it.lag.is_none() || it.setbacks > 0);
@@ -264,12 +254,6 @@ impl Fetcher {
                 then(cx, response);
             },
         );
-    }
-
-    /// Whether the stripe's heavy fetcher has partitions.
-    fn is_heavy_used(&self) -> bool {
-        let Some(stripe) = self.stripe.upgrade() else { return false };
-        stripe.fetchers.iter().any(|sibling| sibling.class == Class::Heavy && sibling.times.is_used())
     }
 
     /// While the rate is exceeded, pauses the throttled partitions that lag. That includes those which are idle in the
