@@ -186,7 +186,7 @@ def goals(found: Sample, sizes: Sizes) -> Iterator[tuple[str, str, str, bool]]:
     yield (f'Requests to find a point by its time, among {sizes.few_points:,} and {sizes.points:,}', f'at most {growth_max:.1f} times as many',
            f'{found["few_requests"]:,.0f} and {found["requests"]:,.0f}', found['requests'] <= growth_max * found['few_requests'])
     yield '`list` on a terminal, until it has shown the newest points', f'under {LIST_S_MAX} s', f'{number(found["list_s"])} s', found['list_s'] < LIST_S_MAX
-    for verb, name in (('run', '`run`'), ('restore', '`restore --at`'), ('list', '`list` with all points'), ('verify', '`verify`')):
+    for verb, name in (('run', '`run`'), ('restore', '`restore --at`'), ('list', '`list -o json` with all points'), ('verify', '`verify`')):
         yield f'Peak memory of {name}', f'under {MEMORY_MIB_MAX} MiB', f'{number(found[f"{verb}_mib"])} MiB', found[f'{verb}_mib'] < MEMORY_MIB_MAX
 
 

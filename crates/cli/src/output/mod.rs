@@ -12,6 +12,8 @@ use std::io::{self, BufWriter, IsTerminal, Write};
 
 use fencepost_inspect::shape::{Envelope, OUTPUT_VERSION, Shape};
 use fencepost_inspect::text;
+use serde::{Serialize, Serializer};
+use serde_json::value::RawValue;
 // Unlike serde_json's, this value keeps the order of fields.
 use yaml_serde::Value;
 
@@ -62,7 +64,7 @@ impl Printer {
     pub(crate) fn view(&mut self, json: serde_json::Result<String>) -> Result<(), Failure> {
         // The terminal may be resized during a watch.
         self.text.layout.screen = terminal::width();
-        let mut text = self.text.view(&value(json)?)?;
+        let mut text = self.text.document(json.map_err(io::Error::from)?)?;
         if self.clears_screen {
             let now = text::timestamp(text::now_ms());
             text = format!("{CLEAR_SCREEN}fencepost {}, {now}\n\n{}", self.text.spec.path, text.trim_start());
@@ -120,6 +122,21 @@ fn value(json: serde_json::Result<String>) -> io::Result<Value> {
     Ok(serde_json::from_str(&json?)?)
 }
 
+/// An element of a list that is parsed only while it is printed.
+struct Unparsed<'a>(&'a RawValue);
+
+impl Unparsed<'_> {
+    fn parse(&self) -> serde_json::Result<Value> {
+        serde_json::from_str(self.0.get())
+    }
+}
+
+impl Serialize for Unparsed<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        self.parse().map_err(serde::ser::Error::custom)?.serialize(serializer)
+    }
+}
+
 /// Turns the views or the items of one command into text.
 struct Renderer {
     spec: Spec,
@@ -135,21 +152,40 @@ impl Renderer {
         Self { spec, format, layout, is_first: true, is_streaming: false }
     }
 
+    /// A parsed value is many times as large as its text, so only a table has all elements of a list parsed at once.
+    fn document(&mut self, json: String) -> io::Result<String> {
+        if !json.starts_with("[{") || matches!(self.format, Format::Table | Format::Wide) {
+            return self.view(&value(Ok(json))?);
+        }
+        let elements = serde_json::from_str::<Vec<&RawValue>>(&json)?.into_iter().map(Unparsed);
+        if matches!(self.format, Format::Ndjson | Format::Csv) {
+            return elements.map(|it| self.view(&Value::Sequence(vec![it.parse()?]))).collect();
+        }
+        let is_first = std::mem::take(&mut self.is_first);
+        self.enveloped(&elements.collect::<Vec<_>>(), is_first)
+    }
+
     fn view(&mut self, view: &Value) -> io::Result<String> {
         let is_first = std::mem::take(&mut self.is_first);
-        let separator = |text: &str| if is_first { String::new() } else { text.to_owned() };
-        let envelope = Envelope::new(self.spec.path, view);
         let (path, row) = fields::row(&self.spec);
         let rows = fields::rows(view, path);
         Ok(match self.format {
-            Format::Table | Format::Wide => separator("\n") + &self.layout.view(&self.spec, view),
-            Format::Json => printable_json(&serde_json::to_string_pretty(&envelope)?) + "\n",
-            Format::Yaml => {
-                separator("---\n") + &yaml_serde::to_string(&envelope).map_err(io::Error::other)?
-            }
+            Format::Table | Format::Wide if is_first => self.layout.view(&self.spec, view),
+            Format::Table | Format::Wide => format!("\n{}", self.layout.view(&self.spec, view)),
+            Format::Json | Format::Yaml => self.enveloped(view, is_first)?,
             Format::Ndjson => rows.into_iter().map(|row| compact_json(row) + "\n").collect(),
             Format::Csv => csv(&fields::leaves(row), &rows, is_first)?,
         })
+    }
+
+    /// The view as a document of JSON or YAML.
+    fn enveloped(&self, view: &impl Serialize, is_first: bool) -> io::Result<String> {
+        let envelope = Envelope::new(self.spec.path, view);
+        if self.format == Format::Json {
+            return Ok(printable_json(&serde_json::to_string_pretty(&envelope)?) + "\n");
+        }
+        let yaml = yaml_serde::to_string(&envelope).map_err(io::Error::other)?;
+        Ok(if is_first { yaml } else { format!("---\n{yaml}") })
     }
 
     /// JSON is passed on as text, because parsing it would round the numbers in a record.

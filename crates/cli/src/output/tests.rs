@@ -34,7 +34,19 @@ fn rows() -> [Row; 2] {
 }
 
 fn render(format: Format, rows: &[Row]) -> String {
-    Renderer::new(SPEC, format, false).view(&value(serde_json::to_string(rows)).unwrap()).unwrap()
+    Renderer::new(SPEC, format, false).document(serde_json::to_string(rows).unwrap()).unwrap()
+}
+
+#[test]
+fn a_list_that_is_parsed_in_parts_prints_the_same_in_each_turn_of_a_watch() {
+    let json = serde_json::to_string(&rows()).unwrap();
+    let parsed = value(Ok(json.clone())).unwrap();
+    for format in [Format::Json, Format::Yaml, Format::Ndjson, Format::Csv] {
+        let [mut in_parts, mut whole] = [(); 2].map(|()| Renderer::new(SPEC, format, false));
+        for _ in 0..2 {
+            assert_eq!(in_parts.document(json.clone()).unwrap(), whole.view(&parsed).unwrap());
+        }
+    }
 }
 
 /// Columns are aligned by their width on the screen, and an empty table has its header.
