@@ -4,6 +4,7 @@
 mod frame;
 mod mirror;
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::Range;
@@ -15,7 +16,7 @@ use fencepost_records::{Batches, Record};
 use frame::Frame;
 pub use mirror::{MirrorFormat, MirrorRecord};
 
-use crate::limits::{RIVAL_IDS_MAX, SCHEMAS_MAX};
+use crate::limits::{RIVAL_MISSES_MAX, SCHEMAS_MAX};
 use crate::unframed;
 use crate::view::Decoded;
 
@@ -162,15 +163,23 @@ impl Decoder {
         });
         decoder.look_up(registry, topic, named).await;
         if may_be_stale {
-            // Much Avro begins like an id, so only a few such ids are looked up if the header's schema fits.
-            let mut tried = BTreeSet::new();
+            let mut rivals = BTreeSet::new();
             let named = decoder.named_in(answer, &offsets, bytes_max, |at, frame| {
                 let id = frame.without_headers()?.id;
-                let is_new = tried.len() < SCHEMAS_MAX && tried.insert((at, id));
-                (is_new && (tried.len() <= RIVAL_IDS_MAX || decoder.reading(at, frame).is_err()))
-                    .then_some(id)
+                let rival = (id.number(), at, id);
+                let is_kept =
+                    rivals.insert(rival) && (rivals.len() <= SCHEMAS_MAX || rivals.pop_last() != Some(rival));
+                (is_kept && decoder.reading(at, frame).is_err()).then_some(id)
             });
             decoder.look_up(registry, topic, named).await;
+            // Much Avro begins like an id. A registry counts upwards, so the search ends where it has no more schemas.
+            let mut misses = 0;
+            for (_, at, id) in rivals {
+                misses += usize::from(decoder.find(registry, topic, at, id).await.is_err());
+                if misses == RIVAL_MISSES_MAX {
+                    break;
+                }
+            }
         }
         decoder
     }
@@ -178,15 +187,28 @@ impl Decoder {
     async fn look_up(&mut self, registry: &dyn Registry, topic: Option<&str>, named: [Vec<SchemaId>; 2]) {
         for (at, ids) in named.into_iter().enumerate() {
             for id in ids {
-                let found = match (&self.outage, topic) {
-                    (Some(why), _) => Err(why.clone()),
-                    (None, Some(topic)) => registry.find_for(id, &format!("{topic}-{}", PARTS[at])).await,
-                    (None, None) => registry.find(id).await,
-                };
-                let found = found.unwrap_or_else(|why| Err(self.outage.insert(why).clone()));
-                self.schemas[at].insert(id, found);
+                self.find(registry, topic, at, id).await;
             }
         }
+    }
+
+    async fn find(
+        &mut self,
+        registry: &dyn Registry,
+        topic: Option<&str>,
+        at: usize,
+        id: SchemaId,
+    ) -> &Found {
+        let vacant = match self.schemas[at].entry(id) {
+            Entry::Occupied(known) => return known.into_mut(),
+            Entry::Vacant(vacant) => vacant,
+        };
+        let found = match (&self.outage, topic) {
+            (Some(why), _) => Err(why.clone()),
+            (None, Some(topic)) => registry.find_for(id, &format!("{topic}-{}", PARTS[at])).await,
+            (None, None) => registry.find(id).await,
+        };
+        vacant.insert(found.unwrap_or_else(|why| Err(self.outage.insert(why).clone())))
     }
 
     /// Why the registry gave no answer.
@@ -299,6 +321,16 @@ impl Part {
                 Self { decoded: decoded(Some(json), None), plain_json, type_name, warning }
             }
             Err(why) => Self { decoded: decoded(None, Some(why)), ..Self::default() },
+        }
+    }
+}
+
+impl SchemaId {
+    fn number(self) -> Option<i64> {
+        match self {
+            Self::Number(id) => Some(id.into()),
+            Self::Global(id) | Self::Content(id) | Self::Long(id) => Some(id),
+            Self::Guid(_) => None,
         }
     }
 }

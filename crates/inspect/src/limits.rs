@@ -40,8 +40,8 @@ pub const OMISSIONS_MAX: usize = 20;
 pub const COMMAND_ID_BYTES_MAX: usize = 512;
 /// The schemas that are looked up for the keys of one partition in one Fetch response, and likewise for the values.
 pub(crate) const SCHEMAS_MAX: usize = 256;
-/// The ids in the first bytes of such keys and values that are looked up although the schema in Apicurio's headers fits.
-pub(crate) const RIVAL_IDS_MAX: usize = 8;
+/// The ids in the first bytes of such keys and values that are looked up in vain although the schema in Apicurio's headers fits.
+pub(crate) const RIVAL_MISSES_MAX: usize = 8;
 /// One step of a search over a topic begins no further window after this time, and a window decodes no further record.
 pub(crate) const TOPIC_TIME_MAX: std::time::Duration = std::time::Duration::from_secs(3);
 /// The windows in which the newest records of a partition are looked for, between markers and compacted offsets.

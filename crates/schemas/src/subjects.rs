@@ -39,9 +39,10 @@ impl Relation {
         }
     }
 
-    /// Whether the names alone settle which of two schemas a record means.
+    /// Whether the names alone settle which of two schemas a record means. The writers of one topic can name their subjects in
+    /// different ways, so only a schema of another topic is ruled out.
     pub(crate) fn rules_out(self, other: Self) -> bool {
-        self > other && (self >= Self::Mirrored || (self == Self::Similar && other == Self::Foreign))
+        self >= Self::Similar && other == Self::Foreign
     }
 }
 

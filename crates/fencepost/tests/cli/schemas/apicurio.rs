@@ -103,10 +103,11 @@ fn the_topic_or_the_bytes_choose_between_two_kinds_of_id() {
 #[test]
 fn a_schema_named_after_its_record_type_is_not_ruled_out_by_the_topic() {
     let lab = Lab::new("/apis/ccompat/v6");
+    let at_host = Lab::new("");
     for topic in ["sales", "eu.sales", "sales-refunds"] {
         assert_eq!(lab.warns(topic, &short(15, "*"), "use-id"), r#"{"refund":21}"#);
+        at_host.warns(topic, &short(15, "*"), "use-id");
     }
-    Lab::new("").warns("sales-refunds", &short(15, "*"), "use-id");
 }
 
 #[test]
@@ -203,4 +204,15 @@ fn stale_or_broken_headers_mislead_no_reader() {
     for record in [header(99, "*"), long(99, "*")] {
         lab.warns("rooms", &record, "schema 99: the registry does not have it");
     }
+}
+
+#[test]
+fn a_stale_header_is_noticed_among_values_that_only_begin_like_an_id() {
+    let Lab { broker, url } = Lab::new("");
+    let record = |id: u8| header(17, &format!("\0\0\0\0{}*", char::from(id))).to_string();
+    let records: Vec<_> = (100..120).chain([2]).map(record).collect();
+    produce(&broker, "rooms -i ndjson", records.join("\n").as_bytes()).ok();
+    let ran = broker.run(&format!("consume rooms -e --schema-registry {url}"));
+    assert!(ran.stderr.contains("fits too"), "{ran:?}");
+    assert_eq!(ran.ok().lines().last(), Some(CELSIUS));
 }
