@@ -31,6 +31,8 @@ pub enum ConnectClient<'a> {
     MirrorWriter(Option<&'a str>),
     /// A client of MirrorMaker's own topics, and the alias of the target cluster.
     MirrorWorker(&'a str),
+    /// A consumer whose group is named like that of a sink. An application can choose such a name too.
+    PossibleSink,
 }
 
 impl<'a> ConnectClient<'a> {
@@ -61,13 +63,14 @@ impl<'a> ConnectClient<'a> {
         Some(worker.split_once("->").map_or(Self::Worker, |(_, target)| Self::MirrorWorker(target)))
     }
 
-    /// [`Self::Sink`] if a member of `group` is one. The client id is empty if it is unknown.
+    /// Whether a member of `group` is a sink, or may be one. The client id is empty if it is unknown.
     pub fn of_member(group: &str, client_id: &str) -> Option<Self> {
+        if ConnectClient::of(client_id) == Some(ConnectClient::Sink) {
+            return Some(Self::Sink);
+        }
         // A connector can override its client id or its group, but its consumer never has a library's default id.
         let has_default_id = client_id.starts_with("consumer-") || crate::names::is_default_id(client_id);
-        let is_sink = ConnectClient::of(client_id) == Some(ConnectClient::Sink)
-            || (group.starts_with("connect-") && !has_default_id);
-        is_sink.then_some(Self::Sink)
+        (group.starts_with("connect-") && !has_default_id).then_some(Self::PossibleSink)
     }
 
     /// `property`, such as `isolation.level=read_committed`, with the prefix and the place that apply it to this client.
@@ -81,6 +84,7 @@ impl<'a> ConnectClient<'a> {
         match self {
             Self::Source => of_task("producer"),
             Self::Sink => of_task("consumer"),
+            Self::PossibleSink => format!("{property}, or for a sink connector {}", of_task("consumer")),
             Self::Worker => format!("{property}, without a prefix, in the properties of each Connect worker"),
             Self::MirrorReader(source) => format!(
                 "{source}.consumer.{property} in MirrorMaker's properties (on a Connect cluster, \

@@ -457,7 +457,6 @@ fn a_timeout_is_advised_under_the_key_that_connect_reads() {
 fn the_isolation_level_is_advised_under_the_key_that_connect_reads() {
     for (client_id, group, prefix) in [
         ("connector-consumer-files-0", Some("renamed"), Some("consumer.override.")),
-        ("renamed", Some("connect-files"), Some("consumer.override.")),
         ("consumer-connect-four-1", Some("connect-four"), Some("")),
         ("order-statuses", Some("orders"), Some("")),
         ("old->new|MirrorSourceConnector-0|replication-consumer", None, Some("old.consumer.")),
@@ -472,6 +471,17 @@ fn the_isolation_level_is_advised_under_the_key_that_connect_reads() {
         let found = advise(&stage.facts(), START_MS, &[]);
         let key = found.first().map(|it| String::from(it.remedy.split([' ', '=']).nth(1).unwrap()));
         assert_eq!(key, prefix.map(|prefix| format!("{prefix}isolation.level")), "{client_id}");
+    }
+}
+
+#[test]
+fn a_group_that_is_only_named_like_a_sinks_is_told_both_keys() {
+    let mut stage = Stage::default();
+    stage.notes.subscribed(START_MS, &java("mine"), "connect-four", "t", true);
+    stage.notes.served(START_MS, &java("mine"), "t", (0, 0..1), 1);
+    let remedy = advise(&stage.facts(), START_MS, &[]).remove(0).remedy;
+    for key in [" isolation.level=", " consumer.override.isolation.level="] {
+        assert!(remedy.contains(key), "{remedy}");
     }
 }
 

@@ -126,7 +126,7 @@ fn mixed(it: &Committer) -> Finding {
     );
     let remedy = match ConnectClient::of_member(&it.group, &it.who.client_id).filter(|_| it.who.is_java()) {
         Some(sink) => format!(
-            "Set {}. The task's preCommit must return no offsets, or Connect commits them itself.",
+            "Set {}, and remove the consumer's own commits. A sink task's preCommit must return no offsets, or Connect commits them.",
             sink.setting("enable.auto.commit=false")
         ),
         None => "Set enable.auto.commit=false, and remove the consumer's own commits.".into(),

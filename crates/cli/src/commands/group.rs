@@ -122,9 +122,7 @@ impl Command for Describe {
             let client_id = member.map_or("", |it| &it.client_id);
             let property = "isolation.level=read_committed";
             let setting = match ConnectClient::of_member(&self.group, client_id) {
-                Some(sink) if ConnectClient::of(client_id) == Some(sink) => sink.setting(property),
-                // Only the group's name suggests Connect, and an application can choose such a name too.
-                Some(sink) => format!("{property}, or for a sink connector {}", sink.setting(property)),
+                Some(sink) => sink.setting(property),
                 None => property.to_owned(),
             };
             session.hint(format!(

@@ -99,8 +99,11 @@ impl Connect {
             remember(&mut self.workers, worker);
         }
         let client = ConnectClient::of(client_id)?;
+        let is_of_worker = || self.workers.iter().any(|it| client_id.starts_with(it));
         match client {
-            ConnectClient::Worker if !self.workers.iter().any(|it| client_id.starts_with(it)) => return None,
+            ConnectClient::Worker if !is_of_worker() => return None,
+            // The ids of MirrorMaker's connectors name their role after a bar, which is sign enough.
+            ConnectClient::MirrorWorker(_) if !client_id.contains('|') && !is_of_worker() => return None,
             ConnectClient::MirrorWorker(target) => {
                 self.habits.is_mirror = true;
                 let side = match client_id.rsplit('|').next() {
@@ -220,5 +223,8 @@ mod tests {
         connect.note_client("etl--shared-admin");
         assert_eq!(connect.note_client("order-statuses"), None);
         assert_eq!(connect.note_client("etl--statuses"), Some(ConnectClient::Worker));
+        connect.note_client("a-mm2-a->b-shared-admin");
+        assert_eq!(connect.note_client("a->b-offsets"), None);
+        assert_eq!(connect.note_client("a-mm2-a->b-offsets"), Some(ConnectClient::MirrorWorker("b")));
     }
 }
