@@ -25,7 +25,7 @@ VIEWS = [
     *["transaction?id=open", "history?id=open", "group?id=classic", "topic?topic=orders"],
     *[f"record?{PARTITION}&offset=0", f"search?{PARTITION}&q=a", "replicas"],
 ]
-METRICS_ROUTES = ["/livez", "/readyz", "/startupz", "/metrics", "/lag", "/lag?group=shipping"]
+METRICS_ROUTES = ["/livez", "/readyz", "/startupz", "/insyncz", "/metrics", "/lag", "/lag?group=shipping"]
 ADMIN_ROUTES = ["/", "/fence?id=open", *[f"/{view}" for view in VIEWS], *[f"/v1/{view}" for view in VIEWS]]
 DEV_ROUTES = [
     *["POST faults/withhold-markers", "GET faults", "DELETE faults/withhold-markers", "DELETE faults"],

@@ -38,6 +38,7 @@ fn a_commit_has_safeguards() {
     ["sink-1", "plain", "sink-torn"].iter().for_each(|id| await_disconnect(&broker, id));
     let advice = broker.run("txn advise").stdout;
     assert!(advice.contains("txn commit") && !advice.contains('`'), "{advice}");
+    broker.run("txn abort orders/2 --start-offset 0 --yes").fails(1, "only if the last completed checkpoint");
     broker.ok("txn abort orders/2 --start-offset 0 --yes --force");
     broker.run("txn commit sink-live --yes").fails(1, "still connected");
     broker.run("txn commit plain --yes").fails(1, "stopped halfway");
