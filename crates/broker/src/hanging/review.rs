@@ -128,6 +128,11 @@ impl Review {
             cases.insert(self.suspect.clone(), case);
         }
         drop(cases);
+        if let Some(open) = self.open {
+            // Records that hang are older than the coordinator's present transaction.
+            let view = self.view.as_ref().filter(|_| finding.is_none());
+            self.replica.date_open_txn(cx, open, view.and_then(CoordinatorView::start_if_listed));
+        }
         match step {
             Some(report) => self.act(cx, report, records),
             None if finding.is_some() || self.open.is_some() => self.watch(cx),

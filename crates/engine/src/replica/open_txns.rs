@@ -50,7 +50,8 @@ pub struct OpenTxn {
     pub producer_epoch: ProducerEpoch,
     /// The timestamp of its last batch.
     pub last_timestamp: Millis,
-    /// When it began, by the broker's clock. If it began before this tenure, the timestamp of its first batch.
+    /// When it began, by the broker's clock. If it began before this tenure, the timestamp of its first batch, as corrected by
+    /// [`Replica::date_open_txn`].
     pub since: Millis,
     /// Whether it began in this tenure, and no coordinator was asked about any of its batches.
     pub is_unverified: bool,
@@ -71,6 +72,8 @@ struct Tracked {
     review_at: Nanos,
     /// It began before this tenure, and its first batch has not been read yet.
     is_unread: bool,
+    /// When this tenure found it in the log, until a review has dated it. Only the time since then is sure to have passed.
+    undated_since: Option<Millis>,
     is_flagged: bool,
     is_pinned_long: bool,
 }
@@ -81,10 +84,12 @@ impl OpenTxns {
         self.by_producer.get(&producer_id).is_some_and(|open| open.is_flagged || open.txn.is_unverified)
     }
 
-    fn insert(&mut self, txn: OpenTxn, review_at: Nanos, is_unread: bool) {
+    fn insert(&mut self, txn: OpenTxn, review_at: Nanos, undated_since: Option<Millis>) {
         self.has_seen_any = true;
         self.reviews.insert((review_at, txn.producer_id));
-        let tracked = Tracked { txn, review_at, is_unread, is_flagged: false, is_pinned_long: false };
+        let is_unread = undated_since.is_some();
+        let tracked =
+            Tracked { txn, review_at, is_unread, undated_since, is_flagged: false, is_pinned_long: false };
         self.by_producer.insert(txn.producer_id, tracked);
     }
 }
@@ -154,6 +159,22 @@ impl Replica {
         self.visit(|state| self.track_all(cx, state));
     }
 
+    /// Settles the age of a transaction that began before this tenure. A producer that copies records keeps their timestamps,
+    /// so those count only as far back as the `start` that the coordinator knows.
+    pub fn date_open_txn(self: &Arc<Self>, cx: &Cx, txn: OpenTxn, start: Option<Millis>) {
+        self.visit(|state| {
+            if let Some(open) = state.open_txns.by_producer.get_mut(&txn.producer_id)
+                && open.txn.first_offset == txn.first_offset
+                && !open.is_unread
+                && let Some(found_at) = open.undated_since.take()
+            {
+                open.txn.since =
+                    start.map_or(open.txn.since, |start| start.min(found_at).max(open.txn.since));
+                self.wake_at(cx, state, cx.now.mono);
+            }
+        });
+    }
+
     /// [`Self::review_open_txns`] under the lock. At the start of a tenure, this takes the transactions from the log.
     pub(super) fn track_all(self: &Arc<Self>, cx: &Cx, state: &mut ReplicaState) {
         if state.tenure().is_err() || state.log.producer_states().open_transaction_count() == 0 {
@@ -170,7 +191,7 @@ impl Replica {
                     since: not_after(txn.last_timestamp, txn.since),
                     ..txn
                 };
-                state.open_txns.insert(txn, cx.now.mono, true);
+                state.open_txns.insert(txn, cx.now.mono, Some(cx.now.wall));
             }
         }
         self.wake_at(cx, state, cx.now.mono);
@@ -194,7 +215,7 @@ impl Replica {
             *txn = OpenTxn { first_epoch: txn.first_epoch, since: txn.since, is_unverified, ..logged };
         } else {
             let review_at = cx.now.mono.plus_ms(TXN_REVIEW_MS);
-            state.open_txns.insert(OpenTxn { is_unverified: !is_verified, ..logged }, review_at, false);
+            state.open_txns.insert(OpenTxn { is_unverified: !is_verified, ..logged }, review_at, None);
             self.wake_at(cx, state, review_at);
         }
     }
@@ -271,12 +292,12 @@ impl Replica {
         else {
             return;
         };
-        let left_ms = watcher.pinned_long_ms().saturating_sub(cx.now.wall.since(holder.since).max(0));
+        let Some(open) = state.open_txns.by_producer.get_mut(&holder.producer_id) else { return };
+        let age_ms = cx.now.wall.since(open.undated_since.unwrap_or(holder.since)).max(0);
+        let left_ms = watcher.pinned_long_ms().saturating_sub(age_ms);
         if left_ms > 0 {
             self.wake_at(cx, state, cx.now.mono.plus_ms(left_ms));
-        } else if let Some(open) = state.open_txns.by_producer.get_mut(&holder.producer_id)
-            && !std::mem::replace(&mut open.is_pinned_long, true)
-        {
+        } else if !std::mem::replace(&mut open.is_pinned_long, true) {
             let replica = Arc::clone(self);
             cx.push(move |cx| watcher.pinned(cx, &replica, holder, false));
         }

@@ -68,6 +68,11 @@ impl CoordinatorView {
             == (txn.producer_id, txn.producer_epoch, txn.state, txn.start)
     }
 
+    /// When the transaction began by the coordinator's clock, if the partition still waits for its marker.
+    pub fn start_if_listed(&self) -> Option<Millis> {
+        (self.listing == Listing::Listed).then_some(self.start)
+    }
+
     /// The transaction, if it is ongoing.
     pub fn ongoing(&self) -> Option<OngoingAt> {
         (self.state == TransactionState::Ongoing)

@@ -73,6 +73,25 @@ fn a_long_pin_and_its_release_are_reported() {
     assert_eq!(told("lso.released"), ["x 1 4 6"]);
 }
 
+/// MirrorMaker keeps the timestamps of the records that it copies. With detection off, nobody asks the coordinator.
+#[test]
+fn old_timestamps_cause_no_long_pin_after_a_restart() {
+    for mode in ["report", "off"] {
+        let (world, x) =
+            start(&[("fencepost.lso.pinned.long.ms", "5000"), ("fencepost.hanging.transactions", mode)]);
+        let old = x.produce_request("t", 0, &["a"]);
+        world.advance_ms(600_000);
+        x.client.call(12, &old);
+        let since = world.now().wall;
+        world.restart();
+        world.advance_ms(4_999);
+        assert_eq!(events(&world, "lso.pinned_long", "lso"), NOTHING, "{mode}");
+        assert!(mode == "off" || world.standing("t", 0).pinned_since == Some(since));
+        world.advance_ms(1_001);
+        assert_eq!(events(&world, "lso.pinned_long", "lso"), ["0"], "{mode}");
+    }
+}
+
 /// The page explains every reason and remedy in the broker's own words.
 #[test]
 fn the_page_has_every_reason_and_remedy() {
