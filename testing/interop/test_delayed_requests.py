@@ -286,4 +286,23 @@ def test_a_late_commit_of_librdkafka_harms_only_kafka(lab):
     judge(lab, librdkafka)
 
 
+@pytest.mark.check('delayed requests')
+def test_a_late_duplicate_locks_its_producer_out_only_on_kafka(lab):
+    def step(proxy, direct):
+        client = Client(proxy, direct, 9)
+
+        def send(sequence):
+            return client.probe.produce(client.topic, client.batch(sequence, b'x'), 0, txn_id=client.name, version=9)[0]
+        client.add(0)
+        release = client.delayed(PRODUCE, lambda: send(0))
+        done('Produce', send(0))
+        client.ends(True)
+        release()
+        client.add(0)
+        told = send(1)
+        assert told in ('NONE', 'OUT_OF_ORDER_SEQUENCE_NUMBER')
+        return told, 'to the next batch', told != 'NONE'
+    judge(lab, step)
+
+
 test_no_false_alarm = alarms.none_was_raised

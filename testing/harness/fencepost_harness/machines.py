@@ -24,6 +24,9 @@ METRICS_PORT = 9094
 REQUEST_S = 10
 # Each request that times out costs a controller another TLS handshake. With shorter limits it does little else on a busy machine.
 PATIENT = ('broker.session.timeout.ms=9000', 'broker.heartbeat.interval.ms=2000', 'controller.quorum.request.timeout.ms=5000')
+# As with the default timeouts, a Java broker gives up a verification before librdkafka gives up its Produce. Otherwise it reads the old
+# batches of the abandoned connection later, and locks their producer out (test_delayed_requests.py).
+BEFORE_CLIENTS = tuple(f'{key}=4000' for key in ('request.timeout.ms', 'socket.connection.setup.timeout.ms', 'socket.connection.setup.timeout.max.ms'))
 
 
 class Machine(Member):
@@ -100,7 +103,7 @@ class Machines(Cluster):
         try:
             self.start_quorum(3)
             for number in (1, 2, 3):
-                node = self.broker(number, java=number in java, formatted=False)
+                node = self.broker(number, *BEFORE_CLIENTS if number in java else (), java=number in java, formatted=False)
                 node.internal = f'{node.host}:{INTERNAL_PORT}'
                 listeners = f'listeners=SSL://{node.bootstrap},INTERNAL://{node.internal}'
                 node.set(listeners, f'advertised.{listeners}', f'fencepost.metrics.listener={node.host}:{METRICS_PORT}')
