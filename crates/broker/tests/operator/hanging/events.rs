@@ -73,7 +73,9 @@ fn a_long_pin_and_its_release_are_reported() {
     assert_eq!(told("lso.released"), ["x 1 4 6"]);
 }
 
-/// MirrorMaker keeps the timestamps of the records that it copies. With detection off, nobody asks the coordinator.
+/// A new transaction can contain records with old timestamps, as when MirrorMaker copies them. A restarted leader must not
+/// report it as old. With `fencepost.hanging.transactions=off`, the leader does not ask the coordinator when the transaction
+/// began, so it counts from the restart.
 #[test]
 fn old_timestamps_cause_no_long_pin_after_a_restart() {
     for mode in ["report", "off"] {
