@@ -104,10 +104,15 @@ def starts(topics: Iterable[str]) -> dict[tuple[str, int], int]:
 
 
 def feed(history: History, bootstrap: str, pause_s: str) -> None:
-    producer = Producer(settings(history) | {'bootstrap.servers': bootstrap, 'enable.idempotence': True, 'linger.ms': 0})
+    config = settings(history) | {'bootstrap.servers': bootstrap, 'enable.idempotence': True, 'linger.ms': 0}
+    # Otherwise librdkafka itself can repeat a record when a leader refuses some of its requests (cluster/test_epoch_bump.py).
+    is_cluster = ',' in bootstrap
+    producers = [Producer(config | {'max.in.flight': 1}) for _ in PARTITIONS] if is_cluster else [Producer(config)]
     for number in itertools.count():
-        history.send(producer, INPUT, random.choice(PARTITIONS), f'{history.client}:{number}')
-        producer.poll(0)
+        index = random.choice(PARTITIONS)
+        history.send(producers[index % len(producers)], INPUT, index, f'{history.client}:{number}')
+        for producer in producers:
+            producer.poll(0)
         time.sleep(float(pause_s))
 
 
