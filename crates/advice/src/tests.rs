@@ -486,6 +486,19 @@ fn a_group_that_is_only_named_like_a_sinks_is_told_both_keys() {
 }
 
 #[test]
+fn a_sink_that_commits_in_two_ways_is_told_the_key_that_connect_reads() {
+    for (client_id, prefix) in [("connector-consumer-files-0", "consumer.override."), ("orders", "")] {
+        let mut stage = Stage::default();
+        for id in [Some("id"), None, Some("id"), None] {
+            stage.commit(client_id, ["group", "member", "t"], id, 0);
+        }
+        let remedy = advise(&stage.facts(), stage.now_ms(), &[]).remove(0).remedy;
+        assert!(remedy.starts_with(&format!("Set {prefix}enable.auto.commit=false")), "{remedy}");
+        assert_eq!(remedy.contains("preCommit"), !prefix.is_empty(), "{remedy}");
+    }
+}
+
+#[test]
 fn an_id_that_only_resembles_those_of_connect_is_an_applications() {
     for id in
         ["words->shouts|1", "words->shouts|host|producer", "connector-consumer-1", "connector-producer-1"]
