@@ -127,9 +127,15 @@ fn split(path: &str, text: &str) -> (String, Vec<(String, String)>) {
         let (anchor, meaning) =
             (name.to_lowercase().replace('.', ""), body.trim().lines().next().unwrap_or_default());
         index += &format!("- <a id=\"{anchor}\"></a>[{name}]({directory}/{name}.md): {meaning}\n");
-        pages.push((format!("docs/{directory}/{name}.md"), format!("# {name}\n{body}")));
+        pages.push((format!("docs/{directory}/{name}.md"), format!("# {name}\n{}", one_level_down(body))));
     }
     (index, pages)
+}
+
+/// Mends the relative links of a text that moves into a subdirectory.
+fn one_level_down(text: &str) -> String {
+    let relative = Regex::new(r"\]\(([^):#]+[)#])").expect("a valid pattern");
+    relative.replace_all(text, "](../$1").into_owned()
 }
 
 /// Points links to directories at their `README.md`, and links to code at the repository.
@@ -167,5 +173,11 @@ mod tests {
         let files = files.map(|(path, text)| SourceFile { path: path.into(), text: Some(text.into()) });
         assert_eq!(violations(&files), ["docs/lost.md is not in docs/SUMMARY.md"]);
         assert_eq!(assemble(&files).1["docs/errors/NONE.md"], "# NONE\n\nFine.\n");
+    }
+
+    #[test]
+    fn a_section_on_its_own_page_keeps_its_links() {
+        let (_, pages) = split("docs/events.md", "# Events\n## a\n[b](b.md#c), [d](https://d.example/)");
+        assert_eq!(pages[0].1, "# a\n[b](../b.md#c), [d](https://d.example/)");
     }
 }
