@@ -4,6 +4,7 @@ from collections.abc import Callable
 
 BETTER = 'testing/conformance/better/'
 REFUSED_SEQUENCE, WRITTEN = 'OUT_OF_ORDER_SEQUENCE_NUMBER', 'NONE'
+ABORTED_SEQUENCE = 'the sequence of an aborted batch'
 
 
 @dataclasses.dataclass(frozen=True)
@@ -77,6 +78,19 @@ def older_duplicate(case):
     return batch.sequence + batch.count < case.sequence.next.get((batch.pid, batch.epoch, index), 0)
 
 
+def aborted_sequence(case):
+    """A batch that begins within an aborted one of its epoch, as Kafka's log shows, or that leaves a gap behind such a batch."""
+    batch = case.batch()
+    if batch is None or not batch.transactional or case.fencepost != 'UNKNOWN_PRODUCER_ID' or case.kafka not in (REFUSED_SEQUENCE, WRITTEN):
+        return False
+    index = list(case.step.about)[case.path[3]]
+    aborted = case.sequence.aborted_sequences(index, batch.pid, batch.epoch)
+    before = (step.about[index] for step in case.sequence.past[:-1]
+              if step.api == 'Produce' and index in step.about and step.connection == case.step.connection)
+    is_behind = any((b.pid, b.epoch) == (batch.pid, batch.epoch) and b.sequence in aborted and b.sequence < batch.sequence for b in before)
+    return batch.sequence in aborted or (case.kafka == REFUSED_SEQUENCE and ABORTED_SEQUENCE in case.sequence.known and is_behind)
+
+
 def exhausted(case):
     return case.step.api == 'InitProducerId' and case.kafka == 'UNKNOWN_SERVER_ERROR' and case.sequence.exhausted and \
         case.fencepost in ('NONE', 'PRODUCER_FENCED', 'INVALID_PRODUCER_EPOCH')
@@ -119,6 +133,7 @@ KNOWN = (
           lowest_sequence, parts=True),
     Known('a batch again that was written before a restart', 'testing/conformance/scenarios/idempotence.py, idem-restart-older-duplicates',
           older_duplicate, parts=False),
+    Known(ABORTED_SEQUENCE, 'docs/design/producer-state.md', aborted_sequence, parts=False),
     Known('the legal retry at the last epoch', 'coordinator trap 10', exhausted, parts=True),
     Known('the holder of a replaced producer id', 'docs/design/coordinator.md', replaced, parts=False),
     Known('the last epoch after a restart', 'coordinator trap 9', last_epoch, parts=True),

@@ -115,6 +115,20 @@ class Run(Sequence):
         fetched = (side.probes[0].fetch(self.topic, 0, index, max_wait_ms=0) for index in range(PARTITIONS))
         return [[batch['base'] for batch in one['batches'] if batch.get('marker') == 'ABORT'] for one in fetched]
 
+    def aborted_sequences(self, index, pid, epoch):
+        """The sequences of a producer's aborted records in Kafka's partition."""
+        kafka = self.sides[0]
+        aborted, undecided = set(), set()
+        for batch in kafka.probes[0].fetch(self.topic, 0, index, max_wait_ms=0)['batches']:
+            if batch['pid'] != kafka.given(pid):
+                continue
+            if batch['control']:
+                aborted |= undecided if batch['marker'] == 'ABORT' else set()
+                undecided = set()
+            elif batch['transactional'] and batch['epoch'] == epoch:
+                undecided.update(range(batch['seq'], batch['seq'] + batch['count']))
+        return aborted
+
     def view(self):
         for step in self.views():
             if not self.over:
