@@ -127,12 +127,14 @@ def correct_application(stage):
     stage.do('leave correct', 'leave downstream')
     assert stage.warnings() == []
     stage.producer('idle', 'connections.max.idle.ms=2000')
-    stage.do('write idle out')
-    deadline = time.monotonic() + 10
+    stage.producer('named', 'connections.max.idle.ms=5000 client.id=named')
+    stage.do('write idle out', 'write named out')
+    # After about 15 s, librdkafka's backoff leaves it with connections that have never named its id.
+    deadline = time.monotonic() + 30
     while time.monotonic() < deadline:
         done = stage.run('txn advise --no-guesses')
         assert done.returncode == 0, done.stdout
-    stage.do('commit idle')
+    stage.do('commit idle', 'commit named', 'crash idle', 'crash named')
 
 
 def is_fenced(stage, name):

@@ -135,6 +135,18 @@ rows! {
         closed_at_ms: i64,
         /// Whether the client closed it.
         closed_by_client: bool,
+        /// From when the producer had left its last connection idle; 0 if it was in use until it closed.
+        idle_since_ms: i64,
+        /// A hash of the producer's host, principal and client id.
+        client: i64,
+    }
+
+    /// A recent connection that names no transactional id, such as a live client opens in place of one that it has closed as idle.
+    Spare {
+        /// As in [`Link`]. Several programs can have the same.
+        client: i64,
+        /// When the client opened its newest.
+        opened_at_ms: i64,
     }
 
     /// A connected client has looked up the brokers of a transactional id. A producer that has closed its idle connections
@@ -318,6 +330,7 @@ facts! {
     refusals: Refusal,
     links: Link,
     lookups: Lookup,
+    spares: Spare,
     readers: Reader,
     subscribers: Subscriber,
     committers: Committer,

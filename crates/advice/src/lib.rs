@@ -30,8 +30,8 @@ mod wire;
 
 pub use connect::ConnectClient;
 pub use facts::{
-    Broker, Committer, Facts, Link, Lookup, Producer, Reader, Refusal, Subscriber, Takeover, TransactionLog,
-    Unfenced, Who,
+    Broker, Committer, Facts, Link, Lookup, Producer, Reader, Refusal, Spare, Subscriber, Takeover,
+    TransactionLog, Unfenced, Who,
 };
 pub use finding::{Finding, Level, Mistake};
 pub use notes::{Notes, Sender, Served};

@@ -256,12 +256,33 @@ fn a_successor_is_recognized_by_its_id() {
             ids.map(|id| Producer { id: id.into(), who: Arc::clone(&who), ..Producer::default() });
         let mut facts = Facts {
             producers: [Producer { open_since_ms: 1, ..old }, Producer { born_at_ms: 3, ..new }].into(),
-            links: [Link { id: ids[0].into(), closed_at_ms: 2, closed_by_client: true }].into(),
+            links: [Link { id: ids[0].into(), closed_at_ms: 2, closed_by_client: true, ..Link::default() }]
+                .into(),
             ..Facts::default()
         };
         assert_eq!(found(&facts, 5_000), expected);
         facts.links[0].closed_by_client = false;
         assert_eq!(found(&facts, 5_000), "");
+    }
+}
+
+#[test]
+fn an_idle_producer_whose_client_has_reconnected_is_only_guessed_to_be_gone() {
+    for (idle_since_ms, client, opened_at_ms, expected) in [
+        (1_500, 7, 3_000, "producer-gone?"),
+        (0, 7, 3_000, "producer-gone"),
+        (1_500, 8, 3_000, "producer-gone"),
+        (1_500, 7, 1_400, "producer-gone"),
+    ] {
+        let link =
+            Link { id: "x".into(), closed_at_ms: 3_000, closed_by_client: true, idle_since_ms, client: 7 };
+        let facts = Facts {
+            producers: [Producer { id: "x".into(), open_since_ms: 1_000, ..Producer::default() }].into(),
+            links: [link].into(),
+            spares: [Spare { client, opened_at_ms }].into(),
+            ..Facts::default()
+        };
+        assert_eq!(found(&facts, 5_000), expected);
     }
 }
 

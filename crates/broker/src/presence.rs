@@ -66,6 +66,12 @@ impl Sighting {
         all.iter().filter(|it| !it.is_lookup).max_by_key(|it| it.end())
     }
 
+    /// From when the connection was idle, if it closed after that.
+    pub(crate) fn idle_before_close(&self) -> Option<Nanos> {
+        let idle_from = self.used_at.plus_ms(IDLE_MS_MIN);
+        self.closed.filter(|(at, _)| at.mono >= idle_from).map(|_| idle_from)
+    }
+
     /// Sorts open connections last.
     fn end(&self) -> (bool, Option<(Nanos, ClosedBy)>) {
         (self.closed.is_none(), self.closed.map(|(at, by)| (at.mono, by)))

@@ -6,7 +6,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::{Case, grouped, span};
-use crate::facts::{Facts, Producer, Takeover};
+use crate::facts::{Facts, Link, Producer, Takeover};
 use crate::finding::{Finding, Level, Mistake};
 use crate::names::{family, random_stem};
 
@@ -124,6 +124,18 @@ impl Facts {
     }
 }
 
+/// The ids whose connections were all idle when they closed, and whose client has opened a spare since.
+/// The spare may be another program's, so it turns a finding into a guess and does not hide it.
+pub(super) fn possibly_idle(facts: &Facts) -> BTreeSet<&str> {
+    let spares = grouped(&facts.spares, |it| it.client);
+    let has_spare = |link: &&Link| {
+        let mut of_client = spares.get(&link.client).into_iter().flatten();
+        link.idle_since_ms > 0 && of_client.any(|it| it.opened_at_ms >= link.idle_since_ms)
+    };
+    let links = grouped(&facts.links, |it| it.id.as_str());
+    links.into_iter().filter(|(_, links)| links.iter().all(has_spare)).map(|(id, _)| id).collect()
+}
+
 fn gone_at_ms(case: &Case, it: &Producer) -> Option<i64> {
     case.gone.get(it.id.as_str()).copied().filter(|_| it.open_since_ms > 0)
 }
@@ -149,7 +161,8 @@ fn producer_gone(case: &Case, it: &Producer) -> Option<Finding> {
     );
     // With a client id of its own, Java's new connection does not show whose it is.
     let may_be_idle = it.who.is_java() && case.now_ms - gone_ms - it.last_at_ms >= JAVA_IDLE_MS;
-    let is_guess = gone_ms < RECONNECT_MS || may_be_idle || case.facts.is_partial;
+    let has_spare = case.possibly_idle.contains(it.id.as_str());
+    let is_guess = gone_ms < RECONNECT_MS || may_be_idle || has_spare || case.facts.is_partial;
     Some(Finding { is_guess, ..Finding::new(Mistake::ProducerGone, evidence, remedy).about(it) })
 }
 
@@ -160,7 +173,7 @@ fn random_ids(case: &Case, stem: &str, ids: &[&Producer]) -> Option<Finding> {
         let is_older = |start_ms| (1..=newest.born_at_ms).contains(&start_ms);
         let open_ms = if it.open_since_ms > 0 { case.now_ms - it.open_since_ms } else { 0 };
         let (fate, is_guess) = if gone_at_ms(case, it).is_some() && is_older(it.open_since_ms) {
-            ("is still open", false)
+            ("is still open", case.possibly_idle.contains(it.id.as_str()))
         } else if is_older(it.timed_out_start_ms) && !it.timed_out_connected && case.returned_at_ms(it).is_none() {
             ("stayed open until the coordinator aborted it", false)
         } else if it.who.host.is_empty() && it.timeout_ms > STREAMS_TIMEOUT_MS && open_ms > STREAMS_TIMEOUT_MS {

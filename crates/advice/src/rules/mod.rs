@@ -10,7 +10,7 @@ mod timeouts;
 mod unfenced;
 mod workers;
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -34,6 +34,7 @@ pub fn advise(facts: &Facts, now_ms: i64, silences: &[Silence]) -> Vec<Finding> 
         now_ms,
         refused,
         gone: facts.gone(),
+        possibly_idle: ids::possibly_idle(facts),
         rivals: BTreeMap::new(),
         workers: Workers::new(facts),
     };
@@ -64,6 +65,8 @@ struct Case<'a> {
     /// When an epoch of an id was refused.
     refused: BTreeMap<(&'a str, i64), i64>,
     gone: BTreeMap<&'a str, i64>,
+    /// See [`ids::possibly_idle`].
+    possibly_idle: BTreeSet<&'a str>,
     /// See [`rivals::behind_timeouts`].
     rivals: BTreeMap<&'a str, Vec<&'a Takeover>>,
     workers: Workers<'a>,

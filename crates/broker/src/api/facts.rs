@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use fencepost_advice::{self as advice, Facts, Link, Lookup, Producer, Reader, Section, Served, Silence};
+use fencepost_advice::{
+    self as advice, Facts, Link, Lookup, Producer, Reader, Section, Served, Silence, Spare,
+};
 use fencepost_engine::Edge;
 use fencepost_group::Group;
 use fencepost_transaction::{TransactionShard, TransactionState};
@@ -13,13 +15,15 @@ use super::Node;
 use super::request::rights::Operation::{ClusterAction, Describe, Read};
 use super::request::rights::{CLUSTER, Right, Rights};
 use crate::notebook::silences;
-use crate::presence::{ClosedBy, Seen};
+use crate::presence::{ClosedBy, Seen, Sighting};
 
 /// About the most bytes of open transactions in a response.
 const OPEN_BYTES_MAX: usize = 4 << 20;
 /// The most lookups in a response, and for how long one counts after its connection has closed.
 const LOOKUPS_MAX: usize = 4_096;
 const RECONNECT_MS: u64 = 500;
+/// A spare counts for this long after its close, which is above librdkafka's default `reconnect.backoff.max.ms`.
+const BACKOFF_MS: u64 = 15_000;
 /// The offsets whose aborts are looked up under one hold of a replica's lock, and the most such steps of a request.
 const ABORT_STEP_OFFSETS: i64 = 50_000;
 const ABORT_STEPS_MAX: usize = 50_000;
@@ -36,8 +40,9 @@ pub(crate) fn facts(node: &Node, edge: &dyn Edge, now: Now, rights: &Rights, sec
             report.add_producers(&ongoing);
             report.add_limits(edge);
         }
-        report.add_links(ongoing);
+        report.add_links(ongoing, now);
         report.add_lookups(now);
+        report.add_spares(now);
     }
     if sections.contains(&Section::Consumers) {
         let may_search =
@@ -87,7 +92,7 @@ impl Report<'_> {
     }
 
     /// A producer may be connected to a leader and not to its coordinator, so both report.
-    fn add_links(&mut self, mut open: Open) {
+    fn add_links(&mut self, mut open: Open, now: Now) {
         for replica in self.node.replicas.all() {
             // Only leaders have writers.
             let _ = replica.as_leader(|state| {
@@ -102,12 +107,19 @@ impl Report<'_> {
         }
         for (id, producer) in open {
             let mut link = Link::default();
-            match self.node.presence.of(&id, producer) {
+            let sightings = self.node.presence.sightings(&id, producer);
+            match Seen::from_sightings(&sightings) {
                 Seen::Never => continue,
                 Seen::Connected => {}
                 Seen::Closed { at, by } => {
                     (link.closed_at_ms, link.closed_by_client) = (at.wall.0, by == ClosedBy::Client)
                 }
+            }
+            if let Some(last) = Sighting::last_own(&sightings)
+                && let Some(idle_from) = last.idle_before_close()
+            {
+                link.idle_since_ms = wall_ms(idle_from, now);
+                link.client = last.client.cast_signed();
             }
             link.id = id.to_string();
             self.facts.links.push(link);
@@ -120,9 +132,20 @@ impl Report<'_> {
         lookups.sort_unstable_by_key(|(_, at)| *at);
         for (id, at) in lookups.into_iter().rev().take(LOOKUPS_MAX) {
             let mut lookup = Lookup::default();
-            (lookup.id, lookup.at_ms) =
-                (id.to_string(), now.wall.0 - (now.mono.0.saturating_sub(at.0) / 1_000_000) as i64);
+            (lookup.id, lookup.at_ms) = (id.to_string(), wall_ms(at, now));
             self.facts.lookups.push(lookup);
+        }
+    }
+
+    fn add_spares(&mut self, now: Now) {
+        let since = Nanos(now.mono.0.saturating_sub(BACKOFF_MS * 1_000_000));
+        let mut spares = Vec::from_iter(self.node.presence.newest_spares(since));
+        spares.sort_unstable_by_key(|(_, at)| *at);
+        for (client, at) in spares.into_iter().rev().take(LOOKUPS_MAX) {
+            let mut spare = Spare::default();
+            spare.client = client.cast_signed();
+            spare.opened_at_ms = wall_ms(at, now);
+            self.facts.spares.push(spare);
         }
     }
 
@@ -200,6 +223,10 @@ impl Report<'_> {
         facts.refusals.retain(|it| id(&it.id));
         facts.lookups.retain(|it| id(&it.id));
         facts.links.retain(|it| id(&it.id));
+        if !rights.allows(Right::Cluster(Describe), CLUSTER) {
+            let clients: BTreeSet<_> = facts.links.iter().map(|it| it.client).collect();
+            facts.spares.retain(|it| clients.contains(&it.client));
+        }
         facts.readers.retain(|it| rights.allows(Right::Topic(Read), &it.topic));
         // Java's default client id has the name of its group.
         facts.readers.retain(|it| {
@@ -216,6 +243,11 @@ impl Report<'_> {
         // An entry would reveal the name in it.
         own.silences.retain(|entry| entry.parse::<Silence>().is_ok_and(|it| it.matches(names(facts))));
     }
+}
+
+/// The time on the wall clock at a past moment.
+fn wall_ms(at: Nanos, now: Now) -> i64 {
+    now.wall.0 - (now.mono.0.saturating_sub(at.0) / 1_000_000) as i64
 }
 
 fn names(facts: &Facts) -> impl Iterator<Item = &String> {

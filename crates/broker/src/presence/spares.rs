@@ -3,6 +3,7 @@
 //! Programs on one host often share a client id, so not every connection will do. A spare only looks up brokers. Unlike a new
 //! program, it does not need to at once, or it continues the correlation ids of an earlier connection.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -47,6 +48,26 @@ impl ConnectionUses {
 }
 
 impl Presence {
+    /// For each client's hash, when it opened the newest of its spares that were still open after `since`.
+    pub(crate) fn newest_spares(&self, since: Nanos) -> BTreeMap<u64, Nanos> {
+        let table = self.0.lock();
+        let spares = table.by_id.iter().filter(|((id, _), _)| id.starts_with(PREFIX));
+        let spares: Vec<_> = spares.map(|(_, it)| Arc::clone(it)).collect();
+        drop(table);
+        let mut newest = BTreeMap::new();
+        for spare in spares {
+            let uses = spare.uses.lock();
+            if uses.closed_at.is_none_or(|closed| closed.mono > since)
+                && let Some(first) = uses.ids.first()
+                && let Some(opened_at) = first.looked_up_at
+            {
+                let known = newest.entry(first.client).or_insert(opened_at);
+                *known = opened_at.max(*known);
+            }
+        }
+        newest
+    }
+
     /// Notes the end of a connection's handshake.
     pub(crate) fn add_spare(
         &self,

@@ -106,6 +106,34 @@ fn an_idle_producer_is_not_gone() {
 }
 
 #[test]
+fn the_spare_of_an_idle_producer_is_reported_to_those_who_may_know() {
+    let world = World::with(&[
+        ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
+        ("super.users", "User:ANONYMOUS"),
+    ]);
+    world.create_topic("t", 1);
+    let producer = Producer::start(world.client(), "x");
+    producer.add_partition("t", 0);
+    world.advance_ms(2_000);
+    producer.client.hang_up();
+    let spare = world.client();
+    spare.call(0, &fencepost_protocol::messages::ApiVersionsRequest::default());
+    spare.hang_up();
+    let facts = |client: Client| {
+        let mut facts = Facts::default();
+        assert!(facts.add_wire(client.call(0, &request(Section::ALL)).event_log.as_ref()));
+        facts
+    };
+    world.advance_ms(12_000);
+    let Facts { links, spares, .. } = facts(world.client());
+    assert_eq!(spares[0].client, links[0].client);
+    assert!((1..spares[0].opened_at_ms).contains(&links[0].idle_since_ms));
+    assert!(facts(world.client().certified_as("alice")).spares.is_empty());
+    world.advance_ms(4_000);
+    assert!(facts(world.client()).spares.is_empty());
+}
+
+#[test]
 fn the_limit_of_ids_and_the_log_are_watched() {
     let cluster = spread(&[("fencepost.transactional.ids.max", "5")]);
     for id in ["a", "b", "c", "d"] {
