@@ -75,12 +75,12 @@ pub fn run(options: &Release) -> Result<Summary> {
     adopt_ci(&Results::named(CI)?, &jobs, &results, &sources)?;
     let caveat = caveat(options)?;
     let text = || page::release(&jobs, &rest, &results, &sources, &caveat);
-    let build: Vec<Job> = jobs.iter().copied().filter(|job| job.part.name == BUILD).collect();
     let due = match options.rest {
         true => due_on_this_version(if named.is_empty() { &rest } else { &named }, &results),
         false => due(&jobs, &named, &results, &sources),
     };
-    println!("release: {}, {} parts to run", sources.name(), build.len() + due.len());
+    let (first, then) = stages(&jobs, &due, options.rest);
+    println!("release: {}, {} parts to run", sources.name(), first.len() + then.len());
 
     let mut runner = Runner {
         xtask: &build_xtask(&tree)?,
@@ -95,11 +95,11 @@ pub fn run(options: &Release) -> Result<Summary> {
         report: &|| reports::write(name, &text()).map(drop),
     };
     let executable = given.clone().unwrap_or_else(|| tree.join("target/dist/fencepost"));
-    let mut ended = runner.run(&build);
+    let mut ended = runner.run(&first);
     // Otherwise the file could be that of other sources.
-    if ended.len() == build.len() && ended.iter().all(|(_, has_passed)| *has_passed) {
+    if given.is_some() || ended.contains(&(BUILD, true)) {
         runner.executable = Some(executable.clone());
-        ended.extend(runner.run(&due));
+        ended.extend(runner.run(then));
     }
     println!("release: the report is {}", reports::write(name, &text())?.display());
 
@@ -170,6 +170,17 @@ fn due(jobs: &[Job], named: &[Job], results: &Results, sources: &Sources) -> Vec
     let is_due =
         |job: &&Job| !matches!(job.part.name, BUILD | ADVISORIES) && !results.has_passed(job, sources);
     always.chain(wanted.iter().filter(is_due)).copied().collect()
+}
+
+/// Divides the work into the build with the jobs beside it, and the jobs that wait for the executable.
+///
+/// The build uses one core for most of its time. So the first jobs of the rest run beside it if they start no broker, and if none
+/// of them does, there is no build.
+fn stages<'a>(jobs: &[Job], due: &'a [Job], is_rest: bool) -> (Vec<Job>, &'a [Job]) {
+    let (beside, then) =
+        due.split_at(due.iter().take_while(|job| is_rest && !job.part.starts_broker()).count());
+    let build = jobs.iter().filter(|job| job.part.name == BUILD && !(is_rest && then.is_empty()));
+    (build.chain(beside).copied().collect(), then)
 }
 
 /// A pass of the rest outlasts a change of the code, or else each fix would cost hours.
@@ -295,6 +306,21 @@ mod tests {
         results.put(Record::new("power", Outcome::Failed)).unwrap();
         let cut_short = summary(&jobs, &always, &results, &sources);
         assert!(cut_short.failed == 1 && cut_short.line.contains("1 still to run"), "{cut_short:?}");
+    }
+
+    #[test]
+    fn only_the_rest_can_do_without_the_build() {
+        let names = |jobs: &[Job]| jobs.iter().map(|job| job.part.name).collect::<Vec<_>>().join(" ");
+        for (due, is_rest, expected) in [
+            ("model flink fuzz", true, ["dist model", "flink fuzz"]),
+            ("model fuzz", true, ["model fuzz", ""]),
+            ("model", false, ["dist", "model"]),
+            ("", false, ["dist", ""]),
+        ] {
+            let due = selection::named(&Vec::from_iter(due.split_whitespace().map(String::from))).unwrap();
+            let (first, then) = stages(&jobs(&[]), &due, is_rest);
+            assert_eq!([names(&first), names(then)], expected);
+        }
     }
 
     #[test]
