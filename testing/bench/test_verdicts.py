@@ -228,6 +228,42 @@ def test_background_work_in_either_run_drops_out():
     assert counts.difference(short, long, 10) == {'syncs': 2}
 
 
+class BusyBroker(counts.Counted):
+    """A broker on a simulated clock. An operation takes a second and one write. It also calls statfs each second, and closes a connection late."""
+
+    def __init__(self, folder, close_delays_s):
+        self.now = 0
+        self.close_delays_s = iter(close_delays_s)
+        self.calls = [(second + 0.5, 'statfs') for second in range(100)]
+        super().__init__(None, None, folder)
+
+    def sleep(self, seconds):
+        self.now += seconds
+
+    def serve(self, _client, _node, _arguments, operations):
+        self.now += operations
+        self.calls += [(self.now, 'pwritev')] * operations + [(self.now + next(self.close_delays_s), 'close')]
+
+    def _sockets(self):
+        return {at for at, name in self.calls if name == 'close' and at > self.now}
+
+    def _command(self, _word):
+        (self.folder / 'trace').write_text(''.join(f'SYSCALL[1,1](1) sys_{name} ( 3 )\n' for at, name in sorted(self.calls) if at <= self.now))
+
+    def profile(self):
+        return 'totals: 1'
+
+
+@pytest.mark.parametrize('close_delays_s', [(0, 0, 0), (0.1, 0, 0), (0, 0.1, 0), (0, 0, 0.1)])
+def test_periodic_work_and_late_closes_drop_out(monkeypatch, tmp_path, close_delays_s):
+    broker = BusyBroker(tmp_path, close_delays_s)
+    broker.dumped_at = broker.now
+    monkeypatch.setattr('time.monotonic', lambda: broker.now)
+    monkeypatch.setattr('time.sleep', broker.sleep)
+    monkeypatch.setattr(counts, 'repeat', broker.serve)
+    assert next(broker.attempts(counts.Operation('Produce', 'fsync', '', 8)))[counts.SYSTEM_CALLS] == 1
+
+
 def test_a_failure_names_the_count(monkeypatch):
     monkeypatch.setattr(platform, 'machine', lambda: counts.ARCHITECTURE)
     operation = counts.OPERATIONS[0]

@@ -1,8 +1,8 @@
 """Counts what an operation costs a real broker, and compares that with budgets.json. `cargo xtask bench counts` runs it.
 
 The broker runs under callgrind, which counts instructions and calls and lists the system calls. A count is the difference between
-a long and a short run of one client, so connecting and the like drop out. Background work only adds to a run, so while a count is over its
-budget both runs are repeated, and the cheapest of each is used.
+a long and a short run of one client, so connecting and the like drop out. Both runs last equally long, so that periodic work drops out too.
+Other background work only adds to a run, so while a count is over its budget both runs are repeated, and the cheapest of each is used.
 """
 import argparse
 import collections
@@ -18,10 +18,11 @@ import platform
 import re
 import subprocess
 import sys
+import time
 from collections.abc import Iterator
 
 from fencepost_harness.process import Node
-from fencepost_harness.waiting import WAIT_S, matches
+from fencepost_harness.waiting import WAIT_S, matches, until
 
 from .prebuilt import load
 
@@ -88,6 +89,7 @@ class Counted:
         self.folder = folder
         self.dumps = 0
         self.traced_bytes = 0
+        self.dumped_at = time.monotonic()
 
     def start(self, *more_options: str) -> None:
         options = ['--tool=callgrind', '--instr-atstart=no', '--trace-syscalls=yes', '--compress-strings=no', '--dump-line=no', '--read-inline-info=no',
@@ -104,13 +106,19 @@ class Counted:
         short = []
         long = []
         while True:
-            short.append(self.run(operation, SHORT))
+            began = self.dumped_at
             long.append(self.run(operation, SHORT + operation.more))
+            short.append(self.run(operation, SHORT, self.dumped_at - began))
             yield difference(short, long, operation.more)
 
-    def run(self, operation: Operation, operations: int) -> collections.Counter[str]:
-        """Returns the totals since the previous run."""
+    def run(self, operation: Operation, operations: int, least_s: float = 0) -> collections.Counter[str]:
+        """Returns the totals since the previous run, which then lies at least `least_s` back."""
+        listening = self._sockets()
         repeat(self.client, self.node, operation.arguments, operations)
+        # A run that left its closes to the next one would stay the cheapest, however often it was repeated.
+        until("the broker to close the client's connections", lambda: self._sockets() <= listening)
+        time.sleep(max(0, self.dumped_at + least_s - time.monotonic()))
+        self.dumped_at = time.monotonic()
         self._command('dump')
         self.dumps += 1
         with (self.folder / 'trace').open('rb') as file:
@@ -122,6 +130,13 @@ class Counted:
     def profile(self) -> str:
         """Callgrind's report of the latest run."""
         return (self.folder / f'profile.{self.dumps}').read_text(errors='replace')
+
+    def _sockets(self) -> set[str]:
+        opened = set()
+        for descriptor in pathlib.Path(f'/proc/{self.node.child().pid}/fd').iterdir():
+            with contextlib.suppress(FileNotFoundError):
+                opened.add(os.readlink(descriptor))
+        return {name for name in opened if name.startswith('socket:')}
 
     def _command(self, *words: str) -> None:
         command = ['vgdb', f'--vgdb-prefix={self.folder}/vgdb', f'--pid={self.node.child().pid}', '--max-invoke-ms=10', *words]
