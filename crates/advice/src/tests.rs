@@ -261,6 +261,11 @@ fn a_successor_is_recognized_by_its_id() {
             ..Facts::default()
         };
         assert_eq!(found(&facts, 5_000), expected);
+        facts.links[0].idle_since_ms = 2;
+        facts.spares.push(Spare { client: 0, opened_at_ms: 3 });
+        let guesses: Vec<_> =
+            expected.split(' ').map(|it| String::from(it.trim_end_matches('?')) + "?").collect();
+        assert_eq!(found(&facts, 5_000), guesses.join(" "));
         facts.links[0].closed_by_client = false;
         assert_eq!(found(&facts, 5_000), "");
     }

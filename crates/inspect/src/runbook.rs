@@ -29,6 +29,13 @@ impl Inspector {
                  completed checkpoint has prepared it. Fencing loses its records, and Flink does not write them again.",
                 vec![on_id("describe"), records, on_id("commit")],
             ),
+            Verdict::Ongoing if it.is_possibly_idle() => step(
+                "producer-gone",
+                "Producer gone",
+                "It may only be idle, because a client with the same host, user and client id has connected since. If the \
+                 application is running, it can still commit. If not, restart it with the same id.",
+                vec![on_id("describe")],
+            ),
             Verdict::Ongoing if it.is_producer_gone() => step(
                 "producer-gone",
                 "Producer gone",

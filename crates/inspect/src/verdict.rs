@@ -26,6 +26,8 @@ const FOLLOWER_LAG_MS_MAX: i64 = 900_000;
 
 /// The part of an opinion which says that the producer is gone.
 const GONE: &str = "; its connections closed";
+/// Follows [`GONE`] if a client like the producer's has connected since.
+const POSSIBLY_IDLE: &str = ", but it may only be idle";
 /// Fencepost judges an open transaction within this time.
 const REVIEW_MS_MAX: i64 = 3_000;
 
@@ -77,10 +79,12 @@ impl Inspector {
         }
         let facts = self.optional_facts(Section::Links).await;
         let gone = facts.gone();
+        let possibly_idle = facts.possibly_idle();
         // The producer may be connected to a broker that has not told.
         for it in open.iter_mut().filter(|it| it.verdict == Verdict::Ongoing && !facts.is_partial) {
-            if let Some(at_ms) = it.transactional_id.as_deref().and_then(|id| gone.get(id)) {
-                it.opinion += &format!("{GONE} {} ago", duration((self.now_ms() - at_ms).max(0)));
+            if let Some((id, at_ms)) = it.transactional_id.as_deref().and_then(|id| gone.get_key_value(id)) {
+                let doubt = if possibly_idle.contains(id) { POSSIBLY_IDLE } else { "" };
+                it.opinion += &format!("{GONE} {} ago{doubt}", duration((self.now_ms() - at_ms).max(0)));
             }
         }
     }
@@ -234,6 +238,11 @@ impl OpenTransaction {
     /// Whether the transaction is Ongoing, and its producer has closed all its connections. Fencepost only.
     pub fn is_producer_gone(&self) -> bool {
         self.opinion.contains(GONE)
+    }
+
+    /// Whether the producer that seems gone may only have closed its idle connections.
+    pub(crate) fn is_possibly_idle(&self) -> bool {
+        self.opinion.contains(POSSIBLY_IDLE)
     }
 
     /// Whether it is so young that Fencepost, which alone reports a last client, may not have judged it.

@@ -122,18 +122,18 @@ impl Facts {
         });
         gone.collect()
     }
-}
 
-/// The ids whose connections were all idle when they closed, and whose client has opened a spare since.
-/// The spare may be another program's, so it turns a finding into a guess and does not hide it.
-pub(super) fn possibly_idle(facts: &Facts) -> BTreeSet<&str> {
-    let spares = grouped(&facts.spares, |it| it.client);
-    let has_spare = |link: &&Link| {
-        let mut of_client = spares.get(&link.client).into_iter().flatten();
-        link.idle_since_ms > 0 && of_client.any(|it| it.opened_at_ms >= link.idle_since_ms)
-    };
-    let links = grouped(&facts.links, |it| it.id.as_str());
-    links.into_iter().filter(|(_, links)| links.iter().all(has_spare)).map(|(id, _)| id).collect()
+    /// The ids whose connections were all idle when they closed, and whose client has opened a spare since.
+    /// The spare may be another program's, so it turns a finding into a guess and does not hide it.
+    pub fn possibly_idle(&self) -> BTreeSet<&str> {
+        let spares = grouped(&self.spares, |it| it.client);
+        let has_spare = |link: &&Link| {
+            let mut of_client = spares.get(&link.client).into_iter().flatten();
+            link.idle_since_ms > 0 && of_client.any(|it| it.opened_at_ms >= link.idle_since_ms)
+        };
+        let links = grouped(&self.links, |it| it.id.as_str());
+        links.into_iter().filter(|(_, links)| links.iter().all(has_spare)).map(|(id, _)| id).collect()
+    }
 }
 
 fn gone_at_ms(case: &Case, it: &Producer) -> Option<i64> {
@@ -181,7 +181,7 @@ fn random_ids(case: &Case, stem: &str, ids: &[&Producer]) -> Option<Finding> {
         } else {
             return None;
         };
-let is_guess = is_guess || is_numbered(&it.id, stem);
+        let is_guess = is_guess || is_numbered(&it.id, stem);
         let evidence = format!(
             "The application seems to make a new id like {stem} at each start. {} did not fence this one, whose transaction {fate}.",
             newest.id

@@ -34,7 +34,7 @@ pub fn advise(facts: &Facts, now_ms: i64, silences: &[Silence]) -> Vec<Finding> 
         now_ms,
         refused,
         gone: facts.gone(),
-        possibly_idle: ids::possibly_idle(facts),
+        possibly_idle: facts.possibly_idle(),
         rivals: BTreeMap::new(),
         workers: Workers::new(facts),
     };

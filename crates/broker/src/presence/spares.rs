@@ -51,7 +51,8 @@ impl Presence {
     /// For each client's hash, when it opened the newest of its spares that were still open after `since`.
     pub(crate) fn newest_spares(&self, since: Nanos) -> BTreeMap<u64, Nanos> {
         let table = self.0.lock();
-        let spares = table.by_id.iter().filter(|((id, _), _)| id.starts_with(PREFIX));
+        let from_first = table.by_id.range((Arc::from(PREFIX), ConnectionId(0))..);
+        let spares = from_first.take_while(|((id, _), _)| id.starts_with(PREFIX));
         let spares: Vec<_> = spares.map(|(_, it)| Arc::clone(it)).collect();
         drop(table);
         let mut newest = BTreeMap::new();

@@ -142,3 +142,23 @@ fn doctor_warns_near_the_limit_of_ids_and_fails_at_it() {
     add(4);
     broker.run("doctor").fails(1, "fencepost.transactional.ids.max");
 }
+
+#[test]
+fn a_producer_whose_client_has_reconnected_may_only_be_idle() {
+    let broker = Broker(start());
+    let started = Instant::now();
+    let producer = begin(&broker.0, "billing", 0);
+    broker.0.advance(Duration::from_secs(2)).unwrap();
+    drop(producer);
+    while !broker.run("txn who-holds").stderr.contains("fence it to abort now") {
+        assert!(started.elapsed() < PATIENCE);
+    }
+    let _spare = connect(&broker.0);
+    let held = broker.run("txn who-holds");
+    assert!(held.stdout.contains("but it may only be idle"), "{}", held.stdout);
+    assert!(
+        held.stderr.contains("can still commit") && !held.stderr.contains("txn fence"),
+        "{}",
+        held.stderr
+    );
+}
