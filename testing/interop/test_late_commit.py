@@ -2,12 +2,14 @@
 import itertools
 import signal
 import struct
+import subprocess
+import time
 
 import pytest
 from fencepost_harness import programs
 from fencepost_harness.client import api_key
 from fencepost_harness.lab import Lab
-from fencepost_harness.waiting import WAIT_S
+from fencepost_harness.waiting import WAIT_S, until
 
 import alarms
 from exhaust_epochs import LAST_EPOCH, exhaust
@@ -23,12 +25,15 @@ HELD_ROUNDS = 5
 HELD_TIMEOUTS_MS = (4_000, 12_000, 25_000)
 TOO_SLOW = 'too slow: '
 # The combinations of an abort's stage and cause, and the operations that are tried with a replaced producer id.
-POINTS = 5 * 2
+POINTS = 6 * 2
 DEEDS = 4
 FENCED = 'goes on after ProducerFencedException'
 AT_THE_END = ', at the last epoch'
 # In a flexible response to EndTxn or InitProducerId, it follows the size, the correlation id, empty tags and the throttle time.
 ERROR_CODE = struct.Struct('>13xh')
+WRITE_CALLS = 'write,writev,pwrite64,pwritev,pwritev2'
+# A write stays held this long after the commit has been delivered, so that the broker's other threads can work on the commit.
+OVERLAP_S = 0.3
 
 both_epochs = pytest.mark.parametrize('epoch', ['', AT_THE_END], ids=['first-epoch', 'last-epoch'])
 
@@ -62,6 +67,34 @@ class Proxies:
     def first_error(self, address):
         responses = self.responses[address]
         return ERROR_CODE.unpack_from(responses[0])[0] if responses else None
+
+
+class HeldWrite:
+    """Stops a thread of the broker as it enters a write to a partition's segment, until the tracer ends."""
+
+    def __init__(self, lab, node):
+        self.lab = lab
+        self.node = node
+        self.trace = lab.folder / 'held-write.log'
+        self.tracer = None
+        programs.debian('strace')
+
+    def hold(self, partition):
+        segment = max((self.node.data / partition).glob('*.log'))
+        command = ['strace', '--follow-forks', f'--attach={self.node.child().pid}', f'--trace-path={segment}', '--signal=none',
+                   f'--trace={WRITE_CALLS}', f'--inject={WRITE_CALLS}:delay_enter=600s']
+        with self.trace.open('w') as file:
+            self.tracer = self.lab.spawn(command, stdout=file, stderr=subprocess.STDOUT)
+        until(f'strace to attach, see {self.trace}', lambda: ' attached' in self.trace.read_text())
+
+    def held(self):
+        return any(f'{call}(' in self.trace.read_text() for call in WRITE_CALLS.split(',')) or None
+
+    def release(self):
+        time.sleep(OVERLAP_S)
+        assert self.tracer.poll() is None and ') = ' not in self.trace.read_text(), 'the write was not held'
+        self.tracer.kill()
+        self.tracer.wait()
 
 
 def start(lab, epoch, count, heals=True, name='broker'):
@@ -122,10 +155,15 @@ def hold_commits(lab: Lab, epoch: str, rounds: int, timeout_ms: int) -> str:
     """The program pauses an abort by making it hang in a topic that refuses markers. Healing would end the pause."""
     node, ids = start(lab, epoch, POINTS, heals=False, name=f'broker-{timeout_ms}')
     proxies = Proxies(lab, node)
+    write = HeldWrite(lab, node)
     verbs = {'proxy': proxies.open, 'held': proxies.held, 'release': proxies.release, 'first-error': proxies.first_error,
+             'hold-write': write.hold, 'held-write': write.held, 'release-write': write.release,
              'restart': lambda: node.restart(signal.SIGTERM if lab.is_kafka else signal.SIGKILL)}
     options = ['--bootstrap', node.bootstrap, '--rounds', 1 if ids else rounds, '--timeout-ms', timeout_ms, *ids]
     said = lab.serve([*programs.java(), 'held-commit', *options], verbs)
+    # A run that was too slow can leave a write held.
+    if write.tracer:
+        write.tracer.kill()
     assert not [line for line in node.output().splitlines() if 'txn.hanging_detected' in line and '-refuses' not in line], 'a false alarm'
     node.kill()
     return said

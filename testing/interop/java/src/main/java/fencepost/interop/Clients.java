@@ -123,15 +123,9 @@ final class Clients {
 
     /** Sends {@code name} plus the partition number to each partition, waits, and returns the values. */
     static Set<String> sendAll(KafkaProducer<String, String> producer, String topic, String name) throws InterruptedException, ExecutionException {
-        return sendAll(producer, topic, PARTITIONS, name);
-    }
-
-    /** Sends one value to each of the given number of partitions. */
-    static Set<String> sendAll(KafkaProducer<String, String> producer, String topic, int partitions, String name)
-        throws InterruptedException, ExecutionException {
         Set<String> values = new HashSet<>();
         List<Future<RecordMetadata>> sent = new ArrayList<>();
-        for (int partition = 0; partition < partitions; partition++) {
+        for (int partition = 0; partition < PARTITIONS; partition++) {
             String value = name + "-" + partition;
             values.add(value);
             sent.add(producer.send(new ProducerRecord<>(topic, partition, null, value)));

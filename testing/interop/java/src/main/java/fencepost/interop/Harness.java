@@ -5,6 +5,7 @@ import java.io.BufferedReader;
 import java.io.IOException;
 import java.io.InputStreamReader;
 import java.nio.charset.StandardCharsets;
+import org.apache.kafka.common.TopicPartition;
 
 /** The test that has started this program. A request is a line on stdout, and its result is a line on stdin. */
 final class Harness {
@@ -34,6 +35,21 @@ final class Harness {
                 throw new Failure("waited in vain for " + request);
             }
             Thread.sleep(POLL_MS);
+        }
+    }
+
+    /** Holds the broker in its next write to a partition. There is one such hold at a time. */
+    static final class HeldWrite {
+        HeldWrite(TopicPartition partition) throws IOException {
+            ask("hold-write " + partition);
+        }
+
+        void awaitHeld() throws IOException, InterruptedException {
+            await("held-write");
+        }
+
+        void letGo() throws IOException {
+            ask("release-write");
         }
     }
 

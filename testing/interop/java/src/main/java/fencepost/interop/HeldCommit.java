@@ -35,17 +35,12 @@ import org.apache.kafka.common.protocol.Errors;
  * <p>To pause the abort, an operator's marker with a higher coordinator epoch makes one partition reject the coordinator's marker. The
  * abort completes after that topic is deleted and the broker restarts. The program asks {@link Harness} for that.
  *
- * <p>An abort of many partitions is slow enough to hit without pausing it. The first response, or the state described after sending the
- * commit, confirms the hit. A round that was too late is repeated.
+ * <p>To deliver a commit while a marker is being written, the test holds the broker in its write to that partition's segment.
  *
  * <p>If a transaction times out before its commit is held, the run has shown nothing. It prints "too slow", and the test starts it again
  * with a longer timeout. Any other round that does not reach its point fails. Results are checked as in {@link LateCommit}.
  */
 final class HeldCommit {
-    /** The least timeout for a transaction with enough partitions that its markers take a while. */
-    private static final int WIDE_TIMEOUT_MS = 6_000;
-    private static final int WIDE = 300;
-    private static final int TRIES = 10;
     private static final int BLOCK_MS = 180_000;
     private static final int LATER_COORDINATOR = 1_000_000;
 
@@ -85,8 +80,6 @@ final class HeldCommit {
     private final int shortTimeoutMs;
     private final Clients clients;
     private final Admin admin;
-    /** Has a connection of its own, so that no other request waits behind one that is answered after the markers. */
-    private final Admin waiting;
     private final String topic = "held-commit-" + UUID.randomUUID();
 
     private HeldCommit(Options options) throws Exception {
@@ -94,13 +87,7 @@ final class HeldCommit {
         shortTimeoutMs = options.number("timeout-ms", 2_000);
         clients = new Clients(bootstrap);
         admin = Admin.create(Map.of("bootstrap.servers", bootstrap));
-        waiting = Admin.create(Map.of("bootstrap.servers", bootstrap));
         clients.createTopics(topic);
-        clients.createTopic(wide(), WIDE);
-    }
-
-    private String wide() {
-        return topic + "-wide";
     }
 
     static String run(Options options) throws Exception {
@@ -113,17 +100,13 @@ final class HeldCommit {
         try {
             for (boolean isTimeout : List.of(true, false)) {
                 for (Point point : Point.values()) {
-                    boolean isWide = point == Point.WHILE_MARKERS_ARE_WRITTEN;
-                    for (int n = 0; n < rounds && !(isNamed && isWide); n++) {
+                    for (int n = 0; n < rounds; n++) {
                         String id = isNamed ? ids.remove() : run.topic + "-" + all.size();
                         Round round = run.new Round(id, isTimeout, point);
                         all.add(round);
-                        for (int again = 1; isWide && !round.isMet(); again++) {
-                            if (again == TRIES) {
-                                throw new Failure("no commit came while markers were written");
-                            }
-                            round = run.new Round(id + "-" + again, isTimeout, point);
-                            all.add(round);
+                        // A held write would stall the other rounds, so these run one at a time.
+                        if (point == Point.WHILE_MARKERS_ARE_WRITTEN) {
+                            round.meet();
                         }
                     }
                 }
@@ -146,7 +129,6 @@ final class HeldCommit {
             }
             threads.shutdownNow();
             run.admin.close();
-            run.waiting.close();
         }
     }
 
@@ -192,7 +174,8 @@ final class HeldCommit {
         private Future<String> verdict;
         private Future<?> succession;
         private long producerId;
-        private boolean isTooLate;
+        private long began;
+        private Harness.HeldWrite marker;
 
         Round(String id, boolean isTimeout, Point point) throws Exception {
             this.id = id;
@@ -201,9 +184,8 @@ final class HeldCommit {
             commits = new Harness.Proxy("EndTxn", 0);
             boolean waits = !isTimeout && point != Point.SUCCESSOR;
             pairs = new Harness.Proxy("InitProducerId", waits ? 1 : Integer.MAX_VALUE);
-            int abortAfterMs = point == Point.WHILE_MARKERS_ARE_WRITTEN ? Math.max(WIDE_TIMEOUT_MS, shortTimeoutMs) : shortTimeoutMs;
             boolean mayTimeOut = isTimeout && point != Point.BEFORE_THE_ABORT;
-            timeoutMs = mayTimeOut ? abortAfterMs : BLOCK_MS;
+            timeoutMs = mayTimeOut ? shortTimeoutMs : BLOCK_MS;
             Map<String, Object> settings = Map.of("transactional.id", id, "transaction.timeout.ms", timeoutMs, "max.block.ms", BLOCK_MS);
             producer = new Clients(commits.address()).producer(settings);
             other = new Clients(pairs.address()).producer(settings);
@@ -220,11 +202,11 @@ final class HeldCommit {
             if (point.isHeld()) {
                 clients.createTopics(refusing());
             }
-            long began = System.nanoTime();
+            began = System.nanoTime();
             try {
                 holdCommit();
             } catch (Exception e) {
-                throw System.nanoTime() - began >= Duration.ofMillis(timeoutMs).toNanos() ? new TooSlow(e) : e;
+                throw hasTimedOut() ? new TooSlow(e) : e;
             }
             if (point == Point.BEFORE_THE_ABORT) {
                 commits.letGo();
@@ -233,11 +215,14 @@ final class HeldCommit {
             }
             abort();
             commits.letGo();
-            TransactionState state = described().state();
-            Errors first = Errors.forCode(commits.firstAnswer());
             if (point == Point.WHILE_MARKERS_ARE_WRITTEN) {
-                isTooLate = first != Errors.CONCURRENT_TRANSACTIONS && state != TransactionState.PREPARE_ABORT;
-            } else if (point.isHeld() != (first == Errors.CONCURRENT_TRANSACTIONS)) {
+                // A broker may respond before or after the write ends, so the first response has no fixed code.
+                marker.letGo();
+                await(TransactionState.COMPLETE_ABORT);
+                return null;
+            }
+            Errors first = Errors.forCode(commits.firstAnswer());
+            if (point.isHeld() != (first == Errors.CONCURRENT_TRANSACTIONS)) {
                 throw new Failure(id + ", " + point.words + ": the commit was first told " + first);
             }
             return null;
@@ -253,19 +238,21 @@ final class HeldCommit {
                 Clients.sendAll(producer, refusing(), id);
                 refuse();
             }
-            if (point == Point.WHILE_MARKERS_ARE_WRITTEN) {
-                Clients.sendAll(producer, wide(), WIDE, id);
-            }
             expect(TransactionState.ONGOING);
             producerId = described().producerId();
             verdict = own.submit(() -> Verdict.of(producer::commitTransaction));
             commits.awaitHeld();
+            if (point == Point.WHILE_MARKERS_ARE_WRITTEN) {
+                marker = new Harness.HeldWrite(new TopicPartition(topic, Clients.PARTITIONS - 1));
+                // The broker cannot be asked whether the hold came in time, because it may be held already.
+                if (hasTimedOut()) {
+                    throw new Failure(id + " may have timed out before its marker could be held");
+                }
+            }
         }
 
-        /** Makes one attempt and returns whether the commit arrived in time. */
-        boolean isMet() throws Exception {
-            meet();
-            return !isTooLate;
+        private boolean hasTimedOut() {
+            return System.nanoTime() - began >= Duration.ofMillis(timeoutMs).toNanos();
         }
 
         /** Starts the abort and waits until it reaches the chosen point. */
@@ -282,8 +269,7 @@ final class HeldCommit {
                 }
                 expect(TransactionState.PREPARE_ABORT);
             } else if (point == Point.WHILE_MARKERS_ARE_WRITTEN) {
-                // Fencepost may describe the decision only when all markers are written. The first marker then shows that they have begun.
-                own.invokeAny(List.of(this::awaitDecision, () -> awaitMarker(new TopicPartition(topic, 0))));
+                marker.awaitHeld();
             } else if (point == Point.AFTER_THE_MARKERS) {
                 await(TransactionState.COMPLETE_ABORT);
             } else {
@@ -305,14 +291,7 @@ final class HeldCommit {
             }
         }
 
-        private Void awaitDecision() throws Exception {
-            while (waiting.describeTransactions(List.of(id)).description(id).get().state() == TransactionState.ONGOING) {
-                Thread.onSpinWait();
-            }
-            return null;
-        }
-
-        private Void awaitMarker(TopicPartition partition) throws Exception {
+        private void awaitMarker(TopicPartition partition) throws Exception {
             long deadline = System.nanoTime() + Clients.PATIENCE.toNanos();
             while (admin.describeProducers(List.of(partition)).partitionResult(partition).get().activeProducers().stream()
                 .anyMatch(one -> one.producerId() == producerId && one.currentTransactionStartOffset().isPresent())) {
@@ -320,7 +299,6 @@ final class HeldCommit {
                     throw new Failure(partition + " got no marker");
                 }
             }
-            return null;
         }
 
         private TransactionDescription described() throws Exception {
@@ -367,7 +345,7 @@ final class HeldCommit {
                 }
             }
             String round = (isTimeout ? "timeout, " : "new instance, ") + point.words;
-            return new Told(round + (isTooLate ? " (it came too late)" : ""), told, visible);
+            return new Told(round, told, visible);
         }
 
         @Override
