@@ -4,11 +4,12 @@ Each program takes the bootstrap servers, the input topic and a name for its out
 each fatal error and carries on with new clients. It stops when its stdin closes.
 """
 import collections
+import contextlib
 import functools
 import subprocess
 import sys
 import threading
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 
 import confluent_kafka
 from fencepost_harness.cluster import Cluster
@@ -76,6 +77,25 @@ def faults(output: Output, count: int) -> dict[str, list[object]]:
         else:
             found[f'{name}: reordered'] = [index for index, partition in enumerate(numbers) if partition != sorted(partition)]
     return {kind: examples[:5] for kind, examples in found.items() if examples}
+
+
+@contextlib.contextmanager
+def feeder(cluster: Cluster) -> Iterator[Callable[[int], None]]:
+    """Yields a function that writes a number to the input. At the end of the block, each number is there once.
+
+    The producers never give up, so that every record has a known outcome. Each partition has its own, because librdkafka can repeat a
+    batch in flight when another partition makes it take a new epoch.
+    """
+    producers = [confluent_kafka.Producer({'bootstrap.servers': cluster.bootstrap(), 'enable.idempotence': True, 'message.timeout.ms': 0,
+                                           'max.in.flight': 1, 'log_level': 0}) for _ in range(PARTITIONS)]
+    errors: list[object] = []
+
+    def send(number: int) -> None:
+        partition = number % PARTITIONS
+        producers[partition].produce(SOURCE, str(number), str(number % KEYS), partition, on_delivery=lambda error, _: errors.append(error))
+        producers[partition].poll(0)
+    yield send
+    assert all(producer.flush(WAIT_S) == 0 for producer in producers) and not any(errors), set(map(str, errors))
 
 
 def miscounted(values: Iterable[str]) -> list[object]:
@@ -184,15 +204,10 @@ class Pipelines:
                 raise RuntimeError(f'{name} exited with status {process.returncode}; see {self.lab.folder}')
 
     def _feed(self) -> None:
-        # The producer never gives up, so that every record has a known outcome.
-        producer = confluent_kafka.Producer({'bootstrap.servers': self.cluster.bootstrap(), 'enable.idempotence': True, 'message.timeout.ms': 0,
-                                             'max.in.flight': 1, 'log_level': 0})
-        errors: list[object] = []
-        while not self._stop_feeding.wait(self._feeding_pause_s()):
-            producer.produce(SOURCE, str(self.fed), str(self.fed % KEYS), self.fed % PARTITIONS, on_delivery=lambda error, _: errors.append(error))
-            self.fed += 1
-            producer.poll(0)
-        assert producer.flush(WAIT_S) == 0 and not any(errors), set(map(str, errors))
+        with feeder(self.cluster) as send:
+            while not self._stop_feeding.wait(self._feeding_pause_s()):
+                send(self.fed)
+                self.fed += 1
 
     def _feeding_pause_s(self) -> float:
         backlog = self.fed - min(self._follower.newest.values())

@@ -13,7 +13,7 @@ from fencepost_harness.cluster import OFFSETS, REPLICATED
 from fencepost_harness.session import key_in
 from fencepost_harness.waiting import WAIT_S, background, equal, until
 
-from pipelines import KEYS, PARTITIONS, RECOVERY_MAX_S, SOURCE, java_program, miscounted
+from pipelines import PARTITIONS, RECOVERY_MAX_S, SOURCE, feeder, java_program, miscounted
 from rig import Rig, alarms, three_brokers
 from streams.membership import expulsions
 
@@ -46,14 +46,10 @@ class Application:
         self.follower = background(self.follow)
 
     def feed(self):
-        producer = confluent_kafka.Producer({'bootstrap.servers': self.cluster.bootstrap(), 'enable.idempotence': True, 'message.timeout.ms': 0,
-                                             'max.in.flight': 1, 'log_level': 0})
-        errors = []
-        while not self.stop_feeding.wait(0.1 if self.fed - min(self.newest) < BACKLOG_MAX else 1):
-            producer.produce(SOURCE, str(self.fed), str(self.fed % KEYS), self.fed % PARTITIONS, on_delivery=lambda error, _: errors.append(error))
-            self.fed += 1
-            producer.poll(0)
-        assert producer.flush(WAIT_S) == 0 and not any(errors), set(map(str, errors))
+        with feeder(self.cluster) as send:
+            while not self.stop_feeding.wait(0.1 if self.fed - min(self.newest) < BACKLOG_MAX else 1):
+                send(self.fed)
+                self.fed += 1
 
     def follow(self):
         consumer = confluent_kafka.Consumer({'bootstrap.servers': self.cluster.bootstrap(), 'group.id': 'ledger', 'enable.auto.commit': False,
