@@ -1,5 +1,6 @@
 """The intended differences from Apache Kafka 4.4.0 that a random sequence can encounter."""
 import dataclasses
+import itertools
 from collections.abc import Callable
 
 BETTER = 'testing/conformance/better/'
@@ -85,10 +86,17 @@ def aborted_sequence(case):
         return False
     index = list(case.step.about)[case.path[3]]
     aborted = case.sequence.aborted_sequences(index, batch.pid, batch.epoch)
-    before = (step.about[index] for step in case.sequence.past[:-1]
-              if step.api == 'Produce' and index in step.about and step.connection == case.step.connection)
-    is_behind = any((b.pid, b.epoch) == (batch.pid, batch.epoch) and b.sequence in aborted and b.sequence < batch.sequence for b in before)
-    return batch.sequence in aborted or (case.kafka == REFUSED_SEQUENCE and ABORTED_SEQUENCE in case.sequence.known and is_behind)
+    if batch.sequence in aborted or case.kafka != REFUSED_SEQUENCE or ABORTED_SEQUENCE not in case.sequence.known:
+        return batch.sequence in aborted
+    # The gap counts only until the connection's next success, or a restart.
+    for step, kafka, _ in itertools.takewhile(lambda row: not isinstance(row[0], str), reversed(case.sequence.trace)):
+        earlier = step.about.get(index) if step.api == 'Produce' and step.connection == case.step.connection else None
+        if earlier and (earlier.pid, earlier.epoch) == (batch.pid, batch.epoch) and isinstance(kafka, dict):
+            if earlier.sequence in aborted:
+                return earlier.sequence < batch.sequence
+            if kafka['responses'][0]['partition_responses'][list(step.about).index(index)]['error_code'] == WRITTEN:
+                break
+    return False
 
 
 def exhausted(case):

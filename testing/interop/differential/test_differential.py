@@ -27,6 +27,7 @@ from .known import KNOWN, explained
 from .sides import AGAIN_S, PATIENCE_S, Side, differences, errors
 from .steps import PARTITIONS, Sequence
 
+WINDOW_BATCHES = 5
 # Enable InitProducerId v6, and keep Kafka's controller session alive on a busy machine. After a kill, Kafka waits for that session to
 # expire.
 SETTINGS = ('unstable.api.versions.enable=true', 'transaction.two.phase.commit.enable=true',
@@ -116,18 +117,20 @@ class Run(Sequence):
         return [[batch['base'] for batch in one['batches'] if batch.get('marker') == 'ABORT'] for one in fetched]
 
     def aborted_sequences(self, index, pid, epoch):
-        """The sequences of a producer's aborted records in Kafka's partition."""
+        """The sequences of a producer's aborted records in Kafka's partition, among the batches that a leader remembers."""
         kafka = self.sides[0]
         aborted, undecided = set(), set()
+        window = collections.deque(maxlen=WINDOW_BATCHES)
         for batch in kafka.probes[0].fetch(self.topic, 0, index, max_wait_ms=0)['batches']:
             if batch['pid'] != kafka.given(pid):
                 continue
             if batch['control']:
                 aborted |= undecided if batch['marker'] == 'ABORT' else set()
                 undecided = set()
-            elif batch['transactional'] and batch['epoch'] == epoch:
-                undecided.update(range(batch['seq'], batch['seq'] + batch['count']))
-        return aborted
+            elif batch['epoch'] == epoch:
+                window.append(range(batch['seq'], batch['seq'] + batch['count']))
+                undecided.update(window[-1] if batch['transactional'] else ())
+        return aborted & set().union(*window)
 
     def view(self):
         for step in self.views():
