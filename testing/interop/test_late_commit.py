@@ -80,7 +80,7 @@ class HeldWrite:
         programs.debian('strace')
 
     def hold(self, partition):
-        segment = max((self.node.data / partition).glob('*.log'))
+        segment = max(self.node.data.rglob(f'{partition}/*.log'))
         command = ['strace', '--follow-forks', f'--attach={self.node.child().pid}', f'--trace-path={segment}', '--signal=none',
                    f'--trace={WRITE_CALLS}', f'--inject={WRITE_CALLS}:delay_enter=600s']
         with self.trace.open('w') as file:
