@@ -39,6 +39,8 @@ rows! {
         has_dropped: bool,
         /// Whether it has left out facts that the asker may not see.
         has_hidden: bool,
+        /// Whether it has left out the spares of clients for which it reports no link.
+        has_hidden_spares: bool,
         /// The entries of `fencepost.advice.silence`.
         silences: Vec<String>,
     }

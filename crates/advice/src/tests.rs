@@ -292,6 +292,22 @@ fn an_idle_producer_whose_client_has_reconnected_is_only_guessed_to_be_gone() {
 }
 
 #[test]
+fn a_spare_can_be_hidden_only_in_a_cluster() {
+    for (brokers, has_hidden_spares, is_possibly_idle) in
+        [(1, true, false), (2, false, false), (2, true, true)]
+    {
+        let facts = Facts {
+            brokers: (0..brokers)
+                .map(|broker| crate::Broker { broker, has_hidden_spares, ..Default::default() })
+                .collect(),
+            links: [Link { id: "x".into(), idle_since_ms: 1, ..Link::default() }].into(),
+            ..Facts::default()
+        };
+        assert_eq!(facts.possibly_idle().contains("x"), is_possibly_idle);
+    }
+}
+
+#[test]
 fn timeouts_are_held_against_durations() {
     for (timeout_ms, slowest_ms, transactions, expected) in [
         (60_000, 5, 100, ""),

@@ -32,8 +32,8 @@ impl Inspector {
             Verdict::Ongoing if it.is_possibly_idle() => step(
                 "producer-gone",
                 "Producer gone",
-                "It may only be idle, because a client with the same host, user and client id has connected since. If the \
-                 application is running, it can still commit. If not, restart it with the same id.",
+                "It may only have closed its idle connections. If the application is running, it can still commit. If not, restart it \
+                 with the same id, or wait for the timeout.",
                 vec![on_id("describe")],
             ),
             Verdict::Ongoing if it.is_producer_gone() => step(

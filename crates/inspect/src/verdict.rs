@@ -26,7 +26,7 @@ const FOLLOWER_LAG_MS_MAX: i64 = 900_000;
 
 /// The part of an opinion which says that the producer is gone.
 const GONE: &str = "; its connections closed";
-/// Follows [`GONE`] if a client like the producer's has connected since.
+/// Follows [`GONE`] if a client like the producer's may have connected since.
 const POSSIBLY_IDLE: &str = ", but it may only be idle";
 /// Fencepost judges an open transaction within this time.
 const REVIEW_MS_MAX: i64 = 3_000;

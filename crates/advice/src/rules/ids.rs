@@ -123,13 +123,16 @@ impl Facts {
         gone.collect()
     }
 
-    /// The ids whose connections were all idle when they closed, and whose client has opened a spare since.
+    /// The ids whose connections were all idle when they closed, and whose client has opened a spare since, or may have.
     /// The spare may be another program's, so it turns a finding into a guess and does not hide it.
     pub fn possibly_idle(&self) -> BTreeSet<&str> {
         let spares = grouped(&self.spares, |it| it.client);
+        // A broker shows the spares that belong to its own links, so only another broker can have hidden one.
+        let may_be_hidden = self.brokers.len() > 1 && self.brokers.iter().any(|it| it.has_hidden_spares);
         let has_spare = |link: &&Link| {
             let mut of_client = spares.get(&link.client).into_iter().flatten();
-            link.idle_since_ms > 0 && of_client.any(|it| it.opened_at_ms >= link.idle_since_ms)
+            link.idle_since_ms > 0
+                && (may_be_hidden || of_client.any(|it| it.opened_at_ms >= link.idle_since_ms))
         };
         let links = grouped(&self.links, |it| it.id.as_str());
         links.into_iter().filter(|(_, links)| links.iter().all(has_spare)).map(|(id, _)| id).collect()
@@ -155,13 +158,16 @@ fn producer_gone(case: &Case, it: &Producer) -> Option<Finding> {
         ),
     };
     let remedy = if case.workers.client(it).is_some() { RESTART_WORKER } else { remedy };
-    let evidence = format!(
+    let mut evidence = format!(
         "The producer's connections closed {} ago. Its open transaction holds back read_committed consumers, {outlook}.",
         span(gone_ms)
     );
     // With a client id of its own, Java's new connection does not show whose it is.
     let may_be_idle = it.who.is_java() && case.now_ms - gone_ms - it.last_at_ms >= JAVA_IDLE_MS;
     let has_spare = case.possibly_idle.contains(it.id.as_str());
+    if may_be_idle || has_spare {
+        evidence += " It may only be idle, so first check whether the application is running.";
+    }
     let is_guess = gone_ms < RECONNECT_MS || may_be_idle || has_spare || case.facts.is_partial;
     Some(Finding { is_guess, ..Finding::new(Mistake::ProducerGone, evidence, remedy).about(it) })
 }

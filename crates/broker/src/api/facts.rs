@@ -119,7 +119,7 @@ impl Report<'_> {
                 && let Some(idle_from) = last.idle_before_close()
             {
                 link.idle_since_ms = wall_ms(idle_from, now);
-                link.client = last.client.cast_signed();
+                link.client = short_hash(last.client);
             }
             link.id = id.to_string();
             self.facts.links.push(link);
@@ -143,7 +143,7 @@ impl Report<'_> {
         spares.sort_unstable_by_key(|(_, at)| *at);
         for (client, at) in spares.into_iter().rev().take(LOOKUPS_MAX) {
             let mut spare = Spare::default();
-            spare.client = client.cast_signed();
+            spare.client = short_hash(client);
             spare.opened_at_ms = wall_ms(at, now);
             self.facts.spares.push(spare);
         }
@@ -225,6 +225,7 @@ impl Report<'_> {
         facts.links.retain(|it| id(&it.id));
         if !rights.allows(Right::Cluster(Describe), CLUSTER) {
             let clients: BTreeSet<_> = facts.links.iter().map(|it| it.client).collect();
+            own.has_hidden_spares = facts.spares.iter().any(|it| !clients.contains(&it.client));
             facts.spares.retain(|it| clients.contains(&it.client));
         }
         facts.readers.retain(|it| rights.allows(Right::Topic(Read), &it.topic));
@@ -243,6 +244,11 @@ impl Report<'_> {
         // An entry would reveal the name in it.
         own.silences.retain(|entry| entry.parse::<Silence>().is_ok_and(|it| it.matches(names(facts))));
     }
+}
+
+/// The low 48 bits of a client's hash. The reader of a row would clamp the whole hash, and so confuse different clients.
+fn short_hash(client: u64) -> i64 {
+    (client % (1 << 48)).cast_signed()
 }
 
 /// The time on the wall clock at a past moment.

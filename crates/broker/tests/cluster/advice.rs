@@ -106,6 +106,23 @@ fn an_idle_producer_is_not_gone() {
 }
 
 #[test]
+fn only_its_own_clients_spare_on_another_broker_makes_a_producer_possibly_idle() {
+    let cluster = spread(&[]);
+    let producer = Producer::start(cluster.client(1), "x");
+    producer.add_partition("t", 0);
+    cluster.advance_ms(5_000);
+    producer.client.hang_up();
+    let is_guess_beside = |spare: Client| {
+        spare.call(0, &fencepost_protocol::messages::ApiVersionsRequest::default());
+        cluster.advance_ms(2_000);
+        let node = cluster.node(1);
+        node.broker().advice(node.now(), &|calls| call_all(&cluster, calls))[0].is_guess
+    };
+    assert!(!is_guess_beside(cluster.client(2).certified_as("alice")));
+    assert!(is_guess_beside(cluster.client(2)));
+}
+
+#[test]
 fn the_spare_of_an_idle_producer_is_reported_to_those_who_may_know() {
     let world = World::with(&[
         ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
@@ -128,7 +145,8 @@ fn the_spare_of_an_idle_producer_is_reported_to_those_who_may_know() {
     let Facts { links, spares, .. } = facts(world.client());
     assert_eq!(spares[0].client, links[0].client);
     assert!((1..spares[0].opened_at_ms).contains(&links[0].idle_since_ms));
-    assert!(facts(world.client().certified_as("alice")).spares.is_empty());
+    let restricted = facts(world.client().certified_as("alice"));
+    assert!(restricted.spares.is_empty() && restricted.brokers[0].has_hidden_spares);
     world.advance_ms(4_000);
     assert!(facts(world.client()).spares.is_empty());
 }

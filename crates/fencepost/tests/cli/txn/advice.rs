@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use fencepost_client::types::Millis;
 use fencepost_client::types::TransactionResult::{Abort, Commit};
+use fencepost_client::{Connection, Options};
 use fencepost_inspect::text;
 use fencepost_kit::{SocketClient, requests};
 use serde_json::json;
@@ -153,6 +154,11 @@ fn a_producer_whose_client_has_reconnected_may_only_be_idle() {
     while !broker.run("txn who-holds").stderr.contains("fence it to abort now") {
         assert!(started.elapsed() < PATIENCE);
     }
+    let _strangers = ["a", "billing", "rdkafka", "app2", "shipping", "consumer-1"].map(|client_id| {
+        Connection::open(broker.0.address(), &Options { client_id: client_id.into(), ..Options::default() })
+            .unwrap()
+    });
+    assert!(!broker.ok("txn who-holds").contains("idle"));
     let _spare = connect(&broker.0);
     let held = broker.run("txn who-holds");
     assert!(held.stdout.contains("but it may only be idle"), "{}", held.stdout);
