@@ -65,7 +65,7 @@ struct Case<'a> {
     /// When an epoch of an id was refused.
     refused: BTreeMap<(&'a str, i64), i64>,
     gone: BTreeMap<&'a str, i64>,
-    /// See [`ids::possibly_idle`].
+    /// See [`Facts::possibly_idle`].
     possibly_idle: BTreeSet<&'a str>,
     /// See [`rivals::behind_timeouts`].
     rivals: BTreeMap<&'a str, Vec<&'a Takeover>>,
