@@ -8,6 +8,7 @@ mod adding;
 mod completing;
 mod ending;
 mod initializing;
+mod remedies;
 mod replaced;
 #[allow(dead_code, reason = "shared with the unit tests, which use the rest")]
 #[path = "../support/mod.rs"]
