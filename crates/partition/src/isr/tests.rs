@@ -293,3 +293,57 @@ fn a_joining_follower_that_makes_no_progress_is_not_awaited() {
         assert_eq!(watermark(&isr, facts(2, 20)), Some(20));
     }
 }
+
+/// All brokers are alive, and broker 3 is slow.
+struct ThirdIsSlow;
+
+impl Brokers for ThirdIsSlow {
+    fn alive(&self, _: BrokerId) -> Option<AliveBroker> {
+        ALIVE
+    }
+
+    fn is_slow(&self, id: BrokerId) -> bool {
+        id == BrokerId(3)
+    }
+}
+
+fn beside_slow(min_isr: usize) -> LeaderFacts<'static> {
+    LeaderFacts { min_isr, brokers: &ThirdIsSlow, ..facts(0, 10) }
+}
+
+#[test]
+fn a_slow_member_leaves_only_if_enough_others_are_ahead() {
+    for (ends, min_isr, leaves) in
+        [([10, 6], 2, true), ([10, 6], 3, false), ([6, 6], 1, false), ([6, 10], 2, false)]
+    {
+        let mut isr = leading(&[1, 2, 3], ends);
+        assert_eq!(isr.shrink_slow(beside_slow(min_isr)), leaves, "{ends:?} {min_isr}");
+        let kept = isr.pending().map(|proposal| &proposal.followers[..]);
+        assert_eq!(kept, leaves.then_some(&[(BrokerId(2), 7)][..]));
+    }
+}
+
+#[test]
+fn a_slow_follower_joins_only_an_isr_that_needs_it() {
+    for (members, min_isr, joins) in [(&[1, 2][..], 2, false), (&[1, 2], 3, true), (&[1], 1, true)] {
+        let mut isr = leading(members, [10, 10]);
+        assert_eq!(isr.expand(beside_slow(min_isr), BrokerId(3), Offset(10)), joins, "{members:?} {min_isr}");
+    }
+}
+
+#[test]
+fn a_postponed_proposal_waits_for_its_time() {
+    let mut isr = leading(&[1, 2], [10, 10]);
+    isr.postpone(ms(100));
+    assert_eq!([99, 100].map(|at_ms| isr.expand(facts(at_ms, 10), BrokerId(3), Offset(10))), [false, true]);
+}
+
+#[test]
+fn a_follower_that_is_about_to_join_is_awaited_while_it_advances() {
+    for (end, is_awaited) in [(15, true), (10, false)] {
+        let mut isr = leading(&[1, 2], [10, 10]);
+        isr.fetched(facts(1, 20), BrokerId(3), at(10));
+        isr.fetched(facts(2, 30), BrokerId(3), at(end));
+        assert_eq!(isr.awaits(facts(2, 30), isr.follower(BrokerId(3)).unwrap()), is_awaited);
+    }
+}

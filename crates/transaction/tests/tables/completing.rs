@@ -91,3 +91,16 @@ fn with_markers_left(state: TransactionState, version: TransactionVersion) -> Ve
 fn prepare_complete_cell_by_cell() {
     assert_all(&cases());
 }
+
+#[test]
+fn a_prepared_commit_is_confirmed_until_a_marker_is_rejected() {
+    let mut coordinator = Coordinator::with(V2, txn_in(TransactionState::Ongoing, V2));
+    coordinator.shard.set_confirms_prepared_commits(true);
+    for _ in 0..2 {
+        assert_eq!(coordinator.end((P, 5), Commit, V2), "NONE 100/6");
+    }
+    let owed = coordinator.shard.markers_owed_by(TX).unwrap();
+    coordinator.ask(&Request::MarkersGivenUp(Markers { partitions: orders(&[1]), ..news(&owed) })).unwrap();
+    assert_eq!(coordinator.shard.markers_rejected_of(TX).unwrap().partitions, orders(&[1]));
+    assert_eq!(coordinator.end((P, 5), Commit, V2), "CONCURRENT_TRANSACTIONS");
+}

@@ -49,3 +49,28 @@ fn an_exempt_transaction_is_not_abandoned() {
     assert_eq!(shard.timed_transactions().count(), 0);
     assert_eq!(shard.next_deadline(), None);
 }
+
+#[test]
+fn a_new_transaction_of_an_exempt_id_has_no_deadline() {
+    let mut coordinator = exempt(CompleteCommit, TX);
+    coordinator.add((P, 5), &[0], V2);
+    assert_eq!(coordinator.shard.next_deadline(), None);
+}
+
+#[test]
+fn an_exempt_id_may_exceed_the_limit_of_timeouts() {
+    for (limit_ms, timeout_ms, stored) in [
+        (900_000, 3_600_000, Some(3_600_000)),
+        (900_000, i32::MAX, Some(i32::MAX - 1)),
+        (900_000, 0, None),
+        (i32::MAX, i32::MAX, Some(i32::MAX)),
+    ] {
+        let mut coordinator = exempt(CompleteCommit, TX);
+        coordinator
+            .shard
+            .set_config(ShardConfig { transaction_max_timeout_ms: limit_ms, ..ShardConfig::default() });
+        let Request::InitProducerId(request) = init(None) else { unreachable!() };
+        let reply = coordinator.ask(&Request::InitProducerId(InitProducerId { timeout_ms, ..request }));
+        assert_eq!(reply.ok().map(|_| coordinator.txn().timeout_ms), stored);
+    }
+}

@@ -341,3 +341,21 @@ fn every_init_producer_id() {
         }));
     }
 }
+
+#[test]
+fn only_a_partition_of_the_transaction_learns_its_start() {
+    let coordinator = Coordinator::with(V2, txn_in(TransactionState::Ongoing, V2));
+    let start = |index| coordinator.shard.view_of(P, &orders(&[index])[0]).unwrap().start_if_listed();
+    assert_eq!([0, 2].map(start), [Some(coordinator.txn().start), None]);
+}
+
+#[test]
+fn a_transaction_gives_its_memory_back() {
+    let mut coordinator = Coordinator::with(V2, txn_in(TransactionState::Empty, V2));
+    let (idle, open) = coordinator.shard.bytes_around(&record(TX, txn_in(TransactionState::Ongoing, V2)));
+    assert_eq!((idle, open), (306, 990));
+    coordinator.add((P, 5), &[0, 1], V2);
+    assert_eq!(coordinator.shard.kept_bytes(), open);
+    coordinator.finish((P, 5), Commit, V2);
+    assert_eq!(coordinator.shard.kept_bytes(), idle);
+}
