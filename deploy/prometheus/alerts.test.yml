@@ -323,6 +323,21 @@ tests:
         eval_time: 1m
         exp_samples: [{labels: '{instance="bad"}', value: 1}]
 
+  - name: FencepostProducerGone says when it is a guess
+    interval: 1m
+    input_series:
+      - series: fencepost_txn_findings{finding="producer-gone",kind="guess"}
+        values: 1x3
+    alert_rule_test:
+      - alertname: FencepostProducerGone
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: {finding: producer-gone, kind: guess, severity: warning}
+            exp_annotations:
+              summary: A producer may have gone and left its transaction open
+              description: It holds back read_committed consumers until its timeout.
+              runbook_url: https://github.com/fencepost/fencepost/blob/main/docs/runbook.md#producer-gone
+
   - name: The alerts of txn advise ignore notes, and a crash under the default timeout
     interval: 1m
     input_series:
