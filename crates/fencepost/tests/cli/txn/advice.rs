@@ -167,4 +167,5 @@ fn a_producer_whose_client_has_reconnected_may_only_be_idle() {
         "{}",
         held.stderr
     );
+    assert!(held.stderr.contains("Flink"), "{}", held.stderr);
 }
