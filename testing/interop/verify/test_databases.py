@@ -39,7 +39,10 @@ def start_postgresql(lab):
 
 
 def verify(lab, database, shape, options='', kind=None, code=0, edit=lambda command: command):
-    path = [lab.executable.parent, pathlib.Path(sys.executable).parent, os.environ['PATH']]
+    # The manual's commands call the executable `fencepost`, and the given file may have another name.
+    links = pathlib.Path(tempfile.mkdtemp(dir=lab.folder))
+    (links / 'fencepost').symlink_to(lab.executable)
+    path = [links, pathlib.Path(sys.executable).parent, os.environ['PATH']]
     variables = {'PYTHONPATH': str(EXAMPLES), 'PYTHONDONTWRITEBYTECODE': '1', 'DATABASE_URL': ''}
     if database == 'postgresql':
         variables['DATABASE_URL'] = start_postgresql(lab)
