@@ -323,20 +323,22 @@ tests:
         eval_time: 1m
         exp_samples: [{labels: '{instance="bad"}', value: 1}]
 
-  - name: FencepostProducerGone says when it is a guess
+  # Short guesses about many live producers overlap, so their count need never reach 0.
+  - name: A producer that may only be idle causes a warning only if its transaction grows old
     interval: 1m
     input_series:
-      - series: fencepost_txn_findings{finding="producer-gone",kind="guess"}
-        values: 1x3
-    alert_rule_test:
-      - alertname: FencepostProducerGone
-        eval_time: 3m
-        exp_alerts:
-          - exp_labels: {finding: producer-gone, kind: guess, severity: warning}
-            exp_annotations:
-              summary: A producer may have gone and left its transaction open
-              description: It holds back read_committed consumers until its timeout.
-              runbook_url: https://github.com/fencepost/fencepost/blob/main/docs/runbook.md#producer-gone
+      - series: fencepost_txn_findings{instance="good",finding="producer-gone",kind="guess"}
+        values: 5x4
+      - series: fencepost_partition_lso_pinned_seconds{instance="good",topic="orders"}
+        values: 40x4
+      - series: fencepost_txn_findings{instance="bad",finding="producer-gone",kind="guess"}
+        values: 1x4
+      - series: fencepost_partition_lso_pinned_seconds{instance="bad",topic="orders"}
+        values: 0+60x4
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 4m
+        exp_samples: [{labels: '{alertname="FencepostLsoPinnedLong",instance="bad"}', value: 1}]
 
   - name: The alerts of txn advise ignore notes, and a crash under the default timeout
     interval: 1m

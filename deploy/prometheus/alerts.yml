@@ -138,13 +138,12 @@ groups:
           description: Every transactional id of this partition stands still.
           runbook_url: https://github.com/fencepost/fencepost/blob/main/docs/runbook.md#replica-out-of-sync
 
-      # A guess counts, because another program with the same client id can make a dead producer look idle.
       - alert: FencepostProducerGone
-        expr: fencepost_txn_findings{finding="producer-gone"} > 0
+        expr: fencepost_txn_findings{finding="producer-gone",kind="certain"} > 0
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: A producer {{ if eq $labels.kind "guess" }}may have{{ else }}has{{ end }} gone and left its transaction open
+          summary: A producer has gone and left its transaction open
           description: It holds back read_committed consumers until its timeout.
           runbook_url: https://github.com/fencepost/fencepost/blob/main/docs/runbook.md#producer-gone
 
