@@ -33,7 +33,8 @@ impl Inspector {
                 "producer-gone",
                 "Producer gone",
                 "It may only have closed its idle connections. If the application is running, it can still commit. If not, restart it \
-                 with the same id. Restore a Flink job before the timeout, which would lose the output that a checkpoint has prepared.",
+                 with the same id. Restore a Flink job before its transaction times out, because a timeout loses the output that a \
+                 checkpoint has prepared.",
                 vec![on_id("describe")],
             ),
             Verdict::Ongoing if it.is_producer_gone() => step(
