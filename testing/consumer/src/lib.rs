@@ -25,3 +25,6 @@ mod release_0_8_0;
 mod release_0_9_0;
 #[path = "../../releases/0.9.1/names.rs"]
 mod release_0_9_1;
+
+#[path = "../../releases/0.10.0/names.rs"]
+mod release_0_10_0;
