@@ -21,8 +21,11 @@ const TIME_LIMIT: [&str; 5] = ["timeout", "--foreground", "--verbose", "--signal
 /// Which tests to run.
 #[derive(Args, Debug)]
 pub struct Test {
-    /// Only tests whose name contains this.
-    filter: Option<String>,
+    /// Only tests whose name contains one of these.
+    filters: Vec<String>,
+    /// Compile as `cargo xtask ci` does, and so reuse its build.
+    #[arg(long)]
+    as_in_ci: bool,
     /// Build and run only the tests of this package, such as fencepost-storage.
     #[arg(short, long = "package", value_name = "NAME")]
     packages: Vec<String>,
@@ -42,12 +45,15 @@ impl Test {
     fn selection(&self) -> Vec<String> {
         let packages = self.packages.iter().map(|name| format!("--package={name}"));
         let programs = self.programs.iter().map(|name| format!("--test={name}"));
-        packages.chain(programs).chain(self.lib.then(|| "--lib".into())).chain(self.filter.clone()).collect()
+        packages.chain(programs).chain(self.lib.then(|| "--lib".into())).chain(self.filters.clone()).collect()
     }
 }
 
 /// Runs and counts the selected tests, and fails if there is none. The tests of the documentation follow only a whole run.
 pub fn run(options: &Test) -> Result<Summary> {
+    if options.as_in_ci {
+        workspace::build_quickly();
+    }
     let (mut command, selection) = (nextest("run")?, options.selection());
     command.args(["--locked", "--cargo-quiet", "--no-tests=fail"]).args(&selection);
     if let Some(cases) = options.cases {
