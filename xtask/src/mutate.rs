@@ -36,6 +36,9 @@ pub struct Mutate {
     /// Try only the mutations whose code or tests are in files that have changed since the last release.
     #[arg(long, conflicts_with = "generated")]
     changed: bool,
+    /// With --changed: compare with this commit instead of the last release.
+    #[arg(long, value_name = "REV", requires = "changed")]
+    since: Option<String>,
     /// Try only this percentage of the mutations, spread evenly over the lists.
     #[arg(long, default_value_t = 100)]
     percent: usize,
@@ -85,7 +88,7 @@ pub fn run(options: &Mutate) -> Result<Summary> {
     }
     let mut mutations = read_lists()?;
     if options.changed {
-        let changed = changed_files()?;
+        let changed = changed_files(options.since.clone())?;
         mutations.retain(|mutation| mutation.files().any(|file| changed.lines().any(|path| path == file)));
         if mutations.is_empty() {
             return Ok(Summary {
@@ -166,9 +169,10 @@ fn copy_of_the_tree(name: &str) -> Result<PathBuf> {
     Sources::copy_to(&tree).map(|_| tree)
 }
 
-/// The files that differ from the last release.
-fn changed_files() -> Result<String> {
-    tools::run(tools::command("git").args(["diff", "--name-only", &check::last_release()?]))
+/// The files that differ from a commit, by default from the last release.
+fn changed_files(since: Option<String>) -> Result<String> {
+    let commit = since.map_or_else(check::last_release, Ok)?;
+    tools::run(tools::command("git").args(["diff", "--name-only", &commit, "--"]))
 }
 
 fn run_test(programs: &[Program], test: &Test, switch: Option<usize>) -> Result<Ended> {
