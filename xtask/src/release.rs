@@ -1,11 +1,11 @@
 //! `cargo xtask release`: builds the shipped executable once, and runs the parts that guard users on it.
 //!
-//! It works on a copy of the tree, so that work can go on. The same command continues an interrupted run, also on another
-//! machine, because the results are committed.
+//! It works on a copy of the tree, so that work can go on. The same command continues an interrupted run.
 
 mod record;
 mod selection;
 
+use std::collections::BTreeSet;
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -14,10 +14,10 @@ use anyhow::{Context, Result, ensure};
 use clap::Args;
 
 use crate::nightly::parts::{CI, Job};
-use crate::nightly::results::{Outcome, Record, Results, VERSION};
+use crate::nightly::results::{Outcome, Record, Results};
 use crate::nightly::runner::{self, Runner};
 use crate::nightly::{self, page};
-use crate::sources::{RESULTS, Sources};
+use crate::sources::{OPEN_FAILURES, Sources};
 use crate::summary::{Counts, Summary};
 use crate::{check, reports, seed, tools, workspace};
 use selection::{ADVISORIES, BUILD};
@@ -29,7 +29,7 @@ const NAME: &str = "release";
 pub struct Release {
     /// Run only these of the parts for now (see --list).
     names: Vec<String>,
-    /// Run the other nightly parts instead, in a short form, unless they have passed on this version. A failure stops no other part.
+    /// Run most other nightly parts instead, in a short form. A release does not need this. A failure stops no other part.
     #[arg(long)]
     rest: bool,
     /// Print one line per part and run nothing.
@@ -55,12 +55,11 @@ pub struct Release {
     executable: Option<PathBuf>,
 }
 
-/// Runs the parts that have not passed on these sources. If all have, and each other nightly part has a valid pass, it records the release.
+/// Runs the parts that have not passed on these sources. If all have, and no other part has an open failure, it records the release.
 pub fn run(options: &Release) -> Result<Summary> {
     let jobs = selected(options)?;
-    let rest = selection::rest()?;
     if options.list {
-        return Ok(nightly::list(NAME, if options.rest { &rest } else { &jobs }));
+        return Ok(nightly::list(NAME, &jobs));
     }
     let named = selection::named(&options.names)?;
     let deadline = options.minutes.map(|minutes| Instant::now() + Duration::from_mins(minutes));
@@ -71,15 +70,18 @@ pub fn run(options: &Release) -> Result<Summary> {
         Some(path) => ("release-executable", Sources::copy_to(&tree)?.with_executable(path)?),
         None => (NAME, Sources::copy_to(&tree)?),
     };
-    let results = if given.is_some() { Results::named(name)? } else { Results::committed(name)? };
-    adopt_ci(&Results::named(CI)?, &jobs, &results, &sources)?;
+    let open = || if given.is_some() { Results::private(name) } else { Results::shared(name) };
+    let results = open()?;
+    adopt_ci(&Results::private(CI)?, &jobs, &results, &sources)?;
     let caveat = caveat(options)?;
-    let text = || page::release(&jobs, &rest, &results, &sources, &caveat);
-    let due = match options.rest {
-        true => due_on_this_version(if named.is_empty() { &rest } else { &named }, &results),
-        false => due(&jobs, &named, &results, &sources),
-    };
-    let (first, then) = stages(&jobs, &due, options.rest);
+    let text = || page::release(&jobs, &results, &sources, &caveat);
+    let due = due(&jobs, &named, &results, &sources);
+    let build = selection::named(&[BUILD.into()])?.pop().filter(|_| given.is_none());
+    let (first, then) = stages(build, &due, options.rest);
+    let blocking = failing_outside(&jobs, &results, options);
+    if !blocking.is_empty() {
+        println!("release: these parts have an open failure, and must pass too: {}", blocking.join(" "));
+    }
     println!("release: {}, {} parts to run", sources.name(), first.len() + then.len());
 
     let mut runner = Runner {
@@ -103,17 +105,14 @@ pub fn run(options: &Release) -> Result<Summary> {
     }
     println!("release: the report is {}", reports::write(name, &text())?.display());
 
-    if given.is_none() {
-        println!("release: commit {RESULTS}, so that another machine can continue");
+    // A nightly run may have found a failure meanwhile.
+    let results = open()?;
+    if given.is_none() && !results.open_failures().is_empty() {
+        println!("release: the open failures are in {OPEN_FAILURES}");
     }
-    if options.rest {
-        return Ok(summary_of_rest(&rest, &results));
-    }
-    let mut summary = summary(&jobs, &ended, &results, &sources);
-    if given.is_none() {
-        require_passes(&mut summary, &rest, &results);
-    }
-    if summary.failed == 0 && given.is_none() {
+    let summary = summary(&jobs, &ended, &results, &sources);
+    let summary = blocked(summary, &failing_outside(&jobs, &results, options));
+    if summary.failed == 0 && given.is_none() && !options.rest {
         record::write(&tree, &executable, &sources, &text())?;
     }
     Ok(summary)
@@ -122,10 +121,7 @@ pub fn run(options: &Release) -> Result<Summary> {
 /// Lets a later release check count a run of `ci` that has passed on `sources`, unless they have changed meanwhile.
 pub fn note_ci(sources: Sources, passed: usize, took: Duration) -> Result<()> {
     let now = Sources::current()?;
-    ensure!(
-        now.code == sources.code && now.documents == sources.documents,
-        "the tree has changed during the run"
-    );
+    ensure!(now.code == sources.code && now.pages == sources.pages, "the tree has changed during the run");
     let record = Record {
         command: CI.into(),
         counts: Some(Counts { passed, failed: 0 }),
@@ -135,14 +131,14 @@ pub fn note_ci(sources: Sources, passed: usize, took: Duration) -> Result<()> {
         ..Record::new(CI, Outcome::Passed)
     };
     // The note stays below the build directory, because `ci` must not change a committed file.
-    Results::named(CI)?.put(record)
+    Results::private(CI)?.put(record)
 }
 
-/// Counts the run that [`note_ci`] has noted. A failure of `ci` in the release check must be settled there.
+/// Counts the run that [`note_ci`] has noted. A failure of `ci` in the release check must be repeated there.
 fn adopt_ci(notes: &Results, jobs: &[Job], results: &Results, sources: &Sources) -> Result<()> {
     let is_news = |job: &Job| notes.has_passed(job, sources) && !results.has_passed(job, sources);
-    match notes.last_pass(CI) {
-        Some(pass) if jobs.iter().any(is_news) && results.open_failure(CI).is_none() => results.put(pass),
+    match notes.valid_pass(CI) {
+        Some(pass) if jobs.iter().any(is_news) && !results.is_failing(CI) => results.put(pass),
         _ => Ok(()),
     }
 }
@@ -160,7 +156,8 @@ fn selected(options: &Release) -> Result<Vec<Job>> {
     let is_left_out = |name| {
         (name == ADVISORIES && options.without_advisories) || (name == BUILD && options.executable.is_some())
     };
-    Ok(selection::check()?.into_iter().filter(|job| !is_left_out(job.part.name)).collect())
+    let jobs = if options.rest { selection::rest()? } else { selection::check()? };
+    Ok(jobs.into_iter().filter(|job| !is_left_out(job.part.name)).collect())
 }
 
 /// The jobs to run after the build.
@@ -169,47 +166,42 @@ fn due(jobs: &[Job], named: &[Job], results: &Results, sources: &Sources) -> Vec
     let wanted = if named.is_empty() { jobs } else { named };
     let is_due =
         |job: &&Job| !matches!(job.part.name, BUILD | ADVISORIES) && !results.has_passed(job, sources);
-    always.chain(wanted.iter().filter(is_due)).copied().collect()
+    let due: Vec<Job> = always.chain(wanted.iter().filter(is_due)).copied().collect();
+    let runs_anyway = |job: &&Job| {
+        job.part.repeats_pages
+            && !results.is_failing(job.part.name)
+            && due.iter().any(|whole| job.part.within == Some(whole.part.name))
+    };
+    due.iter().filter(|job| !runs_anyway(job)).copied().collect()
 }
 
 /// Divides the work into the build with the jobs beside it, and the jobs that wait for the executable.
 ///
 /// The build uses one core for most of its time. So the first jobs of the rest run beside it if they start no broker, and if none
 /// of them does, there is no build.
-fn stages<'a>(jobs: &[Job], due: &'a [Job], is_rest: bool) -> (Vec<Job>, &'a [Job]) {
+fn stages(build: Option<Job>, due: &[Job], is_rest: bool) -> (Vec<Job>, &[Job]) {
     let (beside, then) =
         due.split_at(due.iter().take_while(|job| is_rest && !job.part.starts_broker()).count());
-    let build = jobs.iter().filter(|job| job.part.name == BUILD && !(is_rest && then.is_empty()));
-    (build.chain(beside).copied().collect(), then)
+    let build = build.filter(|_| !(is_rest && then.is_empty()));
+    (build.iter().chain(beside).copied().collect(), then)
 }
 
-/// A pass of the rest outlasts a change of the code, or else each fix would cost hours.
-fn due_on_this_version(rest: &[Job], results: &Results) -> Vec<Job> {
-    let is_due = |job: &&Job| results.valid_pass(job.part.name).is_none_or(|pass| pass.version != VERSION);
-    rest.iter().filter(is_due).copied().collect()
+/// The parts that block a release although the check does not run them.
+///
+/// The advisories fail wherever their database is out of reach, which is what `--without-advisories` is for.
+fn failing_outside(jobs: &[Job], results: &Results, options: &Release) -> Vec<String> {
+    let is_excused = |part: &str| options.rest || (part == ADVISORIES && options.without_advisories);
+    let is_outside = |part: &String| jobs.iter().all(|job| job.part.name != part) && !is_excused(part);
+    let parts = results.open_failures().into_iter().map(|failure| failure.part);
+    BTreeSet::from_iter(parts.filter(is_outside)).into_iter().collect()
 }
 
-fn summary_of_rest(rest: &[Job], results: &Results) -> Summary {
-    let names = due_on_this_version(rest, results).into_iter().map(|job| job.part.name);
-    let (failed, left): (Vec<_>, Vec<_>) = names.partition(|name| results.open_failure(name).is_some());
-    let passed = rest.len() - failed.len() - left.len();
-    let line = format!(
-        "release --rest: {passed} passed, {} still to run, {} failed {}",
-        left.len(),
-        failed.len(),
-        failed.join(" ")
-    );
-    Summary { line, passed, failed: rest.len() - passed }
-}
-
-/// Fails the release for each part of the rest that has never passed, or that has an open failure.
-fn require_passes(summary: &mut Summary, rest: &[Job], results: &Results) {
-    let lacking = rest.iter().filter(|job| results.valid_pass(job.part.name).is_none()).count();
-    if lacking > 0 {
-        summary.line =
-            format!("{}. {lacking} other parts lack a pass: run `cargo xtask release --rest`", summary.line);
-        summary.failed += lacking;
+fn blocked(mut summary: Summary, failing: &[String]) -> Summary {
+    if !failing.is_empty() {
+        summary.line += &format!(". Open failures block it: run `cargo xtask release {}`", failing.join(" "));
+        summary.failed += failing.len();
     }
+    summary
 }
 
 /// A part that has not run counts as failed, and so does one whose failure could not be stored.
@@ -217,7 +209,7 @@ fn summary(jobs: &[Job], ended: &[(&str, bool)], results: &Results, sources: &So
     let failed: Vec<&str> =
         ended.iter().filter(|(_, has_passed)| !has_passed).map(|(name, _)| *name).collect();
     let has_passed = |job: &&Job| match job.part.name {
-        name @ (BUILD | ADVISORIES) => ended.contains(&(name, true)) && results.open_failure(name).is_none(),
+        name @ (BUILD | ADVISORIES) => ended.contains(&(name, true)) && !results.is_failing(name),
         name => !failed.contains(&name) && results.has_passed(job, sources),
     };
     let passed = jobs.iter().filter(has_passed).count();
@@ -248,50 +240,73 @@ mod tests {
 
     use super::*;
 
-    fn jobs(flags: &[&str]) -> Vec<Job> {
+    fn options(flags: &[&str]) -> Release {
         let crate::Task::Release(options) = crate::Task::parse_from([&["xtask", NAME], flags].concat())
         else {
             panic!()
         };
-        selected(&options).unwrap()
+        options
     }
 
+    fn jobs(flags: &[&str]) -> Vec<Job> {
+        selected(&options(flags)).unwrap()
+    }
+
+    fn names(jobs: &[Job]) -> String {
+        jobs.iter().map(|job| job.part.name).collect::<Vec<_>>().join(" ")
+    }
+
+    fn pass(results: &Results, job: &Job, sources: &Sources) {
+        let record = Record::new(job.part.name, Outcome::Passed);
+        results.put(Record { size: job.size(), sources: sources.clone(), ..record }).unwrap();
+    }
+
+    /// The results of a first run in which every part has passed.
     fn all_passed(test: &str, sources: &Sources) -> Results {
         let results = Results::empty(test);
-        for job in jobs(&[]) {
-            let record = Record {
-                size: job.size(),
-                sources: sources.clone(),
-                ..Record::new(job.part.name, Outcome::Passed)
-            };
-            results.put(record).unwrap();
+        for job in due(&jobs(&[]), &[], &results, sources) {
+            pass(&results, &job, sources);
         }
         results
     }
 
+    fn with_page(page: &str) -> Sources {
+        Sources { pages: [(page.into(), "corrected".into())].into(), ..Sources::default() }
+    }
+
     #[test]
-    fn a_document_discards_only_the_results_that_it_can_affect() {
-        let (jobs, before) = (jobs(&[]), Sources::default());
-        let results = all_passed("test-release-due", &before);
-        let again =
-            |sources| due(&jobs, &[], &results, &sources).iter().map(|job| job.part.name).collect::<Vec<_>>();
-        assert_eq!(again(Sources { commit: "later".into(), ..before.clone() }), [ADVISORIES]);
-        let after_a_document = again(Sources { documents: "other".into(), ..before.clone() });
-        assert_eq!(
-            after_a_document,
-            [
-                ADVISORIES,
-                "ci",
-                "backup-full",
-                "released-docs",
-                "conformance",
-                "matrix",
-                "packages",
-                "systemd-short",
-                "chart-short"
-            ]
-        );
-        assert_eq!(again(Sources { code: "other".into(), ..before }).len(), jobs.len() - 1);
+    fn a_document_repeats_only_the_parts_that_read_it() {
+        let results = all_passed("test-release-due", &Sources::default());
+        let again = |sources| names(&due(&jobs(&[]), &[], &results, &sources));
+        assert_eq!(again(Sources { commit: "later".into(), ..Sources::default() }), ADVISORIES);
+        for (page, expected) in [
+            ("CHANGELOG.md", ""),
+            ("README.md", " docs"),
+            ("docs/design/storage.md", " covers"),
+            ("docs/cluster.md", " covers docs page-tests released-docs packages"),
+            ("docs/backup.md", " covers docs page-tests backup-page released-docs packages"),
+        ] {
+            assert_eq!(again(with_page(page)), format!("advisories links{expected}"), "{page}");
+        }
+    }
+
+    #[test]
+    fn a_change_of_the_code_repeats_every_test_once() {
+        let results = all_passed("test-release-code", &Sources::default());
+        let mut expected = jobs(&[]);
+        expected.retain(|job| job.part.name != BUILD && !job.part.repeats_pages);
+        let sources = Sources { code: "other".into(), ..Sources::default() };
+        assert_eq!(names(&due(&jobs(&[]), &[], &results, &sources)), names(&expected));
+    }
+
+    #[test]
+    fn a_failure_in_the_tests_of_a_page_needs_their_own_pass() {
+        let results = all_passed("test-release-page-failure", &Sources::default());
+        results.put(Record::new("links", Outcome::Failed)).unwrap();
+        for code in ["", "other"] {
+            let sources = Sources { code: code.into(), ..Sources::default() };
+            assert!(names(&due(&jobs(&[]), &[], &results, &sources)).contains("links"), "{code}");
+        }
     }
 
     #[test]
@@ -310,7 +325,6 @@ mod tests {
 
     #[test]
     fn only_the_rest_can_do_without_the_build() {
-        let names = |jobs: &[Job]| jobs.iter().map(|job| job.part.name).collect::<Vec<_>>().join(" ");
         for (due, is_rest, expected) in [
             ("model flink fuzz", true, ["dist model", "flink fuzz"]),
             ("model fuzz", true, ["model fuzz", ""]),
@@ -318,7 +332,7 @@ mod tests {
             ("", false, ["dist", ""]),
         ] {
             let due = selection::named(&Vec::from_iter(due.split_whitespace().map(String::from))).unwrap();
-            let (first, then) = stages(&jobs(&[]), &due, is_rest);
+            let (first, then) = stages(Some(jobs(&[])[0]), &due, is_rest);
             assert_eq!([names(&first), names(then)], expected);
         }
     }
@@ -330,25 +344,36 @@ mod tests {
     }
 
     #[test]
-    fn the_rest_is_due_on_each_version_and_blocks_a_release_without_a_valid_pass() {
-        let results = Results::empty("test-release-rest");
-        let rest = selection::named(&["fuzz".into()]).unwrap();
-        let due_and_blocking = || {
-            let mut summary = Summary { line: String::new(), passed: 1, failed: 0 };
-            require_passes(&mut summary, &rest, &results);
-            (summary_of_rest(&rest, &results).failed, summary.failed)
+    fn another_part_blocks_a_release_only_with_an_open_failure() {
+        let sources = Sources::default();
+        let results = all_passed("test-release-blocked", &sources);
+        let failed = |flags| {
+            let summary = summary(&jobs(flags), &[(BUILD, true), (ADVISORIES, true)], &results, &sources);
+            blocked(summary, &failing_outside(&jobs(flags), &results, &options(flags))).failed
         };
-        assert_eq!(due_and_blocking(), (1, 1));
-        results.put(Record { version: "0.0.1".into(), ..Record::new("fuzz", Outcome::Passed) }).unwrap();
-        assert_eq!(due_and_blocking(), (1, 0));
-        results.put(Record::new("fuzz", Outcome::Failed)).unwrap();
-        assert_eq!(due_and_blocking(), (1, 1));
-        results.put(Record::new("fuzz", Outcome::Passed)).unwrap();
-        assert_eq!(due_and_blocking(), (0, 0));
+        assert_eq!(failed(&[]), 0);
+        for part in ["fuzz", "arm64", "mutate-changed", "a part that is gone", ADVISORIES] {
+            results.put(Record::new(part, Outcome::Failed)).unwrap();
+            assert_eq!(
+                [&[][..], &["--without-advisories"]].map(failed),
+                [1, usize::from(part != ADVISORIES)]
+            );
+            results.put(Record::new(part, Outcome::Passed)).unwrap();
+            assert_eq!(failed(&[]), 0);
+        }
     }
 
     #[test]
-    fn a_noted_run_of_ci_counts_but_settles_no_failure() {
+    fn a_run_of_ci_after_a_correction_counts_for_the_tests_of_the_page() {
+        let results = all_passed("test-release-corrected", &Sources::default());
+        let (notes, sources) = (Results::empty("test-release-corrected-notes"), with_page("docs/runbook.md"));
+        notes.put(Record { sources: sources.clone(), ..Record::new(CI, Outcome::Passed) }).unwrap();
+        adopt_ci(&notes, &jobs(&[]), &results, &sources).unwrap();
+        assert_eq!(names(&due(&jobs(&[]), &[], &results, &sources)), "advisories released-docs packages");
+    }
+
+    #[test]
+    fn a_noted_run_of_ci_counts_but_closes_no_failure() {
         let notes = Results::empty("test-release-notes");
         notes.put(Record::new(CI, Outcome::Passed)).unwrap();
         let results = Results::empty("test-release-adopt");

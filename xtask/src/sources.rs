@@ -1,4 +1,4 @@
-//! Identifies the sources that a run tests, and copies them. Documents count apart, so that a change to one spares most results.
+//! Identifies the sources that a run tests, and copies them. Each document counts apart, so that a change to one spares most results.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -11,11 +11,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::{tools, workspace};
 
-/// The results of the release check. They are committed, because the build directory does not last.
-pub const RESULTS: &str = "testing/releases/results.jsonl";
+/// The failures that block a release. They are committed, because the build directory does not last.
+pub const OPEN_FAILURES: &str = "testing/releases/open-failures.jsonl";
 /// What the checks write, the record of this release included.
 const OUTPUTS: [&str; 4] = [
-    RESULTS,
+    OPEN_FAILURES,
     concat!("testing/releases/", env!("CARGO_PKG_VERSION"), "/"),
     "testing/consumer/src/lib.rs",
     "testing/interop/matrix/results",
@@ -32,8 +32,9 @@ pub struct Sources {
     pub is_modified: bool,
     /// A hash of the compiler's version, and of all files but the documents.
     pub code: String,
-    /// A hash of the documents.
-    pub documents: String,
+    /// A hash of each document, by its path.
+    #[serde(default)]
+    pub pages: BTreeMap<String, String>,
 }
 
 impl Sources {
@@ -62,18 +63,35 @@ impl Sources {
         format!("{:.8}{}", self.commit, if self.is_modified { ", modified" } else { "" })
     }
 
+    /// The documents that `other` lacks, adds, or has with another content.
+    pub fn changed_pages<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = &'a str> {
+        let paths = self.pages.keys().chain(other.pages.keys());
+        paths.filter(|path| self.pages.get(*path) != other.pages.get(*path)).map(String::as_str)
+    }
+
     fn of(files: &Files) -> Result<Self> {
         let changes = git(&["status", "--porcelain", "--no-renames", "--untracked-files=all", "-z"])?;
         let is_modified = changes.split_terminator('\0').any(|entry| !is_output(&entry[3..]));
-        let (code, documents) = hashes(files);
+        let (code, pages) = hashes(files);
         let compiler = tools::run(tools::command("rustc").arg("--version"))?;
-        Ok(Self {
-            commit: git(&["rev-parse", "HEAD"])?,
-            is_modified,
-            code: hash((code, compiler)),
-            documents,
-        })
+        Ok(Self { commit: git(&["rev-parse", "HEAD"])?, is_modified, code: hash((code, compiler)), pages })
     }
+}
+
+/// The files of the working tree that differ from `commit`, new ones included. What the checks write is left out.
+pub fn changed_since(commit: &str) -> Result<Vec<String>> {
+    let changed = git(&["diff", "--name-only", "--no-renames", "-z", commit, "--"])?
+        + &git(&["ls-files", "-z", "--others", "--exclude-standard"])?;
+    Ok(without_outputs(&changed))
+}
+
+/// The files that differ between two commits. What the checks write is left out.
+pub fn changed_between(old: &str, new: &str) -> Result<Vec<String>> {
+    Ok(without_outputs(&git(&["diff", "--name-only", "--no-renames", "-z", old, new, "--"])?))
+}
+
+fn without_outputs(paths: &str) -> Vec<String> {
+    paths.split_terminator('\0').filter(|path| !is_output(path)).map(String::from).collect()
 }
 
 /// The content of each file, by its path below the root.
@@ -113,11 +131,11 @@ fn mirror(files: &Files, from: &Path, to: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Those of the code and of the documents.
-fn hashes(files: &Files) -> (String, String) {
+/// Those of the code and of each document.
+fn hashes(files: &Files) -> (String, BTreeMap<String, String>) {
     let inputs = files.iter().filter(|(path, _)| !is_output(path));
     let (documents, code): (Vec<_>, Vec<_>) = inputs.partition(|(path, _)| is_document(path));
-    (hash(code), hash(documents))
+    (hash(code), documents.into_iter().map(|(path, content)| (path.clone(), hash(content))).collect())
 }
 
 fn is_document(path: &str) -> bool {
@@ -133,7 +151,8 @@ fn hash(content: impl Hash) -> String {
     format!("{:016x}", BuildHasherDefault::<DefaultHasher>::default().hash_one(content))
 }
 
-fn git(arguments: &[&str]) -> Result<String> {
+/// Runs git in the repository, and returns its output.
+pub fn git(arguments: &[&str]) -> Result<String> {
     tools::run(tools::command("git").arg("--no-optional-locks").args(arguments))
 }
 
@@ -155,7 +174,7 @@ mod tests {
             ["crates/a.rs", "Cargo.lock", "testing/releases/0.7.0/offer.txt"].map(changes),
             [(true, false); 3]
         );
-        assert_eq!(changes(RESULTS), (false, false));
+        assert_eq!(changes(OPEN_FAILURES), (false, false));
         assert_eq!(["README.md", "crates/README.md", "docs/images/a.png"].map(changes), [(false, true); 3]);
         assert_eq!(
             changes(concat!("testing/releases/", env!("CARGO_PKG_VERSION"), "/commit")),

@@ -19,8 +19,6 @@ const COLUMNS: &str = "
 ";
 /// What the page of a release says if it was made without that check.
 pub const WITHOUT_ADVISORIES: &str = "\n**The dependencies were not checked for security advisories.**\n";
-/// Begins the sections that can change while the sources stay the same.
-pub const FAILED_ATTEMPTS: &str = "\n## Failed attempts\n";
 
 /// The latest result of each nightly part.
 pub fn nightly(results: &Results) -> String {
@@ -30,38 +28,24 @@ pub fn nightly(results: &Results) -> String {
     format!("{NIGHTLY}{COLUMNS}{table}{}", failures(results))
 }
 
-/// The results of `jobs` that count for `sources`, the failed attempts, and the last passes of the `rest`.
-pub fn release(jobs: &[Job], rest: &[Job], results: &Results, sources: &Sources, caveat: &str) -> String {
+/// The results of `jobs` that count for `sources`, and the failed attempts.
+pub fn release(jobs: &[Job], results: &Results, sources: &Sources, caveat: &str) -> String {
     let mut page = format!(
-        "# The checks of {}\n\n`cargo xtask release` has written this page for commit {}. {}\n\n\
+        "# The checks of {VERSION}\n\n`cargo xtask release` has written this table for commit {}.\n\n\
          The column Executable has the beginning of the SHA-256 of the broker that a part was given. `ci` builds one of its own, with \
-         debug assertions. A row with another commit or executable comes from another machine, or from sources that differ only in \
-         documents and results. The column Tests counts a part's tests, seeds, mutations or steps.\n",
-        VERSION,
+         debug assertions. A row with another commit or executable comes from sources that differ only in documents that the part \
+         does not read. The column Tests counts a part's tests, seeds, mutations or steps.\n{caveat}{COLUMNS}",
         sources.name(),
-        fingerprint(sources),
     );
-    page += caveat;
-    page += COLUMNS;
     for job in jobs {
-        let is_current = |record: &Record| match record.outcome {
-            Outcome::Passed => record.covers(job, sources),
-            Outcome::Failed | Outcome::TimedOut => record.sources.code == sources.code,
+        let name = job.part.name;
+        let failure = || results.get(name).filter(|record| record.outcome != Outcome::Passed);
+        page += &match results.pass_for(job, sources) {
+            Some(whole) if whole.part != name => row(name, None, &format!("passed in {}", whole.part)),
+            pass => row(name, pass.or_else(failure).as_ref(), "not run"),
         };
-        page += &row(job.part.name, results.get(job.part.name).filter(is_current).as_ref(), "not run");
     }
-    page += &failures(results);
-    page += "\n## The last pass of each other part\n";
-    page += COLUMNS;
-    for job in rest {
-        page += &row(job.part.name, results.last_pass(job.part.name).as_ref(), "never");
-    }
-    page
-}
-
-/// The sentence by which the page of a release names its sources.
-pub fn fingerprint(sources: &Sources) -> String {
-    format!("Its code has the hash `{}`, and its documents `{}`.", sources.code, sources.documents)
+    page + &failures(results)
 }
 
 /// An outcome in words.
@@ -84,7 +68,7 @@ pub fn tests(record: &Record) -> String {
 fn failures(results: &Results) -> String {
     let rows: String = results.failures().iter().map(|record| row(&record.part, Some(record), "")).collect();
     let head = if rows.is_empty() { "\nNo attempt has failed on this version.\n" } else { COLUMNS };
-    format!("{FAILED_ATTEMPTS}{head}{rows}")
+    format!("\n## Failed attempts\n{head}{rows}")
 }
 
 fn row(name: &str, record: Option<&Record>, if_missing: &str) -> String {
@@ -105,14 +89,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_release_shows_the_results_of_its_sources_the_failed_attempts_and_the_last_passes() {
+    fn a_release_shows_the_results_of_its_sources_and_the_failed_attempts() {
         let results = Results::empty("test-page");
         let sources =
             |code: &str| Sources { commit: "0123456789".into(), code: code.into(), ..Sources::default() };
         for (name, outcome, code) in [
             ("matrix", Outcome::Failed, "old"),
             ("matrix", Outcome::Passed, "new"),
-            ("ci", Outcome::Passed, "old"),
+            ("ci", Outcome::Passed, "new"),
             ("model", Outcome::Passed, "old"),
         ] {
             let record = Record {
@@ -125,17 +109,16 @@ mod tests {
             };
             results.put(record).unwrap();
         }
-        let jobs = ["matrix", "ci", "model", "fuzz"].map(|name| Job::new(parts::find(name).unwrap(), 1.0));
-        let page = release(&jobs[..2], &jobs[2..], &results, &sources("new"), WITHOUT_ADVISORIES);
+        let jobs = ["matrix", "links", "model"].map(|name| Job::new(parts::find(name).unwrap(), 1.0));
+        let page = release(&jobs, &results, &sources("new"), WITHOUT_ADVISORIES);
         for line in [
             "| matrix | passed |",
             &format!(
                 "| matrix | FAILED |  | `task` | 0 s | 2026-01-02 | {VERSION} | 01234567 | aaaaaaaaaaaa | 7 |"
             ),
-            "| ci | not run |",
+            "| links | passed in ci |",
             "not checked for security advisories",
-            "| model | passed |",
-            "| fuzz | never |",
+            "| model | not run |",
         ] {
             assert!(page.contains(line), "{line} is not in {page}");
         }

@@ -18,6 +18,13 @@ const SIM_SEEDS_PER_SEED: u64 = 1_000_000;
 /// The one part that the nightly run has only if it is named.
 pub const CI: &str = "ci";
 
+/// The Rust tests that read a page of `docs`, themselves or through `fencepost help` and `fencepost explain`. Selecting
+/// packages or programs would change what cargo builds, so that it could not reuse all of the build of `ci`.
+const PAGE_TESTS: &str = "test --as-in-ci \
+    guides:: explain:: conventions:: terminal:: txn::advice:: all_that_a_release_has_offered each_state_has_its_verdict \
+    every_property_is_documented the_page_has_every_reason the_page_of_rights the_pages_of_events the_reference_is_complete";
+const TABLE_TESTS: &str = "test --as-in-ci amplification:: crash_points::";
+
 /// The time limit of an interop part that has no row here.
 const UNLISTED_MINUTES: u64 = 60;
 
@@ -39,9 +46,24 @@ pub fn find(name: &str) -> Result<&'static Part> {
 
 /// Among the parts that have never run, the short ones come first, so that a run with `--minutes` covers as many as it can.
 const LISTED: &[Part] = &[
-    task(CI, "ci", 90, "Everything that a change must pass").alone().reads_documents(),
-    task("conformance", "conformance", 30, "The scripted conversations, on the shipped build")
-        .reads_documents(),
+    task(CI, "ci", 90, "Everything that a change must pass").alone(),
+    task("links", "check links", 10, "The links of all documents").repeats_pages_of(CI),
+    task("covers", "check covers", 10, "Each rule of the design has a test").repeats_pages_of(CI),
+    interop("docs", 25).repeats_pages_of(CI),
+    interop("monitoring", 25).repeats_pages_of(CI),
+    interop("chart-lint", 25).repeats_pages_of(CI),
+    interop("quick-secure", 25).repeats_pages_of(CI),
+    task("page-tests", PAGE_TESTS, 60, "The Rust tests that read the manual").repeats_pages_of(CI),
+    task("table-tests", TABLE_TESTS, 60, "The Rust tests that read the README beside them")
+        .repeats_pages_of(CI),
+    task(
+        "backup-page",
+        "interop backup-full --scenario test_debezium",
+        30,
+        "The manual's steps for Debezium",
+    )
+    .repeats_pages_of("backup-full"),
+    task("conformance", "conformance", 30, "The scripted conversations, on the shipped build"),
     task("conformance-secure", "conformance --secure", 30, "Those with logins, TLS, ACLs and quotas"),
     task("advisories", "check advisories", 20, "Dependencies against the RustSec database"),
     interop("two-phase", 10),
@@ -52,11 +74,10 @@ const LISTED: &[Part] = &[
         "check clippy consumer fuzz docs",
         30,
         "Rustdoc, and clippy, a user's program and the fuzz targets in builds of their own",
-    )
-    .reads_documents(),
+    ),
     task("api", "check api", 60, "The public interface of the crates against the last release").computes(),
-    task("book", "book", 20, "The documentation site and its links").reads_documents(),
-    interop("released-docs", 30).reads_documents(),
+    task("book", "book", 20, "The documentation site and its links"),
+    interop("released-docs", 30),
     interop("tools-full", 15),
     interop("examples-full", 15),
     interop("verify-full", 120).scaled("--percent", 100),
@@ -74,21 +95,19 @@ const LISTED: &[Part] = &[
     interop("ecosystem-verify", 60).scaled("--percent", 100),
     interop("spring", 30).scaled("--rounds", 3),
     interop("flink", 30).scaled("--rounds", 3),
-    interop("secure", 30).reads_documents(),
+    interop("secure", 30),
     interop("epochs", 20),
     interop("hanging", 25).scaled("--rounds", 100).alone(),
-    interop("dev", 20).alone().reads_documents(),
+    interop("dev", 20).alone(),
     task("macos", "cross macos", 30, "`cargo check` for macOS"),
-    task("dist", "dist --check-profile", 90, "The shipped executable, and whether its profile fits")
-        .reads_documents(),
-    task("package", "package", 120, "Every package, built and run outside the checkout").reads_documents(),
+    task("dist", "dist --check-profile", 90, "The shipped executable, and whether its profile fits"),
+    task("package", "package", 120, "Every package, built and run outside the checkout"),
     task(
         "packages",
         "package executable image deb wheel",
         60,
         "The packages that hold the shipped executable",
     )
-    .reads_documents()
     .within("package"),
     task("arm64", "cross arm64", 150, "Linux on arm64: the conversations under qemu-user"),
     interop("restarts", 30).scaled("--rounds", 30),
@@ -98,12 +117,12 @@ const LISTED: &[Part] = &[
     interop("damage", 60).scaled("--rounds", 200),
     interop("differential", 45).scaled("--rounds", 300),
     interop("swap", 30).scaled("--swaps", 40),
-    interop("backup-full", 60).scaled("--rounds", 6).reads_documents(),
+    interop("backup-full", 60).scaled("--rounds", 6),
     interop("late-commit", 30),
     interop("streams", 60).scaled("--rounds", 10),
     interop("share", 45),
     interop("share-kills", 30).scaled("--seconds", 600),
-    interop("matrix", 45).reads_documents(),
+    interop("matrix", 45),
     interop("cluster-full", 90).scaled("--rounds", 50),
     task(
         "cluster-newest",
@@ -118,12 +137,12 @@ const LISTED: &[Part] = &[
     interop("machines", 135).scaled("--seconds", 1_800),
     interop("machines-2ms", 105).scaled("--seconds", 600),
     interop("machines-20ms", 105).scaled("--seconds", 600),
-    interop("systemd", 45).scaled("--percent", 100).reads_documents(),
-    interop("systemd-short", 30).reads_documents().within("systemd"),
+    interop("systemd", 45).scaled("--percent", 100),
+    interop("systemd-short", 30).within("systemd"),
     interop("kubernetes", 240).scaled("--percent", 100).alone(),
     interop("kubernetes-short", 45).alone().within("kubernetes"),
-    interop("chart", 120).scaled("--percent", 100).alone().reads_documents(),
-    interop("chart-short", 45).alone().reads_documents().within("chart"),
+    interop("chart", 120).scaled("--percent", 100).alone(),
+    interop("chart-short", 45).alone().within("chart"),
     interop("scrape", 10).alone(),
     interop("console", 20).alone(),
     interop("hostile", 15).alone(),
@@ -142,8 +161,7 @@ const LISTED: &[Part] = &[
         .alone(),
     task("properties", "test", 90, "The tests with more cases and crash points")
         .scaled("--cases", 2_000)
-        .alone()
-        .reads_documents(),
+        .alone(),
     // The benchmarks publish their figures, so the effort does not shrink them.
     task("bench", "bench", 120, "The table of docs/performance.md, against Kafka").alone(),
     task("bench-start", "bench start", 45, "Start time and memory, against Kafka").alone().within("bench"),
@@ -182,7 +200,7 @@ const LISTED: &[Part] = &[
     task("mutants", "mutate --generated", 300, "cargo-mutants on the transactions and the guards")
         .scaled("--percent", 100)
         .computes(),
-    interop("suites", 250).reads_documents(),
+    interop("suites", 250),
     interop("kafka-tests", 250).scaled("--percent", 100),
     interop("streams-tests", 250).scaled("--percent", 100),
 ];
@@ -196,8 +214,9 @@ pub struct Part {
     pub alone: bool,
     /// Whether it never waits and reads no clock, and so can take what the other parts leave of the processor.
     pub computes: bool,
-    /// Whether a change to a document calls for a new run: it reads one, or tries the executable, which has the manual built in.
-    pub reads_documents: bool,
+    /// Whether it has only those tests of the part [`within`](Self::within) that read certain documents. A pass of that part then
+    /// counts for it, until one of the documents changes.
+    pub repeats_pages: bool,
     /// The part that shows all that this one does. This one then runs only if it is named.
     pub within: Option<&'static str>,
     /// The xtask command and its description; `None` for the interop part of the same name.
@@ -212,7 +231,7 @@ const fn interop(name: &'static str, limit_minutes: u64) -> Part {
         name,
         alone: false,
         computes: false,
-        reads_documents: false,
+        repeats_pages: false,
         within: None,
         task: None,
         scaled: None,
@@ -237,8 +256,8 @@ impl Part {
         Part { computes: true, ..self }
     }
 
-    const fn reads_documents(self) -> Part {
-        Part { reads_documents: true, ..self }
+    const fn repeats_pages_of(self, whole: &'static str) -> Part {
+        Part { repeats_pages: true, ..self.within(whole) }
     }
 
     const fn within(self, other: &'static str) -> Part {
@@ -306,7 +325,8 @@ impl Job {
     pub fn variables(&self, seed: u32) -> Vec<(&'static str, String)> {
         let seeds = SEED_VARIABLES.map(|name| (name, seed.to_string()));
         let effort = ("FENCEPOST_EFFORT", (self.effort * CI_TO_NIGHTLY).to_string());
-        seeds.into_iter().chain([effort]).filter(|_| self.part.name != CI).collect()
+        let is_of_ci = self.part.name == CI || self.part.within == Some(CI);
+        seeds.into_iter().chain([effort]).filter(|_| !is_of_ci).collect()
     }
 
     /// The value of the scaled option, which is at least 1; `None` if the part has a fixed size.
@@ -358,6 +378,23 @@ mod tests {
             let job = job(part.name, 0.33);
             let line = ["xtask".to_owned()].into_iter().chain(job.arguments()).chain(job.seed_arguments(7));
             assert!(crate::Task::try_parse_from(line).is_ok() && !part.about().is_empty(), "{}", part.name);
+        }
+    }
+
+    // A filter that no longer matches would go unnoticed beside the others.
+    #[test]
+    fn the_tests_of_pages_exist() {
+        let files = crate::workspace::files().unwrap();
+        let words = PAGE_TESTS.split_whitespace().skip(1).chain(TABLE_TESTS.split_whitespace().skip(1));
+        for filter in words.filter(|word| !word.starts_with("--")) {
+            let item = match filter.strip_suffix("::") {
+                Some(path) => format!("mod {};", path.rsplit(':').next().unwrap()),
+                None => format!("fn {filter}"),
+            };
+            assert!(
+                files.iter().any(|file| file.text.as_ref().is_some_and(|text| text.contains(&item))),
+                "{filter}"
+            );
         }
     }
 

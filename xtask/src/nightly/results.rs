@@ -1,20 +1,26 @@
-//! The last pass of each part and its failed attempts, in one file with a line of JSON for each. The pages are made from these.
+//! The results of runs, in two files with a line of JSON for each entry. The last pass of each part and its failed attempts stay below
+//! the build directory, and the reports are made from them. The open failures go into the tree, so that every clone knows them.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard};
 
 use anyhow::{Context, Result};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::parts::Job;
+use super::inputs;
+use super::parts::{Job, Part};
 use crate::sources::{self, Sources};
 use crate::summary::Counts;
 use crate::workspace;
 
 /// The version that is being tested.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
+
+const RECORDS: &str = "results.jsonl";
 
 /// How a part ended.
 #[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Eq, Serialize)]
@@ -42,6 +48,12 @@ pub struct Record {
     pub command: String,
     /// The value of its scaled option.
     pub size: Option<u32>,
+    /// The effort of its job.
+    #[serde(default)]
+    pub effort: f64,
+    /// The options that shortened its job.
+    #[serde(default)]
+    pub options: String,
     /// What the task counted, if it came to its summary.
     pub counts: Option<Counts>,
     /// Wall-clock time.
@@ -54,10 +66,9 @@ pub struct Record {
     pub sources: Sources,
     /// The SHA-256 of the broker that it was given.
     pub executable: Option<String>,
-    /// For a failure, whether the part has since passed with the same seed.
-    pub is_settled: bool,
-    /// For a failure, the last lines of the log. The whole log is lost with the build directory.
-    pub log_end: Vec<String>,
+    /// For a failure of the simulator, the options that replay the runs that failed.
+    #[serde(default)]
+    pub replays: BTreeSet<String>,
 }
 
 impl Record {
@@ -66,58 +77,90 @@ impl Record {
         Self { part: part.into(), version: VERSION.into(), outcome, ..Self::default() }
     }
 
-    /// Whether it shows all that `job` would show on `sources`.
-    pub fn covers(&self, job: &Job, sources: &Sources) -> bool {
-        self.outcome == Outcome::Passed
-            && self.size >= job.size()
-            && self.sources.code == sources.code
-            && (self.sources.documents == sources.documents || !job.part.reads_documents)
+    /// Whether it has tested the code of `sources`, and each of their documents that `part` reads.
+    pub fn is_current(&self, part: &Part, sources: &Sources) -> bool {
+        self.sources.code == sources.code
+            && !self.sources.changed_pages(sources).any(|page| inputs::reads(part.name, page))
+    }
+}
+
+/// A failure that no pass has repeated yet. It has what a repetition needs, and no log.
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
+pub struct OpenFailure {
+    /// The name of the part.
+    pub part: String,
+    /// The seed of the run.
+    pub seed: u32,
+    /// The commit on which it failed last.
+    pub commit: String,
+    /// The least effort that reaches it again.
+    pub effort: f64,
+    /// The options that shortened its job.
+    pub options: String,
+    /// See [`Record::replays`].
+    pub replays: BTreeSet<String>,
+}
+
+impl OpenFailure {
+    /// `job`, made large enough to reach the failure. Otherwise two rounds could pass for a failure in the twentieth.
+    pub fn enlarge(&self, job: &Job) -> Job {
+        let options = if job.options == self.options { job.options } else { "" };
+        Job { part: job.part, effort: job.effort.max(self.effort), options }
+    }
+
+    fn is_repeated_by(&self, record: &Record) -> bool {
+        (&self.part, self.seed) == (&record.part, record.seed)
+            && record.effort >= self.effort
+            && (record.options.is_empty() || record.options == self.options)
     }
 }
 
 /// The records of one kind of run.
 pub struct Results {
-    file: PathBuf,
-    logs: PathBuf,
-    /// The oldest comes first.
+    /// It has the records and the logs.
+    folder: PathBuf,
+    failures_file: PathBuf,
+    /// The oldest comes first, here and in `open`.
     records: Mutex<Vec<Record>>,
+    open: Mutex<Vec<OpenFailure>>,
 }
 
 impl Results {
-    /// The results with this name, below the build directory.
-    pub fn named(name: &str) -> Result<Self> {
-        Self::open(folder(name).join("results.jsonl"), folder(name))
+    /// The results with this name. Their failures block a release, and their passes close the failures of any other such run.
+    pub fn shared(name: &str) -> Result<Self> {
+        Self::open(folder(name), workspace::root().join(sources::OPEN_FAILURES))
     }
 
-    /// The results that are committed. Only their logs are below the build directory.
-    pub fn committed(name: &str) -> Result<Self> {
-        Self::open(workspace::root().join(sources::RESULTS), folder(name))
+    /// Results that neither open nor close a failure in the tree, such as those of an executable from elsewhere.
+    pub fn private(name: &str) -> Result<Self> {
+        Self::open(folder(name), folder(name).join("open-failures.jsonl"))
     }
 
-    fn open(file: PathBuf, logs: PathBuf) -> Result<Self> {
-        fs::create_dir_all(&logs)?;
-        Ok(Self { records: Mutex::new(read(&file)?), file, logs })
+    fn open(folder: PathBuf, failures_file: PathBuf) -> Result<Self> {
+        fs::create_dir_all(&folder)?;
+        let (records, open) = (read(&folder.join(RECORDS))?, read(&failures_file)?);
+        Ok(Self { folder, failures_file, records: Mutex::new(records), open: Mutex::new(open) })
     }
 
-    /// Adds a record. A pass replaces the part's last pass, and settles its failures with the same seed.
+    /// Adds a record. A pass replaces the part's last pass, and closes the failures that it has repeated.
     pub fn put(&self, record: Record) -> Result<()> {
         let _writing = workspace::lock("results")?;
-        // Another process may have added records.
-        let mut records = read(&self.file)?;
-        if record.outcome == Outcome::Passed {
-            records.retain(|old| old.part != record.part || old.outcome != Outcome::Passed);
-            for failure in records.iter_mut().filter(|old| old.part == record.part) {
-                failure.is_settled |= failure.seed == record.seed;
-            }
+        // Another process may have changed the files.
+        let before: Vec<OpenFailure> = read(&self.failures_file)?;
+        let open = open_after(before.clone(), &record);
+        if open != before {
+            write(&self.failures_file, &open)?;
         }
-        // The page of an earlier release lists its own failures.
-        records.retain(|old| !old.is_settled || old.version == VERSION);
+        *lock(&self.open) = open;
+
+        let mut records: Vec<Record> = read(&self.folder.join(RECORDS))?;
+        records.retain(|old| match old.outcome {
+            Outcome::Passed => old.part != record.part || record.outcome != Outcome::Passed,
+            Outcome::Failed | Outcome::TimedOut => old.version == VERSION,
+        });
         records.push(record);
-        let lines = records.iter().map(serde_json::to_string).collect::<Result<Vec<_>, _>>()?;
-        let draft = self.file.with_extension("jsonl.new");
-        fs::write(&draft, lines.join("\n") + "\n")?;
-        fs::rename(draft, &self.file)?;
-        *self.records() = records;
+        write(&self.folder.join(RECORDS), &records)?;
+        *lock(&self.records) = records;
         Ok(())
     }
 
@@ -126,44 +169,74 @@ impl Results {
         self.latest(part, |_| true)
     }
 
-    /// The last pass of `part`, on any version.
-    pub fn last_pass(&self, part: &str) -> Option<Record> {
-        self.latest(part, |record| record.outcome == Outcome::Passed)
+    /// The open failures of all parts.
+    pub fn open_failures(&self) -> Vec<OpenFailure> {
+        lock(&self.open).clone()
     }
 
-    /// The latest failure of `part` whose seed has not passed since.
-    pub fn open_failure(&self, part: &str) -> Option<Record> {
-        self.latest(part, |record| record.outcome != Outcome::Passed && !record.is_settled)
+    /// Whether `part` has an open failure.
+    pub fn is_failing(&self, part: &str) -> bool {
+        lock(&self.open).iter().any(|failure| failure.part == part)
     }
 
     /// The last pass of `part`, unless a failure is open.
     pub fn valid_pass(&self, part: &str) -> Option<Record> {
-        self.last_pass(part).filter(|_| self.open_failure(part).is_none())
+        self.latest(part, |record| record.outcome == Outcome::Passed).filter(|_| !self.is_failing(part))
     }
 
-    /// Whether a valid pass [covers](Record::covers) `job`.
+    /// A valid pass that shows all that `job` would show on `sources`. For the tests of pages, it may be one of the whole part.
+    pub fn pass_for(&self, job: &Job, sources: &Sources) -> Option<Record> {
+        let own = self.valid_pass(job.part.name).filter(|pass| pass.size >= job.size());
+        let whole = job.part.within.filter(|_| job.part.repeats_pages && !self.is_failing(job.part.name));
+        let mut passes = own.into_iter().chain(whole.and_then(|whole| self.valid_pass(whole)));
+        passes.find(|pass| pass.is_current(job.part, sources))
+    }
+
+    /// Whether there is a [pass for](Self::pass_for) `job`.
     pub fn has_passed(&self, job: &Job, sources: &Sources) -> bool {
-        self.valid_pass(job.part.name).is_some_and(|record| record.covers(job, sources))
+        self.pass_for(job, sources).is_some()
     }
 
     /// Every failed attempt of this version.
     pub fn failures(&self) -> Vec<Record> {
         let is_listed = |record: &&Record| record.outcome != Outcome::Passed && record.version == VERSION;
-        self.records().iter().filter(is_listed).cloned().collect()
+        lock(&self.records).iter().filter(is_listed).cloned().collect()
     }
 
     /// Where the output of `part` goes.
     pub fn log(&self, part: &str) -> PathBuf {
-        self.logs.join(format!("{part}.log"))
+        self.folder.join(format!("{part}.log"))
     }
 
     fn latest(&self, part: &str, is_wanted: impl Fn(&Record) -> bool) -> Option<Record> {
-        self.records().iter().rfind(|record| record.part == part && is_wanted(record)).cloned()
+        lock(&self.records).iter().rfind(|record| record.part == part && is_wanted(record)).cloned()
     }
+}
 
-    fn records(&self) -> MutexGuard<'_, Vec<Record>> {
-        self.records.lock().expect("no part panics")
+/// The failures that are open after `record`. A repetition that fails takes the place of the failure that it repeated.
+fn open_after(mut open: Vec<OpenFailure>, record: &Record) -> Vec<OpenFailure> {
+    let repeated: Vec<_> = open.extract_if(.., |failure| failure.is_repeated_by(record)).collect();
+    if record.outcome != Outcome::Passed {
+        // A replay reaches the failure at any effort, and so spares hours of seeds.
+        let effort = if record.replays.is_empty() { record.effort } else { 0.0 };
+        open.push(OpenFailure {
+            part: record.part.clone(),
+            seed: record.seed,
+            commit: record.sources.name(),
+            effort: repeated.iter().map(|failure| failure.effort).fold(effort, f64::max),
+            options: record.options.clone(),
+            replays: repeated
+                .into_iter()
+                .flat_map(|failure| failure.replays)
+                .chain(record.replays.clone())
+                .collect(),
+        });
     }
+    open
+}
+
+fn lock<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
+    shared.lock().expect("no part panics")
 }
 
 fn folder(name: &str) -> PathBuf {
@@ -171,7 +244,7 @@ fn folder(name: &str) -> PathBuf {
 }
 
 /// A damaged file is an error, because to start afresh would forget its failures.
-fn read(file: &Path) -> Result<Vec<Record>> {
+fn read<T: DeserializeOwned>(file: &Path) -> Result<Vec<T>> {
     let name = || file.display().to_string();
     let text = match fs::read_to_string(file) {
         Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
@@ -180,11 +253,18 @@ fn read(file: &Path) -> Result<Vec<Record>> {
     serde_json::Deserializer::from_str(&text).into_iter().map(|record| record.with_context(name)).collect()
 }
 
+fn write(file: &Path, entries: &[impl Serialize]) -> Result<()> {
+    let lines = entries.iter().map(|entry| Ok(serde_json::to_string(entry)? + "\n"));
+    let draft = file.with_extension("jsonl.new");
+    fs::write(&draft, lines.collect::<Result<String>>()?)?;
+    Ok(fs::rename(draft, file)?)
+}
+
 #[cfg(test)]
 impl Results {
     pub fn empty(test: &str) -> Self {
         let folder = workspace::scratch(test).unwrap();
-        Self::open(folder.join("results.jsonl"), folder).unwrap()
+        Self::open(folder.clone(), folder.join("open-failures.jsonl")).unwrap()
     }
 }
 
@@ -193,60 +273,72 @@ mod tests {
     use super::super::parts;
     use super::*;
 
-    fn sources(code: &str, documents: &str) -> Sources {
-        Sources { code: code.into(), documents: documents.into(), ..Sources::default() }
-    }
-
     #[test]
-    fn a_result_counts_for_the_same_code_and_no_larger_size() {
-        let job = |name, effort| Job::new(parts::find(name).unwrap(), effort);
-        let record = Record {
-            outcome: Outcome::Passed,
-            size: Some(10),
-            sources: sources("a", "a"),
-            ..Record::default()
+    fn a_pass_counts_for_the_same_code_and_no_larger_size() {
+        let results = Results::empty("test-results-size");
+        let sources = |code: &str| Sources { code: code.into(), ..Sources::default() };
+        let counts = |effort, code| {
+            results.has_passed(&Job::new(parts::find("crash").unwrap(), effort), &sources(code))
         };
-        let covers =
-            |name, effort, code, documents| record.covers(&job(name, effort), &sources(code, documents));
-        assert_eq!([0.1, 0.5, 1.0].map(|effort| covers("crash", effort, "a", "a")), [true, true, false]);
-        assert!(!covers("crash", 0.5, "b", "a"));
-        assert_eq!(["crash", "ci"].map(|name| covers(name, 0.5, "a", "b")), [true, false]);
-        for outcome in [Outcome::Failed, Outcome::TimedOut] {
-            assert!(!Record { outcome, ..record.clone() }.covers(&job("crash", 0.5), &record.sources));
-        }
+        results
+            .put(Record { size: Some(10), sources: sources("a"), ..Record::new("crash", Outcome::Passed) })
+            .unwrap();
+        assert_eq!([0.1, 0.5, 1.0].map(|effort| counts(effort, "a")), [true, true, false]);
+        assert!(!counts(0.5, "b"));
     }
 
     #[test]
-    fn only_a_pass_with_its_seed_settles_a_failure() {
+    fn only_a_pass_with_its_seed_and_size_closes_a_failure() {
         let results = Results::empty("test-results-seed");
-        let attempts =
-            [(Outcome::Passed, 1), (Outcome::TimedOut, 2), (Outcome::Passed, 3), (Outcome::Passed, 2)];
-        let valid = attempts.map(|(outcome, seed)| {
-            results.put(Record { seed, ..Record::new("sim", outcome) }).unwrap();
-            results.valid_pass("sim").is_some()
+        let attempts = [
+            (Outcome::Passed, 1, 1.0, ""),
+            (Outcome::TimedOut, 2, 0.5, ""),
+            (Outcome::Passed, 3, 0.5, ""),
+            (Outcome::Passed, 2, 0.1, ""),
+            (Outcome::Passed, 2, 0.5, "--percent 25"),
+            (Outcome::Passed, 2, 0.5, ""),
+        ];
+        let valid = attempts.map(|(outcome, seed, effort, options)| {
+            results
+                .put(Record { seed, effort, options: options.into(), ..Record::new("crash", outcome) })
+                .unwrap();
+            results.valid_pass("crash").is_some()
         });
-        assert_eq!(valid, [true, false, false, true]);
+        assert_eq!(valid, [true, false, false, false, false, true]);
         assert_eq!(results.failures().len(), 1);
     }
 
     #[test]
-    fn the_file_carries_passes_and_open_failures_to_another_machine_and_version() {
-        let results = Results::empty("test-results-file");
-        for (outcome, seed) in [(Outcome::Failed, 1), (Outcome::Passed, 1), (Outcome::Failed, 2)] {
-            results.put(Record { seed, version: "0.0.1".into(), ..Record::new("sim", outcome) }).unwrap();
+    fn the_tree_carries_only_the_open_failures_to_another_machine() {
+        let here = Results::empty("test-results-file");
+        for (outcome, seed) in
+            [(Outcome::Failed, 1), (Outcome::Passed, 1), (Outcome::Failed, 2), (Outcome::Failed, 2)]
+        {
+            here.put(Record { seed, version: "0.0.1".into(), ..Record::new("sim", outcome) }).unwrap();
         }
-        let later = Results::open(results.file, results.logs.join("elsewhere")).unwrap();
-        assert_eq!(later.last_pass("sim").unwrap().seed, 1);
-        assert_eq!(later.open_failure("sim").unwrap().seed, 2);
-        assert_eq!(later.records().len(), 2);
-        assert!(later.failures().is_empty());
+        let there = Results::open(here.folder.join("elsewhere"), here.failures_file.clone()).unwrap();
+        assert_eq!(Vec::from_iter(there.open_failures().iter().map(|failure| failure.seed)), [2]);
+        there.put(Record { seed: 2, ..Record::new("sim", Outcome::Passed) }).unwrap();
+        assert_eq!(fs::read_to_string(here.failures_file).unwrap(), "");
+    }
+
+    // The simulator stops at the first replay that fails, so its log names only that one.
+    #[test]
+    fn a_failed_replay_keeps_the_others_and_needs_no_effort() {
+        let failure = |replays: &[&str]| Record {
+            effort: 1.0,
+            replays: replays.iter().map(|&replay| replay.into()).collect(),
+            ..Record::new("sim", Outcome::Failed)
+        };
+        let open = open_after(open_after(Vec::new(), &failure(&["a", "b"])), &failure(&["a"]));
+        assert_eq!(Vec::from_iter(open.iter().map(|it| (it.replays.len(), it.effort))), [(2, 0.0)]);
     }
 
     #[test]
     fn a_damaged_file_is_refused() {
         let results = Results::empty("test-results-damaged");
-        fs::write(&results.file, "<<<<<<<").unwrap();
+        fs::write(&results.failures_file, "<<<<<<<").unwrap();
         assert!(results.put(Record::default()).is_err());
-        read(&workspace::root().join(sources::RESULTS)).unwrap();
+        read::<OpenFailure>(&workspace::root().join(sources::OPEN_FAILURES)).unwrap();
     }
 }

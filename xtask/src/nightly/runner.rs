@@ -10,17 +10,12 @@ use std::thread;
 use std::time::Instant;
 
 use anyhow::{Context, Result};
-use regex::Regex;
 
 use super::page;
 use super::parts::Job;
 use super::results::{Outcome, Record, Results};
 use crate::sources::Sources;
 use crate::{check, dist, process, seed, sim, summary, tools, workspace};
-
-/// How much of a failed attempt's log goes into its record.
-const LOG_END_LINES_MAX: usize = 100;
-const LOG_LINE_CHARS_MAX: usize = 240;
 
 /// What all parts of a run have in common.
 pub struct Runner<'a> {
@@ -78,18 +73,20 @@ impl Runner<'_> {
 
     fn part(&self, job: &Job) -> Result<Outcome> {
         let name = job.part.name;
-        let failed_seed = self.results.open_failure(name).map(|failure| failure.seed);
-        let seed = self.seed.or(failed_seed).unwrap_or_else(seed::draw);
+        let mut open = self.results.open_failures();
+        open.retain(|failure| failure.part == name && self.seed.is_none_or(|seed| seed == failure.seed));
+        let seed = self.seed.or(open.last().map(|failure| failure.seed)).unwrap_or_else(seed::draw);
+        open.retain(|failure| failure.seed == seed);
+        let job = open.iter().fold(*job, |job, failure| failure.enlarge(&job));
         let mut arguments = [job.arguments(), job.seed_arguments(seed)].concat();
-        if arguments[0] == "sim" {
-            let failures = self.results.failures().into_iter().chain(self.results.open_failure(name));
-            arguments.extend(sim::replays(failures.filter(|it| it.part == name).flat_map(|it| it.log_end)));
-        }
+        arguments.extend(open.into_iter().flat_map(|failure| failure.replays));
         let log = self.results.log(name);
         let executable = self.executable.as_deref().filter(|_| job.part.starts_broker());
         let mut record = Record {
             command: arguments.join(" "),
             size: job.size(),
+            effort: job.effort,
+            options: job.options.into(),
             began: now()?,
             seed,
             sources: self.sources.clone(),
@@ -126,29 +123,22 @@ impl Runner<'_> {
         record.outcome = outcome;
         println!("{name}: {} after {} s. {}", page::word(outcome), record.seconds, page::tests(&record));
         if outcome != Outcome::Passed {
-            record.log_end = keep(&log, &record.began)?;
+            let text = keep(&log, &record.began)?;
+            if record.command.starts_with("sim ") {
+                record.replays = sim::replays(text.lines().map(String::from));
+            }
         }
         self.results.put(record)?;
         (self.report)().map(|()| outcome)
     }
 }
 
-/// Copies the log of a failure to where the next attempt does not overwrite it. Returns its last lines, without this checkout's path.
-fn keep(log: &Path, began: &str) -> Result<Vec<String>> {
+/// Copies the log of a failure to where the next attempt does not overwrite it. Returns its text.
+fn keep(log: &Path, began: &str) -> Result<String> {
     let kept = log.with_extension(format!("{}.log", began.replace(':', "")));
     fs::copy(log, &kept)?;
     println!("the log stays in {}", kept.display());
-    let text = String::from_utf8_lossy(&fs::read(log)?).replace(&*workspace::root().to_string_lossy(), ".");
-    let text = without_this_machine(&text);
-    let left_out = text.lines().count().saturating_sub(LOG_END_LINES_MAX);
-    Ok(text.lines().skip(left_out).map(|line| line.chars().take(LOG_LINE_CHARS_MAX).collect()).collect())
-}
-
-/// The record is committed, so it names no directory of this machine, and no host in a URL.
-fn without_this_machine(text: &str) -> String {
-    let hosts = Regex::new(r"(https?://)[^/\s]+").expect("the pattern is valid");
-    let directories = Regex::new(r#"(^|[\s"'`=(:\[])/([\w.@+-]+/)+"#).expect("the pattern is valid");
-    directories.replace_all(&hosts.replace_all(text, "${1}…"), "${1}…/").into_owned()
+    Ok(String::from_utf8_lossy(&fs::read(log)?).into_owned())
 }
 
 /// The time in UTC, in a form that sorts.
@@ -170,9 +160,11 @@ mod tests {
     use super::super::parts;
     use super::*;
 
-    /// Stands in for xtask. Its `crash` fails with seed 7 until there is a file `fixed`, and its `trim` skips every test.
+    /// Stands in for xtask. Its `crash` fails with seed 7 until there is a file `fixed`, its `sim` always fails, and its
+    /// `trim` skips every test.
     const XTASK: &str = r#"#!/bin/sh
 echo "$* on ${FENCEPOST_DIST##*/}"
+[ "$1" = sim ] && echo "cargo xtask sim --seed 5 --scenario bank --trace" && exit 1
 [ "$2" = trim ] && passed=0 || passed=3
 echo '{"passed":'$passed',"failed":0}' > "$FENCEPOST_COUNTS_FILE"
 [ "$2 $6" != "crash 7" ] || [ -e fixed ]
@@ -238,18 +230,22 @@ echo '{"passed":'$passed',"failed":0}' > "$FENCEPOST_COUNTS_FILE"
         assert_eq!(results.valid_pass("crash").unwrap().seed, 7);
         let failures = results.failures();
         assert_eq!(failures.len(), 2);
-        assert_eq!(failures[0].log_end, ["interop crash --rounds 10 --seed 7 on xtask"]);
         assert!(results.log(&format!("crash.{}", failures[0].began.replace(':', ""))).exists());
     }
 
     #[test]
-    fn a_kept_log_names_no_directory_and_no_host() {
-        assert_eq!(
-            without_this_machine(
-                "/usr/bin/mvn: https://me:key@cache.example:8443/a/b.jar to '/home/me/b.jar' in ./src/a.rs"
-            ),
-            "…/mvn: https://…/a/b.jar to '…/b.jar' in ./src/a.rs"
-        );
+    fn a_failed_part_runs_again_with_its_effort() {
+        let results = Results::empty("test-runner-effort");
+        results.put(Record { seed: 8, effort: 1.0, ..Record::new("crash", Outcome::Failed) }).unwrap();
+        run_with(&results, &["crash"], None, false);
+        assert_eq!(results.valid_pass("crash").unwrap().command, "interop crash --rounds 20 --seed 8");
+    }
+
+    #[test]
+    fn the_simulator_first_replays_the_run_that_failed() {
+        let (_, results) = run("test-runner-replay", &["sim"], false);
+        run_with(&results, &["sim"], None, false);
+        assert!(results.get("sim").unwrap().command.ends_with("--base 7000000 --replay=bank:5"));
     }
 
     #[test]

@@ -5,25 +5,27 @@ use std::path::Path;
 
 use anyhow::Result;
 
-use crate::nightly::page;
 use crate::nightly::results::VERSION;
-use crate::sources::Sources;
-use crate::{codegen, tools, workspace};
+use crate::sources::{self, Sources};
+use crate::{codegen, reports, tools, workspace};
 
 const CONSUMER: &str = "testing/consumer/src/lib.rs";
 
-/// What the version offers and writes is recorded once, because users may have it by the next run. Its commit and results are replaced.
+/// What the version offers and writes is recorded once, because users may have it by the next run. Its commit is replaced.
+///
+/// The table of `checks` goes into the message of the commit, so that the tree keeps no past run.
 pub(super) fn write(tree: &Path, executable: &Path, sources: &Sources, checks: &str) -> Result<()> {
     let name = format!("testing/releases/{VERSION}");
-    let (folder, page) = (workspace::root().join(&name), workspace::root().join(&name).join("checks.md"));
-    if is_recorded(&folder, sources, checks) {
-        println!("release: {name} has the record of these sources");
-        return Ok(());
-    }
+    let folder = workspace::root().join(&name);
     if sources.is_modified {
         println!(
             "release: it is not recorded, because the tree has uncommitted changes. Commit them, and run this again"
         );
+        return Ok(());
+    }
+    let message = reports::write("release-commit", &format!("Record release {VERSION}\n\n{checks}"))?;
+    if is_recorded(&folder, sources) {
+        println!("release: {name} has the record of these sources. Its message is {}", message.display());
         return Ok(());
     }
     let commit = || fs::write(folder.join("commit"), format!("{}\n", sources.commit));
@@ -44,26 +46,21 @@ pub(super) fn write(tree: &Path, executable: &Path, sources: &Sources, checks: &
     let consumer = workspace::root().join(CONSUMER);
     fs::write(&consumer, with_import(&fs::read_to_string(&consumer)?, VERSION))?;
     commit()?;
-    fs::write(page, checks)?;
     println!("release: the executable is {}", executable.display());
-    println!("release: recorded in {name}. Commit that, and run `git tag v{VERSION} {:.8}`", sources.commit);
+    println!(
+        "release: recorded in {name}. Run `git add --all && git commit --file {} && git tag v{VERSION} {:.8}`",
+        message.display(),
+        sources.commit
+    );
     Ok(())
 }
 
-/// Whether `folder` says as much about these sources, under a commit that a clone would have.
-fn is_recorded(folder: &Path, sources: &Sources, checks: &str) -> bool {
-    let [recorded, commit] =
-        ["checks.md", "commit"].map(|name| fs::read_to_string(folder.join(name)).unwrap_or_default());
-    recorded.contains(&page::fingerprint(sources))
-        && recorded.split(page::FAILED_ATTEMPTS).nth(1) == checks.split(page::FAILED_ATTEMPTS).nth(1)
-        && (checks.contains(page::WITHOUT_ADVISORIES) || !recorded.contains(page::WITHOUT_ADVISORIES))
-        && tools::run(tools::command("git").args([
-            "merge-base",
-            "--is-ancestor",
-            commit.trim(),
-            &sources.commit,
-        ]))
-        .is_ok()
+/// Whether `folder` is whole, and names a commit that a clone would have and that differs from these sources only in what the checks write.
+fn is_recorded(folder: &Path, sources: &Sources) -> bool {
+    let commit = fs::read_to_string(folder.join("commit")).unwrap_or_default();
+    folder.join("names.rs").exists()
+        && sources::git(&["merge-base", "--is-ancestor", commit.trim(), &sources.commit]).is_ok()
+        && sources::changed_between(commit.trim(), &sources.commit).is_ok_and(|paths| paths.is_empty())
 }
 
 /// The program that imports the public names of every release, with those of `version`.
@@ -87,6 +84,21 @@ mod tests {
             let is_recorded = folder.path().join("src/lib.rs").exists() && name != "codegen";
             assert!(!is_recorded || manifest.contains(&format!("\nfencepost-{name} = ")), "{name}");
         }
+    }
+
+    #[test]
+    fn a_record_is_recognized_by_its_commit() {
+        // The tests also run in a tree without git.
+        let Ok(sources) = Sources::current() else { return };
+        let folder = workspace::scratch("test-record").unwrap();
+        let is_recorded_as = |commit: &str| {
+            fs::write(folder.join("commit"), format!("{commit}\n")).unwrap();
+            is_recorded(&folder, &sources)
+        };
+        assert!(!is_recorded_as(&sources.commit));
+        fs::write(folder.join("names.rs"), "").unwrap();
+        let older = include_str!("../../../testing/releases/0.9.1/commit").trim();
+        assert_eq!([&sources.commit, older, ""].map(is_recorded_as), [true, false, false]);
     }
 
     #[test]
