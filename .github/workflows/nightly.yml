@@ -11,6 +11,8 @@ permissions:
 env:
   # The compiler's profile in xtask fits only this version.
   RUSTUP_TOOLCHAIN: 1.95.0
+  OPEN_FAILURES: testing/releases/open-failures.jsonl
+  KEPT_FAILURES: target/xtask/results/open-failures.jsonl
 
 jobs:
   nightly:
@@ -30,8 +32,15 @@ jobs:
           path: target/xtask/results
           key: nightly-${{ github.run_id }}
           restore-keys: nightly-
+      # This job cannot commit, so the cache carries its open failures until their seeds have passed.
+      - run: |
+          mkdir -p target/xtask/results
+          touch "$KEPT_FAILURES"
+          sort --unique --output "$OPEN_FAILURES" "$OPEN_FAILURES" "$KEPT_FAILURES"
       # Power cuts, network namespaces and containers need root.
       - run: sudo --preserve-env env "PATH=$PATH" cargo xtask nightly --effort 0.3 --minutes 180
+      - run: cp "$OPEN_FAILURES" "$KEPT_FAILURES"
+        if: always()
       - uses: actions/cache/save@v4
         if: always()
         with:
