@@ -2,6 +2,7 @@
 //!
 //! This builds the broker as it is shipped. The Python package `testing/bench/fencepost_bench` measures.
 
+mod builds;
 pub mod counts;
 pub mod machine;
 mod table;
@@ -80,6 +81,8 @@ pub enum Name {
     Scripts,
     /// Syncs, system calls, allocations and instructions for each operation, against their budgets. Part of `ci`.
     Counts,
+    /// The time of the release build, of `ci` and of `dist`, each in a fresh clone of the last commit.
+    Builds,
     /// Does nothing. Scripts may still call it.
     #[value(hide = true)]
     Layout,
@@ -94,6 +97,11 @@ pub fn run(options: &Bench) -> Result<Summary> {
     ensure!(
         !options.quick || matches!(options.name, None | Some(Name::Backup)),
         "--quick applies only to the table and to `backup`"
+    );
+    ensure!(
+        (options.table.against.is_none() && options.table.only.is_empty())
+            || matches!(options.name, None | Some(Name::Builds)),
+        "--against and --only apply only to the table and to `builds`"
     );
     let executable = options.executable.as_deref();
     let mut command = match options.name {
@@ -114,6 +122,7 @@ pub fn run(options: &Bench) -> Result<Summary> {
             return Ok(Summary { line, passed: 0, failed: 0 });
         }
         Some(Name::Counts) => return counts::run(executable, options.record, options.shipped),
+        Some(Name::Builds) => return builds::run(&options.table.only, options.table.against.as_deref()),
     };
     if matches!(options.name, Some(Name::Authorizer | Name::Compaction | Name::Metadata)) {
         command.arg(format!("--count={}", options.count));

@@ -14,26 +14,26 @@ const REQUIREMENTS: &str = "testing/bench/requirements.txt";
 
 /// The options of the whole table.
 #[derive(Args, Debug)]
-#[group(conflicts_with = "name")]
 #[command(next_help_heading = "Without a name")]
 pub struct Table {
-    /// Also measure this commit, or this Fencepost executable. Its figures are only printed.
+    /// Also measure this commit, or this Fencepost executable. Its figures are only printed. `builds` takes a commit too.
     #[arg(long, value_name = "REV|FILE")]
-    against: Option<String>,
+    pub against: Option<String>,
     /// Measure only these rows, or `limits` or `start`, and keep the saved results of the others. `*` matches any text.
+    /// The rows of `builds` are `release`, `ci` and `dist`.
     #[arg(long, value_name = "ROW", value_delimiter = ',')]
-    only: Vec<String>,
+    pub only: Vec<String>,
     /// Measure nothing, and write the page from the saved results, even if they are disturbed or incomplete.
-    #[arg(long, conflicts_with_all = ["against", "only"])]
+    #[arg(long, conflicts_with_all = ["name", "against", "only"])]
     pub render: bool,
     /// Leave Kafka out, and only print. With --against, this compares two builds quickly.
-    #[arg(long, conflicts_with = "render")]
+    #[arg(long, conflicts_with_all = ["name", "render"])]
     without_kafka: bool,
     /// The length of a round [default: 2].
-    #[arg(long)]
+    #[arg(long, conflicts_with = "name")]
     seconds: Option<f64>,
     /// The bound of one Kafka broker's first warm-up. The other bounds are multiples of it [default: 80].
-    #[arg(long, value_name = "SECONDS")]
+    #[arg(long, value_name = "SECONDS", conflicts_with = "name")]
     warm_up: Option<f64>,
 }
 

@@ -180,6 +180,7 @@ const LISTED: &[Part] = &[
     task("bench-compaction", "bench compaction", 45, "Disk use after a million commits").alone(),
     task("bench-metadata", "bench metadata", 45, "The cost of a million metadata changes").alone(),
     task("bench-scale", "bench scale", 45, "The cost of a unit of work at 100 times the usual size").alone(),
+    task("bench-builds", "bench builds", 120, "The waits for the builds and for ci, in a fresh clone").alone(),
     task("bench-authorizer", "bench authorizer", 20, "A decision among 100,000 ACLs").alone(),
     task(
         "cluster-measured",

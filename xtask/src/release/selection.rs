@@ -86,6 +86,7 @@ const ONLY_AT_NIGHT: &[Row] = &[
     ("arm64", LOW_EFFORT, ""),
     ("mutate", 0.05, ""),
     ("bench", LOW_EFFORT, "--quick"),
+    ("bench-builds", LOW_EFFORT, ""),
     ("bench-scripts", LOW_EFFORT, ""),
     ("bench-compaction", LOW_EFFORT, ""),
     ("bench-metadata", LOW_EFFORT, ""),
