@@ -95,6 +95,8 @@ pub use life::stopped_node::metadata_of_stopped_node;
 pub use memory_budget::CoordinatorMemory;
 pub use observe::census::{Census, DirectoryCensus, PartitionCensus, TopicCensus, TransactionCensus};
 pub use observe::cluster_lag::{ClusterLag, LagGroups, PeerCalls};
+#[doc(hidden)]
+pub use observe::heuristics::HeuristicCounts;
 pub use observe::lag::{GroupLag, LagLimits, LagReport, PartitionLag, RecordsLeft};
 pub use observe::readings::Standing;
 pub use observe::recovery::Recovered;

@@ -9,6 +9,7 @@ mod lines;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use fencepost_engine::{Cx, DeadlineKey, Lane, Lock, Outage};
 use fencepost_peers::{Answer, Channel, Network, Outgoing, PeerError, Route};
@@ -154,8 +155,14 @@ impl<E: Entry> Outbox<E> {
     /// Occupies a line, if a call can leave now. A call without entries is a probe.
     fn take_next(self: &Arc<Self>, cx: &mut Cx, route: &Route) -> Option<(usize, Vec<E>)> {
         let mut queues = self.queues.lock();
-        let lines_max = 1 + E::FURTHER_CHANNELS.len().min(FURTHER_LINES_MAX / queues.len().max(1));
+        let further_max = E::FURTHER_CHANNELS.len().min(FURTHER_LINES_MAX / queues.len().max(1));
         let queue = queues.iter_mut().find(|queue| queue.route == *route)?;
+        // Looking the setting up costs more than the rest, so a request that would leave alone does without.
+        let overlaps = further_max > 0
+            && !queue.waiting.is_empty()
+            && queue.lines.has_request()
+            && self.cluster.is_enabled_in_cluster("fencepost.cluster.overlap.requests");
+        let lines_max = if overlaps { 1 + further_max } else { 1 };
         let has_work = || queue.waiting.iter().any(|entry| !queue.lines.carries(&entry.key()));
         let choice = queue.lines.choose(cx.now.mono, lines_max);
         let choice =
@@ -288,6 +295,9 @@ impl<E: Entry> Queue<E> {
         deferred.into_iter().rev().for_each(|entry| self.waiting.push_front(entry));
         if taken.is_empty() {
             return None;
+        }
+        if self.lines.has_request() {
+            cluster.traffic.overlapping_requests.fetch_add(1, Relaxed);
         }
         self.lines.begin_request(cx.now.mono, line, keys);
         Some(taken)

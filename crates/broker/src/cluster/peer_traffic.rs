@@ -19,6 +19,10 @@ pub(crate) struct PeerTraffic {
     fetched_at: AtomicU64,
     /// When the responses leave that are being held for distant followers.
     pub(crate) fetch_hold_end: AtomicU64,
+    /// These three are described in [`crate::HeuristicCounts`].
+    pub(crate) held_fetches: AtomicU64,
+    pub(crate) overlapping_requests: AtomicU64,
+    pub(crate) wide_fetches: AtomicU64,
     /// The latest connection by which each registered broker watches this one.
     watchers: Lock<BTreeMap<BrokerId, Watcher>>,
     /// One entry for each fetcher, with its leader.

@@ -214,6 +214,11 @@ impl ClusterView {
         !self.is_standalone && self.value(key) == Some(Value::Boolean(true))
     }
 
+    /// Whether the commits of its journals may wait for further requests.
+    pub(crate) fn gathers_requests(&self) -> bool {
+        self.value("fencepost.journal.gather.requests") == Some(Value::Boolean(true))
+    }
+
     /// This broker's numeric setting `key`, if it has a value.
     pub(crate) fn number(&self, key: &str) -> Option<i64> {
         if let Some(Value::Number(number)) = self.value(key) { Some(number) } else { None }

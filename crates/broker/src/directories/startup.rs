@@ -211,7 +211,15 @@ pub(crate) fn report_replay(directory: &str, replay: &JournalReplay) {
 }
 
 /// Gives each directory of replicas a journal of `bytes`.
-pub(crate) fn start_journals(cx: &mut Cx, replicas: &Replicas, bytes: u64) -> Result<(), StorageError> {
+pub(crate) fn start_journals(
+    cx: &mut Cx,
+    replicas: &Replicas,
+    bytes: u64,
+    gathers_requests: bool,
+) -> Result<(), StorageError> {
+    if !gathers_requests {
+        replicas.directories.iter().for_each(|directory| directory.turn_gathering_off());
+    }
     replicas.in_each_directory(cx, &mut |_, directory| {
         if directory.position.is_some() { directory.log_dir.start_journal(bytes) } else { Ok(()) }
     })

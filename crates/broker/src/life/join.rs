@@ -74,7 +74,7 @@ impl Broker {
         startup::set_aside_strays(cx, cluster, replicas, &image, false)?;
         let journal_bytes = cluster.config().journal_bytes.unsigned_abs();
         if self.membership.syncs && journal_bytes > 0 {
-            startup::start_journals(cx, replicas, journal_bytes)?;
+            startup::start_journals(cx, replicas, journal_bytes, cluster.gathers_requests())?;
         }
         let Some(claim) = self.membership.begin_recovery(cx)? else {
             self.publisher.recover(cx, appliers, image)?;

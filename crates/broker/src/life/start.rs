@@ -115,7 +115,9 @@ impl Broker {
         let (is_suspect, is_broker) = (checked.is_suspect(), !settings.is_controller_only);
         let journal_bytes = cluster.config().journal_bytes.unsigned_abs();
         if is_broker && settings.durability == Durability::Fsync && journal_bytes > 0 {
-            kernel.enter(clock(), |cx| startup::start_journals(cx, replicas, journal_bytes))?;
+            kernel.enter(clock(), |cx| {
+                startup::start_journals(cx, replicas, journal_bytes, cluster.gathers_requests())
+            })?;
         }
         let log = Arc::new(MetadataLog::open(cluster, replicas, publisher, checked, clock())?);
         let controller = ControllerSite::Embedded(Arc::clone(&log.controller));

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
+use fencepost_broker::HeuristicCounts;
 use fencepost_config::TRANSACTION_STATE_TOPIC;
 use fencepost_kit::requests::{add_batch, batch_entry, committed_values};
 use fencepost_kit::{Cluster, Producer, Verdict};
@@ -21,6 +22,10 @@ fn move_apart(cluster: &Cluster) {
     for from in cluster.ids() {
         cluster.ids().into_iter().for_each(|to| cluster.delay(from, to, ROUND_TRIP_MS / 2));
     }
+}
+
+fn counts(cluster: &Cluster, id: i32) -> HeuristicCounts {
+    cluster.node(id).broker().heuristic_counts()
 }
 
 pub(crate) fn refuse_probes(cluster: &Cluster) {
@@ -51,12 +56,11 @@ fn no_step_runs_ahead_of_its_replication() {
     assert_eq!(cluster.run_until(|| ended.is_done()), 3 * ROUND_TRIP_MS);
 }
 
-/// Writes to a partition with an open transaction keep its follower busy. Then one comes just after a Fetch that has found records.
-#[test]
-fn an_append_just_after_a_fetch_still_gets_its_response() {
-    let cluster = coordinated(&[]);
-    let producer = begun(&cluster, "x");
-    move_apart(&cluster);
+/// Writes to a partition with an open transaction keep its follower busy, and each second one comes just after a Fetch that has found
+/// records. Returns the time of each pair.
+fn busy_writes_ms(cluster: &Cluster) -> Vec<i64> {
+    let producer = begun(cluster, "x");
+    move_apart(cluster);
     let send = || cluster.client(3).send(12, &producer.produce_request("t", 0, &["v"]));
     let mut took_ms = Vec::new();
     for _ in 0..12 {
@@ -65,8 +69,25 @@ fn an_append_just_after_a_fetch_still_gets_its_response() {
         send();
         took_ms.push(5 + cluster.run_until(|| call.is_done()));
     }
+    took_ms
+}
+
+#[test]
+fn an_append_just_after_a_fetch_still_gets_its_response() {
+    let cluster = coordinated(&[]);
+    let took_ms = busy_writes_ms(&cluster);
     assert!(took_ms[..4].contains(&(2 * ROUND_TRIP_MS)), "{took_ms:?}");
     assert!(took_ms[6..].iter().all(|ms| *ms <= ROUND_TRIP_MS + 2), "{took_ms:?}");
+    assert!(counts(&cluster, 3).held_fetches >= 6);
+}
+
+/// Keys: fencepost.cluster.hold.fetches
+#[test]
+fn the_hold_can_be_turned_off() {
+    let cluster = coordinated(&[("fencepost.cluster.hold.fetches", "false")]);
+    let took_ms = busy_writes_ms(&cluster);
+    assert!(took_ms[6..].contains(&(2 * ROUND_TRIP_MS)), "{took_ms:?}");
+    assert_eq!(counts(&cluster, 3).held_fetches, 0);
 }
 
 /// The second add just misses a Fetch, and so takes two round trips of 150 ms.
@@ -119,6 +140,24 @@ fn a_verification_waits_only_for_those_of_its_own_producer() {
     cluster.heal();
     cluster.settle();
     assert_eq!(calls.map(|call| call.response().responses[0].partition_responses[0].error_code), [0; 3]);
+}
+
+/// Keys: fencepost.cluster.overlap.requests
+#[test]
+fn requests_overlap_unless_that_is_turned_off() {
+    for overlaps in [true, false] {
+        let cluster = coordinated(&[("fencepost.cluster.overlap.requests", &overlaps.to_string())]);
+        let producers = ["slow", "other"].map(|id| Producer::start(cluster.client(1), id));
+        once::<AddPartitionsToTxnRequest>(&cluster, Verdict::Hold);
+        let calls =
+            producers.map(|producer| cluster.client(3).send(12, &producer.produce_request("t", 0, &["v"])));
+        cluster.advance_ms(10);
+        assert_eq!(calls.each_ref().map(|call| call.is_done()), [false, overlaps]);
+        cluster.heal();
+        cluster.settle();
+        assert_eq!(calls.map(|call| call.response().responses[0].partition_responses[0].error_code), [0; 2]);
+        assert_eq!(counts(&cluster, 3).overlapping_requests, u64::from(overlaps));
+    }
 }
 
 /// The first marker is lost on its way, and repeated once its request has failed.
@@ -224,6 +263,18 @@ fn a_small_write_does_not_wait_for_a_replica_that_catches_up() {
     cluster.assert_replicas_equal("bulk", 0);
 }
 
+/// Keys: fencepost.cluster.split.fetchers
+#[test]
+fn turning_the_split_off_brings_a_heavy_partition_back() {
+    let cluster = beside_bulk(&[1, 2], &[]);
+    write_bulk(&cluster, -1, 6);
+    assert_eq!(counts(&cluster, 2).separated_partitions, 1);
+    cluster.set_config(4, "", "fencepost.cluster.split.fetchers", "false");
+    write_bulk(&cluster, -1, 6);
+    assert_eq!((fetchers(&cluster), counts(&cluster, 2).separated_partitions), (vec![LIGHT], 0));
+    cluster.assert_replicas_equal("bulk", 0);
+}
+
 #[test]
 fn a_heavy_partition_stays_if_the_leader_takes_no_further_connection() {
     let cluster = beside_bulk(&[1, 2], &[]);
@@ -264,6 +315,8 @@ fn a_heavy_partition_gets_a_wider_fetch() {
             .filter(|it| it.to == 1)
             .flat_map(|it| it.request.topics);
         assert_eq!(topics.flat_map(|it| it.partitions).map(|it| it.partition_max_bytes).max(), Some(widest));
+        // The slow link was fast at first.
+        assert_eq!(counts(&cluster, 2).wide_fetches > 0, settings.is_empty());
     }
 }
 

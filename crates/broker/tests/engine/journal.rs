@@ -141,10 +141,11 @@ fn a_cleaned_segment_is_not_overwritten() {
 
 /// Once requests have kept coming in fives, a commit waits for the fifth. A request counts once, however many partitions it has.
 /// Covers: journal/gathering
+/// Keys: fencepost.journal.gather.requests
 #[test]
 fn a_commit_waits_for_a_pipeline_but_not_for_a_lone_request() {
-    for depth in [5, 1] {
-        let world = World::new();
+    for (depth, gathers) in [(5, true), (1, true), (5, false)] {
+        let world = World::with(&[("fencepost.journal.gather.requests", &gathers.to_string())]);
         let producer = warm(&world, 5).remove(0);
         (0..5).for_each(|partition| producer.produce(12, "t", partition, &["adds"]));
         world.edge.step_stopwatch_ms(1);
@@ -171,6 +172,8 @@ fn a_commit_waits_for_a_pipeline_but_not_for_a_lone_request() {
             world.settle();
             assert!(calls.iter().all(|call| code(&call.response()) == 0));
         }
-        assert_eq!((waits.pop(), waits.contains(&true)), (Some(depth == 5), false));
+        let has_waited = depth == 5 && gathers;
+        assert_eq!((waits.pop(), waits.contains(&true)), (Some(has_waited), false));
+        assert_eq!(world.broker().heuristic_counts().gathered_commits, u64::from(has_waited));
     }
 }

@@ -117,6 +117,18 @@ impl Directory {
         }
     }
 
+    /// Lets no commit of its journal wait for further requests.
+    #[doc(hidden)]
+    pub fn turn_gathering_off(&self) {
+        self.syncs.waiting.lock().gathering.is_off = true;
+    }
+
+    /// How many commits of its journal have waited for further requests.
+    #[doc(hidden)]
+    pub fn gathered_commits(&self) -> u64 {
+        self.syncs.waiting.lock().gathering.gathered_commits
+    }
+
     /// Its `directory.id`.
     pub fn id(&self) -> Uuid {
         self.log_dir.directory_id()

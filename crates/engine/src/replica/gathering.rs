@@ -36,6 +36,11 @@ pub(super) struct Gathering {
     /// One bit for each recent window, set if its requests came. The lowest is that of the newest.
     hits: u16,
     is_worth_waiting: bool,
+    /// Set by `fencepost.journal.gather.requests=false`.
+    pub(super) is_off: bool,
+    is_waiting: bool,
+    /// How many commits have waited.
+    pub(super) gathered_commits: u64,
 }
 
 impl Gathering {
@@ -55,9 +60,12 @@ impl Gathering {
     /// Notes that a commit begins, unless it should wait. Returns whether it begins.
     pub(super) fn try_begin(&mut self, now: Nanos) -> bool {
         let is_promising = self.expected > 0 && now < self.window_end && self.is_worth_waiting;
-        if is_promising && !self.is_urgent {
+        if is_promising && !self.is_urgent && !self.is_off {
+            self.gathered_commits += u64::from(!self.is_waiting);
+            self.is_waiting = true;
             return false;
         }
+        self.is_waiting = false;
         self.is_urgent = false;
         self.running = Some((now, std::mem::take(&mut self.arrived)));
         true

@@ -37,6 +37,11 @@ impl ReceiveBudget {
         Arc::new(Self { first_window_bytes, free_bytes: AtomicUsize::new(GROWN_BYTES_MAX) })
     }
 
+    /// What all buffers together have beyond their first size.
+    pub(crate) fn grown_bytes(&self) -> usize {
+        GROWN_BYTES_MAX - self.free_bytes.load(Relaxed)
+    }
+
     fn take(&self, bytes: usize) -> bool {
         let reduced = |free: usize| (bytes <= free / STEPS_LEFT_MIN).then(|| free - bytes);
         self.free_bytes.fetch_update(Relaxed, Relaxed, reduced).is_ok()
@@ -169,8 +174,9 @@ mod tests {
             let grown: usize = all.iter().map(|(_, socket, _)| kernel_bytes(socket) - 2 * FIRST).sum();
             assert!(grown <= GROWN_BYTES_MAX, "{grown}");
             assert!(all[20].0.window_bytes > FIRST && all[99].0.window_bytes == FIRST);
+            assert!(budget.grown_bytes() >= grown.max(1), "the metric must not understate the memory");
             drop(all);
-            assert_eq!(budget.free_bytes.load(Relaxed), GROWN_BYTES_MAX);
+            assert_eq!(budget.grown_bytes(), 0);
         });
     }
 

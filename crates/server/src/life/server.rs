@@ -59,6 +59,7 @@ pub struct Server {
     listeners: Arc<ListenerSet>,
     in_process: Arc<InProcess>,
     held: Arc<Held>,
+    receive_budget: Option<Arc<ReceiveBudget>>,
     stopping: watch::Sender<bool>,
     accepting: JoinHandle<()>,
     http: AdminHttp,
@@ -130,6 +131,7 @@ impl Server {
             Member { broker: &broker, edge: &edge, clock: &clock }.listen(bound, socket_options).await?;
         let (stopping, stop) = watch::channel(false);
         let held = Held::new(HELD_BYTES_MAX, broker.queued_request_bytes_max(), clock.clone());
+        let receive_budget = first_window_bytes.map(|bytes| ReceiveBudget::new(bytes as usize));
         let service = Service {
             broker: Arc::clone(&broker),
             clock: clock.clone(),
@@ -138,7 +140,7 @@ impl Server {
             request_bytes_max: broker.request_bytes_max(),
             idle: Duration::from_millis(broker.connection_idle_ms_max() as u64),
             held: Arc::clone(&held),
-            receive_budget: first_window_bytes.map(|bytes| ReceiveBudget::new(bytes as usize)),
+            receive_budget: receive_budget.clone(),
             stop: Stop::new(stop),
             cutoff,
         };
@@ -155,6 +157,7 @@ impl Server {
             listeners,
             in_process,
             held,
+            receive_budget,
             stopping,
             accepting,
             http,
@@ -180,6 +183,7 @@ impl Server {
             listeners: Arc::clone(&self.listeners),
             https: self.http.tls().cloned().collect(),
             held: Arc::clone(&self.held),
+            receive_budget: self.receive_budget.clone(),
             network: tokio::runtime::Handle::current(),
             rates: Default::default(),
         };

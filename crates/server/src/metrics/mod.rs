@@ -5,6 +5,7 @@
 //! Source: operator §4.
 
 mod clients;
+mod heuristics;
 mod partitions;
 mod process;
 mod quorum;
@@ -24,7 +25,7 @@ use text::{Kind, Series};
 /// The format of the page.
 pub(crate) const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-static SECTIONS: [(&str, &[Metric]); 12] = [
+static SECTIONS: [(&str, &[Metric]); 13] = [
     ("Transactions", transactions::TRANSACTIONS),
     ("Producers", transactions::PRODUCERS),
     ("Coordinators", transactions::COORDINATORS),
@@ -35,6 +36,7 @@ static SECTIONS: [(&str, &[Metric]); 12] = [
     ("The metadata log", quorum::QUORUM),
     ("Requests", requests::REQUESTS),
     ("Connections and logins", clients::CONNECTIONS),
+    ("Heuristics", heuristics::HEURISTICS),
     ("Quotas", clients::QUOTAS),
     ("Process", process::PROCESS),
 ];

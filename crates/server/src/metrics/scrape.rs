@@ -5,7 +5,8 @@ use std::time::Instant;
 
 use fencepost_broker::advice::Finding;
 use fencepost_broker::{
-    Broker, Census, ClusterLag, LagGroups, LagLimits, Lock, QuotaKind, QuotaReport, ShareCensus, TopicCensus,
+    Broker, Census, ClusterLag, HeuristicCounts, LagGroups, LagLimits, Lock, QuotaKind, QuotaReport,
+    ShareCensus, TopicCensus,
 };
 use fencepost_types::Now;
 use tokio::runtime::Handle;
@@ -13,6 +14,7 @@ use tokio::runtime::Handle;
 use super::text::{Kind, Series};
 use crate::clock::Clock;
 use crate::connection::load::Held;
+use crate::connection::receive_buffer::ReceiveBudget;
 use crate::listeners::ListenerSet;
 use crate::monitoring::meters::{Meters, Tables, Window};
 use crate::threads::edge::RealEdge;
@@ -56,6 +58,7 @@ pub(crate) struct Metrics {
     pub(crate) listeners: Arc<ListenerSet>,
     pub(crate) https: Vec<Arc<TlsListener>>,
     pub(crate) held: Arc<Held>,
+    pub(crate) receive_budget: Option<Arc<ReceiveBudget>>,
     pub(crate) network: Handle,
     /// Indexed by [`Rate`].
     pub(crate) rates: Lock<[Option<Window<f64>>; 3]>,
@@ -102,6 +105,7 @@ pub(super) struct Scrape<'a> {
     pub(super) lag: ClusterLag,
     pub(super) share: ShareCensus,
     pub(super) share_lag: ClusterLag,
+    pub(super) heuristics: HeuristicCounts,
     pub(super) tables: Tables,
     pub(super) quotas: Vec<(QuotaKind, QuotaReport)>,
 }
@@ -116,7 +120,8 @@ impl<'a> Scrape<'a> {
         let quotas = QuotaKind::ALL.into_iter().map(|kind| (kind, broker.quota_report(now, kind))).collect();
         let lag = server.lag(LagGroups::Own, LAG_LIMITS)?;
         let (share, share_lag) = (broker.share_census(now), server.share_lag(&broker));
-        Some(Self { lag, share, share_lag, server, broker, meters, now, census, tables, quotas })
+        let heuristics = broker.heuristic_counts();
+        Some(Self { lag, share, share_lag, heuristics, server, broker, meters, now, census, tables, quotas })
     }
 
     pub(super) fn topic(&self, name: &str) -> Option<&TopicCensus> {

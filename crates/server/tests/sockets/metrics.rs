@@ -37,6 +37,8 @@ fn the_page_shows_what_is_there() {
     assert_eq!(value(&before, "fencepost_transactional_ids_refused_total"), Some("0"));
     assert!(value(&before, "fencepost_deadline_lateness_seconds_count").is_some(), "{before}");
     assert_eq!(value(&before, "fencepost_producer_entries_evicted_total"), Some("0"));
+    assert_eq!(value(&before, "fencepost_journal_gathered_commits_total"), Some("0"));
+    assert_eq!(value(&before, "fencepost_receive_buffer_grown_bytes"), Some("0"));
     let mut client = server.client();
     assert_eq!(client.create_topic("seen", 1), 0);
     let init = InitProducerIdRequest {

@@ -63,8 +63,11 @@ fencepost.cluster.dismiss.clients: boolean
 fencepost.cluster.fast.restart: boolean
 fencepost.cluster.fence.peers: boolean
 fencepost.cluster.handover: boolean
+fencepost.cluster.hold.fetches: boolean
 fencepost.cluster.ignore.acls: boolean
+fencepost.cluster.overlap.requests: boolean
 fencepost.cluster.slow.replica.ms: integer
+fencepost.cluster.split.fetchers: boolean
 fencepost.cluster.wake.clients: boolean
 fencepost.commit.visibility.timeout.ms: integer
 fencepost.console.access: text
@@ -77,6 +80,7 @@ fencepost.group.skip.markers.prefixes: text
 fencepost.groups.max.bytes: integer
 fencepost.hanging.transactions: text
 fencepost.journal.bytes: integer
+fencepost.journal.gather.requests: boolean
 fencepost.liveness.stall.ms: integer
 fencepost.login.timeout.ms: integer
 fencepost.lso.pinned.long.ms: integer

@@ -190,7 +190,9 @@ pub(crate) fn fetch(node: &Node, cx: &mut Cx, exchange: Exchange, request: Fetch
     let changed = Vec::new();
     let note_request =
         |session: &mut Session| session.pace.note_request(cx.now.mono, &node.cluster.traffic.fetch_hold_end);
-    let held_until = follower.and_then(|_| plan.while_latest(note_request)?);
+    let held_until = follower
+        .and_then(|_| plan.while_latest(note_request)?)
+        .filter(|_| node.cluster.is_enabled_in_cluster("fencepost.cluster.hold.fetches"));
     let pending = Pending {
         exchange,
         held_until,

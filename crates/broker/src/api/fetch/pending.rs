@@ -1,6 +1,7 @@
 //! The end of a Fetch: reads its partitions, on a disk thread if need be, and responds.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use fencepost_config::TRANSACTION_STATE_TOPIC;
 use fencepost_engine::{Cx, Lane};
@@ -46,6 +47,7 @@ impl Pending {
     /// Reads the available records and responds.
     pub(super) fn respond(mut self, cx: &mut Cx, cluster: &Arc<ClusterView>, reading: Reading) {
         if let Some(end) = self.held_until.take().filter(|end| cx.now.mono < *end) {
+            cluster.traffic.held_fetches.fetch_add(1, Relaxed);
             let cluster = Arc::clone(cluster);
             cx.kernel.at(Lane::Prompt, end, move |cx| self.respond(cx, &cluster, reading));
             return;

@@ -84,7 +84,7 @@ impl<K: Ord> Lines<K> {
 
     /// Prefers the lower lines, so that those which the load no longer needs become idle and close.
     pub(super) fn choose(&self, now: Nanos, lines_max: usize) -> Choice {
-        if !self.lines.iter().any(|line| matches!(line, Line::Busy(..))) {
+        if !self.has_request() {
             return Choice::Send(0);
         }
         let mut free = (0..lines_max).filter(|line| !self.lines.get(*line).is_some_and(Line::is_in_use));
@@ -96,6 +96,11 @@ impl<K: Ord> Lines<K> {
             Some(_) if now < self.next_request_at => Choice::WaitUntil(self.next_request_at),
             Some(choice) => choice,
         }
+    }
+
+    /// Whether any request is in flight. A probe does not count.
+    pub(super) fn has_request(&self) -> bool {
+        self.lines.iter().any(|line| matches!(line, Line::Busy(..)))
     }
 
     /// Whether a request in flight has an entry with `key`.

@@ -110,6 +110,14 @@ impl Fetchers {
         report
     }
 
+    /// The number of partitions that are not with a light fetcher.
+    pub(crate) fn separated_partitions(&self) -> usize {
+        let stripes = self.running.lock().fetchers.clone();
+        let others =
+            stripes.iter().flat_map(|stripe| &stripe.fetchers).filter(|it| it.class != class::Class::Light);
+        others.map(|fetcher| fetcher.state.lock().roster.entries().count()).sum()
+    }
+
     /// Stops fetching a replica that has gone offline. An idle one would stay in its fetch session at the leader's log end,
     /// and the leader would take it back into the ISR.
     pub(crate) fn drop_if_offline(&self, cx: &mut Cx, name: &TopicPartition) {

@@ -3,6 +3,7 @@
 //! The leader parks a Fetch until it has records, and a connection carries one request at a time. So a partition that
 //! becomes ready meanwhile is fetched on a second connection, until the session can take it (docs/design/cluster.md).
 
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Weak};
 
 use fencepost_engine::{Cx, DeadlineKey, FetchPosition, Lane, Lock, Outage, Readiness, Task};
@@ -312,6 +313,9 @@ impl Fetcher {
             partition_max_bytes: wide_bytes.filter(|_| is_unthrottled(*key)).unwrap_or(usual_bytes),
             ..Default::default()
         };
+        if wide_bytes.is_some() && positions.iter().any(|(key, _)| is_unthrottled(*key)) {
+            cluster.traffic.wide_fetches.fetch_add(1, Relaxed);
+        }
         let topics = positions.chunk_by(|((a, _), _), ((b, _), _)| a == b).map(|of_topic| {
             let ((topic_id, _), _) = of_topic[0];
             fetch_request::Topics {

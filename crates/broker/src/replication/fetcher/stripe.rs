@@ -75,16 +75,18 @@ impl Fetcher {
         let Some(stripe) = self.stripe.upgrade() else { return };
         state.next_sort_at = now.plus_ms(SORT_INTERVAL_MS);
         let from = self.class;
+        let all_go_back =
+            has_failed || !self.shared.cluster.is_enabled_in_cluster("fencepost.cluster.split.fetchers");
         for to in Class::ALL.into_iter().filter(|to| *to != from) {
             let leaving = state.roster.keys_where(|entry| {
-                let next = if has_failed {
+                let next = if all_go_back {
                     Class::Light
                 } else {
                     from.next(now, entry.lag.unwrap_or(0), entry.volume)
                 };
                 next == to && matches!(entry.phase(), Phase::Waiting | Phase::Sent(Line::Main, _))
             });
-            if !leaving.is_empty() && (has_failed || stripe.fetchers[to as usize].is_proven(cx)) {
+            if !leaving.is_empty() && (all_go_back || stripe.fetchers[to as usize].is_proven(cx)) {
                 let pauses: Vec<_> = leaving.into_iter().map(|key| state.roster.pause(key)).collect();
                 let stripe = Arc::clone(&stripe);
                 cx.push(move |cx| stripe.transfer(cx, from, to, &pauses));

@@ -36,10 +36,17 @@ const EXEMPT: &[&str] = &[
     "kafka_server_replicamanager_offlinereplicacount",
     "kafka_server_replicamanager_reassigningpartitions",
     // These need a scripted peer. The broker's cluster tests check the counts behind them.
+    "fencepost_fetch_held_responses_total",
+    "fencepost_fetcher_separated_partitions",
+    "fencepost_fetcher_wide_requests_total",
     "fencepost_group_lag_incomplete",
+    "fencepost_peer_overlapping_requests_total",
     "fencepost_replicas_incomplete",
     "kafka_server_replicafetchermanager_failedpartitionscount",
     "kafka_server_replicamanager_failedisrupdates_total",
+    // These need a slow disk and a distant client. The tests of the journal and of the receive buffers check the counts behind them.
+    "fencepost_journal_gathered_commits_total",
+    "fencepost_receive_buffer_grown_bytes",
     // The server ends with the failure.
     "kafka_log_logmanager_offlinelogdirectorycount",
     // These depend on the machine.
