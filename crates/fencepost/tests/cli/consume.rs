@@ -132,7 +132,8 @@ fn a_signal_ends_a_member_whose_output_is_blocked() {
     let mut reader = spawn(&broker, "consume -g g orders");
     let mut output = lines(&mut reader);
     assert_eq!(output.next().unwrap(), "first");
-    assert!(std::process::Command::new("kill").arg(reader.id().to_string()).status().unwrap().success());
+    let kill = format!("kill {}", reader.id());
+    assert!(std::process::Command::new("sh").args(["-c", &kill]).status().unwrap().success());
     assert_eq!(reader.wait().unwrap().code(), Some(1));
 }
 

@@ -16,11 +16,13 @@ fn check(what: &str) {
 }
 
 #[test]
+#[ignore = "needs python3; `cargo xtask test` runs it"]
 fn all_that_a_release_has_offered_is_still_there() {
     check("check-offers");
 }
 
 #[test]
+#[ignore = "needs python3; `cargo xtask test` runs it"]
 fn the_directories_of_every_release_open_whole() {
     check("check-data");
 }
