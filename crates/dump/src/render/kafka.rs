@@ -21,6 +21,8 @@ pub struct KafkaText<'a> {
     skip_record_metadata: bool,
     working_directory: String,
     path: String,
+    /// The line of the latest record.
+    line: String,
     /// The files that appear in the final report, in order.
     kept: Vec<Kept>,
     kept_count: usize,
@@ -46,6 +48,7 @@ impl<'a> KafkaText<'a> {
             skip_record_metadata: options.skip_record_metadata,
             working_directory: options.working_directory.clone(),
             path: String::new(),
+            line: String::new(),
             kept: Vec::new(),
             kept_count: 0,
         }
@@ -100,10 +103,12 @@ impl<'a> KafkaText<'a> {
     }
 
     fn record(&mut self, record: &RecordRow) -> fmt::Result {
-        let mut prefix = "| ";
+        // A record has a dozen parts, and each call of `out` may cost more than its part.
+        let (line, mut prefix) = (&mut self.line, "| ");
+        line.clear();
         if !self.skip_record_metadata {
             write!(
-                self.out,
+                line,
                 "{prefix}offset: {} {}: {} keySize: {} valueSize: {} sequence: {} headerKeys: [",
                 record.offset,
                 timestamp_name(record.timestamp_type),
@@ -115,33 +120,34 @@ impl<'a> KafkaText<'a> {
             prefix = " ";
             for (at, (key, _)) in record.headers.iter().enumerate() {
                 let comma = if at > 0 { "," } else { "" };
-                write!(self.out, "{comma}{}", key.text())?;
+                write!(line, "{comma}{}", key.text())?;
             }
-            self.out.write_char(']')?;
+            line.write_char(']')?;
             if let Some(control) = &record.control {
-                self.control(control)?;
+                Self::control(line, control)?;
             }
         }
         if let Some(key) = &record.key {
-            write!(self.out, "{prefix}key: {}", key.text())?;
+            write!(line, "{prefix}key: {}", key.text())?;
             prefix = " ";
         }
         if let Some(value) = &record.value {
-            write!(self.out, "{prefix}payload: {}", value.text_in_kafka())?;
+            write!(line, "{prefix}payload: {}", value.text_in_kafka())?;
         }
-        self.out.write_char('\n')
+        line.push('\n');
+        self.out.write_str(line)
     }
 
-    fn control(&mut self, control: &ControlRow) -> fmt::Result {
+    fn control(line: &mut String, control: &ControlRow) -> fmt::Result {
         match control {
             ControlRow::EndTxn { result, coordinator_epoch } => {
-                write!(self.out, " endTxnMarker: {result} coordinatorEpoch: {coordinator_epoch}")
+                write!(line, " endTxnMarker: {result} coordinatorEpoch: {coordinator_epoch}")
             }
             ControlRow::KRaft(name, content) => {
                 let colon = if *name == "LeaderChange" { ":" } else { "" };
-                write!(self.out, " {name}{colon} {content}")
+                write!(line, " {name}{colon} {content}")
             }
-            ControlRow::Unknown(id) => write!(self.out, " controlType: UNKNOWN({id})"),
+            ControlRow::Unknown(id) => write!(line, " controlType: UNKNOWN({id})"),
             ControlRow::Malformed(_) => Ok(()),
         }
     }
