@@ -3,9 +3,11 @@
 //! Conformance, interop and the tests of the edge watch the clock and spend much of their time waiting. The work that only needs the
 //! processor runs beside them at a low priority. The tests of the edge run last, beside nothing but that work.
 
+mod progress;
+
 use std::sync::OnceLock;
 use std::thread;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
@@ -16,6 +18,7 @@ use crate::summary::Summary;
 use crate::test::{self, Suite};
 use crate::{bench, check, conformance, dist, interop, python, release, sim, workspace};
 
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(30);
 const LOW_PRIORITY: i32 = 10;
 const LOWEST_PRIORITY: i32 = 19;
 /// The simulator always gets the seeds below this, and the saved ones. The nightly run tries thousands of new ones.
@@ -25,19 +28,20 @@ const FIXED_SEEDS: u64 = 40;
 pub fn run() -> Summary {
     let began = Instant::now();
     workspace::build_quickly();
+    let _reporting = progress::report_every(PROGRESS_INTERVAL);
     let (suite, sources) = (OnceLock::new(), Sources::current());
     let summaries = thread::scope(|scope| {
         let checks = scope.spawn(|| {
-            download();
+            progress::during("downloading clients and tools", download);
             set_priority(LOWEST_PRIORITY);
             // Cargo runs one build at a time, and the tests have more work waiting behind them.
             part("check", || Ok(check::run_after(|| _ = suite.wait())))
         });
         // Built here, at full priority. Each part that needs it reports a failure.
-        let _ = dist::build();
+        let _ = progress::during("compiling the broker and the simulator", dist::build);
         let computing = scope.spawn(|| {
             set_priority(LOW_PRIORITY);
-            let suite = suite.get_or_init(Suite::build);
+            let suite = suite.get_or_init(|| progress::during("compiling the tests", Suite::build));
             let core = part("test-core", || suite.run_core());
             set_priority(LOWEST_PRIORITY);
             [core, part("sim", || sim::run(&sim::Sim::first(FIXED_SEEDS)))]
@@ -92,11 +96,13 @@ fn set_priority(niceness: i32) {
     }
 }
 
-fn part(name: &str, run: impl FnOnce() -> Result<Summary>) -> Summary {
-    println!("ci: {name}");
+fn part(name: &'static str, run: impl FnOnce() -> Result<Summary>) -> Summary {
     let began = Instant::now();
-    let summary =
-        run().unwrap_or_else(|error| Summary { line: format!("{name}: {error:#}"), passed: 0, failed: 1 });
+    let summary = progress::during(name, run).unwrap_or_else(|error| Summary {
+        line: format!("{name}: {error:#}"),
+        passed: 0,
+        failed: 1,
+    });
     println!("{}", summary.line);
     Summary { line: format!("{} ({} s)", summary.line, began.elapsed().as_secs()), ..summary }
 }
