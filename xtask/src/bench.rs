@@ -4,6 +4,7 @@
 
 mod builds;
 pub mod counts;
+mod layout;
 pub mod machine;
 mod table;
 
@@ -83,8 +84,7 @@ pub enum Name {
     Counts,
     /// The time of the release build, of `ci` and of `dist`, each in a fresh clone of the last commit.
     Builds,
-    /// Does nothing. Scripts may still call it.
-    #[value(hide = true)]
+    /// Renews the list of the functions that the linker keeps together in a release build.
     Layout,
 }
 
@@ -117,10 +117,7 @@ pub fn run(options: &Bench) -> Result<Summary> {
         Some(Name::Security) => package("scripts", &["--only=security"])?,
         Some(Name::Scale) => package("scripts", &["--only=scale"])?,
         Some(Name::Scripts) => package("scripts", &[])?,
-        Some(Name::Layout) => {
-            let line = "layout: the build has no list of functions to renew".to_owned();
-            return Ok(Summary { line, passed: 0, failed: 0 });
-        }
+        Some(Name::Layout) => return layout::run(executable),
         Some(Name::Counts) => return counts::run(executable, options.record, options.shipped),
         Some(Name::Builds) => return builds::run(&options.table.only, options.table.against.as_deref()),
     };

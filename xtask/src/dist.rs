@@ -254,6 +254,19 @@ fn is_whole(content: &[u8]) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::check::rings::{self, Ring};
+
+    // A crate that the list lacks would still work in a release build, but several times slower.
+    #[test]
+    fn a_release_build_optimizes_the_core_and_the_engine() {
+        let manifest = fs::read_to_string(workspace::root().join("Cargo.toml")).unwrap();
+        let table = manifest.split("\n[").find(|it| it.starts_with("profile.release.package]")).unwrap();
+        let optimized = table.lines().filter(|line| line.contains("opt-level = 2"));
+        let optimized: Vec<&str> = optimized.filter_map(|line| line.split(['.', ' ']).next()).collect();
+        for member in rings::members().unwrap().iter().filter(|member| member.ring <= Ring::Testing) {
+            assert!(optimized.contains(&member.name.as_str()), "add {} to Cargo.toml's list", member.name);
+        }
+    }
 
     // This test's own executable is dynamically linked.
     #[test]

@@ -8,8 +8,9 @@ use crate::options::Options;
 use crate::spellings;
 
 /// Reads a command line: its command, its options, and values such as selectors and positions.
+#[inline]
 pub fn read_arguments(arguments: Vec<OsString>) -> Result<(), Failure> {
-    let catalog: Vec<_> = commands::ALL.iter().map(|entry| entry.declaration).collect();
+    let catalog: Vec<_> = commands::all().iter().map(|entry| entry.declaration).collect();
     let selection = spellings::select(&catalog, arguments)?;
     selection.check(&catalog)?;
     let matches = selection.parser(&catalog).no_binary_name(true).try_get_matches_from(&selection.rest)?;

@@ -18,11 +18,15 @@ use crate::{commands, complete, reference, spellings, terminal};
 
 /// Runs the command that the process's arguments name: one of `own`, which the binary defines, or one of this crate's.
 /// `metrics_page` renders the reference of the broker's metrics.
+#[inline]
 pub fn run(own: &[Entry], metrics_page: fn() -> String) -> ExitCode {
-    let entries = [own, commands::ALL].concat();
+    run_one_of(&[own, &commands::all()].concat(), metrics_page)
+}
+
+fn run_one_of(entries: &[Entry], metrics_page: fn() -> String) -> ExitCode {
     let catalog = entries.iter().map(|entry| entry.declaration).collect();
     let mut session = Session::new(ROOT, Options::default(), catalog, metrics_page);
-    let done = dispatch(&entries, std::env::args_os().skip(1).collect(), &mut session);
+    let done = dispatch(entries, std::env::args_os().skip(1).collect(), &mut session);
     let finished = session.finish(done.is_ok());
     match done.and(finished) {
         Ok(()) => ExitCode::SUCCESS,

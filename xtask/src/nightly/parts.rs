@@ -180,7 +180,8 @@ const LISTED: &[Part] = &[
     task("bench-compaction", "bench compaction", 45, "Disk use after a million commits").alone(),
     task("bench-metadata", "bench metadata", 45, "The cost of a million metadata changes").alone(),
     task("bench-scale", "bench scale", 45, "The cost of a unit of work at 100 times the usual size").alone(),
-    task("bench-builds", "bench builds", 120, "The waits for the builds and for ci, in a fresh clone").alone(),
+    task("bench-builds", "bench builds", 120, "The waits for the builds and for ci, in a fresh clone")
+        .alone(),
     task("bench-authorizer", "bench authorizer", 20, "A decision among 100,000 ACLs").alone(),
     task(
         "cluster-measured",
@@ -363,7 +364,7 @@ mod tests {
             assert!(part.is_quick || is_nightly("interop", &part.name), "{}", part.name);
         }
         for bench in crate::bench::Name::value_variants() {
-            // It does nothing.
+            // It writes a source file, and checks nothing.
             let is_apart = matches!(bench, crate::bench::Name::Layout);
             assert!(
                 is_apart || is_nightly("bench", bench.to_possible_value().unwrap().get_name()),

@@ -41,8 +41,16 @@ pub use traffic::saved::{SavedFormat, SavedRecord};
 
 use crate::entry::{Entry, entry, program};
 
-/// In the order of `--help`.
-pub(crate) const ALL: &[Entry] = &[
+/// All commands, in the order of `--help`.
+///
+/// An async function is compiled in the crate that makes it a `dyn Future`. A release build optimizes this crate, for the sake of
+/// [`TRAFFIC`], but not the binary. So this function and its callers are `#[inline]`, which leaves the other commands to the binary.
+#[inline]
+pub(crate) fn all() -> Vec<Entry> {
+    [ADMIN, TRAFFIC, OTHERS].concat()
+}
+
+const ADMIN: &[Entry] = &[
     entry::<txn::Advise>(),
     entry::<txn::WhoHolds>(),
     entry::<txn::Hanging>(),
@@ -106,12 +114,19 @@ pub(crate) const ALL: &[Entry] = &[
     entry::<log_dir::List>(),
     entry::<log_dir::Replicas>(),
     entry::<log_dir::Move>(),
+];
+
+/// The commands that handle every record. Unlike a constant, a static is compiled in its own crate.
+static TRAFFIC: &[Entry] = &[
     entry::<traffic::produce::Produce>(),
     entry::<traffic::consume::Consume>(),
     entry::<traffic::bench::Produce>(),
     entry::<traffic::bench::Txn>(),
     entry::<traffic::bench::Consume>(),
     entry::<traffic::bench::load::Load>(),
+];
+
+const OTHERS: &[Entry] = &[
     entry::<raw::Raw>(),
     entry::<top::Top>(),
     entry::<health::Health>(),

@@ -1,11 +1,11 @@
-use super::ALL;
+use super::all;
 use crate::grammar::Selection;
 use crate::output::fields;
 
 /// A misspelled or renamed field would be an empty column.
 #[test]
 fn every_column_is_a_field() {
-    for spec in ALL.iter().map(|entry| entry.declaration.spec) {
+    for spec in all().iter().map(|entry| entry.declaration.spec) {
         for table in spec.tables {
             let found = fields::follow(spec.shape.unwrap(), table.path);
             let (row, _) = found.unwrap_or_else(|| panic!("{}: {}", spec.path, table.path));
@@ -23,7 +23,7 @@ fn every_column_is_a_field() {
 /// Every command has an example, and accepts all of its own.
 #[test]
 fn every_example_parses() {
-    let catalog: Vec<_> = ALL.iter().map(|entry| entry.declaration).collect();
+    let catalog: Vec<_> = all().iter().map(|entry| entry.declaration).collect();
     for (index, declaration) in catalog.iter().enumerate() {
         assert!(!declaration.spec.examples.is_empty(), "{}", declaration.spec.path);
         for (_, line) in declaration.spec.examples {

@@ -141,7 +141,7 @@ fn sample(shape: &Shape, name: &str) -> Value {
 #[test]
 fn every_table_fits_the_screen() {
     const NAME: &str = "enrichment-KSTREAM-AGGREGATE-STATE-STORE-0000000003-repartition";
-    for spec in crate::commands::ALL.iter().map(|entry| entry.declaration.spec) {
+    for spec in crate::commands::all().iter().map(|entry| entry.declaration.spec) {
         let Some(view) = spec.shape.map(|shape| sample(shape, NAME)) else { continue };
         for format in [Format::Table, Format::Wide] {
             let piped = Renderer::new(spec, format, false).view(&view).unwrap();
