@@ -12,11 +12,13 @@ case "${CARGO_PKG_NAME#fencepost-} $* " in
   # Clippy is a compiler too, and lints on the way. Optimizing the tests takes longer than running them.
   *" --test "* | cli\ * | client\ * | console\ * | inspect\ * | testkit\ * | top\ *)
     exec clippy-driver "$@" -Copt-level=0 ;;
-  # The tests spend their time in these.
-  broker\ * | config\ * | coordinator\ * | engine\ * | group\ * | kit\ * | metadata\ * | model\ * | partition\ * | records\ * | \
+  # The tests spend their time in the broker and its libraries. The level "s" compiles faster than 1. Both levels call the instances of
+  # generic functions that a library has already compiled, so one unoptimized library would slow down all crates above it.
+  advice\ * | broker\ * | config\ * | coordinator\ * | dump\ * | engine\ * | events\ * | group\ * | history\ * | kit\ * | layout\ * | \
+    metadata\ * | model\ * | partition\ * | peers\ * | protocol\ * | re2\ * | records\ * | security\ * | share\ * | sim\ * | \
     storage\ * | transaction\ * | types\ *)
     case " $* " in
-      *" --crate-type lib "*) set -- "$@" -Copt-level=1 -Clto=off ;;
+      *" --crate-type lib "*) set -- "$@" -Copt-level=s -Clto=off ;;
     esac ;;
 esac
 "$@" || exit
