@@ -214,6 +214,10 @@ fn compact_json(value: &Value) -> String {
 
 /// JSON must escape only the control characters below U+0020, but terminals also obey those from U+007F.
 pub(crate) fn printable_json(json: &str) -> String {
+    // In UTF-8 each of these begins with one of two bytes. Looking for those is much faster than decoding every record.
+    if !json.as_bytes().contains(&0x7f) && !json.as_bytes().contains(&0xc2) {
+        return json.to_owned();
+    }
     let mut printable = String::with_capacity(json.len());
     for c in json.chars() {
         match c {

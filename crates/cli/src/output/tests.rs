@@ -171,3 +171,16 @@ fn messages_and_foreign_tables_are_wrapped() {
     );
     assert_eq!(wrap::fold("  0        1        -           x", 20), "  0        1\n        -\n        x");
 }
+
+/// Each control character is found alone, and its neighbours in UTF-8 stay.
+#[test]
+fn json_has_no_character_that_a_terminal_obeys() {
+    for code in 0x7e..=0xa1 {
+        let json = format!("\"a{}\"", char::from_u32(code).unwrap());
+        let escaped = format!("\"a\\u{code:04x}\"");
+        assert_eq!(
+            &super::printable_json(&json),
+            if (0x7f..=0x9f).contains(&code) { &escaped } else { &json }
+        );
+    }
+}
