@@ -1,9 +1,12 @@
 import java.time.Duration;
+import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Locale;
 import java.util.Map;
 import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.Future;
 import org.apache.kafka.clients.consumer.Consumer;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.apache.kafka.clients.consumer.ConsumerRecords;
@@ -11,6 +14,7 @@ import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.Producer;
 import org.apache.kafka.clients.producer.ProducerRecord;
+import org.apache.kafka.clients.producer.RecordMetadata;
 import org.apache.kafka.common.KafkaException;
 import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.errors.ApplicationRecoverableException;
@@ -78,19 +82,23 @@ public final class Shout {
             throws InterruptedException {
         producer.beginTransaction();
         try {
+            List<Future<RecordMetadata>> sends = new ArrayList<>();
             for (ConsumerRecord<String, String> record : batch) {
-                // If a send fails, the commit throws.
-                producer.send(new ProducerRecord<>("shouts", record.key(), transform(record.value())));
+                sends.add(producer.send(new ProducerRecord<>("shouts", record.key(), transform(record.value()))));
             }
             // Without this, the client can send the commit ahead of a record.
             producer.flush();
+            // Client 4.4.0 keeps offsets that it was given just as a send failed, and a later transaction waits for them forever.
+            for (Future<RecordMetadata> send : sends) {
+                send.get();
+            }
             // The group's metadata lets the broker refuse offsets of partitions that this consumer has lost.
             retry(() -> producer.sendOffsetsToTransaction(batch.nextOffsets(), consumer.groupMetadata()));
             retry(producer::commitTransaction);
         } catch (ApplicationRecoverableException | InvalidConfigurationException fatal) {
             // The producer is fenced, or lacks a right. It cannot even abort.
             throw fatal;
-        } catch (KafkaException abortable) {
+        } catch (KafkaException | ExecutionException abortable) {
             System.err.println("aborting: " + abortable);
             retry(producer::abortTransaction);
             // An abort does not move the consumer back.
