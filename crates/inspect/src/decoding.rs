@@ -1,5 +1,7 @@
 //! Finds the schema that a key or value names, and decodes it with that. `fencepost-schemas` has the registry's client
 //! and the formats, so that users of this crate need not build them.
+//!
+//! A release build does not optimize this crate. What runs for every record is `#[inline]`, and so is compiled with `consume`.
 
 mod frame;
 mod mirror;
@@ -80,6 +82,7 @@ pub struct Reading {
 
 impl Reading {
     /// One without a warning.
+    #[inline]
     pub fn new(json: String, type_name: Option<String>) -> Self {
         Self { json, plain_json: None, type_name, warning: None }
     }
@@ -216,12 +219,20 @@ impl Decoder {
         self.outage.as_deref()
     }
 
+    /// Whether it decodes no record, and warns of none.
+    #[doc(hidden)]
+    #[inline]
+    pub fn is_idle(&self) -> bool {
+        self.mirror.is_none() && !self.expects_schemas && self.schemas.iter().all(BTreeMap::is_empty)
+    }
+
     /// The decoded key and value. Each is `None` if it names no schema.
     pub fn decode(&self, record: &Record) -> [Option<Decoded>; 2] {
         self.read(record).map(|part| part.decoded)
     }
 
     /// The same, with their types and warnings.
+    #[inline]
     pub fn read(&self, record: &Record) -> [Part; 2] {
         if let Some(format) = self.mirror
             && let Some(read) = format.read(record)
@@ -234,6 +245,7 @@ impl Decoder {
         std::array::from_fn(|at| self.part(record, at))
     }
 
+    #[inline]
     fn part(&self, record: &Record, at: usize) -> Part {
         let unframed = || {
             let bytes = [&record.key, &record.value][at].as_ref().filter(|_| self.expects_schemas)?;
@@ -265,6 +277,7 @@ impl Decoder {
         Part::new(frame.id.to_string(), reading)
     }
 
+    #[inline]
     fn reading(&self, at: usize, frame: &Frame) -> Result<Reading, String> {
         let too_many = || format!("the records around it name more than {SCHEMAS_MAX} schemas");
         let schema = self.schemas[at].get(&frame.id).ok_or_else(too_many)?.clone()?;
@@ -314,6 +327,7 @@ impl Decoder {
 }
 
 impl Part {
+    #[inline]
     fn new(schema_id: String, reading: Result<Reading, String>) -> Self {
         let decoded = |json, error| Some(Decoded { schema_id, json, error });
         match reading {

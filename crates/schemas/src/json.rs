@@ -30,7 +30,7 @@ impl Json {
 }
 
 pub(crate) fn write(value: &impl Serialize) -> Result<String, String> {
-    let mut text = Limited(Vec::new());
+    let mut text = Limited(Vec::with_capacity(128));
     serde_json::to_writer(&mut text, value).map_err(|error| error.to_string())?;
     String::from_utf8(text.0).map_err(|error| error.to_string())
 }
@@ -56,11 +56,15 @@ struct Limited(Vec<u8>);
 
 impl io::Write for Limited {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.write_all(bytes).map(|()| bytes.len())
+    }
+
+    fn write_all(&mut self, bytes: &[u8]) -> io::Result<()> {
         if self.0.len() + bytes.len() > JSON_BYTES_MAX {
-            Err(io::Error::other(too_long()))
-        } else {
-            self.0.write(bytes)
+            return Err(io::Error::other(too_long()));
         }
+        self.0.extend_from_slice(bytes);
+        Ok(())
     }
 
     fn flush(&mut self) -> io::Result<()> {

@@ -55,6 +55,7 @@ impl Printer {
 
     pub(crate) fn set_tables(&mut self, tables: &'static [Table]) {
         self.text.spec.tables = tables;
+        self.text.csv_columns = None;
     }
 
     pub(crate) fn widen(&mut self) {
@@ -144,12 +145,13 @@ struct Renderer {
     layout: Layout,
     is_first: bool,
     is_streaming: bool,
+    csv_columns: Option<Vec<String>>,
 }
 
 impl Renderer {
     fn new(spec: Spec, format: Format, has_color: bool) -> Self {
         let layout = Layout::new(format == Format::Wide, has_color);
-        Self { spec, format, layout, is_first: true, is_streaming: false }
+        Self { spec, format, layout, is_first: true, is_streaming: false, csv_columns: None }
     }
 
     /// A parsed value is many times as large as its text, so only a table has all elements of a list parsed at once.
@@ -174,7 +176,7 @@ impl Renderer {
             Format::Table | Format::Wide => format!("\n{}", self.layout.view(&self.spec, view)),
             Format::Json | Format::Yaml => self.enveloped(view, is_first)?,
             Format::Ndjson => rows.into_iter().map(|row| compact_json(row) + "\n").collect(),
-            Format::Csv => csv(&fields::leaves(row), &rows, is_first)?,
+            Format::Csv => csv(self.csv_columns.get_or_insert_with(|| fields::leaves(row)), &rows, is_first)?,
         })
     }
 
@@ -229,7 +231,8 @@ pub(crate) fn printable_json(json: &str) -> String {
 }
 
 fn csv(columns: &[String], rows: &[&Value], has_header: bool) -> io::Result<String> {
-    let mut writer = csv::Writer::from_writer(Vec::new());
+    // A stream gets a writer for each row, and clearing the default buffer would take longer than the row.
+    let mut writer = csv::WriterBuilder::new().buffer_capacity(256).from_writer(Vec::new());
     if has_header {
         writer.write_record(columns)?;
     }

@@ -272,6 +272,9 @@ impl<'a> Printer<'a> {
         if let Some(read) = self.read_mirror(partition, it) {
             return if self.has_formatter_lines { [None, Some(read.line)] } else { read.json.map(Some) };
         }
+        if decoder.is_idle() && self.numbers.iter().all(Option::is_none) {
+            return [None, None];
+        }
         let mut by_schema = decoder.read(&it.record);
         std::array::from_fn(|at| {
             let bytes = [&it.record.key, &it.record.value][at].as_deref()?;
