@@ -85,14 +85,12 @@ impl ConfigView<'_> {
             ConfigSource::StaticBroker,
             ConfigSource::Default,
         ];
+        let keys: Vec<_> = synonyms.iter().map(|synonym| (known(synonym.name), synonym.factor)).collect();
         let mut chain = Vec::new();
         for source in SOURCES {
-            for synonym in synonyms {
-                let key = Scope::Broker
-                    .find(synonym.name)
-                    .unwrap_or_else(|| panic!("the synonym {} is not a broker key", synonym.name));
+            for &(key, factor) in &keys {
                 if let Some(value) = self.at(source, key) {
-                    chain.push(SourcedValue { name: key.name, value, factor: synonym.factor, source });
+                    chain.push(SourcedValue { name: key.name, value, factor, source });
                 }
             }
         }
