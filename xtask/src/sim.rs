@@ -38,6 +38,9 @@ pub struct Sim {
     /// Run each of these seeds once. The second run only shows that the first can be repeated.
     #[arg(long)]
     once: bool,
+    /// Run the saved seeds once, and only the others twice.
+    #[arg(long)]
+    saved_once: bool,
     /// With --seed: print what happens, line by line.
     #[arg(long)]
     trace: bool,
@@ -65,9 +68,9 @@ pub struct Sim {
 }
 
 impl Sim {
-    /// The first seeds of every scenario, and all saved ones.
+    /// The first seeds of every scenario, and all saved ones. Those are the longest, and the others show that a run can be repeated.
     pub fn first(seeds: u64) -> Self {
-        Sim { seeds, ..Sim::default() }
+        Sim { seeds, saved_once: true, ..Sim::default() }
     }
 }
 
@@ -98,6 +101,7 @@ pub fn run(options: &Sim) -> Result<Summary> {
     command.args(values.into_iter().filter_map(|(name, value)| Some(format!("--{name}={}", value?))));
     let flags = [
         ("--once", options.once),
+        ("--saved-once", options.saved_once),
         ("--trace", options.trace),
         ("--story", options.story),
         ("--marks", options.marks),

@@ -38,6 +38,9 @@ struct Options {
     /// Run each of these seeds once. The second run only shows that the first can be repeated.
     #[arg(long)]
     once: bool,
+    /// Run the saved seeds once, and only the others twice.
+    #[arg(long)]
+    saved_once: bool,
     /// With --seed: print what happens, line by line, and what the engine logs.
     #[arg(long)]
     trace: bool,
@@ -115,10 +118,12 @@ fn run(options: &Options) -> Result<ExitCode, String> {
         .iter()
         .flat_map(|&scenario| seeds.clone().step_by(step(scenario)).map(move |seed| Run { scenario, seed }));
     let saved = runner::saved(Path::new(SAVED))?;
-    let runs: Vec<Run> =
-        consecutive.chain(saved.into_iter().filter(|run| scenarios.contains(&run.scenario))).collect();
+    let saved = saved.into_iter().filter(|run| scenarios.contains(&run.scenario));
+    let saved_passes = if options.saved_once { Run::passes_once } else { passes };
+    let runs: Vec<_> =
+        consecutive.map(|run| (run, passes)).chain(saved.map(|run| (run, saved_passes))).collect();
     RUNS.store(runs.len(), Ordering::Relaxed);
-    play_all(&runs, passes);
+    play_all(&runs);
     Ok(summarise(options))
 }
 
@@ -159,10 +164,10 @@ fn write_history(options: &Options) -> Result<(), String> {
     std::fs::write(path, lines).map_err(|error| format!("{}: {error}", path.display()))
 }
 
-fn play_all(runs: &[Run], passes: fn(Run) -> bool) {
+fn play_all(runs: &[(Run, fn(Run) -> bool)]) {
     let next = AtomicUsize::new(0);
     on_each_core(&|| {
-        while let Some(run) = runs.get(next.fetch_add(1, Ordering::Relaxed)) {
+        while let Some((run, passes)) = runs.get(next.fetch_add(1, Ordering::Relaxed)) {
             count(passes(*run));
         }
     });

@@ -4,12 +4,16 @@
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use fencepost_kit::{Producer, World};
 use fencepost_protocol::encode_request;
 use fencepost_security::Principal;
 use fencepost_security::acl::{Acl, Acls, Authorizer, Operation, Requester, ResourceType};
 use fencepost_types::Uuid;
+
+/// Off until a test asks for a count. This program is not optimized, so counting would slow down all its other tests by a fifth.
+static IS_COUNTING: AtomicBool = AtomicBool::new(false);
 
 thread_local! {
     static ALLOCATIONS: Cell<usize> = const { Cell::new(0) };
@@ -20,6 +24,7 @@ thread_local! {
 
 /// Resets this thread's peak and returns its currently allocated bytes.
 pub fn start_peak() -> isize {
+    IS_COUNTING.store(true, Ordering::Relaxed);
     PEAK.set(HELD.get());
     HELD.get()
 }
@@ -31,6 +36,7 @@ pub fn peak_since(before: isize) -> usize {
 
 /// How many allocations this thread makes in `act`.
 pub fn allocations_in(act: impl FnOnce()) -> usize {
+    IS_COUNTING.store(true, Ordering::Relaxed);
     let before = ALLOCATIONS.get();
     act();
     ALLOCATIONS.get() - before
@@ -49,15 +55,19 @@ struct Counting;
 // SAFETY: every call goes to the system's allocator unchanged.
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        // `try_with`, because a thread also allocates while it exits.
-        let _ = ALLOCATIONS.try_with(|count| count.set(count.get() + 1));
-        hold(layout.size() as isize);
+        if IS_COUNTING.load(Ordering::Relaxed) {
+            // `try_with`, because a thread also allocates while it exits.
+            let _ = ALLOCATIONS.try_with(|count| count.set(count.get() + 1));
+            hold(layout.size() as isize);
+        }
         // SAFETY: the caller upholds the same contract for this call.
         unsafe { System.alloc(layout) }
     }
 
     unsafe fn dealloc(&self, at: *mut u8, layout: Layout) {
-        hold(-(layout.size() as isize));
+        if IS_COUNTING.load(Ordering::Relaxed) {
+            hold(-(layout.size() as isize));
+        }
         // SAFETY: the caller upholds the same contract for this call.
         unsafe { System.dealloc(at, layout) }
     }
@@ -79,10 +89,9 @@ fn allocations_of_a_batch(settings: &[(&str, &str)]) -> usize {
     let counts = (0..BATCHES).map(|number| {
         let request = producer.produce_request("t", 0, &["v"]);
         let frame = encode_request(number as i32, Some("test"), PRODUCE, &request).into_bytes();
-        let before = ALLOCATIONS.get();
-        let outcome = producer.client.send_frame(frame);
-        let count = ALLOCATIONS.get() - before;
-        assert!(outcome.get().is_none(), "it waits for the sync");
+        let mut outcome = None;
+        let count = allocations_in(|| outcome = Some(producer.client.send_frame(frame)));
+        assert!(outcome.unwrap().get().is_none(), "it waits for the sync");
         count
     });
     counts.min().unwrap()
