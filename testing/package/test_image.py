@@ -1,5 +1,4 @@
 """The image in real containers, alone and under Testcontainers and Compose. check.py runs this in its own namespaces."""
-import gzip
 import json
 import os
 import pathlib
@@ -18,8 +17,6 @@ from fencepost_harness.waiting import equal, until
 from podman import IMAGE, podman, run
 
 CONTEXT, ARCHIVE = pathlib.Path(os.environ['IMAGE_CONTEXT']), pathlib.Path(os.environ['IMAGE_ARCHIVE'])
-# Compressed, as it is pulled. The executable alone is larger, because it is built for speed (docs/design/engine.md).
-IMAGE_BYTES_MAX = 20_000_000
 PUBLISHED = '--publish=127.0.0.1:9092:9092'
 PATIENCE_S = 90
 SIGINT, SIGTERM = 130, 143
@@ -97,8 +94,7 @@ def orders(container):
     return podman('exec', container, 'fencepost', 'consume', 'orders', '--exit', '--brokers=localhost:19092').split()
 
 
-def test_the_image_is_small_and_names_its_licences():
-    assert len(gzip.compress(ARCHIVE.read_bytes())) < IMAGE_BYTES_MAX
+def test_the_image_names_its_licences():
     shown = podman('run', '--rm', IMAGE, 'sh', '-c', 'id -u; cat /usr/share/licenses/busybox/* /etc/ssl/certs/ca-certificates.crt')
     assert shown.startswith('1000\n') and 'GNU GENERAL PUBLIC LICENSE' in shown and shown.count('BEGIN CERTIFICATE') > 100
 

@@ -28,10 +28,6 @@ pub(super) fn flags() -> Result<Vec<String>> {
         "-Clink-arg=-Wl,-z,keep-text-section-prefix".to_owned(),
         // A function that has changed since is compiled without its counts.
         "-Cllvm-args=-no-pgo-warn-mismatch".to_owned(),
-        // Half of the default keeps the image within its size. Hot calls and `#[inline]` have thresholds of their own.
-        "-Cllvm-args=-inline-threshold=125".to_owned(),
-        // This is the default, which the flag above would turn off.
-        "-Cllvm-args=-inlinecold-threshold=45".to_owned(),
     ])
 }
 
