@@ -90,15 +90,17 @@ pub fn shipped() -> Result<PathBuf> {
         return optimized("dist", "fencepost");
     }
     let _building = workspace::lock("dist")?;
-    let binary = strip("objcopy", &compile(&pgo::flags()?)?, "dist")?;
+    let text_order = format!("-Clink-arg=-T{}", workspace::root().join(TEXT_ORDER).display());
+    let binary = strip("objcopy", &compile(&pgo::flags()?, &[&text_order])?, "dist")?;
     if !pgo::is_applied(&ElfFile64::parse(&*fs::read(&binary)?)?) {
         println!("dist: {}", pgo::STALE);
     }
     Ok(binary)
 }
 
-/// Selects only the broker's package, so that no feature for tests is shipped.
-fn compile(more_flags: &[String]) -> Result<PathBuf> {
+/// Selects only the broker's package, so that no feature for tests is shipped. `lld_flags` apply to the binary alone, and only
+/// where lld links it.
+fn compile(more_flags: &[String], lld_flags: &[&str]) -> Result<PathBuf> {
     let host = host()?;
     let mut flags: Vec<&str> = linux_flags(&host);
     flags.extend(more_flags.iter().map(String::as_str));
@@ -106,7 +108,7 @@ fn compile(more_flags: &[String]) -> Result<PathBuf> {
     command.args(["rustc", "--locked", "--profile", "dist", "--target", &host]);
     command.args(["--package", "fencepost", "--bin", "fencepost"]);
     if host == LINKED_BY_LLD {
-        command.arg("--").arg(format!("-Clink-arg=-T{}", workspace::root().join(TEXT_ORDER).display()));
+        command.arg("--").args(lld_flags);
     }
     command.env("CARGO_ENCODED_RUSTFLAGS", flags.join("\x1f"));
     ensure!(command.status()?.success(), "the build failed; its linker needs the static C library (libc.a)");

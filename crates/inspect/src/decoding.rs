@@ -1,7 +1,5 @@
 //! Finds the schema that a key or value names, and decodes it with that. `fencepost-schemas` has the registry's client
 //! and the formats, so that users of this crate need not build them.
-//!
-//! A release build does not optimize this crate. What runs for every record is `#[inline]`, and so is compiled with `consume`.
 
 mod frame;
 mod mirror;
@@ -82,7 +80,6 @@ pub struct Reading {
 
 impl Reading {
     /// One without a warning.
-    #[inline]
     pub fn new(json: String, type_name: Option<String>) -> Self {
         Self { json, plain_json: None, type_name, warning: None }
     }
@@ -221,7 +218,6 @@ impl Decoder {
 
     /// Whether it decodes no record, and warns of none.
     #[doc(hidden)]
-    #[inline]
     pub fn is_idle(&self) -> bool {
         self.mirror.is_none() && !self.expects_schemas && self.schemas.iter().all(BTreeMap::is_empty)
     }
@@ -232,7 +228,6 @@ impl Decoder {
     }
 
     /// The same, with their types and warnings.
-    #[inline]
     pub fn read(&self, record: &Record) -> [Part; 2] {
         if let Some(format) = self.mirror
             && let Some(read) = format.read(record)
@@ -245,7 +240,6 @@ impl Decoder {
         std::array::from_fn(|at| self.part(record, at))
     }
 
-    #[inline]
     fn part(&self, record: &Record, at: usize) -> Part {
         let unframed = || {
             let bytes = [&record.key, &record.value][at].as_ref().filter(|_| self.expects_schemas)?;
@@ -277,7 +271,6 @@ impl Decoder {
         Part::new(frame.id.to_string(), reading)
     }
 
-    #[inline]
     fn reading(&self, at: usize, frame: &Frame) -> Result<Reading, String> {
         let too_many = || format!("the records around it name more than {SCHEMAS_MAX} schemas");
         let schema = self.schemas[at].get(&frame.id).ok_or_else(too_many)?.clone()?;
@@ -327,7 +320,6 @@ impl Decoder {
 }
 
 impl Part {
-    #[inline]
     fn new(schema_id: String, reading: Result<Reading, String>) -> Self {
         let decoded = |json, error| Some(Decoded { schema_id, json, error });
         match reading {

@@ -56,8 +56,6 @@ pub fn size(bytes: i64) -> String {
 }
 
 /// Replaces the characters that would move the cursor, reorder the line or be invisible with Rust's escapes.
-// `consume` calls it for every record, and a release build does not optimize this crate.
-#[inline]
 pub fn escape(text: &str) -> Cow<'_, str> {
     if !text.contains(is_unprintable) {
         return Cow::Borrowed(text);
@@ -94,7 +92,6 @@ pub fn shell_quote(word: &str) -> String {
     quoted + "'"
 }
 
-#[inline]
 fn is_unprintable(c: char) -> bool {
     c.is_control()
         || matches!(c, '\u{61c}' | '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{2069}' | '\u{feff}')

@@ -14,6 +14,9 @@ use crate::{interop, prerequisites, process, tools, workspace};
 const PROFILE: &str = "xtask/fencepost.profdata.gz";
 pub(super) const STALE: &str =
     "the profile does not fit this build, which makes it slower; `cargo xtask dist --pgo` renews it";
+/// The counters are placed before LTO, so the instrumented build does without that longest step. The linker only generates the code.
+/// A Cargo profile without LTO would change the symbols.
+const WITHOUT_LTO: [&str; 3] = ["-Clto=off", "-Clinker-plugin-lto", "-Clink-arg=-Wl,--lto-O0"];
 const TRAINING_MAX: Duration = Duration::from_mins(20);
 
 /// The compiler's flags that apply the profile.
@@ -34,7 +37,7 @@ pub(super) fn flags() -> Result<Vec<String>> {
 /// Runs an instrumented build under `testing/bench/fencepost_bench/training.py`, and replaces the profile.
 pub(super) fn renew() -> Result<()> {
     let profdata = profdata()?;
-    let raw = train(&compile(&["-Cprofile-generate".to_owned()])?)?;
+    let raw = train(&compile(&["-Cprofile-generate", "-Cdebuginfo=0"].map(String::from), &WITHOUT_LTO)?)?;
     let merged = raw.with_extension("profdata");
     // A sparse profile leaves out the functions that did not run. They would otherwise be optimized for size.
     tools::run(tools::command(profdata).args(["merge", "--sparse", "-o"]).arg(&merged).arg(raw))?;

@@ -23,7 +23,6 @@ pub(super) struct Frame {
 
 impl Frame {
     /// The key is part 0, and the value part 1.
-    #[inline]
     pub(super) fn of(record: &Record, at: usize) -> Option<Self> {
         let bytes = [&record.key, &record.value][at].as_ref()?;
         let header = record.headers.iter().filter(|it| it.key == CONFLUENT_HEADERS[at]).last();
@@ -35,14 +34,12 @@ impl Frame {
     }
 
     /// Serializers put a GUID only into a header, and much other data begins with the byte 1.
-    #[inline]
     fn of_prefix(bytes: &Bytes) -> Option<Self> {
         let (id, rest) = number(bytes).or_else(|| long(bytes))?;
         Some(Self { id, bytes: [Bytes::new(), bytes.slice_ref(rest)], hints: None })
     }
 
     /// The last header of each kind counts, because a serializer adds its own to those that the record came with.
-    #[inline]
     fn of_apicurio(record: &Record, at: usize, bytes: &Bytes) -> Option<Self> {
         let mut id = None;
         let mut class = None;
@@ -67,14 +64,12 @@ impl Frame {
 
     /// The frame that applies if Apicurio's headers are stale. A stream processor copies them from its input, even if
     /// its own serializer writes the id into the value.
-    #[inline]
     pub(super) fn without_headers(&self) -> Option<Self> {
         self.hints.as_ref().and_then(|_| Self::of_prefix(&self.bytes[1]))
     }
 }
 
 /// Ids begin at 1, so a small number in eight bytes is none.
-#[inline]
 fn number(bytes: &[u8]) -> Option<(SchemaId, &[u8])> {
     let (id, rest) = bytes.strip_prefix(&[0])?.split_first_chunk()?;
     let id = i32::from_be_bytes(*id);

@@ -32,7 +32,6 @@ pub struct MirrorRecord {
 
 impl MirrorFormat {
     /// The layout that a topic's name suggests, with any `replication.policy.separator`.
-    #[inline]
     pub fn of_topic(topic: &str) -> Option<Self> {
         match topic.strip_suffix("internal") {
             Some(rest) if rest.contains("mm2-offset-syncs") => Some(Self::OffsetSync),
