@@ -22,6 +22,10 @@ impl<'a> Printable<'a> {
 
 impl Write for Printable<'_> {
     fn write_str(&mut self, mut text: &str) -> fmt::Result {
+        // In UTF-8, every control character begins with one of these bytes. Looking for them is faster than decoding the text.
+        if !text.bytes().any(|byte| matches!(byte, ..0x20 | 0x7f | 0xc2)) {
+            return self.out.write_str(text);
+        }
         while let Some((at, c)) = text.char_indices().find(|(_, c)| c.is_control() && *c != '\n') {
             self.out.write_str(&text[..at])?;
             (self.escape)(self.out, c)?;

@@ -101,10 +101,10 @@ impl LineFormat {
 impl Parts<'_> {
     /// Whether key and value are UTF-8 without the control characters that no text has.
     pub(super) fn is_text(&self) -> bool {
-        let is_binary = |byte: &u8| matches!(byte, 0..=0x08 | 0x0e..=0x1a);
-        [self.key, self.value]
-            .iter()
-            .flatten()
-            .all(|part| !part.iter().any(is_binary) && str::from_utf8(part).is_ok())
+        // Without the early exit of `any`, the compiler tests many bytes at once.
+        let is_binary = |part: &[u8]| {
+            part.iter().fold(false, |found, byte| found | matches!(byte, 0..=0x08 | 0x0e..=0x1a))
+        };
+        [self.key, self.value].iter().flatten().all(|part| !is_binary(part) && str::from_utf8(part).is_ok())
     }
 }
