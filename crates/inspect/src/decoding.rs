@@ -219,7 +219,11 @@ impl Decoder {
     /// Whether it decodes no record, and warns of none.
     #[doc(hidden)]
     pub fn is_idle(&self) -> bool {
-        self.mirror.is_none() && !self.expects_schemas && self.schemas.iter().all(BTreeMap::is_empty)
+        self.mirror.is_none() && self.ignores_schemas()
+    }
+
+    fn ignores_schemas(&self) -> bool {
+        !self.expects_schemas && self.schemas.iter().all(BTreeMap::is_empty)
     }
 
     /// The decoded key and value. Each is `None` if it names no schema.
@@ -234,7 +238,7 @@ impl Decoder {
         {
             return read.json.map(|json| Part::new(format.name().to_owned(), Ok(Reading::new(json, None))));
         }
-        if !self.expects_schemas && self.schemas.iter().all(BTreeMap::is_empty) {
+        if self.ignores_schemas() {
             return Default::default();
         }
         std::array::from_fn(|at| self.part(record, at))

@@ -34,3 +34,19 @@ impl Write for Printable<'_> {
         self.out.write_str(text)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    // Each character is written alone, so that no other one leads it past the test of single bytes.
+    #[test]
+    fn every_control_character_is_escaped_and_no_other() {
+        for c in '\0'..='\u{17f}' {
+            let mut out = String::new();
+            Printable::json(&mut out).write_str(&format!("a{c}b")).unwrap();
+            let is_escaped = c.is_control() && c != '\n';
+            assert_eq!(out, if is_escaped { format!("a\\u{:04X}b", u32::from(c)) } else { format!("a{c}b") });
+        }
+    }
+}

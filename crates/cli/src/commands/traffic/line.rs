@@ -108,3 +108,31 @@ impl Parts<'_> {
         [self.key, self.value].iter().flatten().all(|part| !is_binary(part) && str::from_utf8(part).is_ok())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    // The scan takes many bytes at once, so the byte is tried at each place of a long key and value.
+    #[test]
+    fn one_binary_byte_anywhere_makes_a_line_binary() {
+        for (byte, is_text) in
+            [(0, false), (8, false), (9, true), (13, true), (26, false), (27, true), (255, false)]
+        {
+            for at in 0..100 {
+                let mut part = [b'a'; 100];
+                part[at] = byte;
+                assert_eq!(
+                    Parts { key: Some(&part), ..Parts::default() }.is_text(),
+                    is_text,
+                    "{byte} at {at}"
+                );
+                assert_eq!(
+                    Parts { value: Some(&part), ..Parts::default() }.is_text(),
+                    is_text,
+                    "{byte} at {at}"
+                );
+            }
+        }
+    }
+}
