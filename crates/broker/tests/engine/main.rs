@@ -37,6 +37,7 @@ mod partition_markers;
 mod pinned_frames;
 mod produce;
 mod producer_budget;
+mod refused_batches;
 mod response_size;
 mod restart;
 mod retries;
