@@ -57,6 +57,16 @@ pub const NO_SILENT_REVERSAL: Claim = always("no outcome is reversed in silence"
     })
 });
 
+/// A leader's own marker commits only what its producer has asked to commit.
+pub const NO_GUESSED_COMMIT: Claim = always("no leader guesses a commit", |_, world| {
+    world.partitions.iter().all(|it| it.settled & it.visible & !world.commits_asked == 0)
+});
+
+/// A leader's own marker aborts no record of a confirmed commit.
+pub const NO_GUESSED_ABORT: Claim = always("no leader guesses an abort", |_, world| {
+    world.partitions.iter().all(|it| it.settled & it.skipped() & world.commits_confirmed == 0)
+});
+
 /// Leaders can prove the outcome of all records that have missed their marker.
 pub const NOTHING_IS_IN_DOUBT: Claim =
     always("nothing is in doubt", |_, world| world.partitions.iter().all(|it| it.in_doubt == 0));

@@ -18,7 +18,7 @@ use fencepost_types::{
 
 use crate::disk::Write;
 use crate::message::{Call, Identity, Marker, Message, Output, Sender, Verification};
-use crate::scenario::{Fault, Rule, Scenario};
+use crate::scenario::{Rule, Scenario};
 use crate::world::{Sight, Turn};
 
 const TIMEOUT_MS: i32 = 60_000;
@@ -39,7 +39,7 @@ pub(crate) struct Coordinator {
     next_producer_id: ProducerId,
     /// The keys and values of the newest acknowledged record and of all later ones.
     log: Vec<(Option<Bytes>, Option<Bytes>)>,
-    /// Whether the log also has the earlier ones. They tell states apart, so only a model that drops markers keeps them.
+    /// Whether the log also has the earlier ones.
     keeps_history: bool,
     log_end_offset: Offset,
     pub(crate) unacknowledged: usize,
@@ -62,7 +62,7 @@ impl Coordinator {
             epoch: CoordinatorEpoch(0),
             next_producer_id: ProducerId(index as i64 * PRODUCER_ID_BLOCK + 1),
             log: Vec::new(),
-            keeps_history: scenario.faults.contains(&Fault::DropMarker),
+            keeps_history: scenario.keeps_history(),
             log_end_offset: Offset(0),
             unacknowledged: 0,
             held: Vec::new(),
@@ -72,6 +72,10 @@ impl Coordinator {
 
     pub(crate) fn txn(&self) -> Option<&TxnMetadata> {
         self.shard.get(&ID)
+    }
+
+    pub(crate) fn log_length(&self) -> usize {
+        self.log.len()
     }
 
     pub(crate) fn is_ongoing(&self) -> bool {
@@ -391,7 +395,7 @@ impl Turn<'_> {
         let unanswered = std::mem::take(&mut coordinator.held);
         coordinator.log.truncate(coordinator.log.len() - lost);
         coordinator.log_end_offset = coordinator.log_end_offset.plus(-(lost as i64));
-        coordinator.unacknowledged -= lost;
+        coordinator.unacknowledged = coordinator.unacknowledged.saturating_sub(lost);
         coordinator.epoch.0 += 1;
         coordinator.arrivals = Arrivals::default();
         coordinator.load();

@@ -7,8 +7,10 @@ use fencepost_partition::{
     AbortedTxn, AppendOrigin, BatchContent, BatchFacts, ProducerStates, Staged, VerificationGuard,
     collect_aborted,
 };
-use fencepost_transaction::{HistorySearch, OpenRecords, is_later_marker, proven_outcome};
-use fencepost_types::{ErrorCode, Millis, Offset, ProducerEpoch, ProducerId, Sequence};
+use fencepost_transaction::{
+    History, HistorySearch, MarkerSearch, OpenRecords, is_later_marker, proven_outcome,
+};
+use fencepost_types::{ErrorCode, Millis, Offset, ProducerEpoch, ProducerId, Sequence, TransactionResult};
 
 use crate::coordinator::topic_partition;
 use crate::disk::Write;
@@ -27,6 +29,10 @@ pub(crate) struct Partition {
     pub(crate) visible: u64,
     /// The set of records whose outcome the leader has reported as unproven.
     pub(crate) in_doubt: u64,
+    /// The set of records that a marker of the leader itself has ended.
+    pub(crate) settled: u64,
+    /// Every batch, with its result if it is a marker. It is empty unless the scenario keeps its history.
+    batches: Vec<(Identity, Option<TransactionResult>)>,
 }
 
 impl Partition {
@@ -62,6 +68,16 @@ impl Partition {
             identity.producer_id == producer_id && first.is_some_and(|first| *offset >= first)
         });
         open.map(|(_, identity, record)| (identity.epoch, *record))
+    }
+
+    /// Completes `history` from the batches before the open records.
+    fn look_back(&self, history: History, producer_id: ProducerId, epoch: ProducerEpoch) -> Option<History> {
+        let first = self.states.producer(producer_id)?.current_txn_first_offset?;
+        let mut search = MarkerSearch::new(history, producer_id, epoch)?;
+        for (offset, (identity, marker)) in (0..first.0).map(Offset).zip(&self.batches) {
+            search.read(offset..offset.next(), (identity.producer_id, identity.epoch), *marker);
+        }
+        Some(search.history(first))
     }
 
     pub(crate) fn has_duplicate(&self) -> bool {
@@ -180,20 +196,19 @@ impl Turn<'_> {
         let Some((first_epoch, record)) = partition.open_records(producer_id).next() else { return };
         let epochs = first_epoch..=entry.producer_epoch;
         let coordinator = &self.world.coordinators[self.scenario.producers[record.producer].transactional_id];
+        let history =
+            coordinator.search(HistorySearch::new(producer_id, topic_partition(index), epochs.clone()));
+        let completed = partition.look_back(history, producer_id, first_epoch);
         let open = OpenRecords {
             producer_id,
-            history: Some(coordinator.search(HistorySearch::new(
-                producer_id,
-                topic_partition(index),
-                epochs.clone(),
-            ))),
+            history: Some(completed.filter(|_| first_epoch == entry.producer_epoch).unwrap_or(history)),
             epochs,
             last_timestamp: Millis(0),
             may_lack_marker: true,
             written_during: None,
         };
+        let records = partition.open_records(producer_id).fold(0, |set, (_, record)| set | record.bit());
         let Some(result) = proven_outcome(&open, self.scenario.has(Rule::Verification)) else {
-            let records = partition.open_records(producer_id).fold(0, |set, (_, record)| set | record.bit());
             self.world.partitions[index].edit().in_doubt |= records;
             return self.tell(|| "it reports the open records as in doubt".into());
         };
@@ -204,6 +219,7 @@ impl Turn<'_> {
         let verification = partition.states.verification(producer_id).cloned();
         self.tell(|| format!("it first writes the lost {} marker", verb(result)));
         self.append(index, &facts, None);
+        self.world.partitions[index].edit().settled |= records;
         if let Some(entry) = verification {
             self.world.partitions[index].edit().states.resume_verification(producer_id, entry);
         }
@@ -215,6 +231,11 @@ impl Turn<'_> {
         let partition = self.world.partitions[index].edit();
         let identity = Identity { producer_id: facts.producer_id, epoch: facts.producer_epoch };
         partition.records.extend(record.map(|record| (facts.base_offset, identity, record)));
+        if self.scenario.keeps_history() {
+            let marker =
+                if let BatchContent::Marker(marker) = facts.content { Some(marker.result) } else { None };
+            partition.batches.push((identity, marker));
+        }
         partition.append(facts);
         self.write(Write::Batch(index, before));
     }

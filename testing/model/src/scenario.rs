@@ -72,6 +72,8 @@ pub enum Fault {
     DropMarker,
     /// A coordinator's log loses all acknowledged records but the newest.
     Compaction,
+    /// A coordinator's log loses its end, acknowledged or not, as in an unclean election.
+    LoseLogEnd,
 }
 
 /// A protection that can be switched off, to show that the models notice its absence.
@@ -108,6 +110,12 @@ pub enum Rule {
 impl Scenario {
     pub(crate) fn has(&self, rule: Rule) -> bool {
         self.without != Some(rule)
+    }
+
+    /// Whether records can miss their marker, so that a leader reads old parts of the logs. These tell states apart, so no other
+    /// model keeps them.
+    pub(crate) fn keeps_history(&self) -> bool {
+        self.faults.iter().any(|fault| matches!(fault, Fault::DropMarker | Fault::LoseLogEnd))
     }
 
     /// The producer that takes over the transactional id of `producer`.

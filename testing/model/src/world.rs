@@ -146,6 +146,11 @@ impl World {
             Fault::Timeout => steps.extend(indexes(&self.coordinators, |it| it.is_ongoing()).map(strike)),
             Fault::Leaderless => steps.extend(indexes(&self.partitions, |it| !it.is_leaderless).map(strike)),
             Fault::PowerCut => steps.extend(self.disk.power_cuts(scenario)),
+            Fault::LoseLogEnd => {
+                for (index, coordinator) in self.coordinators.iter().enumerate() {
+                    steps.extend((1..coordinator.log_length()).map(|lost| Step::FailOver(index, lost)));
+                }
+            }
             Fault::Failover => {
                 for (index, coordinator) in self.coordinators.iter().enumerate() {
                     steps.extend((0..=coordinator.unacknowledged).map(|lost| Step::FailOver(index, lost)));
@@ -300,7 +305,7 @@ impl Turn<'_> {
             }
             Fault::Timeout => self.time_out(index),
             Fault::Leaderless => self.lose_leader(index),
-            Fault::Failover | Fault::PowerCut => unreachable!("it has a step of its own"),
+            Fault::Failover | Fault::LoseLogEnd | Fault::PowerCut => unreachable!("it has a step of its own"),
         }
     }
 

@@ -1,7 +1,8 @@
 //! The models. With all rules, each must find nothing. With one rule switched off, each must find the bug that the rule prevents.
 
 use fencepost_model::Fault::{
-    Compaction, Crash, DropMarker, Failover, GiveUp, Leaderless, PowerCut, Resend, ResendMarker, Timeout,
+    Compaction, Crash, DropMarker, Failover, GiveUp, Leaderless, LoseLogEnd, PowerCut, Resend, ResendMarker,
+    Timeout,
 };
 use fencepost_model::claims::*;
 use fencepost_model::{Brokers, Fault, Rule, Scenario, Script};
@@ -303,9 +304,9 @@ mod dropped_markers {
         let new =
             model(const { &[script(0, V2, &[&[0]]), script(0, V2, &[&[0]])] }, &[DropMarker, Timeout], 2);
         let old = model(const { &[script(0, V1, &[&[0]]), script(0, V1, &[&[0]])] }, &[DropMarker], 2);
-        for scenario in [new, old] {
-            all_hold(scenario, &SAFE, &[NOTHING_IS_IN_DOUBT, SETTLED]);
-        }
+        all_hold(new, &SAFE, &[NOTHING_IS_IN_DOUBT, SETTLED]);
+        // Below version 2, only an abort can be proven.
+        all_hold(old, &SAFE, &[SETTLED, IN_DOUBT]);
     }
 
     #[test]
@@ -331,5 +332,39 @@ mod dropped_markers {
     fn go_unseen_for_an_older_client() {
         let scenario = model(const { &[script(0, V1, &[&[0], &[0]])] }, &[DropMarker], 1);
         breaks(scenario, None, NO_SILENT_REVERSAL, &["drops its marker", "appends the marker at offset 2"]);
+    }
+}
+
+/// A coordinator that has lost the end of its log forgets transactions, and issues epochs again. It can then abort a confirmed
+/// commit, as Kafka's does. A leader must add nothing to that.
+mod when_a_log_loses_its_end {
+    use super::*;
+
+    const NO_GUESS: [Claim; 2] = [NO_GUESSED_COMMIT, NO_GUESSED_ABORT];
+    const NEW: &[Script] = &[script(0, V2, &[&[0], &[0]]), script(0, V2, &[&[1], &[0]])];
+
+    #[test]
+    fn for_an_older_client_the_leader_guesses_nothing() {
+        let restarted = const { &[script(0, V1, &[&[0], &[0]]), script(0, V1, &[&[0]])] };
+        all_hold(model(restarted, &[LoseLogEnd], 1), &NO_GUESS, &[IN_DOUBT]);
+    }
+
+    #[test]
+    fn under_version_2_the_leader_guesses_nothing() {
+        all_hold(model(NEW, &[LoseLogEnd], 1), &NO_GUESS, &[IN_DOUBT]);
+        // The commit lacks the partition whose adding is lost.
+        let goes_on = const { &[script(0, V2, &[&[0, 1], &[0]])] };
+        all_hold(model(goes_on, &[LoseLogEnd], 1), &NO_GUESS, &[IN_DOUBT]);
+    }
+
+    /// It has one instance. Two can be given the same epoch, and the coordinator itself then commits the records of both.
+    #[test]
+    fn neither_compaction_nor_a_dropped_marker_leads_to_a_commit() {
+        let alone = const { &[script(0, V2, &[&[0], &[1], &[0]])] };
+        all_hold(
+            model(alone, &[LoseLogEnd, Compaction, DropMarker], 2),
+            &[NO_GUESSED_COMMIT],
+            &[SETTLED, IN_DOUBT],
+        );
     }
 }

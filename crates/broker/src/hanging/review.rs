@@ -353,6 +353,7 @@ impl Search {
     fn end(self, cx: &mut Cx, history: History) {
         let Self { step, subject, view, is_final } = self;
         let Some(detector) = step.detector.upgrade() else { return };
+        let history = history.of_records(subject.is_verified());
         let searched = Searched { history, open: subject.open, view, is_final };
         detector.keep_proof(cx, subject, history);
         detector.cases.lock().entry(step.suspect.clone()).and_modify(|case| case.searched = Some(searched));

@@ -237,7 +237,7 @@ impl Subject {
         now == Ok((Ok(self.tenure), Some(self.open)))
     }
 
-    fn is_verified(&self) -> bool {
+    pub(super) fn is_verified(&self) -> bool {
         !self.open.is_unverified && self.replica.with(|state| state.config.verifies_transactions) == Ok(true)
     }
 
@@ -294,10 +294,8 @@ impl Proof {
             open.first_epoch..=open.producer_epoch,
         );
         let then = move |cx: &mut Cx, history: Result<History, ErrorCode>| match history {
-            Ok(history) if history.is_final() && self.subject.is_verified() => {
-                self.conclude(cx, Some(history))
-            }
-            // Unverified records may be a late write, which only the partition's own log shows.
+            Ok(history) if self.is_proven_by(history) => self.conclude(cx, Some(history)),
+            // Only the partition's own log shows which markers it has got.
             Ok(history) if history.is_final() => {
                 look_back(
                     cx,
@@ -312,6 +310,12 @@ impl Proof {
             Err(code) => self.retry(cx, code),
         };
         detector.witness.search(cx, transactional_id.as_deref(), search, Box::new(then));
+    }
+
+    /// Whether the coordinator's log alone decides. Unverified records may be a late write, which it cannot show.
+    fn is_proven_by(&self, history: History) -> bool {
+        self.subject.is_verified()
+            && self.detector.upgrade().is_some_and(|it| it.outcome(&self.subject, history).is_some())
     }
 
     /// The pause after a missing right outlasts the wait, so that ends the search.

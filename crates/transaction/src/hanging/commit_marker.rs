@@ -2,6 +2,9 @@
 //!
 //! The marker fences its epoch only until the producer's entry expires. A batch that is sent again after that is open with the
 //! epoch of a finished commit, and so are records whose marker was lost. Only the batches before them tell the two apart.
+//!
+//! It also counts the markers of an epoch that has only aborts. If the partition has them all, the open records belong to a
+//! transaction that the coordinator's log has lost.
 
 use core::ops::Range;
 
@@ -24,12 +27,14 @@ pub struct MarkerSearch {
     /// Whether the epoch had been used or passed before the open records.
     was_reached: bool,
     is_written: bool,
+    markers_of_epoch: u64,
 }
 
 impl MarkerSearch {
-    /// A search for open records of `epoch`; `None` if `history` has no commit of version 2.
+    /// A search for open records of `epoch`; `None` if `history` has neither a commit of version 2 nor only aborts.
     pub fn new(history: History, producer_id: ProducerId, epoch: ProducerEpoch) -> Option<Self> {
-        history.version_2_commit_at.map(|_| Self {
+        let needs_count = history.commits == 0 && history.aborts > 0 && !history.lacks_abort_marker;
+        (history.version_2_commit_at.is_some() || needs_count).then_some(Self {
             history,
             producer_id,
             epoch,
@@ -38,6 +43,7 @@ impl MarkerSearch {
             has_older_records: false,
             was_reached: false,
             is_written: false,
+            markers_of_epoch: 0,
         })
     }
 
@@ -55,6 +61,7 @@ impl MarkerSearch {
         if producer_id != self.producer_id {
             return;
         }
+        self.markers_of_epoch += u64::from(marker.is_some() && epoch == self.epoch);
         match marker {
             None if epoch < self.epoch => self.has_older_records = true,
             Some(TransactionResult::Commit) if epoch > self.epoch => self.is_written = true,
@@ -67,13 +74,15 @@ impl MarkerSearch {
 
     /// The result, for open records that begin at `first_offset`. What was not read before it counts as a gap.
     pub fn history(&self, first_offset: Offset) -> History {
+        let has_read_epoch = !self.has_gap && self.next == first_offset;
         let marker = if self.is_written {
             CommitMarker::Written
-        } else if self.was_reached || self.has_gap || self.next != first_offset {
+        } else if self.was_reached || !has_read_epoch {
             CommitMarker::Unknown
         } else {
             CommitMarker::Lost
         };
-        History { marker, ..self.history }
+        let lacks_abort_marker = has_read_epoch && self.markers_of_epoch < self.history.aborts;
+        History { marker, lacks_abort_marker, ..self.history }
     }
 }

@@ -6,7 +6,6 @@ use core::ops::RangeInclusive;
 use fencepost_types::{Millis, Offset, ProducerEpoch, ProducerId, TopicPartition, TransactionResult};
 
 use crate::record::TransactionValue;
-use crate::state::TransactionState::{CompleteCommit, PrepareCommit};
 
 /// The decided transactions that held one partition, for some epochs of one producer id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,15 +18,29 @@ pub struct History {
     pub(super) is_whole: bool,
     /// Set by a [`super::MarkerSearch`].
     pub(super) marker: CommitMarker,
-    /// Whether a commit of version 2 has ended the last of these epochs, with whichever partitions.
-    pub(super) is_epoch_committed: bool,
+    /// Whether one of these epochs has a commit that did not hold the partition.
+    pub(super) has_other_commit: bool,
+    /// Whether the partition lacks the marker of one of the aborts. Had it come, the records would not be open.
+    pub(super) lacks_abort_marker: bool,
     pub(super) is_final: bool,
+    pub(super) are_verified: bool,
 }
 
 impl History {
     /// Whether the log has a later epoch of the producer id, so that no decision about these epochs can follow.
     pub fn is_final(&self) -> bool {
         self.is_final
+    }
+
+    /// Adds whether a coordinator had verified the open records, or added their partition, before they were written.
+    #[doc(hidden)]
+    pub fn of_records(self, are_verified: bool) -> Self {
+        Self { are_verified, ..self }
+    }
+
+    /// Whether a transaction has held the records, and no decision in the log can be shown to be its own.
+    pub(super) fn lacks_their_decision(&self) -> bool {
+        self.are_verified && self.commits == 0 && !self.lacks_abort_marker
     }
 }
 
@@ -69,8 +82,10 @@ impl HistorySearch {
             version_2_commit_at: None,
             is_whole: true,
             marker: CommitMarker::Unknown,
-            is_epoch_committed: false,
+            has_other_commit: false,
+            lacks_abort_marker: false,
             is_final: false,
+            are_verified: false,
         };
         Self { producer_id, partition, epochs, found, begins_at: None, is_done: false }
     }
@@ -85,9 +100,6 @@ impl HistorySearch {
             *begins_at = offset;
         }
         self.found.is_final = txn.producer_epoch > *self.epochs.end();
-        self.found.is_epoch_committed = matches!(txn.state, PrepareCommit | CompleteCommit)
-            && txn.is_bumped()
-            && txn.data_epoch() == *self.epochs.end();
         let Some(result) = txn.state.completing() else { return };
         let is_of_epochs = match result {
             // An abort by the coordinator can bump the epoch without showing it, and Kafka 4.0 bumps it twice.
@@ -98,11 +110,18 @@ impl HistorySearch {
                 self.epochs.contains(&txn.data_epoch()) || self.epochs.contains(&lowest)
             }
         };
-        if !is_of_epochs || !txn.partitions.contains(&self.partition) {
+        if !is_of_epochs {
             return;
         }
         match result {
-            TransactionResult::Abort => self.found.aborts += 1,
+            _ if !txn.partitions.contains(&self.partition) => {
+                self.found.has_other_commit |= result.is_commit()
+            }
+            TransactionResult::Abort => {
+                self.found.aborts += 1;
+                // The abort that ends the epoch comes after all of its records.
+                self.found.lacks_abort_marker = self.found.is_final;
+            }
             TransactionResult::Commit => {
                 self.found.commits += 1;
                 self.found.version_2_commit_at = txn.is_bumped().then_some(txn.last_update);

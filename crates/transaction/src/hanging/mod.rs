@@ -72,16 +72,21 @@ pub fn is_later_marker(open_epoch: ProducerEpoch, marker_epoch: ProducerEpoch) -
 /// The outcome of open records whose producer has moved on to a later epoch, if their history proves one. Records that
 /// `are_verified` were appended while a transaction of their epoch held the partition, so they are no late write.
 ///
+/// An unclean election can remove the end of a coordinator's log, and with it that transaction. So for verified records only a
+/// decision about these very records counts. Below version 2 an epoch has many transactions, and no commit can be shown to be theirs.
+///
 /// Differs from Kafka, which gives them the outcome of the producer's next transaction.
 pub fn proven_outcome(open: &OpenRecords, are_verified: bool) -> Option<TransactionResult> {
     assert!(!open.epochs.is_empty(), "the epochs {:?} go backwards", open.epochs);
-    let history = open.history.filter(History::is_final)?;
-    let Some(objection) = by_past(open, None) else { return Some(TransactionResult::Abort) };
+    let history = open.history.filter(History::is_final)?.of_records(are_verified);
+    let Some(objection) = by_past(&OpenRecords { history: Some(history), ..open.clone() }, None) else {
+        return (!history.lacks_their_decision()).then_some(TransactionResult::Abort);
+    };
     // Under version 2 an epoch has one transaction (X3), so one record of its commit is enough.
-    let has_every_decision =
-        history.is_whole || (history.is_epoch_committed && open.epochs.start() == open.epochs.end());
-    let has_only_commits = has_every_decision && history.aborts == 0;
-    (objection == Remedy::Commit || (are_verified && has_only_commits)).then_some(TransactionResult::Commit)
+    let is_their_commit = history.version_2_commit_at.is_some()
+        && history.aborts == 0
+        && open.epochs.start() == open.epochs.end();
+    (objection == Remedy::Commit || (are_verified && is_their_commit)).then_some(TransactionResult::Commit)
 }
 
 fn reason(open: &OpenRecords, view: Option<&CoordinatorView>) -> HangingReason {
@@ -118,7 +123,12 @@ fn by_past(open: &OpenRecords, view: Option<&CoordinatorView>) -> Option<Remedy>
         let is_unused = view.is_some_and(|view| {
             view.producer_id == open.producer_id && i32::from(open.epochs.start().0) >= view.undecided_from
         });
-        return (!history.is_whole && !is_unused).then_some(Remedy::LogCompacted);
+        if !history.is_whole && !is_unused {
+            return Some(Remedy::LogCompacted);
+        }
+        // The log has lost the adding of the partition, and the producer may have gone on to commit the rest.
+        return (history.lacks_their_decision() && history.has_other_commit)
+            .then_some(Remedy::MayBeCommitted);
     }
     if open.epochs.start() != open.epochs.end() {
         return Some(Remedy::MixedEpochs);

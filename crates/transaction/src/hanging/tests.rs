@@ -15,7 +15,8 @@ const DECIDED: Millis = Millis(1_000);
 ///
 /// A record is a state and an epoch, with flags: `p` lists the partition, `v2` is of transaction version 2, `v0` has value
 /// version 0, `retry` has a last epoch. `gap` is a record that compaction has removed. The open records are their first and
-/// last epoch, with flags: `old` were not seen arriving, `late` are dated after the decision, `during`, `before` and
+/// last epoch, with flags: `old` were not seen arriving, `verified` were in a transaction,
+/// `late` are dated after the decision, `during`, `before` and
 /// `after` were seen during the newest transaction, an earlier one, or one that this view does not have yet. `remote` ones
 /// are judged by DescribeTransactions. After `<` come the batches before them in the partition: data, a commit marker or an
 /// abort marker with its epoch, or a `gap`.
@@ -56,6 +57,10 @@ const TABLE: &str = "
     gap                                                | 0 0 old      | unknown_producer log_compacted
     PrepareAbort 5 p, CompleteAbort 5                  | 5 5 old      | ended fence_and_abort
     PrepareCommit 5, CompleteCommit 5                  | 5 5 old      | ended fence_and_abort
+    PrepareCommit 5, CompleteCommit 5                  | 5 5 old verified | ended may_be_committed
+    PrepareCommit 6 v2, CompleteCommit 6 v2            | 5 5 old verified | ended may_be_committed
+    PrepareAbort 5 p, PrepareCommit 5, Empty 6         | 5 5 old verified | stale_epoch abort
+    Empty 5                                            | 5 5 old verified | never_begun fence_and_abort
     PrepareCommit 5 p, CompleteCommit 5                | 5 5 old      | ended may_be_committed
     PrepareCommit 5 p, PrepareAbort 5, CompleteAbort 5 | 5 5 old      | ended may_be_committed
     PrepareCommit 5 p, Empty 6                         | 5 5 old      | stale_epoch may_be_committed
@@ -174,7 +179,8 @@ fn finding(log: &str, records: &str) -> String {
         epochs: epoch(0)..=epoch(1),
         last_timestamp: DECIDED.plus(has("late").into()),
         may_lack_marker: has("old"),
-        history: (!has("unread")).then(|| look_back(search.history(), epoch(1), earlier)),
+        history: (!has("unread"))
+            .then(|| look_back(search.history(), epoch(1), earlier).of_records(has("verified"))),
         written_during: seen
             .map(|(_, offset, start)| OngoingAt { offset: Offset(offset), start: Millis(start) }),
     });
@@ -260,41 +266,54 @@ fn only_an_unchanged_idle_id_is_fenced() {
     }
 }
 
-/// The coordinator's log, as in [`TABLE`] | the first epoch of records whose last is 5 | their outcome if they were verified |
-/// their outcome otherwise.
+/// The coordinator's log, as in [`TABLE`] | the first epoch of records whose last is 5, and the batches before them | their outcome
+/// if they were verified | their outcome otherwise.
 const OUTCOMES: &str = "
-    Ongoing 5 p                                                  | 5 | none   | none
-    PrepareAbort 5 p, CompleteAbort 5                            | 5 | none   | none
-    PrepareCommit 5 p, CompleteCommit 5                          | 5 | none   | none
-    PrepareCommit 6 p v2, CompleteCommit 6 v2, Ongoing 6 p       | 5 | commit | commit
-    PrepareCommit 6 p v2, Ongoing 6 p, PrepareAbort 7 p v2       | 5 | commit | commit
-    PrepareAbort 5 p v2, Ongoing 5 p, PrepareCommit 6 p v2       | 5 | commit | commit
-    PrepareAbort 6 p v2, Ongoing 6 p, PrepareCommit 7 p v2       | 5 | abort  | abort
-    PrepareCommit 6 v2                                           | 5 | abort  | abort
-    gap, CompleteCommit 6 v2, Ongoing 6 p                        | 5 | commit | none
-    gap, CompleteCommit 6 v2                                     | 4 | none   | none
-    gap, CompleteCommit 7 v2                                     | 5 | none   | none
-    gap, CompleteCommit 6                                        | 5 | none   | none
-    gap, PrepareAbort 6 p v2                                     | 5 | none   | none
-    gap, CompleteAbort 6 v2                                      | 5 | none   | none
-    PrepareCommit 5 p v2, PrepareCommit 6 p v2                   | 4 | commit | none
-    PrepareAbort 5 p v2, PrepareCommit 6 p v2                    | 4 | none   | none
-    PrepareCommit 5 p, PrepareCommit 5 p, Empty 6                | 5 | commit | none
-    PrepareCommit 5 p, PrepareAbort 6 v2                         | 5 | commit | none
-    PrepareCommit 5 p, Empty 6, PrepareAbort 6 p                 | 5 | commit | none
-    PrepareAbort 5 p, PrepareCommit 5, Empty 6                   | 5 | abort  | abort
-    PrepareCommit 5 p, PrepareAbort 5 p, Empty 6                 | 5 | none   | none
-    PrepareCommit 5 p, PrepareAbort 6 p                          | 5 | none   | none
-    PrepareCommit 5 p, PrepareAbort 7 p v2                       | 5 | none   | none
-    gap, PrepareCommit 5 p, Empty 6                              | 5 | none   | none
+    Ongoing 5 p                                                  | 5                | none   | none
+    PrepareAbort 5 p, CompleteAbort 5                            | 5                | none   | none
+    PrepareCommit 5 p, CompleteCommit 5                          | 5                | none   | none
+    PrepareCommit 6 p v2, CompleteCommit 6 v2, Ongoing 6 p       | 5                | commit | commit
+    PrepareCommit 6 p v2, Ongoing 6 p, PrepareAbort 7 p v2       | 5                | commit | commit
+    PrepareAbort 5 p v2, Ongoing 5 p, PrepareCommit 6 p v2       | 5                | commit | commit
+    PrepareAbort 6 p v2, Ongoing 6 p, PrepareCommit 7 p v2       | 5                | abort  | abort
+    PrepareAbort 6 p v2                                          | 5 < gap          | abort  | abort
+    PrepareAbort 5 p, PrepareAbort 6 p                           | 5 < d5 a5 d5 a5  | abort  | abort
+    PrepareCommit 6 v2                                           | 5                | none   | abort
+    PrepareAbort 6 v2                                            | 5                | none   | abort
+    Empty 5, Empty 6                                             | 5                | none   | abort
+    gap, PrepareCommit 6 p v2                                    | 5                | commit | none
+    gap, CompleteCommit 6 v2, Ongoing 6 p                        | 5                | none   | none
+    gap, CompleteCommit 6 v2                                     | 4                | none   | none
+    gap, CompleteCommit 7 v2                                     | 5                | none   | none
+    gap, CompleteCommit 6                                        | 5                | none   | none
+    gap, PrepareAbort 6 p v2                                     | 5                | none   | none
+    gap, CompleteAbort 6 v2                                      | 5                | none   | none
+    PrepareCommit 5 p v2, PrepareCommit 6 p v2                   | 4                | none   | none
+    PrepareCommit 5 p v2, Empty 6                                | 4                | none   | none
+    PrepareAbort 5 p v2, PrepareCommit 6 p v2                    | 4                | none   | none
+    PrepareAbort 5 p, PrepareCommit 6 p v2                       | 5                | none   | none
+    PrepareCommit 5 p, Empty 6                                   | 5 < d5 c5        | none   | none
+    PrepareCommit 5 p, PrepareCommit 5 p, Empty 6                | 5                | none   | none
+    PrepareCommit 5 p, PrepareAbort 6 v2                         | 5                | none   | none
+    PrepareCommit 5 p, Empty 6, PrepareAbort 6 p                 | 5                | none   | none
+    PrepareAbort 5 p, PrepareCommit 5, Empty 6                   | 5                | abort  | abort
+    PrepareAbort 5 p, Empty 6                                    | 5 < d5 a5        | none   | abort
+    PrepareAbort 5 p, Empty 6                                    | 5 < gap          | none   | abort
+    PrepareAbort 5 p, Empty 6                                    | 5 < gap d4 c4    | abort  | abort
+    PrepareAbort 5 p, PrepareAbort 5 p, Empty 6                  | 5 < d5 a5        | abort  | abort
+    PrepareCommit 5 p, PrepareAbort 5 p, Empty 6                 | 5                | none   | none
+    PrepareCommit 5 p, PrepareAbort 6 p                          | 5                | none   | none
+    PrepareCommit 5 p, PrepareAbort 7 p v2                       | 5                | none   | none
+    gap, PrepareCommit 5 p, Empty 6                              | 5                | none   | none
 ";
 
 #[test]
 fn the_outcome_of_records_whose_producer_has_moved_on() {
     for row in OUTCOMES.trim().lines() {
         let cells: Vec<_> = row.split('|').map(str::trim).collect();
-        let epochs = ProducerEpoch(cells[1].parse().unwrap())..=ProducerEpoch(5);
-        let history = look_back(load(cells[0], epochs.clone()).1.history(), ProducerEpoch(5), "");
+        let (first, earlier) = cells[1].split_once(" <").unwrap_or((cells[1], ""));
+        let epochs = ProducerEpoch(first.parse().unwrap())..=ProducerEpoch(5);
+        let history = look_back(load(cells[0], epochs.clone()).1.history(), ProducerEpoch(5), earlier);
         let open = OpenRecords {
             producer_id: P,
             epochs,

@@ -113,14 +113,12 @@ fn offsets_keep_their_outcome() {
     }
 }
 
-/// All transactions of an instance have one epoch, so only those that have all ended alike prove anything.
+/// All transactions of an instance have one epoch, so only aborts that have no commit beside them prove anything.
 #[test]
 fn a_restarted_producer_below_version_2() {
-    for (first, lost, expected) in [
-        (true, true, &["first", "lost"][..]),
-        (false, false, &["next"]),
-        (true, false, &["first", "lost", "next"]),
-    ] {
+    for (first, lost, expected) in
+        [(true, true, &["first"][..]), (false, false, &["next"]), (true, false, &["first", "lost", "next"])]
+    {
         let cluster = coordinated(&[]);
         let producer = Producer::start(cluster.client(1), "x");
         write_below_version_2(&cluster, &producer, "first");
@@ -131,8 +129,39 @@ fn a_restarted_producer_below_version_2() {
         write_below_version_2(&cluster, &producer, "next");
         end(&cluster, &producer, 3, !lost);
         assert_eq!(visible(&cluster), expected);
-        assert_eq!(problems(&cluster, 3).len(), usize::from(first != lost));
+        assert_eq!(problems(&cluster, 3).len(), usize::from(first));
     }
+}
+
+/// The only commit in the coordinator's log has its marker in front of the open records.
+#[test]
+fn an_earlier_commit_proves_nothing_about_a_transaction_that_the_coordinator_has_lost() {
+    let cluster = coordinated(&[]);
+    cluster.reassign(TRANSACTION_STATE_TOPIC, 0, &[1, 2]);
+    cluster.set_config(2, TRANSACTION_STATE_TOPIC, "min.insync.replicas", "1");
+    cluster.create_topic("u", &[&[3]], &[]);
+    let write = |producer: &Producer, value| {
+        producer.add_partition("u", 0);
+        let response = cluster.client(3).call(9, &producer.produce_request("u", 0, &[value]));
+        assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
+    };
+    let producer = Producer::start(cluster.client(1), "x");
+    write(&producer, "committed");
+    end(&cluster, &producer, 3, true);
+    cluster.advance_ms(1_000);
+    cluster.stop(2);
+    write(&producer, "never committed");
+    cluster.kill(1);
+    cluster.run_until(|| cluster.is_fenced(1));
+    cluster.start(2);
+    cluster.elect_unclean(TRANSACTION_STATE_TOPIC, 0);
+    cluster.advance_ms(1_000);
+    let producer = Producer::start(cluster.client(2), "x");
+    write(&producer, "next");
+    assert_eq!(
+        (emitted(&cluster, 3, Kind::TxnHealed), problems(&cluster, 3).contains(&"outcome_in_doubt".into())),
+        (0, true)
+    );
 }
 
 #[test]
