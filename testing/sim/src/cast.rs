@@ -16,5 +16,6 @@ pub(crate) mod reader;
 pub(crate) mod records;
 pub(crate) mod resetter;
 pub(crate) mod stage;
+pub(crate) mod survivor;
 pub(crate) mod teller;
 pub(crate) mod writer;

@@ -192,7 +192,7 @@ impl ClusterWorld {
     }
 
     /// Runs until every actor has finished.
-    pub(crate) fn run(&self, mut actors: Vec<Pin<Box<dyn Future<Output = ()>>>>) {
+    pub(crate) fn run(&self, mut actors: Vec<Pin<Box<dyn Future<Output = ()> + '_>>>) {
         let mut context = Context::from_waker(Waker::noop());
         let end_ms = self.cluster.elapsed_ms() + PHASE_MS_MAX;
         for steps in 1_u64.. {

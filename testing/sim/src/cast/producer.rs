@@ -215,7 +215,7 @@ impl Producer {
         self.stage.handle.mark(&self.name, what);
     }
 
-    fn adopt(&mut self, producer_id: i64, producer_epoch: i16) {
+    pub(super) fn adopt(&mut self, producer_id: i64, producer_epoch: i16) {
         let old = (self.identity.producer_id, self.identity.producer_epoch);
         let new = (ProducerId(producer_id), ProducerEpoch(producer_epoch));
         assert!(new.0.0 >= 0 && new.1.0 >= 0, "a producer without identity: {new:?}");

@@ -12,7 +12,11 @@ use super::Promise;
 
 /// What has been seen of each partition.
 #[derive(Default)]
-pub(crate) struct Watch(BTreeMap<TopicPartition, History>);
+pub(crate) struct Watch {
+    partitions: BTreeMap<TopicPartition, History>,
+    /// Whether transactions can hang, so that a report of one is no false alarm.
+    pub(crate) expects_hanging: bool,
+}
 
 #[derive(Default)]
 struct History {
@@ -53,7 +57,7 @@ impl Watch {
         copies_min: usize,
     ) {
         for index in cluster.image().topic_by_name(topic).expect("it was created").partitions.keys() {
-            self.0.insert(
+            self.partitions.insert(
                 TopicPartition::new(topic, index.0),
                 History { is_compared, copies_min, ..History::default() },
             );
@@ -61,34 +65,33 @@ impl Watch {
     }
 
     pub(super) fn partitions(&self) -> Vec<TopicPartition> {
-        self.0.keys().cloned().collect()
+        self.partitions.keys().cloned().collect()
     }
 
     /// The batches that have been committed, in order.
     pub(crate) fn committed(&self, name: &TopicPartition) -> &[Batch] {
-        &self.0[name].committed
+        &self.partitions[name].committed
     }
 
     /// Whether the batches of this partition are kept.
     pub(crate) fn compares(&self, name: &TopicPartition) -> bool {
-        self.0.get(name).is_some_and(|history| history.is_compared)
+        self.partitions.get(name).is_some_and(|history| history.is_compared)
     }
 
     /// The committed batch that begins at `offset`.
     pub(crate) fn committed_at(&self, name: &TopicPartition, offset: Offset) -> Option<&Batch> {
-        self.0[name].at(offset)
+        self.partitions[name].at(offset)
     }
 
     pub(super) fn look(&mut self, cluster: &Cluster, promise: Promise, note: &dyn Fn(&str)) {
         for id in cluster.ids().into_iter().filter(|id| cluster.is_running(*id)) {
             let broker = cluster.node(id).broker();
-            assert_eq!(
-                broker.hanging_counts().detected,
-                0,
+            assert!(
+                self.expects_hanging || broker.hanging_counts().detected == 0,
                 "a false alarm on broker {id}: {:?}",
                 broker.hanging_transactions()
             );
-            for (name, history) in &mut self.0 {
+            for (name, history) in &mut self.partitions {
                 let Some((replica, now)) = broker.replica(name).and_then(sight) else { continue };
                 let before = history.replicas.insert(id, (Arc::downgrade(&replica), now));
                 let before =
@@ -141,7 +144,7 @@ impl Watch {
         if cluster.has_delayed_work() {
             return Err("a load is still delayed".to_owned());
         }
-        for name in self.0.keys() {
+        for name in self.partitions.keys() {
             let partition = cluster.partition(&name.topic, name.partition.0);
             let hosted = cluster.ids().into_iter().filter_map(|id| cluster.node(id).broker().replica(name));
             let sights: Vec<Sight> = hosted.filter_map(sight).map(|(_, sight)| sight).collect();
@@ -158,7 +161,7 @@ impl Watch {
 
     /// Compares the segment files, from the highest log start offset on.
     pub(super) fn compare_files(&self, cluster: &Cluster) {
-        for (name, history) in self.0.iter().filter(|(_, history)| history.is_compared) {
+        for (name, history) in self.partitions.iter().filter(|(_, history)| history.is_compared) {
             let replicas = cluster.partition(&name.topic, name.partition.0).replicas;
             let start = replicas.iter().map(|id| history.replicas[&id.0].1.start).max();
             let kept = |batches: &[Batch]| -> Vec<_> {

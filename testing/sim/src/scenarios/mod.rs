@@ -4,6 +4,7 @@ mod backup;
 pub mod bank;
 mod extras;
 pub mod hanging;
+mod lost_ends;
 mod remedies;
 pub mod replication;
 mod restore;
@@ -59,11 +60,13 @@ pub enum Scenario {
     ClusterStrained,
     /// The bank with so many tellers that requests between brokers overlap, and partitions change their fetchers.
     ClusterCrowd,
+    /// A producer whose coordinator loses the end of its log in unclean elections.
+    ClusterLostEnds,
 }
 
 impl Scenario {
     /// All scenarios that must pass.
-    pub const ALL: [Self; 19] = [
+    pub const ALL: [Self; 20] = [
         Self::Bank,
         Self::Hanging,
         Self::Replication,
@@ -83,6 +86,7 @@ impl Scenario {
         Self::ClusterBackup,
         Self::ClusterStrained,
         Self::ClusterCrowd,
+        Self::ClusterLostEnds,
     ];
 
     /// Its name on the command line.
@@ -108,6 +112,7 @@ impl Scenario {
             Self::ClusterBackup => "cluster-backup",
             Self::ClusterStrained => "cluster-strained",
             Self::ClusterCrowd => "cluster-crowd",
+            Self::ClusterLostEnds => "cluster-lost-ends",
         }
     }
 
@@ -122,6 +127,7 @@ impl Scenario {
             | Self::ClusterSick
             | Self::ClusterStrained
             | Self::ClusterCrowd
+            | Self::ClusterLostEnds
             | Self::ClusterBackup
             | Self::ClusterRemedies
             | Self::ClusterShareResets
@@ -159,6 +165,7 @@ impl Scenario {
             Self::ClusterBackup => backup::run_in_cluster(seed, trace),
             Self::ClusterStrained => strained::run(seed, trace),
             Self::ClusterCrowd => bank::run_with_crowd(seed, trace),
+            Self::ClusterLostEnds => lost_ends::run(seed, trace),
         }
     }
 }
