@@ -112,6 +112,12 @@ impl Broker {
         }
     }
 
+    /// Whether the listener and the rights of a connection that has logged in are those of another broker.
+    #[doc(hidden)]
+    pub fn may_be_broker(&self, now: Now, connection: &Arc<Connection>) -> bool {
+        self.node.may_be_broker(now, connection)
+    }
+
     /// Reports that the other side has ended a connection in good order. A firewall's reset is not that.
     pub fn note_hang_up(&self, now: Now, connection: &Connection) {
         self.node.cluster.traffic.note_hang_up(now.mono, connection.id);

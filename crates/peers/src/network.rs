@@ -10,6 +10,8 @@ use fencepost_types::{BrokerId, Nanos, Now};
 
 use crate::call::{Answer, Outgoing, PeerError, Then, decoding};
 
+const HEALTH_CLIENT_ID: &str = "fencepost-health";
+
 /// The address of a controller's listener, or of a broker's inter-broker listener.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Peer {
@@ -132,7 +134,7 @@ impl Channel {
             Self::INQUIRIES | Self::REFUSALS | Self::CUT => format!("broker-{node}-inquirer"),
             Self::MENDING => format!("broker-{node}-mender"),
             Self::WATCH => format!("broker-{node}-watcher"),
-            Self::HEALTH => "fencepost-health".to_owned(),
+            Self::HEALTH => HEALTH_CLIENT_ID.to_owned(),
             Self::LAG => format!("broker-{node}-lag-reporter"),
             Self::DEAD_LETTERS => format!("broker-{node}-dead-letters"),
             _ if Self::SHARE_STATE.contains(&self) => format!("Persister-client-{node}"),
@@ -142,6 +144,14 @@ impl Channel {
             Self::Markers => format!("broker-{node}-txn-marker-sender"),
             Self::Verification => format!("AddPartitionsManager-client-{node}"),
         }
+    }
+
+    /// Whether a Java or Fencepost broker uses this client id towards other brokers.
+    #[doc(hidden)]
+    pub fn is_client_id_of_broker(client_id: &str) -> bool {
+        let prefixes = ["broker-", "AddPartitionsManager-client-", "Persister-client-"];
+        let node = prefixes.iter().find_map(|prefix| client_id.strip_prefix(prefix)?.split('-').next());
+        node.is_some_and(|node| node.parse::<i32>().is_ok()) || client_id == HEALTH_CLIENT_ID
     }
 }
 
@@ -160,7 +170,8 @@ pub type Done = Box<dyn FnOnce(Now, Result<Answer, PeerError>) + Send>;
 /// Carries requests to other nodes. The methods may be called under a lock, and must not call back into the engine.
 pub trait Network: Send + Sync {
     /// Connects and logs in if necessary, and sends `request` once, in the highest common version. `timeout_ms` counts from
-    /// now, and its end closes the connection. There is no back-off: a caller that retries must wait.
+    /// now, and is extended by the time of a login that ends within it. Its end closes the connection.
+    /// There is no back-off: a caller that retries must wait.
     ///
     /// Errors: the call is refused at once, and `done` is dropped.
     fn send(&self, route: &Route, request: Outgoing, timeout_ms: i64, done: Done) -> Result<(), PeerError>;

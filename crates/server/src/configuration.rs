@@ -11,8 +11,6 @@ use fencepost_input::BrokerInput;
 use crate::error::ServerError;
 use crate::monitoring::logging::is_structured;
 
-/// Maximum number of connections; further ones are closed immediately.
-pub(crate) const CONNECTIONS_MAX: usize = 10_000;
 /// The most ignored keys in one log line, because long lines are truncated.
 const IGNORED_PER_LINE_MAX: usize = 25;
 

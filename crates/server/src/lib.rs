@@ -37,6 +37,7 @@ mod connection;
 mod cutoff;
 mod disk;
 mod error;
+mod handle_budget;
 mod harness;
 mod life;
 mod listeners;

@@ -47,6 +47,12 @@ pub trait Reconfigurable: Send + Sync {
 
     /// Applies the settings, at startup and after each change. What cannot be applied stays as it was.
     fn reconfigure(&self, current: ConfigView<'_>) -> Result<(), String>;
+
+    /// The limit on connections that has lately turned clients away, as a sentence for the operator.
+    #[doc(hidden)]
+    fn reached_limit(&self) -> Option<String> {
+        None
+    }
 }
 
 /// All listeners of this broker. There is at least one, and their names differ.

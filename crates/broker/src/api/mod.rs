@@ -21,7 +21,7 @@ use std::sync::Arc;
 use fencepost_engine::{Cx, LogLimit, LogStarts, Replica, Replicas};
 use fencepost_metadata::image::Topic;
 use fencepost_peers::Network;
-use fencepost_types::{ErrorCode, PartitionIndex, TopicPartition, Uuid};
+use fencepost_types::{ErrorCode, Now, PartitionIndex, TopicPartition, Uuid};
 
 use crate::cluster::controller::ControllerClient;
 use crate::cluster::view::ClusterView;
@@ -50,7 +50,7 @@ use crate::transactions::remote::verification::Coordinators;
 use fetch::FetchSessions;
 use produce::first_batches::FirstBatches;
 use request::audit::Audit;
-use request::exchange::Exchange;
+use request::exchange::{Connection, Exchange};
 use request::rights::{Authorization, Rights};
 use request::versions::ServedVersions;
 
@@ -106,6 +106,13 @@ impl Node {
     /// What the sender of a request may do.
     fn rights(&self, cx: &Cx, exchange: &Exchange) -> Rights {
         Rights::new(self.authorization.as_ref(), cx.now, exchange)
+    }
+
+    /// Whether a connection has come to the inter-broker listener of a broker in a cluster, with the right of a broker.
+    pub(crate) fn may_be_broker(&self, now: Now, connection: &Arc<Connection>) -> bool {
+        !self.cluster.is_standalone()
+            && connection.listener.name == self.cluster.statics().inter_broker_listener()
+            && self.authorization.as_ref().is_none_or(|it| it.allows_cluster_action(now, connection))
     }
 
     /// The replica of a partition that a request names by topic name.

@@ -296,6 +296,52 @@ fn a_heavy_partition_returns_if_its_fetches_fail() {
     assert_eq!((fetchers(&cluster), cluster.isr("bulk", 0).len()), (vec![LIGHT], 2));
 }
 
+/// Each connection of the light and the heavy fetcher is in turn the only one that is left, and no other can be opened.
+#[test]
+fn one_working_connection_carries_all_partitions() {
+    for survivor in [LIGHT, Channel::SideFetcher(0), HEAVY, Channel::SideFetcher(64)] {
+        let cluster = beside_bulk(&[1, 2], &[]);
+        write_bulk(&cluster, -1, 6);
+        // A partition that joins a waiting fetcher opens its second connection.
+        cluster.create_topic("more", &[&[1, 2]], &[]);
+        let value = "x".repeat(300_000);
+        (0..8).for_each(|_| assert_eq!(cluster.produce("more", 0, -1, &[&value]), 0));
+        cluster.refuse_new(2, 1);
+        cluster.reset(2, |channel| channel != survivor && !channel.is_to_controller());
+        cluster.create_topic("new", &[&[1, 2]], &[]);
+        // The heavy partitions become quiet meanwhile.
+        for _ in 0..20 {
+            for topic in ["small", "bulk", "new"] {
+                let begun_ms = cluster.elapsed_ms();
+                assert_eq!(cluster.produce(topic, 0, -1, &["v"]), 0);
+                assert!(cluster.elapsed_ms() - begun_ms < 1_000, "{topic} waits for {survivor:?}");
+            }
+            cluster.advance_ms(1_000);
+        }
+        cluster.heal();
+        cluster.advance_ms(7_000);
+        assert_eq!(counts(&cluster, 2).separated_partitions, 0, "{survivor:?}");
+    }
+}
+
+/// The network closes a connection that has no requests.
+#[test]
+fn the_light_connection_stays_in_use_while_all_partitions_are_heavy() {
+    let cluster = beside_bulk(&[1, 2], &[]);
+    cluster.delete_topic("small");
+    write_bulk(&cluster, -1, 6);
+    cluster.clear_seen();
+    for _ in 0..70 {
+        write_bulk(&cluster, -1, 1);
+        cluster.advance_ms(900);
+    }
+    assert_eq!(fetchers(&cluster), [HEAVY]);
+    assert_eq!(
+        cluster.seen::<ApiVersionsRequest>().iter().filter(|it| (it.from, it.to) == (2, 1)).count(),
+        1
+    );
+}
+
 /// A follower asks for 4 MiB only if `replica.fetch.max.bytes` is unset, and its last response came within a second.
 #[test]
 fn a_heavy_partition_gets_a_wider_fetch() {

@@ -1,7 +1,7 @@
 //! One connection to a broker, on which any number of callers pipeline their requests.
 
 use std::io;
-use std::sync::atomic::{AtomicI32, Ordering::SeqCst};
+use std::sync::atomic::{AtomicI32, AtomicU64, Ordering::SeqCst};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
@@ -84,7 +84,7 @@ pub struct Link {
     task: AbortHandle,
     opened: Instant,
     /// How long after `opened` it takes new requests.
-    lifetime: Duration,
+    lifetime_ms: AtomicU64,
 }
 
 impl Link {
@@ -113,13 +113,26 @@ impl Link {
         let is_telling =
             |error: &ClientError| !matches!(error, ClientError::Io { cause, .. } if !was_reached(cause));
         let greeted = first_success(attempts, is_telling).await;
-        let mut link = greeted.ok_or_else(|| ClientError::io(address, no_address()))??;
-        if let Some(sasl) = &config.sasl
-            && let Ok(session_ms @ 1..) = u64::try_from(link.log_in(sasl, connector).await?)
-        {
-            link.lifetime = Duration::from_millis(session_ms).mul_f64(SESSION_USED_PART);
-        }
+        let link = greeted.ok_or_else(|| ClientError::io(address, no_address()))??;
+        link.begin_session(connector, config).await?;
         Ok(link)
+    }
+
+    /// Logs in, also again on an open connection that has no request in flight. Source: KIP-368.
+    #[doc(hidden)]
+    pub async fn begin_session(&self, connector: &dyn Connector, config: &Config) -> Result<(), ClientError> {
+        let Some(sasl) = &config.sasl else { return Ok(()) };
+        let begun_ms = self.age_ms();
+        let lifetime_ms = match self.log_in(sasl, connector).await? {
+            session_ms @ 1.. => begun_ms + (session_ms as f64 * SESSION_USED_PART) as u64,
+            _ => u64::MAX,
+        };
+        self.lifetime_ms.store(lifetime_ms, SeqCst);
+        Ok(())
+    }
+
+    fn age_ms(&self) -> u64 {
+        self.opened.elapsed().as_millis() as u64
     }
 
     /// An address counts as reached only when a broker answers: a proxy accepts connections even if nothing is behind it.
@@ -144,7 +157,7 @@ impl Link {
             last_part: Arc::clone(&pipeline.last_part),
             task: tokio::spawn(pipeline.run(stream, queued)).abort_handle(),
             opened: Instant::now(),
-            lifetime: Duration::MAX,
+            lifetime_ms: u64::MAX.into(),
         };
         link.apis = link.ask_versions().await?;
         Ok(link)
@@ -174,7 +187,9 @@ impl Link {
 
     /// Whether it is open, and its session is not about to expire. Source: KIP-368.
     pub fn is_usable(&self) -> bool {
-        self.failure.get().is_none() && !self.queue.is_closed() && self.opened.elapsed() < self.lifetime
+        self.failure.get().is_none()
+            && !self.queue.is_closed()
+            && self.age_ms() < self.lifetime_ms.load(SeqCst)
     }
 
     /// The time since a part of an incomplete response has last arrived.

@@ -48,13 +48,19 @@ pub(crate) struct Held {
     bytes: AtomicUsize,
     bytes_max: usize,
     is_over: watch::Sender<bool>,
+    /// For clients, and for other brokers. A client's request may hold its place until a follower's Fetch has been served.
+    queues: [Queue; 2],
+    pub(crate) buffers: Arc<FrameBuffers>,
+    clock: Clock,
+    lost: LogLimit,
+}
+
+/// What large requests wait for.
+struct Queue {
     /// Locked by the one request that may grow while the budget is exceeded, until its memory is freed.
     overdraft: Arc<Mutex<()>>,
     /// One permit per byte of `queued.max.request.bytes`, if that is set.
     queued: Option<Arc<Semaphore>>,
-    pub(crate) buffers: Arc<FrameBuffers>,
-    clock: Clock,
-    lost: LogLimit,
 }
 
 impl Held {
@@ -65,10 +71,12 @@ impl Held {
             bytes: AtomicUsize::new(0),
             bytes_max,
             is_over,
-            overdraft: Arc::default(),
-            // With a spare permit, a single request never exhausts them. One that waits takes all that are left.
-            queued: queued_bytes_max
-                .map(|bytes| Arc::new(Semaphore::new(bytes.min(Semaphore::MAX_PERMITS - 1) + 1))),
+            queues: [(); 2].map(|()| Queue {
+                overdraft: Arc::default(),
+                // With a spare permit, a single request never exhausts them. One that waits takes all that are left.
+                queued: queued_bytes_max
+                    .map(|bytes| Arc::new(Semaphore::new(bytes.min(Semaphore::MAX_PERMITS - 1) + 1))),
+            }),
             buffers: Arc::default(),
             clock,
             lost: LogLimit::default(),
@@ -158,6 +166,7 @@ pub(crate) struct Load {
     lighter: Notify,
     /// Whether a write has found the connection closed.
     is_broken: AtomicBool,
+    is_of_broker: AtomicBool,
 }
 
 impl Load {
@@ -172,7 +181,17 @@ impl Load {
             fetches: AtomicUsize::new(0),
             lighter: Notify::new(),
             is_broken: AtomicBool::new(false),
+            is_of_broker: AtomicBool::new(false),
         }
+    }
+
+    /// From now on its requests wait only behind those of other brokers.
+    pub(crate) fn note_broker(&self) {
+        self.is_of_broker.store(true, Ordering::Relaxed);
+    }
+
+    fn queue(&self) -> &Queue {
+        &self.all.queues[usize::from(self.is_of_broker.load(Ordering::Relaxed))]
     }
 
     pub(crate) fn is_broken(&self) -> bool {
@@ -294,7 +313,7 @@ impl Arriving {
     ///
     /// Source: KIP-72.
     pub(crate) async fn reserve(&mut self, size: usize, progress: &mut Progress) {
-        if let (Some(queued), None) = (&self.load.all.queued, &self.reserved) {
+        if let (Some(queued), None) = (&self.load.queue().queued, &self.reserved) {
             self.reserved = Arc::clone(queued).acquire_many_owned(size as u32).await.ok();
             *progress = Progress::begin();
         }
@@ -311,7 +330,7 @@ impl Arriving {
         let wait_max = if is_far_over { PROGRESS_WITHIN } else { OVERDRAFT_WITHIN };
         let mut is_over = all.is_over.subscribe();
         self.overdraft = tokio::select! {
-            guard = Arc::clone(&all.overdraft).lock_owned() => Some((guard, Instant::now() + OVERDRAFT_WITHIN)),
+            guard = Arc::clone(&self.load.queue().overdraft).lock_owned() => Some((guard, Instant::now() + OVERDRAFT_WITHIN)),
             _ = is_over.wait_for(|is_over| !*is_over) => None,
             () = tokio::time::sleep(wait_max) => return false,
         };
@@ -467,6 +486,22 @@ mod tests {
         assert!(!is_over() && all.bytes() == 599);
         drop(first);
         assert_eq!(all.bytes(), 0);
+    }
+
+    /// A large Produce keeps its place while it waits for a verification, and that waits for a follower's large Fetch.
+    #[tokio::test]
+    async fn a_broker_does_not_queue_behind_clients() {
+        let all = Held::new(usize::MAX, Some(1_000), Clock::start());
+        let [first, second, broker] = [(); 3].map(|()| Arc::new(Load::new(&all, PEER)));
+        broker.note_broker();
+        let mut requests = [&first, &second, &broker].map(Arriving::new);
+        let mut are_read = Vec::new();
+        for request in &mut requests {
+            let mut progress = Progress::begin();
+            let reserved = tokio::time::timeout(Duration::ZERO, request.reserve(1_000, &mut progress));
+            are_read.push(reserved.await.is_ok());
+        }
+        assert_eq!(are_read, [true, false, true]);
     }
 
     /// Above the shared limit, a connection that holds little stays open, and no connection with unsent

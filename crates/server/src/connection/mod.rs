@@ -22,6 +22,7 @@ pub(crate) mod outgoing;
 pub(crate) mod pending_logins;
 pub(crate) mod receive_buffer;
 mod rest;
+pub(crate) mod sender;
 mod shortcut;
 pub(crate) mod transport;
 
@@ -32,7 +33,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::task::Poll;
 use std::time::Duration;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use fencepost_broker::{Broker, Connection, Respond};
 use fencepost_types::Now;
 use tokio::time::{Instant, Sleep, sleep, timeout};
@@ -50,6 +51,7 @@ use load::{Arriving, Held, Load, Lost, Progress, is_fetch};
 use outbox::Outbox;
 use receive_buffer::ReceiveBudget;
 use rest::{ORPHAN_GRACE, rest, was_muted_within};
+use sender::Sender;
 use shortcut::Shortcut;
 use transport::{Reading, Writing};
 
@@ -101,6 +103,15 @@ impl Service {
     }
 }
 
+/// What the acceptor needs to know of a connection, to choose one that makes room.
+pub(crate) struct Activity {
+    /// On the monotonic clock.
+    pub(crate) last_request: AtomicU64,
+    pub(crate) is_broker: AtomicBool,
+    /// Whether other brokers use its listener.
+    pub(crate) is_inter_broker: bool,
+}
+
 /// Why a connection's requests are no longer read.
 enum End {
     Stopped,
@@ -110,12 +121,13 @@ enum End {
     Abrupt(&'static str),
 }
 
-/// Serves a client that has logged in, until its connection ends. `last_request` gets the monotonic time of each request.
+/// Serves a client that has logged in, until its connection ends. `head` is what has been read of its first request.
 pub(crate) async fn serve(
     service: &Service,
     connection: &Arc<Connection>,
     (mut reading, writing): (Reading, Writing),
-    last_request: &AtomicU64,
+    head: BytesMut,
+    activity: &Activity,
 ) {
     let cutoffs = service.cutoff.count();
     service.cutoff.add_connection(&writing.socket);
@@ -130,7 +142,7 @@ pub(crate) async fn serve(
         let mut stop = service.stop.clone();
         let mut stopped = pin!(stop.begun());
         let mut reader =
-            pin!(read_requests(service, connection, &mut reading, outbox, last_request, &has_paused));
+            pin!(read_requests(service, connection, &mut reading, head, outbox, activity, &has_paused));
         let take_turns = poll_fn(|cx| {
             if stopped.as_mut().poll(cx).is_ready() {
                 return Poll::Ready(End::Stopped);
@@ -207,12 +219,24 @@ async fn read_requests(
     service: &Service,
     connection: &Arc<Connection>,
     reading: &mut Reading,
+    head: BytesMut,
     outbox: &Arc<Outbox>,
-    last_request: &AtomicU64,
+    activity: &Activity,
     has_paused: &AtomicBool,
 ) -> End {
     let load = &outbox.load;
     let mut incoming = Incoming::new(&service.held.buffers);
+    incoming.buffer = head;
+    if activity.is_inter_broker {
+        match timeout(service.idle, Sender::read(service, connection, reading, &mut incoming.buffer)).await {
+            Ok(Sender::Broker) => {
+                activity.is_broker.store(true, Ordering::Relaxed);
+                load.note_broker();
+            }
+            Ok(Sender::Doctor | Sender::Client) => {}
+            Err(_) => return End::Abrupt(IDLE),
+        }
+    }
     let mut arriving = Arriving::new(load);
     let mut idle_timer = pin!(sleep(service.idle));
     loop {
@@ -248,7 +272,7 @@ async fn read_requests(
         let mut place = outbox.reserve(is_fetch(&frame), timing.clone());
         {
             let (_steady, now) = (service.clock.steady(), service.clock.now());
-            last_request.store(now.mono.0, Ordering::Relaxed);
+            activity.last_request.store(now.mono.0, Ordering::Relaxed);
             let respond = Box::new(move |outcome| place.fill(outcome));
             service.handle(now, connection, arriving.hand_over(frame), respond, timing);
         }

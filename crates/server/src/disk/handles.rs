@@ -21,6 +21,7 @@ use fencepost_storage::FAILED_SYNC_FILE;
 use rustix::io::Errno;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
+use crate::handle_budget;
 use crate::threads::network_threads::waiting_for_disk;
 
 /// The name of this module in `FENCEPOST_LOG` filters.
@@ -35,6 +36,11 @@ const OPEN_FILES_MIN: u64 = 32;
 /// Handles that are neither files of the log directory nor connections: listeners, directories being listed or synced,
 /// checkpoints being written, the runtime's own.
 const HANDLES_RESERVED: u64 = 64;
+/// Bounds on the connections beyond a limit that may wait to show that they are a broker's.
+const RESERVE_MIN: u64 = 4;
+const RESERVE_MAX: u64 = 1_024;
+/// The connections of both HTTP listeners.
+const HTTP_CONNECTIONS_MAX: u64 = 128;
 /// Number of files closed in one step when the process runs out of handles.
 const RELEASED_AT_ONCE: usize = 8;
 /// How far an eviction looks past a dirty file for a clean one. With `page-cache` there may be none.
@@ -51,8 +57,10 @@ pub(crate) struct HandleLimits {
     pub(crate) handles_max: u64,
     /// Maximum number of files that the cache keeps open.
     pub(crate) open_files_max: usize,
-    /// Maximum number of connections.
+    /// Maximum number of connections. Open files beyond a quarter of `open_files_max` take from it too.
     pub(crate) connections_max: usize,
+    /// The number of further connections that may wait to show that they are a broker's.
+    pub(crate) reserve: usize,
 }
 
 impl HandleLimits {
@@ -80,21 +88,31 @@ impl HandleLimits {
 
     /// Logs the limits.
     pub(crate) fn tell(&self) {
-        let Self { handles_max, open_files_max, connections_max } = self;
+        let Self { handles_max, open_files_max, connections_max, .. } = self;
         tracing::info!(target: LOG_TARGET, handles_max, open_files_max, connections_max, "file handles");
     }
 
-    /// Half of the handles, up to [`OPEN_FILES_MAX`], are for files. The rest, minus a reserve, are for
-    /// connections.
+    /// Files may take half of the handles, up to [`OPEN_FILES_MAX`], and are sure of a quarter of that. Connections may take the
+    /// rest, minus the reserves.
     fn of(handles_max: u64) -> Self {
         let open_files_max = (handles_max / 2).clamp(OPEN_FILES_MIN, OPEN_FILES_MAX);
-        let connections_max = handles_max.saturating_sub(open_files_max + HANDLES_RESERVED).max(1);
+        let reserve = (handles_max / 32).clamp(RESERVE_MIN, RESERVE_MAX);
+        let for_http = HTTP_CONNECTIONS_MAX.min(handles_max / 16);
+        let for_files = sure_share(open_files_max as usize) as u64;
+        let connections_max =
+            handles_max.saturating_sub(for_files + reserve + for_http + HANDLES_RESERVED).max(1);
         Self {
             handles_max,
             open_files_max: open_files_max as usize,
             connections_max: usize::try_from(connections_max).unwrap_or(usize::MAX),
+            reserve: reserve as usize,
         }
     }
+}
+
+/// The part of a cache that connections cannot take.
+fn sure_share(open_files_max: usize) -> usize {
+    (open_files_max / 4).max(OPEN_FILES_MIN as usize).min(open_files_max)
 }
 
 /// Whether a call failed because the process, or the system, has no file handle left.
@@ -287,10 +305,16 @@ impl Handles {
         *cached.file.write().unwrap_or_else(PoisonError::into_inner) = Some(file);
         cached.is_used.store(true, Ordering::Relaxed);
         let open = self.open.fetch_add(1, Ordering::SeqCst) + 1;
+        handle_budget::take((open > sure_share(self.open_max)).into());
         if names.ring.len() > 2 * open {
             names.ring.retain(|entry| entry.strong_count() > 0);
         }
         names.ring.push_back(Arc::downgrade(cached));
+    }
+
+    fn note_closed(&self) {
+        let was_open = self.open.fetch_sub(1, Ordering::SeqCst);
+        handle_budget::give_back((was_open > sure_share(self.open_max)).into());
     }
 
     /// Locks the names, and opens the file called `name` if it is in use, so that its readers can continue after it is removed or
@@ -342,7 +366,8 @@ impl Handles {
     fn shrink(&self, newest: &CachedFile) {
         // Each call opens one file, so a few evictions are enough. Files in use stay open.
         for _ in 0..RELEASED_AT_ONCE {
-            if self.open.load(Ordering::SeqCst) <= self.open_max || self.release(1, Some(newest)) == 0 {
+            let open_max = if handle_budget::is_low() { sure_share(self.open_max) } else { self.open_max };
+            if self.open.load(Ordering::SeqCst) <= open_max || self.release(1, Some(newest)) == 0 {
                 return;
             }
         }
@@ -509,7 +534,7 @@ impl CachedFile {
             return false;
         }
         *held = None;
-        self.handles.open.fetch_sub(1, Ordering::SeqCst);
+        self.handles.note_closed();
         true
     }
 }
@@ -541,7 +566,7 @@ impl Drop for CachedFile {
             self.handles.pinned.fetch_sub(1, Ordering::SeqCst);
         }
         if self.file.get_mut().unwrap_or_else(PoisonError::into_inner).is_some() {
-            self.handles.open.fetch_sub(1, Ordering::SeqCst);
+            self.handles.note_closed();
         }
     }
 }

@@ -26,6 +26,7 @@ use crate::disk::file_modes::check_mode;
 use crate::disk::handles::HandleLimits;
 use crate::disk::watch::{DiskWatch, Watcher};
 use crate::error::ServerError;
+use crate::handle_budget;
 use crate::harness::Harness;
 use crate::listeners::{Acceptor, InProcess, ListenerSet, bind_all};
 use crate::metrics::{Metrics, resident_bytes};
@@ -96,8 +97,9 @@ impl Server {
             Some(Harness { clock, disk, hooks }) => (clock, Some(disk), Some(hooks)),
         };
         let limits = HandleLimits::raise();
+        handle_budget::set_limit(limits.connections_max);
         let bound = bind_all(&settings.broker.statics.listeners()?).await?;
-        let listeners = ListenerSet::new(&bound, &settings.broker, &clock)?;
+        let listeners = ListenerSet::new(&bound, &settings.broker, limits, &clock)?;
         settings.broker.statics = listeners.with_bound_ports(settings.broker.statics)?;
         let in_process = InProcess::new(&listeners, &config, &settings.broker.statics, &clock)?;
         if listeners.is_secured() {
@@ -144,7 +146,7 @@ impl Server {
             stop: Stop::new(stop),
             cutoff,
         };
-        let acceptor = Acceptor::new(service, Arc::clone(&listeners), sockets, limits.connections_max);
+        let acceptor = Acceptor::new(service, Arc::clone(&listeners), sockets);
         let accepting = acceptor.spawn();
         listeners.warn_of_open_ports();
         limits.tell();

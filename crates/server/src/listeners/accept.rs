@@ -1,5 +1,9 @@
 //! One task accepts the connections of all listeners and enforces the limits on their number and rate, before any TLS.
 //!
+//! Beyond a limit, a connection may wait in a small reserve, until its first request shows whether it is another broker's. If so it
+//! stays, and the least recently used client makes room. Differs from Kafka, where clients can take all places of the inter-broker
+//! listener, and all file handles.
+//!
 //! Source: KIP-402, KIP-612, Kafka ConnectionQuotas.
 
 use std::collections::BTreeMap;
@@ -7,24 +11,24 @@ use std::future::poll_fn;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 use std::task::Poll;
 use std::time::Duration;
 
 use fencepost_broker::{ConnectionId, LogLimit, SecurityProtocol};
 use fencepost_security::quota::Rate;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Semaphore;
+use tokio::sync::mpsc;
 use tokio::task::{self, AbortHandle, JoinHandle, JoinSet};
 use tokio::time::{Instant, interval_at, sleep_until, timeout};
 
 use super::limits::{Limits, Quota};
 use super::login::Accepted;
-use super::set::{Dropped, ListenerSet, OpenListener};
-use crate::configuration::CONNECTIONS_MAX;
-use crate::connection::Service;
+use super::set::{Dropped, ListenerSet, OpenListener, Reached};
 use crate::connection::farewell::FAREWELL_MAX;
-use crate::connection::pending_logins::Entered;
+use crate::connection::pending_logins::{Entered, PendingLogins};
+use crate::connection::{Activity, Service};
+use crate::handle_budget::{self, Taken};
 
 /// Pause after a failed accept, for example when no file handles are left.
 const ACCEPT_RETRY: Duration = Duration::from_millis(50);
@@ -39,15 +43,17 @@ pub(crate) struct Acceptor {
     listeners: Arc<ListenerSet>,
     /// In the order of the listeners.
     sockets: Vec<Socket>,
-    /// The most connections of the process, whatever is configured.
-    capacity: usize,
+    /// The connections beyond a limit. They count toward none.
+    reserve: Arc<PendingLogins>,
     tasks: JoinSet<()>,
     open: BTreeMap<task::Id, Open>,
     by_address: BTreeMap<IpAddr, usize>,
     broker_rate: Rate,
-    broker_admitted: Arc<Semaphore>,
+    /// Each connection sends at most one message.
+    admitted: (mpsc::UnboundedSender<task::Id>, mpsc::UnboundedReceiver<task::Id>),
     last_id: u64,
     failures: LogLimit,
+    waits: LogLimit,
 }
 
 struct Socket {
@@ -61,18 +67,14 @@ struct Socket {
 struct Open {
     peer: SocketAddr,
     listener: Arc<OpenListener>,
-    last_request: Arc<AtomicU64>,
+    activity: Arc<Activity>,
     task: AbortHandle,
+    /// `None` while it is in the reserve.
+    handle: Option<Taken>,
 }
 
 impl Acceptor {
-    /// `handles` is the number of file handles for connections.
-    pub(crate) fn new(
-        service: Service,
-        listeners: Arc<ListenerSet>,
-        sockets: Vec<TcpListener>,
-        handles: usize,
-    ) -> Self {
+    pub(crate) fn new(service: Service, listeners: Arc<ListenerSet>, sockets: Vec<TcpListener>) -> Self {
         let socket = |(socket, listener)| Socket {
             socket: service.cutoff.add_listener(socket),
             listener,
@@ -83,14 +85,15 @@ impl Acceptor {
             sockets: sockets.into_iter().zip(listeners.all.iter().cloned()).map(socket).collect(),
             service,
             listeners,
-            capacity: handles.min(CONNECTIONS_MAX),
+            reserve: PendingLogins::new(),
             tasks: JoinSet::new(),
             open: BTreeMap::new(),
             by_address: BTreeMap::new(),
             broker_rate: Rate::default(),
-            broker_admitted: Arc::new(Semaphore::new(0)),
+            admitted: mpsc::unbounded_channel(),
             last_id: 0,
             failures: LogLimit::default(),
+            waits: LogLimit::default(),
         }
     }
 
@@ -117,10 +120,11 @@ impl Acceptor {
                 biased;
                 () = stop.begun() => break,
                 Some(ended) = self.tasks.join_next_with_id() => self.ended(ended),
-                Ok(admitted) = Arc::clone(&self.broker_admitted).acquire_owned() => {
-                    admitted.forget();
+                Some(task) = self.admitted.1.recv() => {
+                    self.count(task);
                     self.make_room_for_broker(&limits);
                 }
+                () = route_opened(&self.listeners) => self.restore_handles(),
                 _ = changes.changed() => {}
                 () = sleep_until(resume.unwrap_or(now)), if resume.is_some() => {}
                 _ = expiry_checks.tick() => self.listeners.check_certificates(),
@@ -140,9 +144,24 @@ impl Acceptor {
 
     fn may_accept(&self, at: usize, limits: &Limits, now: Instant) -> bool {
         let Socket { listener, paused_until, .. } = &self.sockets[at];
-        *paused_until <= now
-            && listener.connections.load(Ordering::Relaxed) < limits.listeners[at].quota.connections_max
-            && (listener.is_protected || self.connections_beside(listener) < limits.broker.connections_max)
+        *paused_until <= now && (listener.is_inter_broker || self.full_setting(at, limits).is_none())
+    }
+
+    /// The `max.connections` that a listener has reached, if any: whose it is, and its value.
+    fn full_setting(&self, at: usize, limits: &Limits) -> Option<(&'static str, usize)> {
+        let (listener, own_max) = (&self.sockets[at].listener, limits.listeners[at].quota.connections_max);
+        if listener.connections.load(Ordering::Relaxed) >= own_max {
+            return Some(("listener", own_max));
+        }
+        let broker_max = limits.broker.connections_max;
+        (!listener.is_protected && self.connections_beside(listener) >= broker_max)
+            .then_some(("broker", broker_max))
+    }
+
+    fn configured_limit(&self, at: usize, limits: &Limits) -> Option<Reached> {
+        let (owner, max) = self.full_setting(at, limits)?;
+        let text = format!("the {owner} has reached its max.connections of {max}").into();
+        Some(Reached { why: Dropped::ConfiguredLimit, text })
     }
 
     /// The connections that share `max.connections` with those of `listener`. Broker and controller count separately.
@@ -159,47 +178,100 @@ impl Acceptor {
         // An IPv4 client of an IPv6 socket must match the limits and ACLs of its IPv4 address.
         let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
         let (listener, now) = (Arc::clone(&self.sockets[at].listener), self.service.clock.now());
-        if self.by_address.get(&peer.ip()).copied().unwrap_or(0) >= limits.of_address(peer.ip()) {
-            return listener.note(Dropped::AddressLimit, peer);
+        let address_max = limits.of_address(peer.ip());
+        let mut reached = self.configured_limit(at, limits);
+        if self.by_address.get(&peer.ip()).copied().unwrap_or(0) >= address_max {
+            let text = format!("max.connections.per.ip or its overrides allow {address_max}").into();
+            let of_address = reached.insert(Reached { why: Dropped::AddressLimit, text });
+            if !listener.is_inter_broker || address_max == 0 {
+                return listener.note_refusal(of_address, peer);
+            }
         }
-        if !self.make_room().await {
-            return listener.note(Dropped::ProcessLimit, peer);
+        if reached.is_none() {
+            reached = self.take_room().await;
+        }
+        if reached.is_some() && self.reserve.count_and_bytes().0 >= self.listeners.handles.reserve {
+            self.evict_from(&Arc::clone(&self.reserve)).await;
         }
         self.last_id += 1;
         let id = ConnectionId(self.last_id);
         if let Err(delay_ms) = self.service.broker.admit_address(now, peer.ip()) {
-            self.tasks.spawn(close_later(stream, delay_ms, self.listeners.pending.enter(peer.ip(), id)));
+            if reached.is_none() {
+                let pending = self.listeners.pending.enter(peer.ip(), id);
+                self.tasks.spawn(close_later(stream, delay_ms, pending, Taken::new(1)));
+            }
             return listener.note(Dropped::AddressRate, peer);
         }
-        self.record_rates(at, limits);
-        let must_log_in = listener.advertised.protocol != SecurityProtocol::Plaintext;
-        let pending = must_log_in.then(|| self.listeners.pending.enter(peer.ip(), id));
-        let (service, login_timeout) = (self.service.clone(), limits.listeners[at].login_timeout);
+        let (is_within_limits, must_log_in) =
+            (reached.is_none(), listener.advertised.protocol != SecurityProtocol::Plaintext);
+        let logins = if is_within_limits { &self.listeners.pending } else { &self.reserve };
+        let pending = (must_log_in || !is_within_limits).then(|| logins.enter(peer.ip(), id));
         let accepted = Accepted {
-            service,
+            service: self.service.clone(),
             listener: Arc::clone(&listener),
             id,
             peer,
-            login_timeout,
-            broker_admitted: Arc::clone(&self.broker_admitted),
+            login_timeout: limits.listeners[at].login_timeout,
+            reached,
+            admitted: self.admitted.0.clone(),
         };
-        let last_request = Arc::new(AtomicU64::new(now.mono.0));
-        let task = self.tasks.spawn(accepted.run(stream, pending, Arc::clone(&last_request)));
-        listener.accepted.fetch_add(1, Ordering::Relaxed);
-        listener.connections.fetch_add(1, Ordering::Relaxed);
-        *self.by_address.entry(peer.ip()).or_default() += 1;
-        self.open.insert(task.id(), Open { peer, listener, last_request, task });
+        let activity = Arc::new(Activity {
+            last_request: now.mono.0.into(),
+            is_broker: false.into(),
+            is_inter_broker: listener.is_inter_broker,
+        });
+        let task = self.tasks.spawn(accepted.run(stream, pending, Arc::clone(&activity)));
+        let task_id = task.id();
+        self.open.insert(task_id, Open { peer, listener, activity, task, handle: None });
+        self.record_rates(at, limits);
+        if is_within_limits {
+            self.count(task_id);
+            self.warn_if_full(at, limits);
+        }
     }
 
-    /// At the capacity, an unfinished login gives up its place. Returns whether there is room for one more connection.
-    async fn make_room(&mut self) -> bool {
-        if self.tasks.len() >= self.capacity && self.listeners.pending.evict_oldest() {
-            // The timeout is for a login that succeeded in the same instant, and stays.
-            if let Ok(Some(ended)) = timeout(EVICTION_WAIT_MAX, self.tasks.join_next_with_id()).await {
-                self.ended(ended);
-            }
+    /// Counts a connection toward the limits, unless it counts already or has ended.
+    fn count(&mut self, task: task::Id) {
+        let Some(open) = self.open.get_mut(&task).filter(|open| open.handle.is_none()) else { return };
+        open.handle = Some(Taken::new(1));
+        open.listener.accepted.fetch_add(1, Ordering::Relaxed);
+        open.listener.connections.fetch_add(1, Ordering::Relaxed);
+        *self.by_address.entry(open.peer.ip()).or_default() += 1;
+    }
+
+    /// A client that waits to be accepted is never seen, so the warning comes with the last one that fits.
+    fn warn_if_full(&self, at: usize, limits: &Limits) {
+        let listener = &self.sockets[at].listener;
+        let Some(Reached { text, .. }) = self.configured_limit(at, limits) else { return };
+        listener.note_reached(&text);
+        if let Some(allowed) = self.waits.allow(self.service.clock.now().mono) {
+            let (listener, suppressed) = (&listener.advertised.name, allowed.suppressed);
+            tracing::warn!(listener, suppressed, "no further client can connect: {text}");
         }
-        self.tasks.len() < self.capacity
+    }
+
+    /// Without a free file handle, an unfinished login gives up its own. Returns the limit if that has not helped.
+    async fn take_room(&mut self) -> Option<Reached> {
+        if !handle_budget::has_room() {
+            self.evict_from(&Arc::clone(&self.listeners.pending)).await;
+        }
+        (!handle_budget::has_room()).then(|| {
+            let (connections, handles_max) =
+                (self.listeners.connections(), self.listeners.handles.handles_max);
+            let text = format!(
+                "its limit of {handles_max} file handles leaves room for only {connections} connections"
+            );
+            Reached { why: Dropped::ProcessLimit, text: text.into() }
+        })
+    }
+
+    async fn evict_from(&mut self, logins: &PendingLogins) {
+        // The timeout is for a login that succeeded in the same instant, and stays.
+        if logins.evict_oldest()
+            && let Ok(Some(ended)) = timeout(EVICTION_WAIT_MAX, self.tasks.join_next_with_id()).await
+        {
+            self.ended(ended);
+        }
     }
 
     /// Counts a new connection. Over a rate, the listener pauses for at most one quota window.
@@ -217,23 +289,38 @@ impl Acceptor {
         socket.paused_until = Instant::now() + Duration::from_millis(pause_ms as u64);
     }
 
-    /// Above `max.connections`, closes the least recently used client.
+    /// Closes one client above `max.connections`, and as many as the file handles need.
     ///
     /// Differs from Kafka, which does so before the login, so that any stranger can disconnect clients.
     fn make_room_for_broker(&mut self, limits: &Limits) {
-        let Some(protected) = self.listeners.all.iter().find(|listener| listener.is_protected) else {
-            return;
-        };
         let (pending, _) = self.listeners.pending.count_and_bytes();
-        if self.connections_beside(protected).saturating_sub(pending) > limits.broker.connections_max {
-            let clients = self.open.values().filter(|open| is_for_clients(&open.listener));
-            let Some(open) = clients.min_by_key(|open| open.last_request.load(Ordering::Relaxed)) else {
-                return;
-            };
-            open.listener.note(Dropped::ForBroker, open.peer);
-            open.task.abort();
-            self.forget(open.task.id());
+        let of_brokers = self.listeners.all.iter().find(|listener| !listener.advertised.is_controller);
+        let connections = of_brokers.map_or(0, |listener| self.connections_beside(listener));
+        if connections.saturating_sub(pending) > limits.broker.connections_max {
+            // Kafka spares the whole inter-broker listener here, if clients have another.
+            self.close_idlest_client(is_for_clients);
         }
+        self.restore_handles();
+    }
+
+    fn restore_handles(&mut self) {
+        while handle_budget::is_overdrawn() && self.close_idlest_client(|it| !it.advertised.is_controller) {}
+    }
+
+    /// Returns false if those listeners have no client.
+    fn close_idlest_client(&mut self, is_meant: fn(&OpenListener) -> bool) -> bool {
+        let clients = self.open.values().filter(|open| {
+            open.handle.is_some()
+                && is_meant(&open.listener)
+                && !open.activity.is_broker.load(Ordering::Relaxed)
+        });
+        let Some(open) = clients.min_by_key(|open| open.activity.last_request.load(Ordering::Relaxed)) else {
+            return false;
+        };
+        open.listener.note(Dropped::ForBroker, open.peer);
+        open.task.abort();
+        self.forget(open.task.id());
+        true
     }
 
     fn pause_after(&mut self, at: usize, error: &io::Error) {
@@ -248,7 +335,7 @@ impl Acceptor {
     }
 
     fn forget(&mut self, task: task::Id) {
-        let Some(Open { peer, listener, .. }) = self.open.remove(&task) else { return };
+        let Some(Open { peer, listener, handle: Some(_), .. }) = self.open.remove(&task) else { return };
         listener.connections.fetch_sub(1, Ordering::Relaxed);
         if let Some(count @ 2..) = self.by_address.remove(&peer.ip()) {
             self.by_address.insert(peer.ip(), count - 1);
@@ -258,9 +345,17 @@ impl Acceptor {
 
 /// Closing at once would only make the client reconnect sooner. Meanwhile the connection can be evicted like an unfinished login,
 /// and takes no place within `max.connections`.
-async fn close_later(stream: TcpStream, delay_ms: i64, mut pending: Entered) {
+async fn close_later(stream: TcpStream, delay_ms: i64, mut pending: Entered, _handle: Taken) {
     let _ = timeout(Duration::from_millis(delay_ms as u64), &mut pending.evicted).await;
     drop(stream);
+}
+
+/// Resolves when this broker has taken file handles for a connection to another node.
+async fn route_opened(listeners: &ListenerSet) {
+    match &listeners.outgoing {
+        Some(network) => network.route_opened.notified().await,
+        None => std::future::pending().await,
+    }
 }
 
 fn is_for_clients(listener: &OpenListener) -> bool {

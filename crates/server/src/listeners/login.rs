@@ -1,44 +1,54 @@
 //! A connection from its acceptance until the client has logged in: the TLS handshake, then SASL, under one deadline.
 //!
-//! Until then the connection has one request at a time, and no buffer to read ahead.
+//! Until then the connection has one request at a time, and no buffer to read ahead. One that is beyond a limit must also show
+//! that it is a broker's.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use fencepost_broker::{Connection, ConnectionId, Outcome};
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::net::TcpStream;
-use tokio::sync::Semaphore;
+use tokio::sync::mpsc;
 use tokio::sync::oneshot::{self, error::TryRecvError};
+use tokio::task;
+use tokio::time::timeout;
 
 use super::host_addresses;
-use super::set::{Dropped, OpenListener};
+use super::set::{Dropped, OpenListener, Reached};
 use crate::connection::answers::{Patience, write_frames};
 use crate::connection::load::Load;
 use crate::connection::outgoing::Prefixed;
 use crate::connection::pending_logins::{Entered, HandshakeThreads};
 use crate::connection::receive_buffer::ReceiveBuffer;
+use crate::connection::sender::Sender;
 use crate::connection::transport::{Reading, Writing, split};
-use crate::connection::{Service, serve};
+use crate::connection::{Activity, Service, serve};
 use crate::tls::{HandshakeError, handshake};
 
 /// The most bytes that are discarded behind a failed login.
 const DISCARD_BYTES_MAX: usize = 16 * 1024;
 /// The most requests before the login. A client needs five, but Kafka lets it repeat a refused ApiVersions without end.
 const LOGIN_REQUESTS_MAX: usize = 16;
+/// A request for the health report is far smaller.
+const DOCTOR_FRAME_BYTES_MAX: usize = 1024;
+/// Beyond a limit, the first request must begin this soon after the login. A broker connects only when it has one to send.
+const FIRST_REQUEST_WITHIN: Duration = Duration::from_secs(2);
 
-/// A connection that is within the limits.
+/// A new connection.
 pub(super) struct Accepted {
     pub(super) service: Service,
     pub(super) listener: Arc<OpenListener>,
     pub(super) id: ConnectionId,
     pub(super) peer: SocketAddr,
     pub(super) login_timeout: Duration,
-    /// Gets a permit for each login on the inter-broker listener.
-    pub(super) broker_admitted: Arc<Semaphore>,
+    /// The limit that it is beyond, if any.
+    pub(super) reached: Option<Reached>,
+    /// Gets the task of each connection for which a client may have to make room.
+    pub(super) admitted: mpsc::UnboundedSender<task::Id>,
 }
 
 /// The broker's side of a connection. Dropping it tells the broker, also when the task is aborted.
@@ -51,22 +61,24 @@ impl Drop for Connected<'_> {
 }
 
 impl Accepted {
-    /// Serves the connection until it ends. `pending` is `None` on a listener without TLS and SASL.
-    pub(super) async fn run(self, stream: TcpStream, pending: Option<Entered>, last_request: Arc<AtomicU64>) {
+    /// Serves the connection until it ends. `pending` is `None` within the limits of a listener without TLS and SASL.
+    pub(super) async fn run(self, stream: TcpStream, pending: Option<Entered>, activity: Arc<Activity>) {
         // Responses are written whole, so Nagle's algorithm would only delay them.
         let _ = stream.set_nodelay(true);
         let buffer = self.service.receive_budget.as_ref().map(|budget| ReceiveBuffer::new(budget, &stream));
         let (mut reading, mut writing) = split(stream);
         reading.buffer = buffer;
+        let mut head = BytesMut::new();
         let connected = match pending {
-            Some(pending) => self.log_in_within_limits(pending, &mut reading, &mut writing).await,
+            Some(pending) => self.log_in_within_limits(pending, &mut reading, &mut writing, &mut head).await,
             None => Some(self.connect(&reading, None)),
         };
         if let Some(connected) = connected {
-            if self.listener.is_protected {
-                self.broker_admitted.add_permits(1);
+            if self.listener.is_protected || self.reached.is_some() {
+                activity.is_broker.store(self.reached.is_some(), Ordering::Relaxed);
+                let _is_stopping = self.admitted.send(task::id());
             }
-            serve(&self.service, &connected.1, (reading, writing), &last_request).await;
+            serve(&self.service, &connected.1, (reading, writing), head, &activity).await;
         } else {
             // Closing with unread bytes resets the connection, and the client might lose the refusal.
             let _ = reading.socket.try_read(&mut [0; DISCARD_BYTES_MAX]);
@@ -78,25 +90,65 @@ impl Accepted {
         pending: Entered,
         reading: &mut Reading,
         writing: &mut Writing,
+        head: &mut BytesMut,
     ) -> Option<Connected<'_>> {
         let (Entered { login, threads, mut evicted }, mut stop) = (pending, self.service.stop.clone());
         reading.login = Some(login);
+        let admitted = async {
+            let connected = self.log_in(&threads, reading, writing).await?;
+            if let Some(reached) = &self.reached {
+                self.admit_only_broker(reached, &connected.1, reading, writing, head).await?;
+            }
+            Some(connected)
+        };
         let connected = tokio::select! {
             biased;
             () = stop.begun() => None,
             _ = &mut evicted => None,
             () = tokio::time::sleep(self.login_timeout.min(self.service.idle)) => {
-                self.listener.note(Dropped::LoginTimeout, self.peer);
+                self.note(Dropped::LoginTimeout);
                 None
             }
-            connected = self.log_in(&threads, reading, writing) => connected,
+            connected = admitted => connected,
         };
         if evicted.try_recv() == Err(TryRecvError::Closed) {
-            self.listener.note(Dropped::LoginEvicted, self.peer);
+            self.note(Dropped::LoginEvicted);
             return None;
         }
         reading.login = None;
         connected
+    }
+
+    /// Beyond a limit, that limit is the reason for whatever closes the connection.
+    fn note(&self, why: Dropped) {
+        match &self.reached {
+            Some(reached) => self.listener.note_refusal(reached, self.peer),
+            None => self.listener.note(why, self.peer),
+        }
+    }
+
+    /// `None` unless the first request is a broker's. `doctor` gets a few responses first, so that it can name the limit.
+    async fn admit_only_broker(
+        &self,
+        reached: &Reached,
+        connection: &Arc<Connection>,
+        reading: &mut Reading,
+        writing: &mut Writing,
+        head: &mut BytesMut,
+    ) -> Option<()> {
+        match timeout(FIRST_REQUEST_WITHIN, Sender::read(&self.service, connection, reading, head)).await {
+            Ok(Sender::Broker) => return Some(()),
+            Ok(Sender::Doctor) => {
+                let mut requests = AsyncReadExt::chain(&head[..], reading);
+                for _ in 0..LOGIN_REQUESTS_MAX {
+                    let frame = read_exact_frame(&mut requests, DOCTOR_FRAME_BYTES_MAX).await?;
+                    self.exchange(connection, frame, writing).await?;
+                }
+            }
+            Ok(Sender::Client) | Err(_) => {}
+        }
+        self.listener.note_refusal(reached, self.peer);
+        None
     }
 
     async fn log_in(
@@ -126,20 +178,20 @@ impl Accepted {
             if connected.1.is_logged_in() {
                 break;
             }
-            self.exchange(&connected.1, reading, writing).await?;
+            let frame = read_exact_frame(reading, broker.login_frame_bytes_max(&connected.1)?).await?;
+            self.exchange(&connected.1, frame, writing).await?;
         }
         connected.1.is_logged_in().then_some(connected)
     }
 
-    /// One request of the SASL login and its response; `None` if the connection must close.
+    /// One request and its response; `None` if the connection must close.
     async fn exchange(
         &self,
         connection: &Arc<Connection>,
-        reading: &mut Reading,
+        frame: Bytes,
         writing: &mut Writing,
     ) -> Option<()> {
-        let Service { broker, clock, held, idle, stop, .. } = &self.service;
-        let frame = read_exact_frame(reading, broker.login_frame_bytes_max(connection)?).await?;
+        let Service { clock, held, idle, stop, .. } = &self.service;
         let ((sender, outcome), timing) = (oneshot::channel(), self.service.timing(connection, &frame));
         // The connection may have closed before the response is ready.
         self.service.handle(

@@ -1,5 +1,6 @@
 //! The state of all listeners, and how settings reach it.
 
+use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -9,20 +10,26 @@ use fencepost_broker::{
 };
 use fencepost_config::keys::listener_key;
 use fencepost_config::{ConfigError, ConfigView, StaticConfig};
+use fencepost_types::Nanos;
 use tokio::sync::watch;
 
 use super::bind::Bound;
 use super::limits::Limits;
 use crate::clock::Clock;
 use crate::connection::pending_logins::PendingLogins;
+use crate::disk::handles::HandleLimits;
 use crate::network::{PeerNetwork, shared_properties};
 use crate::tls::{TlsListener, TlsSettings};
+
+/// For how long the health report names a limit that has turned a client away.
+const REPORTED_FOR_MS: i64 = 60_000;
 
 /// All listeners, in the order of `listeners`.
 pub(crate) struct ListenerSet {
     pub(crate) all: Vec<Arc<OpenListener>>,
     pub(super) limits: watch::Sender<Arc<Limits>>,
     pub(crate) pending: Arc<PendingLogins>,
+    pub(super) handles: HandleLimits,
     /// Connections to other nodes, which use the listeners' settings too. A standalone node has none.
     pub(crate) outgoing: Option<Arc<PeerNetwork>>,
 }
@@ -35,12 +42,16 @@ pub(crate) struct OpenListener {
     pub(super) echoes_host: bool,
     /// Whether it is the inter-broker listener and clients have another. The broker's quota then does not hold it back.
     pub(super) is_protected: bool,
+    /// Whether other brokers connect to it. Clients may do so too.
+    pub(super) is_inter_broker: bool,
     pub(crate) tls: Option<Arc<TlsListener>>,
     /// Its settings of TLS, as a client's. The console reaches other brokers with them.
     pub(super) stores: Lock<Vec<(String, String)>>,
     pub(crate) connections: AtomicUsize,
     pub(crate) accepted: AtomicU64,
     pub(crate) dropped: [(AtomicU64, LogLimit); Dropped::ALL.len()],
+    /// The last limit of the broker or the listener that has turned a client away, and when.
+    reached: Lock<Option<(Nanos, Arc<str>)>>,
     clock: Clock,
 }
 
@@ -53,16 +64,26 @@ pub(crate) enum Dropped {
     ForBroker,
     LoginTimeout,
     LoginEvicted,
+    ConfiguredLimit,
+}
+
+/// A limit that a new connection is beyond.
+#[derive(Clone)]
+pub(super) struct Reached {
+    pub(super) why: Dropped,
+    /// Names the limit and its value.
+    pub(super) text: Arc<str>,
 }
 
 impl Dropped {
-    pub(crate) const ALL: [Self; 6] = [
+    pub(crate) const ALL: [Self; 7] = [
         Self::AddressLimit,
         Self::AddressRate,
         Self::ProcessLimit,
         Self::ForBroker,
         Self::LoginTimeout,
         Self::LoginEvicted,
+        Self::ConfiguredLimit,
     ];
 
     /// The label of its metric, and the text of its log line.
@@ -71,9 +92,8 @@ impl Dropped {
             Self::AddressLimit => ("address_limit", "too many connections from one address"),
             Self::AddressRate => ("address_rate", "its address is over its connection_creation_rate"),
             Self::ProcessLimit => ("process_limit", "too many connections"),
-            Self::ForBroker => {
-                ("inter_broker", "the inter-broker listener needs its place within max.connections")
-            }
+            Self::ConfiguredLimit => ("configured_limit", "too many connections"),
+            Self::ForBroker => ("inter_broker", "another broker needs its place"),
             Self::LoginTimeout => ("login_timeout", "it did not log in within fencepost.login.timeout.ms"),
             Self::LoginEvicted => ("login_evicted", "unfinished logins are too many or too large"),
         }
@@ -85,6 +105,7 @@ impl ListenerSet {
     pub(crate) fn new(
         bound: &[Bound],
         BrokerSettings { statics, node_id, .. }: &BrokerSettings,
+        handles: HandleLimits,
         clock: &Clock,
     ) -> Result<Arc<Self>, ConfigError> {
         let (advertised, inter_broker) = (statics.advertised_listeners()?, statics.inter_broker_listener());
@@ -105,11 +126,13 @@ impl ListenerSet {
                 address: *address,
                 echoes_host: host.is_none() && statics.is_standalone(),
                 is_protected: has_several && !configured.is_controller && *name == inter_broker,
+                is_inter_broker: !statics.is_standalone() && *name == inter_broker,
                 tls: protocol.has_tls().then(|| TlsListener::new(name, clock.clone())),
                 stores: Lock::default(),
                 connections: AtomicUsize::new(0),
                 accepted: AtomicU64::new(0),
                 dropped: Default::default(),
+                reached: Lock::default(),
                 clock: clock.clone(),
             }))
         };
@@ -119,7 +142,7 @@ impl ListenerSet {
         let outgoing = outgoing
             .map_err(|why| ConfigError { key: "listener.security.protocol.map".to_owned(), message: why })?;
         let limits = watch::Sender::default();
-        Ok(Arc::new(Self { all, limits, pending: PendingLogins::new(), outgoing }))
+        Ok(Arc::new(Self { all, limits, pending: PendingLogins::new(), handles, outgoing }))
     }
 
     /// Whether any listener has TLS or SASL.
@@ -235,16 +258,42 @@ impl Reconfigurable for ListenerSet {
         }
         limited.and(outgoing).and(self.each_tls(current, |_, tls, settings| tls.configure(settings)))
     }
+
+    fn reached_limit(&self) -> Option<String> {
+        self.all.iter().find_map(|open| {
+            let (at, text) = open.reached.lock().clone()?;
+            (open.clock.now().mono < at.plus_ms(REPORTED_FOR_MS))
+                .then(|| format!("it turns clients of {} away, because {text}", open.advertised.name))
+        })
+    }
 }
 
 impl OpenListener {
     /// Counts and logs a connection that a limit closes.
     pub(super) fn note(&self, why: Dropped, peer: SocketAddr) {
+        self.note_with(why, peer, format_args!(""));
+    }
+
+    /// Like [`Self::note`], and names the limit.
+    pub(super) fn note_refusal(&self, Reached { why, text }: &Reached, peer: SocketAddr) {
+        self.note_with(*why, peer, format_args!(": {text}"));
+        // The limit of one address keeps no other client out.
+        if !matches!(why, Dropped::AddressLimit) {
+            self.note_reached(text);
+        }
+    }
+
+    /// Keeps a limit for the health report.
+    pub(super) fn note_reached(&self, text: &Arc<str>) {
+        *self.reached.lock() = Some((self.clock.now().mono, Arc::clone(text)));
+    }
+
+    fn note_with(&self, why: Dropped, peer: SocketAddr, more: fmt::Arguments<'_>) {
         let (count, lines) = &self.dropped[why as usize];
         count.fetch_add(1, Ordering::Relaxed);
         if let Some(allowed) = lines.allow(self.clock.now().mono) {
             let (listener, suppressed) = (&self.advertised.name, allowed.suppressed);
-            tracing::warn!(%peer, listener, suppressed, "closing a connection: {}", why.label_and_text().1);
+            tracing::warn!(%peer, listener, suppressed, "closing a connection: {}{more}", why.label_and_text().1);
         }
     }
 }

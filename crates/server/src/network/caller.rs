@@ -15,8 +15,10 @@ use super::PeerNetwork;
 use crate::clock::Clock;
 use crate::response_turns::{AFTER_FRAME, with_response_turns};
 
-/// A connection without calls is closed after this time, and its thread ends. Kafka closes its side after ten minutes.
-const IDLE_MAX: Duration = Duration::from_secs(120);
+/// A connection without calls is closed after this time, as in Kafka, and its thread ends.
+const IDLE_MAX: Duration = Duration::from_secs(600);
+/// Until then it gets a request this often, so that no firewall forgets it. An optional one is closed instead.
+const IDLE_INTERVAL: Duration = Duration::from_secs(120);
 /// For how long after the end of a watched connection a refusal counts. A dying process still accepts a few connections.
 const DYING_MAX: Duration = Duration::from_secs(2);
 /// The pause before a watch connects again. It doubles while connections fail or do not last.
@@ -32,8 +34,6 @@ pub(super) enum Purpose {
     Exchange(Outgoing, Instant),
     /// Ends with [`PeerError::Unreachable`] when the peer's process is gone.
     Watch,
-    /// Closes the connection after the earlier calls.
-    Close,
 }
 
 pub(super) struct Call {
@@ -116,6 +116,7 @@ impl Caller {
 
     /// The next call; `None` once the route is gone.
     async fn next(&mut self, waiting: &mut mpsc::Receiver<Call>) -> Option<Call> {
+        let idle_until = Instant::now() + IDLE_MAX;
         loop {
             tokio::select! {
                 biased;
@@ -123,8 +124,9 @@ impl Caller {
                     changed.ok()?;
                     (self.link, self.connecting) = (None, None);
                 }
-                call = timeout(IDLE_MAX, waiting.recv()) => match call {
+                call = timeout(IDLE_INTERVAL, waiting.recv()) => match call {
                     Ok(call) => return call,
+                    Err(_) if !self.route.channel.is_optional() && Instant::now() < idle_until && self.responds().await => {}
                     Err(_) => self.network.upgrade()?.retire(&self.route, waiting),
                 },
             }
@@ -134,10 +136,14 @@ impl Caller {
     async fn serve(&mut self, purpose: Purpose) -> Result<Answer, PeerError> {
         match purpose {
             Purpose::Exchange(request, deadline) => {
-                timeout_at(deadline, self.exchange(&request)).await.unwrap_or(Err(PeerError::TimedOut))
+                // As in Kafka, a login does not shorten the wait for the response. Each timeout closes the connection, so under a slow
+                // controller every later request would begin with a login, and time out too.
+                let begun = Instant::now();
+                let link = timeout_at(deadline, self.link()).await.unwrap_or(Err(PeerError::TimedOut))?;
+                let deadline = deadline + begun.elapsed();
+                timeout_at(deadline, exchange(&link, &request)).await.unwrap_or(Err(PeerError::TimedOut))
             }
             Purpose::Watch => Err(self.watch().await),
-            Purpose::Close => Err(PeerError::Disconnected),
         }
     }
 
@@ -147,7 +153,13 @@ impl Caller {
             match security.connect(self.route.clone()).await {
                 Ok(link) => {
                     let opened_at = Instant::now();
-                    keep_in_use(&link).await;
+                    self.link = Some(Arc::new(link));
+                    // The first request goes out at once, because the peer recognizes a watch only after the login.
+                    while self.responds().await
+                        && let Some(link) = &self.link
+                    {
+                        let _still_open = timeout(WATCH_INTERVAL, link.closed()).await;
+                    }
                     if closed_at.is_none() || opened_at.elapsed() >= WATCH_PAUSE_MAX {
                         pause = WATCH_PAUSE_MIN;
                     }
@@ -167,20 +179,33 @@ impl Caller {
         PeerError::Disconnected
     }
 
-    async fn exchange(&mut self, request: &Outgoing) -> Result<Answer, PeerError> {
-        // A connection whose SASL session is about to end is replaced, in place of logging in again (KIP-368).
-        let link = match self.link.take().filter(|link| link.is_usable()) {
+    /// The connection, which is opened if need be.
+    async fn link(&mut self) -> Result<Arc<Link>, PeerError> {
+        let link = match self.take_usable_link().await {
             Some(link) => link,
             None => self.connect().await?,
         };
-        let (link, api_key) = (self.link.insert(link), request.api_key);
-        let (low, high) = link.apis().range(api_key).ok_or(PeerError::UnsupportedVersion)?;
-        let (version, body) = request.encode(low..=high)?;
-        let reply = link
-            .exchange(Encoded { api_key, version, body, has_response: true })
-            .await
-            .map_err(peer_error)?;
-        Ok(Answer { version: reply.version, body: reply.body })
+        Ok(Arc::clone(self.link.insert(link)))
+    }
+
+    /// Whether the connection is open and answers a request in time. If not, it is closed.
+    async fn responds(&mut self) -> bool {
+        let asked = async {
+            let link = self.take_usable_link().await?;
+            link.exchange(Encoded::new(&ApiVersionsRequest::default(), 0)).await.ok().map(|_| link)
+        };
+        self.link = timeout(WATCH_TIMEOUT, asked).await.ok().flatten();
+        self.link.is_some()
+    }
+
+    /// Logs in again if the SASL session is about to end, because a new connection might not open. Source: KIP-368.
+    async fn take_usable_link(&mut self) -> Option<Arc<Link>> {
+        let link = self.link.take()?;
+        if !link.is_usable() {
+            let security = Arc::clone(&self.network.upgrade()?.security.lock());
+            security.log_in_again(&link, self.route.channel).await.ok()?;
+        }
+        link.is_usable().then_some(link)
     }
 
     async fn connect(&mut self) -> Result<Arc<Link>, PeerError> {
@@ -191,9 +216,6 @@ impl Caller {
         });
         let link = connecting.await;
         self.connecting = None;
-        if link.is_err() && !self.route.channel.is_optional() {
-            network.make_room_at(&self.route.peer);
-        }
         let link = Arc::new(link.map_err(peer_error)?);
         if let Some(open) = network.routes.lock().as_mut().and_then(|routes| routes.get_mut(&self.route)) {
             open.link = Arc::downgrade(&link);
@@ -202,13 +224,13 @@ impl Caller {
     }
 }
 
-/// Resolves when the connection has ended, has stopped working, or has a login that is about to expire.
-async fn keep_in_use(link: &Link) {
-    // The first request goes out at once, because the peer recognizes a watch only after the login.
-    let request = || Encoded::new(&ApiVersionsRequest::default(), 0);
-    while link.is_usable() && matches!(timeout(WATCH_TIMEOUT, link.exchange(request())).await, Ok(Ok(_))) {
-        let _still_open = timeout(WATCH_INTERVAL, link.closed()).await;
-    }
+async fn exchange(link: &Link, request: &Outgoing) -> Result<Answer, PeerError> {
+    let api_key = request.api_key;
+    let (low, high) = link.apis().range(api_key).ok_or(PeerError::UnsupportedVersion)?;
+    let (version, body) = request.encode(low..=high)?;
+    let reply =
+        link.exchange(Encoded { api_key, version, body, has_response: true }).await.map_err(peer_error)?;
+    Ok(Answer { version: reply.version, body: reply.body })
 }
 
 fn peer_error(error: ClientError) -> PeerError {

@@ -16,12 +16,13 @@ use std::time::Duration;
 use fencepost_broker::Lock;
 use fencepost_client::Link;
 use fencepost_config::ConfigView;
-use fencepost_peers::{Answer, Done, Network, Outgoing, Peer, PeerError, Route};
+use fencepost_peers::{Answer, Done, Network, Outgoing, PeerError, Route};
 use fencepost_types::{Nanos, Now};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::Instant;
 
 use crate::clock::Clock;
+use crate::handle_budget::Taken;
 use caller::{Call, Caller, Purpose};
 use security::Security;
 pub(crate) use security::shared_properties;
@@ -30,8 +31,8 @@ pub(crate) use security::shared_properties;
 const ROUTES_MAX: usize = 1024;
 /// The most optional ones in addition. They must never take the place of another.
 const OPTIONAL_ROUTES_MAX: usize = 256;
-/// For how long the optional connections to a peer stay closed after another has failed to open. Every caller retries sooner.
-const YIELD_FOR: Duration = Duration::from_secs(10);
+/// The file handles of a route: its socket, those of its runtime, and one to look a name up.
+const HANDLES_PER_ROUTE: usize = 6;
 /// The most calls that wait for one connection.
 const WAITING_MAX: usize = 1024;
 
@@ -42,6 +43,8 @@ pub struct PeerNetwork {
     security: Lock<Arc<Security>>,
     /// `None` once it is closed.
     routes: Lock<Option<HashMap<Route, OpenRoute>>>,
+    /// Clients may have to make room for the file handles of a new route.
+    pub(crate) route_opened: Notify,
 }
 
 struct OpenRoute {
@@ -50,8 +53,7 @@ struct OpenRoute {
     disconnects: watch::Sender<u64>,
     thread: JoinHandle<()>,
     link: Weak<Link>,
-    /// Until then it takes no call.
-    yields_until: Option<Instant>,
+    _handles: Taken,
 }
 
 impl PeerNetwork {
@@ -59,7 +61,13 @@ impl PeerNetwork {
     pub fn new(view: ConfigView<'_>, clock: Clock) -> Result<Arc<Self>, String> {
         let (security, routes) =
             (Lock::new(Arc::new(Security::read(view)?)), Lock::new(Some(HashMap::new())));
-        Ok(Arc::new_cyclic(|this| Self { this: this.clone(), clock, security, routes }))
+        Ok(Arc::new_cyclic(|this| Self {
+            this: this.clone(),
+            clock,
+            security,
+            routes,
+            route_opened: Notify::new(),
+        }))
     }
 
     /// Uses these settings for later connections. After an error the previous ones stay.
@@ -91,37 +99,20 @@ impl PeerNetwork {
     }
 
     fn open(&self, route: &Route) -> std::io::Result<OpenRoute> {
+        let handles = Taken::new(HANDLES_PER_ROUTE);
+        self.route_opened.notify_one();
         let ((calls, waiting), (disconnects, seen)) = (mpsc::channel(WAITING_MAX), watch::channel(0));
         let caller = Caller::new(self.this.clone(), self.clock.clone(), route.clone(), seen);
         let runtime = caller::Runtime::new()?;
         let thread = thread::Builder::new().name(format!("peer-{}", route.peer.id));
         let thread = thread.spawn(move || runtime.run(caller, waiting))?;
-        Ok(OpenRoute { calls, disconnects, thread, link: Weak::new(), yields_until: None })
+        Ok(OpenRoute { calls, disconnects, thread, link: Weak::new(), _handles: handles })
     }
 
     /// Forgets a route, unless a call has just arrived for it.
     fn retire(&self, route: &Route, waiting: &mpsc::Receiver<Call>) {
         if let Some(routes) = self.routes.lock().as_mut().filter(|_| waiting.is_empty()) {
             routes.remove(route);
-        }
-    }
-
-    /// Closes the optional connections to `peer`, which may have used up its limit. Their calls end first, because an abandoned
-    /// marker could arrive after its retry.
-    fn make_room_at(&self, peer: &Peer) {
-        let mut routes = self.routes.lock();
-        let optional =
-            routes.iter_mut().flatten().filter(|(it, _)| it.peer == *peer && it.channel.is_optional());
-        for (_, open) in optional {
-            let now = Instant::now();
-            if open.yields_until.replace(now + YIELD_FOR).is_none_or(|end| end <= now) {
-                let disconnects = *open.disconnects.borrow();
-                drop(open.calls.try_send(Call {
-                    purpose: Purpose::Close,
-                    disconnects,
-                    done: Box::new(|_, _| {}),
-                }));
-            }
         }
     }
 
@@ -139,9 +130,6 @@ impl PeerNetwork {
             routes.insert(route.clone(), self.open(route).map_err(unreachable)?);
         }
         let open = &routes[route];
-        if open.yields_until.is_some_and(|end| Instant::now() < end) {
-            return Err(PeerError::Disconnected);
-        }
         let call = Call { purpose, disconnects: *open.disconnects.borrow(), done };
         open.calls.try_send(call).map_err(|_| PeerError::Overloaded)
     }

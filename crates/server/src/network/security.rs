@@ -66,7 +66,7 @@ impl Security {
         self: Arc<Self>,
         Route { peer, channel }: Route,
     ) -> Result<Link, ClientError> {
-        let login = if channel.is_to_controller() { &self.controllers } else { &self.brokers };
+        let login = self.login(channel);
         let connector = login.connector();
         let client_id = channel.client_id(self.node_id);
         let config = Config { client_id, request_timeout: Duration::MAX, ..login.config.clone() };
@@ -78,6 +78,16 @@ impl Security {
             link.set_frame_bytes_max(i32::MAX);
         }
         Ok(link)
+    }
+
+    pub(super) async fn log_in_again(&self, link: &Link, channel: Channel) -> Result<(), ClientError> {
+        let login = self.login(channel);
+        let connector = Arc::clone(&login.last_usable.lock().0);
+        link.begin_session(&*connector, &login.config).await
+    }
+
+    fn login(&self, channel: Channel) -> &Login {
+        if channel.is_to_controller() { &self.controllers } else { &self.brokers }
     }
 }
 

@@ -5,14 +5,15 @@ use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
 use crate::clock::Clock;
-use crate::configuration::CONNECTIONS_MAX;
 
 /// The most reads at a time. Each has a buffer of 256 KiB.
 const THREADS_MAX: usize = 32;
+/// The most connections that a process can have, so that clients cannot take the place of a follower's read.
+const QUEUE_MAX: usize = 1 << 20;
 
 static THREADS: Semaphore = Semaphore::const_new(THREADS_MAX);
 /// A connection has one Fetch at a time, but those of closed connections stay in the queue while the disk hangs.
-static QUEUE_PLACES: Semaphore = Semaphore::const_new(CONNECTIONS_MAX);
+static QUEUE_PLACES: Semaphore = Semaphore::const_new(QUEUE_MAX);
 
 /// Runs `read` on a disk thread. `None` if the runtime is shutting down.
 pub(crate) async fn on_disk_thread<T: Send + 'static>(

@@ -9,18 +9,15 @@ use std::cell::Cell;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Condvar, PoisonError};
 
-use fencepost_broker::{ConnectionId, Lock, Span, WORKS_OF_A_CONNECTION_MAX, Work};
+use fencepost_broker::{ConnectionId, Lock, Span, Work};
 
 use crate::clock::Clock;
-use crate::configuration::CONNECTIONS_MAX;
 use crate::monitoring::health::Pulse;
 
 /// Minimum number of threads: one for short jobs and one for all jobs.
 const WORKERS_MIN: usize = 2;
 /// Maximum number of threads. Each may hold a decompressed batch.
 const WORKERS_MAX: usize = 16;
-/// Maximum number of queued jobs. It is never exceeded, because a connection with pending jobs is not read.
-const QUEUE_MAX: usize = CONNECTIONS_MAX * WORKS_OF_A_CONNECTION_MAX;
 
 thread_local! {
     /// The connection of the short job that this thread runs, until that job has queued another.
@@ -55,7 +52,6 @@ struct Queue {
 impl Queue {
     fn push(&mut self, work: Work) {
         self.count += 1;
-        assert!(self.count <= QUEUE_MAX, "{} pieces of work", self.count);
         let of_connection = self.by_connection.entry(work.connection).or_default();
         if of_connection.is_empty() {
             self.turns.push_back(work.connection);

@@ -4,6 +4,7 @@ use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
+use std::time::Duration;
 
 use fencepost_config::{ConfigView, StaticConfig};
 use fencepost_keystore::{ServerCheck, ServerVerifier};
@@ -17,6 +18,7 @@ use fencepost_types::BrokerId;
 use rustls::client::danger::ServerCertVerifier;
 use rustls::pki_types::UnixTime;
 
+use crate::metrics::{get, value};
 use crate::pki::{KEYSTORE, Pki};
 use crate::support::TestServer;
 
@@ -321,18 +323,73 @@ fn host_names_are_matched_as_by_java() {
 
 /// The peer takes one connection from this address, and an optional channel has it.
 #[test]
-fn an_optional_connection_makes_room_for_a_needed_one() {
+fn a_working_connection_is_not_given_up_for_one_that_fails() {
     let server = TestServer::with(&[("max.connections.per.ip", "1")]);
     let network = network("").unwrap();
     let [optional, needed] =
         [Channel::Fetcher(64), Channel::Markers].map(|it| route(server.address().port(), it));
-    let works = |route| send(&network, route, metadata(), NEVER_MS).recv_timeout(PATIENCE).unwrap().is_ok();
-    assert_eq!([works(&optional), works(&needed)], [true, false]);
-    assert!((0..10_000).any(|_| works(&needed)));
+    let works = |route| call(&network, route, metadata(), NEVER_MS).is_ok();
     assert_eq!(
-        network.send(&optional, metadata(), NEVER_MS, Box::new(|_, _| {})),
-        Err(PeerError::Disconnected)
+        [&optional, &needed, &optional, &needed, &optional].map(works),
+        [true, false, true, false, true]
     );
+}
+
+/// The peer ends each session after 1.5 s.
+#[test]
+fn an_expiring_session_is_renewed_on_its_connection() {
+    let lines = [
+        "listeners=SASL_PLAINTEXT://127.0.0.1:0",
+        "sasl.enabled.mechanisms=PLAIN",
+        "connections.max.reauth.ms=1500",
+        "fencepost.metrics.listener=127.0.0.1:0",
+        &format!("listener.name.sasl_plaintext.plain.sasl.jaas.config={PLAIN} user_ann=pw;"),
+    ];
+    let server = TestServer::from_lines(&lines).unwrap();
+    let network = network(&format!(
+        "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:SASL_PLAINTEXT|sasl.mechanism.controller.protocol=PLAIN|\
+         listener.name.controller.plain.sasl.jaas.config={PLAIN} username=ann password=pw;"
+    ))
+    .unwrap();
+    let route = route(server.address().port(), Channel::Lifecycle);
+    for _ in 0..2 {
+        assert_eq!(call(&network, &route, metadata(), NEVER_MS), Ok(9));
+        std::thread::sleep(Duration::from_millis(1_600));
+    }
+    let page = get(server.metrics_address().unwrap(), "/metrics");
+    assert_eq!(value(&page, r#"fencepost_connections_accepted_total{listener="SASL_PLAINTEXT"}"#), Some("1"));
+}
+
+/// The peer takes over half of the timeout for each response, including that to the new connection's ApiVersions.
+#[test]
+fn a_slow_login_leaves_a_request_its_whole_timeout() {
+    const TIMEOUT_MS: u64 = 4_000;
+    let (peer, network) = (TcpListener::bind("127.0.0.1:0").unwrap(), network("").unwrap());
+    let route = route(peer.local_addr().unwrap().port(), Channel::Quorum);
+    let ended = send(&network, &route, metadata(), TIMEOUT_MS as i64);
+    let (mut connection, mut length) = (peer.accept().unwrap().0, [0; 4]);
+    let api_keys = vec![ApiKeys { api_key: 3, min_version: 0, max_version: 4 }];
+    let body = Answer::of(&ApiVersionsResponse { api_keys, ..Default::default() }, 3).body;
+    for _ in 0..2 {
+        connection.read_exact(&mut length).unwrap();
+        let mut request = vec![0; u32::from_be_bytes(length) as usize];
+        connection.read_exact(&mut request).unwrap();
+        std::thread::sleep(Duration::from_millis(TIMEOUT_MS / 2 + 50));
+        let response = [&(body.len() as u32 + 4).to_be_bytes()[..], &request[4..8], &body].concat();
+        connection.write_all(&response).unwrap();
+    }
+    assert_eq!(ended.recv_timeout(PATIENCE), Ok(Ok(4)));
+}
+
+/// A broker beyond a limit on connections goes by these.
+#[test]
+fn each_channel_to_a_broker_has_the_client_id_of_a_broker() {
+    let named = [Channel::Markers, Channel::Verification, Channel::Fetcher(0)];
+    let others = (0..80).flat_map(|n| [Channel::Fetcher(u16::MAX - n), Channel::SideFetcher(u16::MAX - n)]);
+    for channel in named.into_iter().chain(others) {
+        assert!(Channel::is_client_id_of_broker(&channel.client_id(BrokerId(12))), "{channel:?}");
+    }
+    assert_eq!(["broker-app", "rdkafka", ""].map(Channel::is_client_id_of_broker), [false; 3]);
 }
 
 #[test]

@@ -103,6 +103,22 @@ impl Authorization {
     ) -> Arc<Self> {
         Arc::new(Self { authorizer, table, cluster, audit, any_results: Lock::default() })
     }
+
+    /// Whether the principal of a connection has ClusterAction. No request asks, so nothing is audited.
+    pub(in crate::api) fn allows_cluster_action(
+        self: &Arc<Self>,
+        now: Now,
+        connection: &Arc<Connection>,
+    ) -> bool {
+        let sender = Sender {
+            authorization: Arc::clone(self),
+            connection: Arc::clone(connection),
+            api_key: ApiKey::ApiVersions,
+            client_id: String::new(),
+            received: now,
+        };
+        sender.has(Right::Cluster(ClusterAction), CLUSTER)
+    }
 }
 
 /// What the sender of one request may do. Without an authorizer that is everything, and asking costs nothing.

@@ -39,6 +39,8 @@ pub(super) fn response(
                 report.problems.push(("outcome_in_doubt", doubt.to_string()));
             }
         }
+        let limit = node.cluster.listeners.edge.as_ref().and_then(|edge| edge.reached_limit());
+        report.problems.extend(limit.map(|sentence| ("connection_limit", sentence)));
         return Some(report.into_wire());
     }
     let (mut ids, budget) = (BTreeSet::new(), SkipBudget::default());

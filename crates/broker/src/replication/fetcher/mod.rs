@@ -9,6 +9,7 @@
 //! Source: cluster §10.3, cluster §11.1, Kafka ReplicaFetcherManager.
 
 mod class;
+mod connections;
 mod epochs;
 mod full;
 mod range;

@@ -37,7 +37,6 @@ impl Fetcher {
         line: Line,
         response: Result<FetchResponse, PeerError>,
     ) {
-        self.note_ending(cx.now.mono, line, response.is_ok());
         let parts = response.iter().flat_map(|it| &it.responses).flat_map(|topic| &topic.partitions);
         let record_bytes: usize = parts.flat_map(|part| &part.records).map(|records| records.len()).sum();
         let was_large = record_bytes >= self.large_bytes();

@@ -12,6 +12,7 @@ use fencepost_protocol::messages::{FetchRequest, fetch_request};
 use fencepost_types::Nanos;
 
 use super::class::Class;
+use super::connections::Connections;
 use super::roster::{Key, Line, Pause, Phase, Roster};
 use super::width::Width;
 use super::{Assignment, STRIPES_MAX, Shared};
@@ -33,14 +34,6 @@ pub(super) struct Stripe {
     pub(super) turn: Lock<()>,
 }
 
-/// What is known of one connection. A partition moves only to connections that work, so that its producers do not wait for a
-/// login, or for a leader that has reached its limit on connections.
-#[derive(Clone, Copy, Default)]
-pub(super) struct Proof {
-    pub(super) valid_until: Nanos,
-    pub(super) next_probe_at: Nanos,
-}
-
 /// Fetches one class of a stripe's partitions from one leader.
 pub(super) struct Fetcher {
     pub(super) shared: Arc<Shared>,
@@ -50,11 +43,9 @@ pub(super) struct Fetcher {
     pub(super) outage: Outage,
     pub(super) stripe: Weak<Stripe>,
     pub(super) class: Class,
-    /// By line. The lock is a leaf.
-    pub(super) proofs: Lock<[Proof; 2]>,
+    /// The lock is a leaf.
+    pub(super) connections: Lock<Connections>,
     times: Arc<FetcherTimes>,
-    /// Tells its connections from the others to this leader.
-    number: u16,
     is_partition_size_set: bool,
     this: Weak<Self>,
 }
@@ -83,8 +74,8 @@ impl Fetcher {
     ) -> Arc<Self> {
         let leader = first.leader.clone();
         let number = first.stripe + class as u16 * STRIPES_MAX as u16;
-        let routes = [Channel::Fetcher(number), Channel::SideFetcher(number)]
-            .map(|channel| Route { peer: leader.clone(), channel });
+        let channels = [Channel::Fetcher(number), Channel::SideFetcher(number)];
+        let routes = channels.map(|channel| Route { peer: leader.clone(), channel });
         assert_eq!(routes[0].channel.is_optional(), class != Class::Light, "fetcher {number}");
         let statics = shared.cluster.statics();
         Arc::new_cyclic(|this| Self {
@@ -95,8 +86,7 @@ impl Fetcher {
             outage: Outage::default(),
             stripe,
             class,
-            proofs: Lock::default(),
-            number,
+            connections: Lock::new(Connections::new(channels)),
             is_partition_size_set: statics.get("replica.fetch.max.bytes").is_some(),
             this: this.clone(),
         })
@@ -187,11 +177,7 @@ impl Fetcher {
     }
 
     pub(super) fn route(&self, line: Line) -> Route {
-        let channel = match line {
-            Line::Main => Channel::Fetcher(self.number),
-            Line::Side => Channel::SideFetcher(self.number),
-        };
-        Route { peer: self.leader.clone(), channel }
+        Route { peer: self.leader.clone(), channel: self.connections.lock().channel(line) }
     }
 
     /// The timeout of a request that the leader may park for `wait_ms`.
@@ -215,6 +201,9 @@ impl Fetcher {
             return;
         }
         let roster = &mut state.roster;
+        if line == Line::Side && (roster.due().next().is_none() || !self.is_proven(cx, line)) {
+            return;
+        }
         self.throttle(cx, roster, line);
         let Some(moved) = self.take_moved(cx, roster, line) else { return self.times.note_sync(cx.now.mono) };
         if moved.is_empty() && (line == Line::Side || roster.is_session_empty()) {
@@ -238,23 +227,21 @@ impl Fetcher {
         }
         let (versions, timeout_ms) =
             (FetchRequest::REPLICA_STATE_FROM..=i16::MAX, self.timeout_ms(request.max_wait_ms));
-        let then = self.then(move |fetcher, cx, state, response| fetcher.receive(cx, state, line, response));
+        let route = self.route(line);
+        let channel = route.channel;
+        let then = self.then(move |fetcher, cx, state, response: Result<_, _>| {
+            fetcher.connections.lock().note_ending(cx.now.mono, channel, response.is_ok());
+            fetcher.receive(cx, state, line, response);
+        });
         let times = Arc::downgrade(&self.times);
         self.times.note_request(cx.now.mono);
-        self.shared.network.call(
-            cx,
-            &self.route(line),
-            request,
-            versions,
-            timeout_ms,
-            move |cx, response| {
-                // Before the lock, which an append to a slow disk may hold.
-                if let Some(times) = times.upgrade().filter(|_| response.is_ok()) {
-                    times.note_response();
-                }
-                then(cx, response);
-            },
-        );
+        self.shared.network.call(cx, &route, request, versions, timeout_ms, move |cx, response| {
+            // Before the lock, which an append to a slow disk may hold.
+            if let Some(times) = times.upgrade().filter(|_| response.is_ok()) {
+                times.note_response();
+            }
+            then(cx, response);
+        });
     }
 
     /// While the rate is exceeded, pauses the throttled partitions that lag. That includes those which are idle in the

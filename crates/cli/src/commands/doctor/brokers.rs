@@ -13,7 +13,7 @@ use futures_util::future::join_all;
 use super::Finding;
 
 const CHECK: &str = "brokers";
-/// The only client that a deposed broker still serves.
+/// The only client that a broker still serves if it is deposed, or has too many connections.
 const CLIENT_ID: &str = "fencepost-health";
 /// A fenced broker is often down, and must not hold up the other checks for long.
 const TIMEOUT: Duration = Duration::from_secs(3);
@@ -46,7 +46,7 @@ pub(super) async fn check(cluster: &Cluster) -> Vec<Finding> {
     findings
 }
 
-/// For a cluster that cannot be used: its bootstrap brokers may be deposed.
+/// For a cluster that cannot be used: its bootstrap brokers may be deposed, or have too many connections.
 pub(super) async fn check_bootstrap(cluster: &Cluster) -> Vec<Finding> {
     let addresses = cluster
         .config()
@@ -118,6 +118,10 @@ fn advice(problem: &str) -> &'static str {
         }
         "slow_follower" | "slow_disk" => {
             "check the slow broker's disks and network; it is in sync again once it keeps up"
+        }
+        "connection_limit" => {
+            "raise that limit, or find the application that opens so many; for file handles use ulimit -Hn or \
+             systemd's LimitNOFILE, and restart the broker"
         }
         "outcome_in_doubt" => {
             "ask the application whether it committed these records; `fencepost help hanging` has the steps"

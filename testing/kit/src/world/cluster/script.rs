@@ -51,6 +51,8 @@ pub(super) struct Link {
     pub(super) is_blocked: bool,
     /// Whether they are refused.
     pub(super) is_refused: bool,
+    /// Whether only new ones are refused.
+    pub(super) refuses_new: bool,
     pub(super) is_held: bool,
     pub(super) delay_ms: i64,
     pub(super) bytes_per_s: Option<u64>,
@@ -134,6 +136,11 @@ impl Cluster {
     pub fn refuse(&self, from: i32, to: i32) {
         self.change_link(from, to, |link| link.is_refused = true);
         self.refuse_watch(from, to, false);
+    }
+
+    /// Fails each new connection of broker `from` to `to`, as when its name does not resolve. The open ones go on working.
+    pub fn refuse_new(&self, from: i32, to: i32) {
+        self.change_link(from, to, |link| link.refuses_new = true);
     }
 
     /// Cuts a node off from all brokers and controllers. Clients still reach it.

@@ -212,6 +212,17 @@ impl Cluster {
         }
     }
 
+    /// Resets the connections of broker `from` whose channel `is_meant`.
+    pub fn reset(&self, from: i32, is_meant: impl Fn(Channel) -> bool) {
+        let Wires { calls, lines, connections, .. } = &mut *self.wires.borrow_mut();
+        for (_, line) in lines.iter().filter(|((id, route), _)| *id == from && is_meant(route.channel)) {
+            connections.remove(line);
+            for call in calls.iter_mut().filter(|call| call.line == *line) {
+                call.deadline = (self.elapsed_ms(), PeerError::Disconnected);
+            }
+        }
+    }
+
     /// From now on, a broker takes each response to a call of its own as a piece of heavy work. A test can then run it on
     /// another thread, as the server does.
     pub fn respond_as_work(&self) {
@@ -234,6 +245,11 @@ impl Cluster {
             let (earlier, [call, ..]) = calls.split_at_mut(position) else { unreachable!() };
             match &call.stage {
                 Stage::Queued if !earlier.iter().any(|it| it.line == call.line && it.holds_its_line()) => {
+                    let link = self.script.borrow().link(call.line.from, call.line.to);
+                    if link.refuses_new && !connections.contains_key(&call.line) {
+                        call.stage = Stage::Response { at_ms: self.elapsed_ms() + 1, ending: Err(refusal()) };
+                        continue;
+                    }
                     if let Some(node) = self.find(call.line.to) {
                         call.connection = Some(
                             connections.entry(call.line).or_insert_with(|| accept(node, call.line)).clone(),
