@@ -20,7 +20,6 @@ mod markers;
 pub(crate) mod order;
 pub(crate) mod peers;
 mod producer_ids;
-pub(crate) mod refused_batches;
 pub(crate) mod refused_writes;
 pub(crate) mod remote;
 pub(crate) mod reused_sequences;

@@ -119,3 +119,18 @@ fn a_closed_segment_proves_no_commit() {
     scene.cluster.advance_ms(2_000);
     assert_eq!([scene.write(4, 1), scene.write(0, 2)], [OK, NEW_EPOCH]);
 }
+
+/// The producer has asked a follower once, and stored the batch at the leader.
+#[test]
+fn a_refusal_from_before_the_abort_is_forgotten() {
+    let mut scene = Scene::after(true);
+    let leader = std::mem::replace(&mut scene.leader, scene.cluster.client(2));
+    assert_eq!(scene.write(4, 1), ErrorCode::NotLeaderOrFollower);
+    let follower = std::mem::replace(&mut scene.leader, leader);
+    assert_eq!(scene.write(4, 1), OK);
+    scene.next_transaction(false);
+    scene.cluster.move_leader("u", 0, 2);
+    scene.cluster.advance_ms(1_000);
+    scene.leader = follower;
+    assert_eq!(scene.write(5, 1), OK);
+}

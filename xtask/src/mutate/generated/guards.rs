@@ -1,4 +1,4 @@
-//! The generated mutants of the rules that guard a cluster and its backups. Their crates take long to build and to
+//! The generated mutants of the rules that guard a partition, a cluster and its backups. Their crates take long to build and to
 //! test, so only the unit tests beside a rule judge it, and what the build with a switch shows is final.
 
 use std::path::Path;
@@ -13,8 +13,9 @@ use crate::mutate::switch;
 
 const PACKAGES: [&str; 2] = ["--package=fencepost-broker", "--package=fencepost-backup"];
 /// How the paths of the files begin, and the filter that selects their tests.
-const GUARDS: [(&str, &str); 6] = [
+const GUARDS: [(&str, &str); 7] = [
     ("crates/backup/src/rules/", "rules::"),
+    ("crates/broker/src/api/produce/admission.rs", "api::produce::admission::"),
     ("crates/broker/src/cluster/continuity/rule.rs", "cluster::continuity::"),
     ("crates/broker/src/cluster/rebuild/forks.rs", "cluster::rebuild::forks::"),
     ("crates/broker/src/cluster/rebuild/leaders.rs", "cluster::rebuild::leaders::"),

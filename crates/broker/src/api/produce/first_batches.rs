@@ -1,4 +1,4 @@
-//! Whether a producer that a partition does not know may begin above sequence 0.
+//! What tells whether a producer that a partition does not know may begin above sequence 0.
 //!
 //! Such a batch may have overtaken the first one, which would then be refused for good (KAFKA-15591). Or its producer has outlived a
 //! topic of the same name, and OUT_OF_ORDER_SEQUENCE_NUMBER is fatal to it. The batch does not tell which, but its producer does:
@@ -13,12 +13,13 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use fencepost_engine::{ConnectionId, Cx, Lock, Replicas};
+use fencepost_engine::{Cx, Lock, Replicas};
 use fencepost_partition::is_before;
 use fencepost_records::BatchHeader;
 use fencepost_storage::StorageError;
 use fencepost_types::{PartitionIndex, ProducerEpoch, ProducerId, Sequence, TopicPartition, Uuid};
 
+use super::admission::Stranger;
 use crate::cluster::appliers::{Applier, Change};
 use crate::recent::{REMEMBERED, Recent};
 
@@ -37,17 +38,6 @@ pub(super) struct Sent {
     pub(super) sequence: Sequence,
     /// The partition as the request names it, because the broker may not know its topic yet.
     address: Digest,
-    connection: ConnectionId,
-}
-
-/// What becomes of an unknown producer's batch above sequence 0.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Admission {
-    Append,
-    /// An earlier batch may be on its way.
-    Retry,
-    /// The producer cannot have got to this sequence.
-    OutOfOrder,
 }
 
 /// Stands for a name, which a client can make long.
@@ -64,11 +54,9 @@ struct Seen {
     /// How the producers of deleted partitions go on.
     outlived: Recent<(ProducerId, Digest), (ProducerEpoch, Sequence)>,
     refused: Recent<Key, Refused>,
-    /// The same for each connection. The requests of one that a client has given up can arrive between their own retries.
-    refused_on: Recent<(Key, ConnectionId), Refused>,
 }
 
-type Key = (ProducerId, ProducerEpoch, Digest);
+pub(super) type Key = (ProducerId, ProducerEpoch, Digest);
 
 /// The sequences of one producer and partition that got a retriable error, and no earlier one since. The highest comes first.
 /// Five batches can be in flight. Older entries may be of batches that were appended long ago.
@@ -86,39 +74,34 @@ impl FirstBatches {
     }
 
     /// Notes a batch that got a retriable error.
-    pub(super) fn note_refused(&self, sent: Option<Sent>) {
-        let Some(sent) = sent else { return };
-        let mut seen = self.seen.lock();
-        seen.refused.add(sent.key(), sent.sequence);
-        seen.refused_on.add((sent.key(), sent.connection), sent.sequence);
+    pub(super) fn note_refused(&self, sent: Sent) {
+        let refused = &mut self.seen.lock().refused;
+        let earlier = refused.get(&sent.key()).into_iter().flatten().flatten();
+        let mut sequences =
+            [sent.sequence].into_iter().chain(earlier.filter(|it| is_before(*it, sent.sequence)));
+        refused.insert(sent.key(), std::array::from_fn(|_| sequences.next()));
     }
 
-    /// Decides about a batch for `partition`, which `is_new` if it has never held a record.
-    pub(super) fn admit(
+    /// What speaks for and against a batch for `partition`, which `is_new` if it has never held a record.
+    pub(super) fn stranger(
         &self,
         sent: Sent,
         client_id: &str,
         partition: &TopicPartition,
         is_new: bool,
-    ) -> Admission {
+    ) -> Stranger {
         let seen = self.seen.lock();
         let outlived = seen.outlived.get(&(sent.producer_id, digest(partition)));
         let deleted_at = seen.deleted.get(&digest(&*partition.topic)).copied().unwrap_or(0);
-        let has_outlived_nothing = |(at, client)| deleted_at <= at && client == digest(client_id);
-        let is_impossible = seen.initialized.get(&sent.producer_id).is_some_and(has_outlived_nothing)
-            || outlived.is_some_and(|(epoch, _)| sent.epoch < epoch);
-        let is_retry = |refused: Refused| refused.contains(&Some(sent.sequence));
-        let on_connection = seen.refused_on.get(&(sent.key(), sent.connection));
-        match seen.refused.get(&sent.key()) {
-            _ if is_new && is_impossible => Admission::OutOfOrder,
-            _ if outlived == Some((sent.epoch, sent.sequence)) => Admission::Append,
-            Some(refused) if is_retry(refused) && on_connection.is_none_or(is_retry) => Admission::Append,
-            Some(refused) if refused.iter().flatten().any(|it| is_before(*it, sent.sequence)) => {
-                Admission::Retry
-            }
-            _ if is_new => Admission::Retry,
-            // The producer has expired here (KIP-360).
-            _ => Admission::Append,
+        let is_younger = |(at, client)| deleted_at <= at && client == digest(client_id);
+        let refused = seen.refused.get(&sent.key()).unwrap_or_default();
+        Stranger {
+            is_new,
+            has_outlived_nothing: seen.initialized.get(&sent.producer_id).is_some_and(is_younger)
+                || outlived.is_some_and(|(epoch, _)| sent.epoch < epoch),
+            continues: outlived == Some((sent.epoch, sent.sequence)),
+            is_retry: refused.contains(&Some(sent.sequence)),
+            is_behind: refused.iter().flatten().any(|it| is_before(*it, sent.sequence)),
         }
     }
 }
@@ -160,7 +143,6 @@ impl Seen {
 impl Sent {
     /// The first batch of `records`, if it has a valid producer. A request names its topic by `id`, or else by `name`.
     pub(super) fn of(
-        connection: ConnectionId,
         records: Option<&Bytes>,
         id: Option<Uuid>,
         name: &str,
@@ -169,16 +151,10 @@ impl Sent {
         let BatchHeader { producer_id, producer_epoch: epoch, base_sequence: sequence, .. } =
             BatchHeader::parse(records?).ok()?;
         let is_valid = producer_id.0 >= 0 && epoch.0 >= 0 && sequence.0 >= 0;
-        is_valid.then(|| Self {
-            producer_id,
-            epoch,
-            sequence,
-            address: digest((id.ok_or(name), index)),
-            connection,
-        })
+        is_valid.then(|| Self { producer_id, epoch, sequence, address: digest((id.ok_or(name), index)) })
     }
 
-    fn key(self) -> Key {
+    pub(super) fn key(self) -> Key {
         (self.producer_id, self.epoch, self.address)
     }
 }
@@ -187,12 +163,4 @@ fn digest(name: impl Hash) -> Digest {
     let mut hasher = DefaultHasher::new();
     name.hash(&mut hasher);
     hasher.finish()
-}
-
-impl<K: Ord> Recent<K, Refused> {
-    fn add(&mut self, key: K, sequence: Sequence) {
-        let earlier = self.get(&key).into_iter().flatten().flatten().filter(|it| is_before(*it, sequence));
-        let mut sequences = [sequence].into_iter().chain(earlier);
-        self.insert(key, std::array::from_fn(|_| sequences.next()));
-    }
 }

@@ -6,8 +6,10 @@
 //!
 //! Source: wire-apis §5, producer-state §2, cluster §12.3, KIP-890.
 
+mod admission;
 pub(crate) mod first_batches;
 mod refusals;
+pub(super) mod refused_batches;
 mod results;
 mod settling;
 
@@ -23,7 +25,7 @@ use fencepost_protocol::messages::ProduceRequest;
 use fencepost_protocol::messages::produce_request::TopicData;
 use fencepost_records::compression::inflated_bytes_max;
 use fencepost_records::{AppendOrigin, Batch, BatchHeader, CompressionType, HEADER_BYTES, validate};
-use fencepost_storage::AppendOutcome;
+use fencepost_storage::{AppendOutcome, Log};
 use fencepost_transaction::{ProducerName, Step, produce_code};
 use fencepost_types::{ErrorCode, Offset, PartitionIndex, ProducerEpoch, ProducerId, Sequence};
 
@@ -39,8 +41,10 @@ use crate::presence::Producer;
 use crate::remedies::partial_commits::{PartialCommits, Report};
 use crate::transactions::peers::{AddOrVerify, Verdict};
 use crate::transactions::remote::verification::Coordinators;
-use crate::transactions::reused_sequences::check_reuse;
-use first_batches::{Admission, FirstBatches, Sent};
+use crate::transactions::reused_sequences::aborted_at;
+use admission::{Admission, Past, Run, admit};
+use first_batches::{FirstBatches, Sent};
+use refused_batches::Row;
 use results::{PartitionResult, Results};
 
 /// From this version on the leader adds partitions to the transaction (KIP-890).
@@ -84,13 +88,6 @@ pub(crate) fn produce(node: &Node, cx: &mut Cx, exchange: Exchange, request: Pro
         for topic in &request.topic_data {
             let id = (job.exchange.version() >= TopicData::TOPIC_ID_FROM).then_some(topic.topic_id);
             for data in &topic.partition_data {
-                node.first_batches.note_refused(Sent::of(
-                    job.exchange.connection.id,
-                    data.records.as_ref(),
-                    id,
-                    &topic.name,
-                    PartitionIndex(data.index),
-                ));
                 let named = (id, topic.name.as_str(), PartitionIndex(data.index));
                 job.note_unresolved(node, named, data.records.as_ref(), ErrorCode::NotLeaderOrFollower);
             }
@@ -172,10 +169,8 @@ impl ProduceJob {
                         refusal: None,
                     }),
                     Err(code) => {
-                        let (connection, index) = (self.exchange.connection.id, PartitionIndex(data.index));
-                        let sent = Sent::of(connection, records.as_ref(), id, &topic.name, index);
-                        self.first_batches.note_refused(sent.filter(|_| code.is_retriable()));
-                        self.note_unresolved(node, (id, &topic.name, index), records.as_ref(), code);
+                        let named = (id, topic.name.as_str(), PartitionIndex(data.index));
+                        self.note_unresolved(node, named, records.as_ref(), code);
                         self.results.put(slot, PartitionResult::refused(code));
                     }
                 }
@@ -260,10 +255,11 @@ impl ProduceJob {
         let result = unverified(version, code);
         let code = result.code;
         self.results.put(part.slot, result);
+        if code.is_retriable() {
+            self.await_retry(part.sent(&self.exchange), part.replica.log_end_offset());
+        }
         if !is_doubtful {
             self.note_unverified(part, code);
-        } else if let Some(batch) = part.transactional {
-            self.await_retry(&part.replica.name, batch, code);
         }
     }
 
@@ -307,17 +303,18 @@ impl ProduceJob {
             return true;
         }
         let bytes = part.records.as_ref().map_or(0, Bytes::len);
+        let earlier = self.exchange.connection.refused_batches.row(|| part.sent(&self.exchange));
         // As in Kafka these checks follow the verification, so a partition that was added stays in its transaction.
         let appended = if !matches!(self.acks, -1..=1) {
             Err(PartitionResult::refused(ErrorCode::InvalidRequiredAcks))
         } else if is_internal(&part.replica.name.topic) && self.exchange.client_id() != ADMIN_CLIENT_ID {
             Err(PartitionResult::refused(ErrorCode::InvalidTopicException))
         } else {
-            part.append(cx, self)
+            part.append(cx, self, earlier.run)
         };
         let refusal = appended.as_ref().err().map(|result| result.code);
         part.replica.traffic.count_produce(bytes, refusal);
-        if refusal.is_some() || self.exchange.connection.refused_batches.has_had_any() {
+        if refusal.is_some() || earlier != Row::default() {
             self.note_append(&part, refusal.unwrap_or(ErrorCode::None));
         }
         match appended {
@@ -329,28 +326,9 @@ impl ProduceJob {
 
     fn refuse(&mut self, part: &Part, result: PartitionResult) {
         if result.code.is_retriable() {
-            self.first_batches.note_refused(part.sent(&self.exchange));
+            self.note_retriable(part.sent(&self.exchange), part.replica.log_end_offset());
         }
         self.results.put(part.slot, result);
-    }
-
-    /// Checks a batch above sequence 0 whose producer the partition does not know.
-    #[cold]
-    fn admit_first(&self, cx: &Cx, part: &Part, is_new: bool) -> Result<(), ErrorCode> {
-        let version = self.exchange.version();
-        // Under transaction version 2, the partition itself takes only sequence 0.
-        let bumps = version >= IMPLICIT_ADD_FROM && part.guard.is_some();
-        let Some(sent) = part.sent(&self.exchange).filter(|_| !bumps) else { return Ok(()) };
-        let (reason, code) =
-            match self.first_batches.admit(sent, self.exchange.client_id(), &part.replica.name, is_new) {
-                Admission::Append => return Ok(()),
-                // Every client retries this error.
-                Admission::Retry => ("unknown_producer", ErrorCode::NotEnoughReplicas),
-                Admission::OutOfOrder => ("sequence_gap", ErrorCode::OutOfOrderSequenceNumber),
-            };
-        let event = part.replica.rejection(&self.asker, (sent.producer_id, sent.epoch), reason, code);
-        cx.emit(event.with("expected", Sequence(0)).with("got", sent.sequence));
-        Err(code)
     }
 
     /// Step 5: lets the connection's next Produce start, and responds when every appended part is acknowledged.
@@ -447,55 +425,37 @@ impl Part {
         }
     }
 
-    /// Validates the records without a lock, then appends them.
-    fn append(&self, cx: &mut Cx, job: &ProduceJob) -> Result<Appended, PartitionResult> {
+    /// Validates the records without a lock, then appends them. `run` is what their connection has had refused before.
+    fn append(&self, cx: &mut Cx, job: &ProduceJob, run: Option<Run>) -> Result<Appended, PartitionResult> {
         let (asker, acks) = (&job.asker, job.acks);
         let produce_version = asker.request.api_version;
         let (slot, replica, guard) = (self.slot, Arc::clone(&self.replica), self.guard);
         let header = self.records.as_ref().and_then(|records| BatchHeader::parse(records).ok());
-        let continuing = header.filter(|header| header.base_sequence.0 > 0).map(|header| header.producer_id);
-        let retries = &job.exchange.connection.awaited_retries;
-        let awaited = self
-            .transactional
-            .and_then(|(id, epoch, sequence)| retries.ahead_of(&replica.name, (id, epoch), sequence));
-        let mut reuse = Ok(());
         let current = replica.with(|state| {
-            if let Some((id, epoch, sequence)) = self.transactional {
-                reuse = check_reuse(&state.log, (id, epoch), sequence, awaited);
-            }
             let replicas = state
                 .has_followers()
                 .then(|| if acks == ACKS_ALL { state.check_enough_replicas() } else { Ok(()) });
-            let unknown = continuing.filter(|id| state.log.producer_states().producer(*id).is_none());
-            let first_at = unknown.map(|_| state.log.log_end_offset());
-            Ok((state.tenure()?, state.config.rules, state.log.log_start_offset(), replicas, first_at))
+            let admission = header.as_ref().map(|header| self.admit(job, &state.log, header, run));
+            Ok((state.tenure()?, state.config.rules, state.log.log_start_offset(), replicas, admission))
         });
-        let (tenure, rules, log_start_offset, replicas, first_at) =
+        let (tenure, rules, log_start_offset, replicas, admission) =
             current.flatten().map_err(PartitionResult::refused)?;
         let result = |code| PartitionResult { log_start_offset, ..PartitionResult::refused(code) };
         let has_followers = replicas.transpose().map_err(result)?.is_some();
         let batch =
             validate(self.records.clone(), &rules, AppendOrigin::Client { produce_version }, cx.now.wall)
                 .map_err(|refusal| PartitionResult::content(&refusal, &replica.name, log_start_offset))?;
-        if let (Err(code), Some((id, epoch, sequence))) = (reuse, self.transactional) {
-            cx.emit(replica.rejection(asker, (id, epoch), "aborted_sequence", code).with("got", sequence));
-            if code == ErrorCode::UnknownProducerId {
-                retries.note_reuse(&replica.name, (id, epoch), sequence);
+        let gap_code = match admission.unwrap_or(admission::APPEND) {
+            Admission::Append(gap_code) => gap_code,
+            Admission::Refuse(reason, code) => {
+                job.note_not_admitted(cx, self, reason, code);
+                return Err(result(code));
             }
-            return Err(result(code));
-        }
-        if let Some(offset) = first_at {
-            job.admit_first(cx, self, offset == Offset(0)).map_err(result)?;
-        }
+        };
         let (guard, tenure) = guard.map_or((None, tenure), |(guard, tenure)| (Some(guard), tenure));
         let outcome = replica.append_as_leader(cx, tenure, &batch, guard, Some(asker)).map_err(|code| {
-            let error_for =
-                |(id, epoch, sequence)| retries.error_for(&replica.name, (id, epoch), sequence, code);
-            result(self.transactional.map_or(code, error_for))
+            result(if code == ErrorCode::OutOfOrderSequenceNumber { gap_code } else { code })
         })?;
-        if let Some((id, epoch, _)) = self.transactional {
-            retries.note_success(&replica.name, (id, epoch));
-        }
         if acks != ACKS_ALL {
             replica.with(|state| state.log.acknowledge_end()).map_err(result)?;
         }
@@ -510,10 +470,34 @@ impl Part {
         Ok(Appended { slot, replica, tenure, end_offset: last_offset.next(), has_followers, weight, result })
     }
 
+    /// Gathers what [`admit`] goes by.
+    fn admit(&self, job: &ProduceJob, log: &Log, header: &BatchHeader, run: Option<Run>) -> Admission {
+        let aborted_at = |sequence| aborted_at(log, (header.producer_id, header.producer_epoch), sequence);
+        // Under transaction version 2, the partition itself takes only sequence 0.
+        let bumps = job.exchange.version() >= IMPLICIT_ADD_FROM && self.guard.is_some();
+        let is_stranger = header.base_sequence.0 > 0
+            && !bumps
+            && log.producer_states().producer(header.producer_id).is_none();
+        let past = match is_stranger.then(|| self.sent(&job.exchange)).flatten() {
+            Some(sent) => {
+                let is_new = log.log_end_offset() == Offset(0);
+                Past::Unknown(job.first_batches.stranger(
+                    sent,
+                    job.exchange.client_id(),
+                    &self.replica.name,
+                    is_new,
+                ))
+            }
+            None if self.transactional.is_some() => Past::Transactional(&aborted_at),
+            None => Past::Plain,
+        };
+        admit(header.base_sequence, run, past)
+    }
+
     fn sent(&self, exchange: &Exchange) -> Option<Sent> {
         let id = (exchange.version() >= TopicData::TOPIC_ID_FROM).then_some(self.replica.topic_id);
         let name = &self.replica.name;
-        Sent::of(exchange.connection.id, self.records.as_ref(), id, &name.topic, name.partition)
+        Sent::of(self.records.as_ref(), id, &name.topic, name.partition)
     }
 
     fn is_single_batch(&self, version: i16) -> bool {

@@ -1,13 +1,16 @@
-//! Collects what a transactional Produce has to [report to its coordinator](crate::remedies::partial_commits).
+//! Notes the refused batches of a Produce: for [the next ones](super::admission), and for the
+//! [report to their coordinator](crate::remedies::partial_commits).
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use fencepost_engine::Cx;
 use fencepost_metadata::is_valid_topic_name;
-use fencepost_records::BatchHeader;
-use fencepost_types::{ErrorCode, PartitionIndex, ProducerEpoch, ProducerId, Sequence, TopicPartition, Uuid};
+use fencepost_records::{Batch, BatchHeader};
+use fencepost_types::{ErrorCode, Offset, PartitionIndex, Sequence, TopicPartition, Uuid};
 
+use super::admission::{ABORTED_SEQUENCE, Admission, REUSED, Run};
+use super::first_batches::Sent;
 use super::{IMPLICIT_ADD_FROM, Part, ProduceJob};
 use crate::api::Node;
 use crate::remedies::partial_commits::Report;
@@ -28,8 +31,47 @@ impl ProduceJob {
             Some(id) => node.cluster.image().topic_name(id),
             None => is_valid_topic_name(name).then(|| name.into()),
         };
-        if let Some(topic) = topic {
-            self.note(&TopicPartition { topic, partition: index }, records, code, false);
+        let partition = topic.map(|topic| TopicPartition { topic, partition: index });
+        if code.is_retriable() {
+            let replica = partition.as_ref().and_then(|partition| node.replicas.get(partition));
+            self.note_retriable(
+                Sent::of(records, id, name, index),
+                replica.map_or(Offset(0), |it| it.log_end_offset()),
+            );
+        }
+        if let Some(partition) = partition {
+            self.note(&partition, records, code, false);
+        }
+    }
+
+    /// Notes a batch that its client will send again. This broker's replica ends at `log_end`.
+    #[cold]
+    pub(super) fn note_retriable(&self, sent: Option<Sent>, log_end: Offset) {
+        sent.into_iter().for_each(|sent| self.first_batches.note_refused(sent));
+        self.await_retry(sent, log_end);
+    }
+
+    /// [`Self::note_retriable`] for its connection alone.
+    pub(super) fn await_retry(&self, sent: Option<Sent>, log_end: Offset) {
+        let Some(sent) = sent else { return };
+        let rows = &self.exchange.connection.refused_batches;
+        rows.change(sent, |row| row.run = Some(Run::extended(row.run, sent.sequence, log_end)));
+    }
+
+    #[cold]
+    pub(super) fn note_not_admitted(&self, cx: &Cx, part: &Part, reason: &'static str, code: ErrorCode) {
+        let Some(sent) = part.sent(&self.exchange) else { return };
+        let event = part.replica.rejection(&self.asker, (sent.producer_id, sent.epoch), reason, code);
+        cx.emit(
+            event
+                .with("expected", (reason != ABORTED_SEQUENCE).then_some(Sequence(0)))
+                .with("got", sent.sequence),
+        );
+        if Admission::Refuse(reason, code) == REUSED {
+            self.exchange
+                .connection
+                .refused_batches
+                .change(sent, |row| row.run = Some(Run::Reused(sent.sequence)));
         }
     }
 
@@ -52,8 +94,12 @@ impl ProduceJob {
     /// Notes the result of an append that has failed, or that follows a refusal on its connection.
     #[cold]
     pub(super) fn note_append(&mut self, part: &Part, code: ErrorCode) {
-        let Some(records) = part.records.as_ref().filter(|_| part.transactional.is_some()) else { return };
-        let is_replaced = self.exchange.connection.refused_batches.follow(&part.replica.name, records, code);
+        let (Some(records), Some(sent)) = (&part.records, part.sent(&self.exchange)) else { return };
+        let batch = part.transactional.and_then(|_| Batch::split_first(&mut records.clone()).ok()?);
+        let is_replaced = self.exchange.connection.refused_batches.change(sent, |row| {
+            row.run = row.run.filter(|_| !code.is_none());
+            batch.is_some_and(|batch| row.follow(&batch, code))
+        });
         if is_replaced || !code.is_none() {
             self.note(&part.replica.name, Some(records), code, is_replaced);
         }
@@ -87,7 +133,6 @@ impl ProduceJob {
         let is_numbered = |it: &BatchHeader| it.base_sequence.0 >= 0 && it.last_offset_delta >= 0;
         let Some(header) = header.filter(|it| it.is_transactional() && is_numbered(it)) else { return };
         let is_version_2 = self.exchange.version() >= IMPLICIT_ADD_FROM;
-        self.await_retry(partition, (header.producer_id, header.producer_epoch, header.base_sequence), code);
         // Refusals that clients retry must leave room for the others.
         let reports_max = if is_final(code) || is_replaced { 2 * PARTITIONS_MAX } else { PARTITIONS_MAX };
         if self.reports.len() < reports_max
@@ -101,18 +146,6 @@ impl ProduceJob {
                 is_version_2,
                 write: RefusedWrite { partition, last_sequence, code, is_replaced },
             });
-        }
-    }
-
-    /// Notes a transactional batch that its client will send again.
-    pub(super) fn await_retry(
-        &self,
-        partition: &TopicPartition,
-        (id, epoch, sequence): (ProducerId, ProducerEpoch, Sequence),
-        code: ErrorCode,
-    ) {
-        if code.is_retriable() && self.exchange.version() < IMPLICIT_ADD_FROM {
-            self.exchange.connection.awaited_retries.note(partition, (id, epoch), sequence);
         }
     }
 

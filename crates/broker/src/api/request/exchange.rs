@@ -22,13 +22,12 @@ use fencepost_types::wire::Writer;
 
 use super::frame::Frame;
 use crate::access::listeners::Listener;
+use crate::api::produce::refused_batches::RefusedBatches;
 use crate::notebook::ConnectionNotes;
 use crate::presence::ConnectionUses;
 use crate::probe::RequestProbe;
 use crate::quotas::{LastAccounts, ThreadTime};
 use crate::remedies::isolation::FetchCounts;
-use crate::transactions::refused_batches::RefusedBatches;
-use crate::transactions::reused_sequences::AwaitedRetries;
 
 /// The most queued pieces of heavy work of one connection: a batch that has its turn, a Produce that is being decoded,
 /// and one other request.
@@ -224,7 +223,6 @@ pub struct Connection {
     pub(crate) uses: Arc<ConnectionUses>,
     pub(in crate::api) notes: ConnectionNotes,
     pub(in crate::api) refused_batches: RefusedBatches,
-    pub(in crate::api) awaited_retries: AwaitedRetries,
     pub(in crate::api) fetch_counts: FetchCounts,
     order: Lock<Order>,
     /// Whether `order.works` is above 0 or the connection is muted, readable without the lock.
@@ -277,7 +275,6 @@ impl Connection {
             uses: Arc::default(),
             notes: ConnectionNotes::default(),
             refused_batches: RefusedBatches::default(),
-            awaited_retries: AwaitedRetries::default(),
             fetch_counts: FetchCounts::default(),
             order,
             is_at_work,
