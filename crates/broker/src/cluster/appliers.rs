@@ -31,7 +31,7 @@ pub(crate) trait Applier: Send + Sync {
     /// Applies changed settings.
     fn configure(&self, _changed: ChangedConfigs) {}
 
-    /// Starts the work that needs all appliers to be up to date.
+    /// Starts the work that needs all appliers to be up to date. It runs after every image, so it must not start a timer each time.
     fn activate(self: Arc<Self>, _cx: &mut Cx) {}
 }
 

@@ -73,6 +73,7 @@ struct State {
     /// The other brokers that are not fenced, as of the last image.
     alive: Vec<BrokerId>,
     knows_followers: bool,
+    has_rounds: bool,
     is_surveying: bool,
     stragglers: Vec<Straggler>,
 }
@@ -313,7 +314,10 @@ impl Applier for Health {
     }
 
     fn activate(self: Arc<Self>, cx: &mut Cx) {
-        self.plan_round(cx);
+        // Each round plans the next, and this runs again for every change of the metadata.
+        if !std::mem::replace(&mut self.state.lock().has_rounds, true) {
+            self.plan_round(cx);
+        }
     }
 }
 

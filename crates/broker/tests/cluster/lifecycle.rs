@@ -420,3 +420,24 @@ fn strays_are_set_aside() {
         assert!(cluster.batches(1, topic, 0).is_empty(), "{topic}");
     }
 }
+
+/// A timer that an applier starts for each image would make an idle broker busier for as long as it runs.
+#[test]
+fn changes_of_the_metadata_leave_no_timers() {
+    let cluster = crate::coordinators::coordinated(&[]);
+    let timers_after_changes = |count| {
+        for round in 0..count {
+            cluster.create_topic("passing", &[&[1, 2]], &[]);
+            cluster.set_config(4, "", "log.retention.ms", &(1_000_000 + round).to_string());
+            cluster.move_leader("t", 0, 2 + round % 2);
+            cluster.delete_topic("passing");
+        }
+        cluster.advance_ms(120_000);
+        let report = cluster.node(2).broker().report(cluster.node(2).now()).remove(0);
+        let counts =
+            report.split(", ").filter_map(|it| it.strip_suffix(" deadlines").or(it.strip_suffix(" chores")));
+        counts.map(|count| count.parse::<usize>().unwrap()).sum::<usize>()
+    };
+    let [young, old] = [2, 20].map(timers_after_changes);
+    assert!(young > 0 && old < young + 10, "{young} and then {old}");
+}
