@@ -1,6 +1,8 @@
 //! Compaction of user topics and of the two internal topics in a running broker.
 
 use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use bytes::Bytes;
 use fencepost_kit::requests::{
@@ -415,4 +417,22 @@ fn a_cleaning_outlasts_a_shortage_at_any_call() {
         world.disk.faults.calls() > refused
     };
     assert!((0..).take_while(is_reached).count() > 60);
+}
+
+/// A checkpoint visits all logs, so one for each pass would cost time in the square of the partitions.
+#[test]
+fn the_passes_over_many_logs_share_a_checkpoint() {
+    let world = world(&[]);
+    for topic in (0..20).map(|number| format!("t{number}")) {
+        world.create_topic_with(&topic, 1, &COMPACTED);
+        ["a", "b", "c"].into_iter().for_each(|key| put(&world.client(), &topic, key, "v"));
+    }
+    let renames = Arc::new(AtomicUsize::new(0));
+    let counter = Arc::clone(&renames);
+    world.disk.faults.power_off_after(Some(Box::new(move |operation, path| {
+        counter.fetch_add(usize::from(operation == "rename" && path.starts_with("cleaner-offset")), Relaxed);
+        false
+    })));
+    world.advance_ms(3 * BACKOFF_MS);
+    assert_eq!((checkpoint(&world).lines().count(), renames.load(Relaxed)), (22, 1));
 }

@@ -1,10 +1,10 @@
 //! The log cleaner. It compacts one log at a time, the dirtiest first, in small steps between the other chores.
 //!
 //! A step reads and writes without the replica's lock; only swapping in a cleaned segment takes it. Internal topics are
-//! compacted like any other.
+//! compacted like any other. A search and a checkpoint each visit all logs, so the passes of one back-off period share them.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use fencepost_storage::{Checkpoint, Cleaning, CleaningStep, CleaningTurn, StorageError};
 use fencepost_types::{Millis, Nanos, TopicPartition, Uuid};
@@ -40,6 +40,10 @@ pub struct Cleaner {
     pace: Box<dyn Fn() -> CleanerPace + Send + Sync>,
     copies: Box<dyn Fn(Nanos, &Replica) -> Copies + Send + Sync>,
     current: Lock<Option<Box<Pass>>>,
+    /// The logs that were due at the last search, the dirtiest last.
+    due: Lock<Vec<Weak<Replica>>>,
+    /// When the first pass ended that the checkpoint lacks.
+    unsaved_since: Lock<Option<Nanos>>,
     /// Logs with an unreadable batch. As in Kafka, they are skipped until the next restart.
     uncleanable: Lock<BTreeSet<(TopicPartition, Uuid)>>,
     last_search: Lock<(Nanos, f64)>,
@@ -91,6 +95,8 @@ impl Cleaner {
             pace: Box::new(pace),
             copies: Box::new(copies),
             current: Lock::default(),
+            due: Lock::default(),
+            unsaved_since: Lock::default(),
             uncleanable: Lock::default(),
             last_search: Lock::default(),
         })
@@ -140,6 +146,7 @@ impl Cleaner {
         if let Some(pass) = current {
             pass.cleaning.abandon();
         }
+        self.save_progress(cx, true);
         Ok(())
     }
 
@@ -148,8 +155,23 @@ impl Cleaner {
         let delay_ms = delay_ms.unwrap_or_else(|| (self.pace)().backoff_ms.max(1));
         cx.after(Lane::Chores, delay_ms, move |cx| {
             let delay_ms = self.advance(cx);
+            self.save_progress(cx, delay_ms.is_none());
             self.schedule(cx, delay_ms);
         });
+    }
+
+    /// Writes the checkpoint for the passes that have ended, unless others will end soon.
+    fn save_progress(&self, cx: &mut Cx, is_pausing: bool) {
+        let Some(since) = *self.unsaved_since.lock() else { return };
+        let is_last = self.due.lock().is_empty() && self.current.lock().is_none();
+        if is_pausing || is_last || self.is_older_than_back_off(cx, since) {
+            *self.unsaved_since.lock() = None;
+            self.replicas.checkpoint(cx, &[Checkpoint::Cleaner]);
+        }
+    }
+
+    fn is_older_than_back_off(&self, cx: &Cx, at: Nanos) -> bool {
+        at.plus_ms((self.pace)().backoff_ms) <= cx.now.mono
     }
 
     /// Does one step of the current pass or of a new one. Returns the milliseconds until the next step, or `None` to back off.
@@ -186,7 +208,7 @@ impl Cleaner {
             Ok(CleaningTurn::GoOn) => Stepped::Continues(pass),
             Ok(CleaningTurn::Done) => {
                 pass.log_report();
-                self.replicas.checkpoint(cx, &[Checkpoint::Cleaner]);
+                self.unsaved_since.lock().get_or_insert(cx.now.mono);
                 Stepped::Ended
             }
             Ok(CleaningTurn::Stale) => {
@@ -219,21 +241,28 @@ impl Cleaner {
 
     /// Begins a pass over the dirtiest log that is due.
     fn begin_dirtiest(&self, cx: &mut Cx) -> Option<Box<Pass>> {
-        let mut dirtiest: Option<(f64, Arc<Replica>)> = None;
-        let mut ratio_max = 0.0_f64;
+        let searched_at = self.last_search.lock().0;
+        if self.due.lock().is_empty() || self.is_older_than_back_off(cx, searched_at) {
+            self.search(cx);
+        }
+        std::iter::from_fn(|| self.due.lock().pop()).find_map(|replica| self.begin(cx, replica.upgrade()?))
+    }
+
+    fn search(&self, cx: &mut Cx) {
+        let (mut due, mut ratio_max) = (Vec::new(), 0.0_f64);
         for replica in self.replicas.all() {
             let Some((ratio, is_due)) = self.dirty_ratio(cx, &replica) else { continue };
             ratio_max = ratio_max.max(ratio);
-            if is_due
-                && !replica.is_being_copied()
-                && replica.first_damage().is_none()
-                && dirtiest.as_ref().is_none_or(|(highest, _)| ratio > *highest)
-            {
-                dirtiest = Some((ratio, replica));
-            }
+            due.extend(is_due.then(|| (ratio, Arc::downgrade(&replica))));
         }
+        due.sort_by(|one, other| other.0.total_cmp(&one.0));
+        *self.due.lock() = due.into_iter().rev().map(|(_, replica)| replica).collect();
         *self.last_search.lock() = (cx.now.mono, ratio_max);
-        let (_, replica) = dirtiest?;
+    }
+
+    /// Begins a pass over `replica`, if it is still due.
+    fn begin(&self, cx: &mut Cx, replica: Arc<Replica>) -> Option<Box<Pass>> {
+        self.dirty_ratio(cx, &replica).filter(|(_, is_due)| *is_due)?;
         let started = replica.with(|state| state.log.start_cleaning(cx.now, &state.config.cleaner)).ok()?;
         let mut cleaning = started.inspect_err(|error| self.cannot_begin(cx, &replica, error)).ok()??;
         let horizon_max = replica.with(|state| state.copies.horizon_max(cx.now)).ok().flatten();
@@ -257,7 +286,10 @@ impl Cleaner {
         replica.with(|state| state.copies.note(cx.now, copies)).ok()?;
         let cleanable = replica.with(|state| state.log.cleanable(cx.now, &config)).ok()?;
         let cleanable = cleanable.inspect_err(|error| self.cannot_begin(cx, replica, error)).ok()?;
-        Some((cleanable.dirty_ratio(), cleanable.is_due(config.min_cleanable_dirty_ratio)))
+        let is_due = cleanable.is_due(config.min_cleanable_dirty_ratio)
+            && !replica.is_being_copied()
+            && replica.first_damage().is_none();
+        Some((cleanable.dirty_ratio(), is_due))
     }
 
     fn cannot_begin(&self, cx: &mut Cx, replica: &Replica, error: &StorageError) {
