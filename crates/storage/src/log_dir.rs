@@ -238,6 +238,12 @@ impl LogDir {
         Ok(())
     }
 
+    /// Whether Fencepost, and not Kafka, was the last to write the recovery points.
+    #[doc(hidden)]
+    pub fn has_own_checkpoint(&self) -> bool {
+        checkpoint_copy::read(&*self.disk, Checkpoint::RecoveryPoint.file()).is_ok_and(|copy| copy.is_some())
+    }
+
     /// The directories of live partitions. Stray and future directories are skipped.
     ///
     /// Errors: [`StorageError::Corrupt`] for a directory that is not named like a partition, as in Kafka.
@@ -282,8 +288,22 @@ impl LogDir {
         config: LogConfig,
         now: Now,
     ) -> Result<Log, StorageError> {
+        self.open_log_in_turn(partition, topic_id, config, now, &mut || {})
+    }
+
+    /// [`Self::open_log`] that calls `has_read` when only writes and syncs are left, so that another log can be read meanwhile.
+    #[doc(hidden)]
+    pub fn open_log_in_turn(
+        &self,
+        partition: TopicPartition,
+        topic_id: Uuid,
+        config: LogConfig,
+        now: Now,
+        has_read: &mut dyn FnMut(),
+    ) -> Result<Log, StorageError> {
         let recovery = self.recovery_of(&partition, topic_id);
-        let opened = Log::open(self.disk.clone(), partition.clone(), topic_id, config, recovery, now);
+        let absent = Log::absent(self.disk.clone(), partition.clone(), topic_id, config, Offset(0));
+        let opened = absent.recover(recovery, now, has_read);
         if let Err(StorageError::Corrupt { .. }) = opened {
             self.checkpoint_journaled(&|name, id| *name == partition && id == topic_id)?;
         }

@@ -58,9 +58,8 @@ fn start_with_threads(world: &World, disk: &TestDisk) -> (Arc<Broker>, Arc<Threa
 }
 
 /// Also with a log that belongs to another topic, which stays offline while the others are served.
-/// Keys: num.recovery.threads.per.data.dir
 #[test]
-fn logs_recover_on_the_configured_threads() {
+fn logs_recover_on_several_threads() {
     let world = killed_world();
     world.start();
     world.broker().stop(&|| world.now()).unwrap();
@@ -68,7 +67,11 @@ fn logs_recover_on_the_configured_threads() {
     world.disk.put("t-3/partition.metadata", b"version: 0\ntopic_id: AAAAAAAAAAAAAAAAAAAABw");
     fencepost_storage::Disk::remove(&world.disk, ".kafka_cleanshutdown").unwrap();
     let (threaded, edge) = start_with_threads(&world, &world.disk.copy());
-    assert_eq!(*edge.asked.lock().unwrap(), [1, 5], "one directory, and its threads");
+    assert_eq!(
+        *edge.asked.lock().unwrap(),
+        [1, PARTITIONS as usize + 1],
+        "one directory, and a thread for the syncs of each log"
+    );
     world.try_start().unwrap();
     assert_eq!(threaded.standings(), world.broker().standings());
     assert_eq!((threaded.damaged_partitions(), world.broker().damaged_partitions()), (1, 1));

@@ -2,6 +2,7 @@
 //!
 //! Each line of the file has a segment's base offset, its bytes and its entries. The file is never synced, and Kafka
 //! and older releases leave it as it is. That is safe, because a wrong line only makes a start replay one segment.
+//! A roll adds one line, and the lines of deleted segments go when the file has doubled.
 
 use std::collections::BTreeSet;
 
@@ -9,22 +10,64 @@ use fencepost_types::Offset;
 
 use super::Log;
 use crate::disk::reserve::WritePriority;
-use crate::disk::{DiskResult, unless_shortage};
+use crate::disk::{DiskResult, open_if_there, unless_shortage};
 use crate::file_name::ABORT_COUNTS_FILE;
 use crate::segment::Segment;
+
+/// The content of the file.
+#[derive(Debug, Default)]
+pub(super) struct AbortCounts {
+    text: String,
+    /// The size from which it is written anew. It is 0 while a line may be outdated or torn.
+    rewrite_at: usize,
+}
+
+impl AbortCounts {
+    pub(super) fn found(text: String) -> Self {
+        Self { text, rewrite_at: 0 }
+    }
+
+    /// Notes that segments were cut or replaced.
+    pub(super) fn outdate(&mut self) {
+        self.rewrite_at = 0;
+    }
+}
+
+fn line(segment: &Segment) -> Option<String> {
+    let entries = segment.txn_index.len();
+    (entries > 0).then(|| format!("{} {} {entries}\n", segment.base_offset, segment.bytes))
+}
 
 impl Log {
     /// Brings the file up to date, unless the disk is full.
     pub(super) fn write_abort_counts(&mut self) -> DiskResult<()> {
-        let listed = self.segments.iter().filter(|it| it.txn_index.len() > 0);
-        let line = |it: &Segment| format!("{} {} {}\n", it.base_offset, it.bytes, it.txn_index.len());
-        let text = String::from_iter(listed.map(line));
-        if text == self.abort_counts {
-            return Ok(());
-        }
+        let text = String::from_iter(self.segments.iter().filter_map(line));
+        self.abort_counts.outdate();
         unless_shortage(self.check_reserve(WritePriority::Routine).and_then(|()| {
-            self.disk.create(&self.path(ABORT_COUNTS_FILE))?.write_at(0, &[text.as_bytes()])?;
-            self.abort_counts = text;
+            if text != self.abort_counts.text {
+                self.abort_counts.text.clear();
+                self.disk.create(&self.path(ABORT_COUNTS_FILE))?.write_at(0, &[text.as_bytes()])?;
+            }
+            self.abort_counts = AbortCounts { rewrite_at: 2 * text.len(), text };
+            Ok(())
+        }))
+    }
+
+    /// Adds the active segment, which is complete, unless the disk is full.
+    pub(super) fn add_abort_count(&mut self) -> DiskResult<()> {
+        let (bytes, rewrite_at) = (self.abort_counts.text.len(), self.abort_counts.rewrite_at);
+        if bytes >= rewrite_at {
+            return self.write_abort_counts();
+        }
+        let Some(line) = self.segments.last().and_then(line) else { return Ok(()) };
+        self.abort_counts.outdate();
+        unless_shortage(self.check_reserve(WritePriority::Routine).and_then(|()| {
+            let Some(file) = open_if_there(&*self.disk, &self.path(ABORT_COUNTS_FILE))? else {
+                return Ok(());
+            };
+            file.write_at(bytes as u64, &[line.as_bytes()])?;
+            self.abort_counts.text.push_str(&line);
+            self.abort_counts.rewrite_at = rewrite_at;
             Ok(())
         }))
     }
@@ -41,6 +84,6 @@ impl Log {
             let segment = &self.segments[at];
             (segment.bytes >= bytes && segment.txn_index.len() < entries).then_some(at)
         };
-        self.abort_counts.lines().filter_map(short).collect()
+        self.abort_counts.text.lines().filter_map(short).collect()
     }
 }

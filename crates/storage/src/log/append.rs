@@ -281,7 +281,7 @@ impl Log {
         self.sync.owe_for(base, files);
         self.producers.advance_map_end_offset(self.log_end_offset);
         self.write_snapshot()?;
-        self.write_abort_counts()?;
+        self.add_abort_count()?;
         let next = self.create_segment(self.log_end_offset, now)?;
         self.sync.owe_for(base, [SyncStep::Directory(self.directory.clone())]);
         let active = self.segments.last_mut().expect("the one that was just finished");

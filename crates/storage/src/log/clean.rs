@@ -144,6 +144,7 @@ impl Log {
             );
         }
         self.known_positions = KnownPositions::default();
+        self.abort_counts.outdate();
         self.replacing = Some(Replacing::Serving(base, old_files));
         Ok(true)
     }

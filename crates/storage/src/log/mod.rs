@@ -115,7 +115,7 @@ pub struct Log {
     /// Whether the leader epoch file is out of date.
     epochs_changed: bool,
     /// The content of `fencepost.abort-counts`.
-    abort_counts: String,
+    abort_counts: abort_counts::AbortCounts,
     /// Offsets of the `.snapshot` files.
     snapshots: BTreeSet<Offset>,
     /// Where the last replay of producer state began.
@@ -149,7 +149,7 @@ pub struct Log {
 
 impl Log {
     /// A log without a directory, ending at `offset`.
-    fn absent(
+    pub(crate) fn absent(
         disk: Arc<dyn Disk>,
         partition: TopicPartition,
         topic_id: Uuid,
@@ -171,7 +171,7 @@ impl Log {
             producers: ProducerStates::new(offset),
             epochs: LeaderEpochs::default(),
             epochs_changed: false,
-            abort_counts: String::new(),
+            abort_counts: Default::default(),
             snapshots: BTreeSet::new(),
             replayed_from: offset,
             unusable_windows: None,

@@ -130,6 +130,7 @@ impl Log {
         self.unlimit_checkpoints();
         self.known_positions = KnownPositions::default();
         self.unreplicated = Default::default();
+        self.abort_counts.outdate();
         self.rewinding.forget_from(first_snapshot);
         let mut retired = Retired::default();
         for segment in self.segments.split_off(first).iter().rev() {
@@ -166,8 +167,11 @@ impl Log {
         self.cleaner_checkpoint = self.cleaner_checkpoint.map(|clean_end| clean_end.min(end));
         self.epochs_changed |= self.epochs.truncate_from_end(end);
         self.rebuild_producers(now.wall)?;
-        // On a full disk, the next append writes the epochs. The snapshot only shortens the next rebuild.
-        unless_shortage(self.write_epochs().and_then(|()| self.write_snapshot_if_room()))?;
+        // On a full disk, the next append writes the epochs.
+        unless_shortage(self.write_epochs())?;
+        self.sync_now()?;
+        // Recovery trusts the indexes if there is a snapshot at the log end, so it comes last.
+        self.write_snapshot_if_room()?;
         Ok(self.sync_now()?)
     }
 

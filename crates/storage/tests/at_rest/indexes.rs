@@ -37,7 +37,7 @@ pub fn history(rounds: i64) -> Writer<TestDisk> {
 }
 
 /// Compares lookups by offset, by time and of aborted transactions with a plain reading of the batches.
-fn check(writer: &Writer<TestDisk>) {
+pub fn check(writer: &Writer<TestDisk>) {
     let (log, batches) = (&writer.log, all_batches(&writer.disk, "t-0"));
     let (_, mut aborted) = fold(&batches);
     aborted.sort_by_key(|txn| txn.first_offset);
@@ -230,4 +230,26 @@ fn no_transaction_index_is_built_from_truncated_or_damaged_batches() {
     let mut rebuild = AbortRebuild::begin(&mut writer.log, &path, at(T)).unwrap().unwrap();
     rebuild.read();
     assert_eq!(rebuild.finish(&mut writer.log), Ok(false));
+}
+
+/// To write the whole file at each roll would cost bytes in the square of the segments.
+#[test]
+fn a_roll_adds_one_line_to_the_abort_counts() {
+    const COUNTS: &str = "t-0/fencepost.abort-counts";
+    let (mut writer, mut rewrites) = (history(2), 0);
+    for _ in 0..100 {
+        writer.disk.flip_bits(COUNTS, 0, 0x80);
+        writer.transactional(1, 0, &[("k", None)]);
+        writer.end(1, 0, false, 0);
+        writer.roll();
+        if writer.disk.content(COUNTS)[0] < 0x80 {
+            rewrites += 1;
+        } else {
+            writer.disk.flip_bits(COUNTS, 0, 0x80);
+        }
+    }
+    assert!(rewrites < 10, "{rewrites}");
+    let appended = writer.disk.content(COUNTS);
+    writer.log.close().unwrap();
+    assert_eq!(appended, writer.disk.content(COUNTS));
 }

@@ -9,3 +9,4 @@ mod writer;
 mod indexes;
 mod memory;
 mod scrub;
+mod unchanged;

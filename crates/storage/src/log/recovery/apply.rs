@@ -14,6 +14,7 @@ use super::table::{Ending, Fate};
 use crate::disk::{DiskResult, open_if_there, remove_if_there};
 use crate::error::StorageError;
 use crate::file_name::{EPOCH_FILE, FileKind, METADATA_FILE, REBUILD_FILE, offset_file};
+use crate::log::abort_counts::AbortCounts;
 use crate::log::read::damaged;
 use crate::log::sync::SyncStep;
 use crate::log::{Log, segment_files};
@@ -28,17 +29,20 @@ impl Log {
         recovery: Recovery,
         now: Now,
     ) -> Result<(), StorageError> {
-        let Survey { mut files, first_recovered, .. } = survey;
+        let Survey { mut files, first_recovered, is_unchanged, .. } = survey;
         let first_recovered = first_recovered.saturating_sub(plan.kept.start);
         self.note_plan(&files, plan, recovery)?;
         let bases: Vec<Offset> = files.segments.drain(..).map(|source| source.base_offset).collect();
         self.snapshots = files.snapshots();
-        self.abort_counts = std::mem::take(&mut files.abort_counts);
+        self.abort_counts = AbortCounts::found(std::mem::take(&mut files.abort_counts));
 
         if plan.writes_topic_id {
             self.write_metadata()?;
         }
         self.settle_leftovers(&files)?;
+        if bases[plan.kept.clone()].get(first_recovered).is_some_and(|base| *base < recovery.recovery_point) {
+            self.withdraw_snapshot(recovery.recovery_point)?;
+        }
         if plan.kept.start > 0 {
             self.remove_deleted_segments(&bases[..plan.kept.start], bases[plan.kept.start])?;
         }
@@ -52,8 +56,14 @@ impl Log {
         }
         self.repair_aborts(&faults, first_recovered, now.wall)?;
         self.fold(first_recovered, recovery, now.wall)?;
+        self.sync_segments(first_recovered)?;
         self.settle_offsets(plan, recovery, now)?;
-        self.sync_recovered(first_recovered)?;
+        if is_unchanged {
+            self.owe_unsynced_names();
+        }
+        self.sync_recovered(first_recovered, recovery)?;
+        // A kill may have left the file unsynced, so the next append writes it again.
+        self.epochs_changed |= is_unchanged;
         if files.outdated_from.is_some() {
             self.disk.remove(&self.path(REBUILD_FILE))?;
         }
@@ -101,6 +111,22 @@ impl Log {
             }
         }
         Ok(())
+    }
+
+    /// The snapshot at the recovery point vouches for the indexes that are about to be rebuilt in place.
+    fn withdraw_snapshot(&mut self, recovery_point: Offset) -> DiskResult<()> {
+        if !self.snapshots.contains(&recovery_point) {
+            return Ok(());
+        }
+        self.remove_snapshot(recovery_point)?;
+        self.disk.sync_dir(&self.directory)
+    }
+
+    /// Segments whose removal a kill has left unsynced could return after a power cut.
+    fn owe_unsynced_names(&mut self) {
+        if self.first_segment_base() > Offset(0) {
+            self.sync.owe([SyncStep::Directory(self.directory.clone())]);
+        }
     }
 
     /// Removes the segments before a gap below the log start. A replay across that gap would miss its markers.
@@ -185,25 +211,34 @@ impl Log {
         Ok(())
     }
 
-    /// Syncs everything that was recovered or repaired. After a process crash, data and directory entries may still be
-    /// only in the page cache.
-    fn sync_recovered(&mut self, first_recovered: usize) -> Result<(), StorageError> {
-        // Sync the segments before the snapshots that recovery queued (storage-formats trap 30).
+    /// This precedes the snapshot at the log end, and the syncs of those that recovery has queued (storage-formats trap 30).
+    fn sync_segments(&mut self, first_recovered: usize) -> Result<(), StorageError> {
         for segment in self.segments.iter_mut().skip(first_recovered) {
             let files = segment_files(segment, &*self.disk)?;
             files.iter().filter_map(SyncStep::file).try_for_each(|file| file.sync())?;
         }
+        Ok(())
+    }
+
+    /// Syncs the rest of what was recovered or repaired. After a process crash, data and directory entries may still be
+    /// only in the page cache.
+    fn sync_recovered(&mut self, first_recovered: usize, recovery: Recovery) -> Result<(), StorageError> {
         if first_recovered < self.segments.len() {
             // No replay could rebuild the snapshot that this one began with, if its segment is the first.
             let loaded =
                 [FileKind::Window, FileKind::Snapshot].map(|kind| offset_file(self.replayed_from, kind));
-            for name in [METADATA_FILE, EPOCH_FILE, &loaded[0], &loaded[1]] {
+            for name in [EPOCH_FILE, &loaded[0], &loaded[1]] {
                 self.sync_if_there(name)?;
             }
-            self.sync.owe([SyncStep::Directory(self.directory.clone()), SyncStep::Directory(String::new())]);
+            self.sync.owe([SyncStep::Directory(self.directory.clone())]);
+            // The recovery point leaves 0 only after the log's creation is durable.
+            if recovery.recovery_point == Offset(0) {
+                self.sync_if_there(METADATA_FILE)?;
+                self.sync.owe([SyncStep::Directory(String::new())]);
+            }
         }
         self.sync.settle(self.log_end_offset);
-        self.sync_now()?;
+        self.sync_each_once()?;
         let count = self.segments.len();
         self.segments.iter_mut().take(count.saturating_sub(1)).for_each(Segment::close_indexes);
         Ok(())

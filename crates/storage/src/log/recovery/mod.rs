@@ -77,22 +77,32 @@ impl Log {
         recovery: Recovery,
         now: Now,
     ) -> Result<Self, StorageError> {
+        Self::absent(disk, partition, topic_id, config, Offset(0)).recover(recovery, now, &mut || {})
+    }
+
+    /// [`Log::open`] for a log that is absent so far. It calls `has_read` when only writes and syncs are left.
+    pub(crate) fn recover(
+        mut self,
+        recovery: Recovery,
+        now: Now,
+        has_read: &mut dyn FnMut(),
+    ) -> Result<Self, StorageError> {
         let log_start_offset = Offset(recovery.log_start_offset.0.clamp(0, OFFSET_MAX));
         let recovery = Recovery { log_start_offset, ..recovery };
-        let mut log = Self::absent(disk, partition, topic_id, config, Offset(0));
-        let entries = match log.disk.list(&log.directory) {
-            Err(error) if error.kind == DiskErrorKind::NotFound => return Ok(log),
+        let entries = match self.disk.list(&self.directory) {
+            Err(error) if error.kind == DiskErrorKind::NotFound => return Ok(self),
             listed => listed?,
         };
         let entries =
-            rewrite_after_failed_sync(&*log.disk, &log.directory, entries, recovery.recovery_point)?;
-        let files = Files::survey(&*log.disk, &log.directory, &entries)?;
-        let table = Table::new(&log.config, recovery, files.gaps_end);
-        let survey = Survey::of(&*log.disk, files, table)?;
-        let plan = Plan::of(&survey, table, &log.directory, topic_id)?;
-        log.apply(survey, &plan, recovery, now)?;
-        log.cleaner_entries.lock().extend(log.cleaner_checkpoint.map(|_| log.partition.clone()));
-        Ok(log)
+            rewrite_after_failed_sync(&*self.disk, &self.directory, entries, recovery.recovery_point)?;
+        let files = Files::survey(&*self.disk, &self.directory, &entries)?;
+        let table = Table::new(&self.config, recovery, files.gaps_end);
+        let survey = Survey::of(&*self.disk, &self.directory, files, table)?;
+        let plan = Plan::of(&survey, table, &self.directory, self.topic_id)?;
+        has_read();
+        self.apply(survey, &plan, recovery, now)?;
+        self.cleaner_entries.lock().extend(self.cleaner_checkpoint.map(|_| self.partition.clone()));
+        Ok(self)
     }
 
     /// [`Table::gaps_within`] the segment at `at`.

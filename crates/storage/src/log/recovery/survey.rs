@@ -1,15 +1,17 @@
 //! Reads what a startup must know about a log. It changes nothing.
 //!
 //! After a clean shutdown the segments are trusted, and only their ends are read. After a crash, the one that holds the recovery
-//! point and all later ones are read whole.
+//! point and all later ones are read whole. Their indexes are then rebuilt, unless the log [is unchanged](is_unchanged).
+
+use fencepost_types::{Millis, Uuid};
 
 use super::files::Files;
-use super::table::Table;
+use super::table::{Fate, Table};
 use super::walk::{Boundary, Reach};
 use crate::disk::{Disk, DiskResult};
 use crate::error::StorageError;
 use crate::log::old_format::refuse_old_file;
-use crate::segment::TAIL_CHECKED_BYTES_MAX;
+use crate::segment::{Segment, TAIL_CHECKED_BYTES_MAX};
 
 /// A log as it was found.
 #[derive(Debug)]
@@ -17,6 +19,8 @@ pub(super) struct Survey {
     pub(super) files: Files,
     /// The index of the first segment whose indexes and snapshot are not trusted.
     pub(super) first_recovered: usize,
+    /// Whether all are trusted after a crash.
+    pub(super) is_unchanged: bool,
     /// One for each segment, up to the first that is [broken](SegmentEnd::Broken).
     pub(super) ends: Vec<SegmentEnd>,
 }
@@ -34,7 +38,12 @@ pub(super) enum SegmentEnd {
 
 impl Survey {
     /// Errors: a read fails, or a segment has a format that cannot be recovered.
-    pub(super) fn of(disk: &dyn Disk, files: Files, table: Table) -> Result<Self, StorageError> {
+    pub(super) fn of(
+        disk: &dyn Disk,
+        directory: &str,
+        files: Files,
+        table: Table,
+    ) -> Result<Self, StorageError> {
         let first_recovered = first_to_recover(disk, &files, table)?;
         let mut ends = Vec::with_capacity(files.segments.len());
         for (at, source) in files.segments.iter().enumerate() {
@@ -61,8 +70,47 @@ impl Survey {
                 break;
             }
         }
-        Ok(Self { files, first_recovered, ends })
+        let count = files.segments.len();
+        let is_unchanged = first_recovered + 1 == count
+            && ends.len() == count
+            && is_unchanged(disk, directory, &files, &ends, table)?;
+        Ok(Self {
+            files,
+            first_recovered: if is_unchanged { count } else { first_recovered },
+            is_unchanged,
+            ends,
+        })
     }
+}
+
+/// Whether the last segment is as the log's last opening or closing has left it, and so is durable with its indexes.
+///
+/// Only those two move the recovery point to the log end. They leave a snapshot there, which vouches for the indexes: whoever
+/// rebuilds or cuts them writes it only after they are synced.
+fn is_unchanged(
+    disk: &dyn Disk,
+    directory: &str,
+    files: &Files,
+    ends: &[SegmentEnd],
+    table: Table,
+) -> Result<bool, StorageError> {
+    let (Some(last), Some(SegmentEnd::Whole(end))) = (files.segments.last(), ends.last()) else {
+        return Ok(false);
+    };
+    let is_settled = end.offset == table.recovery.recovery_point
+        && files.snapshots().last() == Some(&end.offset)
+        // A roll also leaves a snapshot, and the metadata log has no checkpoint of this kind.
+        && (last.bytes > 0 || files.segments.len() == 1)
+        && files.topic_id != Some(Uuid::METADATA_TOPIC);
+    let is_tidy = files.temporary.is_empty()
+        && files.outdated_from.is_none()
+        && files.named.iter().all(|it| it.fate == Fate::Stays);
+    if !is_settled || !is_tidy {
+        return Ok(false);
+    }
+    // A power cut can keep the index entries of batches that it has lost.
+    let (_, faults) = Segment::open(disk, directory, last.base_offset, Some(end.offset), Millis::NONE)?;
+    Ok(!faults.positions && !faults.transactions)
 }
 
 fn first_to_recover(disk: &dyn Disk, files: &Files, table: Table) -> DiskResult<usize> {
