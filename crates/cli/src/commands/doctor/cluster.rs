@@ -2,25 +2,20 @@
 
 use std::path::{Path, PathBuf};
 
-use fencepost_client::protocol::messages::{
-    DescribeClusterRequest, DescribeLogDirsRequest, DescribeQuorumRequest, MetadataRequest,
-    describe_quorum_request,
-};
+use fencepost_client::protocol::messages::{DescribeClusterRequest, DescribeLogDirsRequest, MetadataRequest};
 use fencepost_client::{Cluster, Target};
 use fencepost_config::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC};
+use fencepost_inspect::Inspector;
 use fencepost_inspect::view::{ConfigResource, Scope};
-use fencepost_inspect::{Inspector, text};
 use futures_util::future::join_all;
 
-use super::{Finding, brokers, inherited, settings, share, transactions};
-use crate::commands::change::{self, listed};
+use super::{Finding, brokers, clocks, inherited, settings, share, transactions};
+use crate::commands::change::listed;
 use crate::commands::health::{self, PROBE_TIME_MAX};
 use crate::commands::quorum::SILENT_CONTROLLERS;
 use crate::prelude::*;
 use crate::settings::files;
 
-/// A larger difference between two clocks is a warning.
-const SKEW_MS_MAX: i64 = 5_000;
 /// Lets a Fencepost broker in a cluster coordinate.
 const COORDINATORS: &str = "fencepost.cluster.coordinators";
 
@@ -42,10 +37,12 @@ pub(super) async fn check(
         join_all(brokers.iter().map(|broker| advertised(cluster, broker.id, &broker.address, &id))).await;
     let (mut local, size) = (None, registered(cluster).await.max(brokers.len()));
     let is_whole = addresses.iter().all(|finding| finding.advice.is_none());
+    let mut reachable = Vec::new();
     for (broker, address) in brokers.iter().zip(addresses) {
         let is_reachable = address.advice.is_none();
         findings.push(address);
         if is_reachable {
+            reachable.push(broker.id);
             findings.extend(configuration(&inspector, broker.id, size).await);
             let directories = disks(cluster, broker.id, findings).await;
             local = local.or_else(|| directories.into_iter().find(|directory| belongs_to(directory, &id)));
@@ -77,8 +74,9 @@ pub(super) async fn check(
                 .map(|check| Finding::skipped(check, "needs every broker".to_owned())),
         );
     }
+    findings.splice(clock_at..clock_at, clocks::of_brokers(cluster, &reachable).await);
     // This goes last: while no controller responds, it holds up the requests behind it.
-    let clock = clock(cluster).await;
+    let clock = clocks::of_controller(cluster).await;
     let is_silent = clock.as_ref().is_err_and(|failure| failure.exit() == Exit::Unreachable);
     findings.insert(clock_at, or_skipped("clock", clock).warn_if(is_silent, SILENT_CONTROLLERS));
     Ok(local)
@@ -86,6 +84,7 @@ pub(super) async fn check(
 
 async fn advertised(cluster: &Cluster, broker: i32, address: &str, cluster_id: &str) -> Finding {
     let request = MetadataRequest { topics: Some(Vec::new()), ..Default::default() };
+    let mut advice = "clients switch to this address; set advertised.listeners to one that they can reach";
     let problem = match cluster.connector().connect(address).await {
         Err(_) if cluster.stand_in_for(address).await.is_some() => {
             let text = format!(
@@ -98,17 +97,18 @@ async fn advertised(cluster: &Cluster, broker: i32, address: &str, cluster_id: &
             Ok(response) => {
                 response.cluster_id.filter(|id| id != cluster_id).map(|id| format!("cluster {id} is there"))
             }
-            Err(error) => Some(error.to_string()),
+            Err(error) => {
+                advice = "the port is open, but no broker responds; if one runs there, it may have reached \
+                          max.connections or another limit, which its log names";
+                Some(error.to_string())
+            }
         },
     };
     Finding::ok(
         "advertised",
         format!("broker {broker} at {address}: {}", problem.as_deref().unwrap_or("reachable")),
     )
-    .fail_if(
-        problem.is_some(),
-        "clients switch to this address; set advertised.listeners to one that they can reach",
-    )
+    .fail_if(problem.is_some(), advice)
 }
 
 /// The number of brokers including those that are down, if the cluster tells it (KIP-1073).
@@ -183,30 +183,6 @@ async fn disks(cluster: &Cluster, broker: i32, findings: &mut Vec<Finding>) -> V
 fn belongs_to(directory: &Path, cluster_id: &str) -> bool {
     let properties = files::properties(&directory.join("meta.properties")).unwrap_or_default();
     properties.iter().any(|line| line.key == "cluster.id" && line.value == cluster_id)
-}
-
-/// The quorum's leader reports the current time as the time at which it last caught up. Source: KIP-836.
-async fn clock(cluster: &Cluster) -> Result<Finding, Failure> {
-    let partitions = vec![describe_quorum_request::Partitions { partition_index: 0 }];
-    let topics =
-        vec![describe_quorum_request::Topics { topic_name: "__cluster_metadata".to_owned(), partitions }];
-    let before_ms = text::now_ms();
-    let response = cluster.call(&Target::Any, &DescribeQuorumRequest { topics }).await?;
-    change::check("DescribeQuorum", response.error_code, response.error_message.as_deref())?;
-    let voters = response.topics.iter().flat_map(|topic| &topic.partitions).flat_map(|it| &it.current_voters);
-    let Some(theirs_ms @ 0..) = voters.map(|voter| voter.last_caught_up_timestamp).max() else {
-        return Ok(Finding::skipped("clock", "the controller does not report its time".to_owned()));
-    };
-    let skew_ms = theirs_ms - theirs_ms.max(before_ms).min(text::now_ms());
-    let relation = match skew_ms {
-        0 => "agrees with".to_owned(),
-        1.. => format!("is {} ahead of", text::duration(skew_ms)),
-        _ => format!("is {} behind", text::duration(-skew_ms)),
-    };
-    Ok(Finding::ok("clock", format!("the controller's clock {relation} this machine's")).warn_if(
-        skew_ms.abs() > SKEW_MS_MAX,
-        "ages of transactions and timestamps of records are off by as much; run NTP on both",
-    ))
 }
 
 async fn partitions(inspector: &Inspector) -> Result<Finding, Failure> {

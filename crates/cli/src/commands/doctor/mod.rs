@@ -3,6 +3,7 @@
 //! Source: operator §10.
 
 mod brokers;
+mod clocks;
 mod cluster;
 mod inherited;
 mod machine;
