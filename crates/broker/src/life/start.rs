@@ -20,6 +20,7 @@ use crate::cluster::metadata_log::{CheckedLog, FORMAT_ADVICE, MetadataLog, forma
 use crate::cluster::observer::RemoteQuorum;
 use crate::cluster::view::ClusterView;
 use crate::directories::startup::{self, Disks};
+use crate::directories::tiered::{inherited_topics, refuse_tiered};
 use crate::settings::BrokerSettings;
 use crate::start_error::StartError;
 use crate::transactions::remote::markers::MarkerPeers;
@@ -110,6 +111,7 @@ impl Broker {
         clock: &dyn Fn() -> Now,
     ) -> Result<Arc<Self>, StartError> {
         let Parts { settings, cluster, replicas, publisher, .. } = &parts;
+        refuse_tiered(&inherited_topics(replicas), checked.image()).map_err(StartError::Setting)?;
         let first_image = checked.first_image(&settings.statics, &|| kernel.edge.random())?;
         kernel.enter(clock(), |cx| startup::take_over(cx, replicas))?;
         let (is_suspect, is_broker) = (checked.is_suspect(), !settings.is_controller_only);

@@ -6,7 +6,9 @@ use std::rc::Rc;
 
 use fencepost_kit::requests::{READ_UNCOMMITTED, read};
 use fencepost_kit::{Producer, TestDisk, World, values_of};
+use fencepost_metadata::{MetadataRecord, MetadataVersion};
 use fencepost_protocol::messages::{CreateTopicsRequest, DeleteTopicsRequest, create_topics_request};
+use fencepost_records::persisted::ConfigRecord;
 use fencepost_records::{BatchBuilder, Batches};
 use fencepost_storage::Disk;
 use fencepost_types::{LeaderEpoch, Millis, Offset};
@@ -418,4 +420,28 @@ fn one_write_of_the_metadata_log_at_a_time() {
             assert_ne!(call.response().responses[0].error_code, 0);
         }
     }
+}
+
+/// Kafka's directory has no copies of its checkpoints. One that Fencepost has already used must keep opening.
+#[test]
+fn kafkas_directory_with_a_tiered_topic_is_refused() {
+    let (world, _) = stopped(true);
+    let mut log = world.disk.content(LOG);
+    let last = *Batches::new(log.clone().into()).last().unwrap().unwrap().header();
+    let (name, value) = ("remote.storage.enable".to_owned(), Some("True".to_owned()));
+    let record = ConfigRecord { resource_type: 2, resource_name: "a".to_owned(), name, value };
+    let mut builder = BatchBuilder::new(last.next_offset(), last.leader_epoch);
+    builder.append(
+        last.max_timestamp,
+        None,
+        Some(&MetadataRecord::from(record).at(MetadataVersion::MAX).to_value()),
+        &[],
+    );
+    log.extend(builder.build().unwrap().into_bytes());
+    world.disk.put(LOG, &log);
+    let used = world.disk.copy();
+    CHECKPOINTS.iter().for_each(|file| world.disk.remove(&format!("{file}.tmp")).unwrap());
+    assert_refused(&world, &["tiered storage", ": a. ", "move each topic"], "Kafka's");
+    world.disk.restore(&used);
+    assert_starts(&world, "our own");
 }

@@ -76,5 +76,5 @@ pub(super) const KEYS: &[Key] = &[
         "Prefix of the settings handed to the storage class."),
     key("remote.log.storage.system.enable", Boolean, Some("false"), Any, ReadOnly,
         "Whether tiered storage is on for this broker.")
-        .only(&["false"], "needs tiered storage, which this broker does not have: what lies there could not be read; leave the key out"),
+        .only(&["false"], "needs tiered storage, which this broker does not have: what lies there could not be read; first move the topics with remote.storage.enable=true elsewhere, with Apache Kafka, and then leave the key out"),
 ];

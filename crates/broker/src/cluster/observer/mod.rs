@@ -18,6 +18,7 @@ mod wire;
 
 pub(crate) use found::last_image;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use fencepost_engine::{Cx, Lane, Lock, Outage, Replicas};
@@ -27,16 +28,18 @@ use fencepost_metadata::lifecycle::Rejection;
 use fencepost_metadata::observer::{Observer, ObserverFault, Response, Step};
 use fencepost_peers::{Channel, Network, Peer, PeerError, RemoteController, Route, Then};
 use fencepost_storage::StorageError;
-use fencepost_types::{ErrorCode, LeaderEpoch, Millis, Now, Offset, TopicPartition, Uuid};
+use fencepost_types::{BrokerId, ErrorCode, LeaderEpoch, Millis, Now, Offset, TopicPartition, Uuid};
 
 use super::appliers::Publisher;
 use super::continuity::Continuity;
 use super::continuity::bookmark::Bookmark;
 use super::continuity::logs::StoredLog;
 use super::continuity::rule::Gap;
+use super::incarnation::is_fencepost;
 use super::snapshots::MetadataSnapshots;
 use super::source::{MetadataSource, QuorumReading, Trouble};
 use super::view::ClusterView;
+use crate::directories::tiered::{inherited_topics, refuse_tiered};
 use crate::start_error::StartError;
 use backlog::Backlog;
 use contact::Contact;
@@ -77,6 +80,8 @@ struct State {
     image: Arc<Image>,
     /// Whether this node was standalone, until the quorum is seen to continue its metadata.
     was_standalone: bool,
+    /// The topics of a directory that may be Apache Kafka's, until the newest metadata has shown that none is tiered.
+    inherited: BTreeSet<Arc<str>>,
     /// The connections that may be open, the last used one at the end.
     routes: Vec<Route>,
     /// The pause after the last request; 0 unless it failed.
@@ -154,6 +159,7 @@ impl RemoteQuorum {
                 search: Search::new(&cluster.statics()),
                 image: Arc::default(),
                 was_standalone,
+                inherited: inherited_topics(replicas),
                 routes: Vec::new(),
                 backoff_ms: 0,
                 trouble: None,
@@ -311,11 +317,15 @@ impl RemoteQuorum {
         write.into_iter().for_each(|write| state.backlog.push(write));
         let retention_ms = 60_000 * i64::from(self.cluster.config().offsets_retention_minutes);
         self.cluster.deletions.note_read(cx.now.mono, has_skipped, retention_ms);
+        state.check_inherited(self.cluster.node_id)?;
         Ok(Effects { has_skipped, pause_ms, ..self.release(cx, state) })
     }
 
     /// What may leave the observer now.
     fn release(&self, cx: &Cx, state: &mut State) -> Effects {
+        if !state.inherited.is_empty() {
+            return Effects::default();
+        }
         let active = state.search.active().filter(|_| state.contact.trusted.is_some());
         if !state.continuity.is_established() {
             return Effects { active, ..Effects::default() };
@@ -422,6 +432,20 @@ impl State {
             | ObserverFault::Rejected(_)
             | ObserverFault::IdOfController(_) => fault.to_string(),
         })
+    }
+
+    /// Errors: Apache Kafka has left a tiered topic here.
+    fn check_inherited(&mut self, node_id: BrokerId) -> Result<(), String> {
+        if self.inherited.is_empty() || !self.continuity.is_established() || !self.observer.is_caught_up() {
+            return Ok(());
+        }
+        let image = self.observer.log().image();
+        // A Fencepost broker that is killed early leaves no checkpoint.
+        if !image.broker(node_id).is_some_and(|it| is_fencepost(it)) {
+            refuse_tiered(&self.inherited, image).inspect_err(|_| self.contact.trusted = None)?;
+        }
+        self.inherited.clear();
+        Ok(())
     }
 
     /// Ends all requests to these controllers, and returns why.
