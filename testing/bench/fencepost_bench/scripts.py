@@ -11,6 +11,7 @@ from fencepost_harness.process import Node
 # The arguments of each script. One that names {broker} gets a running one.
 SHORT = {
     'recovery': '--fencepost={executable} --directory={folder} --gib=0.05',
+    'idle': '{executable} {folder} --partitions=200 --clients=200',
     'aborted_fetch': '--fencepost={executable} --directory={folder} --aborted=200 --rounds=1 --readings=2',
     'transactional_ids': '{executable} {folder}/data --ids=5000 --commits=1',
     'timeouts': '{broker} --transactions=20 --load=1 --longest=3000',

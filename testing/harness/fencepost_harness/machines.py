@@ -40,6 +40,7 @@ class Machine(Member):
         self.host = self.link.address
         self.bootstrap = f'{self.host}:{self.port}'
         self._tls = ssl.create_default_context(cafile=cluster.ca)
+        self._handles_max = cluster.handles_max
         self._is_off = False
 
     def spawn(self, **options: Any) -> None:
@@ -47,6 +48,8 @@ class Machine(Member):
             self.link.reboot()
             self._is_off = False
         self.launcher = self.link.namespace.launcher + self.disk.launcher
+        if self._handles_max and not self.is_java:
+            self.launcher += ['prlimit', f'--nofile={self._handles_max}']
         super().spawn(**options)
 
     def connect(self, timeout_s: float = REQUEST_S) -> Client:
@@ -77,13 +80,15 @@ class Machines(Cluster):
     """Three running controllers and three running brokers. The test is on their network from here on, and can download nothing.
 
     `timeouts` are the settings that shorten the default waits. `round_trip_ms` overrides the option --round-trip-ms.
+    `handles_max` limits the open files of the Fencepost brokers.
     """
 
     member_class = Machine
 
     def __init__(self, lab: Lab, *settings: str, java: Container[int] = (), timeouts: Iterable[str] = (*BRISK, *PATIENT),
-                 round_trip_ms: float | None = None) -> None:
+                 round_trip_ms: float | None = None, handles_max: int | None = None) -> None:
         lab.end_clusters()
+        self.handles_max = handles_max
         self.ca = lab.folder / 'ca.crt'
         self.trust = ['ssl.truststore.type=PEM', f'ssl.truststore.location={self.ca}']
         tls = ['listener.security.protocol.map=CONTROLLER:SSL,SSL:SSL,INTERNAL:SSL', *self.trust,

@@ -18,7 +18,7 @@ CLIENTS = f'{SUBNET}.254'
 BRIDGE = 'hub'
 # No host has this hardware address.
 NOWHERE = '02:00:00:00:ff:ff'
-VERDICTS = {'accept': 'accept', 'drop': 'drop', 'refuse': 'reject with tcp reset'}
+VERDICTS = {'accept': 'accept', 'drop': 'drop', 'drop-new': 'tcp flags & (syn | ack) == syn drop', 'refuse': 'reject with tcp reset'}
 
 
 class Network:

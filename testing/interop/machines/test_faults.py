@@ -22,6 +22,7 @@ from history.test_history import RECOVERY_S
 from power.test_application import TOPICS, Application
 from power.worker import COMPACTED, EXPIRING
 
+from .connections import HANDLES_MAX, fail_new_connections, gather_crowd
 from .sickness import await_diagnosis, await_handover, deafen, freeze, kill_sidecar, mute, restart_shared_proxy, slow_disk, sparing
 from .strains import STRAINS, saturate
 
@@ -42,8 +43,9 @@ class Trial(Application):
     topics = tuple(SEGMENT_MS)
     feeding_pause_s = 0.15
 
-    def __init__(self, lab, *settings, java=()):
-        self.cluster = cluster = Machines(lab, *CHORES, 'fencepost.cluster.handover=true', *settings, java=java)
+    def __init__(self, lab, *settings, java=(), handles_max=None):
+        self.cluster = cluster = Machines(lab, *CHORES, 'fencepost.cluster.handover=true', *settings, java=java, handles_max=handles_max)
+        self.longest_waits_s = {}
         self.seen = collections.Counter()
         create_internal_topics(cluster)
         orders = itertools.cycle(itertools.permutations(cluster.brokers))
@@ -131,6 +133,8 @@ class Trial(Application):
             self.lab.note(f'{played} faults in {time.monotonic() - began:.0f} s')
             for what, times in sorted(self.seen.items()):
                 self.lab.note(f'{times:4} × {what}')
+            for what, seconds in self.longest_waits_s.items():
+                self.lab.note(f'two commits of each pipeline took at most {seconds:.1f} s during a {what}')
 
     def check(self):
         self.prober.finish()
@@ -375,6 +379,21 @@ def test_live_brokers_lose_nothing(lab, handover):
     # The last fault puts no record at stake, so the handover must still come.
     trial.endure([*STRAINS, deafen] if handover == 'true' else STRAINS, seconds(lab) / 6)
     trial.check()
+
+
+@pytest.mark.check('new connections fail')
+@pytest.mark.scenario('connections')
+def test_failing_connections(lab):
+    trial = Trial(lab, 'fencepost.durability=fsync', handles_max=HANDLES_MAX)
+    trial.endure([fail_new_connections, gather_crowd, kill], seconds(lab))
+    trial.check()
+
+
+@pytest.mark.check('new connections fail, on Apache Kafka')
+@pytest.mark.scenario('connections-on-kafka')
+def test_failing_connections_on_kafka(lab):
+    """The control for the waits that the previous test notes."""
+    Trial(lab, java=[1, 2, 3]).endure([fail_new_connections, gather_crowd], seconds(lab) / 6)
 
 
 @pytest.mark.check('sick brokers beside a Java broker')

@@ -98,7 +98,8 @@ fn doctor_finds_trouble_in_a_cluster() {
     let found = broker.run("doctor -o csv").fails(1, "txn hanging").stdout;
     for line in [
         "hanging,failed,transactions hang in orders/0",
-        "clock,warning",
+        "clock,warning,the controller's",
+        "clock,warning,broker 1's",
         "settings,warning",
         "advertised,ok",
         "transactions,ok",

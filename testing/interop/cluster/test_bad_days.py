@@ -1,0 +1,100 @@
+"""Brokers reach each other and their controller beside a crowd of clients, and leave Kafka's tiered topics alone."""
+import subprocess
+
+import pytest
+from fencepost_harness.crowd import crowd
+from fencepost_harness.process import new_port
+from fencepost_harness.proxy import Proxy
+from fencepost_harness.session import Producer, create_internal_topics
+from fencepost_harness.waiting import WAIT_S, until
+
+pytestmark = [pytest.mark.only_ours, pytest.mark.newest]
+CROWD = 600
+
+
+def endure_crowd(lab, limit, *settings, handles=None, shares_listener=False):
+    cluster = lab.cluster('auto.create.topics.enable=false')
+    one, two, three = map(cluster.broker, (1, 2, 3))
+    for node in cluster.brokers * shares_listener:
+        node.set('inter.broker.listener.name=PLAINTEXT', f'listeners=PLAINTEXT://{node.bootstrap}', f'advertised.listeners=PLAINTEXT://{node.bootstrap}')
+    one.set(*settings)
+    one.launcher = ['prlimit', f'--nofile={handles}'] if handles else []
+    cluster.start(one, two, three)
+    create_internal_topics(cluster)
+    for index in range(3):
+        cluster.place('__transaction_state', index, two)
+    cluster.create('orders', [[one, two, three]])
+    with Producer(cluster, 'till') as producer:
+        producer.write('orders', b'before')
+        with crowd(one.connect, CROWD) as count:
+            assert count < CROWD
+            assert limit in one.output()
+            # The producer's connection must not be the least recently used.
+            producer.write('orders', b'meanwhile')
+            three.stop()
+            until('broker 3 to leave', lambda: two.partitions('orders')[0].isr == {1, 2})
+            three.spawn()
+            until('broker 3 to be in sync', lambda: two.partitions('orders')[0].isr == {1, 2, 3})
+            producer.end()
+            until('the marker', lambda: three.log_end('orders') == 3)
+            with crowd(one.connect, CROWD):
+                return subprocess.run([lab.executable, 'doctor', '-b', two.bootstrap], capture_output=True, text=True, timeout=WAIT_S).stdout
+
+
+@pytest.mark.quick
+def test_crowd_takes_all_handles(lab):
+    assert '512 file handles' in endure_crowd(lab, '512 file handles', handles=512, shares_listener=True)
+
+
+def test_crowd_beside_a_listener_for_brokers(lab):
+    assert '512 file handles' in endure_crowd(lab, '512 file handles', handles=512)
+
+
+def test_crowd_reaches_max_connections(lab):
+    assert 'max.connections of 100' in endure_crowd(lab, 'max.connections of 100', 'max.connections=100', shares_listener=True)
+
+
+def test_crowd_shares_the_brokers_address(lab):
+    endure_crowd(lab, 'max.connections.per.ip', 'max.connections.per.ip=100')
+
+
+@pytest.mark.leaves_no_replicas('only the metadata is of interest')
+def test_slow_controller(lab):
+    """Each response takes over half of the timeout, so that a new connection's ApiVersions and its Fetch together exceed it."""
+    cluster = lab.cluster('broker.session.timeout.ms=60000', controllers=0)
+    controller = cluster.controller(1001)
+    proxy = Proxy(new_port(), controller.port)
+    lab.defer(proxy.close)
+    cluster.settings.append(f'controller.quorum.voters=1001@{proxy.bootstrap}')
+    controller.set(cluster.settings[-1])
+    controller.format()
+    cluster.start(controller)
+    brokers = cluster.start(cluster.broker(1, java=True), cluster.broker(2))
+    proxy.cut()
+    proxy.mend()
+    proxy.delay(0.6)
+    with controller.connect() as client:
+        client.create_topic('late', [[1, 2]])
+    for node in brokers:
+        until(f'broker {node.id} to learn of the topic', lambda: any(topic.name == 'late' for topic in node.metadata().topics))
+
+
+@pytest.mark.leaves_no_replicas('Fencepost refuses the only one')
+def test_tiered_directory(lab):
+    cluster = lab.cluster(controllers=0)
+    cluster.settings.append('remote.log.storage.system.enable=true')
+    cluster.start_quorum(1)
+    cluster.settings.remove('remote.log.storage.system.enable=true')
+    node, = cluster.start(cluster.broker(1, java=True))
+    cluster.create('orders', [[node]], 'remote.storage.enable=true')
+    node.stop()
+
+    def files():
+        return {path: path.read_bytes() for path in node.data.rglob('*') if path.is_file() and path.name != '.lock'}
+    before = files()
+    node.is_java = False
+    for _ in range(2):
+        node.spawn()
+        assert node.exit_status() != 0
+        assert 'tiered storage, whose remote records would be lost: orders.' in node.tail()
+        assert files() == before
