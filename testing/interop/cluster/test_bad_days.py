@@ -28,7 +28,7 @@ def endure_crowd(lab, limit, *settings, handles=None, shares_listener=False):
         producer.write('orders', b'before')
         with crowd(one.connect, CROWD) as count:
             assert count < CROWD
-            assert limit in one.output()
+            until('the warning', lambda: limit in one.output())
             # The producer's connection must not be the least recently used.
             producer.write('orders', b'meanwhile')
             three.stop()
@@ -66,7 +66,7 @@ def test_slow_controller(lab):
     proxy = Proxy(new_port(), controller.port)
     lab.defer(proxy.close)
     cluster.settings.append(f'controller.quorum.voters=1001@{proxy.bootstrap}')
-    controller.set(cluster.settings[-1])
+    controller.set(cluster.settings[-1], f'advertised.listeners=CONTROLLER://{proxy.bootstrap}')
     controller.format()
     cluster.start(controller)
     brokers = cluster.start(cluster.broker(1, java=True), cluster.broker(2))

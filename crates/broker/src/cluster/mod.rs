@@ -28,5 +28,6 @@ pub(crate) mod session;
 pub(crate) mod snapshots;
 pub(crate) mod source;
 pub(crate) mod throttles;
+pub(crate) mod tiered;
 pub(crate) mod view;
 pub(crate) mod voters;

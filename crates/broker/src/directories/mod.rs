@@ -5,7 +5,6 @@
 mod assignments;
 pub(crate) mod startup;
 pub(crate) mod strays;
-pub(crate) mod tiered;
 
 use std::sync::{Arc, Weak};
 

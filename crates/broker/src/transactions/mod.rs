@@ -8,6 +8,7 @@
 //! replied:  a commit ─► visibility.rs ─► the response
 //! ```
 
+pub(crate) mod admission;
 pub(crate) mod asks;
 pub(crate) mod attempt;
 mod budget;
@@ -20,6 +21,7 @@ mod markers;
 pub(crate) mod order;
 pub(crate) mod peers;
 mod producer_ids;
+pub(crate) mod refused_batches;
 pub(crate) mod refused_writes;
 pub(crate) mod remote;
 pub(crate) mod reused_sequences;

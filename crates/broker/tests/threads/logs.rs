@@ -42,7 +42,7 @@ impl Edge for ThreadedEdge {
 
 /// A killed broker whose partition `n` has `n + 1` records of an open transaction.
 fn killed_world() -> Rc<World> {
-    let world = World::with(&[("num.recovery.threads.per.data.dir", "5")]);
+    let world = World::with(&[("num.recovery.threads.per.data.dir", "70")]);
     world.create_topic("t", PARTITIONS);
     let producer = Producer::start(world.client(), "x");
     (0..PARTITIONS).for_each(|index| producer.produce(12, "t", index, &vec!["a"; index as usize + 1]));
@@ -58,20 +58,22 @@ fn start_with_threads(world: &World, disk: &TestDisk) -> (Arc<Broker>, Arc<Threa
 }
 
 /// Also with a log that belongs to another topic, which stays offline while the others are served.
+/// Keys: num.recovery.threads.per.data.dir
 #[test]
-fn logs_recover_on_several_threads() {
+fn logs_recover_on_the_configured_threads() {
     let world = killed_world();
     world.start();
+    world.create_topic("wide", 70);
+    let producer = Producer::start(world.client(), "y");
+    (0..70)
+        .for_each(|index| drop(producer.client.send(12, &producer.produce_request("wide", index, &["a"]))));
+    world.settle();
     world.broker().stop(&|| world.now()).unwrap();
     world.kill();
     world.disk.put("t-3/partition.metadata", b"version: 0\ntopic_id: AAAAAAAAAAAAAAAAAAAABw");
     fencepost_storage::Disk::remove(&world.disk, ".kafka_cleanshutdown").unwrap();
     let (threaded, edge) = start_with_threads(&world, &world.disk.copy());
-    assert_eq!(
-        *edge.asked.lock().unwrap(),
-        [1, PARTITIONS as usize + 1],
-        "one directory, and a thread for the syncs of each log"
-    );
+    assert_eq!(*edge.asked.lock().unwrap(), [1, 70], "one directory, and its threads");
     world.try_start().unwrap();
     assert_eq!(threaded.standings(), world.broker().standings());
     assert_eq!((threaded.damaged_partitions(), world.broker().damaged_partitions()), (1, 1));

@@ -113,7 +113,7 @@ pub(super) const KEYS: &[Key] = &[
     key("num.partitions", Int, Some("1"), AtLeast(1), ReadOnly,
         "Partitions of a new topic that names no count.").used(),
     key("num.recovery.threads.per.data.dir", Int, Some("2"), AtLeast(1), ClusterWide,
-        "How many logs of a log directory are read at a time at startup. Their syncs overlap in any case.").used(),
+        "How many logs of a log directory are verified at a time at startup. Their syncs overlap in any case.").used(),
     key("unclean.leader.election.enable", Boolean, Some("false"), Any, ClusterWide,
         "Whether a replica outside the in-sync set may become leader. On a standalone node: whether a partition starts empty after its log directory was removed.").used(),
 ];

@@ -109,7 +109,6 @@ impl Drop for Turn<'_> {
 mod tests {
     use super::*;
 
-    /// Keys: num.recovery.threads.per.data.dir
     #[test]
     #[expect(clippy::disallowed_methods)]
     fn no_more_logs_are_read_at_a_time_than_the_setting_allows() {

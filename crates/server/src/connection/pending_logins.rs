@@ -7,14 +7,21 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::{Arc, LazyLock, MutexGuard};
+use std::time::Duration;
 
 use fencepost_broker::{ConnectionId, Lock};
 use tokio::sync::{Semaphore, oneshot};
+use tokio::time::Instant;
 
 /// The most connections that may be logging in.
 const PENDING_LOGINS_MAX: usize = 4_096;
 /// The most bytes that they may have sent, together. A login takes a few KiB.
 const PENDING_BYTES_MAX: usize = 16 << 20;
+/// A login counts as stalled after this time, or after the shorter one if its client has sent nothing.
+const STALLED_AFTER: Duration = Duration::from_secs(2);
+const SILENT_FOR_MAX: Duration = Duration::from_millis(100);
+/// No broker has this many logins under way to one peer.
+const FLOOD_FROM: usize = 64;
 
 /// The most threads that compute TLS handshakes at once: half of the cores.
 static HANDSHAKE_THREADS_MAX: LazyLock<usize> =
@@ -43,6 +50,7 @@ struct Source {
 
 struct Entry {
     bytes: usize,
+    since: Instant,
     /// Dropping it tells the connection to close.
     _evict: oneshot::Sender<()>,
 }
@@ -83,14 +91,27 @@ impl PendingLogins {
         table.count += 1;
         let new = || Source { logins: BTreeMap::new(), bytes: 0, turns: one_permit_per_thread() };
         let own = table.sources.entry(source).or_insert_with(new);
-        own.logins.insert(id, Entry { bytes: 0, _evict: evict });
+        own.logins.insert(id, Entry { bytes: 0, since: Instant::now(), _evict: evict });
         let threads = HandshakeThreads([Arc::clone(&own.turns), Arc::clone(&self.threads)]);
         Entered { login: PendingLogin { all: Arc::clone(self), source, id }, threads, evicted }
     }
 
-    /// Evicts the oldest login of the source that has the most. Returns false if there is none.
-    pub(crate) fn evict_oldest(&self) -> bool {
-        self.table().evict_oldest().is_some()
+    /// Evicts a login that has stalled or is part of a flood, and returns false if there is none. If any other had to give way,
+    /// then none would finish while many clients retry.
+    pub(crate) fn evict_stalled(&self, now: Instant) -> bool {
+        let mut table = self.table();
+        if table.sources.values().any(|own| own.logins.len() >= FLOOD_FROM) {
+            return table.evict_oldest().is_some();
+        }
+        let logins = table
+            .sources
+            .iter()
+            .flat_map(|(source, own)| own.logins.iter().map(move |login| (*source, login)));
+        let is_stalled =
+            |it: &Entry| it.since + if it.bytes == 0 { SILENT_FOR_MAX } else { STALLED_AFTER } <= now;
+        let oldest =
+            logins.filter(|(_, (_, entry))| is_stalled(entry)).map(|(source, (id, _))| (*id, source)).min();
+        oldest.and_then(|(id, source)| table.remove(source, id)).is_some()
     }
 
     /// The number of pending logins, and the bytes that they have sent.
@@ -206,6 +227,20 @@ mod tests {
         assert_eq!(evicted(&mut logins), [1, 2, 6]);
         drop(logins);
         assert_eq!((all.count_and_bytes(), all.table().sources.len()), ((0, 0), 0));
+    }
+
+    #[test]
+    fn a_login_that_makes_progress_keeps_its_file_handle() {
+        let (before, all) = (Instant::now(), PendingLogins::new());
+        let mut logins = flood(&all, 2);
+        logins[0].login.received(1).unwrap();
+        assert!(!all.evict_stalled(before));
+        let is_evicted = [before + STALLED_AFTER / 2; 3]
+            .map(|now| all.evict_stalled(now.max(Instant::now() + SILENT_FOR_MAX)));
+        assert_eq!((is_evicted, evicted(&mut logins)), ([true, true, false], vec![1, 2]));
+        assert!(all.evict_stalled(Instant::now() + STALLED_AFTER));
+        let mut logins = flood(&all, FLOOD_FROM);
+        assert_eq!((all.evict_stalled(before), evicted(&mut logins)), (true, vec![1]));
     }
 
     /// However many handshakes one source has queued, that of another waits for one round of the threads.

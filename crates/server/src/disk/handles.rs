@@ -13,7 +13,7 @@ use std::fs::{File, OpenOptions};
 use std::io;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, MutexGuard, OnceLock, PoisonError, RwLock, Weak};
+use std::sync::{Arc, LazyLock, MutexGuard, OnceLock, PoisonError, RwLock, Weak};
 use std::time::Duration;
 
 use fencepost_broker::Lock;
@@ -115,6 +115,24 @@ fn sure_share(open_files_max: usize) -> usize {
     (open_files_max / 4).max(OPEN_FILES_MIN as usize).min(open_files_max)
 }
 
+static CACHES: LazyLock<Lock<Vec<Weak<Handles>>>> = LazyLock::new(Lock::default);
+
+fn caches() -> Vec<Arc<Handles>> {
+    CACHES.lock().iter().filter_map(Weak::upgrade).collect()
+}
+
+/// Whether some cache holds more than it is sure of.
+pub(crate) fn has_spare_files() -> bool {
+    caches().iter().any(|cache| cache.has_spare_files())
+}
+
+/// Closes such files while the handles are low. It may wait for the disk.
+pub(crate) fn close_spare_files() {
+    for cache in caches() {
+        while handle_budget::is_low() && cache.has_spare_files() && cache.close_one(None) {}
+    }
+}
+
 /// Whether a call failed because the process, or the system, has no file handle left.
 pub(crate) fn is_out_of_handles(error: &io::Error) -> bool {
     let code = error.raw_os_error().map(Errno::from_raw_os_error);
@@ -184,14 +202,18 @@ struct Failure {
 impl Handles {
     /// A cache that keeps `open_max` files open, for the directory at `root`.
     pub(crate) fn new(root: Arc<Path>, open_max: usize) -> Arc<Self> {
-        Arc::new(Self {
+        let handles = Arc::new(Self {
             root,
             open_max: open_max.max(1),
             open: AtomicUsize::new(0),
             pinned: AtomicUsize::new(0),
             failed_eviction: OnceLock::new(),
             names: Lock::default(),
-        })
+        });
+        let mut caches = CACHES.lock();
+        caches.retain(|cache| cache.strong_count() > 0);
+        caches.push(Arc::downgrade(&handles));
+        handles
     }
 
     /// The number of open files.
@@ -305,16 +327,21 @@ impl Handles {
         *cached.file.write().unwrap_or_else(PoisonError::into_inner) = Some(file);
         cached.is_used.store(true, Ordering::Relaxed);
         let open = self.open.fetch_add(1, Ordering::SeqCst) + 1;
-        handle_budget::take((open > sure_share(self.open_max)).into());
+        // Not `sure_share`, whose minimum would add up over many log directories.
+        handle_budget::take((open > self.open_max / 4).into());
         if names.ring.len() > 2 * open {
             names.ring.retain(|entry| entry.strong_count() > 0);
         }
         names.ring.push_back(Arc::downgrade(cached));
     }
 
+    fn has_spare_files(&self) -> bool {
+        self.open.load(Ordering::SeqCst) > sure_share(self.open_max)
+    }
+
     fn note_closed(&self) {
         let was_open = self.open.fetch_sub(1, Ordering::SeqCst);
-        handle_budget::give_back((was_open > sure_share(self.open_max)).into());
+        handle_budget::give_back((was_open > self.open_max / 4).into());
     }
 
     /// Locks the names, and opens the file called `name` if it is in use, so that its readers can continue after it is removed or

@@ -28,6 +28,7 @@ use super::set::{Dropped, ListenerSet, OpenListener, Reached};
 use crate::connection::farewell::FAREWELL_MAX;
 use crate::connection::pending_logins::{Entered, PendingLogins};
 use crate::connection::{Activity, Service};
+use crate::disk::handles::{close_spare_files, has_spare_files};
 use crate::handle_budget::{self, Taken};
 
 /// Pause after a failed accept, for example when no file handles are left.
@@ -43,8 +44,9 @@ pub(crate) struct Acceptor {
     listeners: Arc<ListenerSet>,
     /// In the order of the listeners.
     sockets: Vec<Socket>,
-    /// The connections beyond a limit. They count toward none.
-    reserve: Arc<PendingLogins>,
+    /// The connections beyond a limit, which count toward none: those of the other listeners, and of the inter-broker listener.
+    reserves: [Arc<PendingLogins>; 2],
+    closing_files: Option<JoinHandle<()>>,
     tasks: JoinSet<()>,
     open: BTreeMap<task::Id, Open>,
     by_address: BTreeMap<IpAddr, usize>,
@@ -85,7 +87,8 @@ impl Acceptor {
             sockets: sockets.into_iter().zip(listeners.all.iter().cloned()).map(socket).collect(),
             service,
             listeners,
-            reserve: PendingLogins::new(),
+            reserves: [(); 2].map(|()| PendingLogins::new()),
+            closing_files: None,
             tasks: JoinSet::new(),
             open: BTreeMap::new(),
             by_address: BTreeMap::new(),
@@ -122,9 +125,9 @@ impl Acceptor {
                 Some(ended) = self.tasks.join_next_with_id() => self.ended(ended),
                 Some(task) = self.admitted.1.recv() => {
                     self.count(task);
-                    self.make_room_for_broker(&limits);
+                    self.make_room_for_broker(&limits).await;
                 }
-                () = route_opened(&self.listeners) => self.restore_handles(),
+                () = route_opened(&self.listeners) => self.restore_handles().await,
                 _ = changes.changed() => {}
                 () = sleep_until(resume.unwrap_or(now)), if resume.is_some() => {}
                 _ = expiry_checks.tick() => self.listeners.check_certificates(),
@@ -190,8 +193,15 @@ impl Acceptor {
         if reached.is_none() {
             reached = self.take_room().await;
         }
-        if reached.is_some() && self.reserve.count_and_bytes().0 >= self.listeners.handles.reserve {
-            self.evict_from(&Arc::clone(&self.reserve)).await;
+        let reserve = Arc::clone(&self.reserves[usize::from(listener.is_inter_broker)]);
+        // On the other listeners only `doctor` has a use for a place.
+        let for_others = self.listeners.handles.reserve / 4;
+        let places =
+            if listener.is_inter_broker { self.listeners.handles.reserve - for_others } else { for_others };
+        if let Some(reached) = reached.as_ref().filter(|_| reserve.count_and_bytes().0 >= places)
+            && !self.evict_from(&reserve).await
+        {
+            return listener.note_refusal(reached, peer);
         }
         self.last_id += 1;
         let id = ConnectionId(self.last_id);
@@ -204,7 +214,7 @@ impl Acceptor {
         }
         let (is_within_limits, must_log_in) =
             (reached.is_none(), listener.advertised.protocol != SecurityProtocol::Plaintext);
-        let logins = if is_within_limits { &self.listeners.pending } else { &self.reserve };
+        let logins = if is_within_limits { &self.listeners.pending } else { &reserve };
         let pending = (must_log_in || !is_within_limits).then(|| logins.enter(peer.ip(), id));
         let accepted = Accepted {
             service: self.service.clone(),
@@ -250,8 +260,9 @@ impl Acceptor {
         }
     }
 
-    /// Without a free file handle, an unfinished login gives up its own. Returns the limit if that has not helped.
+    /// Without a free file handle, a stalled login gives up its own. Returns the limit if that has not helped.
     async fn take_room(&mut self) -> Option<Reached> {
+        self.close_spare_files().await;
         if !handle_budget::has_room() {
             self.evict_from(&Arc::clone(&self.listeners.pending)).await;
         }
@@ -265,13 +276,29 @@ impl Acceptor {
         })
     }
 
-    async fn evict_from(&mut self, logins: &PendingLogins) {
+    /// Open files give way before a client does. Closing one may take a sync, so another thread does it, ahead of the need.
+    async fn close_spare_files(&mut self) {
+        if handle_budget::is_low()
+            && has_spare_files()
+            && self.closing_files.as_ref().is_none_or(JoinHandle::is_finished)
+        {
+            let closing = self.closing_files.insert(task::spawn_blocking(close_spare_files));
+            if !handle_budget::has_room() {
+                let _is_slow = timeout(EVICTION_WAIT_MAX, closing).await;
+            }
+        }
+    }
+
+    /// Returns whether a login has made room.
+    async fn evict_from(&mut self, logins: &PendingLogins) -> bool {
+        let has_evicted = logins.evict_stalled(Instant::now());
         // The timeout is for a login that succeeded in the same instant, and stays.
-        if logins.evict_oldest()
+        if has_evicted
             && let Ok(Some(ended)) = timeout(EVICTION_WAIT_MAX, self.tasks.join_next_with_id()).await
         {
             self.ended(ended);
         }
+        has_evicted
     }
 
     /// Counts a new connection. Over a rate, the listener pauses for at most one quota window.
@@ -292,7 +319,7 @@ impl Acceptor {
     /// Closes one client above `max.connections`, and as many as the file handles need.
     ///
     /// Differs from Kafka, which does so before the login, so that any stranger can disconnect clients.
-    fn make_room_for_broker(&mut self, limits: &Limits) {
+    async fn make_room_for_broker(&mut self, limits: &Limits) {
         let (pending, _) = self.listeners.pending.count_and_bytes();
         let of_brokers = self.listeners.all.iter().find(|listener| !listener.advertised.is_controller);
         let connections = of_brokers.map_or(0, |listener| self.connections_beside(listener));
@@ -300,10 +327,11 @@ impl Acceptor {
             // Kafka spares the whole inter-broker listener here, if clients have another.
             self.close_idlest_client(is_for_clients);
         }
-        self.restore_handles();
+        self.restore_handles().await;
     }
 
-    fn restore_handles(&mut self) {
+    async fn restore_handles(&mut self) {
+        self.close_spare_files().await;
         while handle_budget::is_overdrawn() && self.close_idlest_client(|it| !it.advertised.is_controller) {}
     }
 

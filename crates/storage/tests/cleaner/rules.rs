@@ -918,3 +918,18 @@ fn the_checkpoint_is_remembered() {
     let next = log_dir.open_log(name, Uuid::from_u128(78), compacted(), at(T)).unwrap();
     assert_eq!(next.cleaner_checkpoint(), None);
 }
+
+/// The broker is killed before it has written the cleaner checkpoint.
+#[test]
+fn gaps_are_no_damage_after_compaction_is_turned_off() {
+    let mut writer = Writer::new(fencepost_kit::TestDisk::new(), compacted());
+    for key in ["a", "b", "b", "c"] {
+        writer.plain(&[(key, Some("v"))]);
+    }
+    writer.roll();
+    writer.sync();
+    assert!(writer.clean());
+    writer.disk.kill();
+    let log = open_log(&writer.disk, &Default::default(), unclean(0), writer.now_ms);
+    assert_eq!(read_all(&log), writer.batches());
+}

@@ -15,12 +15,12 @@ const PACKAGES: [&str; 2] = ["--package=fencepost-broker", "--package=fencepost-
 /// How the paths of the files begin, and the filter that selects their tests.
 const GUARDS: [(&str, &str); 7] = [
     ("crates/backup/src/rules/", "rules::"),
-    ("crates/broker/src/api/produce/admission.rs", "api::produce::admission::"),
     ("crates/broker/src/cluster/continuity/rule.rs", "cluster::continuity::"),
     ("crates/broker/src/cluster/rebuild/forks.rs", "cluster::rebuild::forks::"),
     ("crates/broker/src/cluster/rebuild/leaders.rs", "cluster::rebuild::leaders::"),
     ("crates/broker/src/cluster/rebuild/mod.rs", "cluster::rebuild::tests::"),
     ("crates/broker/src/health/diagnosis.rs", "health::diagnosis::"),
+    ("crates/broker/src/transactions/admission.rs", "transactions::admission::"),
 ];
 
 pub(super) fn mutants(tree: &Path) -> Result<Vec<Value>> {

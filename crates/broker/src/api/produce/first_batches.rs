@@ -19,9 +19,10 @@ use fencepost_records::BatchHeader;
 use fencepost_storage::StorageError;
 use fencepost_types::{PartitionIndex, ProducerEpoch, ProducerId, Sequence, TopicPartition, Uuid};
 
-use super::admission::Stranger;
 use crate::cluster::appliers::{Applier, Change};
 use crate::recent::{REMEMBERED, Recent};
+use crate::transactions::admission::Stranger;
+use crate::transactions::refused_batches::Key;
 
 /// What this broker has seen of producers outside their partitions' logs.
 pub(crate) struct FirstBatches {
@@ -55,8 +56,6 @@ struct Seen {
     outlived: Recent<(ProducerId, Digest), (ProducerEpoch, Sequence)>,
     refused: Recent<Key, Refused>,
 }
-
-pub(super) type Key = (ProducerId, ProducerEpoch, Digest);
 
 /// The sequences of one producer and partition that got a retriable error, and no earlier one since. The highest comes first.
 /// Five batches can be in flight. Older entries may be of batches that were appended long ago.

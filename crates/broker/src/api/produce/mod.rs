@@ -6,10 +6,8 @@
 //!
 //! Source: wire-apis §5, producer-state §2, cluster §12.3, KIP-890.
 
-mod admission;
 pub(crate) mod first_batches;
 mod refusals;
-pub(super) mod refused_batches;
 mod results;
 mod settling;
 
@@ -39,12 +37,12 @@ use crate::cluster::session::Lease;
 use crate::hanging::Detector;
 use crate::presence::Producer;
 use crate::remedies::partial_commits::{PartialCommits, Report};
+use crate::transactions::admission::{APPEND, Admission, Past, Run, admit};
 use crate::transactions::peers::{AddOrVerify, Verdict};
+use crate::transactions::refused_batches::Row;
 use crate::transactions::remote::verification::Coordinators;
 use crate::transactions::reused_sequences::aborted_at;
-use admission::{Admission, Past, Run, admit};
 use first_batches::{FirstBatches, Sent};
-use refused_batches::Row;
 use results::{PartitionResult, Results};
 
 /// From this version on the leader adds partitions to the transaction (KIP-890).
@@ -303,7 +301,8 @@ impl ProduceJob {
             return true;
         }
         let bytes = part.records.as_ref().map_or(0, Bytes::len);
-        let earlier = self.exchange.connection.refused_batches.row(|| part.sent(&self.exchange));
+        let earlier =
+            self.exchange.connection.refused_batches.row(|| part.sent(&self.exchange).map(Sent::key));
         // As in Kafka these checks follow the verification, so a partition that was added stays in its transaction.
         let appended = if !matches!(self.acks, -1..=1) {
             Err(PartitionResult::refused(ErrorCode::InvalidRequiredAcks))
@@ -445,7 +444,7 @@ impl Part {
         let batch =
             validate(self.records.clone(), &rules, AppendOrigin::Client { produce_version }, cx.now.wall)
                 .map_err(|refusal| PartitionResult::content(&refusal, &replica.name, log_start_offset))?;
-        let gap_code = match admission.unwrap_or(admission::APPEND) {
+        let gap_code = match admission.unwrap_or(APPEND) {
             Admission::Append(gap_code) => gap_code,
             Admission::Refuse(reason, code) => {
                 job.note_not_admitted(cx, self, reason, code);

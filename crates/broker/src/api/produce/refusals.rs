@@ -1,4 +1,4 @@
-//! Notes the refused batches of a Produce: for [the next ones](super::admission), and for the
+//! Notes the refused batches of a Produce: for [the next ones](crate::transactions::admission), and for the
 //! [report to their coordinator](crate::remedies::partial_commits).
 
 use std::sync::Arc;
@@ -9,11 +9,11 @@ use fencepost_metadata::is_valid_topic_name;
 use fencepost_records::{Batch, BatchHeader};
 use fencepost_types::{ErrorCode, Offset, PartitionIndex, Sequence, TopicPartition, Uuid};
 
-use super::admission::{ABORTED_SEQUENCE, Admission, REUSED, Run};
 use super::first_batches::Sent;
 use super::{IMPLICIT_ADD_FROM, Part, ProduceJob};
 use crate::api::Node;
 use crate::remedies::partial_commits::Report;
+use crate::transactions::admission::{ABORTED_SEQUENCE, Admission, REUSED, Run};
 use crate::transactions::refused_writes::{PARTITIONS_MAX, RefusedWrite, is_final};
 
 impl ProduceJob {
@@ -55,7 +55,7 @@ impl ProduceJob {
     pub(super) fn await_retry(&self, sent: Option<Sent>, log_end: Offset) {
         let Some(sent) = sent else { return };
         let rows = &self.exchange.connection.refused_batches;
-        rows.change(sent, |row| row.run = Some(Run::extended(row.run, sent.sequence, log_end)));
+        rows.change(sent.key(), |row| row.run = Some(Run::extended(row.run, sent.sequence, log_end)));
     }
 
     #[cold]
@@ -71,7 +71,7 @@ impl ProduceJob {
             self.exchange
                 .connection
                 .refused_batches
-                .change(sent, |row| row.run = Some(Run::Reused(sent.sequence)));
+                .change(sent.key(), |row| row.run = Some(Run::Reused(sent.sequence)));
         }
     }
 
@@ -96,7 +96,7 @@ impl ProduceJob {
     pub(super) fn note_append(&mut self, part: &Part, code: ErrorCode) {
         let (Some(records), Some(sent)) = (&part.records, part.sent(&self.exchange)) else { return };
         let batch = part.transactional.and_then(|_| Batch::split_first(&mut records.clone()).ok()?);
-        let is_replaced = self.exchange.connection.refused_batches.change(sent, |row| {
+        let is_replaced = self.exchange.connection.refused_batches.change(sent.key(), |row| {
             row.run = row.run.filter(|_| !code.is_none());
             batch.is_some_and(|batch| row.follow(&batch, code))
         });

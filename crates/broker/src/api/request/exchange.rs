@@ -22,12 +22,12 @@ use fencepost_types::wire::Writer;
 
 use super::frame::Frame;
 use crate::access::listeners::Listener;
-use crate::api::produce::refused_batches::RefusedBatches;
 use crate::notebook::ConnectionNotes;
 use crate::presence::ConnectionUses;
 use crate::probe::RequestProbe;
 use crate::quotas::{LastAccounts, ThreadTime};
 use crate::remedies::isolation::FetchCounts;
+use crate::transactions::refused_batches::RefusedBatches;
 
 /// The most queued pieces of heavy work of one connection: a batch that has its turn, a Produce that is being decoded,
 /// and one other request.

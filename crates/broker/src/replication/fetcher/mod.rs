@@ -12,6 +12,7 @@ mod class;
 mod connections;
 mod epochs;
 mod full;
+mod proving;
 mod range;
 mod response;
 mod roster;

@@ -427,6 +427,8 @@ impl Cleaning {
                 self.plan.journal.as_ref().map_or(Ok(()), |journal| journal.run())?;
                 // One that an earlier pass has left would make recovery take this pass's `.swap` files for unfinished.
                 self.remove_cleaned_files()?;
+                // If compaction is turned off and a crash precedes the checkpoint, only this tells the gaps from damage.
+                note_gaps(&*self.plan.disk, &self.plan.directory, self.keys.covered_end())?;
                 self.plan.disk.sync_dir(&self.plan.directory)?;
                 self.stage = Stage::Rewriting;
                 self.at = 0;

@@ -6,40 +6,42 @@ use std::sync::OnceLock;
 use fencepost_engine::Lock;
 use fencepost_partition::is_before;
 use fencepost_records::Batch;
-use fencepost_types::{ErrorCode, Sequence};
+use fencepost_types::{ErrorCode, ProducerEpoch, ProducerId, Sequence};
 
 use super::admission::Run;
-use super::first_batches::{Key, Sent};
+use super::refused_writes::is_final;
 use crate::recent::Recent;
-use crate::transactions::refused_writes::is_final;
 
 /// A connection remembers the refusals of at least this many partitions.
 const PARTITIONS_KEPT: usize = 512;
+
+/// A producer, and a hash of the partition as its requests name it.
+pub(crate) type Key = (ProducerId, ProducerEpoch, u64);
 
 /// It allocates nothing before the first refusal.
 #[derive(Default)]
 pub(crate) struct RefusedBatches(OnceLock<Box<Lock<Recent<Key, Row, PARTITIONS_KEPT>>>>);
 
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Row {
-    pub(super) run: Option<Run>,
+pub(crate) struct Row {
+    pub(crate) run: Option<Run>,
     /// The first transactional batch that was refused for good, with its [`first_digest`].
     for_good: Option<(Sequence, Option<u64>)>,
 }
 
 impl RefusedBatches {
     #[inline]
-    pub(super) fn row(&self, sent: impl FnOnce() -> Option<Sent>) -> Row {
-        self.0.get().and_then(|rows| rows.lock().get(&sent()?.key())).unwrap_or_default()
+    pub(crate) fn row(&self, key: impl FnOnce() -> Option<Key>) -> Row {
+        self.0.get().and_then(|rows| rows.lock().get(&key()?)).unwrap_or_default()
     }
 
     /// A connection's Produce requests take turns, so nothing else changes the row meanwhile.
-    pub(super) fn change<T>(&self, sent: Sent, change: impl FnOnce(&mut Row) -> T) -> T {
-        let before = self.row(|| Some(sent));
+    pub(crate) fn change<T>(&self, key: Key, change: impl FnOnce(&mut Row) -> T) -> T {
+        let before = self.row(|| Some(key));
         let mut row = before;
         let result = change(&mut row);
         if row != before {
-            self.0.get_or_init(Box::default).lock().insert(sent.key(), row);
+            self.0.get_or_init(Box::default).lock().insert(key, row);
         }
         result
     }
@@ -51,7 +53,7 @@ impl Row {
     ///
     /// Java splits a batch that is too large, and its first piece begins with the same record. franz-go drops the batch, and gives
     /// the sequence to its next record. The sequences in the log are the same in both cases.
-    pub(super) fn follow(&mut self, batch: &Batch, code: ErrorCode) -> bool {
+    pub(crate) fn follow(&mut self, batch: &Batch, code: ErrorCode) -> bool {
         let sequence = batch.header().base_sequence;
         let is_replaced = self
             .for_good

@@ -8,7 +8,7 @@ use fencepost_types::{ErrorCode, Offset, Sequence};
 
 /// Batches of one producer and partition that one connection has had refused since its last success.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Run {
+pub(crate) enum Run {
     /// These base sequences got retriable errors in rising order. This broker's replica ended at `log_end` for the last.
     Awaited { first: Sequence, last: Sequence, log_end: Offset },
     /// This one had the sequence of an aborted batch.
@@ -17,7 +17,7 @@ pub(super) enum Run {
 
 /// What the partition knows of a batch's producer.
 #[derive(Clone, Copy)]
-pub(super) enum Past<'a> {
+pub(crate) enum Past<'a> {
     /// Nothing that needs a rule here.
     Plain,
     /// It is transactional. For a sequence that is in an aborted batch, this gives an offset at or before the abort's marker.
@@ -28,32 +28,32 @@ pub(super) enum Past<'a> {
 
 /// What this broker has seen of a producer outside the partition's log.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Stranger {
+pub(crate) struct Stranger {
     /// Whether the partition has never held a record.
-    pub(super) is_new: bool,
+    pub(crate) is_new: bool,
     /// Whether the producer is younger than any earlier topic of this name, or was fenced in it.
-    pub(super) has_outlived_nothing: bool,
+    pub(crate) has_outlived_nothing: bool,
     /// Whether the batch continues the producer's sequence in the deleted topic.
-    pub(super) continues: bool,
+    pub(crate) continues: bool,
     /// Whether it got a retriable error on some connection, and no earlier batch has since.
-    pub(super) is_retry: bool,
+    pub(crate) is_retry: bool,
     /// Whether an earlier batch got one.
-    pub(super) is_behind: bool,
+    pub(crate) is_behind: bool,
 }
 
 /// What becomes of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Admission {
+pub(crate) enum Admission {
     /// The log judges it. If that finds a gap in the sequence, the batch gets this error.
     Append(ErrorCode),
     /// The reason for its event, and the error.
     Refuse(&'static str, ErrorCode),
 }
 
-pub(super) const ABORTED_SEQUENCE: &str = "aborted_sequence";
-pub(super) const APPEND: Admission = Admission::Append(ErrorCode::OutOfOrderSequenceNumber);
+pub(crate) const ABORTED_SEQUENCE: &str = "aborted_sequence";
+pub(crate) const APPEND: Admission = Admission::Append(ErrorCode::OutOfOrderSequenceNumber);
 /// On this error most clients abort and take a new epoch.
-pub(super) const REUSED: Admission = Admission::Refuse(ABORTED_SEQUENCE, ErrorCode::UnknownProducerId);
+pub(crate) const REUSED: Admission = Admission::Refuse(ABORTED_SEQUENCE, ErrorCode::UnknownProducerId);
 /// librdkafka would wait for a retry of a gap until its transaction times out.
 const BEHIND_REUSED: Admission = Admission::Append(ErrorCode::UnknownProducerId);
 /// Every client retries this error.
@@ -62,7 +62,7 @@ const IN_DOUBT: Admission = Admission::Refuse("unknown_producer", ErrorCode::Not
 const GAP: Admission = Admission::Refuse("sequence_gap", ErrorCode::OutOfOrderSequenceNumber);
 
 /// Judges the batch that begins at `sequence`, after `run` on its connection.
-pub(super) fn admit(sequence: Sequence, run: Option<Run>, past: Past) -> Admission {
+pub(crate) fn admit(sequence: Sequence, run: Option<Run>, past: Past) -> Admission {
     match (past, run.filter(|run| run.is_before(sequence))) {
         (Past::Transactional(aborted_at), _) if aborted_at(sequence).is_some() => REUSED,
         // librdkafka would take its success for that of all earlier batches. One that was refused before the abort is not retried.
@@ -84,7 +84,7 @@ pub(super) fn admit(sequence: Sequence, run: Option<Run>, past: Past) -> Admissi
 
 impl Run {
     /// The run after a retriable error for `sequence`. A batch that does not follow `earlier` begins a new one.
-    pub(super) fn extended(earlier: Option<Self>, sequence: Sequence, log_end: Offset) -> Self {
+    pub(crate) fn extended(earlier: Option<Self>, sequence: Sequence, log_end: Offset) -> Self {
         let first = match earlier.filter(|run| run.is_before(sequence)) {
             Some(Self::Awaited { first, .. }) => first,
             Some(Self::Reused(_)) | None => sequence,
