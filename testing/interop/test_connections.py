@@ -1,10 +1,12 @@
-"""Two hundred connections at once, all of which are answered."""
+"""Many connections at once."""
 import struct
 
 import pytest
 from fencepost_harness.client import read_frame
+from fencepost_harness.crowd import crowd
 
 CONNECTIONS = 200
+PARTITIONS = 500
 ROUNDS = 3
 PATIENCE_S = 10
 
@@ -29,3 +31,25 @@ def test_every_connection_is_answered(lab):
             _, correlation_id, error_code = struct.unpack_from('>iih', read_frame(one))
             assert (correlation_id, error_code) == (number, 0)
     assert node.alive()
+
+
+@pytest.mark.check('open files give way to clients, in {directories} log directories')
+@pytest.mark.quick
+@pytest.mark.only_ours
+@pytest.mark.parametrize('directories', [1, 12])
+def test_open_files_give_way_to_clients(lab, directories):
+    paths = ','.join(str(lab.folder / f'logs-{number}') for number in range(directories))
+    node = lab.broker(start=False)
+    node.command = [lab.executable, 'serve', '--listen', node.bootstrap, '-X', f'log.dirs={paths}', '-X', 'fencepost.durability=page-cache']
+    node.launcher = ['prlimit', '--nofile=1024']
+    node.start()
+    with node.connect() as client:
+        client.create_topic('wide', [[1]] * PARTITIONS)
+        for index in range(PARTITIONS):
+            client.produce('wide', index, b'x')
+        with crowd(node.connect, 1024) as count:
+            # Each directory keeps up to 32 files open.
+            assert count >= (700 if directories == 1 else 400)
+            for index in range(PARTITIONS):
+                client.produce('wide', index, b'y')
+    assert 'Too many open files' not in node.output()
