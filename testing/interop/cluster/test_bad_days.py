@@ -1,5 +1,8 @@
 """Brokers reach each other and their controller beside a crowd of clients, and leave Kafka's tiered topics alone."""
+import contextlib
+import socket
 import subprocess
+import threading
 
 import pytest
 from fencepost_harness.crowd import crowd
@@ -56,6 +59,52 @@ def test_crowd_reaches_max_connections(lab):
 
 def test_crowd_shares_the_brokers_address(lab):
     endure_crowd(lab, 'max.connections.per.ip', 'max.connections.per.ip=100')
+
+
+@contextlib.contextmanager
+def login_storm(port):
+    """Clients that begin a login and never finish it. The oldest gives up for each new one."""
+    is_over = threading.Event()
+
+    def retry():
+        waiting = []
+        while not is_over.wait(0.002):
+            with contextlib.suppress(OSError):
+                waiting.append(socket.create_connection(('127.0.0.1', port), 1))
+                waiting[-1].send(b'\0')
+            if len(waiting) > CROWD:
+                waiting.pop(0).close()
+        for one in waiting:
+            one.close()
+    thread = threading.Thread(target=retry)
+    thread.start()
+    try:
+        yield
+    finally:
+        is_over.set()
+        thread.join()
+
+
+def test_a_slow_login_of_a_broker_outlasts_those_of_clients(lab):
+    login = 'org.apache.kafka.common.security.plain.PlainLoginModule required username=node password=pw user_node=pw;'
+    cluster = lab.cluster()
+    one, two, port = cluster.broker(1, proxied=True), cluster.broker(2), new_port()
+    for node in one, two:
+        node.set('listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,INTERNAL:SASL_PLAINTEXT,USERS:SASL_PLAINTEXT',
+                 'sasl.enabled.mechanisms=PLAIN', 'sasl.mechanism.inter.broker.protocol=PLAIN',
+                 *(f'listener.name.{name}.plain.sasl.jaas.config={login}' for name in ('internal', 'users')))
+    one.set(*(f'{key}={one.settings[key]},USERS://127.0.0.1:{port}' for key in ('listeners', 'advertised.listeners')))
+    one.launcher = ['prlimit', '--nofile=512']
+    cluster.start(one, two)
+    cluster.create('orders', [[one, two]])
+    with one.connect() as client:
+        two.stop()
+        client.produce('orders', 0, b'missed')
+        one.proxy.delay(0.05)
+        with crowd(one.connect, CROWD) as count, login_storm(port):
+            assert count < CROWD
+            two.spawn()
+            until('broker 2 to copy the record', lambda: two.log_end('orders') == 1)
 
 
 @pytest.mark.leaves_no_replicas('only the metadata is of interest')

@@ -929,7 +929,8 @@ fn gaps_are_no_damage_after_compaction_is_turned_off() {
     writer.roll();
     writer.sync();
     assert!(writer.clean());
+    let cleaned = writer.batches();
     writer.disk.kill();
     let log = open_log(&writer.disk, &Default::default(), unclean(0), writer.now_ms);
-    assert_eq!(read_all(&log), writer.batches());
+    assert_eq!(read_all(&log), cleaned);
 }
