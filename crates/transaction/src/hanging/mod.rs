@@ -78,14 +78,16 @@ pub fn is_later_marker(open_epoch: ProducerEpoch, marker_epoch: ProducerEpoch) -
 /// Differs from Kafka, which gives them the outcome of the producer's next transaction.
 pub fn proven_outcome(open: &OpenRecords, are_verified: bool) -> Option<TransactionResult> {
     assert!(!open.epochs.is_empty(), "the epochs {:?} go backwards", open.epochs);
+    // Records of an earlier epoch are still open because they had no proof, and a decision about the later ones is none.
+    if are_verified && open.epochs.start() != open.epochs.end() {
+        return None;
+    }
     let history = open.history.filter(History::is_final)?.of_records(are_verified);
     let Some(objection) = by_past(&OpenRecords { history: Some(history), ..open.clone() }, None) else {
         return (!history.lacks_their_decision()).then_some(TransactionResult::Abort);
     };
     // Under version 2 an epoch has one transaction (X3), so one record of its commit is enough.
-    let is_their_commit = history.version_2_commit_at.is_some()
-        && history.aborts == 0
-        && open.epochs.start() == open.epochs.end();
+    let is_their_commit = history.version_2_commit_at.is_some() && history.aborts == 0;
     (objection == Remedy::Commit || (are_verified && is_their_commit)).then_some(TransactionResult::Commit)
 }
 

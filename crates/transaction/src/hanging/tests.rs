@@ -291,6 +291,7 @@ const OUTCOMES: &str = "
     PrepareCommit 5 p v2, PrepareCommit 6 p v2                   | 4                | none   | none
     PrepareCommit 5 p v2, Empty 6                                | 4                | none   | none
     PrepareAbort 5 p v2, PrepareCommit 6 p v2                    | 4                | none   | none
+    Empty 4, Empty 5, PrepareAbort 6 p v2                        | 4                | none   | abort
     PrepareAbort 5 p, PrepareCommit 6 p v2                       | 5                | none   | none
     PrepareCommit 5 p, Empty 6                                   | 5 < d5 c5        | none   | none
     PrepareCommit 5 p, PrepareCommit 5 p, Empty 6                | 5                | none   | none
