@@ -63,7 +63,8 @@ def test_stopping_brokers(lab):
 @pytest.mark.leaves_no_replicas('it writes no record')
 def test_stopping_controllers(lab):
     cluster = lab.cluster(controllers=3)
-    first, second, third = cluster.controllers
+    # Without a quorum, a controller counts as ready if one with a lower address is down.
+    first, second, third = sorted(cluster.controllers, key=lambda node: node.port)
     broker, follower = cluster.start(cluster.broker(1), cluster.broker(2))
     cluster.create('orders', [[broker, follower]])
 
