@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use fencepost_kit::TestDisk;
-use fencepost_storage::{Disk, Log};
+use fencepost_kit::{CrashModel, TestDisk};
+use fencepost_storage::{Disk, Log, StorageError};
 
 use crate::common::*;
 use crate::indexes::{check, history};
@@ -16,6 +16,11 @@ fn closed() -> (Writer<TestDisk>, i64) {
     writer.disk.remove("t-0/fencepost.abort-counts").unwrap();
     writer.disk.sync_dir("t-0").unwrap();
     (writer, end.0)
+}
+
+fn recover(writer: &Writer<TestDisk>, end: i64) -> Result<Log, StorageError> {
+    let (log, disk) = (&writer.log, Arc::new(writer.disk.clone()));
+    Log::open(disk, partition("t-0"), log.topic_id(), log.config().clone(), unclean(end), at(T))
 }
 
 #[test]
@@ -42,19 +47,27 @@ fn a_log_that_only_looks_unchanged_is_rebuilt() {
         let (mut writer, end) = closed();
         change(&mut writer);
         writer.disk.kill();
-        let (log, disk) = (&writer.log, Arc::new(writer.disk.clone()));
-        let open = || {
-            Log::open(
-                disk.clone(),
-                partition("t-0"),
-                log.topic_id(),
-                log.config().clone(),
-                unclean(end),
-                at(T),
-            )
-        };
-        interrupt(&writer.disk, seed, open);
+        interrupt(&writer.disk, seed, || recover(&writer, end));
         writer.reopen(unclean(end));
         check(&writer);
+    }
+}
+
+/// Otherwise the log would look unchanged without that index, and a start replays only small segments to find that out.
+#[test]
+fn the_snapshot_is_gone_before_the_transaction_index() {
+    for seed in 0..20 {
+        let (writer, end) = closed();
+        let (disk, snapshot) = (&writer.disk, format!("{end:020}.snapshot"));
+        assert!(names(disk, "t-0").contains(&snapshot));
+        write(disk, "t-0/left.tmp", b"");
+        disk.kill();
+        disk.faults
+            .power_off_after(Some(Box::new(|call, path| call == "remove" && path.ends_with(".txnindex"))));
+        assert!(recover(&writer, end).is_err());
+        disk.faults.power_off_after(None);
+        disk.seed(seed);
+        disk.crash_with(CrashModel::UNORDERED_NAMES);
+        assert!(!names(disk, "t-0").contains(&snapshot), "seed {seed}");
     }
 }
