@@ -19,7 +19,9 @@ def start_s(node: Node, sync_ms: float) -> float:
     """Kills the broker, and returns the time until it serves again."""
     node.kill()
     delay = f'inject=fsync,fdatasync:delay_enter={round(sync_ms * 1000)}us'
-    node.launcher = ['strace', '-D', '-qqf', '--seccomp-bpf', '-o', '/dev/null', '-e', 'trace=fsync,fdatasync', '-e', delay] if sync_ms else []
+    # strace stops a thread at every call until it has made one of these. Each begins with set_robust_list.
+    traced = 'trace=fsync,fdatasync,set_robust_list'
+    node.launcher = ['strace', '-D', '-qqf', '--seccomp-bpf', '-o', '/dev/null', '-e', traced, '-e', delay] if sync_ms else []
     node.spawn()
     node.wait_for_ready_line(PATIENCE_S)
     return round(time.monotonic() - node.began, 2)
