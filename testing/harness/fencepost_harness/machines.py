@@ -1,11 +1,9 @@
 """A cluster as on separate machines: each node has a network namespace and a disk image, and every connection uses TLS."""
-import contextlib
 import json
 import pathlib
 import random
 import ssl
-import subprocess
-from collections.abc import Container, Iterable, Iterator
+from collections.abc import Container, Iterable
 from typing import Any, cast
 
 from .certificates import make_certificates
@@ -54,16 +52,6 @@ class Machine(Member):
 
     def connect(self, timeout_s: float = REQUEST_S) -> Client:
         return Client(self.port, timeout_s, self.host, self._tls)
-
-    @contextlib.contextmanager
-    def slow_syncs(self, seconds: float) -> Iterator[None]:
-        """Within the block, each sync of the running process takes this much longer."""
-        delay = f'inject=fsync,fdatasync:delay_enter={round(seconds * 1000)}ms'
-        with subprocess.Popen(['strace', '-qqf', '-o', '/dev/null', '-p', str(self.child().pid), '-e', 'trace=fsync,fdatasync', '-e', delay]) as tracer:
-            try:
-                yield
-            finally:
-                tracer.terminate()
 
     def cut_power(self, chance: random.Random, writes_back: bool = True) -> None:
         """The machine is silent until the next start. With `writes_back`, the kernel has written some of the page cache back."""

@@ -1,4 +1,5 @@
 """One broker as a child process: Fencepost, or Apache Kafka behind the same command line (kafka.sh)."""
+import contextlib
 import importlib
 import os
 import pathlib
@@ -9,7 +10,7 @@ import signal
 import socket
 import subprocess
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Any, TypeVar
 
 from .client import Client
@@ -152,6 +153,16 @@ class Node:
     def connect(self, timeout_s: float = WAIT_S) -> Client:
         """A raw client on a new connection."""
         return Client(self.port, timeout_s)
+
+    @contextlib.contextmanager
+    def slow_syncs(self, seconds: float) -> Iterator[None]:
+        """Within the block, each sync of the running process takes this much longer."""
+        delay = f'inject=fsync,fdatasync:delay_enter={round(seconds * 1000)}ms'
+        with subprocess.Popen(['strace', '-qqf', '-o', '/dev/null', '-p', str(self.child().pid), '-e', 'trace=fsync,fdatasync', '-e', delay]) as tracer:
+            try:
+                yield
+            finally:
+                tracer.terminate()
 
     def probe(self) -> Any:
         """The conformance suite's probe on a new connection. Unlike `connect`, it can send what no client would."""

@@ -1,12 +1,16 @@
 """Brokers reach each other and their controller beside a crowd of clients, and leave Kafka's tiered topics alone."""
 import contextlib
+import pathlib
+import selectors
 import socket
+import struct
 import subprocess
 import threading
 
 import pytest
 from fencepost_harness.crowd import crowd
 from fencepost_harness.process import new_port
+from fencepost_harness.programs import debian
 from fencepost_harness.proxy import Proxy
 from fencepost_harness.session import Producer, create_internal_topics
 from fencepost_harness.waiting import WAIT_S, until
@@ -15,11 +19,15 @@ pytestmark = [pytest.mark.only_ours, pytest.mark.newest]
 CROWD = 600
 
 
+def share_listener(*nodes):
+    for node in nodes:
+        node.set('inter.broker.listener.name=PLAINTEXT', f'listeners=PLAINTEXT://{node.bootstrap}', f'advertised.listeners=PLAINTEXT://{node.bootstrap}')
+
+
 def endure_crowd(lab, limit, *settings, handles=None, shares_listener=False):
     cluster = lab.cluster('auto.create.topics.enable=false')
     one, two, three = map(cluster.broker, (1, 2, 3))
-    for node in cluster.brokers * shares_listener:
-        node.set('inter.broker.listener.name=PLAINTEXT', f'listeners=PLAINTEXT://{node.bootstrap}', f'advertised.listeners=PLAINTEXT://{node.bootstrap}')
+    share_listener(*cluster.brokers * shares_listener)
     one.set(*settings)
     one.launcher = ['prlimit', f'--nofile={handles}'] if handles else []
     cluster.start(one, two, three)
@@ -41,7 +49,9 @@ def endure_crowd(lab, limit, *settings, handles=None, shares_listener=False):
             producer.end()
             until('the marker', lambda: three.log_end('orders') == 3)
             with crowd(one.connect, CROWD):
-                return subprocess.run([lab.executable, 'doctor', '-b', two.bootstrap], capture_output=True, text=True, timeout=WAIT_S).stdout
+                report = subprocess.run([lab.executable, 'doctor', '-b', two.bootstrap], capture_output=True, text=True, timeout=WAIT_S).stdout
+    until('room for a client', one.metadata)
+    return report
 
 
 @pytest.mark.quick
@@ -59,6 +69,76 @@ def test_crowd_reaches_max_connections(lab):
 
 def test_crowd_shares_the_brokers_address(lab):
     endure_crowd(lab, 'max.connections.per.ip', 'max.connections.per.ip=100')
+
+
+@pytest.mark.leaves_no_replicas('the node is standalone')
+def test_clients_wait_for_files_that_close_slowly(lab):
+    debian('strace')
+    node = lab.broker('fencepost.durability=page-cache', start=False)
+    node.launcher = ['prlimit', '--nofile=1024']
+    node.start()
+    with node.connect() as client:
+        client.create_topic('wide', [[1]] * 500)
+        for index in range(500):
+            client.produce('wide', index, b'x')
+        with node.slow_syncs(0.01):
+            until('strace to attach', lambda: 'TracerPid:\t0\n' not in pathlib.Path(f'/proc/{node.child().pid}/status').read_text())
+            with crowd(node.connect, 1024) as count:
+                assert count >= 730
+
+
+@contextlib.contextmanager
+def retrying_clients(port, count):
+    """Clients that send nothing, and connect again as soon as they are turned away."""
+    is_over, clients = threading.Event(), selectors.DefaultSelector()
+
+    def connect():
+        client = socket.socket()
+        client.setblocking(False)
+        client.connect_ex(('127.0.0.1', port))
+        clients.register(client, selectors.EVENT_READ)
+
+    def retry():
+        while not is_over.is_set():
+            for key, _ in clients.select(0.1):
+                clients.unregister(key.fileobj).fileobj.close()
+                connect()
+    for _ in range(count):
+        connect()
+    thread = threading.Thread(target=retry)
+    thread.start()
+    try:
+        yield
+    finally:
+        is_over.set()
+        thread.join()
+        for key in list(clients.get_map().values()):
+            key.fileobj.close()
+        clients.close()
+
+
+@pytest.mark.parametrize('settings', [pytest.param([], marks=pytest.mark.quick), ['max.connections=100']], ids=['handles', 'max.connections'])
+def test_brokers_get_their_turn_among_retrying_clients(lab, settings):
+    cluster = lab.cluster()
+    one, two = cluster.broker(1), cluster.broker(2)
+    share_listener(one, two)
+    one.set(*settings)
+    one.launcher = ['prlimit', '--nofile=512']
+    cluster.start(one, two)
+    cluster.create('orders', [[one, two]])
+    with one.connect() as client:
+        two.stop()
+        client.produce('orders', 0, b'missed')
+        with crowd(one.connect, CROWD) as count, retrying_clients(one.port, 100):
+            assert count < CROWD
+            # ApiVersions with a broker's client id. None of these connections may need a second try.
+            request = struct.pack('>hhih', 18, 0, 0, 10) + b'broker-3-x'
+            for _ in range(5):
+                with one.connect() as broker:
+                    broker.exchange(struct.pack('>i', len(request)) + request)
+            two.spawn()
+            until('broker 2 to copy the record', lambda: two.log_end('orders') == 1)
+    until('room for a client', one.metadata)
 
 
 @contextlib.contextmanager
@@ -105,6 +185,7 @@ def test_a_slow_login_of_a_broker_outlasts_those_of_clients(lab):
             assert count < CROWD
             two.spawn()
             until('broker 2 to copy the record', lambda: two.log_end('orders') == 1)
+    until('room for a client', one.metadata)
 
 
 @pytest.mark.leaves_no_replicas('only the metadata is of interest')

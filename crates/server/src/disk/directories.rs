@@ -6,10 +6,10 @@ use std::sync::Arc;
 use fencepost_broker::{Disks, LogDisk};
 use fencepost_storage::{Disk, DiskResult, MemoryDisk};
 
-use super::handles::HandleLimits;
 use super::{RealDisk, disk_error};
 use crate::configuration::{ServerSettings, Storage, absolute};
 use crate::error::ServerError;
+use crate::handle_budget::HandleLimits;
 
 /// The disk for `storage`. Errors: the directory cannot be created or opened.
 pub fn open_disk(storage: &Storage) -> Result<Arc<dyn Disk>, ServerError> {

@@ -1,5 +1,4 @@
-//! The process's file handle limit, and the cache of open files that keeps the log directory within its
-//! share.
+//! The cache of open files, which keeps a log directory within its share of the process's file handles.
 //!
 //! Each file in the log directory is a [`CachedFile`]. It is opened on use, and closed when the cache is full
 //! and the file has not been used recently. It is reopened by its current name, so renames go through the
@@ -13,34 +12,17 @@ use std::fs::{File, OpenOptions};
 use std::io;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, LazyLock, MutexGuard, OnceLock, PoisonError, RwLock, Weak};
+use std::sync::{Arc, MutexGuard, OnceLock, PoisonError, RwLock, Weak};
 use std::time::Duration;
 
 use fencepost_broker::Lock;
 use fencepost_storage::FAILED_SYNC_FILE;
 use rustix::io::Errno;
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-use crate::handle_budget;
+use super::spare_files;
+use crate::handle_budget::{self, LOG_TARGET, sure_share};
 use crate::threads::network_threads::waiting_for_disk;
 
-/// The name of this module in `FENCEPOST_LOG` filters.
-const LOG_TARGET: &str = "fencepost_server::handles";
-/// The soft limit is raised to the hard limit, but at most to this value, the usual cap of an "unlimited"
-/// system.
-const HANDLES_MAX: u64 = 1 << 20;
-/// Upper bound on the cache size. With `page-cache`, an active partition has about five dirty files, and each eviction syncs.
-const OPEN_FILES_MAX: u64 = 262_144;
-/// Lower bound on the cache size, however low the limit is. The broker cannot work with fewer files.
-const OPEN_FILES_MIN: u64 = 32;
-/// Handles that are neither files of the log directory nor connections: listeners, directories being listed or synced,
-/// checkpoints being written, the runtime's own.
-const HANDLES_RESERVED: u64 = 64;
-/// Bounds on the connections beyond a limit that may wait to show that they are a broker's.
-const RESERVE_MIN: u64 = 4;
-const RESERVE_MAX: u64 = 1_024;
-/// The connections of both HTTP listeners.
-const HTTP_CONNECTIONS_MAX: u64 = 128;
 /// Number of files closed in one step when the process runs out of handles.
 const RELEASED_AT_ONCE: usize = 8;
 /// How far an eviction looks past a dirty file for a clean one. With `page-cache` there may be none.
@@ -49,89 +31,6 @@ const CLEAN_LOOKS_MAX: usize = 64;
 const OPEN_TRIES: usize = 8;
 /// The pause before a sync asks for a handle again.
 const HANDLE_PAUSE: Duration = Duration::from_millis(25);
-
-/// The file handle limit and its division between files and connections.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct HandleLimits {
-    /// The process's file handle limit.
-    pub(crate) handles_max: u64,
-    /// Maximum number of files that the cache keeps open.
-    pub(crate) open_files_max: usize,
-    /// Maximum number of connections. Open files beyond a quarter of `open_files_max` take from it too.
-    pub(crate) connections_max: usize,
-    /// The number of further connections that may wait to show that they are a broker's.
-    pub(crate) reserve: usize,
-}
-
-impl HandleLimits {
-    /// Tries to raise the soft limit to the hard limit, and returns the resulting limits.
-    pub(crate) fn raise() -> Self {
-        let before = getrlimit(Resource::Nofile);
-        let wanted = before.maximum.map_or(HANDLES_MAX, |hard| hard.min(HANDLES_MAX));
-        let current = before.current.unwrap_or(HANDLES_MAX);
-        if current >= wanted {
-            return Self::of(current);
-        }
-        match setrlimit(Resource::Nofile, Rlimit { current: Some(wanted), maximum: before.maximum }) {
-            Ok(()) => Self::of(wanted),
-            Err(error) => {
-                tracing::warn!(target: LOG_TARGET, %error, limit = current, "the limit of open files could not be raised");
-                Self::of(current)
-            }
-        }
-    }
-
-    /// The limits under the current soft limit.
-    pub(crate) fn current() -> Self {
-        Self::of(getrlimit(Resource::Nofile).current.unwrap_or(HANDLES_MAX))
-    }
-
-    /// Logs the limits.
-    pub(crate) fn tell(&self) {
-        let Self { handles_max, open_files_max, connections_max, .. } = self;
-        tracing::info!(target: LOG_TARGET, handles_max, open_files_max, connections_max, "file handles");
-    }
-
-    /// Files may take half of the handles, up to [`OPEN_FILES_MAX`], and are sure of a quarter of that. Connections may take the
-    /// rest, minus the reserves.
-    fn of(handles_max: u64) -> Self {
-        let open_files_max = (handles_max / 2).clamp(OPEN_FILES_MIN, OPEN_FILES_MAX);
-        let reserve = (handles_max / 32).clamp(RESERVE_MIN, RESERVE_MAX);
-        let for_http = HTTP_CONNECTIONS_MAX.min(handles_max / 16);
-        let for_files = sure_share(open_files_max as usize) as u64;
-        let connections_max =
-            handles_max.saturating_sub(for_files + reserve + for_http + HANDLES_RESERVED).max(1);
-        Self {
-            handles_max,
-            open_files_max: open_files_max as usize,
-            connections_max: usize::try_from(connections_max).unwrap_or(usize::MAX),
-            reserve: reserve as usize,
-        }
-    }
-}
-
-/// The part of a cache that connections cannot take.
-fn sure_share(open_files_max: usize) -> usize {
-    (open_files_max / 4).max(OPEN_FILES_MIN as usize).min(open_files_max)
-}
-
-static CACHES: LazyLock<Lock<Vec<Weak<Handles>>>> = LazyLock::new(Lock::default);
-
-fn caches() -> Vec<Arc<Handles>> {
-    CACHES.lock().iter().filter_map(Weak::upgrade).collect()
-}
-
-/// Whether some cache holds more than it is sure of.
-pub(crate) fn has_spare_files() -> bool {
-    caches().iter().any(|cache| cache.has_spare_files())
-}
-
-/// Closes such files while the handles are low. It may wait for the disk.
-pub(crate) fn close_spare_files() {
-    for cache in caches() {
-        while handle_budget::is_low() && cache.has_spare_files() && cache.close_one(None) {}
-    }
-}
 
 /// Whether a call failed because the process, or the system, has no file handle left.
 pub(crate) fn is_out_of_handles(error: &io::Error) -> bool {
@@ -210,9 +109,7 @@ impl Handles {
             failed_eviction: OnceLock::new(),
             names: Lock::default(),
         });
-        let mut caches = CACHES.lock();
-        caches.retain(|cache| cache.strong_count() > 0);
-        caches.push(Arc::downgrade(&handles));
+        spare_files::register(&handles);
         handles
     }
 
@@ -335,7 +232,7 @@ impl Handles {
         names.ring.push_back(Arc::downgrade(cached));
     }
 
-    fn has_spare_files(&self) -> bool {
+    pub(super) fn has_spare_files(&self) -> bool {
         self.open.load(Ordering::SeqCst) > sure_share(self.open_max)
     }
 
@@ -405,7 +302,7 @@ impl Handles {
         (0..count).take_while(|_| self.close_one(spared)).count()
     }
 
-    fn close_one(&self, spared: Option<&CachedFile>) -> bool {
+    pub(super) fn close_one(&self, spared: Option<&CachedFile>) -> bool {
         for _ in 0..OPEN_TRIES {
             let victim = self.names.lock().victim(spared);
             let Some(victim) = victim else { return false };

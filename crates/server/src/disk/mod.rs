@@ -9,6 +9,7 @@ pub(crate) mod handles;
 #[cfg(target_os = "linux")]
 mod identity;
 mod page_cache;
+pub(crate) mod spare_files;
 pub(crate) mod watch;
 
 use std::any::Any;
@@ -27,9 +28,10 @@ use fencepost_types::Millis;
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
 use rustix::io::{Errno, retry_on_intr};
 
+use crate::handle_budget::HandleLimits;
 use crate::threads::network_threads::waiting_for_disk;
 use file_modes::{create_private_directory, with_owner};
-use handles::{CachedFile, HandleLimits, Handles, is_out_of_handles, wait_for_handle};
+use handles::{CachedFile, Handles, is_out_of_handles, wait_for_handle};
 use page_cache::PageCache;
 
 /// A directory on the file system. Clones share the same directory.

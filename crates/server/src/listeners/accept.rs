@@ -4,6 +4,9 @@
 //! stays, and the least recently used client makes room. Differs from Kafka, where clients can take all places of the inter-broker
 //! listener, and all file handles.
 //!
+//! If that reserve is full, connections wait their turn in the listener's backlog. Turning them away would give the places to the
+//! clients that retry fastest.
+//!
 //! Source: KIP-402, KIP-612, Kafka ConnectionQuotas.
 
 use std::collections::BTreeMap;
@@ -28,11 +31,13 @@ use super::set::{Dropped, ListenerSet, OpenListener, Reached};
 use crate::connection::farewell::FAREWELL_MAX;
 use crate::connection::pending_logins::{Entered, PendingLogins};
 use crate::connection::{Activity, Service};
-use crate::disk::handles::{close_spare_files, has_spare_files};
+use crate::disk::spare_files::SpareFiles;
 use crate::handle_budget::{self, Taken};
 
 /// Pause after a failed accept, for example when no file handles are left.
 const ACCEPT_RETRY: Duration = Duration::from_millis(50);
+/// The pause before a connection that is next in turn asks for a place again.
+const PLACE_RETRY: Duration = Duration::from_millis(2);
 /// The longest that a new connection waits for an evicted one to close.
 const EVICTION_WAIT_MAX: Duration = Duration::from_millis(500);
 /// How often the warning about an expiring certificate is repeated.
@@ -46,7 +51,7 @@ pub(crate) struct Acceptor {
     sockets: Vec<Socket>,
     /// The connections beyond a limit, which count toward none: those of the other listeners, and of the inter-broker listener.
     reserves: [Arc<PendingLogins>; 2],
-    closing_files: Option<JoinHandle<()>>,
+    spare_files: SpareFiles,
     tasks: JoinSet<()>,
     open: BTreeMap<task::Id, Open>,
     by_address: BTreeMap<IpAddr, usize>,
@@ -63,6 +68,8 @@ struct Socket {
     listener: Arc<OpenListener>,
     rate: Rate,
     paused_until: Instant,
+    /// A connection that has been accepted, and waits for a place.
+    next: Option<(TcpStream, SocketAddr)>,
 }
 
 /// An open connection.
@@ -82,13 +89,14 @@ impl Acceptor {
             listener,
             rate: Rate::default(),
             paused_until: Instant::now(),
+            next: None,
         };
         Self {
             sockets: sockets.into_iter().zip(listeners.all.iter().cloned()).map(socket).collect(),
             service,
             listeners,
             reserves: [(); 2].map(|()| PendingLogins::new()),
-            closing_files: None,
+            spare_files: SpareFiles::default(),
             tasks: JoinSet::new(),
             open: BTreeMap::new(),
             by_address: BTreeMap::new(),
@@ -125,13 +133,13 @@ impl Acceptor {
                 Some(ended) = self.tasks.join_next_with_id() => self.ended(ended),
                 Some(task) = self.admitted.1.recv() => {
                     self.count(task);
-                    self.make_room_for_broker(&limits).await;
+                    self.make_room_for_broker(&limits);
                 }
-                () = route_opened(&self.listeners) => self.restore_handles().await,
+                () = route_opened(&self.listeners) => self.restore_handles(),
                 _ = changes.changed() => {}
                 () = sleep_until(resume.unwrap_or(now)), if resume.is_some() => {}
                 _ = expiry_checks.tick() => self.listeners.check_certificates(),
-                (at, accepted) = accept_any(&self.sockets, &ready) => {
+                (at, accepted) = accept_any(&mut self.sockets, &ready) => {
                     last = at;
                     match accepted {
                         Ok((stream, peer)) => self.admit(at, stream, peer, &limits).await,
@@ -191,6 +199,11 @@ impl Acceptor {
             }
         }
         if reached.is_none() {
+            // A listener that is only for brokers has its reserve, and never waits for the disk.
+            let may_wait = !(listener.is_inter_broker && listener.is_protected);
+            if self.spare_files.give_way() && !handle_budget::has_room() && may_wait {
+                return self.keep_waiting(at, stream, peer);
+            }
             reached = self.take_room().await;
         }
         let reserve = Arc::clone(&self.reserves[usize::from(listener.is_inter_broker)]);
@@ -201,6 +214,10 @@ impl Acceptor {
         if let Some(reached) = reached.as_ref().filter(|_| reserve.count_and_bytes().0 >= places)
             && !self.evict_from(&reserve).await
         {
+            // One address must not hold up the clients that are within their limits.
+            if listener.is_inter_broker && !matches!(reached.why, Dropped::AddressLimit) {
+                return self.keep_waiting(at, stream, peer);
+            }
             return listener.note_refusal(reached, peer);
         }
         self.last_id += 1;
@@ -240,6 +257,12 @@ impl Acceptor {
         }
     }
 
+    /// The listener accepts no other connection before this one has been admitted or turned away.
+    fn keep_waiting(&mut self, at: usize, stream: TcpStream, peer: SocketAddr) {
+        let socket = &mut self.sockets[at];
+        (socket.next, socket.paused_until) = (Some((stream, peer)), Instant::now() + PLACE_RETRY);
+    }
+
     /// Counts a connection toward the limits, unless it counts already or has ended.
     fn count(&mut self, task: task::Id) {
         let Some(open) = self.open.get_mut(&task).filter(|open| open.handle.is_none()) else { return };
@@ -262,7 +285,6 @@ impl Acceptor {
 
     /// Without a free file handle, a stalled login gives up its own. Returns the limit if that has not helped.
     async fn take_room(&mut self) -> Option<Reached> {
-        self.close_spare_files().await;
         if !handle_budget::has_room() {
             self.evict_from(&Arc::clone(&self.listeners.pending)).await;
         }
@@ -274,19 +296,6 @@ impl Acceptor {
             );
             Reached { why: Dropped::ProcessLimit, text: text.into() }
         })
-    }
-
-    /// Open files give way before a client does. Closing one may take a sync, so another thread does it, ahead of the need.
-    async fn close_spare_files(&mut self) {
-        if handle_budget::is_low()
-            && has_spare_files()
-            && self.closing_files.as_ref().is_none_or(JoinHandle::is_finished)
-        {
-            let closing = self.closing_files.insert(task::spawn_blocking(close_spare_files));
-            if !handle_budget::has_room() {
-                let _is_slow = timeout(EVICTION_WAIT_MAX, closing).await;
-            }
-        }
     }
 
     /// Returns whether a login has made room.
@@ -319,7 +328,7 @@ impl Acceptor {
     /// Closes one client above `max.connections`, and as many as the file handles need.
     ///
     /// Differs from Kafka, which does so before the login, so that any stranger can disconnect clients.
-    async fn make_room_for_broker(&mut self, limits: &Limits) {
+    fn make_room_for_broker(&mut self, limits: &Limits) {
         let (pending, _) = self.listeners.pending.count_and_bytes();
         let of_brokers = self.listeners.all.iter().find(|listener| !listener.advertised.is_controller);
         let connections = of_brokers.map_or(0, |listener| self.connections_beside(listener));
@@ -327,11 +336,11 @@ impl Acceptor {
             // Kafka spares the whole inter-broker listener here, if clients have another.
             self.close_idlest_client(is_for_clients);
         }
-        self.restore_handles().await;
+        self.restore_handles();
     }
 
-    async fn restore_handles(&mut self) {
-        self.close_spare_files().await;
+    fn restore_handles(&mut self) {
+        self.spare_files.give_way();
         while handle_budget::is_overdrawn() && self.close_idlest_client(|it| !it.advertised.is_controller) {}
     }
 
@@ -391,10 +400,14 @@ fn is_for_clients(listener: &OpenListener) -> bool {
 }
 
 /// The next connection on one of the `ready` sockets, with that socket's index.
-async fn accept_any(sockets: &[Socket], ready: &[usize]) -> (usize, io::Result<(TcpStream, SocketAddr)>) {
+async fn accept_any(sockets: &mut [Socket], ready: &[usize]) -> (usize, io::Result<(TcpStream, SocketAddr)>) {
     poll_fn(|cx| {
-        let mut polls =
-            ready.iter().map(|at| sockets[*at].socket.poll_accept(cx).map(|accepted| (*at, accepted)));
+        let mut polls = ready.iter().map(|at| {
+            let Socket { socket, next, .. } = &mut sockets[*at];
+            next.take()
+                .map_or_else(|| socket.poll_accept(cx), |next| Poll::Ready(Ok(next)))
+                .map(|accepted| (*at, accepted))
+        });
         polls.find(Poll::is_ready).unwrap_or(Poll::Pending)
     })
     .await

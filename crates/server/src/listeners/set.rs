@@ -17,7 +17,7 @@ use super::bind::Bound;
 use super::limits::Limits;
 use crate::clock::Clock;
 use crate::connection::pending_logins::PendingLogins;
-use crate::disk::handles::HandleLimits;
+use crate::handle_budget::HandleLimits;
 use crate::network::{PeerNetwork, shared_properties};
 use crate::tls::{TlsListener, TlsSettings};
 

@@ -94,19 +94,6 @@ fn a_written_file_is_synced_before_it_is_closed() {
     assert_eq!(file.bytes().unwrap(), 0);
 }
 
-/// Files get up to half of the limit, and connections up to seven eighths, minus the reserves. Neither share is ever zero.
-#[test]
-fn a_limit_is_shared_out() {
-    let of = |handles| {
-        let limits = HandleLimits::of(handles);
-        (limits.open_files_max, limits.connections_max)
-    };
-    assert_eq!(of(1_024), (512, 736));
-    assert_eq!(of(20_000), (10_000, 16_683));
-    assert_eq!(of(20), (32, 1));
-    assert_eq!(of(1 << 20), (262_144, (1 << 20) - 65_536 - 1_024 - 128 - 64));
-}
-
 /// Only EMFILE and ENFILE count as a lack of handles, which has its own error kind.
 #[test]
 fn handle_exhaustion_is_a_distinct_error() {
