@@ -1,9 +1,11 @@
 """Many connections at once."""
 import struct
+import subprocess
 
 import pytest
 from fencepost_harness.client import read_frame
 from fencepost_harness.crowd import crowd
+from fencepost_harness.waiting import WAIT_S
 
 CONNECTIONS = 200
 PARTITIONS = 500
@@ -31,6 +33,18 @@ def test_every_connection_is_answered(lab):
             _, correlation_id, error_code = struct.unpack_from('>iih', read_frame(one))
             assert (correlation_id, error_code) == (number, 0)
     assert node.alive()
+
+
+@pytest.mark.check('doctor points to max.connections when it has to wait')
+@pytest.mark.quick
+@pytest.mark.only_ours
+def test_doctor_has_to_wait(lab):
+    node = lab.broker('max.connections=1')
+    with node.connect() as client:
+        client.metadata()
+        doctor = subprocess.run([lab.executable, 'doctor', '-b', node.bootstrap, '--timeout', '1s'], capture_output=True, text=True, timeout=WAIT_S)
+    assert 'max.connections' in doctor.stderr
+    assert 'has reached its max.connections of 1' in node.output()
 
 
 @pytest.mark.check('open files give way to clients, in {directories} log directories')

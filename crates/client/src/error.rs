@@ -139,7 +139,7 @@ impl ClientError {
 
     /// What to check, for the errors that usually come from wrong settings.
     pub fn hint(&self) -> Option<&'static str> {
-        use io::ErrorKind::{ConnectionReset, InvalidData, UnexpectedEof};
+        use io::ErrorKind::{ConnectionReset, InvalidData, TimedOut, UnexpectedEof};
         let is_closed = |cause: &io::Error| matches!(cause.kind(), UnexpectedEof | ConnectionReset);
         Some(match self {
             Self::Connect { cause, .. } if cause.kind() == InvalidData => {
@@ -147,6 +147,10 @@ impl ClientError {
             }
             Self::Connect { cause, .. } if is_closed(cause) => {
                 "check that security.protocol is that of the listener"
+            }
+            Self::Connect { cause, .. } if cause.kind() == TimedOut => {
+                "check that a broker runs there, and whether its log says that it has reached max.connections; \
+                 an address that you did not give comes from advertised.listeners"
             }
             Self::Connect { .. } => {
                 "check that a broker runs there; an address that you did not give comes from advertised.listeners"

@@ -198,6 +198,10 @@ impl Isr {
         let reached = fetches.find(|(_, leader_end)| position.log_end_offset >= *leader_end);
         follower.caught_up_at = follower.caught_up_at.max(reached.map(|(at, _)| at));
         follower.position = position;
+        // A broker that shuts down may resume with the same epoch. Its last Fetch does not show that the next process can fetch.
+        if !follower.is_in_sync && !follower.is_eligible(facts.brokers) {
+            follower.caught_up_at = None;
+        }
     }
 
     /// Records after the fact that a follower repeated `position` at `at`, when that was the leader's log end. It counts only

@@ -88,23 +88,23 @@ def test_clients_wait_for_files_that_close_slowly(lab):
 
 
 @contextlib.contextmanager
-def retrying_clients(port, count):
-    """Clients that send nothing, and connect again as soon as they are turned away."""
+def retrying_clients(port, addresses, greeting=b''):
+    """A client from each address, which sends only the greeting, and connects again as soon as it is turned away."""
     is_over, clients = threading.Event(), selectors.DefaultSelector()
 
-    def connect():
-        client = socket.socket()
-        client.setblocking(False)
-        client.connect_ex(('127.0.0.1', port))
-        clients.register(client, selectors.EVENT_READ)
+    def connect(address):
+        client = socket.create_connection(('127.0.0.1', port), WAIT_S, (address, 0))
+        clients.register(client, selectors.EVENT_READ, address)
+        with contextlib.suppress(OSError):
+            client.send(greeting)
 
     def retry():
         while not is_over.is_set():
             for key, _ in clients.select(0.1):
                 clients.unregister(key.fileobj).fileobj.close()
-                connect()
-    for _ in range(count):
-        connect()
+                connect(key.data)
+    for address in addresses:
+        connect(address)
     thread = threading.Thread(target=retry)
     thread.start()
     try:
@@ -117,8 +117,17 @@ def retrying_clients(port, count):
         clients.close()
 
 
+def greet_as_broker(port, address):
+    """Whether ApiVersions with a broker's client id gets a response."""
+    request = struct.pack('>hhih', 18, 0, 0, 10) + b'broker-3-x'
+    with contextlib.suppress(OSError), socket.create_connection(('127.0.0.1', port), WAIT_S, (address, 0)) as broker:
+        broker.sendall(struct.pack('>i', len(request)) + request)
+        return bool(broker.recv(1))
+    return False
+
+
 @pytest.mark.parametrize('settings', [pytest.param([], marks=pytest.mark.quick), ['max.connections=100']], ids=['handles', 'max.connections'])
-def test_brokers_get_their_turn_among_retrying_clients(lab, settings):
+def test_brokers_go_before_retrying_clients(lab, settings):
     cluster = lab.cluster()
     one, two = cluster.broker(1), cluster.broker(2)
     share_listener(one, two)
@@ -129,16 +138,36 @@ def test_brokers_get_their_turn_among_retrying_clients(lab, settings):
     with one.connect() as client:
         two.stop()
         client.produce('orders', 0, b'missed')
-        with crowd(one.connect, CROWD) as count, retrying_clients(one.port, 100):
+        with crowd(one.connect, CROWD) as count:
             assert count < CROWD
-            # ApiVersions with a broker's client id. None of these connections may need a second try.
-            request = struct.pack('>hhih', 18, 0, 0, 10) + b'broker-3-x'
-            for _ in range(5):
-                with one.connect() as broker:
-                    broker.exchange(struct.pack('>i', len(request)) + request)
-            two.spawn()
-            until('broker 2 to copy the record', lambda: two.log_end('orders') == 1)
+            with retrying_clients(one.port, [f'127.0.1.{host}' for host in range(1, 25)], b'\0'):
+                # Each address first gets one try in the kept places.
+                until('ten brokers in a row to get in', lambda: all(greet_as_broker(one.port, '127.0.2.1') for _ in range(10)))
+            with retrying_clients(one.port, ['127.0.0.1'] * 40):
+                two.spawn()
+                until('broker 2 to copy the record', lambda: two.log_end('orders') == 1)
     until('room for a client', one.metadata)
+
+
+def test_a_restarted_follower_that_cannot_fetch_delays_no_write(lab):
+    cluster = lab.cluster('replica.lag.time.max.ms=300000')
+    one, two = cluster.start(cluster.broker(1, proxied=True), cluster.broker(2))
+    cluster.create('orders', [[one, two]], 'min.insync.replicas=1')
+    with one.connect() as client:
+        client.produce('orders', 0, b'before')
+        # The follower's last Fetch arrives when it has already left the ISR.
+        last = one.proxy.hold('Fetch')
+        until('a Fetch', lambda: last.caught)
+        two.stop()
+        until('broker 2 to leave', lambda: one.partitions('orders')[0].isr == {1})
+        last.release()
+        assert last.delivered.wait(WAIT_S)
+        one.proxy.cut()
+        two.spawn()
+        until('broker 2 to be back', lambda: len(one.metadata().brokers) == 2)
+        client.produce('orders', 0, b'meanwhile')
+    one.proxy.mend()
+    until('broker 2 to be in sync', lambda: one.partitions('orders')[0].isr == {1, 2})
 
 
 @contextlib.contextmanager

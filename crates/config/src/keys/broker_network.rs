@@ -53,7 +53,7 @@ pub(super) const KEYS: &[Key] = &[
     key("socket.connection.setup.timeout.ms", Long, Some("10000"), Any, ReadOnly,
         "Longest that connecting and logging in to another node may take.").used(),
     key("socket.listen.backlog.size", Int, Some("50"), AtLeast(1), ReadOnly,
-        "Connections that may wait to be accepted. Unless this is set, 4,096 may wait at the inter-broker listener of a cluster.").used(),
+        "Connections that may wait to be accepted.").used(),
     key("socket.receive.buffer.bytes", Int, Some("102400"), Any, ReadOnly,
         "Receive buffer of each connection; -1 is the system's choice. Unless this is set, the buffer of a distant sender grows.").used(),
     key("socket.request.max.bytes", Int, Some("104857600"), AtLeast(1), ReadOnly,

@@ -64,6 +64,22 @@ fn the_high_watermark_waits_for_every_member() {
     assert_eq!(watermark(&isr, late), Some(10));
 }
 
+/// The broker resumes with its epoch, and then cannot reach the leader.
+#[test]
+fn a_fetch_during_a_shutdown_does_not_make_the_next_process_awaited() {
+    for leaving in [Some(AliveBroker { broker_epoch: 7, is_shutting_down: true }), None] {
+        let mut isr = leading(&[1, 2, 3], [10, 10]);
+        isr.update(ms(1), &partition(1, &[1, 2]));
+        isr.fetched(LeaderFacts { brokers: &leaving, ..facts(2, 10) }, BrokerId(3), at(10));
+        isr.fetched(facts(3, 11), BrokerId(2), at(11));
+        assert_eq!(watermark(&isr, facts(3, 11)), Some(11));
+        isr.fetched(facts(4, 11), BrokerId(3), at(10));
+        isr.fetched(facts(5, 11), BrokerId(3), at(11));
+        isr.fetched(facts(6, 12), BrokerId(2), at(12));
+        assert_eq!(watermark(&isr, facts(6, 12)), Some(11));
+    }
+}
+
 /// I3: a proposed member does not count toward the minimum, which is at most the number of replicas.
 /// Covers: cluster/F3
 #[test]

@@ -19,7 +19,7 @@ const PENDING_LOGINS_MAX: usize = 4_096;
 const PENDING_BYTES_MAX: usize = 16 << 20;
 /// A login counts as stalled after this time, or after the shorter one if its client has sent nothing.
 const STALLED_AFTER: Duration = Duration::from_secs(2);
-const SILENT_FOR_MAX: Duration = Duration::from_millis(100);
+pub(crate) const SILENT_FOR_MAX: Duration = Duration::from_millis(100);
 /// No broker has this many logins under way to one peer.
 const FLOOD_FROM: usize = 64;
 
@@ -98,7 +98,7 @@ impl PendingLogins {
 
     /// Evicts a login that has stalled or is part of a flood, and returns false if there is none. If any other had to give way,
     /// then none would finish while many clients retry.
-    pub(crate) fn evict_stalled(&self, now: Instant) -> bool {
+    pub(crate) fn evict_stalled(&self, now: Instant, silent_for_max: Duration) -> bool {
         let mut table = self.table();
         if table.sources.values().any(|own| own.logins.len() >= FLOOD_FROM) {
             return table.evict_oldest().is_some();
@@ -108,7 +108,7 @@ impl PendingLogins {
             .iter()
             .flat_map(|(source, own)| own.logins.iter().map(move |login| (*source, login)));
         let is_stalled =
-            |it: &Entry| it.since + if it.bytes == 0 { SILENT_FOR_MAX } else { STALLED_AFTER } <= now;
+            |it: &Entry| it.since + if it.bytes == 0 { silent_for_max } else { STALLED_AFTER } <= now;
         let oldest =
             logins.filter(|(_, (_, entry))| is_stalled(entry)).map(|(source, (id, _))| (*id, source)).min();
         oldest.and_then(|(id, source)| table.remove(source, id)).is_some()
@@ -234,13 +234,13 @@ mod tests {
         let (before, all) = (Instant::now(), PendingLogins::new());
         let mut logins = flood(&all, 2);
         logins[0].login.received(1).unwrap();
-        assert!(!all.evict_stalled(before));
+        assert!(!all.evict_stalled(before, SILENT_FOR_MAX));
         let is_evicted = [before + STALLED_AFTER / 2; 3]
-            .map(|now| all.evict_stalled(now.max(Instant::now() + SILENT_FOR_MAX)));
+            .map(|now| all.evict_stalled(now.max(Instant::now() + SILENT_FOR_MAX), SILENT_FOR_MAX));
         assert_eq!((is_evicted, evicted(&mut logins)), ([true, true, false], vec![1, 2]));
-        assert!(all.evict_stalled(Instant::now() + STALLED_AFTER));
+        assert!(all.evict_stalled(Instant::now() + STALLED_AFTER, SILENT_FOR_MAX));
         let mut logins = flood(&all, FLOOD_FROM);
-        assert_eq!((all.evict_stalled(before), evicted(&mut logins)), (true, vec![1]));
+        assert_eq!((all.evict_stalled(before, SILENT_FOR_MAX), evicted(&mut logins)), (true, vec![1]));
     }
 
     /// However many handshakes one source has queued, that of another waits for one round of the threads.

@@ -4,9 +4,6 @@
 //! stays, and the least recently used client makes room. Differs from Kafka, where clients can take all places of the inter-broker
 //! listener, and all file handles.
 //!
-//! If that reserve is full, connections wait their turn in the listener's backlog. Turning them away would give the places to the
-//! clients that retry fastest.
-//!
 //! Source: KIP-402, KIP-612, Kafka ConnectionQuotas.
 
 use std::collections::BTreeMap;
@@ -27,17 +24,18 @@ use tokio::time::{Instant, interval_at, sleep_until, timeout};
 
 use super::limits::{Limits, Quota};
 use super::login::Accepted;
+use super::reserve::Reserve;
 use super::set::{Dropped, ListenerSet, OpenListener, Reached};
 use crate::connection::farewell::FAREWELL_MAX;
-use crate::connection::pending_logins::{Entered, PendingLogins};
+use crate::connection::pending_logins::{Entered, PendingLogins, SILENT_FOR_MAX};
 use crate::connection::{Activity, Service};
 use crate::disk::spare_files::SpareFiles;
 use crate::handle_budget::{self, Taken};
 
 /// Pause after a failed accept, for example when no file handles are left.
 const ACCEPT_RETRY: Duration = Duration::from_millis(50);
-/// The pause before a connection that is next in turn asks for a place again.
-const PLACE_RETRY: Duration = Duration::from_millis(2);
+/// The pause before a connection that waits for a file handle asks again.
+const HANDLE_RETRY: Duration = Duration::from_millis(2);
 /// The longest that a new connection waits for an evicted one to close.
 const EVICTION_WAIT_MAX: Duration = Duration::from_millis(500);
 /// How often the warning about an expiring certificate is repeated.
@@ -49,8 +47,7 @@ pub(crate) struct Acceptor {
     listeners: Arc<ListenerSet>,
     /// In the order of the listeners.
     sockets: Vec<Socket>,
-    /// The connections beyond a limit, which count toward none: those of the other listeners, and of the inter-broker listener.
-    reserves: [Arc<PendingLogins>; 2],
+    reserve: Reserve,
     spare_files: SpareFiles,
     tasks: JoinSet<()>,
     open: BTreeMap<task::Id, Open>,
@@ -68,7 +65,7 @@ struct Socket {
     listener: Arc<OpenListener>,
     rate: Rate,
     paused_until: Instant,
-    /// A connection that has been accepted, and waits for a place.
+    /// A connection that has been accepted, and waits for an open file to give way.
     next: Option<(TcpStream, SocketAddr)>,
 }
 
@@ -93,9 +90,9 @@ impl Acceptor {
         };
         Self {
             sockets: sockets.into_iter().zip(listeners.all.iter().cloned()).map(socket).collect(),
+            reserve: Reserve::new(listeners.handles.reserve),
             service,
             listeners,
-            reserves: [(); 2].map(|()| PendingLogins::new()),
             spare_files: SpareFiles::default(),
             tasks: JoinSet::new(),
             open: BTreeMap::new(),
@@ -206,20 +203,13 @@ impl Acceptor {
             }
             reached = self.take_room().await;
         }
-        let reserve = Arc::clone(&self.reserves[usize::from(listener.is_inter_broker)]);
-        // On the other listeners only `doctor` has a use for a place.
-        let for_others = self.listeners.handles.reserve / 4;
-        let places =
-            if listener.is_inter_broker { self.listeners.handles.reserve - for_others } else { for_others };
-        if let Some(reached) = reached.as_ref().filter(|_| reserve.count_and_bytes().0 >= places)
-            && !self.evict_from(&reserve).await
-        {
-            // One address must not hold up the clients that are within their limits.
-            if listener.is_inter_broker && !matches!(reached.why, Dropped::AddressLimit) {
-                return self.keep_waiting(at, stream, peer);
-            }
-            return listener.note_refusal(reached, peer);
-        }
+        let logins = match &reached {
+            None => Arc::clone(&self.listeners.pending),
+            Some(reached) => match self.place_in_reserve(&listener, peer.ip()).await {
+                Some(logins) => logins,
+                None => return listener.note_refusal(reached, peer),
+            },
+        };
         self.last_id += 1;
         let id = ConnectionId(self.last_id);
         if let Err(delay_ms) = self.service.broker.admit_address(now, peer.ip()) {
@@ -231,7 +221,6 @@ impl Acceptor {
         }
         let (is_within_limits, must_log_in) =
             (reached.is_none(), listener.advertised.protocol != SecurityProtocol::Plaintext);
-        let logins = if is_within_limits { &self.listeners.pending } else { &reserve };
         let pending = (must_log_in || !is_within_limits).then(|| logins.enter(peer.ip(), id));
         let accepted = Accepted {
             service: self.service.clone(),
@@ -260,13 +249,16 @@ impl Acceptor {
     /// The listener accepts no other connection before this one has been admitted or turned away.
     fn keep_waiting(&mut self, at: usize, stream: TcpStream, peer: SocketAddr) {
         let socket = &mut self.sockets[at];
-        (socket.next, socket.paused_until) = (Some((stream, peer)), Instant::now() + PLACE_RETRY);
+        (socket.next, socket.paused_until) = (Some((stream, peer)), Instant::now() + HANDLE_RETRY);
     }
 
     /// Counts a connection toward the limits, unless it counts already or has ended.
     fn count(&mut self, task: task::Id) {
         let Some(open) = self.open.get_mut(&task).filter(|open| open.handle.is_none()) else { return };
         open.handle = Some(Taken::new(1));
+        if open.activity.is_broker.load(Ordering::Relaxed) {
+            self.reserve.note_broker(open.peer.ip());
+        }
         open.listener.accepted.fetch_add(1, Ordering::Relaxed);
         open.listener.connections.fetch_add(1, Ordering::Relaxed);
         *self.by_address.entry(open.peer.ip()).or_default() += 1;
@@ -286,7 +278,7 @@ impl Acceptor {
     /// Without a free file handle, a stalled login gives up its own. Returns the limit if that has not helped.
     async fn take_room(&mut self) -> Option<Reached> {
         if !handle_budget::has_room() {
-            self.evict_from(&Arc::clone(&self.listeners.pending)).await;
+            self.evict_from(&Arc::clone(&self.listeners.pending), SILENT_FOR_MAX).await;
         }
         (!handle_budget::has_room()).then(|| {
             let (connections, handles_max) =
@@ -298,9 +290,23 @@ impl Acceptor {
         })
     }
 
+    async fn place_in_reserve(
+        &mut self,
+        listener: &OpenListener,
+        address: IpAddr,
+    ) -> Option<Arc<PendingLogins>> {
+        let parts = self.reserve.parts_for(listener.is_inter_broker, address, Instant::now()).to_vec();
+        for part in parts {
+            if part.has_room() || self.evict_from(&part.logins, part.silent_for_max).await {
+                return Some(part.logins);
+            }
+        }
+        None
+    }
+
     /// Returns whether a login has made room.
-    async fn evict_from(&mut self, logins: &PendingLogins) -> bool {
-        let has_evicted = logins.evict_stalled(Instant::now());
+    async fn evict_from(&mut self, logins: &PendingLogins, silent_for_max: Duration) -> bool {
+        let has_evicted = logins.evict_stalled(Instant::now(), silent_for_max);
         // The timeout is for a login that succeeded in the same instant, and stays.
         if has_evicted
             && let Ok(Some(ended)) = timeout(EVICTION_WAIT_MAX, self.tasks.join_next_with_id()).await
@@ -372,7 +378,13 @@ impl Acceptor {
     }
 
     fn forget(&mut self, task: task::Id) {
-        let Some(Open { peer, listener, handle: Some(_), .. }) = self.open.remove(&task) else { return };
+        let Some(Open { peer, listener, activity, handle, .. }) = self.open.remove(&task) else { return };
+        if handle.is_none() {
+            if listener.is_inter_broker && !activity.is_broker.load(Ordering::Relaxed) {
+                self.reserve.note_client(peer.ip(), Instant::now());
+            }
+            return;
+        }
         listener.connections.fetch_sub(1, Ordering::Relaxed);
         if let Some(count @ 2..) = self.by_address.remove(&peer.ip()) {
             self.by_address.insert(peer.ip(), count - 1);

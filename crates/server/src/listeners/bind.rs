@@ -4,7 +4,7 @@ use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use fencepost_broker::SocketOptions;
-use fencepost_config::{ListenerAddress, StaticConfig};
+use fencepost_config::ListenerAddress;
 use socket2::SockRef;
 use tokio::net::{TcpListener, TcpSocket};
 
@@ -13,9 +13,6 @@ use crate::error::ServerError;
 /// The system grows a send buffer to megabytes for the bytes in flight. A client that stops reading must not fill those, and the
 /// progress of a slow one must still show (docs/design/engine.md).
 const NOT_SENT_BYTES_MAX: u32 = 128 * 1024;
-/// The default backlog of the inter-broker listener in a cluster, and the most that Linux allows by default. A broker keeps its turn
-/// only while the clients that wait before it fit into the backlog.
-const INTER_BROKER_BACKLOG: u32 = 4_096;
 
 /// A socket that does not listen yet. Its port is then known before the first record is written, and no client can connect before
 /// recovery has finished (E2).
@@ -23,14 +20,12 @@ pub(crate) struct Bound {
     pub(super) configured: ListenerAddress,
     pub(super) address: SocketAddr,
     socket: TcpSocket,
-    backlog: Option<u32>,
 }
 
 /// Binds a socket for each listener.
-pub(crate) async fn bind_all(statics: &StaticConfig) -> Result<Vec<Bound>, ServerError> {
-    let (listeners, mut bound) = (statics.listeners()?, Vec::new());
-    let has_long_backlog = !statics.is_standalone() && statics.get("socket.listen.backlog.size").is_none();
-    for listener in &listeners {
+pub(crate) async fn bind_all(listeners: &[ListenerAddress]) -> Result<Vec<Bound>, ServerError> {
+    let mut bound = Vec::new();
+    for listener in listeners {
         let shares_port =
             listener.port != 0 && listeners.iter().filter(|other| other.port == listener.port).count() > 1;
         let socket = bind(listener, shares_port).await.map_err(|source| cannot_listen(listener, source))?;
@@ -39,9 +34,7 @@ pub(crate) async fn bind_all(statics: &StaticConfig) -> Result<Vec<Bound>, Serve
             // The ready line must not depend on whether the machine has IPv6.
             address.set_ip(Ipv4Addr::UNSPECIFIED.into());
         }
-        let backlog = (has_long_backlog && listener.name == statics.inter_broker_listener())
-            .then_some(INTER_BROKER_BACKLOG);
-        bound.push(Bound { configured: listener.clone(), address, socket, backlog });
+        bound.push(Bound { configured: listener.clone(), address, socket });
     }
     Ok(bound)
 }
@@ -78,7 +71,7 @@ pub(crate) fn bind_to(address: SocketAddr, shares_port: bool) -> io::Result<TcpS
 
 /// Lets clients connect.
 pub(crate) fn listen_all(bound: Vec<Bound>, options: SocketOptions) -> Result<Vec<TcpListener>, ServerError> {
-    let listen = |Bound { configured, address, socket, backlog }| {
+    let listen = |Bound { configured, address, socket }| {
         // Accepted sockets inherit the listener's buffer sizes.
         match options.send_buffer_bytes {
             Some(bytes) => socket.set_send_buffer_size(bytes)?,
@@ -88,9 +81,7 @@ pub(crate) fn listen_all(bound: Vec<Bound>, options: SocketOptions) -> Result<Ve
         if let Some(bytes) = options.receive_buffer_bytes {
             socket.set_recv_buffer_size(bytes)?;
         }
-        let socket = socket
-            .listen(backlog.unwrap_or(options.backlog))
-            .map_err(|source| cannot_listen(&configured, source))?;
+        let socket = socket.listen(options.backlog).map_err(|source| cannot_listen(&configured, source))?;
         tracing::info!(listener = %configured.name, protocol = %configured.security_protocol.name(), %address, "listening");
         Ok(socket)
     };

@@ -12,6 +12,7 @@ mod host_addresses;
 mod in_process;
 mod limits;
 mod login;
+mod reserve;
 mod set;
 
 pub(crate) use accept::Acceptor;
