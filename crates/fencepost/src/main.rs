@@ -68,6 +68,7 @@ const COMMANDS: &[Entry] = &[
 fn main() -> std::process::ExitCode {
     panics::print_backtraces();
     memory::give_large_buffers_back();
+    memory::limit_arenas();
     #[cfg(all(target_os = "linux", target_env = "gnu", target_feature = "crt-static"))]
     name_service::use_built_in_sources();
     entrypoint::take_over().unwrap_or_else(|| fencepost_cli::run(COMMANDS, fencepost_server::metrics_page))

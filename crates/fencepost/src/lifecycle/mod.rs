@@ -55,7 +55,6 @@ pub async fn run(
     let ended = tokio::select! {
         ended = life => ended,
         never = systemd.feed_watchdog(health) => match never {},
-        never = crate::memory::give_free_pages_back() => match never {},
     };
     // A pending connection task must not delay the exit.
     runtime.shutdown_background();

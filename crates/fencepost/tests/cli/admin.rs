@@ -58,7 +58,8 @@ fn topics_show_their_contents() {
     let broker = secured();
     let admin = |line: &str| broker.ok(&format!("{ADMIN} {line}"));
     admin("topic create logs -p 2 -c retention.ms=7d -c segment.bytes=1GiB");
-    admin(&format!("produce logs/1 a b {}", "c".repeat(2000)));
+    // With one timestamp, the size of the batch does not depend on how fast its records are added.
+    admin(&format!("produce logs/1 --timestamp 1h a b {}", "c".repeat(2000)));
     admin("topic delete-records logs/1 --before 1 -y");
     admin("config set --cluster message.max.bytes=2MiB");
     let view = broker.json(&format!("{ADMIN} topic describe logs"));

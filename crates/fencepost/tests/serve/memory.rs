@@ -59,3 +59,17 @@ fn large_buffers_are_given_back() {
         std::thread::sleep(Duration::from_millis(10));
     }
 }
+
+/// A broker has more threads than cores. Each further arena of glibc is a mapping of 64 MiB whose unused end has no permissions.
+#[test]
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+fn threads_share_one_arena_for_each_core() {
+    let process = Serve::ephemeral().start();
+    create_topic(&mut process.connect(), "t");
+    let maps = std::fs::read_to_string(format!("/proc/{}/maps", process.id())).unwrap();
+    let closed = maps.lines().filter_map(|line| line.split_once(" ---p ")?.0.split_once('-'));
+    let closed = closed.map(|(start, end)| [start, end].map(|it| u64::from_str_radix(it, 16).unwrap()));
+    let arenas = 1 + closed.filter(|[start, end]| end - start > 32 << 20).count();
+    let cores = std::thread::available_parallelism().unwrap().get();
+    assert!((2..=cores.max(2)).contains(&arenas), "{arenas} arenas for {cores} cores");
+}
