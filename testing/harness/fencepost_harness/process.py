@@ -1,4 +1,5 @@
 """One broker as a child process: Fencepost, or Apache Kafka behind the same command line (kafka.sh)."""
+import collections
 import contextlib
 import importlib
 import os
@@ -25,6 +26,9 @@ PORTS = range(20_000, 32_000)
 Path = str | pathlib.Path
 AnyNode = TypeVar('AnyNode', bound='Node')
 _taken_ports: set[int] = set()
+# A broker that starts or restarts leaves its TCP port free. The UDP port of that number tells other test processes that it is taken.
+_claims: collections.deque[socket.socket] = collections.deque()
+CLAIMS_MAX = 128
 
 
 def allowed_ports(usual: range) -> range:
@@ -46,12 +50,25 @@ def free_port() -> int:
 
 
 def new_port() -> int:
-    """An unused port that this function has not returned before."""
+    """An unused port that this function has not returned before, nor lately in another process."""
     for _ in range(1000):
-        if (port := free_port()) not in _taken_ports:
+        if (port := free_port()) not in _taken_ports and _claim(port):
             _taken_ports.add(port)
             return port
     raise AssertionError('no new port')
+
+
+def _claim(port: int) -> bool:
+    claim = socket.socket(type=socket.SOCK_DGRAM)
+    try:
+        claim.bind(('127.0.0.1', port))
+    except OSError:
+        claim.close()
+        return False
+    _claims.append(claim)
+    if len(_claims) > CLAIMS_MAX:
+        _claims.popleft().close()
+    return True
 
 
 class NotStarted(Exception):
