@@ -19,7 +19,6 @@ use fencepost_broker::Lock;
 use fencepost_storage::FAILED_SYNC_FILE;
 use rustix::io::Errno;
 
-use super::spare_files;
 use crate::handle_budget::{self, LOG_TARGET, sure_share};
 use crate::threads::network_threads::waiting_for_disk;
 
@@ -101,16 +100,14 @@ struct Failure {
 impl Handles {
     /// A cache that keeps `open_max` files open, for the directory at `root`.
     pub(crate) fn new(root: Arc<Path>, open_max: usize) -> Arc<Self> {
-        let handles = Arc::new(Self {
+        Arc::new(Self {
             root,
             open_max: open_max.max(1),
             open: AtomicUsize::new(0),
             pinned: AtomicUsize::new(0),
             failed_eviction: OnceLock::new(),
             names: Lock::default(),
-        });
-        spare_files::register(&handles);
-        handles
+        })
     }
 
     /// The number of open files.

@@ -61,6 +61,7 @@ impl RealDisk {
         }
         let root: Arc<Path> = root.into();
         let handles = Handles::new(Arc::clone(&root), open_files_max);
+        spare_files::register(&handles);
         let page_cache = Arc::new(PageCache::of(&root));
         Ok(Self { root, handles, page_cache })
     }
