@@ -11,7 +11,7 @@ use tokio::task::{JoinHandle, spawn_blocking};
 use super::handles::Handles;
 use crate::handle_budget;
 
-/// If no file closes in this time, the disk may hang, and nobody waits for it any more. Java's clients wait 10 s for a connection.
+/// The longest that new connections wait while no file closes, as on a disk that hangs. A Java client gives up after 10 s.
 const PROGRESS_WITHIN: Duration = Duration::from_secs(5);
 
 static CACHES: LazyLock<Lock<Vec<Weak<Handles>>>> = LazyLock::new(Lock::default);
