@@ -18,6 +18,8 @@
 //! - CL5: stored credentials go only to the brokers they are stored with, unless the user names both. A project file
 //!   that the user has not trusted gets no credentials and reaches only this machine.
 //! - CL6: on a terminal, a line of a table is wider than the screen only if it is one word. In a pipe, a row is one line.
+//! - CL7: a name, pattern or number that selects nothing is a failure, or gets [`Session::warn_unmatched`]. A request that
+//!   serves only that warning has a short time limit, and its failure is ignored.
 #![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm))]
 
 mod commands;

@@ -1,10 +1,11 @@
-//! The names in a cluster, for suggestions and completion.
+//! The names in a cluster, for suggestions, warnings and completion.
 
 use std::time::Duration;
 
+use fencepost_client::types::ErrorCode;
 use fencepost_inspect::{InspectError, Inspector};
 
-/// How long a suggestion or a completion waits for the cluster.
+/// How long a suggestion, a warning or a completion waits for the cluster.
 const LOOKUP_TIME_MAX: Duration = Duration::from_secs(3);
 /// Longer names are not compared, because a comparison takes quadratic time.
 const COMPARED_BYTES_MAX: usize = 255;
@@ -46,8 +47,27 @@ impl Name {
 
     /// All such names, or none if the cluster does not return them in time.
     pub(crate) async fn all(self, inspector: &Inspector) -> Vec<String> {
-        let names = tokio::time::timeout(LOOKUP_TIME_MAX, self.fetch(inspector)).await;
-        names.ok().and_then(Result::ok).unwrap_or_default()
+        look_up(self.fetch(inspector)).await.unwrap_or_default()
+    }
+
+    /// Those of `names` that the cluster does not show, or none if it does not respond in time.
+    pub(crate) async fn absent(self, inspector: &Inspector, names: &[String]) -> Vec<String> {
+        match self {
+            Self::Topic => {
+                let metadata = look_up(inspector.cluster().metadata(Some(names))).await.unwrap_or_default();
+                let is_unknown = |code| code == ErrorCode::UnknownTopicOrPartition.code();
+                metadata
+                    .topics
+                    .into_iter()
+                    .filter(|it| is_unknown(it.error_code))
+                    .filter_map(|it| it.name)
+                    .collect()
+            }
+            Self::Group | Self::TransactionalId => {
+                let Some(all) = look_up(self.fetch(inspector)).await else { return Vec::new() };
+                names.iter().filter(|name| !all.contains(name)).cloned().collect()
+            }
+        }
     }
 
     async fn fetch(self, inspector: &Inspector) -> Result<Vec<String>, InspectError> {
@@ -57,6 +77,11 @@ impl Name {
             Self::TransactionalId => inspector.transactional_ids().await,
         }
     }
+}
+
+/// The result of a request that the command can do without; `None` if it fails or is slow (CL7).
+pub(crate) async fn look_up<T, E>(request: impl Future<Output = Result<T, E>>) -> Option<T> {
+    tokio::time::timeout(LOOKUP_TIME_MAX, request).await.ok()?.ok()
 }
 
 /// The candidate that `name` most likely misspells.

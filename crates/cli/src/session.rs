@@ -188,6 +188,15 @@ impl Session {
         self.aside(Priority::Warning, "warning: ", AnsiColor::Yellow, &text);
     }
 
+    /// Warns that each of `values`, which the user gave to `option`, selects no `what`. For an argument without a flag,
+    /// `option` is a noun such as `the key`.
+    #[doc(hidden)]
+    pub fn warn_unmatched(&self, option: &str, values: impl IntoIterator<Item = impl Display>, what: &str) {
+        for value in values {
+            self.warn(format!("{option} {} selects no {what}", text::shell_quote(&value.to_string())));
+        }
+    }
+
     /// Writes a `hint:` line to stderr.
     pub fn hint(&self, text: impl Display) {
         self.aside(Priority::Warning, "hint: ", AnsiColor::Cyan, &text);

@@ -33,6 +33,12 @@ const UNTOLD: [(Mistake, bool, &str); 10] = [
 impl Inspector {
     /// The mistakes of the applications that the user may see. `silences` add to those of the brokers.
     pub async fn advice(&self, silences: &[Silence]) -> Result<Advice> {
+        Ok(self.advice_and_matches(silences).await?.0)
+    }
+
+    /// [`Self::advice`], and for each of `silences` whether it covers a finding.
+    #[doc(hidden)]
+    pub async fn advice_and_matches(&self, silences: &[Silence]) -> Result<(Advice, Vec<bool>)> {
         let mut omissions = Omissions::default();
         let (mut facts, others) = self.all_facts(Section::ALL, &mut omissions).await?;
         let mut not_checked = not_checked(&facts, &others);
@@ -58,7 +64,11 @@ impl Inspector {
             rules::advise(&facts, at_ms, silences).into_iter().partition(|it| it.is_silenced);
         let [silenced, findings] =
             [silenced, findings].map(|all: Vec<_>| all.into_iter().map(finding).collect());
-        Ok(Advice { at_ms, findings, silenced, not_checked, omissions: omissions.0 })
+        // The silenced findings do not tell, because a summary of several names only one id.
+        facts.brokers.iter_mut().for_each(|broker| broker.silences.clear());
+        let covers_any = |silences| rules::advise(&facts, at_ms, silences).iter().any(|it| it.is_silenced);
+        let matches = silences.chunks(1).map(covers_any).collect();
+        Ok((Advice { at_ms, findings, silenced, not_checked, omissions: omissions.0 }, matches))
     }
 
     /// The library and the slowest transaction of each recently used id that the user may describe.

@@ -33,6 +33,8 @@ pub enum Progress<'a> {
     Begun(&'a str),
     /// A fault is done with: its result, its number, and the number of all.
     Judged(&'a Case, usize, usize),
+    /// One of the ignored topics stands for none that the application has used.
+    UnusedPattern(&'a str),
 }
 
 /// Carries out a test. It ends early once `is_interrupted` is set.
@@ -97,6 +99,12 @@ pub fn verify_in(
     let mut gaps = gaps::of_input(&plan.input);
     let named = BTreeSet::from_iter(plan.topics.iter().map(|(name, _)| name).chain(&plan.input.topics));
     let mut written = written.into_inner().expect("no run panics");
+    let used = [&written, &reference.fetched, &reference.printed_topics, &reference.connect.topics];
+    for pattern in surroundings.ignored_topics.chunks(1) {
+        if !used.into_iter().flatten().any(|topic| covers(pattern, topic)) {
+            show(Progress::UnusedPattern(&pattern[0]));
+        }
+    }
     written.retain(|name| !named.contains(name) && !covers(&surroundings.ignored_topics, name));
     gaps.extend(gaps::of_output(&plan.outputs, &written, &reference));
     gaps.extend(gaps::of_comparison(&plan.compare, &reference.output, &second.output));

@@ -7,6 +7,7 @@ use fencepost_client::protocol::messages::{
     CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest, create_acls_request, delete_acls_request,
 };
 use fencepost_client::security::acl::{Acl, CLUSTER, Operation, ResourceType};
+use fencepost_inspect::text::shell_quote;
 
 use super::change::{self, Outcome, listed, misrouted};
 use crate::prelude::*;
@@ -133,7 +134,18 @@ impl Parts {
             .collect()
     }
 
-    /// The cluster's ACLs that match, sorted.
+    /// The options that name resources, without `--cluster`.
+    fn named(&self) -> [(&'static str, ResourceType, &[String]); 5] {
+        [
+            ("--topic", ResourceType::Topic, &self.topic),
+            ("--group", ResourceType::Group, &self.group),
+            ("--transactional-id", ResourceType::TransactionalId, &self.transactional_id),
+            ("--delegation-token", ResourceType::DelegationToken, &self.delegation_token),
+            ("--user-principal", ResourceType::User, &self.user_principal),
+        ]
+    }
+
+    /// The cluster's ACLs that match, sorted. Warns of each value that selects none.
     async fn find(&self, session: &Session) -> Result<Vec<Acl>, Failure> {
         let mut resources: Vec<_> =
             self.resources().into_iter().map(|(kind, name)| (kind, Some(name))).collect();
@@ -141,7 +153,7 @@ impl Parts {
             resources.push((ANY, None));
         }
         let principals = self.principals();
-        let mut found = Vec::new();
+        let (mut found, mut fruitless) = (Vec::new(), Vec::new());
         for (resource_type_filter, resource_name_filter) in resources {
             let request = DescribeAclsRequest {
                 resource_type_filter,
@@ -154,8 +166,9 @@ impl Parts {
             };
             let response = session.cluster().await?.call(&Target::Any, &request).await?;
             change::check("cannot list ACLs", response.error_code, response.error_message.as_deref())?;
+            let mut own = Vec::new();
             for resource in response.resources {
-                found.extend(resource.acls.into_iter().map(|acl| Acl {
+                own.extend(resource.acls.into_iter().map(|acl| Acl {
                     resource_type: resource.resource_type,
                     resource_name: resource.resource_name.clone(),
                     pattern_type: resource.pattern_type,
@@ -165,15 +178,46 @@ impl Parts {
                     permission_type: acl.permission_type,
                 }));
             }
-        }
-        found.retain(|acl| principals.is_empty() || principals.contains(&acl.principal));
-        found.retain(|acl| self.host.is_empty() || self.host.contains(&acl.host));
-        if self.producer || self.consumer || !self.operation.is_empty() {
-            found.retain(|acl| self.operations_on(acl.resource_type).contains(&acl.operation));
+            own.retain(|acl| principals.is_empty() || principals.contains(&acl.principal));
+            own.retain(|acl| self.host.is_empty() || self.host.contains(&acl.host));
+            if self.producer || self.consumer || !self.operation.is_empty() {
+                own.retain(|acl| self.operations_on(acl.resource_type).contains(&acl.operation));
+            }
+            if let Some(name) = request.resource_name_filter.filter(|_| own.is_empty()) {
+                fruitless.push((resource_type_filter, name));
+            }
+            found.extend(own);
         }
         found.sort();
         found.dedup();
+        self.warn_of_unmatched(session, &found, &fruitless);
         Ok(found)
+    }
+
+    /// `fruitless` has the resources to which none of the `found` ACLs belongs.
+    fn warn_of_unmatched(&self, session: &Session, found: &[Acl], fruitless: &[(i8, String)]) {
+        let mut unmatched = Vec::new();
+        for (typed, principal) in self.principal.iter().zip(self.principals()) {
+            if found.iter().all(|acl| acl.principal != principal) {
+                unmatched.push(("--principal", typed.clone()));
+            }
+        }
+        for (option, kind, names) in self.named() {
+            let names = names.iter().filter(|name| fruitless.contains(&(kind as i8, (*name).clone())));
+            unmatched.extend(names.map(|name| (option, name.clone())));
+        }
+        let hosts = self.host.iter().filter(|host| found.iter().all(|acl| acl.host != **host));
+        unmatched.extend(hosts.map(|host| ("--host", host.clone())));
+        let operations =
+            self.operation.iter().filter(|it| found.iter().all(|acl| acl.operation != **it as i8));
+        unmatched.extend(operations.map(|it| ("--operation", it.to_string())));
+        if !found.is_empty() {
+            unmatched.iter().for_each(|(option, value)| session.warn_unmatched(option, [value], "ACL"));
+        } else if !unmatched.is_empty() || !fruitless.is_empty() {
+            // Any one of the options may be the wrong one.
+            let given = unmatched.iter().map(|(option, value)| format!(" {option} {}", shell_quote(value)));
+            session.warn(format!("no ACL matches{}", given.collect::<String>()));
+        }
     }
 }
 
@@ -321,7 +365,6 @@ impl Command for Delete {
         // An exact filter for each match deletes only what the user has confirmed.
         let acls = self.filter.find(session).await?;
         if acls.is_empty() {
-            session.warn("no ACL matches");
             return if session.approve(&Plan::new("Delete nothing."))? {
                 change::report(session, Vec::new())
             } else {

@@ -3,6 +3,7 @@
 mod aborts;
 mod edit;
 mod layers;
+mod unmatched;
 
 use std::io::IsTerminal;
 use std::path::PathBuf;
@@ -79,6 +80,7 @@ impl Whose {
         let may_abort = |edit: &Edit| ABORTING_KEYS.iter().any(|start| edit.key.starts_with(start));
         let mut sent = changes.clone();
         let mut aborts = Vec::new();
+        let mut known_layers = None;
         if scope == Scope::Broker && changes.iter().any(|it| may_abort(it) || is_of_own_list(it)) {
             let layers = Layers::read(&brisk, self.broker).await?;
             sent = layers.for_controller(&changes);
@@ -86,7 +88,9 @@ impl Whose {
             if changes.iter().any(may_abort) {
                 aborts = aborts::find(session, &layers, &layers.after(&changes)).await?;
             }
+            known_layers = Some(layers);
         }
+        unmatched::warn_of_edits(session, &self.resource(), scope, &changes, known_layers.as_ref()).await?;
         let request = |shown: for<'a> fn(&str, &'a str) -> &'a str| {
             let configs = sent.iter().map(|Edit { key, operation, value }| alter::Configs {
                 name: key.clone(),
@@ -217,6 +221,11 @@ impl Command for Get {
             let failure =
                 Failure::new(Exit::Refused, &format!("the {} has no key `{key}`", view.resource_type));
             return Err(failure.suggest(similar(key, names())));
+        }
+        let unset = self.keys.iter().filter(|key| !names().any(|name| name == *key));
+        session.warn_unmatched("the key", unset, "value that is set for all brokers");
+        if let Some(id) = &self.whose.group {
+            unmatched::warn_of_group(session, id, &view).await?;
         }
         view.configs.retain(|config| self.keys.is_empty() || self.keys.contains(&config.name));
         view.configs.retain(|config| !self.changed || config.source != "default");

@@ -93,6 +93,8 @@ impl Command for Set {
             }
             properties.insert(key, value);
         }
+        let is_absent = |unset: &&String| properties.keys().all(|key| canonical(unset) != canonical(key));
+        session.warn_unmatched("--unset", self.unset.iter().filter(is_absent), "property of the context");
         properties.retain(|key, _| self.unset.iter().all(|unset| canonical(unset) != canonical(key)));
         if !properties.contains_key(BROKERS) {
             return Err(Failure::usage("a context needs brokers").hint("add -b HOST:PORT"));

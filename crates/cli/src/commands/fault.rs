@@ -3,10 +3,13 @@
 use std::time::Duration;
 
 use clap::Args;
+use fencepost_inspect::view::Partition;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use super::admin_listener::AdminListener;
+use crate::names::look_up;
 use crate::prelude::*;
 
 const TABLES: &[Table] = &[Table::new("", "faults ahead_ms +broker_time_ms")];
@@ -83,6 +86,31 @@ impl DevBroker {
         parameters: &[(&str, &str)],
     ) -> Result<(), Failure> {
         self.call_for::<DevState>(session, method, call, parameters, session.timeout()).await
+    }
+
+    /// The status and the JSON of a page that only a warning needs.
+    async fn look_up(&self, session: &Session, path: &str) -> Option<(u16, Value)> {
+        let listener = AdminListener::new(session, &self.admin, false).ok()?;
+        look_up(listener.call("GET", path, session.timeout())).await
+    }
+
+    /// Whether a fault of this name is in effect, if the broker tells.
+    async fn has_fault(&self, session: &Session, name: &str) -> Option<bool> {
+        let (_, body) = self.look_up(session, "/v1/dev/faults").await?;
+        let state = DevState::deserialize(body.get("data")?).ok()?;
+        Some(state.faults.iter().any(|it| it.split(' ').next() == Some(name)))
+    }
+
+    /// The number of a topic's partitions, or 0 if it does not exist. A console that needs a login does not tell.
+    async fn partition_count(&self, session: &Session, topic: &str) -> Option<i64> {
+        // The console's requests could use up that fault.
+        if self.has_fault(session, "drop-response").await? {
+            return None;
+        }
+        match self.look_up(session, &format!("/v1/topic?topic={}", encoded(topic))).await? {
+            (404, body) => body["error"]["message"].is_string().then_some(0),
+            (_, body) => body["data"]["summary"]["partitions"].as_i64(),
+        }
     }
 
     async fn call_for<View: DeserializeOwned + Serialize>(
@@ -182,7 +210,21 @@ impl Command for Inject {
     async fn run(&self, session: &Session) -> Result<(), Failure> {
         let pairs = parse::pairs(&self.parameters)?;
         let parameters: Vec<_> = pairs.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect();
-        self.broker.call(session, "POST", &format!("faults/{}", self.name), &parameters).await
+        // Asked first, because the fault may hold up the response.
+        let unmatched = self.unmatched(session, &parameters).await;
+        self.broker.call(session, "POST", &format!("faults/{}", self.name), &parameters).await?;
+        session.warn_unmatched("the parameter", unmatched, "partition that exists now");
+        Ok(())
+    }
+}
+
+impl Inject {
+    /// The parameter that names a topic or a partition, if there is no such one. It may still be created.
+    async fn unmatched(&self, session: &Session, parameters: &[(&str, &str)]) -> Option<String> {
+        let (key, value) = parameters.iter().find(|(key, _)| ["partition", "topic"].contains(key))?;
+        let first = if *key == "topic" { Partition::new(value, 0) } else { value.parse().ok()? };
+        let count = self.broker.partition_count(session, &first.topic).await?;
+        (i64::from(first.partition) >= count).then(|| format!("{key}={value}"))
     }
 }
 
@@ -200,8 +242,11 @@ impl Command for Clear {
         .examples(&[("Release withheld markers", "fault clear withhold-markers")]);
 
     async fn run(&self, session: &Session) -> Result<(), Failure> {
-        let call = self.name.as_ref().map_or("faults".to_owned(), |name| format!("faults/{name}"));
-        self.broker.call(session, "DELETE", &call, &[]).await
+        let Some(name) = &self.name else { return self.broker.call(session, "DELETE", "faults", &[]).await };
+        let is_unmatched = self.broker.has_fault(session, name).await == Some(false);
+        self.broker.call(session, "DELETE", &format!("faults/{name}"), &[]).await?;
+        session.warn_unmatched("the name", is_unmatched.then_some(name), "fault in effect");
+        Ok(())
     }
 }
 

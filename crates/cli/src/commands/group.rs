@@ -8,8 +8,8 @@ use std::path::PathBuf;
 use clap::{ArgGroup, Args};
 use fencepost_advice::ConnectClient;
 use fencepost_client::protocol::messages::{
-    DeleteGroupsRequest, OffsetCommitRequest, OffsetDeleteRequest, offset_commit_request,
-    offset_delete_request,
+    DeleteGroupsRequest, OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest, offset_commit_request,
+    offset_delete_request, offset_fetch_request,
 };
 use fencepost_client::types::{ErrorCode, TopicPartition};
 use fencepost_client::{Target, by_topic};
@@ -19,6 +19,8 @@ use fencepost_inspect::{InspectError, text};
 use super::change::{self, Outcome, listed, misrouted};
 use super::lists;
 use super::positions::{self, Offsets, Position, Selector};
+use super::traffic::OFFSET_FETCH_VERSION_MAX;
+use crate::names::look_up;
 use crate::prelude::*;
 
 const GROUPS: Table = Table::new(
@@ -449,6 +451,11 @@ impl Command for Delete {
     async fn run(&self, session: &Session) -> Result<(), Failure> {
         let cluster = session.cluster().await?;
         let request = |id: &String| DeleteGroupsRequest { groups_names: vec![id.clone()] };
+        // Otherwise the coordinators' responses say so.
+        if session.is_dry_run() {
+            let absent = Name::Group.absent(&session.inspector().await?, &self.groups).await;
+            session.warn_unmatched("the id", absent, "group that the brokers list");
+        }
         let mut settings = BTreeSet::new();
         for id in &self.groups {
             // It only words the question. The deletion reports a coordinator's failure.
@@ -514,6 +521,7 @@ impl Command for DeleteOffsets {
         if share::exists(&session.cluster().await?, &self.group).await? {
             return share::delete_offsets(session, &self.group, &partitions).await;
         }
+        self.warn_of_uncommitted(session, &partitions).await?;
         let partition = |partition_index| offset_delete_request::Partitions { partition_index };
         let topics = by_topic(&partitions).map(|(name, indexes)| offset_delete_request::Topics {
             name,
@@ -538,5 +546,37 @@ impl Command for DeleteOffsets {
             Outcome::new(&format!("{topic}/{}", it.partition_index), "deleted", it.error_code, None)
         });
         change::report(session, outcomes.collect())
+    }
+}
+
+impl DeleteOffsets {
+    /// The coordinator also reports success for a partition in which the group has no offset.
+    async fn warn_of_uncommitted(
+        &self,
+        session: &Session,
+        partitions: &[TopicPartition],
+    ) -> Result<(), Failure> {
+        let topics = by_topic(partitions)
+            .map(|(name, partition_indexes)| offset_fetch_request::Topics { name, partition_indexes });
+        let request = OffsetFetchRequest {
+            group_id: self.group.clone(),
+            topics: Some(topics.collect()),
+            ..Default::default()
+        };
+        let cluster = session.cluster().await?.at_versions(1..=OFFSET_FETCH_VERSION_MAX);
+        let target = Target::Group(self.group.clone());
+        let Some(response) = look_up(cluster.call_checked(&target, &request, |it| it.error_code)).await
+        else {
+            return Ok(());
+        };
+        let mut committed = Vec::new();
+        for topic in &response.topics {
+            // A partition that is refused may have an offset.
+            let own = topic.partitions.iter().filter(|it| it.committed_offset >= 0 || it.error_code != 0);
+            committed.extend(own.map(|it| TopicPartition::new(topic.name.as_str(), it.partition_index)));
+        }
+        let unmatched = self.partitions.iter().flat_map(|it| it.missing_from(&committed));
+        session.warn_unmatched("the name", unmatched, &format!("committed offset of {}", self.group));
+        Ok(())
     }
 }

@@ -29,6 +29,17 @@ impl Selector {
     pub(super) fn new(topic: &str, index: Option<i32>) -> Self {
         Self { topic: topic.to_owned(), indexes: Vec::from_iter(index) }
     }
+
+    /// The named partitions that `present` lacks, or the whole topic if `present` has none of its partitions.
+    pub(super) fn missing_from(&self, present: &[TopicPartition]) -> Vec<String> {
+        let own =
+            Vec::from_iter(present.iter().filter(|it| *it.topic == *self.topic).map(|it| it.partition.0));
+        if self.indexes.is_empty() && own.is_empty() {
+            return vec![self.topic.clone()];
+        }
+        let missing = self.indexes.iter().filter(|index| !own.contains(index));
+        missing.map(|index| Partition::new(&self.topic, *index).to_string()).collect()
+    }
 }
 
 impl FromStr for Selector {
@@ -162,6 +173,15 @@ impl Position {
         }
         Ok(offsets)
     }
+}
+
+/// Warns if the offset of `--from` is beyond the `end` of what is read.
+pub(super) fn warn_beyond_end(session: &Session, from: Option<i64>, end: i64) {
+    session.warn_unmatched(
+        "--from",
+        from.filter(|from| *from > end),
+        &format!("record: the log ends at {end}"),
+    );
 }
 
 /// rpk takes a bare number for a time. As an offset it would mean the end of the log.

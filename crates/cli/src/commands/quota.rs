@@ -197,6 +197,10 @@ impl Command for List {
     async fn run(&self, session: &Session) -> Result<(), Failure> {
         let rows = quotas(session, self.whose.entity(), false).await?;
         session.print(&rows)?;
+        let Whose { user, client_id, ip, .. } = &self.whose;
+        for (option, name) in [("--user", user), ("--client-id", client_id), ("--ip", ip)] {
+            session.warn_unmatched(option, name.iter().filter(|_| rows.is_empty()), "quota");
+        }
         if rows.is_empty() && session.format() == Format::Table {
             // kafka-configs shows both for a user.
             session.hint("`fencepost user list` shows the SCRAM credentials");

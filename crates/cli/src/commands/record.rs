@@ -6,7 +6,7 @@ use fencepost_inspect::Inspector;
 use fencepost_inspect::limits::{RECORDS_MAX, SEARCH_OFFSETS_MAX};
 use fencepost_inspect::view::{self, Partition, Scope, TopicRecords, WholeRecord, Window};
 
-use super::positions::Position;
+use super::positions::{Position, warn_beyond_end};
 use crate::decoding::Decoding;
 use crate::defaulted::{Defaulted, WithSource};
 use crate::prelude::*;
@@ -45,6 +45,11 @@ impl Command for Records {
         let view =
             inspector.topic_records(&self.topic, self.until, &self.before, self.count as usize).await?;
         session.print(&view)?;
+        if view.omissions.is_empty() {
+            let count = view.extents.len();
+            let what = format!("partition: it takes one offset for each, and the topic has {count}");
+            session.warn_unmatched("--before", self.before.iter().skip(count), &what);
+        }
         if let Some(first) = &view.undecoded {
             session.warn(format!("some records could not be decoded, such as {first}"));
         }
@@ -177,12 +182,16 @@ impl Search {
     ) -> Result<view::Search, Failure> {
         let from_ms = if let Some(Position::TimeMs(ms)) = self.from { Some(ms) } else { None };
         let mut view = inspector.plan_search(scope, from_ms).await?;
-        if let Some(position @ Position::Offset(_)) = self.from {
+        if let Some(position @ Position::Offset(offset)) = self.from {
             // This refuses a time that lacks its `@`.
             let partitions = Vec::from_iter(
                 view.unsearched.iter().map(|it| TopicPartition::new(&*it.topic, it.partition)),
             );
             position.find(inspector.cluster(), &partitions).await?;
+            let end = view.unsearched.iter().map(|it| it.high_watermark).max();
+            if let Some(end) = end.filter(|_| view.omissions.is_empty()) {
+                warn_beyond_end(session, Some(offset), end);
+            }
         }
         let count = if self.count.is_given { self.count.value.into() } else { i64::MAX };
         for it in &mut view.unsearched {
@@ -231,6 +240,7 @@ impl Search {
         let view = inspector.search(partition, window, &self.text).await?;
         session.print(&view)?;
         let extent = &view.extent;
+        warn_beyond_end(session, from, extent.high_watermark);
         if extent.from_offset > extent.log_start_offset && self.from.is_none() {
             session.hint(format!(
                 "the search began at offset {}; --from earliest begins earlier",

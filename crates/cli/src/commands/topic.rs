@@ -230,6 +230,11 @@ impl Command for Delete {
                 "{name} is internal; without it, its coordinators would lose their state"
             )));
         }
+        // Otherwise the controller's response says so.
+        if session.is_dry_run() && !self.if_exists {
+            let absent = Name::Topic.absent(&session.inspector().await?, &self.topics).await;
+            session.warn_unmatched("the name", absent, "topic");
+        }
         let topic =
             |name: &String| delete_topics_request::Topics { name: Some(name.clone()), ..Default::default() };
         // Each version has one of the two lists.

@@ -109,6 +109,7 @@ impl Program for Recover {
         };
         let outcome = rebuild_metadata(&all, &self.without);
         outcome.iter().flat_map(|rebuilt| &rebuilt.warnings).for_each(|warning| session.warn(warning));
+        session.warn_unmatched("--without", self.not_missing(&all), "broker whose inventory is missing");
         if !session.approve(&self.plan(own.as_ref(), &outcome))? {
             return Ok(());
         }
@@ -142,6 +143,20 @@ impl Program for Recover {
 }
 
 impl Recover {
+    /// The brokers of `--without` that the rebuild would not wait for.
+    fn not_missing(&self, all: &[Inventory]) -> Vec<i32> {
+        if self.without.is_empty() {
+            return Vec::new();
+        }
+        let missing = match rebuild_metadata(all, &[]) {
+            Err(Obstacle::Missing(brokers)) => brokers,
+            // Only the metadata says which brokers there are.
+            Err(Obstacle::NoCopy) => return Vec::new(),
+            Ok(_) | Err(_) => Vec::new(),
+        };
+        self.without.iter().copied().filter(|id| !missing.contains(id)).collect()
+    }
+
     /// `None` if no directory is named. The settings are not checked, because they may be those of a Java broker.
     fn take_inventory(&self, replays: bool) -> Result<Option<Inventory>, Failure> {
         let properties = read_properties(self.config.as_deref(), &self.properties)?;

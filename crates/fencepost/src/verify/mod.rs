@@ -211,6 +211,11 @@ fn carry_out(session: &Session, surroundings: &Surroundings, plan: &Plan) -> Res
             Progress::Judged(case, number, count) => {
                 session.note(format!("[{number}/{count}] {}", case.headline()))
             }
+            Progress::UnusedPattern(name) => session.warn_unmatched(
+                "--ignore-topic",
+                [name],
+                "topic that the application has read or written",
+            ),
         });
     })
 }

@@ -43,7 +43,7 @@ impl Process {
         Connection::open(self.bootstrap(), &Options::default()).unwrap()
     }
 
-    fn fault(&self, line: &str) -> Ran {
+    pub fn fault(&self, line: &str) -> Ran {
         run(&format!("fault {line} --admin {} -o json", self.admin()))
     }
 

@@ -32,6 +32,7 @@ mod time_search;
 mod traffic;
 mod trim;
 mod txn;
+mod unmatched;
 mod verify;
 mod web;
 mod yaml;

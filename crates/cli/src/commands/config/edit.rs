@@ -29,6 +29,11 @@ impl Edit {
         matches!(self.operation, Operation::Append | Operation::Subtract)
     }
 
+    /// The items that it names, and that the list `old` lacks.
+    pub(super) fn items_not_in<'a>(&'a self, old: &'a str) -> impl Iterator<Item = &'a str> {
+        items(self.value.as_deref().unwrap_or_default()).filter(move |item| items(old).all(|it| it != *item))
+    }
+
     /// The value that is stored afterwards, if the list is `old` now.
     pub(super) fn applied_to(&self, old: &str) -> Option<String> {
         if !self.is_of_items() {

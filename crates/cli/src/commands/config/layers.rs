@@ -91,6 +91,11 @@ impl Layers {
         self.brokers.iter().filter(move |(_, values)| hides(values)).map(|(id, _)| *id)
     }
 
+    /// The list that a new value of `key` would replace, if every broker has shown its own.
+    pub(super) fn whole_list(&self, key: &str) -> Option<String> {
+        (!self.brokers.is_empty() && self.unread.is_empty()).then(|| self.list(key))
+    }
+
     /// The remedies that are in effect on each broker.
     pub(super) fn remedies(&self) -> BTreeMap<i32, RemedyConfig> {
         let resolve = |values: &Values| {

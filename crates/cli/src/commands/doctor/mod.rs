@@ -121,6 +121,12 @@ impl Command for Doctor {
         findings.extend(of_others.filter(|finding| finding.check != "files"));
         drop(progress);
         session.print(&findings)?;
+        let missing = self.data.iter().filter(|path| path.try_exists().is_ok_and(|exists| !exists));
+        session.warn_unmatched(
+            "--data",
+            missing.map(|path| path.display()),
+            "directory; the checks are of its parent",
+        );
         let (mut hinted, mut named) = (BTreeSet::new(), BTreeSet::new());
         for Finding { check, advice, .. } in &findings {
             if let Some(advice) = advice

@@ -43,7 +43,7 @@ const LEAVE_TIME_MAX: Duration = Duration::from_secs(5);
 /// How often one join starts again because the group has changed meanwhile.
 const JOINS_MAX: usize = 50;
 /// The last OffsetFetch version for a single group.
-const OFFSET_FETCH_VERSION_MAX: i16 = 7;
+pub(in crate::commands) const OFFSET_FETCH_VERSION_MAX: i16 = 7;
 /// The codes that say that the member's generation is over.
 const OUTDATED: [ErrorCode; 3] =
     [ErrorCode::RebalanceInProgress, ErrorCode::IllegalGeneration, ErrorCode::UnknownMemberId];

@@ -1,6 +1,6 @@
 //! The commands that write and read records: `produce`, `consume` and `bench`.
 
-use std::io;
+use std::{fmt, io};
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use fencepost_client::consumer::Isolation;
@@ -10,6 +10,7 @@ use fencepost_client::types::{ErrorCode, TopicPartition, TransactionVersion};
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::prelude::*;
+pub(super) use member::OFFSET_FETCH_VERSION_MAX;
 
 mod assignor;
 pub(super) mod bench;
@@ -92,6 +93,13 @@ impl Place {
             Failure::refused(format!("{topic}/{index}"), ErrorCode::UnknownTopicOrPartition, None)
                 .hint(format!("the topic has the partitions 0 to {}", all.len() - 1))
         })
+    }
+}
+
+impl fmt::Display for Place {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.topic)?;
+        self.partition.map_or(Ok(()), |index| write!(f, "/{index}"))
     }
 }
 

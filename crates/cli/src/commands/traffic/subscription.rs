@@ -150,7 +150,7 @@ impl Source {
         ] {
             properties::warn_if_set(session, key, instead)?;
         }
-        self.partitions(session).await
+        self.first_partitions(session).await
     }
 
     pub(super) fn isolation(&self) -> Isolation {
@@ -208,10 +208,20 @@ impl Source {
         !self.exit && self.until.is_none()
     }
 
-    /// Sorted; at least one.
-    async fn partitions(&self, session: &Session) -> Result<Vec<TopicPartition>, Failure> {
-        let mut partitions = Vec::new();
+    /// The [`Self::partitions`] at the start, with a warning of each expression or number that selects none.
+    async fn first_partitions(&self, session: &Session) -> Result<Vec<TopicPartition>, Failure> {
+        let (partitions, unmatched) = self.partitions(session).await?;
+        session.warn_unmatched("--regex", unmatched, "partition");
+        let is_unmatched = |index: &&usize| partitions.iter().all(|it| it.partition.0 as usize != **index);
+        session.warn_unmatched("--partition", self.partition.iter().filter(is_unmatched), "partition");
+        Ok(partitions)
+    }
+
+    /// Sorted; at least one. Also returns the expressions that select none.
+    async fn partitions(&self, session: &Session) -> Result<(Vec<TopicPartition>, Vec<&Place>), Failure> {
+        let (mut partitions, mut unmatched) = (Vec::new(), Vec::new());
         for place in &self.places {
+            let count_before = partitions.len();
             if self.group.is_some() && place.partition.is_some() {
                 return Err(
                     Failure::usage("a group assigns the partitions").hint("with -g, name whole topics")
@@ -225,6 +235,9 @@ impl Source {
                     false => place.partitions(session, index, false).await?,
                 });
             }
+            if partitions.len() == count_before {
+                unmatched.push(place);
+            }
         }
         if partitions.is_empty() {
             return Err(Failure::new(Exit::Refused, &"no topic matches")
@@ -232,7 +245,7 @@ impl Source {
         }
         partitions.sort();
         partitions.dedup();
-        Ok(partitions)
+        Ok((partitions, unmatched))
     }
 
     /// Reads `partitions` from `start`, or from `resumed` where that has an offset.
@@ -325,7 +338,7 @@ impl<'a> Subscription<'a> {
         source: &'a Source,
         mut member: Option<&'a mut Member>,
     ) -> Result<Self, Failure> {
-        let partitions = source.partitions(session).await?;
+        let partitions = source.first_partitions(session).await?;
         let mut topic_ids = TopicIds::default();
         topic_ids.watch(&partitions);
         topic_ids.check(&session.cluster().await?).await?;
@@ -379,7 +392,7 @@ impl<'a> Subscription<'a> {
             && (has_changed || round.is_err() || self.refreshed_at.elapsed() >= REFRESH_INTERVAL)
         {
             // The reads report an outage or a named topic that is gone.
-            if let Ok(partitions) = self.source.partitions(session).await {
+            if let Ok((partitions, _)) = self.source.partitions(session).await {
                 has_changed |= partitions != self.partitions;
                 self.original.retain(|it| partitions.binary_search(it).is_ok());
                 self.partitions = partitions;

@@ -13,11 +13,16 @@ use crate::prelude::*;
 pub struct Advise {
     /// Leave out a finding, or only those about an id, group, topic or client id. A name can end with `*`. The broker's
     /// fencepost.advice.silence does the same for everyone.
-    #[arg(long, value_name = "FINDING[:NAME]", value_delimiter = ',')]
-    silence: Vec<Silence>,
+    #[arg(long, value_name = "FINDING[:NAME]", value_delimiter = ',', value_parser = silence)]
+    silence: Vec<(String, Silence)>,
     /// Leave out the guesses.
     #[arg(long)]
     no_guesses: bool,
+}
+
+/// Keeps the text for a warning.
+fn silence(text: &str) -> Result<(String, Silence), String> {
+    Ok((text.to_owned(), text.parse()?))
 }
 
 impl Command for Advise {
@@ -45,11 +50,16 @@ impl Command for Advise {
         .watchable();
 
     async fn run(&self, session: &Session) -> Result<(), Failure> {
-        let mut view = session.inspector().await?.advice(&self.silence).await?;
+        let (texts, silences): (Vec<_>, Vec<_>) = self.silence.iter().cloned().unzip();
+        let (mut view, matches) = session.inspector().await?.advice_and_matches(&silences).await?;
         view.silenced.extend(view.findings.extract_if(.., |it| it.guess && self.no_guesses));
         session.print(&view)?;
         if is_table(session) {
             note_gaps(session, &view);
+        }
+        if view.omissions.is_empty() {
+            let unmatched = texts.iter().zip(matches).filter(|(_, has_matched)| !has_matched);
+            session.warn_unmatched("--silence", unmatched.map(|(text, _)| text), "finding");
         }
         let complete = session.require_complete(&view.omissions);
         let mistakes: Vec<_> = view.findings.iter().filter(|it| it.needs_action()).collect();

@@ -71,7 +71,22 @@ impl Command for List {
         if view.total > view.transactions.len() && is_table(session) {
             session.note(format!("Showing {} of {} ids.", view.transactions.len(), view.total));
         }
+        if view.omissions.is_empty() {
+            warn_of_unmatched(session, &filter, &view);
+        }
         session.require_complete(&view.omissions)
+    }
+}
+
+/// Asking again without the states could list millions of ids, so the warning names them instead.
+fn warn_of_unmatched(session: &Session, filter: &TransactionFilter, view: &Transactions) {
+    let is_narrowed = !filter.states.is_empty() || filter.open_for_ms.is_some();
+    let what = if is_narrowed { "transactional id of that state or age" } else { "transactional id" };
+    session.warn_unmatched("--pattern", filter.pattern.iter().filter(|_| view.total == 0), what);
+    // `--limit` may hide the id of a producer.
+    if view.total == view.transactions.len() {
+        let is_unmatched = |id: &&i64| view.transactions.iter().all(|it| it.producer_id != **id);
+        session.warn_unmatched("--producer-id", filter.producer_ids.iter().filter(is_unmatched), what);
     }
 }
 

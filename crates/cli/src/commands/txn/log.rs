@@ -4,6 +4,7 @@ use clap::Args;
 use fencepost_inspect::view::{self, Extent, Window};
 
 use super::arguments::{Place, is_table};
+use crate::commands::positions::warn_beyond_end;
 use crate::prelude::*;
 
 #[derive(Args)]
@@ -21,6 +22,11 @@ pub struct Stretch {
 impl Stretch {
     fn window(&self) -> Window {
         Window { from: self.from, count: self.count }
+    }
+
+    fn note_extent(&self, session: &Session, extent: &Extent) {
+        warn_beyond_end(session, self.from, extent.high_watermark);
+        point_onward(session, extent);
     }
 }
 
@@ -47,7 +53,7 @@ impl Command for Records {
         let partition = self.stretch.place.partition()?;
         let mut view = session.inspector().await?.records(&partition, self.stretch.window()).await?;
         view.records.retain(|it| it.visible || !self.visible);
-        session.print(&view).map(|()| point_onward(session, &view.extent))
+        session.print(&view).map(|()| self.stretch.note_extent(session, &view.extent))
     }
 }
 
@@ -71,7 +77,7 @@ impl Command for Timeline {
     async fn run(&self, session: &Session) -> Result<(), Failure> {
         let partition = self.stretch.place.partition()?;
         let view = session.inspector().await?.timeline(&partition, self.stretch.window()).await?;
-        session.print(&view).map(|()| point_onward(session, &view.extent))
+        session.print(&view).map(|()| self.stretch.note_extent(session, &view.extent))
     }
 }
 
