@@ -32,7 +32,7 @@ pub fn limit_arenas() {
     #[allow(unsafe_code, reason = "the allocator's settings have no safe interface")]
     {
         let is_tuned = std::env::var("GLIBC_TUNABLES").is_ok_and(|it| it.contains("glibc.malloc.arena_max"));
-        if is_tuned || std::env::var_os("MALLOC_ARENA_MAX").is_some() {
+        if is_tuned || std::env::var_os("MALLOC_ARENA_MAX").is_some_and(|it| !it.is_empty()) {
             return;
         }
         let cores = std::thread::available_parallelism().map_or(1, usize::from);

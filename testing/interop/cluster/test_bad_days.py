@@ -24,6 +24,13 @@ def share_listener(*nodes):
         node.set('inter.broker.listener.name=PLAINTEXT', f'listeners=PLAINTEXT://{node.bootstrap}', f'advertised.listeners=PLAINTEXT://{node.bootstrap}')
 
 
+@contextlib.contextmanager
+def slow_syncs(node, seconds):
+    with node.slow_syncs(seconds):
+        until('strace to attach', lambda: 'TracerPid:\t0\n' not in pathlib.Path(f'/proc/{node.child().pid}/status').read_text())
+        yield
+
+
 def endure_crowd(lab, limit, *settings, handles=None, shares_listener=False):
     cluster = lab.cluster('auto.create.topics.enable=false')
     one, two, three = map(cluster.broker, (1, 2, 3))
@@ -81,10 +88,32 @@ def test_clients_wait_for_files_that_close_slowly(lab):
         client.create_topic('wide', [[1]] * 500)
         for index in range(500):
             client.produce('wide', index, b'x')
-        with node.slow_syncs(0.01):
-            until('strace to attach', lambda: 'TracerPid:\t0\n' not in pathlib.Path(f'/proc/{node.child().pid}/status').read_text())
-            with crowd(node.connect, 1024) as count:
-                assert count >= 730
+        with slow_syncs(node, 0.01), crowd(node.connect, 1024) as count:
+            assert count >= 730
+
+
+def test_no_broker_waits_behind_clients_for_files_that_close_slowly(lab):
+    debian('strace')
+    cluster = lab.cluster('fencepost.durability=page-cache')
+    one, two = cluster.broker(1), cluster.broker(2)
+    share_listener(one, two)
+    one.launcher = ['prlimit', '--nofile=1024']
+    cluster.start(one, two)
+    cluster.create('orders', [[one, two]], 'min.insync.replicas=1')
+    cluster.create('wide', [[one]] * 500)
+    with one.connect() as client:
+        for index in range(500):
+            client.produce('wide', index, b'x')
+        two.stop()
+        client.produce('orders', 0, b'missed')
+        with slow_syncs(one, 2), contextlib.ExitStack() as sockets:
+            for _ in range(CROWD):
+                waiting = sockets.enter_context(socket.socket())
+                waiting.settimeout(0.02)
+                waiting.connect_ex(('127.0.0.1', one.port))
+            two.spawn()
+            until('broker 2 to copy the record', lambda: two.log_end('orders') == 1)
+    until('room for a client', one.metadata)
 
 
 @contextlib.contextmanager

@@ -64,7 +64,8 @@ fn large_buffers_are_given_back() {
 #[test]
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 fn threads_share_one_arena_for_each_core() {
-    let process = Serve::ephemeral().start();
+    // A template can leave the variable empty, and glibc then ignores it.
+    let process = Serve::ephemeral().variable("MALLOC_ARENA_MAX", "").start();
     create_topic(&mut process.connect(), "t");
     let maps = std::fs::read_to_string(format!("/proc/{}/maps", process.id())).unwrap();
     let closed = maps.lines().filter_map(|line| line.split_once(" ---p ")?.0.split_once('-'));

@@ -196,9 +196,8 @@ impl Acceptor {
             }
         }
         if reached.is_none() {
-            // A listener that is only for brokers has its reserve, and never waits for the disk.
-            let may_wait = !(listener.is_inter_broker && listener.is_protected);
-            if self.spare_files.give_way() && !handle_budget::has_room() && may_wait {
+            // A broker would queue behind the clients, at one sync for each. It gets a place in the reserve instead.
+            if self.spare_files.give_way() && !handle_budget::has_room() && !listener.is_inter_broker {
                 return self.keep_waiting(at, stream, peer);
             }
             reached = self.take_room().await;
