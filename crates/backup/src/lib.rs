@@ -14,10 +14,12 @@
 //! - BK1: `__transaction_state` did not grow while the ends of a point's logs were read.
 //! - BK2: whatever the source had removed from a point's logs, it had removed before those ends were read.
 //! - BK3: an object never changes, and is durable before an entry names it.
-//! - BK4: an object with the number N is first named by entry N. Once an entry leaves it out, no later one names it.
+//! - BK4: an object with the number N is first named by entry N. Once an entry leaves it out, no later one names it, unless
+//!   that entry was skipped.
 //! - BK5: nothing is deleted before a published entry has taken the points that need it off the list.
-//! - BK6: the pieces of a chain follow each other in the order of the packs, and leave out no offset above its start.
-//! - BK7: a restore appends only batches that a checksum has proven, and succeeds only with all offsets of its topics.
+//! - BK6: the pieces of a chain follow each other in the order of the packs. They leave out no offset above its start, unless
+//!   the entry has a lost pack.
+//! - BK7: a restore appends only batches whose every byte is proven, and succeeds only with all offsets of its topics.
 #![doc(hidden)]
 #![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm))]
 

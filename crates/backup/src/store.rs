@@ -1,8 +1,10 @@
 //! A store's entries and objects. Whatever comes out of it has passed its checksum.
 
+mod entries;
 mod packs;
 mod points;
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::rc::Rc;
@@ -28,13 +30,15 @@ pub(crate) const LARGE_CALLS_MAX: usize = 4;
 pub(crate) const SKIPPED_MAX: usize = 256;
 /// No other writer prunes this number in the middle of the test of conditional writes.
 const PROBE_NUMBER: u64 = NUMBER_MAX;
-/// An object counts as damaged after so many refusals, between which the store has responded to another read.
-const REFUSALS_MAX: usize = 4;
+/// A call that is refused or misses what should be there is repeated after each of these times.
+pub(crate) const REPEAT_PAUSES_MS: [i64; 3] = [5, 30, 200];
 
 #[derive(Clone)]
 pub struct Store {
     pub(crate) bucket: Rc<dyn Bucket>,
     pub(crate) host: Rc<dyn Host>,
+    /// The name that was last read with success.
+    last_read: Rc<RefCell<String>>,
 }
 
 /// The source's metadata in a point.
@@ -54,7 +58,7 @@ pub(crate) struct Entry {
 
 impl Store {
     pub fn new(bucket: Rc<dyn Bucket>, host: Rc<dyn Host>) -> Self {
-        Self { bucket, host }
+        Self { bucket, host, last_read: Rc::default() }
     }
 
     /// The numbers of the entries that exist above `number`, in order.
@@ -148,21 +152,34 @@ impl Store {
         self.read_named(&object.name(), Some(range)).await
     }
 
-    /// A refusal is damage if it concerns only this name, as when that is archived or lies on a bad sector. A store that refuses
-    /// the credentials also refuses to say that there is no entry 0.
+    /// A refusal is damage if it concerns only this name, as when that is archived or lies on a bad sector.
     async fn read_named(&self, name: &str, range: Option<Range<u64>>) -> Result<Bytes> {
-        let mut refusals = 0;
+        let mut pauses_ms = REPEAT_PAUSES_MS.into_iter();
         loop {
-            let why = match self.bucket.read(name, range.clone()).await {
-                Err(Error::Store(why)) => why,
-                read => return read?.ok_or_else(|| Error::missing(name)),
+            let fault = match self.bucket.read(name, range.clone()).await {
+                Ok(Some(content)) => {
+                    name.clone_into(&mut self.last_read.borrow_mut());
+                    return Ok(content);
+                }
+                Ok(None) => Error::missing(name),
+                Err(Error::Store(why)) if self.serves_other_reads().await? => Error::Damage(why),
+                Err(error) => return Err(error),
             };
-            self.bucket.read(&name_in(POINTS, 0), None).await?;
-            refusals += 1;
-            if refusals == REFUSALS_MAX {
-                return Err(Error::Damage(why));
+            self.host.sleep(pauses_ms.next().ok_or(fault)?).await;
+        }
+    }
+
+    /// A store that refuses the credentials also refuses to say that there is no entry 0. One that hides which names exist refuses
+    /// that too, but still gives what it gave before.
+    async fn serves_other_reads(&self) -> Result<bool> {
+        let last_read = self.last_read.borrow().clone();
+        for name in [name_in(POINTS, 0), last_read].into_iter().filter(|name| !name.is_empty()) {
+            match self.bucket.read(&name, Some(0..1)).await {
+                Err(Error::Store(_)) => {}
+                read => return read.map(|_| true),
             }
         }
+        Ok(false)
     }
 
     /// Either object is enough for the image.
@@ -208,22 +225,26 @@ impl Store {
     }
 
     /// The refusal to create an entry twice is the only lock between writers, and some servers accept the condition and ignore it.
-    /// This also proves that new objects can be read.
-    pub(crate) async fn check_conditional_writes(&self) -> Result<()> {
+    /// This also proves that new objects can be read. Returns why they cannot be deleted, if so.
+    pub(crate) async fn probe(&self) -> Result<Option<Error>> {
         let name = Object::of(PROBE_NUMBER, self.host.random(), &[]).name();
         self.bucket.create(&name, Bytes::from_static(b"first")).await?;
         let overwrites = self.bucket.create(&name, Bytes::from_static(b"second")).await;
-        let read = self.bucket.read(&name, None).await;
-        // Without --keep, the credentials need not allow this.
-        let _ = self.bucket.delete(&name).await;
+        let last_read = self.last_read.borrow().clone();
+        let read = self.read_named(&name, None).await;
+        self.last_read.replace(last_read);
+        let deleted = self.bucket.delete(&name).await;
         if overwrites? {
             return Err(Error::Unusable(
                 "the store ignores conditional writes (If-None-Match), so two backups could overwrite each other's points".into(),
             ));
         }
-        match read? {
-            Some(content) if content == "first" => Ok(()),
-            Some(_) | None => Err(Error::Store("the store does not give back what was written to it".into())),
+        let unreadable = "the store does not give back what was written to it";
+        match read {
+            Ok(content) if content == "first" => Ok(deleted.err()),
+            Ok(_) => Err(Error::Store(unreadable.into())),
+            Err(Error::Damage(why)) => Err(Error::Store(format!("{unreadable}: {why}"))),
+            Err(error) => Err(error),
         }
     }
 }

@@ -76,7 +76,8 @@ pub async fn verify(store: &Store) -> Result<Verified> {
         damage.push(fault.explain(store, at < EXPLAINED_MAX).await);
     }
     let metadata = needs.snapshots.keys().flat_map(|(snapshot, copy)| [*snapshot].into_iter().chain(*copy));
-    let objects = BTreeSet::from_iter(metadata.chain(needs.packs.into_keys()));
+    let packs = needs.packs.values().filter(|(pack, _)| !pack.is_lost()).map(|(pack, _)| pack.object);
+    let objects = BTreeSet::from_iter(metadata.chain(packs));
     let bytes = objects.iter().fold(0, |sum, object| object.bytes.saturating_add(sum));
     Ok(Verified { points, objects: objects.len() as u64, bytes, damage, newest_whole })
 }
@@ -194,7 +195,7 @@ impl Fault {
             let lack = |piece: &Piece| {
                 let (log, hole) =
                     (coverage.needs(piece.chain, piece.end_offset)?, piece.from_offset..piece.end_offset);
-                Some(Lack { chain: piece.chain, log, holes: vec![hole] })
+                Some(Lack { log, holes: vec![hole] })
             };
             records = format!(" in {}", point.describe(&Vec::from_iter(self.pieces.iter().filter_map(lack))));
         }

@@ -40,6 +40,7 @@ class Response(NamedTuple):
 
 class Break(enum.Enum):
     STALL = 'falls silent in the middle of the content'
+    CUT = 'closes the connection there'
 
 
 def error(status: int, code: str) -> Response:
@@ -124,13 +125,15 @@ class Bucket:
         if request.kind == 'PUT' and status == 200:
             self.on_upload(request.key, body)
         head = [f'HTTP/1.1 {status} Mock', f'Content-Length: {len(content)}', 'ETag: "1"', 'Last-Modified: Thu, 01 Jan 2026 00:00:00 GMT', header]
-        content = b'' if request.kind == 'HEAD' else content[:len(content) // 2] if trouble is Break.STALL else content
+        content = b'' if request.kind == 'HEAD' else content[:len(content) // 2] if isinstance(trouble, Break) else content
         if request.kind == 'GET':
             self.downloaded_bytes += len(content)
         writer.write('\r\n'.join(filter(None, head)).encode() + b'\r\n\r\n' + content)
         await writer.drain()
         if trouble is Break.STALL:
             await reader.read()
+        elif trouble is Break.CUT:
+            writer.close()
 
     def _respond(self, request: Request, query: Mapping[str, str], headers: Mapping[str, str], body: bytes) -> Response:
         match request.kind:

@@ -11,7 +11,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import Future, wait
 
 import confluent_kafka
-from fencepost_harness.client import EARLIEST, GROUP, TIMEOUT_MS, Client, check
+from fencepost_harness.client import EARLIEST, TIMEOUT_MS, check
 from fencepost_harness.lab import Lab
 from fencepost_harness.process import Node
 from fencepost_harness.session import Producer, Session
@@ -107,16 +107,6 @@ class Applications:
             process = self._processes.pop()
             process.kill()
             process.wait()
-
-    def evict_members(self, bootstrap: str) -> None:
-        """Saves the 45 s for which the groups of `programs` would wait for their dead members. The group `plain` does wait."""
-        def evict(client: Client) -> None:
-            [described] = client.call('DescribeGroups', 5, groups=[group]).groups
-            check(described.error_code)
-            client.call('LeaveGroup', 4, group_id=group, members=[{'member_id': one.member_id} for one in described.members])
-        with Session(bootstrap) as session:
-            for group in self.programs:
-                session.at_coordinator(group, GROUP, evict)
 
     def _stop_writing(self) -> None:
         self._stopping.set()

@@ -88,6 +88,8 @@ class Drill:
             self.check_point(point)
         self.store.restore(self.restored.data)
         self.restored.start()
+        groups = until('the groups', lambda: fencepost(self.lab, self.restored.bootstrap, 'group list'))['groups']
+        assert all(group['state'] == 'Empty' for group in groups), f'a group waits for its old members: {groups}'
         self.resume(self.restored.bootstrap)
         assert 'txn.hanging_' not in self.restored.output()
         self.lab.note(f'{len(chosen) + 1} of {len(points)} points restored and judged')
@@ -101,7 +103,6 @@ class Drill:
     def resume(self, bootstrap: str) -> None:
         """Checks brokers that have the newest point, runs the applications on them, and checks again."""
         assert not (found := self.faults(bootstrap)), f'after the restore: {found}'
-        self.applications.evict_members(bootstrap)
         self.applications.start(bootstrap)
         self.applications.drain()
         self.applications.kill()

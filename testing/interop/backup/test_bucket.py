@@ -120,6 +120,23 @@ def test_a_download_that_stalls_is_repeated(bucket, store, shop):
     shop.check_restored()
 
 
+def test_a_listing_that_breaks_off_is_repeated(bucket, store, shop):
+    shop.write()
+    store.take(shop.bootstrap)
+    cuts = [Break.CUT]
+    bucket.trouble = lambda request: cuts.pop() if cuts and request.kind == 'LIST' else None
+    store.restore(shop.restored.data)
+    assert not cuts
+    shop.check_restored()
+
+
+@pytest.mark.parametrize(('kind', 'right', 'status'), [('LIST', 's3:ListBucket', 1), ('PUT', 's3:PutObject', 1), ('GET', 's3:GetObject', 1), ('POST', 's3:DeleteObject', 0)])
+def test_the_first_command_names_a_missing_right(bucket, store, shop, kind, right, status):
+    shop.write()
+    bucket.trouble = lambda request: error(403, 'AccessDenied') if request.kind == kind else None
+    assert right in store.call('take', '-b', shop.bootstrap, '--keep', '7d', status=status).stderr
+
+
 @pytest.mark.parametrize('end', ['refused', 'killed'])
 def test_an_interrupted_restore_downloads_only_the_rest(lab, bucket, store, shop, end):
     """The records fill six packs or more, and the first attempt does not get the last."""

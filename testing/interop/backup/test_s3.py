@@ -8,6 +8,7 @@ from fencepost_harness.metrics import metric
 from fencepost_harness.process import Node, new_port
 from fencepost_harness.programs import conda
 from fencepost_harness.waiting import WAIT_S, until
+from pipelines import java_program
 
 from .drill import Drill
 from .store import Store
@@ -70,6 +71,29 @@ def test_run_outlives_an_outage_of_s3(lab, server, store):
     drill.advance()
     until('the age to fall', lambda: metric(metrics, AGE) < OUTAGE_S)
     until('pruning', lambda: first not in store.points())
+    drill.destroy()
+    drill.recover()
+
+
+def test_a_pipeline_is_restored_after_kills_of_the_store_and_of_both_writers(lab, server, store):
+    start_seaweedfs(server)
+    drill = Drill(lab, store, programs={'java': java_program(lab, 'CopyingLoop')})
+    first = drill.take()
+    options = (drill.bootstrap, '--keep', '5s')
+    for _ in range(2):
+        store.run(*options)
+    for victims in ([0], [server], [0, server], [0, 0]):
+        drill.advance()
+        for victim in victims:
+            (server if victim is server else store.writers.pop(victim)).kill()
+        drill.applications.flow()
+        while len(store.writers) < 2:
+            store.run(*options)
+        if server in victims:
+            server.spawn()
+            server.wait_for_port()
+    drill.advance()
+    assert first not in store.points(), 'nothing was pruned'
     drill.destroy()
     drill.recover()
 

@@ -6,8 +6,10 @@
 //!  actors ──► history: the transactions ──────────┴────────────► judge ◄──────────────────┘
 //! ```
 
+mod ailments;
 mod audit;
 mod bucket;
+mod budget;
 #[cfg(test)]
 mod cases;
 mod damage;
@@ -27,8 +29,10 @@ use fencepost_kit::Rng;
 use fencepost_types::Millis;
 
 use crate::actors::Handle;
+pub(crate) use ailments::Ailment;
 pub(crate) use bucket::StoreFaults;
-use bucket::{Access, Server};
+use bucket::{Access, Frozen, Server};
+use budget::Budget;
 use link::{Gate, Links};
 use witness::Witness;
 
@@ -40,6 +44,9 @@ pub(crate) struct Site {
     pub(crate) handle: Handle,
     server: Rc<Server>,
     witness: RefCell<Witness>,
+    budget: Cell<Option<Budget>>,
+    /// If it is set, the audit demands all points that this time covers.
+    pub(crate) keep_ms: Cell<Option<i64>>,
 }
 
 /// A process that writes points. Dropping it, or a call of it, is a kill.
@@ -52,6 +59,8 @@ pub(crate) struct Process {
 struct SimHost {
     handle: Handle,
     rng: RefCell<Rng>,
+    /// False for the reader of a frozen store, for which no time passes.
+    sleeps: bool,
 }
 
 impl Site {
@@ -60,6 +69,8 @@ impl Site {
             handle: handle.clone(),
             server: Server::new(handle, faults),
             witness: RefCell::default(),
+            budget: Cell::new(None),
+            keep_ms: Cell::new(None),
         })
     }
 
@@ -69,6 +80,7 @@ impl Site {
         poll_fn(|context| {
             self.witness.borrow_mut().look(&self.handle);
             self.server.serve();
+            self.check_budget();
             work.as_mut().poll(context)
         })
         .await
@@ -93,12 +105,25 @@ impl Site {
         Store::new(self.access(), self.host())
     }
 
+    /// These replace the ailments that the store had.
+    pub(crate) fn ail(&self, ailments: &[Ailment]) {
+        self.server.ail(ailments);
+    }
+
+    fn frozen(&self, frozen: Rc<Frozen>) -> Store {
+        Store::new(frozen, Rc::new(SimHost { sleeps: false, ..self.sim_host() }))
+    }
+
     fn access(&self) -> Rc<Access> {
         Rc::new(Access { server: Rc::clone(&self.server), asked_us: Cell::new(0) })
     }
 
     fn host(&self) -> Rc<dyn Host> {
-        Rc::new(SimHost { handle: self.handle.clone(), rng: self.handle.fork_rng().into() })
+        Rc::new(self.sim_host())
+    }
+
+    fn sim_host(&self) -> SimHost {
+        SimHost { handle: self.handle.clone(), rng: self.handle.fork_rng().into(), sleeps: true }
     }
 }
 
@@ -108,7 +133,9 @@ impl Process {
         self.access.asked_us.set(self.handle.elapsed_us());
         let taken = self.writer.take(patience_ms, idle_ms).await.map(|(head, _)| head.number);
         self.handle.note(&format!("backup: {taken:?}"));
-        if let Err(error) = &taken {
+        if let Err(error) = &taken
+            && !self.access.server.has_ailed_since(self.access.asked_us.get())
+        {
             assert!(error.may_pass() || matches!(error, Error::Store(_)), "the backup gives up: {error}");
         }
         taken.map(drop)
@@ -135,7 +162,9 @@ impl Host for SimHost {
     }
 
     async fn sleep(&self, ms: i64) {
-        restless(self.handle.sleep(ms as u64)).await;
+        if self.sleeps {
+            restless(self.handle.sleep(ms.max(0) as u64)).await;
+        }
     }
 
     fn random(&self) -> u128 {
@@ -147,6 +176,8 @@ impl Host for SimHost {
         self.handle.note(&format!("backup: {text}"));
         if let Some((_, why)) = text.split_once("is copied anew: ") {
             self.handle.mark("backup", why);
+        } else if let Some(at) = text.find("stands by") {
+            self.handle.mark("backup", &text[at..]);
         }
     }
 
@@ -167,4 +198,10 @@ async fn restless<T>(future: impl Future<Output = T>) -> T {
 
 fn poll_once<T>(future: impl Future<Output = T>) -> Poll<T> {
     pin!(future).poll(&mut Context::from_waker(Waker::noop()))
+}
+
+/// For a call to a frozen store.
+fn now<T>(reading: impl Future<Output = T>) -> T {
+    let Poll::Ready(result) = poll_once(reading) else { unreachable!("a frozen store responds at once") };
+    result
 }

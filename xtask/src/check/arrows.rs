@@ -87,6 +87,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "records",
             "coordinator",
             "transaction",
+            "group",
             "metadata",
             "storage",
             "broker",

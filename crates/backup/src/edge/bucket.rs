@@ -31,11 +31,18 @@ use crate::world::{Bucket, Pending};
 const WRITER_RETRIES: Duration = Duration::from_secs(10);
 const READER_RETRIES: Duration = Duration::from_secs(60);
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
-/// `object_store` repeats no call to a directory, and no download that breaks late. These get so many attempts here.
+/// `object_store` repeats no call to a directory, and no download or listing that breaks late. These get so many attempts here.
 const ATTEMPTS_MAX: usize = 3;
 const ATTEMPT_PAUSE: Duration = Duration::from_millis(100);
 /// How many names S3 gives in one response.
 const PAGE_NAMES: usize = 1_000;
+
+/// Each kind of call, and the rights that it needs in S3.
+const LIST: (&str, &str) = ("list", "the right s3:ListBucket");
+const WRITE: (&str, &str) =
+    ("write", "the right s3:PutObject, and kms:GenerateDataKey if it is encrypted with KMS");
+const READ: (&str, &str) = ("read", "the right s3:GetObject, and kms:Decrypt if it is encrypted with KMS");
+const DELETE: (&str, &str) = ("delete", "the right s3:DeleteObject");
 
 type Names = Vec<(String, u64)>;
 
@@ -139,7 +146,7 @@ impl Objects {
     /// Runs the call as a task of its own, so that it goes on while the caller fetches.
     fn spawn<T, F>(
         &self,
-        verb: &str,
+        (verb, rights): (&str, &'static str),
         name: &str,
         call: impl FnOnce(Arc<dyn ObjectStore>, Path) -> F,
     ) -> Pending<T>
@@ -159,6 +166,9 @@ impl Objects {
         Box::pin(async move {
             match task.await.map_err(Failure::from).flatten() {
                 Ok(result) => Ok(result),
+                Err(error) if is_remote && is_denial(&error) => {
+                    Err(Error::Store(format!("{what}: {error}; check that the bucket gives {rights}")))
+                }
                 Err(error @ Failure::Generic { .. }) if is_remote => {
                     Err(Error::Outage(format!("{what}: {error}")))
                 }
@@ -172,6 +182,13 @@ impl Objects {
             }
         })
     }
+}
+
+/// `object_store` has a variant for that only with some kinds of call.
+fn is_denial(error: &Failure) -> bool {
+    let text = error.to_string();
+    let is_denied = text.contains("AccessDenied") || text.contains("403 Forbidden");
+    (is_denied || matches!(error, Failure::PermissionDenied { .. })) && !text.contains("InvalidObjectState")
 }
 
 async fn create(store: &dyn ObjectStore, path: &Path, content: Bytes) -> object_store::Result<bool> {
@@ -232,15 +249,22 @@ async fn list_bucket(
     after: &Path,
     count: usize,
 ) -> object_store::Result<Names> {
-    let found = store.list_with_offset(Some(folder), after).take(count);
-    found.map_ok(|object| (object.location.into(), object.size)).try_collect().await
+    let list = || async {
+        let found = store.list_with_offset(Some(folder), after).take(count);
+        match found.map_ok(|object| (object.location.into(), object.size)).try_collect().await {
+            // `object_store` has repeated the request, unless only the body of its response was at fault.
+            Err(error) if error.to_string().contains("list response") => Err(error),
+            listed => Ok(listed),
+        }
+    };
+    repeat(list).await.flatten()
 }
 
 impl Objects {
     /// At least the first `count` names, and whether more may follow.
     fn list_first(&self, folder: &str, after: &str, count: usize) -> Pending<(Names, bool)> {
         let (directory, after) = (self.directory.clone(), after.to_owned());
-        self.spawn("list", folder, move |store, folder| async move {
+        self.spawn(LIST, folder, move |store, folder| async move {
             let Some(directory) = directory else {
                 let (after, store) = (after.into(), &*store);
                 let page = list_bucket(store, &folder, &after, count).await?;
@@ -269,7 +293,7 @@ impl Objects {
 impl Bucket for Objects {
     fn create(&self, name: &str, content: Bytes) -> Pending<bool> {
         let with_checksums = self.with_checksums.clone();
-        self.spawn("write", name, |store, path| async move {
+        self.spawn(WRITE, name, |store, path| async move {
             let Some((other, is_demanded)) = with_checksums else {
                 return create(&*store, &path, content).await;
             };
@@ -285,7 +309,7 @@ impl Bucket for Objects {
 
     fn read(&self, name: &str, range: Option<Range<u64>>) -> Pending<Option<Bytes>> {
         let is_remote = self.directory.is_none();
-        self.spawn("read", name, |store, path| async move {
+        self.spawn(READ, name, |store, path| async move {
             let read = || async {
                 match read_once(&*store, &path, range.clone()).await {
                     Err(last) if is_remote => Ok(Err(last)),
@@ -306,7 +330,7 @@ impl Bucket for Objects {
     }
 
     fn delete(&self, name: &str) -> Pending<()> {
-        self.spawn("delete", name, |store, path| async move {
+        self.spawn(DELETE, name, |store, path| async move {
             match store.delete(&path).await {
                 Err(Failure::NotFound { .. }) => Ok(()),
                 deleted => deleted,

@@ -6,6 +6,7 @@ use fencepost_types::Uuid;
 use serde::{Deserialize, Serialize};
 
 use super::Object;
+use super::damage::Damage;
 use super::pack::Pack;
 
 /// A partition. A topic that is created again has another id, and so other chains.
@@ -96,6 +97,8 @@ pub(crate) struct Contents<C = Chain, P = Pack> {
     pub(crate) packs: BTreeMap<u64, P>,
     #[serde(default)]
     pub(crate) passes: Passes,
+    #[serde(default, skip_serializing_if = "Damage::is_none")]
+    pub(crate) damage: Damage,
 }
 
 pub(crate) type Changes = Contents<Option<Chain>, Option<Pack>>;
@@ -112,9 +115,14 @@ impl Contents {
         self.next_id - 1
     }
 
+    /// Those that a restore reads.
     pub(crate) fn objects(&self) -> impl Iterator<Item = Object> {
         let metadata = self.metadata.iter().flat_map(StoredMetadata::objects);
-        metadata.chain(self.packs.values().map(|pack| pack.object))
+        metadata.chain(self.packs.values().filter(|pack| !pack.is_lost()).map(|pack| pack.object))
+    }
+
+    pub(crate) fn lost_packs(&self) -> impl Iterator<Item = Object> {
+        self.packs.values().filter(|pack| pack.is_lost()).map(|pack| pack.object)
     }
 
     pub(crate) fn changes_since(&self, base: &Self) -> Changes {
@@ -126,6 +134,7 @@ impl Contents {
             renewals: changes(&base.renewals, &self.renewals),
             packs: changes(&base.packs, &self.packs),
             passes: self.passes,
+            damage: self.damage.clone(),
         }
     }
 
@@ -138,6 +147,7 @@ impl Contents {
             renewals: changed(self.renewals, changes.renewals),
             packs: changed(self.packs, changes.packs),
             passes: changes.passes,
+            damage: changes.damage,
         }
     }
 }

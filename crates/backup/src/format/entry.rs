@@ -1,4 +1,4 @@
-//! `points/N`: a point, or the progress of a long copy.
+//! `points/N`: a point, the progress of a long copy, or a note from one writer to another.
 //!
 //! ```text
 //! CHECKSUM_OF_THE_REST_OF_THE_LINE FORMAT HEAD_AS_JSON \n
@@ -39,6 +39,12 @@ pub struct Head {
     /// For how long the store keeps its points; `None` if no writer was ever told.
     #[serde(default)]
     pub(crate) keep_ms: Option<i64>,
+    /// Whether its own writer was told that time; `None` if the writer is of an earlier release.
+    #[serde(default)]
+    pub(crate) was_told_keep: Option<bool>,
+    /// `None` if the store has had no running backup, or if the writer is of an earlier release.
+    #[serde(default)]
+    pub(crate) owner: Option<Owner>,
     /// False for saved progress, which cannot be restored.
     pub(crate) is_point: bool,
     /// The number and checksum of the full entry whose changes it lists; `None` if it is a full one itself.
@@ -47,6 +53,18 @@ pub struct Head {
     pub(crate) oldest: u64,
     /// That of the compressed changes.
     pub(crate) checksum: u128,
+}
+
+/// The running backup that writes the points. The entries of other processes pass it on.
+#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, Serialize)]
+pub(crate) struct Owner {
+    pub(crate) id: u64,
+    /// When it began the round of its last own entry.
+    pub(crate) time_ms: i64,
+    /// Whether it writes a point in every round, also while nothing changes.
+    pub(crate) never_idles: bool,
+    /// Whether it is to wait for the point of a `take`.
+    pub(crate) is_lent: bool,
 }
 
 impl Head {

@@ -17,7 +17,7 @@ use fencepost_storage::FetchedBatches;
 use fencepost_types::LeaderEpoch;
 use serde::{Deserialize, Serialize};
 
-use super::{Object, checksum, short_checksum};
+use super::{Object, checksum, short_checksum, tail};
 use crate::error::{Error, Result};
 
 const ROW_BYTES: usize = 28;
@@ -134,6 +134,16 @@ impl OpenPack {
 }
 
 impl Pack {
+    /// What an entry has in place of this pack, from its loss until no chain lacks records for that. No object fits it, so an
+    /// earlier release takes it for a damaged pack.
+    pub(crate) fn lost(&self) -> Self {
+        Self { object: Object { checksum: 0, ..self.object }, pieces: 0, samples: self.samples }
+    }
+
+    pub(crate) fn is_lost(&self) -> bool {
+        self.pieces == 0
+    }
+
     /// Where the object has its index.
     pub(crate) fn index_range(&self) -> Range<u64> {
         let index_bytes = u64::from(self.pieces) * ROW_BYTES as u64 + CHECKSUM_BYTES as u64;
@@ -196,10 +206,10 @@ impl Pack {
             // A run of wrong bytes can end in the base offset that begins the next piece.
             let begins_right = || at == 0 || are_valid[at - 1] || begins_at(&batches, row.piece.from_offset);
             let is_intact = are_valid[at] && (row.checksum.is_some() || (is_located && begins_right()));
-            (row.piece, is_intact.then_some(batches))
+            (row.piece, is_intact, batches)
         });
         let is_proven = has_all && own.len() == content.len();
-        Unpacked { pieces: pieces.collect(), fault: (!is_proven).then(|| self.wrong_checksum()), is_proven }
+        Unpacked::of(pieces.collect(), (!is_proven).then(|| self.wrong_checksum()), is_proven)
     }
 
     /// Whether a piece has its checksum. If it has none, whether its batches have theirs, are in order, and reach its end.
@@ -242,6 +252,19 @@ fn proven_rows(index: &[u8]) -> Option<Vec<u8>> {
 }
 
 impl Unpacked {
+    /// Each piece comes with whether it is intact. One that is not may end with batches that are.
+    pub(crate) fn of(read: Vec<(Piece, bool, Bytes)>, fault: Option<String>, is_proven: bool) -> Self {
+        let mut pieces = Vec::with_capacity(read.len());
+        for (piece, is_intact, batches) in read {
+            if is_intact {
+                pieces.push((piece, Some(batches)))
+            } else {
+                pieces.extend(tail::split(piece, &batches))
+            }
+        }
+        Self { pieces, fault, is_proven }
+    }
+
     pub(crate) fn lost(why: &Error) -> Self {
         Self { fault: Some(why.to_string()), ..Self::default() }
     }

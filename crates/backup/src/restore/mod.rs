@@ -2,6 +2,7 @@
 
 mod connectors;
 mod filling;
+mod groups;
 mod logs;
 mod metadata_log;
 mod resumption;
@@ -153,7 +154,8 @@ impl Restore {
         let image = fold(records.clone())?;
         let view = ConfigView { statics: &settings.statics, configs: image.configs(), node_id };
         let mut logs = Logs::open((&log_dir, Arc::clone(&disk)), entry, &image, view, now)?;
-        let Filled { transactions, connectors, faults } = self.fill(&mut logs, &*disk, &chains).await?;
+        let Filled { transactions, groups, connectors, faults } =
+            self.fill(&mut logs, &*disk, &chains).await?;
 
         let mut restored = Restored { cluster_id, topics: image.topics().len(), ..Restored::default() };
         let known =
@@ -165,6 +167,7 @@ impl Restore {
             transactions.end(&mut logs, &exempt, image.transaction_version(), &mut next_producer_id)?;
         (restored.finished, restored.aborted, restored.exempt) =
             (ended.finished, ended.aborted, ended.exempt);
+        groups.empty(&mut logs)?;
         let ignored = ignored_settings(image.configs(), image.configs().iter().map(|(resource, _)| resource));
         let replication = settings::replication(&image, described);
         restored.warnings =

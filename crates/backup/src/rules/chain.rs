@@ -156,7 +156,8 @@ fn is_thinned(batch: &BatchHeader) -> bool {
     batch.record_count <= batch.last_offset_delta
 }
 
-fn original_crc(batch: &BatchHeader) -> Option<u32> {
+/// `None` if a cleaner has rewritten the batch.
+pub(super) fn original_crc(batch: &BatchHeader) -> Option<u32> {
     (!is_thinned(batch) && batch.delete_horizon().is_none()).then_some(batch.crc)
 }
 

@@ -25,7 +25,6 @@ struct Progress {
 /// The offsets that a chain lacks.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Lack {
-    pub(crate) chain: u64,
     pub(crate) log: LogId,
     pub(crate) holes: Vec<Range<i64>>,
 }
@@ -66,11 +65,11 @@ impl Coverage {
 
     /// In the order of the chains' ids.
     pub(crate) fn finish(self) -> Vec<Lack> {
-        let lack = |(chain, mut progress): (u64, Progress)| {
+        let lack = |mut progress: Progress| {
             progress.expect(progress.needed.end);
-            (!progress.holes.is_empty()).then_some(Lack { chain, log: progress.log, holes: progress.holes })
+            (!progress.holes.is_empty()).then_some(Lack { log: progress.log, holes: progress.holes })
         };
-        self.0.into_iter().filter_map(lack).collect()
+        self.0.into_values().filter_map(lack).collect()
     }
 }
 

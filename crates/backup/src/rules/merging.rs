@@ -59,9 +59,12 @@ impl Starts {
 pub(crate) fn plan(packs: &BTreeMap<u64, Pack>, starts: &Starts, policy: Policy) -> Vec<Vec<u64>> {
     let is_mostly_dead = |pack: &Pack| {
         let needed = pack.samples.iter().filter(|(chain, end)| starts.needs(*chain, *end)).count();
-        needed <= if policy.frees_space { pack.samples.len() / 2 } else { 0 }
+        !pack.is_lost() && needed <= if policy.frees_space { pack.samples.len() / 2 } else { 0 }
     };
-    let is_small = |pack: &Pack| pack.object.bytes < policy.pack_bytes_max / 8 && !is_mostly_dead(pack);
+    // No merge reaches across a lost pack, whose records will be put in its place.
+    let is_small = |pack: &Pack| {
+        pack.object.bytes < policy.pack_bytes_max / 8 && !is_mostly_dead(pack) && !pack.is_lost()
+    };
     let all = Vec::from_iter(packs);
     let dead = all.iter().filter(|(_, pack)| is_mostly_dead(pack));
     let mut merges = Vec::from_iter(dead.map(|(place, _)| vec![**place]));

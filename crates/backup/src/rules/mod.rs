@@ -3,9 +3,13 @@
 pub(crate) mod chain;
 pub(crate) mod coverage;
 pub(crate) mod distance;
+pub(crate) mod holes;
 pub(crate) mod image;
 pub(crate) mod keeping;
 pub(crate) mod layout;
 pub(crate) mod merging;
+pub(crate) mod pace;
+pub(crate) mod pruning;
+pub(crate) mod roles;
 pub(crate) mod selection;
 pub(crate) mod settings;

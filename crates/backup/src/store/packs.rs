@@ -59,6 +59,12 @@ impl Store {
     }
 
     async fn begin(&self, pack: &Pack, wanted: Wanted<'_>) -> Result<Begun> {
+        if pack.is_lost() {
+            let name = pack.object.name();
+            return Err(Error::Damage(format!(
+                "{name} was missing or damaged, and its records were not yet copied again"
+            )));
+        }
         let is_listed_only = match wanted {
             Wanted::All | Wanted::Pieces(_) => false,
             Wanted::AllBut(intact) => intact.contains(&pack.object),
@@ -98,14 +104,14 @@ impl Store {
             let piece_of = |row: &Row| {
                 let within = |position: u64| content.len().min((position - start) as usize);
                 let batches = content.slice(within(row.range.start)..within(row.range.end));
-                (row.piece, pack.is_valid(row, &batches).then_some(batches))
+                (row.piece, pack.is_valid(row, &batches), batches)
             };
             Ok::<_, Error>(Vec::from_iter(run.iter().map(piece_of)))
         };
         let runs = rows.chunk_by(|row, next| next.range.start - row.range.end <= WASTED_BYTES_MAX);
         let reads = stream::iter(runs).map(read_run);
         let pieces: Vec<_> = reads.buffered(SMALL_CALLS_MAX / LARGE_CALLS_MAX).try_concat().await?;
-        let fault = pieces.iter().any(|(_, batches)| batches.is_none()).then(|| pack.wrong_checksum());
-        Ok(Unpacked { pieces, fault, is_proven: false })
+        let fault = pieces.iter().any(|(_, is_intact, _)| !is_intact).then(|| pack.wrong_checksum());
+        Ok(Unpacked::of(pieces, fault, false))
     }
 }

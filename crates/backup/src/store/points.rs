@@ -6,11 +6,9 @@ use futures_util::StreamExt;
 use super::{SKIPPED_MAX, Store};
 use crate::error::{Error, Result};
 use crate::format::entry::Head;
-use crate::format::{POINTS, name_in, number_of};
+use crate::format::{POINTS, name_in};
 use crate::rules::selection::Topics;
 
-/// Entries are numbered without gaps. Beyond this many, a stray name has probably made one, so they are listed.
-const UNLISTED_MAX: u64 = 8 << 20;
 /// A search by time reads this many heads in each step, until it has no more than the second number left.
 const PROBES: usize = 16;
 const SCANNED_MAX: usize = 64;
@@ -215,65 +213,6 @@ impl Store {
             numbers.truncate(numbers.partition_point(|listed| *listed < first));
         }
         Ok((0, None))
-    }
-
-    /// The first number that is not pruned.
-    pub(crate) async fn oldest(&self) -> Result<u64> {
-        Ok(self.listed().await?.first().copied().unwrap_or(0))
-    }
-
-    /// The numbers that the newest readable entry has on the list. Some of their entries may be missing.
-    pub(crate) async fn listed(&self) -> Result<Vec<u64>> {
-        let Some(newest) = self.newest_after(0).await? else { return Ok(Vec::new()) };
-        match self.head(newest).await {
-            Ok(head) if newest - head.oldest < UNLISTED_MAX => Ok((head.oldest.max(1)..=newest).collect()),
-            Ok(_) | Err(Error::Damage(_)) => self.existing().await,
-            Err(error) => Err(error),
-        }
-    }
-
-    /// Those of [`Self::listed`] whose entries exist, and the first in any case. It lists them all.
-    async fn existing(&self) -> Result<Vec<u64>> {
-        let (mut numbers, mut unread) = (Vec::new(), Vec::new());
-        for _ in 0..SKIPPED_MAX {
-            // All that the last listing has shown may have been pruned since.
-            let newer = self.numbers_after(numbers.last().copied().unwrap_or(0)).await?;
-            numbers.extend(&newer);
-            unread.extend(newer);
-            let Some(number) = unread.pop() else { return Ok(numbers) };
-            match self.head(number).await {
-                Ok(Head { oldest, .. }) => {
-                    numbers.retain(|number| *number > oldest);
-                    return Ok([vec![oldest], numbers].concat());
-                }
-                Err(Error::Damage(_)) => {}
-                Err(error) => return Err(error),
-            }
-        }
-        Ok(numbers)
-    }
-
-    /// The highest entry above `number`. It skips ahead in growing steps, and in shrinking ones once it has passed the end.
-    pub(crate) async fn newest_after(&self, number: u64) -> Result<Option<u64>> {
-        let (mut newest, mut after) = (None, name_in(POINTS, number));
-        let (mut step, mut page_names, mut has_passed) = (0, 0, false);
-        loop {
-            let skipped = newest.filter(|_| step > 0).map(|newest| name_in(POINTS, newest + step));
-            let (page, has_more) = self.bucket.list_page(POINTS, skipped.as_ref().unwrap_or(&after)).await?;
-            let highest = page.iter().filter_map(|(name, _)| number_of(name)).max();
-            if skipped.is_some() && highest.is_none() {
-                has_passed = true;
-            } else {
-                newest = newest.max(highest);
-                page_names = page.len() as u64;
-                after = page.into_iter().map(|(name, _)| name).fold(after, Ord::max);
-                if !has_more {
-                    return Ok(newest);
-                }
-            }
-            step = if has_passed { step / 2 } else { page_names.max(2 * step) };
-            step = if step < page_names { 0 } else { step };
-        }
     }
 }
 

@@ -1,5 +1,6 @@
 //! The next entry, and the objects on their way to the store. After an error of the store it must be abandoned.
 
+mod mending;
 mod rewriting;
 
 use std::collections::{BTreeSet, VecDeque};
@@ -11,15 +12,18 @@ use futures_util::future::{OptionFuture, join4};
 use super::options::Options;
 use crate::error::{Error, Result};
 use crate::format::contents::{Contents, StoredMetadata};
-use crate::format::entry::Head;
+use crate::format::entry::{Head, Owner};
 use crate::format::pack::{OpenPack, Piece};
 use crate::format::{NUMBER_MAX, Object, POINTS, checksum, name_in, number_of};
 use crate::source::metadata::Metadata;
-use crate::store::{Entry, LARGE_CALLS_MAX, SKIPPED_MAX, Store};
+use crate::store::{Entry, LARGE_CALLS_MAX, REPEAT_PAUSES_MS, Store};
 use crate::world::Pending;
+use mending::last_readable;
 
 /// At least every so many entries, one is full.
-const FULL_EVERY: u64 = 64;
+pub(super) const FULL_EVERY: u64 = 64;
+/// Room for the packs of a repair, between two that were neighbours.
+const PLACES_GAP: u64 = 1 << 20;
 /// However short `--keep` is, erased records are looked for no more often.
 const ERASURE_EVERY_MS_MIN: i64 = 1_000;
 
@@ -33,14 +37,20 @@ pub(super) struct Draft {
     pub(super) contents: Contents,
     /// What the next entry says of the store and of its cut.
     pub(super) keep_ms: Option<i64>,
+    pub(super) was_told_keep: Option<bool>,
+    pub(super) owner: Option<Owner>,
     pub(super) is_doubtful: bool,
     excluded_topics: u64,
-    /// The objects that were found damaged since its last point.
-    pub(super) damaged: BTreeSet<Object>,
+    /// Whether its last entry is this process's own.
+    pub(super) has_published: bool,
+    /// The objects that a read has found missing or damaged.
+    pub(super) suspects: BTreeSet<Object>,
     open: OpenPack,
+    /// The lost pack before which the open one belongs. Without one, it follows all others.
+    open_before: Option<Object>,
     uploads: VecDeque<Pending<Bytes>>,
     /// The objects that no entry can name yet.
-    unpublished: Vec<String>,
+    unpublished: Vec<Object>,
     /// When the first of them was written.
     unsaved_since_ms: Option<i64>,
     /// The objects that it has written since its last point, and that only saved progress names.
@@ -49,7 +59,7 @@ pub(super) struct Draft {
 
 impl Draft {
     /// Continues after entry `newest`, which is 0 in an empty store.
-    pub(super) async fn load(store: &Store, newest: u64) -> Result<Self> {
+    pub(super) async fn load(store: &Store, newest: u64, options: &Options) -> Result<Self> {
         let mut base = Entry::default();
         let last = match newest {
             0 => Entry::default(),
@@ -57,24 +67,27 @@ impl Draft {
                 return Err(Error::Unusable(format!("no number follows {}", name_in(POINTS, newest))));
             }
             _ => match store.entry(newest, &mut base).await {
-                Err(Error::Damage(text)) => {
-                    base = Entry::default();
-                    readable_before(store, newest, &text).await?
-                }
+                Err(Error::Damage(_)) => last_readable(store, newest, &mut base, options).await?,
                 entry => entry?,
             },
         };
+        let mut contents = last.contents.clone();
+        contents.damage.skipped.extend(Some(last.head.number + 1..newest + 1).filter(|it| !it.is_empty()));
         Ok(Self {
             store: store.clone(),
             newest,
-            contents: last.contents.clone(),
+            contents,
             keep_ms: last.head.keep_ms,
+            was_told_keep: last.head.was_told_keep,
+            owner: last.head.owner,
             is_doubtful: false,
             excluded_topics: 0,
-            damaged: BTreeSet::new(),
+            has_published: false,
+            suspects: last.contents.damage.suspects.clone(),
             last,
             base,
             open: OpenPack::default(),
+            open_before: None,
             uploads: VecDeque::new(),
             unpublished: Vec::new(),
             unsaved_since_ms: None,
@@ -92,11 +105,11 @@ impl Draft {
             number => Err(Error::damage(&name_in(POINTS, number), "it has been replaced")),
         };
         let oldest = self.last.contents.objects().min();
-        let next = store.bucket.read(&name_in(POINTS, self.number()), Some(0..1));
+        let next = store.has_entry(self.number());
         let touch = OptionFuture::from(oldest.map(|object| store.touch(object)));
         let (next, last, full, touched) =
             join4(next, confirm(&self.last.head), confirm(&self.base.head), touch).await;
-        if next?.is_some() {
+        if next? {
             return Err(Error::Overtaken);
         }
         last?;
@@ -105,7 +118,7 @@ impl Draft {
             full => full?,
         }
         match touched.transpose() {
-            Err(Error::Damage(_)) => self.damaged.extend(oldest),
+            Err(Error::Damage(_)) => self.suspects.extend(oldest),
             touched => _ = touched?,
         }
         Ok(())
@@ -117,11 +130,20 @@ impl Draft {
         self.base = Entry::default();
     }
 
-    /// Whether its last entry is a point, and nothing is known against it.
+    /// Whether nothing is known against its last entry.
     pub(super) fn is_whole(&self) -> bool {
-        let is_hit =
-            !self.damaged.is_empty() && self.last.contents.objects().any(|it| self.damaged.contains(&it));
-        self.last.head.is_point && self.base.head.number > 0 && !is_hit
+        let contents = &self.last.contents;
+        contents.damage.suspects.is_empty()
+            && contents.lost_packs().next().is_none()
+            && !self.has_new_suspicion()
+    }
+
+    /// Whether something is known against its last entry that the entry does not say.
+    pub(super) fn has_new_suspicion(&self) -> bool {
+        let contents = &self.last.contents;
+        let is_new =
+            |object: Object| self.suspects.contains(&object) && !contents.damage.suspects.contains(&object);
+        self.base.head.number == 0 || (!self.suspects.is_empty() && contents.objects().any(is_new))
     }
 
     /// How often compacted logs are renewed, and all packs are searched for erased records; `None` if nothing is deleted.
@@ -131,7 +153,7 @@ impl Draft {
 
     /// The numbers on the list of points. They go beyond the last entry if later ones cannot be read.
     pub(super) fn listed(&self) -> RangeInclusive<u64> {
-        self.last.head.oldest..=self.newest
+        self.last.head.oldest.max(1)..=self.newest
     }
 
     pub(super) fn number(&self) -> u64 {
@@ -141,8 +163,9 @@ impl Draft {
     /// Whether a point would differ from the last entry in more than its time.
     pub(super) fn has_news(&self) -> bool {
         let (head, old, new) = (&self.last.head, &self.last.contents, &self.contents);
-        !self.is_whole()
+        !(head.is_point && self.is_whole() && old.damage == new.damage)
             || (head.keep_ms, head.is_doubtful) != (self.keep_ms, self.is_doubtful)
+            || head.owner.map(|owner| owner.id) != self.owner.map(|owner| owner.id)
             || (&old.chains, &old.renewals, &old.packs, &old.metadata)
                 != (&new.chains, &new.renewals, &new.packs, &new.metadata)
     }
@@ -152,10 +175,23 @@ impl Draft {
         self.unsaved_since_ms.map(|since_ms| self.store.host.elapsed_ms() - since_ms)
     }
 
-    pub(super) async fn add(&mut self, piece: Piece, batches: &[u8], options: &Options) -> Result<()> {
-        if self.open.bytes_with(batches.len()) > options.pack_bytes_max {
+    /// The size of the objects that are lost if the draft is abandoned.
+    pub(super) fn unsaved_bytes(&self) -> u64 {
+        self.unpublished.iter().map(|object| object.bytes).sum()
+    }
+
+    /// A piece that fills a hole belongs `before` a lost pack.
+    pub(super) async fn add(
+        &mut self,
+        piece: Piece,
+        batches: &[u8],
+        before: Option<Object>,
+        options: &Options,
+    ) -> Result<()> {
+        if self.open_before != before || self.open.bytes_with(batches.len()) > options.pack_bytes_max {
             self.close_pack(None).await?;
         }
+        self.open_before = before;
         self.open.add(piece, batches);
         Ok(())
     }
@@ -175,13 +211,18 @@ impl Draft {
 
     async fn keep_or_upload(&mut self, stored: Option<Object>, content: Bytes) -> Result<Object> {
         if let Some(stored) = stored.filter(|stored| stored.checksum == checksum(&content)) {
-            if !self.damaged.contains(&stored) {
+            if !self.suspects.contains(&stored) {
                 return Ok(stored);
             }
             self.store.host.warn(&format!("{} is missing or damaged, and is written anew", stored.name()));
         }
         let object = Object::of(self.number(), self.store.host.random(), &content);
         self.upload(object, content).await.map(|_| object)
+    }
+
+    /// Publishes an entry that is no point, in a store that has one.
+    pub(super) async fn publish_note(&mut self, oldest: Option<u64>) -> Result<()> {
+        self.publish(&self.last.head.cluster_id.clone(), None, oldest).await
     }
 
     /// Publishes a point that was cut at `time_ms`, or else only the progress. The entries below `oldest` leave the list.
@@ -192,6 +233,10 @@ impl Draft {
         oldest: Option<u64>,
     ) -> Result<()> {
         self.flush().await?;
+        self.owner.iter_mut().for_each(|owner| owner.is_lent &= time_ms.is_none());
+        let suspects = self.contents.objects().filter(|object| self.suspects.contains(object));
+        self.contents.damage.suspects = suspects.collect();
+        self.contents.damage.skipped.retain(|skipped| Some(skipped.end) > oldest);
         let (number, full) = (self.number(), &self.base.head);
         let is_full =
             full.number == 0 || number.saturating_sub(full.number) >= FULL_EVERY || oldest == Some(number);
@@ -204,6 +249,8 @@ impl Draft {
             excluded_topics: self.excluded_topics,
             is_doubtful: self.is_doubtful,
             keep_ms: self.keep_ms,
+            was_told_keep: self.was_told_keep,
+            owner: self.owner,
             is_point: time_ms.is_some(),
             base: (!is_full).then_some((full.number, full.checksum)),
             oldest: oldest.unwrap_or(self.last.head.oldest).max(1),
@@ -215,40 +262,58 @@ impl Draft {
         // A put that fails may still take effect, so only a lost race shows that the objects are of no use.
         let named = std::mem::take(&mut self.unpublished);
         match self.store.create(name_in(POINTS, number), entry).await {
-            Err(Error::Overtaken) if self.store.oldest().await? <= number => {
+            Err(Error::Overtaken)
+                if self.store.head(number).await? != head && self.store.oldest().await? <= number =>
+            {
                 self.unpublished = named;
                 return Err(Error::Overtaken);
             }
             created => drop(created?),
         }
         self.confirm_published().await?;
-        self.newest = number;
-        self.damaged.retain(|_| time_ms.is_none());
+        (self.newest, self.has_published) = (number, true);
+        self.suspects.clone_from(&self.contents.damage.suspects);
         (self.last, self.unsaved_since_ms) = (Entry { head, contents: self.contents.clone() }, None);
         if is_full {
             self.base = self.last.clone();
         }
-        self.saved.extend(named);
+        self.saved.extend(named.iter().map(Object::name));
         self.delete_superseded().await;
         Ok(())
     }
 
     /// The new entry's number may have been free only because it was pruned, or because the store was lost during the round.
     async fn confirm_published(&self) -> Result<()> {
-        let number = self.number();
-        let mut found = self.store.numbers_after(self.newest.saturating_sub(1)).await?;
-        if found == [number] && self.newest > 0 {
-            found = self.store.numbers_after(0).await?;
-            if found == [number] {
-                self.store.delete(vec![name_in(POINTS, number)]).await?;
-                return Err(Error::lost());
+        let (store, number) = (&self.store, self.number());
+        let mut pauses_ms = REPEAT_PAUSES_MS.into_iter();
+        let found = loop {
+            let found = store.numbers_after(self.newest.saturating_sub(1)).await?;
+            match found.last() {
+                Some(last) if *last > number => return Err(Error::Overtaken),
+                Some(last) if *last == number => break found,
+                Some(_) | None => {}
             }
+            let unlisted = || {
+                Error::Store(format!(
+                    "the store does not list {}, which it has just taken",
+                    name_in(POINTS, number)
+                ))
+            };
+            store.host.sleep(pauses_ms.next().ok_or_else(unlisted)?).await;
+        };
+        if self.newest == 0 || found.len() > 1 || store.has_entry(self.newest).await? {
+            return Ok(());
         }
-        match found.last() {
-            Some(last) if *last == number => Ok(()),
-            Some(last) if *last > number => Err(Error::Overtaken),
-            Some(_) | None => Err(Error::missing(&name_in(POINTS, number))),
+        if store.newest_after(number).await?.is_some() {
+            return Err(Error::Overtaken);
         }
+        if store.numbers_after(0).await? == [number]
+            && matches!(store.head(self.newest).await, Err(Error::Damage(_)))
+        {
+            store.delete(vec![name_in(POINTS, number)]).await?;
+            return Err(Error::lost());
+        }
+        Ok(())
     }
 
     /// Deletes what has died before any point needed it. Rounds that keep failing would otherwise fill the store.
@@ -270,7 +335,7 @@ impl Draft {
         for upload in self.uploads {
             let _ = upload.await;
         }
-        let _ = self.store.delete(self.unpublished).await;
+        let _ = self.store.delete(self.unpublished.iter().map(Object::name).collect()).await;
     }
 
     async fn flush(&mut self) -> Result<()> {
@@ -281,19 +346,34 @@ impl Draft {
         Ok(())
     }
 
-    /// Without a `place`, the pack follows all others.
+    /// With a `place`, the pack replaces the one that was there.
     async fn close_pack(&mut self, place: Option<u64>) -> Result<()> {
         let closed = std::mem::take(&mut self.open).close(self.number(), self.store.host.random());
-        let Some((pack, content)) = closed else { return Ok(()) };
+        let (before, Some((pack, content))) = (self.open_before.take(), closed) else { return Ok(()) };
         self.open = OpenPack::reusing(self.upload(pack.object, content).await?);
-        let place = place.unwrap_or_else(|| self.contents.take_id());
+        let place = place.or_else(|| self.place_before(before?)).unwrap_or_else(|| self.contents.take_id());
         self.contents.packs.insert(place, pack);
         Ok(())
     }
 
+    /// A free place between the `lost` pack and the one before it.
+    fn place_before(&mut self, lost: Object) -> Option<u64> {
+        let Contents { packs, next_id, .. } = &mut self.contents;
+        let (&taken, _) = packs.iter().find(|(_, pack)| pack.object == lost)?;
+        let place = packs.range(..taken).next_back().map_or(0, |(place, _)| place + 1);
+        if place == taken {
+            let later = packs.split_off(&taken);
+            packs.extend(later.into_iter().map(|(place, pack)| (place + PLACES_GAP, pack)));
+            *next_id += PLACES_GAP;
+            // Each further entry would list all those packs as changes.
+            self.base.head.number = 0;
+        }
+        Some(place)
+    }
+
     /// Begins an upload. If too many are under way, it waits for the oldest, and returns its memory.
     async fn upload(&mut self, object: Object, content: Bytes) -> Result<Bytes> {
-        self.unpublished.push(object.name());
+        self.unpublished.push(object);
         self.unsaved_since_ms.get_or_insert(self.store.host.elapsed_ms());
         self.uploads.push_back(self.store.create(object.name(), content));
         let is_crowded = self.uploads.len() >= LARGE_CALLS_MAX;
@@ -302,20 +382,4 @@ impl Draft {
             None => Ok(Bytes::new()),
         }
     }
-}
-
-/// The newest entry before the `damaged` one that can be read. Its objects may have been pruned, so they need a check.
-async fn readable_before(store: &Store, damaged: u64, fault: &str) -> Result<Entry> {
-    let (mut numbers, mut base) = (store.numbers_after(0).await?, Entry::default());
-    if numbers.pop() != Some(damaged) {
-        return Err(Error::Overtaken);
-    }
-    store.host.warn(&format!("{fault}; the backup continues from an earlier entry"));
-    for number in numbers.into_iter().rev().take(SKIPPED_MAX) {
-        match store.entry(number, &mut base).await {
-            Err(Error::Damage(_)) => {}
-            entry => return entry,
-        }
-    }
-    Ok(Entry::default())
 }

@@ -1,10 +1,12 @@
 //! Writes points. It keeps nothing that it could not read from the store again, except that the store has had points.
 
 mod draft;
+mod keeping;
 mod options;
 mod pruning;
 mod round;
 mod scrubbing;
+mod standby;
 mod upkeep;
 
 use std::collections::BTreeSet;
@@ -15,20 +17,25 @@ use fencepost_config::is_internal;
 use crate::error::{Error, Result};
 use crate::format::Object;
 use crate::format::entry::Head;
-use crate::rules::keeping::much_longer;
+use crate::rules::roles::Role;
 use crate::source::brokers::{Brokers, Source};
 use crate::store::{Entry, Store};
 use crate::world::Network;
 use draft::Draft;
 pub use options::Options;
-use pruning::Expiry;
-use round::{Backlog, Round};
+use round::{Backlog, Repair, Round};
+use standby::Standby;
 use upkeep::Upkeep;
 
 /// The pause after a failed attempt doubles from the first of these to the second.
 const PAUSE_MS: (i64, i64) = (20, 1_000);
 /// How often one call for a point reads the store anew after it has met a damaged entry.
 const RELOADS_MAX: usize = 2;
+/// Uploads that a full store has made useless are repeated at no more than this rate, after a pause of at most that time.
+const WASTED_BYTES_PER_MS: u64 = 256;
+const WASTE_PAUSE_MS_MAX: i64 = 300_000;
+/// While a `take` has borrowed the store, the running backup writes no point. So it leaves the chores to that one.
+const BORROWED_CHORES_MS: i64 = 500;
 
 pub struct Writer {
     store: Store,
@@ -39,8 +46,10 @@ pub struct Writer {
     recognized: BTreeSet<u64>,
     backlog: Backlog,
     upkeep: Upkeep,
-    /// The damage that an abandoned draft has found.
-    damaged: BTreeSet<Object>,
+    repair: Repair,
+    standby: Standby,
+    /// Those of an abandoned draft.
+    suspects: BTreeSet<Object>,
     /// The number of the newest entry that it has seen; `None` until the store has passed its test.
     newest: Option<u64>,
     /// The time of the last entry that it could read then.
@@ -49,13 +58,21 @@ pub struct Writer {
     cluster_id: Option<String>,
     /// For how long the store has kept its points, while that holds pruning up.
     unconfirmed_ms: Option<i64>,
+    /// Whether the draft has this writer's `--keep`, and no longer that of the entry which it continues.
+    has_applied_keep: bool,
     was_empty: bool,
     may_be_full: bool,
+    /// How long the next call for a point waits, and the most that this may be after a further refusal.
+    waste_pause_ms: (i64, i64),
+    /// The patterns of excluded topics that stand for none, of which it has warned.
+    unmatched: BTreeSet<String>,
 }
 
 impl Writer {
     pub fn new(store: Store, network: Rc<dyn Network>, options: Options) -> Self {
         Self {
+            repair: Repair::new(options.repair_bytes_per_second),
+            standby: Standby::new(store.host.random() as u64, options.standby_ms),
             store,
             source: Source::new(network, options.excluded.clone()),
             options,
@@ -64,13 +81,16 @@ impl Writer {
             recognized: BTreeSet::new(),
             backlog: Backlog::default(),
             upkeep: Upkeep::default(),
-            damaged: BTreeSet::new(),
+            suspects: BTreeSet::new(),
             newest: None,
             newest_ms: i64::MAX,
             cluster_id: None,
             unconfirmed_ms: None,
+            has_applied_keep: false,
             was_empty: false,
             may_be_full: false,
+            waste_pause_ms: (0, PAUSE_MS.1),
+            unmatched: BTreeSet::new(),
         }
     }
 
@@ -78,11 +98,21 @@ impl Writer {
     /// that is younger than `idle_ms` stands for the new one. Returns the point, and the time of the cut.
     pub async fn take(&mut self, patience_ms: i64, idle_ms: i64) -> Result<(Head, i64)> {
         let host = Rc::clone(&self.store.host);
+        if self.waste_pause_ms.0 > 0 {
+            host.sleep(std::mem::take(&mut self.waste_pause_ms.0)).await;
+        }
+        (self.repair.deadline_ms, self.repair.is_stuck, self.standby.has_borrowed) = (None, false, false);
         let (began_ms, mut pause_ms) = (host.elapsed_ms(), PAUSE_MS.0);
         let (mut may_make_room, mut reloads) = (self.options.keep_ms.is_some(), 0..RELOADS_MAX);
+        // A long round may use up the patience before it learns of another writer.
+        let mut may_follow = true;
         loop {
             let error = match Box::pin(self.attempt(idle_ms)).await {
-                Ok(point) => return Ok(point),
+                Ok(Some(point)) => return Ok(point),
+                Ok(None) => {
+                    host.sleep(PAUSE_MS.1.min(self.options.standby_ms / 8 + 1)).await;
+                    continue;
+                }
                 Err(error) => self.recover(error).await,
             };
             if self.may_be_full && std::mem::take(&mut may_make_room) {
@@ -90,6 +120,9 @@ impl Writer {
             }
             if matches!(error, Error::Damage(_)) && reloads.next().is_some() {
                 host.warn(&error.to_string());
+                continue;
+            }
+            if matches!(error, Error::Overtaken) && std::mem::take(&mut may_follow) {
                 continue;
             }
             let waited_ms = host.elapsed_ms() - began_ms.max(self.backlog.shrank_ms);
@@ -109,9 +142,10 @@ impl Writer {
 
     /// Removes the objects that no entry names.
     pub async fn close(&mut self) {
-        if let Some(mut draft) = self.draft.take() {
+        if let Some(draft) = self.draft.take() {
             (self.newest, self.newest_ms) = (Some(draft.newest), draft.last.head.time_ms);
-            self.damaged.append(&mut draft.damaged);
+            // Those that an entry names are for its successor to judge.
+            self.suspects.extend(draft.suspects.difference(&draft.last.contents.damage.suspects));
             draft.abandon().await;
         }
     }
@@ -127,6 +161,17 @@ impl Writer {
         self.draft.as_ref().is_some_and(Draft::is_whole) && !self.upkeep.has_failed
     }
 
+    /// Whether that point lacks records which the next ones will copy, and nothing has held that up.
+    pub fn is_repairing(&self) -> bool {
+        let holes = self.draft.as_ref().and_then(|draft| draft.contents.damage.holes.as_ref());
+        holes.is_some() && !self.repair.is_stuck
+    }
+
+    /// For how long repairs have held points up so far.
+    pub fn repaired_ms(&self) -> i64 {
+        self.repair.spent_ms
+    }
+
     /// Whether the store had no entry when this writer began.
     pub fn has_found_empty_store(&self) -> bool {
         self.was_empty
@@ -137,14 +182,90 @@ impl Writer {
         self.unconfirmed_ms
     }
 
-    async fn attempt(&mut self, idle_ms: i64) -> Result<(Head, i64)> {
-        let seen = self.newest;
-        if self.follow_store().await?
-            && let Some(head) = self.other_writers_point(seen)
-        {
-            return Ok((head.clone(), head.time_ms));
+    /// `None` while it waits to see whether another writer runs.
+    async fn attempt(&mut self, idle_ms: i64) -> Result<Option<(Head, i64)>> {
+        self.follow_store().await?;
+        let role = self.role(idle_ms);
+        if matches!(role, Role::StandBy | Role::Watch) {
+            if self.cluster_id.clone().as_ref() != Some(&self.draft().last.head.cluster_id) {
+                self.brokers = Some(self.connect().await?);
+            }
+            self.unconfirmed_ms = None;
+            return Ok(self.stand_by(role).await?.map(|head| (head.clone(), head.time_ms)));
         }
-        // They come back only if no call has failed.
+        let brokers = self.connect().await?;
+        self.own(idle_ms);
+        self.apply_keep().await?;
+        if role == Role::Borrow
+            && let Err(error) = self.borrow().await
+        {
+            // The next try must be quick, to come between two of the owner's points.
+            self.brokers = Some(brokers);
+            return Err(error);
+        }
+        let chores_ms = self.chores_ms();
+        if self.begin_scrub() {
+            self.tend(chores_ms).await;
+        }
+        if std::mem::take(&mut self.may_be_full) {
+            self.make_room().await?;
+        }
+        let Self { store, options, draft: Some(draft), recognized, backlog, repair, unmatched, .. } = self
+        else {
+            unreachable!("the store was followed")
+        };
+        let (host, mending_ms) = (&*store.host, store.host.elapsed_ms());
+        draft.mend(options).await?;
+        let (cluster_id, began_ms) = (brokers.layout.cluster_id.clone(), host.elapsed_ms());
+        repair.spent_ms += began_ms - mending_ms;
+        let (mut metadata, repaired_ms) = (brokers.metadata().await?, repair.spent_ms);
+        for name in options.excluded.unmatched(metadata.supplement.excluded.iter().map(String::as_str)) {
+            if !name.ends_with('*') {
+                host.warn(&format!("the excluded topic {name} does not exist"));
+            } else if unmatched.insert(name.to_owned()) {
+                host.warn(&format!("--exclude {name} stands for no topic at present"));
+            }
+        }
+        let round = Round {
+            host,
+            options,
+            brokers: &brokers,
+            metadata: &mut metadata,
+            draft,
+            recognized,
+            backlog,
+            repair,
+        };
+        let cut = round.run(chores_ms).await?;
+        let took_ms = host.elapsed_ms() - began_ms - (repair.spent_ms - repaired_ms);
+        self.brokers = Some(brokers);
+        let time_ms = cut.map_err(Error::Unsettled)?;
+        // A merge can fail the round, and no saved progress may name metadata that no point has had.
+        draft.merge(options, host.elapsed_ms() + chores_ms.max(took_ms)).await?;
+        draft.set_metadata(&metadata).await?;
+        draft.forget_mended();
+        let is_watched = options.standby_ms > 0 && draft.owner.is_some_and(|owner| owner.never_idles);
+        if is_watched
+            || draft.has_news()
+            || !(0..idle_ms).contains(&time_ms.saturating_sub(draft.last.head.time_ms))
+        {
+            self.publish(&cluster_id, time_ms).await?;
+        }
+        self.waste_pause_ms = (0, PAUSE_MS.1);
+        self.tend(chores_ms).await;
+        Ok(Some((self.draft().last.head.clone(), time_ms)))
+    }
+
+    fn chores_ms(&self) -> i64 {
+        if self.standby.has_borrowed {
+            self.options.chores_ms.min(BORROWED_CHORES_MS)
+        } else {
+            self.options.chores_ms
+        }
+    }
+
+    /// The brokers come back only if no call has failed.
+    async fn connect(&mut self) -> Result<Brokers> {
         let brokers = match self.brokers.take() {
             Some(brokers) if brokers.confirm().await.is_ok() => brokers,
             Some(_) | None => {
@@ -152,47 +273,22 @@ impl Writer {
                 self.source.connect().await?
             }
         };
-        let cluster_id = brokers.layout.cluster_id.clone();
-        self.check_source(&brokers).await?;
-        if self.begin_scrub() {
-            self.tend(self.options.chores_ms).await;
-        }
-        if std::mem::take(&mut self.may_be_full) {
-            self.make_room().await?;
-        }
-        self.draft().mend().await?;
-        let Self { store, options, draft: Some(draft), recognized, backlog, .. } = self else {
-            unreachable!("the store was followed")
-        };
-        let (host, began_ms) = (&*store.host, store.host.elapsed_ms());
-        let mut metadata = brokers.metadata().await?;
-        let names = metadata.supplement.excluded.iter().map(String::as_str);
-        for name in options.excluded.unmatched(names).into_iter().filter(|name| !name.ends_with('*')) {
-            host.warn(&format!("the excluded topic {name} does not exist"));
-        }
-        let round =
-            Round { host, options, brokers: &brokers, metadata: &mut metadata, draft, recognized, backlog };
-        let cut = round.run(options.chores_ms).await?;
-        let took_ms = host.elapsed_ms() - began_ms;
-        self.brokers = Some(brokers);
-        let time_ms = cut.map_err(Error::Unsettled)?;
-        // A merge can fail the round, and no saved progress may name metadata that no point has had.
-        draft.merge(options, host.elapsed_ms() + options.chores_ms.max(took_ms)).await?;
-        draft.set_metadata(&metadata).await?;
-        if draft.has_news() || !(0..idle_ms).contains(&time_ms.saturating_sub(draft.last.head.time_ms)) {
-            self.publish(&cluster_id, time_ms).await?;
-        }
-        self.tend(self.options.chores_ms).await;
-        Ok((self.draft().last.head.clone(), time_ms))
+        self.check_source(&brokers).await.map(|()| brokers)
     }
 
-    /// Makes sure that the draft continues the store's newest entry. Returns whether it has read that entry anew.
-    async fn follow_store(&mut self) -> Result<bool> {
-        if self.newest.is_none() {
-            self.store.check_conditional_writes().await?;
+    /// Makes sure that the draft continues the store's newest entry.
+    async fn follow_store(&mut self) -> Result<()> {
+        if self.newest.is_none()
+            && let Some(refusal @ Error::Store(_)) = self.store.probe().await?
+            && self.options.keep_ms.is_some()
+        {
+            self.store.host.warn(&format!("old points will not be deleted: {refusal}"));
         }
         if let Some(draft) = &mut self.draft {
-            return draft.check_entries().await.map(|()| false);
+            match draft.check_entries().await {
+                Err(Error::Overtaken) => self.close().await,
+                checked => return checked,
+            }
         }
         let seen = *self.newest.get_or_insert(0);
         let mut newest = self.store.newest_after(seen.saturating_sub(1)).await?;
@@ -200,7 +296,7 @@ impl Writer {
             newest = Some(self.store.newest_after(0).await?.ok_or_else(Error::lost)?);
         }
         self.was_empty |= newest.is_none();
-        let mut draft = Draft::load(&self.store, newest.unwrap_or(0)).await?;
+        let mut draft = Draft::load(&self.store, newest.unwrap_or(0), &self.options).await?;
         if draft.newest < seen {
             // An older state of the same store has no later point.
             if draft.last.head.time_ms > self.newest_ms {
@@ -211,35 +307,12 @@ impl Writer {
         if draft.last.head.number < draft.newest.max(seen) {
             self.upkeep.suspect();
         }
-        self.unconfirmed_ms = self.unconfirmed(&draft).await?;
-        draft.keep_ms = self.unconfirmed_ms.or(self.options.keep_ms).or(draft.keep_ms);
-        draft.damaged = std::mem::take(&mut self.damaged);
+        draft.suspects.append(&mut self.suspects);
         self.recognized.clear();
         self.newest = Some(draft.newest);
         self.draft = Some(draft);
-        Ok(true)
-    }
-
-    /// A fresh point that has come since this writer has `seen` the store.
-    fn other_writers_point(&self, seen: Option<u64>) -> Option<&Head> {
-        let head = &self.draft.as_ref()?.last.head;
-        let age_ms = self.store.host.wall().0.saturating_sub(head.time_ms);
-        let is_ours = self.cluster_id.as_ref() == Some(&head.cluster_id);
-        let is_fresh = head.number > seen? && (0..self.options.standby_ms).contains(&age_ms);
-        (is_ours && is_fresh && self.is_whole()).then_some(head)
-    }
-
-    async fn unconfirmed(&self, draft: &Draft) -> Result<Option<i64>> {
-        let Some(keep_ms) = self.options.keep_ms.filter(|_| !self.options.confirms_keep) else {
-            return Ok(None);
-        };
-        let mut history_ms = 0;
-        if draft.keep_ms.is_none() && draft.newest > 0 {
-            let all = Expiry::find(&self.store, draft.listed(), i64::MAX, i64::MAX).await?;
-            history_ms =
-                all.first_kept.map_or(0, |first| self.store.host.wall().0.saturating_sub(first.time_ms));
-        }
-        Ok(much_longer(keep_ms, draft.keep_ms, history_ms))
+        self.has_applied_keep = false;
+        Ok(())
     }
 
     async fn check_source(&mut self, Brokers { layout, .. }: &Brokers) -> Result<()> {
@@ -280,54 +353,15 @@ impl Writer {
         Ok(())
     }
 
-    /// The time for which points are kept, unless nothing may be deleted.
-    fn pruned_after_ms(&self) -> Option<i64> {
-        self.options.keep_ms.filter(|_| self.unconfirmed_ms.is_none())
-    }
-
-    async fn publish(&mut self, cluster_id: &str, time_ms: i64) -> Result<()> {
-        let store = self.store.clone();
-        let Some(keep_ms) = self.pruned_after_ms().filter(|_| self.upkeep.may_prune(store.host.elapsed_ms()))
-        else {
-            return self.draft().publish(cluster_id, Some(time_ms), None).await;
-        };
-        let deadline_ms = store.host.elapsed_ms() + self.options.chores_ms;
-        let every_ms = self.options.pruning_every_ms();
-        let draft = self.draft();
-        let mut expiry = Expiry::default();
-        // Otherwise the new point is the last that has expired.
-        if store.host.wall().0.saturating_sub(time_ms) <= keep_ms {
-            expiry = Expiry::find(&store, draft.listed(), keep_ms, deadline_ms).await?;
-        }
-        if expiry.is_blocked() {
-            self.upkeep.pruning_ms = store.host.elapsed_ms() + every_ms;
-            return self.draft().publish(cluster_id, Some(time_ms), None).await;
-        }
-        let number = expiry.oldest().map_or(draft.number(), |head| head.number);
-        draft.publish(cluster_id, Some(time_ms), Some(number)).await?;
-        let oldest = expiry.oldest().unwrap_or(&draft.last.head).clone();
-        self.begin_pruning(oldest);
-        self.upkeep.pruning_ms = store.host.elapsed_ms() + if expiry.is_partial { 0 } else { every_ms };
-        Ok(())
-    }
-
-    /// Prunes without a new point, for which a full store would never have room. The newest point stays, however old it is.
-    async fn make_room(&mut self) -> Result<()> {
-        let (store, Some(keep_ms)) = (self.store.clone(), self.pruned_after_ms()) else { return Ok(()) };
-        let last = self.draft().last.head.clone();
-        let expiry = Expiry::find(&store, self.draft().listed(), keep_ms, i64::MAX).await?;
-        let Some(oldest) = expiry.oldest().filter(|_| last.number > 0) else { return Ok(()) };
-        // Otherwise a kill may have come between such an entry and its deletions.
-        if oldest.number > last.oldest {
-            self.draft().publish(&last.cluster_id, None, Some(oldest.number)).await?;
-        }
-        pruning::prune(&store, oldest).await.map(drop)
-    }
-
     /// After an error of the source, what was copied stays.
     async fn recover(&mut self, error: Error) -> Error {
         if matches!(error, Error::Source(_) | Error::Unsettled(_) | Error::Denied(_)) {
             return error;
+        }
+        if let (Error::Store(_), Some(draft)) = (&error, &self.draft) {
+            let (_, longest_ms) = self.waste_pause_ms;
+            let pause_ms = longest_ms.min((draft.unsaved_bytes() / WASTED_BYTES_PER_MS) as i64);
+            self.waste_pause_ms = (pause_ms, longest_ms.max(2 * pause_ms).min(WASTE_PAUSE_MS_MAX));
         }
         self.close().await;
         self.backlog.shrank_ms = self.backlog.saved_ms;

@@ -18,7 +18,12 @@ pub struct Options {
     pub excluded: Topics,
     /// How fast old objects are read to find damage. With 0, only their presence and sizes are checked.
     pub scrub_bytes_per_second: u64,
-    /// A point of another writer stands for its own while it is younger than this.
+    /// How fast what the store has lost is read from the source again, and for how long a point waits for that.
+    pub repair_bytes_per_second: u64,
+    pub repair_ms: i64,
+    /// An object counts as lost only if it still is after this time.
+    pub loss_pause_ms: i64,
+    /// A running writer stands by until another has been silent for this time. It is 0 for one that takes single points.
     pub standby_ms: i64,
     /// The cluster of which the store is known to have had points. An empty store then counts as lost.
     pub known_cluster_id: Option<String>,
@@ -44,6 +49,9 @@ impl Options {
             confirms_keep: false,
             excluded: Topics::default(),
             scrub_bytes_per_second: 256 << 10,
+            repair_bytes_per_second: 20 << 20,
+            repair_ms: 5_000,
+            loss_pause_ms: 2_000,
             standby_ms: 0,
             known_cluster_id: None,
             guarded: Vec::new(),

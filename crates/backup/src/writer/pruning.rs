@@ -1,115 +1,115 @@
-//! Deletes old points and what only they need. An entry takes them off the list first, so a kill can come at any step (BK5).
+//! Gathers the evidence for [the rule](crate::rules::pruning), and deletes. An entry takes the old points off the list first, so a
+//! kill can come at any step (BK5).
 
-use std::collections::BTreeSet;
-use std::ops::RangeInclusive;
+use futures_util::{StreamExt, TryStreamExt, stream};
 
-use futures_util::StreamExt;
-
+use super::draft::{Draft, FULL_EVERY};
 use crate::error::{Error, Result};
 use crate::format::entry::Head;
-use crate::format::{OBJECTS, POINTS, name_in, number_of};
-use crate::store::{Entry, Store};
+use crate::format::{OBJECTS, POINTS, name_in};
+use crate::rules::pruning::{Evidence, garbage};
+use crate::store::{Entry, SMALL_CALLS_MAX, Store};
 
 /// So many heads are read even after the deadline.
 const HEADS_MIN: usize = 128;
 
-/// Where the list of points would begin, among the entries that are on it.
+/// Where the list of points may begin.
 #[derive(Default)]
 pub(super) struct Expiry {
-    /// It stays, because it has the state at the beginning of `--keep`.
-    pub(super) last_expired: Option<Head>,
-    pub(super) first_kept: Option<Head>,
-    /// Whether an entry before `first_kept` cannot be read. It may be only archived, so it stays until a later one expires.
-    has_unread: bool,
+    /// The number of that point; `None` if the list stays as it is.
+    pub(super) oldest: Option<u64>,
+    /// Its entry, unless it is the one that is being published.
+    pub(super) kept: Option<Entry>,
     /// Whether later entries may have expired too.
     pub(super) is_partial: bool,
 }
 
 impl Expiry {
-    /// It stops at `deadline_ms` if it has found something to delete by then.
+    /// `new_ms` is the time of the point that the draft will publish, if any. It stops at `deadline_ms` if it has found something
+    /// to delete by then. The objects that it misses become suspects of the draft.
     pub(super) async fn find(
         store: &Store,
-        listed: RangeInclusive<u64>,
-        keep_ms: i64,
+        draft: &mut Draft,
+        (keep_ms, new_ms): (i64, Option<i64>),
         deadline_ms: i64,
     ) -> Result<Self> {
-        let (now_ms, mut expiry, mut count) = (store.host.wall().0, Self::default(), 0);
-        let mut after = name_in(POINTS, listed.start().saturating_sub(1));
-        loop {
-            let (page, has_more) = store.bucket.list_page(POINTS, &after).await?;
-            let mut numbers = Vec::from_iter(page.iter().filter_map(|(name, _)| number_of(name)));
-            numbers.retain(|number| listed.contains(number));
-            numbers.sort_unstable();
-            let mut heads = store.heads(numbers.into_iter());
-            while let Some(head) = heads.next().await {
-                count += 1;
-                match head {
-                    Ok(head) if head.is_point => {
-                        if expiry.take(head, now_ms, keep_ms) {
-                            return Ok(expiry);
-                        }
-                    }
-                    Ok(_) => {}
-                    Err(Error::Damage(text)) => {
-                        expiry.has_unread = true;
-                        store.host.warn(&text);
-                    }
-                    Err(error) => return Err(error),
-                }
-                let is_late = count >= HEADS_MIN && store.host.elapsed_ms() >= deadline_ms;
-                if is_late && expiry.oldest().is_some_and(|it| it.number > *listed.start()) {
-                    return Ok(Self { is_partial: true, ..expiry });
-                }
-            }
-            if !has_more {
-                return Ok(expiry);
-            }
-            after = page.into_iter().map(|(name, _)| name).fold(after, Ord::max);
+        let mut evidence = Evidence {
+            now_ms: store.host.wall().0,
+            keep_ms,
+            oldest: *draft.listed().start(),
+            heads: Vec::new(),
+            damaged_from: draft.damaged_from(),
+            skipped: draft.contents.damage.skipped.clone(),
+        };
+        let (mut heads, mut is_partial) = (store.readable_heads(draft.listed()), false);
+        while !is_partial && !evidence.heads.last().is_some_and(|head| evidence.ends_at(head)) {
+            let Some(more) = heads.next().await? else {
+                let new =
+                    |time_ms| Head { number: draft.number(), time_ms, is_point: true, ..Head::default() };
+                evidence.heads.extend(new_ms.map(new));
+                break;
+            };
+            evidence.heads.push(more);
+            is_partial = evidence.heads.len().is_multiple_of(HEADS_MIN)
+                && store.host.elapsed_ms() >= deadline_ms
+                && evidence.first_kept().is_some_and(|head| head.number > evidence.oldest);
         }
-    }
+        let Some(first) = evidence.first_kept() else { return Ok(Self::default()) };
 
-    /// Takes the next point. Returns whether no later one matters.
-    fn take(&mut self, head: Head, now_ms: i64, keep_ms: i64) -> bool {
-        let age_ms = now_ms.saturating_sub(head.time_ms);
-        if age_ms > keep_ms {
-            *self = Self { last_expired: Some(head), ..Self::default() };
-            return false;
+        // If one of these is gone, only the points that are about to leave may be whole.
+        let leaving = evidence.oldest + 1..=first.number;
+        let objects =
+            draft.contents.objects().filter(|it| leaving.contains(&it.number) && it.number <= draft.newest);
+        let touch = async |object| (object, store.touch(object).await);
+        let touched: Vec<_> = stream::iter(objects).map(touch).buffered(SMALL_CALLS_MAX).collect().await;
+        for (object, touched) in touched {
+            match touched {
+                Err(Error::Damage(_)) => _ = draft.suspects.insert(object),
+                touched => touched?,
+            }
         }
-        self.first_kept.get_or_insert(head);
-        // A point from a clock that was ahead must not keep all later ones for good.
-        age_ms >= 0
-    }
+        evidence.damaged_from = draft.damaged_from();
 
-    /// The first point that stays.
-    pub(super) fn oldest(&self) -> Option<&Head> {
-        self.last_expired.as_ref().or(self.first_kept.as_ref().filter(|_| !self.has_unread))
-    }
-
-    /// Whether the list must begin where it does.
-    pub(super) fn is_blocked(&self) -> bool {
-        self.has_unread && self.last_expired.is_none()
+        let Some(first) = evidence.first_kept() else { return Ok(Self::default()) };
+        if first.number == draft.number() {
+            return Ok(Self { oldest: Some(first.number), kept: None, is_partial });
+        }
+        match store.entry(first.number, &mut Entry::default()).await {
+            Ok(kept) if kept.head == *first => {
+                Ok(Self { oldest: Some(first.number), kept: Some(kept), is_partial })
+            }
+            Ok(_) => Err(Error::Overtaken),
+            Err(Error::Damage(text)) => {
+                store.host.warn(&format!("old points stay until a later one has expired: {text}"));
+                Ok(Self::default())
+            }
+            Err(error) => Err(error),
+        }
     }
 }
 
-/// `oldest` is the first point on a published list. Returns how many listings it has needed.
-pub(super) async fn prune(store: &Store, oldest: &Head) -> Result<usize> {
-    let mut base = Entry::default();
-    let kept = store.entry(oldest.number, &mut base).await?;
-    // Another writer may have pruned it, and a third that was far behind may have used its number again.
-    if kept.head != *oldest {
-        return Err(Error::Overtaken);
+/// `kept` is the first point on a published list. Returns how many listings it has needed.
+pub(super) async fn prune(store: &Store, Entry { head: kept, contents }: &Entry) -> Result<usize> {
+    // A writer that was far behind may have published in a pruned place. The newest entry then begins its list elsewhere.
+    let newest = store.head(store.newest_after(kept.number).await?.unwrap_or(kept.number)).await?;
+    if newest.oldest != kept.number {
+        return Ok(0);
     }
-    let (mut entries, _) = store.names_up_to(POINTS, oldest.number - 1).await?;
-    entries.retain(|name| number_of(name) != Some(base.head.number));
-    store.delete(entries).await?;
-
-    // No later entry needs an older object that this one does not (BK4).
-    let needed = BTreeSet::from_iter(kept.contents.objects().map(|object| object.name()));
-    let (mut objects, listings) = store.names_up_to(OBJECTS, oldest.number).await?;
-    objects.retain(|name| !needed.contains(name));
-    store.delete(objects).await?;
+    // If the listings hide those, a read finds one: such a writer has continued from the full entry of the true list's first point.
+    if newest.number - kept.number < FULL_EVERY {
+        let later = stream::iter(newest.number + 1..=kept.number + FULL_EVERY);
+        let found = later.map(|number| store.has_entry(number)).buffered(SMALL_CALLS_MAX);
+        let found: Vec<bool> = found.try_collect().await?;
+        if !found.is_sorted_by(|one, next| one >= next) {
+            return Ok(0);
+        }
+    }
+    let mut listings = 0;
     for folder in [POINTS, OBJECTS] {
-        store.bucket.sweep(folder, &name_in(folder, oldest.number + 1)).await?;
+        let found;
+        (found, listings) = store.names_up_to(folder, kept.number).await?;
+        store.delete(garbage(&newest, kept, contents, found)).await?;
+        store.bucket.sweep(folder, &name_in(folder, kept.number + 1)).await?;
     }
     Ok(listings)
 }

@@ -1,11 +1,13 @@
 //! One round: catch up, cut, copy the tail, confirm.
 
+mod repair;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::draft::Draft;
 use super::options::Options;
 use crate::error::{Error, Result};
-use crate::format::contents::{Chain, LogId};
+use crate::format::contents::{Chain, Contents, LogId};
 use crate::rules::chain::{Break, Fetched};
 use crate::rules::keeping::is_due;
 use crate::rules::layout::{Offsets, way_around};
@@ -15,6 +17,7 @@ use crate::source::fetch::{Position, Read, Reads};
 use crate::source::metadata::Metadata;
 use crate::source::offsets::Bound;
 use crate::world::Host;
+pub(super) use repair::Repair;
 
 /// A pass that takes no longer leaves little for the tail.
 const SHORT_PASS_MS: i64 = 250;
@@ -38,8 +41,20 @@ const THROTTLE_MS_MAX: i64 = 60_000;
 enum Phase {
     /// The new copies of compacted logs, until this time.
     Renewal(i64),
+    /// The new copies of logs that the store has lost records of, until this time and at a limited rate.
+    Repair(i64),
     CatchUp,
     Tail,
+}
+
+impl Phase {
+    /// `None` unless it copies renewals.
+    fn deadline_ms(self) -> Option<i64> {
+        match self {
+            Self::Renewal(deadline_ms) | Self::Repair(deadline_ms) => Some(deadline_ms),
+            Self::CatchUp | Self::Tail => None,
+        }
+    }
 }
 
 /// How far the backlog is that a writer has found at its start.
@@ -61,6 +76,7 @@ pub(super) struct Round<'a> {
     /// The ids of the chains whose last batches these brokers have shown.
     pub(super) recognized: &'a mut BTreeSet<u64>,
     pub(super) backlog: &'a mut Backlog,
+    pub(super) repair: &'a mut Repair,
 }
 
 impl Round<'_> {
@@ -76,6 +92,10 @@ impl Round<'_> {
         let began_ms = self.host.elapsed_ms();
         self.renew(began_ms + chores_ms).await?;
         self.catch_up().await?;
+        if !self.draft.holes().is_empty() {
+            self.repair().await?;
+            self.catch_up().await?;
+        }
         // After the cut, it could have the very mistake that a restore to this time is meant to undo.
         if self.host.elapsed_ms() - began_ms > METADATA_AGE_MS_MAX {
             *self.metadata = self.brokers.metadata().await?;
@@ -97,10 +117,9 @@ impl Round<'_> {
         }
     }
 
-    /// A renewal has gaps, so it must replace its chain before the cut (BK2).
     async fn renew(&mut self, deadline_ms: i64) -> Result<()> {
-        let every_ms = self.draft.erasure_every_ms(self.options);
-        let (contents, phase) = (&mut self.draft.contents, Phase::Renewal(deadline_ms));
+        let (every_ms, repaired) = (self.draft.erasure_every_ms(self.options), self.unfillable());
+        let contents = &mut self.draft.contents;
         let (mut logs, now_ms) = (Vec::new(), self.host.wall().0);
         for (log, chain) in &mut contents.chains {
             chain.was_compacted |= self.metadata.cleaning[&log.topic_id].is_compacted;
@@ -114,10 +133,18 @@ impl Round<'_> {
                 logs.push(*log);
             }
         }
-        let ends = self.survey(phase, &logs).await?;
+        logs.retain(|log| !repaired.contains(log));
+        self.copy_anew(Phase::Renewal(deadline_ms), &logs).await
+    }
+
+    /// A renewal has gaps, so it must replace its chain before the cut (BK2).
+    async fn copy_anew(&mut self, phase: Phase, logs: &[LogId]) -> Result<()> {
+        let ends = self.survey(phase, logs).await?;
         self.copy(phase, &ends).await?;
         let contents = &mut self.draft.contents;
-        contents.chains.extend(contents.renewals.extract_if(.., |log, chain| chain.end_offset >= ends[log]));
+        let has_caught_up =
+            |log: &LogId, chain: &mut Chain| ends.get(log).is_some_and(|end| chain.end_offset >= *end);
+        contents.chains.extend(contents.renewals.extract_if(.., has_caught_up));
         Ok(())
     }
 
@@ -226,8 +253,15 @@ impl Round<'_> {
             let total = *total.get_or_insert(left);
             self.host.progress("copying", total.saturating_sub(left), total);
 
+            if let Phase::Repair(deadline_ms) = phase
+                && !self.await_pace(deadline_ms).await
+            {
+                return Ok(broken);
+            }
             let asked_ms = self.host.wall().0;
-            let reads = self.fetch(&positions).await?;
+            let is_paced = matches!(phase, Phase::Repair(_));
+            let reads =
+                if is_paced { self.fetch_paced(&positions).await? } else { self.fetch(&positions).await? };
             let (answered_ms, cut_ms, mut has_advanced) =
                 (self.host.wall().0, self.draft.contents.cut_ms, false);
             for (log, read) in reads.logs {
@@ -243,14 +277,14 @@ impl Round<'_> {
                 }
                 self.end_chain(phase, log, why);
             }
-            if phase != Phase::Tail && self.draft.unsaved_ms() >= Some(self.options.save_every_ms) {
-                self.save_progress().await?;
+            if phase != Phase::Tail {
+                self.save_progress_if_due().await?;
             }
             if !has_advanced {
                 self.host.sleep(reads.throttle_ms.clamp(STALL_PAUSE_MS, THROTTLE_MS_MAX)).await;
             }
             let now_ms = self.host.elapsed_ms();
-            if matches!(phase, Phase::Renewal(deadline_ms) if now_ms >= deadline_ms) {
+            if phase.deadline_ms().is_some_and(|deadline_ms| now_ms >= deadline_ms) {
                 return Ok(broken);
             }
             if has_advanced {
@@ -268,7 +302,10 @@ impl Round<'_> {
         }
     }
 
-    async fn save_progress(&mut self) -> Result<()> {
+    async fn save_progress_if_due(&mut self) -> Result<()> {
+        if self.draft.unsaved_ms() < Some(self.options.save_every_ms) {
+            return Ok(());
+        }
         self.draft.merge(self.options, self.host.elapsed_ms() + self.options.save_every_ms).await?;
         self.draft.publish(&self.brokers.layout.cluster_id, None, None).await?;
         self.backlog.saved_ms = self.backlog.shrank_ms;
@@ -278,7 +315,7 @@ impl Round<'_> {
     /// Where the next Fetch reads: a chain's last batch until the source has shown it, and then what follows.
     fn positions(&self, phase: Phase, ends: &Offsets) -> BTreeMap<LogId, Position> {
         let contents = &self.draft.contents;
-        let chains = if matches!(phase, Phase::Renewal(_)) { &contents.renewals } else { &contents.chains };
+        let chains = if phase.deadline_ms().is_some() { &contents.renewals } else { &contents.chains };
         let position = |(log, chain): (&LogId, &Chain)| {
             let last_epoch = chain.last_batch.map_or(-1, |last| last.leader_epoch);
             let (offset, bytes_max) = match chain.last_batch.filter(|_| !self.recognized.contains(&chain.id))
@@ -286,7 +323,7 @@ impl Round<'_> {
                 Some(last) => (chain.end_offset - 1, last.bytes.try_into().unwrap_or(i32::MAX)),
                 None => (chain.end_offset, i32::MAX),
             };
-            (offset < ends[log]).then_some((*log, Position { offset, last_epoch, bytes_max }))
+            (offset < *ends.get(log)?).then_some((*log, Position { offset, last_epoch, bytes_max }))
         };
         chains.iter().filter_map(position).collect()
     }
@@ -301,7 +338,7 @@ impl Round<'_> {
     ) -> Result<std::result::Result<bool, Break>> {
         let contents = &mut self.draft.contents;
         let chains =
-            if matches!(phase, Phase::Renewal(_)) { &mut contents.renewals } else { &mut contents.chains };
+            if phase.deadline_ms().is_some() { &mut contents.renewals } else { &mut contents.chains };
         let (Some(chain), Ok((batches, high_watermark))) = (chains.get_mut(&log), &read) else {
             return Ok(read.map(|_| false));
         };
@@ -318,7 +355,11 @@ impl Round<'_> {
         let extended = chain.extend(batches.headers(), &fetched);
         if let Ok(Some(piece)) = extended {
             self.recognized.insert(piece.chain);
-            self.draft.add(piece, &batches.bytes()[..piece.bytes as usize], self.options).await?;
+            self.draft.add(piece, &batches.bytes()[..piece.bytes as usize], None, self.options).await?;
+            let Contents { renewals, damage, .. } = &self.draft.contents;
+            if phase.deadline_ms().is_none() && damage.holes.is_some() && renewals.contains_key(&log) {
+                self.repair.pace.excuse(piece.bytes.into());
+            }
             if !self.backlog.is_over {
                 self.backlog.shrank_ms = self.host.elapsed_ms();
             }
@@ -328,10 +369,12 @@ impl Round<'_> {
 
     /// Older points keep the chain.
     fn end_chain(&mut self, phase: Phase, log: LogId, why: Break) {
-        self.chains(phase).remove(&log);
+        let bytes = self.chains(phase).remove(&log).map_or(0, |chain| chain.bytes);
         // Streams purges its topics all the time.
         if why != Break::Purged && phase == Phase::CatchUp {
             self.host.warn(&format!("{} is copied anew: {why}", self.brokers.layout.name(log)));
+        } else if why != Break::Purged && matches!(phase, Phase::Repair(_)) {
+            self.fail_repair(log, bytes, why);
         } else if matches!(why, Break::TooSlow(_)) {
             let name = self.brokers.layout.name(log);
             self.host
@@ -341,6 +384,6 @@ impl Round<'_> {
 
     fn chains(&mut self, phase: Phase) -> &mut BTreeMap<LogId, Chain> {
         let contents = &mut self.draft.contents;
-        if matches!(phase, Phase::Renewal(_)) { &mut contents.renewals } else { &mut contents.chains }
+        if phase.deadline_ms().is_some() { &mut contents.renewals } else { &mut contents.chains }
     }
 }

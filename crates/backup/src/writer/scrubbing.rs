@@ -14,6 +14,8 @@ use crate::store::{Entry, SMALL_CALLS_MAX, Store};
 const COUNTED_BYTES_MIN: u64 = 64 << 10;
 /// How many names S3 gives in one listing.
 const PAGE_NAMES: usize = 1_000;
+/// The reads end after so many findings, because each that misses is repeated. The mending finds all other lost packs.
+const FOUND_MAX: usize = 16;
 
 pub(super) struct Scrub {
     /// The entry whose needs are checked.
@@ -56,6 +58,9 @@ impl Scrub {
             let end = if pass.contains(&place) { pass.end } else { contents.next_id.saturating_add(1) };
             (findings.places, findings.bytes) = ((place.saturating_add(1), end), bytes);
             objects.pop();
+            if findings.damaged.len() == FOUND_MAX {
+                break;
+            }
         }
         if self.may_list && !objects.is_empty() {
             let sizes = store.objects().await?;
@@ -85,7 +90,8 @@ impl Findings {
 /// All objects with their places, the one whose turn is next at the end. The metadata has the place 0, before the packs.
 fn in_turn(contents: &Contents, pass: &Range<u64>) -> Vec<(u64, Object)> {
     let metadata = contents.metadata.iter().flat_map(|it| it.objects()).map(|object| (0, object));
-    let packs = contents.packs.iter().map(|(place, pack)| (place.saturating_add(1), pack.object));
+    let packs = contents.packs.iter().filter(|(_, pack)| !pack.is_lost());
+    let packs = packs.map(|(place, pack)| (place.saturating_add(1), pack.object));
     let mut objects = Vec::from_iter(metadata.chain(packs));
     objects.sort_by_key(|(place, _)| !pass.contains(place));
     objects.reverse();

@@ -4,10 +4,11 @@ use std::future::poll_fn;
 use std::task::Poll;
 
 use super::Writer;
+use super::draft::Draft;
 use super::pruning::prune;
 use super::scrubbing::{Findings, Scrub};
 use crate::error::Result;
-use crate::format::entry::Head;
+use crate::store::Entry;
 use crate::world::Pending;
 
 /// Each page of a listing puts the next such listing off by this time, which keeps listings rarer than uploads.
@@ -46,7 +47,7 @@ impl Upkeep {
 }
 
 impl Writer {
-    /// Scrubs and prunes for `ms`. It returns earlier if the store turns out to be damaged.
+    /// Scrubs and prunes for `ms`. It returns earlier if it finds damage.
     pub async fn rest(&mut self, ms: i64) {
         let host = self.store.host.clone();
         let deadline_ms = host.elapsed_ms().saturating_add(ms);
@@ -54,7 +55,7 @@ impl Writer {
             self.begin_scrub();
             self.tend(deadline_ms - host.elapsed_ms()).await;
             let now_ms = host.elapsed_ms();
-            if now_ms >= deadline_ms || self.draft.as_ref().is_some_and(|draft| !draft.is_whole()) {
+            if now_ms >= deadline_ms || self.draft.as_ref().is_some_and(Draft::has_new_suspicion) {
                 return;
             }
             let wake_ms = if self.upkeep.scrub_ms > now_ms { self.upkeep.scrub_ms } else { deadline_ms };
@@ -91,7 +92,7 @@ impl Writer {
     }
 
     /// `oldest` is the first point on a published list.
-    pub(super) fn begin_pruning(&mut self, oldest: Head) {
+    pub(super) fn begin_pruning(&mut self, oldest: Entry) {
         let store = self.store.clone();
         self.upkeep.pruning = Some(Box::pin(async move { prune(&store, &oldest).await }));
     }
@@ -135,9 +136,9 @@ impl Writer {
         if found.listings > 0 {
             upkeep.listing_ms = now_ms + LISTING_EVERY_MS_MIN.max(found.listings as i64 * LISTING_PAUSE_MS);
         }
-        let Some(draft) = &mut self.draft else { return self.damaged.extend(found.damaged) };
+        let Some(draft) = &mut self.draft else { return self.suspects.extend(found.damaged) };
         draft.contents.passes.scrub_places = found.places;
-        draft.damaged.extend(found.damaged);
+        draft.suspects.extend(found.damaged);
         if let Some(fault) = found.entry_fault.filter(|_| found.number >= draft.last.head.oldest) {
             draft.distrust_entries(&fault);
         }

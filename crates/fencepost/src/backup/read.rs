@@ -76,6 +76,14 @@ impl Command for List {
         let (points, damage) = self.store.open(false)?.0.list_some(&filter).await.map_err(failure)?;
         let count = points.len();
         session.print(&Vec::from_iter(points.into_iter().map(Point::from)))?;
+        let selections = [
+            self.topic.as_ref().map(|topic| format!("has the topic {topic}")),
+            self.at.map(|_| "is as old as --at".to_owned()),
+        ];
+        let selections = Vec::from_iter(selections.into_iter().flatten());
+        if count == 0 && self.last != Some(0) && !selections.is_empty() {
+            session.warn(format!("no point {}", selections.join(" and ")));
+        }
         if is_shortened && count == SHOWN_ON_A_TERMINAL {
             session.flush()?;
             session

@@ -18,10 +18,10 @@ use super::store::{Location, POINT_TABLE, Point, failure, millis};
 const IDLE_MS: i64 = 60_000;
 /// `take` runs seldom, and so has more to merge and to renew.
 const TAKE_CHORES_MS: i64 = 60_000;
-/// `take` tries so many points, if it finds damage in each.
+/// `take` tries so many points, if it finds damage in each that it cannot go on to repair.
 const TAKES_MAX: usize = 3;
-/// While another backup publishes points that are no later than this, `run` only stands by.
-const STANDBY_LAG_MS: i64 = 30_000;
+/// Another backup counts as silent once its point is late by a whole interval, but at most the second of these, plus the first.
+const STANDBY_LAG_MS: (i64, i64) = (2_000, 30_000);
 /// A round is not called slow below this time, and a failed one is not repeated sooner.
 const SECOND_MS: i64 = 1_000;
 
@@ -41,6 +41,9 @@ struct Writing {
     /// How much of the store to read each second, to find damage. With 0, only missing objects are found.
     #[arg(long, value_name = "SIZE", default_value = "256KiB", value_parser = parse::size)]
     scrub_rate: u64,
+    /// How much to read from the brokers each second, to copy again what the store has lost.
+    #[arg(long, value_name = "SIZE", default_value = "20MiB", value_parser = parse::size)]
+    repair_rate: u64,
     /// A quiet topic that describes others, such as _schemas: it must not change during a cut. Can be repeated.
     #[arg(long, value_name = "TOPIC", value_delimiter = ',')]
     guard: Vec<String>,
@@ -72,11 +75,15 @@ impl Writing {
         if let Some(topic) = self.exclude.iter().find(|topic| is_internal(topic)) {
             return Err(Failure::usage(format!("--exclude cannot leave out the internal topic {topic}")));
         }
+        if self.repair_rate == 0 {
+            return Err(Failure::usage("--repair-rate must be above 0"));
+        }
         let mut options = Options::new(self.keep.map(millis));
         options.guarded.clone_from(&self.guard);
         options.excluded = Topics::new(&self.exclude);
         options.confirms_keep = self.yes;
         options.scrub_bytes_per_second = self.scrub_rate;
+        options.repair_bytes_per_second = self.repair_rate;
         options.known_cluster_id = self.store.memory().and_then(|memory| memory.cluster_id());
         Ok(options)
     }
@@ -140,7 +147,8 @@ impl Command for Take {
 
 impl Take {
     async fn take_whole(&self, writer: &mut Writer) -> Result<Head, Failure> {
-        for _ in 0..TAKES_MAX {
+        let mut takes = 0;
+        while takes < TAKES_MAX {
             let (head, _) = match writer.take(millis(self.patience), 0).await {
                 Err(error @ Error::Lost(_)) => {
                     return Err(Failure::found(error).hint(self.writing.new_beginning()));
@@ -151,6 +159,7 @@ impl Take {
             if writer.is_whole() {
                 return Ok(head);
             }
+            takes += usize::from(!writer.is_repairing());
         }
         Err(Failure::found("a point was written, but the store is damaged or cannot be read")
             .hint("`fencepost backup verify` says which points are whole"))
@@ -185,13 +194,14 @@ impl Run {
     async fn write_points(&self, session: &Session) -> Result<(), Failure> {
         let (mut options, cluster) = (self.writing.options()?, session.cluster().await?);
         let (every_ms, round_ms) = (millis(self.every), millis(self.every).max(SECOND_MS));
-        options.standby_ms = every_ms + STANDBY_LAG_MS;
+        options.standby_ms = every_ms + every_ms.min(STANDBY_LAG_MS.1) + STANDBY_LAG_MS.0;
+        options.repair_ms = round_ms;
         let (store, operator) = self.writing.store.open(true)?;
         let metrics = self.serve_metrics(session, &store).await?;
         let mut writer = Writer::new(store, Rc::new(cluster), options);
         let (mut has_point, mut is_news, mut withheld) = (false, true, Vec::new());
         loop {
-            let began_ms = operator.elapsed_ms();
+            let (began_ms, repaired_ms) = (operator.elapsed_ms(), writer.repaired_ms());
             let taken = writer.take(round_ms, IDLE_MS - 2 * round_ms).await;
             let took_ms = operator.elapsed_ms() - began_ms;
             operator.end_step();
@@ -210,7 +220,7 @@ impl Run {
                     head.number,
                     text::exact_timestamp(cut_ms)
                 ));
-            } else if took_ms > round_ms {
+            } else if took_ms - (writer.repaired_ms() - repaired_ms) > round_ms {
                 operator.warn("the backup does not keep up: a round takes longer than --every, so a disaster would lose more");
             }
             if withheld != writer.withheld() {

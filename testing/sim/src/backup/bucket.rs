@@ -10,7 +10,9 @@ use std::task::{Poll, Waker};
 use bytes::Bytes;
 use fencepost_backup::{Bucket, Error, Pending};
 use fencepost_kit::Rng;
+use fencepost_types::Millis;
 
+use super::ailments::{Ailment, Ailments};
 use super::poll_once;
 use crate::actors::{Actor, Handle};
 
@@ -51,8 +53,15 @@ pub(super) struct Server {
     rng: RefCell<Rng>,
     calls: RefCell<Vec<Actor>>,
     pub(super) objects: RefCell<Objects>,
-    /// The objects after each new entry and each deletion.
-    pub(super) states: RefCell<Vec<Objects>>,
+    ailments: RefCell<Ailments>,
+    /// When they last changed.
+    ailed_us: Cell<Option<u64>>,
+    /// The size of all objects that it has taken. Entries do not count.
+    pub(super) uploaded_bytes: Cell<u64>,
+    /// The objects that it has lost or damaged, with their sizes.
+    pub(super) harmed: RefCell<BTreeMap<Rc<str>, u64>>,
+    /// The objects after each new entry, deletion and loss, and the time of that.
+    pub(super) states: RefCell<Vec<(Objects, Millis)>>,
     /// By the content of an entry: the microseconds from the call for a point until the entry was sent.
     pub(super) rounds: RefCell<BTreeMap<Bytes, Range<u64>>>,
 }
@@ -83,7 +92,7 @@ impl Frozen {
 
 impl Server {
     pub(super) fn new(handle: &Handle, faults: StoreFaults) -> Rc<Self> {
-        let (calls, objects, states, rounds) = Default::default();
+        let (calls, objects, ailments, ailed_us, uploaded_bytes, harmed, states, rounds) = Default::default();
         Rc::new(Self {
             handle: handle.clone(),
             faults,
@@ -91,6 +100,10 @@ impl Server {
             rng: handle.fork_rng().into(),
             calls,
             objects,
+            ailments,
+            ailed_us,
+            uploaded_bytes,
+            harmed,
             states,
             rounds,
         })
@@ -100,7 +113,27 @@ impl Server {
         self.calls.borrow_mut().retain_mut(|call| poll_once(call).is_pending());
     }
 
-    fn call<T: 'static>(self: &Rc<Self>, label: String, effect: impl Fn(&Self) -> T + 'static) -> Pending<T> {
+    pub(super) fn ail(&self, active: &[Ailment]) {
+        self.handle.note(&format!("fault: the store has the ailments {active:?}"));
+        active.iter().for_each(|ailment| self.handle.mark("store", &format!("{ailment:?}")));
+        self.ailments.replace(Ailments::new(active, self.size_bytes()));
+        self.ailed_us.set(Some(self.handle.elapsed_us()));
+    }
+
+    pub(super) fn has_ailed_since(&self, since_us: u64) -> bool {
+        self.ailments.borrow().are_active() || self.ailed_us.get() >= Some(since_us)
+    }
+
+    fn size_bytes(&self) -> u64 {
+        self.objects.borrow().values().map(|content| content.len() as u64).sum()
+    }
+
+    /// The `effect` gives `None` for a refusal.
+    fn call<T: 'static>(
+        self: &Rc<Self>,
+        label: String,
+        effect: impl Fn(&Self) -> Option<T> + 'static,
+    ) -> Pending<T> {
         let slot = Rc::new((Cell::new(None), RefCell::new(Waker::noop().clone())));
         let (server, own_slot, fault) = (Rc::clone(self), Rc::clone(&slot), self.draw_fault(&label));
         let mut call: Actor = Box::pin(async move {
@@ -109,15 +142,18 @@ impl Server {
                 effect(&server)
             };
             let outage = || Error::Outage(format!("no response to {label}"));
+            let refusal = || Error::Store(format!("{label} is refused"));
             server.travel(fault == Some(Fault::SlowRequest)).await;
             if matches!(fault, Some(Fault::LostResponse | Fault::Retry)) {
                 apply();
                 server.travel(false).await;
             }
             let result = match fault {
-                None | Some(Fault::SlowRequest | Fault::SlowResponse | Fault::Retry) => Ok(apply()),
+                None | Some(Fault::SlowRequest | Fault::SlowResponse | Fault::Retry) => {
+                    apply().ok_or_else(refusal)
+                }
                 Some(Fault::LostRequest | Fault::LostResponse | Fault::LateRequest) => Err(outage()),
-                Some(Fault::Refusal) => Err(Error::Store(format!("{label} is refused"))),
+                Some(Fault::Refusal) => Err(refusal()),
             };
             server.travel(fault == Some(Fault::SlowResponse)).await;
             own_slot.0.set(Some(result));
@@ -166,8 +202,8 @@ impl Server {
         }
     }
 
-    fn keep_state(&self) {
-        self.states.borrow_mut().push(self.objects.borrow().clone());
+    pub(super) fn keep_state(&self) {
+        self.states.borrow_mut().push((self.objects.borrow().clone(), self.handle.wall()));
     }
 }
 
@@ -181,28 +217,38 @@ impl Bucket for Access {
         self.server.call(format!("create {name}"), move |server| {
             if server.objects.borrow().contains_key(&name) {
                 server.handle.mark("store", &format!("a name in {} is taken", folder_of(&name)));
-                return false;
+                return Some(false);
+            }
+            let capacity = server.ailments.borrow().capacity();
+            if capacity.is_some_and(|capacity| server.size_bytes() + content.len() as u64 > capacity) {
+                return None;
             }
             server.objects.borrow_mut().insert(Rc::clone(&name), content.clone());
             if name.starts_with(POINTS) {
                 server.keep_state();
+            } else {
+                server.uploaded_bytes.update(|bytes| bytes + content.len() as u64);
             }
-            true
+            Some(true)
         })
     }
 
     fn read(&self, name: &str, range: Option<Range<u64>>) -> Pending<Option<Bytes>> {
         let name = name.to_owned();
-        self.server
-            .call(format!("read {name}"), move |server| read(&server.objects.borrow(), &name, range.clone()))
+        self.server.call(format!("read {name}"), move |server| {
+            let (found, ailments) = (read(&server.objects.borrow(), &name, range.clone()), &server.ailments);
+            let found = found.filter(|_| !ailments.borrow_mut().denies(&name, &mut server.rng.borrow_mut()));
+            (!ailments.borrow().refuses_read(found.is_some())).then_some(found)
+        })
     }
 
     fn list(&self, folder: &str, after: &str) -> Pending<Vec<(String, u64)>> {
         let (folder, after) = (folder.to_owned(), after.to_owned());
         self.server.call(format!("list after {after}"), move |server| {
             let mut found = list(&server.objects.borrow(), &folder, &after);
+            server.ailments.borrow().garble(&mut found, &mut server.rng.borrow_mut());
             found.sort_by_cached_key(|_| server.rng.borrow_mut().bits());
-            found
+            Some(found)
         })
     }
 
@@ -224,6 +270,7 @@ impl Bucket for Access {
                 server.handle.mark("store", &format!("deletes from {}", folder_of(&name)));
                 server.keep_state();
             }
+            Some(())
         })
     }
 }

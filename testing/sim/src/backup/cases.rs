@@ -3,15 +3,20 @@
 
 mod aging;
 mod distance;
+mod groups;
+mod repairs;
 mod stores;
 mod unclean_elections;
+mod writers;
+mod wrong_responses;
 
 use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::rc::Rc;
 use std::task::Poll;
 
+use bytes::Bytes;
 use fencepost_backup::Options;
 use fencepost_client::requests::produce_code;
 use fencepost_config::OFFSETS_TOPIC;
@@ -37,6 +42,10 @@ const TABLE: &str = "table";
 const DELETE_RETENTION_MS: u64 = 1_000;
 /// Enough to fence a broker and elect another, or to take one back.
 const ELECTION_MS: u64 = 2_000;
+const HOUR_MS: i64 = 3_600_000;
+/// A value that no other bytes of a store resemble.
+const SECRET: i64 = 0x5EC2_E75E_C2E7_5EC2;
+const BULK_BYTES: usize = 10_000;
 
 struct Case {
     stage: Rc<Stage>,
@@ -52,6 +61,7 @@ impl Case {
     fn alone(options: Options) -> Self {
         let chosen = [
             ("fencepost.durability", "page-cache"),
+            ("group.initial.rebalance.delay.ms", "0"),
             ("log.roll.ms", "604800000"),
             ("log.cleaner.backoff.ms", "50"),
             ("log.cleaner.min.cleanable.ratio", "0"),
@@ -65,6 +75,18 @@ impl Case {
             TABLE,
             &[COMPACTED, ("segment.ms", "50"), ("delete.retention.ms", &retention_ms)],
         );
+        case
+    }
+
+    /// Three points, of which the second adds only the secret to a large log.
+    fn with_secret(options: Options) -> Self {
+        let case = Self::alone(options);
+        case.write_bulk(PLAIN, 10);
+        case.take();
+        case.write(PLAIN, 0, Some(SECRET));
+        case.take();
+        case.append(PLAIN);
+        case.take();
         case
     }
 
@@ -147,6 +169,53 @@ impl Case {
         self.site.audit();
     }
 
+    fn points(&self) -> Vec<u64> {
+        self.run(self.site.store().list()).unwrap().0.iter().map(|head| head.number).collect()
+    }
+
+    fn restart_with(&self, options: Options) {
+        self.process.replace(self.site.launch_behind(self.gate.clone(), options));
+    }
+
+    /// The objects that have the secret.
+    fn holders(&self) -> Vec<Rc<str>> {
+        let objects = self.site.server.objects.borrow();
+        let has_secret = |content: &[u8]| content.windows(8).any(|bytes| bytes == SECRET.to_be_bytes());
+        objects.iter().filter(|(_, content)| has_secret(content)).map(|(name, _)| name.clone()).collect()
+    }
+
+    /// Takes a point in a store that the audit would refuse, and judges only that point.
+    fn take_after_damage(&self) {
+        let mut process = self.process.borrow_mut();
+        self.run(process.take_in_peace());
+        // As in `backup take`: the first point does not wait for the end of a slow scrub.
+        self.run(process.writer.finish());
+        if !process.writer.is_whole() {
+            self.run(process.take_in_peace());
+        }
+        assert!(process.writer.is_whole());
+        self.site.audit_newest();
+    }
+
+    fn lose_secret(&self) {
+        let holders = self.holders();
+        self.lose(|name, _| holders.contains(name));
+    }
+
+    fn lose(&self, is_lost: impl FnMut(&Rc<str>, &mut Bytes) -> bool) {
+        let server = &self.site.server;
+        let lost = Vec::from_iter(server.objects.borrow_mut().extract_if(.., is_lost));
+        assert!(!lost.is_empty());
+        server
+            .harmed
+            .borrow_mut()
+            .extend(lost.into_iter().map(|(name, content)| (name, content.len() as u64)));
+    }
+
+    fn write_bulk(&self, topic: &str, count: usize) {
+        (0..count).for_each(|_| self.run(self.clerk.borrow_mut().write_bulk(topic, 0, BULK_BYTES)));
+    }
+
     /// Commits a transaction on both partitions of `topic`, most with a group's offset.
     fn transfer(&self, topic: &'static str, dialect: Dialect) {
         let usual = Habits::new("teller", self.number(), topic, dialect, 1, ENDLESS_MS);
@@ -204,6 +273,26 @@ impl Case {
                 .run(vec![Box::pin(poll_fn(move |_| std::mem::replace(&mut next, Poll::Ready(()))))]);
         }
     }
+}
+
+/// Lets the `background` go on until the `work` is done.
+async fn beside(mut background: Pin<&mut impl Future<Output = ()>>, work: impl Future<Output = ()>) {
+    let mut work = pin!(work);
+    poll_fn(|context| {
+        assert!(background.as_mut().poll(context).is_pending());
+        work.as_mut().poll(context)
+    })
+    .await;
+}
+
+async fn both(one: impl Future<Output = ()>, other: impl Future<Output = ()>) {
+    let (one, other) = (pin!(one), pin!(other));
+    let mut left: Vec<Pin<&mut dyn Future<Output = ()>>> = vec![one, other];
+    poll_fn(|context| {
+        left.retain_mut(|future| future.as_mut().poll(context).is_pending());
+        if left.is_empty() { Poll::Ready(()) } else { Poll::Pending }
+    })
+    .await;
 }
 
 /// The hold expires while the backup waits, so only the second look at the transaction log notices.

@@ -3,14 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
-use std::task::Poll;
 
 use fencepost_backup::{Choice, Error, Options, Restore, Store, Topics, verify};
 use fencepost_config::is_internal;
 use fencepost_kit::{Rng, TestDisk, World};
 
 use super::bucket::{Frozen, Objects};
-use super::{Site, poll_once};
+use super::{RECOVERY_MS, Site, now};
 
 const TRIALS: usize = 6;
 const INTERRUPTIONS_MAX: u64 = 3;
@@ -109,11 +108,31 @@ impl Site {
     }
 
     /// Damages the store under a stopped writer. The next one must give a point that the judge accepts.
-    pub(crate) async fn heal(&self, mut options: Options, rng: &mut Rng) {
+    pub(crate) async fn heal(&self, options: Options, rng: &mut Rng) {
         let hit =
             Vec::from_iter((0..=rng.below(3)).map(|_| harm(&mut self.server.objects.borrow_mut(), rng)));
         self.handle.note(&format!("fault: damage to {hit:?}"));
+        self.take_whole(options).await;
+    }
+
+    /// Damages an object beside the writers.
+    pub(crate) fn harm_an_object(&self, rng: &mut Rng) {
+        let mut all = self.server.objects.borrow_mut();
+        let mut objects = Objects::from_iter(all.extract_if(.., |name, _| name.starts_with("objects/0")));
+        let before = objects.clone();
+        let name = harm(&mut objects, rng);
+        all.append(&mut objects);
+        drop(all);
+        self.handle.note(&format!("fault: damage to {name}"));
+        self.handle.mark("store", "damages an object beside a writer");
+        self.server.harmed.borrow_mut().insert(Rc::clone(&name), before[&name].len() as u64);
+        self.server.keep_state();
+    }
+
+    /// A new writer reads all that its point needs, and mends what it finds.
+    pub(crate) async fn take_whole(&self, mut options: Options) {
         options.scrub_bytes_per_second = u64::MAX;
+        (options.repair_ms, options.repair_bytes_per_second) = (RECOVERY_MS, u64::MAX);
         let mut process = self.launch(options);
         for _ in 0..2 {
             process.take_in_peace().await;
@@ -123,7 +142,7 @@ impl Site {
     }
 
     fn open(&self, objects: &Objects, calls: Option<u64>) -> Store {
-        Store::new(Rc::new(Frozen::of(objects.clone(), calls)), self.host())
+        self.frozen(Rc::new(Frozen::of(objects.clone(), calls)))
     }
 }
 
@@ -175,9 +194,4 @@ fn logs_of(disk: &TestDisk) -> Logs {
 
 fn topic_of(log: &str) -> &str {
     log.rsplit_once('-').map_or(log, |(topic, _)| topic)
-}
-
-fn now<T>(reading: impl Future<Output = T>) -> T {
-    let Poll::Ready(result) = poll_once(reading) else { unreachable!("a frozen store responds at once") };
-    result
 }

@@ -10,7 +10,7 @@ use fencepost_client::requests::{FETCH_VERSION, INIT_PRODUCER_ID_VERSION, Identi
 use fencepost_config::is_internal;
 use fencepost_history::{Entry, Event, Outcome};
 use fencepost_kit::{Client, World, requests};
-use fencepost_protocol::messages::{InitProducerIdRequest, OffsetFetchRequest};
+use fencepost_protocol::messages::{InitProducerIdRequest, ListGroupsRequest, OffsetFetchRequest};
 use fencepost_records::{BatchHeader, EndTxnMarker, Record};
 use fencepost_types::{Millis, Offset, ProducerEpoch, ProducerId, TopicPartition, TransactionResult, Uuid};
 
@@ -152,6 +152,11 @@ impl<'a> Judge<'a> {
         }
         self.check_offsets(&client, &instant);
         check_relays(&client, &logs);
+        let groups = client.call(4, &ListGroupsRequest::default()).groups;
+        assert!(
+            groups.iter().all(|it| it.group_state == "Empty"),
+            "a restored group has members: {groups:?}"
+        );
         self.check_producers(&client, &instant);
     }
 

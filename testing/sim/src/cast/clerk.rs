@@ -94,11 +94,33 @@ impl Clerk {
             let value = value.map(i64::to_be_bytes);
             batch.append(self.handle.wall(), Some(&key.to_be_bytes()), value.as_ref().map(|it| &it[..]), &[]);
         }
+        Some(self.send(topic, index, batch).await? + records.len() as i64)
+    }
+
+    /// Writes one record of about so many bytes.
+    pub(crate) async fn write_bulk(&mut self, topic: &str, index: i32, bytes: usize) {
+        let (mut batch, word) =
+            (BatchBuilder::new(Offset(0), LeaderEpoch::NONE), self.rng.bits().to_be_bytes());
+        batch.append(self.handle.wall(), Some(&word), Some(&word.repeat(bytes / word.len())), &[]);
+        self.send(topic, index, batch).await;
+    }
+
+    #[cfg(test)]
+    pub(crate) async fn call<R: fencepost_protocol::Request>(
+        &mut self,
+        version: i16,
+        request: &R,
+    ) -> R::Response {
+        self.client.call(version, request).await.expect("the broker responds")
+    }
+
+    /// Returns its base offset.
+    async fn send(&mut self, topic: &str, index: i32, batch: BatchBuilder) -> Option<i64> {
         let batch = batch.build().expect("it is not compressed").into_bytes();
         let request = requests::produce(None, self.acks, vec![(topic, index, batch)]);
         let answer = self.client.try_ask(PRODUCE_VERSION, &request, produce_code, TRIES).await?;
         assert!(answer.code.is_none(), "fatal error: Produce to {topic} is answered {}", answer.code);
-        Some(answer.response.responses[0].partition_responses[0].base_offset + records.len() as i64)
+        Some(answer.response.responses[0].partition_responses[0].base_offset)
     }
 
     async fn edit(&mut self, topic: &str, index: i32) -> Option<i64> {

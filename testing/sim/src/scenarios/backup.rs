@@ -31,11 +31,11 @@ use crate::world::World;
 
 /// Compacted topics: one with transactions, and one with tombstones.
 const BALANCES: &str = "balances";
-const TABLE: &str = "table";
+pub(super) const TABLE: &str = "table";
 /// Topics with retention and DeleteRecords: one with transactions, and one without.
 const RECEIPTS: &str = "receipts";
 const NOTES: &str = "notes";
-const TINY_SEGMENTS: Setting = ("internal.segment.bytes", "500");
+pub(super) const TINY_SEGMENTS: Setting = ("internal.segment.bytes", "500");
 const DAY_MS: &str = "86400000";
 /// How long the faults of a single broker last.
 const FAULTS_MS: u64 = 3_000;
@@ -111,7 +111,7 @@ fn promise_of(seed: u64) -> Promise {
         [(seed % 7) as usize]
 }
 
-fn cleaning(delete_retention_ms: &'static str) -> Vec<Setting> {
+pub(super) fn cleaning(delete_retention_ms: &'static str) -> Vec<Setting> {
     vec![
         ("log.cleaner.delete.retention.ms", delete_retention_ms),
         ("log.cleaner.backoff.ms", "100"),
@@ -242,7 +242,7 @@ fn back_up(stage: &Rc<Stage>, rng: &mut Rng, mut actors: Vec<Actor>, is_lossy: b
 }
 
 /// Starts a backup, and kills it wherever it waits, until the faults end.
-async fn supervise(site: Rc<Site>, options: Options, mut rng: Rng) {
+pub(super) async fn supervise(site: Rc<Site>, options: Options, mut rng: Rng) {
     let (handle, life_ms_max) = (&site.handle, rng.pick(&[1_000, 4_000, 20_000]));
     let (pause_ms_max, idle_ms) = (rng.pick(&[100, 100, 300, 1_200]), rng.pick(&[0, 500]));
     while !handle.is_at_peace() {

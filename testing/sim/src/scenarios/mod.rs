@@ -1,6 +1,7 @@
 //! The simulation scenarios.
 
 mod backup;
+mod backup_store;
 pub mod bank;
 mod extras;
 pub mod hanging;
@@ -62,11 +63,13 @@ pub enum Scenario {
     ClusterCrowd,
     /// A producer whose coordinator loses the end of its log in unclean elections.
     ClusterLostEnds,
+    /// Two backups on a store that gives wrong responses, refuses, fills up and loses objects.
+    BackupStore,
 }
 
 impl Scenario {
     /// All scenarios that must pass.
-    pub const ALL: [Self; 20] = [
+    pub const ALL: [Self; 21] = [
         Self::Bank,
         Self::Hanging,
         Self::Replication,
@@ -87,6 +90,7 @@ impl Scenario {
         Self::ClusterStrained,
         Self::ClusterCrowd,
         Self::ClusterLostEnds,
+        Self::BackupStore,
     ];
 
     /// Its name on the command line.
@@ -113,6 +117,7 @@ impl Scenario {
             Self::ClusterStrained => "cluster-strained",
             Self::ClusterCrowd => "cluster-crowd",
             Self::ClusterLostEnds => "cluster-lost-ends",
+            Self::BackupStore => "backup-store",
         }
     }
 
@@ -134,6 +139,7 @@ impl Scenario {
             | Self::ClusterShareLosses
             | Self::ClusterShare => 100,
             Self::Remedies | Self::Share | Self::ShareResets | Self::Backup => 10,
+            Self::BackupStore => 25,
         }
     }
 
@@ -166,6 +172,7 @@ impl Scenario {
             Self::ClusterStrained => strained::run(seed, trace),
             Self::ClusterCrowd => bank::run_with_crowd(seed, trace),
             Self::ClusterLostEnds => lost_ends::run(seed, trace),
+            Self::BackupStore => backup_store::run(seed, trace),
         }
     }
 }

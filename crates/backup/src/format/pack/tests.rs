@@ -31,14 +31,16 @@ fn without_checksums() -> (Pack, Bytes) {
     (Pack { object: Object::of(1, 7, &content), pieces: 2, ..pack }, content)
 }
 
-/// The chains whose pieces are given after a flip at `bit`. Panics if one of them is not what was written.
+/// The chains whose pieces are given whole after a flip at `bit`. Panics if anything that is given was not written.
 fn survivors((pack, content): &(Pack, Bytes), bit: usize) -> Vec<u64> {
     let mut flipped = content.to_vec();
     flipped[bit / 8] ^= 1 << (bit % 8);
     let unpacked = pack.decode(&flipped.into());
     assert!(unpacked.fault.is_some() && !unpacked.is_proven, "bit {bit}");
     let given = unpacked.pieces.into_iter().filter_map(|(piece, batches)| Some((piece, batches?)));
-    given.inspect(|it| assert!(pieces().contains(it), "bit {bit}")).map(|(piece, _)| piece.chain).collect()
+    let given =
+        given.inspect(|(piece, it)| assert!(pieces()[piece.chain as usize - 1].1.ends_with(it), "bit {bit}"));
+    given.filter(|it| pieces().contains(it)).map(|(piece, _)| piece.chain).collect()
 }
 
 #[test]
@@ -54,9 +56,9 @@ fn an_intact_pack_gives_its_pieces_and_no_others() {
 fn a_flipped_bit_costs_only_its_piece() {
     let (written, piece_bits) = (current(), pieces()[0].1.len() * 8);
     for bit in 0..written.1.len() * 8 {
-        let expected = match (bit / piece_bits, bit.saturating_sub(2 * piece_bits) / 64) {
-            (0, _) | (2.., 0) => vec![2],
-            (1, _) | (2.., 1) => vec![1],
+        let expected = match bit / piece_bits {
+            0 => vec![2],
+            1 => vec![1],
             _ => vec![1, 2],
         };
         assert_eq!(survivors(&written, bit), expected, "bit {bit}");
@@ -69,11 +71,12 @@ fn an_older_pack_keeps_the_other_piece_if_a_batch_shows_the_damage() {
     (0..written.1.len() * 8).for_each(|bit| drop(survivors(&written, bit)));
     let (last_value, last_epoch) = (pieces()[0].1.len() - 2, pieces()[0].1.len() / 2 + 15);
     assert_eq!(survivors(&written, last_value * 8), [2]);
-    assert!(survivors(&written, last_epoch * 8 + 2).is_empty());
+    // No checksum shows this damage, but the other piece has one epoch twice.
+    assert_eq!(survivors(&written, last_epoch * 8 + 2), [2]);
 }
 
 #[test]
-fn an_older_piece_with_gaps_is_kept_unless_it_follows_the_damage() {
+fn an_older_piece_that_begins_with_a_gap_is_kept_beside_the_damage() {
     let (mut pack, content) = without_checksums();
     let (start, mut content) = (pack.index_range().start as usize, content.to_vec());
     // Both chains then begin before their first batches.
@@ -81,10 +84,13 @@ fn an_older_piece_with_gaps_is_kept_unless_it_follows_the_damage() {
     let of_index = checksum(&content[start..][..2 * ROW_BYTES]);
     content[start + 2 * ROW_BYTES..].copy_from_slice(&of_index.to_be_bytes());
     pack.object = Object::of(1, 7, &content);
-    for (at, expected) in [(start - 2, [true, false]), (start / 2 - 2, [false, false])] {
+    for (at, expected) in [(start - 2, [true, false]), (start / 2 - 2, [false, true])] {
         content[at] ^= 1;
         let pieces = pack.decode(&content.clone().into()).pieces;
-        assert!(pieces.iter().map(|(_, batches)| batches.is_some()).eq(expected));
+        assert_eq!(
+            [1, 2].map(|chain| pieces.iter().all(|it| it.0.chain != chain || it.1.is_some())),
+            expected
+        );
         content[at] ^= 1;
     }
 }

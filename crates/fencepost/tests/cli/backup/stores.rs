@@ -189,3 +189,51 @@ fn the_sample_of_format_1_opens() {
         assert!(broker.ok(command).contains(expected), "{command}");
     }
 }
+
+#[test]
+fn damage_to_records_that_were_deleted_before_the_point_costs_nothing() {
+    let site = Site::with(&[]);
+    ["erased", "b", "c"].iter().for_each(|value| drop(site.source.ok(&format!("produce orders {value}"))));
+    site.ok("take store");
+    site.source.ok("topic delete-records orders --before 1 --yes");
+    site.ok("take store");
+    for file in site.files("store/objects") {
+        let mut content = fs::read(&file).unwrap();
+        if let Some(at) = content.windows(6).position(|bytes| bytes == b"erased") {
+            content[at - 50..at].fill(0xff);
+            fs::write(file, content).unwrap();
+        }
+    }
+    let (broker, restored) = site.restore("store");
+    assert!(restored["warnings"].to_string().contains("needs nothing that it has lost"), "{restored}");
+    assert_eq!(broker.ok("consume orders --exit"), "b\nc\n");
+    site.backup("restore store --data none --point 1").fails(1, "lacks offsets 0 to 0 of orders-0");
+    site.backup("verify store").fails(1, "point 1 cannot be restored whole");
+}
+
+#[test]
+fn an_option_that_selects_nothing_says_so() {
+    let site = with_points(&["a"]);
+    for (line, warning) in [
+        ("take store --exclude ordres", "the excluded topic ordres does not exist"),
+        ("take store --exclude 'ordr*'", "--exclude ordr* stands for no topic"),
+        ("take store --guard ordres", "the guarded topic ordres does not exist"),
+        ("list store --topic ordres", "no point has the topic ordres"),
+        ("list store --at 1h", "no point is as old as --at"),
+        ("restore store --data restored --exclude 'ordr*'", "has no topic ordr* to exclude"),
+    ] {
+        let ran = site.backup(line);
+        assert!(ran.code == 0 && ran.stderr.contains(warning), "{line}: {ran:?}");
+    }
+    assert!(!site.backup("list store --topic orders").stderr.contains("no point"));
+}
+
+#[test]
+fn a_repair_of_a_take_ends_with_a_whole_point_at_any_rate() {
+    let site = with_points(&["a", "lost-one", "c"]);
+    let has_it = |file: &&std::path::PathBuf| fs::read(file).unwrap().windows(8).any(|it| it == b"lost-one");
+    fs::remove_file(site.files("store/objects").iter().find(has_it).unwrap()).unwrap();
+    site.backup("take store --repair-rate 0").fails(2, "above 0");
+    site.ok("take store --repair-rate 50");
+    assert_eq!(site.restored_orders(""), "alost-onec");
+}

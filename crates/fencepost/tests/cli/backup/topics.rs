@@ -50,7 +50,7 @@ fn damage_costs_only_its_topic_and_only_while_that_is_needed() {
     site.flip("tea");
     let refused = site.backup("restore store --data failed --point 1");
     assert!(refused.stderr.contains("the newest whole point is 2"), "{refused:?}");
-    refused.fails(1, "point 1 lacks offsets 0 to 1 of orders-0");
+    refused.fails(1, "point 1 lacks offsets 0 to 0 of orders-0");
     assert_eq!(site.ok("restore store --data failed --point 1 --exclude orders")["topics"], 3);
     let (broker, restored) = site.restore("store");
     assert!(restored["warnings"].to_string().contains("is damaged"));

@@ -3,39 +3,13 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use fencepost_backup::{Choice, Error, Options, Restore, Store};
+use fencepost_backup::{Choice, Error, Options, Restore};
 use fencepost_kit::{TestDisk, World};
 
-use super::{Case, MIDDLE, PLAIN, RELAYED, TABLE};
+use super::{Case, HOUR_MS, MIDDLE, PLAIN, RELAYED, SECRET, TABLE};
 use crate::backup::bucket::{Fault, Frozen, entry_name};
 
-const HOUR_MS: i64 = 3_600_000;
-/// A value that no other bytes of a store resemble.
-const SECRET: i64 = 0x5EC2_E75E_C2E7_5EC2;
-
 impl Case {
-    fn points(&self) -> Vec<u64> {
-        self.run(self.site.store().list()).unwrap().0.iter().map(|head| head.number).collect()
-    }
-
-    fn restart_with(&self, options: Options) {
-        self.process.replace(self.site.launch_behind(self.gate.clone(), options));
-    }
-
-    /// The objects that have the secret.
-    fn holders(&self) -> Vec<Rc<str>> {
-        let objects = self.site.server.objects.borrow();
-        let has_secret = |content: &[u8]| content.windows(8).any(|bytes| bytes == SECRET.to_be_bytes());
-        objects.iter().filter(|(_, content)| has_secret(content)).map(|(name, _)| name.clone()).collect()
-    }
-
-    /// Takes a point in a store that the audit would refuse, and judges only that point.
-    fn take_after_damage(&self) {
-        self.run(self.process.borrow_mut().take_in_peace());
-        assert!(self.process.borrow().writer.is_whole());
-        self.site.audit_newest();
-    }
-
     fn rest(&self, ms: i64) -> bool {
         let writer = &mut self.process.borrow_mut().writer;
         self.run(writer.rest(ms));
@@ -102,7 +76,7 @@ fn a_store_that_refuses_all_reads_is_not_copied_anew() {
     case.take();
     let before = case.site.server.objects.borrow().clone();
     case.site.server.lasting.set(&[("read objects/", Fault::Refusal)]);
-    assert!(!case.rest(100));
+    assert!(!case.rest(1_000));
     assert!(case.run(case.process.borrow_mut().take(0, 0)).is_err());
     assert_eq!(*case.site.server.objects.borrow(), before);
 }
@@ -207,22 +181,6 @@ fn what_the_source_has_erased_leaves_the_store_within_four_times_keep() {
     }
 }
 
-#[test]
-fn a_second_writer_stands_by_and_takes_over() {
-    let mut options = Options::new(None);
-    options.standby_ms = 1_000;
-    let case = Case::alone(options.clone());
-    let mut second = case.site.launch(options);
-    case.run(second.take_in_peace());
-    for _ in 0..3 {
-        case.take();
-        case.run(second.take_in_peace());
-    }
-    assert_eq!(case.points(), [1, 2, 3, 4]);
-    case.run(second.take_in_peace());
-    assert_eq!(case.points().len(), 5);
-}
-
 /// Every other time, what the first attempt has written is damaged before the second. Every third time, the power fails.
 #[test]
 fn a_restore_continues_after_an_outage_at_any_read() {
@@ -236,7 +194,7 @@ fn a_restore_continues_after_an_outage_at_any_read() {
     let objects = case.site.server.objects.borrow().clone();
     let attempt = |world: &World, reads| {
         let frozen = Rc::new(Frozen::of(objects.clone(), reads));
-        let store = Store::new(frozen, case.site.host());
+        let store = case.site.frozen(frozen);
         let disk = Arc::new(world.disk.clone());
         case.run(async {
             Restore::find(&store, Choice::Newest).await?.write(disk, &world.settings, false).await

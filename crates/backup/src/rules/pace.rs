@@ -1,0 +1,62 @@
+//! Limits the rate at which a repair reads from the source.
+
+/// A copy that breaks is followed by a pause of so many times its length, so that one which can never succeed costs little.
+const WASTE_FACTOR: u64 = 9;
+
+pub(crate) struct Pace {
+    bytes_per_second: i64,
+    /// What may be read at `at_ms`. Time alone raises it to no more than one second's worth.
+    allowance: i64,
+    at_ms: i64,
+}
+
+impl Pace {
+    pub(crate) fn new(bytes_per_second: u64) -> Self {
+        let bytes_per_second = signed(bytes_per_second).max(1);
+        Self { bytes_per_second, allowance: bytes_per_second, at_ms: 0 }
+    }
+
+    /// How long the next Fetch must wait.
+    pub(crate) fn wait_ms(&mut self, now_ms: i64) -> i64 {
+        let earned = now_ms.saturating_sub(self.at_ms).saturating_mul(self.bytes_per_second) / 1_000;
+        let raised = self.allowance.saturating_add(earned).min(self.bytes_per_second);
+        (self.allowance, self.at_ms) = (self.allowance.max(raised), now_ms);
+        (-self.allowance.min(0)).saturating_mul(1_000) / self.bytes_per_second
+    }
+
+    pub(crate) fn spend(&mut self, bytes: u64) {
+        self.allowance = self.allowance.saturating_sub(signed(bytes)).max(-i64::MAX);
+    }
+
+    pub(crate) fn waste(&mut self, bytes: u64) {
+        self.spend(bytes.saturating_mul(WASTE_FACTOR));
+    }
+
+    /// What the source adds to a log during its renewal does not count, or a busy log would never be caught up with.
+    pub(crate) fn excuse(&mut self, bytes: u64) {
+        self.allowance = self.allowance.saturating_add(signed(bytes));
+    }
+}
+
+fn signed(bytes: u64) -> i64 {
+    bytes.try_into().unwrap_or(i64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_repair_reads_at_its_rate_plus_that_of_the_source() {
+        let mut pace = Pace::new(100);
+        assert_eq!(pace.wait_ms(60_000), 0);
+        pace.spend(300);
+        assert_eq!([60_000, 60_500].map(|now_ms| pace.wait_ms(now_ms)), [2_000, 1_500]);
+        pace.excuse(1_150);
+        assert_eq!(pace.wait_ms(90_000), 0);
+        pace.spend(1_100);
+        assert_eq!(pace.wait_ms(90_000), 1_000);
+        pace.waste(100);
+        assert_eq!(pace.wait_ms(90_000), 10_000);
+    }
+}

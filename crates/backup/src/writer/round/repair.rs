@@ -1,0 +1,150 @@
+//! Copies again what the store has lost. A point waits for that only for a while, and then has the other logs.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use fencepost_config::is_internal;
+
+use super::{Phase, Round};
+use crate::error::{Error, Result};
+use crate::format::Object;
+use crate::format::contents::LogId;
+use crate::rules::chain::Break;
+use crate::rules::pace::Pace;
+use crate::source::fetch::{Position, Reads};
+
+/// A Fetch cannot say where to stop, so each hole gets a share of the response, but at least this.
+const SHARE_BYTES_MIN: u64 = 64 << 10;
+
+/// What a writer keeps of its repairs from one round to the next.
+pub(in crate::writer) struct Repair {
+    pub(in crate::writer) pace: Pace,
+    /// Until when the next point waits, from the first round for it on.
+    pub(in crate::writer) deadline_ms: Option<i64>,
+    /// Whether something other than time and the rate has held it up since the last point.
+    pub(in crate::writer) is_stuck: bool,
+    /// For how long repairs have held points up.
+    pub(in crate::writer) spent_ms: i64,
+}
+
+impl Repair {
+    pub(in crate::writer) fn new(bytes_per_second: u64) -> Self {
+        Self { pace: Pace::new(bytes_per_second), deadline_ms: None, is_stuck: false, spent_ms: 0 }
+    }
+}
+
+impl Round<'_> {
+    /// The chains must have caught up, which shows that the source still has their logs.
+    pub(super) async fn repair(&mut self) -> Result<()> {
+        let began_ms = self.host.elapsed_ms();
+        let deadline_ms = *self.repair.deadline_ms.get_or_insert(began_ms + self.options.repair_ms);
+        let repaired = self.repair_until(deadline_ms).await;
+        self.repair.spent_ms += self.host.elapsed_ms() - began_ms;
+        // Old records that the source cannot give must not keep new ones from the store.
+        if let Err(Error::Unsettled(why)) = &repaired {
+            self.host.warn(&format!("what the store has lost cannot be copied yet: {why}"));
+            self.repair.is_stuck = true;
+            return Ok(());
+        }
+        repaired
+    }
+
+    async fn repair_until(&mut self, deadline_ms: i64) -> Result<()> {
+        // Copying only a hole would mix two states of a compacted log.
+        let chains = self.draft.contents.chains.iter();
+        let compacted =
+            BTreeSet::from_iter(chains.filter(|(_, chain)| chain.was_compacted).map(|(log, _)| *log));
+        self.draft
+            .holes()
+            .iter_mut()
+            .filter(|hole| compacted.contains(&hole.log))
+            .for_each(|hole| hole.place = None);
+
+        // Every restore needs the internal topics, and holes are cheaper than renewals.
+        self.renew_broken(true, deadline_ms).await?;
+        while let Some(place) = self.next_place()
+            && self.await_pace(deadline_ms).await
+            && self.fill(place).await?
+            && self.host.elapsed_ms() < deadline_ms
+        {}
+        self.renew_broken(false, deadline_ms).await
+    }
+
+    async fn renew_broken(&mut self, only_internal: bool, deadline_ms: i64) -> Result<()> {
+        let mut logs = Vec::from_iter(self.unfillable());
+        logs.retain(|log| !only_internal || is_internal(self.brokers.layout.topic(*log)));
+        self.copy_anew(Phase::Repair(deadline_ms), &logs).await
+    }
+
+    /// The logs that only a renewal can mend.
+    pub(super) fn unfillable(&mut self) -> BTreeSet<LogId> {
+        self.draft.holes().iter().filter(|hole| hole.place.is_none()).map(|hole| hole.log).collect()
+    }
+
+    fn next_place(&mut self) -> Option<Object> {
+        let renewed = self.unfillable();
+        self.draft
+            .holes()
+            .iter()
+            .filter(|hole| !renewed.contains(&hole.log))
+            .filter_map(|hole| hole.place)
+            .min()
+    }
+
+    /// One Fetch for the holes that belong before the lost pack `place`. Returns whether any has got further.
+    async fn fill(&mut self, place: Object) -> Result<bool> {
+        let (renewed, holes) = (self.unfillable(), self.draft.holes().iter().enumerate());
+        let wanted = holes.filter(|(_, hole)| hole.place == Some(place) && !renewed.contains(&hole.log));
+        let wanted = BTreeMap::from_iter(wanted.map(|(at, hole)| (hole.log, (at, hole.clone()))));
+        let share = SHARE_BYTES_MIN.max(self.options.fetch_bytes_max() / wanted.len() as u64);
+        let positions = wanted.iter().map(|(log, (_, hole))| {
+            let last_bytes = self.draft.contents.chains[log].last_batch.map_or(0, |last| last.bytes);
+            let bytes_max = share.max(last_bytes.into()).try_into().unwrap_or(i32::MAX);
+            (*log, Position { offset: hole.offsets.start, last_epoch: -1, bytes_max })
+        });
+        let (reads, mut has_advanced) = (self.fetch_paced(&positions.collect()).await?, false);
+        for (log, read) in reads.logs {
+            // If the source has deleted a part of the hole, the next pass moves the chain's start.
+            let Ok((batches, _)) = read else { continue };
+            let (contents, at) = (&mut self.draft.contents, wanted[&log].0);
+            let hole = &mut contents.damage.holes.as_mut().expect("one of them was fetched")[at];
+            let piece = hole.fill(&contents.chains[&log], batches.headers());
+            has_advanced |= piece.is_some() || hole.place.is_none();
+            if let Some(piece) = piece {
+                self.draft
+                    .add(piece, &batches.bytes()[..piece.bytes as usize], Some(place), self.options)
+                    .await?;
+            }
+        }
+        self.repair.is_stuck |= !has_advanced;
+        self.save_progress_if_due().await?;
+        Ok(has_advanced)
+    }
+
+    /// Returns whether the rate allows a Fetch before `deadline_ms`.
+    pub(super) async fn await_pace(&mut self, deadline_ms: i64) -> bool {
+        let now_ms = self.host.elapsed_ms();
+        let (wait_ms, left_ms) = (self.repair.pace.wait_ms(now_ms), (deadline_ms - now_ms).max(0));
+        if wait_ms > 0 {
+            self.host.sleep(wait_ms.min(left_ms)).await;
+        }
+        wait_ms <= left_ms
+    }
+
+    pub(super) async fn fetch_paced(&mut self, positions: &BTreeMap<LogId, Position>) -> Result<Reads> {
+        let bytes_max = self.options.fetch_bytes_max() * self.brokers.distance.get().fetch_factor;
+        let reads =
+            self.brokers.fetch(positions, bytes_max.min(self.options.repair_bytes_per_second)).await?;
+        let batches = reads.logs.iter().filter_map(|(_, read)| read.as_ref().ok());
+        self.repair.pace.spend(batches.map(|(batches, _)| batches.bytes().len() as u64).sum());
+        Ok(reads)
+    }
+
+    /// The renewal of a chain with holes has broken after `bytes`.
+    pub(super) fn fail_repair(&mut self, log: LogId, bytes: u64, why: Break) {
+        self.repair.pace.waste(bytes);
+        self.repair.is_stuck = true;
+        let advice = if matches!(why, Break::TooSlow(_)) { ", or --repair-rate" } else { "" };
+        self.host
+            .warn(&format!("the new copy of {} begins again: {why}{advice}", self.brokers.layout.name(log)));
+    }
+}

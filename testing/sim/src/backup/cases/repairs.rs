@@ -1,0 +1,104 @@
+//! What a lost object costs.
+
+use std::sync::Arc;
+
+use fencepost_backup::{Choice, Options, Restore, Topics};
+use fencepost_kit::{TestDisk, World};
+
+use super::{BULK_BYTES, Case, MIDDLE, PLAIN, TABLE};
+
+impl Case {
+    fn uploaded_by(&self, work: impl FnOnce()) -> u64 {
+        let before = self.site.server.uploaded_bytes.get();
+        work();
+        self.site.server.uploaded_bytes.get() - before
+    }
+
+    /// Whether the newest point gives this topic and the internal ones.
+    fn can_restore(&self, topic: &str) -> bool {
+        let (store, world) = (self.site.store(), World::bare(TestDisk::new(), &[], self.stage.handle.wall()));
+        let restoring = async {
+            let restore =
+                Restore::find_topics(&store, Choice::Newest, Topics::new([topic]), Topics::default());
+            restore.await?.write(Arc::new(world.disk.clone()), &world.settings, false).await
+        };
+        self.run(restoring).is_ok()
+    }
+}
+
+#[test]
+fn only_the_hole_is_copied() {
+    let case = Case::with_secret(Options::new(None));
+    case.lose_secret();
+    case.restart_with(Options::new(None));
+    assert!(case.uploaded_by(|| case.take_after_damage()) < BULK_BYTES as u64 / 10);
+}
+
+/// The object is back before the pause is over.
+#[test]
+fn an_object_that_is_away_for_a_second_is_not_copied() {
+    let case = Case::with_secret(Options::new(None));
+    let name = case.holders().remove(0);
+    let content = case.site.server.objects.borrow_mut().remove(&name).unwrap();
+    case.restart_with(Options::new(None));
+    let back = async {
+        case.stage.handle.sleep(1_000).await;
+        case.site.server.objects.borrow_mut().insert(name.clone(), content);
+    };
+    case.run(super::both(case.process.borrow_mut().take_in_peace(), back));
+    assert!(case.process.borrow().writer.is_whole());
+    assert_eq!(case.holders(), [name]);
+    case.site.audit_newest();
+}
+
+/// Each round has a pack with both topics, and every other one is lost. Each point is taken by a new process.
+#[test]
+fn many_holes_are_filled_in_order_through_restarts() {
+    let mut options = Options::new(None);
+    (options.repair_bytes_per_second, options.repair_ms, options.small_packs_max) = (1, 0, 1);
+    let case = Case::alone(Options::new(None));
+    for _ in 0..7 {
+        (0..2).for_each(|_| [PLAIN, MIDDLE].into_iter().for_each(|topic| case.append(topic)));
+        case.take();
+    }
+    [2, 3, 5, 7]
+        .into_iter()
+        .for_each(|number| case.lose(|name, _| name.starts_with(&format!("objects/{number:012}"))));
+    let mut points = 0;
+    while points == 0 || !case.process.borrow().writer.is_whole() {
+        case.append(PLAIN);
+        case.restart_with(options.clone());
+        case.take();
+        points += 1;
+        assert!(points < 30, "it does not get further");
+    }
+    assert!(points > 5, "{points}");
+    case.site.audit_newest();
+}
+
+#[test]
+fn a_compacted_log_is_renewed_at_a_limited_rate_while_the_others_get_points() {
+    const LARGE: &str = "large";
+    let mut options = Options::new(None);
+    (options.repair_bytes_per_second, options.repair_ms) = (BULK_BYTES as u64, 500);
+    let case = Case::alone(options.clone());
+    case.stage.create_topic_aside(LARGE, &[super::COMPACTED]);
+    case.write_bulk(LARGE, 10);
+    case.take();
+    case.relay();
+    [PLAIN, TABLE].into_iter().for_each(|topic| case.append(topic));
+    case.write(LARGE, 0, Some(super::SECRET));
+    case.take();
+    case.lose_secret();
+    case.restart_with(options);
+    let (began_ms, mut partial_points) = (case.stage.handle.elapsed_ms(), 0);
+    while !case.can_restore(LARGE) {
+        case.append(PLAIN);
+        case.take();
+        assert!(case.can_restore(PLAIN));
+        partial_points += usize::from(!case.process.borrow().writer.is_whole());
+        assert!(partial_points < 100, "it does not get further");
+    }
+    assert!(partial_points > 5 && case.stage.handle.elapsed_ms() - began_ms > 9_000, "{partial_points}");
+    case.site.audit_newest();
+}

@@ -1,0 +1,113 @@
+//! Stores that say what is not so. Nothing may be deleted or copied for that, and no reader may be misled.
+
+use fencepost_backup::{Choice, Error, Options, verify};
+
+use super::{Case, HOUR_MS, PLAIN};
+use crate::backup::Ailment::{EmptyListings, FalseAbsence, Full, HiddenNames, RefusedReads, ShortListings};
+
+#[test]
+fn no_wrong_listing_deletes_a_point() {
+    let case = Case::alone(Options::new(Some(HOUR_MS)));
+    case.site.keep_ms.set(Some(HOUR_MS));
+    (0..3).for_each(|_| case.take());
+    for ailment in
+        [EmptyListings(1), ShortListings(1)].into_iter().chain([EmptyListings(2), ShortListings(2)].repeat(4))
+    {
+        case.site.ail(&[ailment]);
+        case.restart_with(Options::new(Some(HOUR_MS)));
+        case.try_to_take();
+    }
+    case.site.ail(&[]);
+    assert!(case.points().starts_with(&[1, 2, 3]));
+}
+
+#[test]
+fn a_reader_finds_what_a_listing_or_one_read_has_missed() {
+    let case = Case::alone(Options::new(None));
+    (0..20).for_each(|_| case.run(case.process.borrow_mut().take_in_peace()));
+    for ailments in [[EmptyListings(1), HiddenNames], [ShortListings(1), HiddenNames], [FalseAbsence(1); 2]] {
+        case.site.ail(&ailments);
+        assert_eq!(case.run(case.site.store().find(Choice::Newest)).unwrap().number, 20, "{ailments:?}");
+        let verified = case.run(verify(&case.site.store())).unwrap();
+        assert_eq!((verified.points.len(), verified.damage), (20, Vec::new()), "{ailments:?}");
+    }
+}
+
+#[test]
+fn a_writer_that_cannot_read_copies_nothing() {
+    let case = Case::alone(Options::new(Some(HOUR_MS)));
+    case.write_bulk(PLAIN, 10);
+    case.take();
+    case.site.begin_budget();
+    case.site.ail(&[RefusedReads]);
+    for _ in 0..3 {
+        let taken = case.run(case.process.borrow_mut().take(0, 0));
+        assert!(matches!(&taken, Err(Error::Store(text)) if text.contains("is refused")), "{taken:?}");
+    }
+    case.site.ail(&[]);
+    case.take();
+    assert_eq!(case.points(), [1, 2]);
+}
+
+#[test]
+fn a_loss_is_mended_although_missing_names_are_refused() {
+    let case = Case::with_secret(Options::new(None));
+    case.site.ail(&[HiddenNames]);
+    case.lose_secret();
+    case.restart_with(Options::new(None));
+    case.take_after_damage();
+}
+
+/// Point 1 has expired, but the later ones have a pack that is lost. At first the writer does not know that.
+#[test]
+fn a_full_store_keeps_its_last_whole_point() {
+    let case = Case::with_secret(Options::new(Some(1_000)));
+    case.site.ail(&[Full(1_500)]);
+    case.lose_secret();
+    case.write_bulk(PLAIN, 1);
+    case.wait(2_000);
+    for _ in 0..3 {
+        case.try_to_take();
+        assert_eq!(case.points()[0], 1);
+    }
+    case.site.ail(&[]);
+    (0..2).for_each(|_| case.take_after_damage());
+    case.wait(2_000);
+    case.take_after_damage();
+    assert!(case.points()[0] > 3);
+}
+
+#[test]
+fn a_store_whose_last_writer_had_no_keep_is_compared_by_its_age() {
+    let case = Case::alone(Options::new(Some(1_000)));
+    case.take();
+    case.restart_with(Options::new(None));
+    (0..2).for_each(|_| case.take());
+    case.wait(61_000);
+    case.restart_with(Options::new(Some(1_000)));
+    (0..2).for_each(|_| case.take());
+    assert!(case.process.borrow().writer.unconfirmed_keep_ms() > Some(61_000));
+    assert_eq!(case.points(), [1, 2, 3, 4, 5]);
+}
+
+/// Entry 4 has merged the packs that entry 5 needs again. It is the last to expire.
+#[test]
+fn an_entry_that_returns_takes_no_object_from_its_successor() {
+    let mut options = Options::new(Some(10_000));
+    options.small_packs_max = 3;
+    let case = Case::alone(options.clone());
+    case.take();
+    for _ in 0..3 {
+        case.write_bulk(PLAIN, 1);
+        case.take();
+    }
+    assert!(case.stage.handle.notebook().count("backup: merging") > 0);
+    case.site.server.lasting.set(&[("read points/000000000004", crate::backup::bucket::Fault::Refusal)]);
+    options.small_packs_max = 100;
+    case.restart_with(options);
+    case.take_after_damage();
+    case.site.server.lasting.set(&[]);
+    case.wait(9_000);
+    case.take();
+    assert_eq!(case.points(), [3, 4, 5, 6]);
+}
