@@ -1,13 +1,15 @@
 //! The logs and objects of an entry, and their difference from those of another.
 
+mod damage;
+
 use std::collections::BTreeMap;
 
 use fencepost_types::Uuid;
 use serde::{Deserialize, Serialize};
 
 use super::Object;
-use super::damage::Damage;
 use super::pack::Pack;
+pub(crate) use damage::{Damage, Hole};
 
 /// A partition. A topic that is created again has another id, and so other chains.
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, PartialOrd, Ord, Serialize)]

@@ -36,6 +36,9 @@ pub struct Head {
     /// Whether an unclean election could not be ruled out, so that it may lack records.
     #[serde(default)]
     pub is_doubtful: bool,
+    /// Whether its writer knew of damage to it.
+    #[serde(default)]
+    pub is_damaged: bool,
     /// For how long the store keeps its points; `None` if no writer was ever told.
     #[serde(default)]
     pub(crate) keep_ms: Option<i64>,

@@ -2,11 +2,9 @@
 //! skip what it adds, and may drop it when they write.
 
 pub(crate) mod contents;
-pub(crate) mod damage;
 pub(crate) mod entry;
 pub(crate) mod pack;
 pub(crate) mod supplement;
-mod tail;
 
 use serde::{Deserialize, Serialize};
 use twox_hash::XxHash3_128;

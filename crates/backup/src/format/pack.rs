@@ -10,6 +10,8 @@
 //! The checksums of the pieces let a reader take only some of them, and tell which ones a damaged pack has kept. Earlier
 //! releases write none, and take them for a piece that no point needs.
 
+mod tail;
+
 use std::ops::Range;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
@@ -17,7 +19,7 @@ use fencepost_storage::FetchedBatches;
 use fencepost_types::LeaderEpoch;
 use serde::{Deserialize, Serialize};
 
-use super::{Object, checksum, short_checksum, tail};
+use super::{Object, checksum, short_checksum};
 use crate::error::{Error, Result};
 
 const ROW_BYTES: usize = 28;

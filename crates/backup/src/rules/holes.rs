@@ -6,8 +6,7 @@ use fencepost_records::BatchHeader;
 
 use super::chain::original_crc;
 use crate::format::Object;
-use crate::format::contents::{Chain, LogId};
-use crate::format::damage::Hole;
+use crate::format::contents::{Chain, Hole, LogId};
 use crate::format::pack::Piece;
 
 /// A chain with more holes is renewed, which bounds the size of an entry.

@@ -1,7 +1,25 @@
-//! Limits the rate at which a repair reads from the source.
+//! Limits the rate at which a repair reads from the source, and how often it is tried in vain.
 
-/// A copy that breaks is followed by a pause of so many times its length, so that one which can never succeed costs little.
-const WASTE_FACTOR: u64 = 9;
+/// The pause after a failure doubles from the first of these to the second.
+const PAUSE_MS: (i64, i64) = (10_000, 3_600_000);
+
+/// Spaces out the attempts at something that may never succeed.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Backoff {
+    pause_ms: i64,
+    until_ms: i64,
+}
+
+impl Backoff {
+    pub(crate) fn fail(&mut self, now_ms: i64) {
+        self.pause_ms = (2 * self.pause_ms).clamp(PAUSE_MS.0, PAUSE_MS.1);
+        self.until_ms = now_ms + self.pause_ms;
+    }
+
+    pub(crate) fn waits(self, now_ms: i64) -> bool {
+        now_ms < self.until_ms
+    }
+}
 
 pub(crate) struct Pace {
     bytes_per_second: i64,
@@ -28,10 +46,6 @@ impl Pace {
         self.allowance = self.allowance.saturating_sub(signed(bytes)).max(-i64::MAX);
     }
 
-    pub(crate) fn waste(&mut self, bytes: u64) {
-        self.spend(bytes.saturating_mul(WASTE_FACTOR));
-    }
-
     /// What the source adds to a log during its renewal does not count, or a busy log would never be caught up with.
     pub(crate) fn excuse(&mut self, bytes: u64) {
         self.allowance = self.allowance.saturating_add(signed(bytes));
@@ -47,6 +61,16 @@ mod tests {
     use super::*;
 
     #[test]
+    fn each_failure_doubles_the_pause() {
+        let mut backoff = Backoff::default();
+        assert!(!backoff.waits(0));
+        for pause_ms in [10_000, 20_000] {
+            backoff.fail(5);
+            assert_eq!([4, 5].map(|ms| backoff.waits(pause_ms + ms)), [true, false]);
+        }
+    }
+
+    #[test]
     fn a_repair_reads_at_its_rate_plus_that_of_the_source() {
         let mut pace = Pace::new(100);
         assert_eq!(pace.wait_ms(60_000), 0);
@@ -56,7 +80,5 @@ mod tests {
         assert_eq!(pace.wait_ms(90_000), 0);
         pace.spend(1_100);
         assert_eq!(pace.wait_ms(90_000), 1_000);
-        pace.waste(100);
-        assert_eq!(pace.wait_ms(90_000), 10_000);
     }
 }

@@ -38,7 +38,7 @@ pub(crate) fn role(owner: Option<Owner>, silent_ms: i64, runner: Option<Runner>)
         ..LENT_MS if owner.is_lent => Role::StandBy,
         _ if owner.id == runner.id => Role::Write,
         _ if owner.never_idles && silent_ms < runner.patience_ms => Role::StandBy,
-        _ if owner.never_idles || silent_ms - runner.patience_ms >= runner.idle_ms => Role::TakeOver,
+        _ if owner.never_idles || silent_ms - runner.patience_ms >= runner.idle_ms.max(0) => Role::TakeOver,
         _ => Role::Watch,
     }
 }
@@ -64,6 +64,8 @@ mod tests {
         assert_eq!([0, 59, 60].map(|ms| of_runner(2, IDLING, ms)), [Watch, Watch, TakeOver]);
         assert_eq!([0, 60].map(|ms| of_runner(1, IDLING, ms)), [Write, Write]);
         assert_eq!(role(None, 0, None), Write);
+        let seldom = Runner { id: 2, patience_ms: 10, idle_ms: -50 };
+        assert_eq!([9, 10].map(|ms| role(Some(IDLING), ms, Some(seldom))), [Watch, TakeOver]);
     }
 
     #[test]

@@ -248,6 +248,8 @@ impl Draft {
             bytes: self.contents.objects().map(|object| object.bytes).sum(),
             excluded_topics: self.excluded_topics,
             is_doubtful: self.is_doubtful,
+            is_damaged: !self.contents.damage.suspects.is_empty()
+                || self.contents.lost_packs().next().is_some(),
             keep_ms: self.keep_ms,
             was_told_keep: self.was_told_keep,
             owner: self.owner,

@@ -34,6 +34,8 @@ const RELOADS_MAX: usize = 2;
 /// Uploads that a full store has made useless are repeated at no more than this rate, after a pause of at most that time.
 const WASTED_BYTES_PER_MS: u64 = 256;
 const WASTE_PAUSE_MS_MAX: i64 = 300_000;
+/// How often a writer looks at the store while it waits for its predecessor.
+const STANDBY_LOOKS: i64 = 12;
 /// While a `take` has borrowed the store, the running backup writes no point. So it leaves the chores to that one.
 const BORROWED_CHORES_MS: i64 = 500;
 
@@ -101,7 +103,8 @@ impl Writer {
         if self.waste_pause_ms.0 > 0 {
             host.sleep(std::mem::take(&mut self.waste_pause_ms.0)).await;
         }
-        (self.repair.deadline_ms, self.repair.is_stuck, self.standby.has_borrowed) = (None, false, false);
+        self.repair.begin_point();
+        self.standby.has_borrowed = false;
         let (began_ms, mut pause_ms) = (host.elapsed_ms(), PAUSE_MS.0);
         let (mut may_make_room, mut reloads) = (self.options.keep_ms.is_some(), 0..RELOADS_MAX);
         // A long round may use up the patience before it learns of another writer.
@@ -110,7 +113,7 @@ impl Writer {
             let error = match Box::pin(self.attempt(idle_ms)).await {
                 Ok(Some(point)) => return Ok(point),
                 Ok(None) => {
-                    host.sleep(PAUSE_MS.1.min(self.options.standby_ms / 8 + 1)).await;
+                    host.sleep(self.options.standby_ms / STANDBY_LOOKS + 1).await;
                     continue;
                 }
                 Err(error) => self.recover(error).await,
@@ -215,7 +218,10 @@ impl Writer {
             unreachable!("the store was followed")
         };
         let (host, mending_ms) = (&*store.host, store.host.elapsed_ms());
-        draft.mend(options).await?;
+        if !repair.is_paused(mending_ms) {
+            repair.has_worked |= !draft.suspects.is_empty();
+            draft.mend(options).await?;
+        }
         let (cluster_id, began_ms) = (brokers.layout.cluster_id.clone(), host.elapsed_ms());
         repair.spent_ms += began_ms - mending_ms;
         let (mut metadata, repaired_ms) = (brokers.metadata().await?, repair.spent_ms);
@@ -252,6 +258,9 @@ impl Writer {
             self.publish(&cluster_id, time_ms).await?;
         }
         self.waste_pause_ms = (0, PAUSE_MS.1);
+        if self.draft().is_whole() {
+            self.repair.end();
+        }
         self.tend(chores_ms).await;
         Ok(Some((self.draft().last.head.clone(), time_ms)))
     }
@@ -359,6 +368,9 @@ impl Writer {
             return error;
         }
         if let (Error::Store(_), Some(draft)) = (&error, &self.draft) {
+            if self.repair.note_refusal(self.store.host.elapsed_ms()) {
+                self.store.host.warn(&format!("the repair of the store is put off: {error}"));
+            }
             let (_, longest_ms) = self.waste_pause_ms;
             let pause_ms = longest_ms.min((draft.unsaved_bytes() / WASTED_BYTES_PER_MS) as i64);
             self.waste_pause_ms = (pause_ms, longest_ms.max(2 * pause_ms).min(WASTE_PAUSE_MS_MAX));

@@ -92,7 +92,7 @@ impl Round<'_> {
         let began_ms = self.host.elapsed_ms();
         self.renew(began_ms + chores_ms).await?;
         self.catch_up().await?;
-        if !self.draft.holes().is_empty() {
+        if !self.draft.holes().is_empty() && !self.repair.is_paused(self.host.elapsed_ms()) {
             self.repair().await?;
             self.catch_up().await?;
         }
@@ -369,12 +369,12 @@ impl Round<'_> {
 
     /// Older points keep the chain.
     fn end_chain(&mut self, phase: Phase, log: LogId, why: Break) {
-        let bytes = self.chains(phase).remove(&log).map_or(0, |chain| chain.bytes);
+        self.chains(phase).remove(&log);
         // Streams purges its topics all the time.
         if why != Break::Purged && phase == Phase::CatchUp {
             self.host.warn(&format!("{} is copied anew: {why}", self.brokers.layout.name(log)));
         } else if why != Break::Purged && matches!(phase, Phase::Repair(_)) {
-            self.fail_repair(log, bytes, why);
+            self.fail_repair(log, why);
         } else if matches!(why, Break::TooSlow(_)) {
             let name = self.brokers.layout.name(log);
             self.host

@@ -106,6 +106,10 @@ impl Writer {
         draft.owner.iter_mut().for_each(|owner| owner.is_lent = true);
         draft.publish_note(None).await?;
         self.standby.has_borrowed = true;
+        let topics = self.other_topics().await?;
+        if !topics.is_empty() {
+            self.store.host.warn(&format!("a running backup writes to this store too, and what one leaves out, the other copies anew{topics}"));
+        }
         Ok(())
     }
 
@@ -126,6 +130,12 @@ impl Writer {
         if !standby.has_company {
             let silent_ms = self.store.host.elapsed_ms().saturating_sub(standby.heard_ms).max(0);
             let patience_ms = standby.patience_ms.max(silent_ms);
+            if standby.patience_ms > PATIENCE_MS_MAX {
+                let seconds = standby.patience_ms / 1_000;
+                self.store.host.warn(&format!(
+                    "the first point waits until the last writer has been silent for {seconds} s"
+                ));
+            }
             self.store.host.progress("waiting for the last writer", silent_ms as u64, patience_ms as u64);
             return Ok(None);
         }
@@ -144,11 +154,13 @@ impl Writer {
     /// What would change if this writer took over, as the end of a sentence.
     async fn difference(&mut self) -> Result<String> {
         let last = self.draft().last.head.clone();
-        let mut text = String::new();
-        if last.keep_ms.filter(|_| last.was_told_keep != Some(false)) != self.options.keep_ms {
-            text.push_str("; the other has another --keep");
-        }
-        let Some(stored) = self.draft().contents.metadata.clone() else { return Ok(text) };
+        let has_same_keep =
+            last.keep_ms.filter(|_| last.was_told_keep != Some(false)) == self.options.keep_ms;
+        Ok(self.other_topics().await? + if has_same_keep { "" } else { "; the other has another --keep" })
+    }
+
+    async fn other_topics(&mut self) -> Result<String> {
+        let Some(stored) = self.draft().contents.metadata.clone() else { return Ok(String::new()) };
         let object = stored.supplement.unwrap_or(stored.snapshot);
         if self.standby.difference.as_ref().is_none_or(|(compared, _)| *compared != object) {
             // The scrub reports damage.
@@ -164,7 +176,7 @@ impl Writer {
             };
             self.standby.difference = Some((object, topics));
         }
-        Ok(text + self.standby.difference.as_ref().map_or("", |(_, topics)| topics))
+        Ok(self.standby.difference.clone().map(|(_, topics)| topics).unwrap_or_default())
     }
 }
 

@@ -19,10 +19,11 @@ use fencepost_inspect::{InspectError, text};
 use super::change::{self, Outcome, listed, misrouted};
 use super::lists;
 use super::positions::{self, Offsets, Position, Selector};
-use super::traffic::OFFSET_FETCH_VERSION_MAX;
 use crate::names::look_up;
 use crate::prelude::*;
 
+/// The last OffsetFetch version for a single group.
+pub(super) const OFFSET_FETCH_VERSION_MAX: i16 = 7;
 const GROUPS: Table = Table::new(
     "groups",
     "GROUP=group_id state TYPE=group_type LAG-TO-LSO=lag_to_last_stable_offset LAG-TO-HW=lag_to_high_watermark \

@@ -267,9 +267,9 @@ impl Run {
     async fn serve_metrics(&self, session: &Session, store: &Store) -> Result<Metrics, Failure> {
         let metrics = Metrics::default();
         if let Some(address) = &self.metrics {
-            // A restart must not make an old point, or none, look new.
+            // A restart must not make an old point, a damaged one or none look new.
             let newest = store.find(Choice::Newest).await.ok();
-            let whole_ms = newest.as_ref().map_or(0, |head| head.time_ms);
+            let whole_ms = newest.as_ref().filter(|head| !head.is_damaged).map_or(0, |head| head.time_ms);
             *metrics.lock() = Standing { whole_ms, newest, is_pruning_paused: false };
             metrics.serve(session, address).await?;
         }

@@ -6,7 +6,7 @@ use futures_util::{StreamExt, TryStreamExt};
 
 use super::Draft;
 use crate::error::{Error, Result};
-use crate::format::damage::Hole;
+use crate::format::contents::Hole;
 use crate::format::pack::{Pack, Unpacked};
 use crate::rules::holes::HoleSearch;
 use crate::rules::merging::Starts;

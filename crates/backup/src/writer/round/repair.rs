@@ -9,7 +9,7 @@ use crate::error::{Error, Result};
 use crate::format::Object;
 use crate::format::contents::LogId;
 use crate::rules::chain::Break;
-use crate::rules::pace::Pace;
+use crate::rules::pace::{Backoff, Pace};
 use crate::source::fetch::{Position, Reads};
 
 /// A Fetch cannot say where to stop, so each hole gets a share of the response, but at least this.
@@ -18,6 +18,11 @@ const SHARE_BYTES_MIN: u64 = 64 << 10;
 /// What a writer keeps of its repairs from one round to the next.
 pub(in crate::writer) struct Repair {
     pub(in crate::writer) pace: Pace,
+    /// For the whole repair, after the store has refused a round with it, and for each log whose renewal has broken.
+    refused: Backoff,
+    broken: BTreeMap<LogId, Backoff>,
+    /// Whether it has done anything for the next point.
+    pub(in crate::writer) has_worked: bool,
     /// Until when the next point waits, from the first round for it on.
     pub(in crate::writer) deadline_ms: Option<i64>,
     /// Whether something other than time and the rate has held it up since the last point.
@@ -28,7 +33,38 @@ pub(in crate::writer) struct Repair {
 
 impl Repair {
     pub(in crate::writer) fn new(bytes_per_second: u64) -> Self {
-        Self { pace: Pace::new(bytes_per_second), deadline_ms: None, is_stuck: false, spent_ms: 0 }
+        Self {
+            pace: Pace::new(bytes_per_second),
+            refused: Backoff::default(),
+            broken: BTreeMap::new(),
+            has_worked: false,
+            deadline_ms: None,
+            is_stuck: false,
+            spent_ms: 0,
+        }
+    }
+
+    pub(in crate::writer) fn begin_point(&mut self) {
+        (self.deadline_ms, self.is_stuck, self.has_worked) = (None, false, false);
+    }
+
+    /// A store that has no room for the repair may have room for points. Returns whether the repair had a part in the round.
+    pub(in crate::writer) fn note_refusal(&mut self, now_ms: i64) -> bool {
+        let has_worked = std::mem::take(&mut self.has_worked);
+        if has_worked {
+            self.refused.fail(now_ms);
+        }
+        has_worked
+    }
+
+    pub(in crate::writer) fn is_paused(&mut self, now_ms: i64) -> bool {
+        self.is_stuck |= self.refused.waits(now_ms);
+        self.refused.waits(now_ms)
+    }
+
+    /// The store is whole.
+    pub(in crate::writer) fn end(&mut self) {
+        (self.refused, self.broken) = Default::default();
     }
 }
 
@@ -72,6 +108,9 @@ impl Round<'_> {
     async fn renew_broken(&mut self, only_internal: bool, deadline_ms: i64) -> Result<()> {
         let mut logs = Vec::from_iter(self.unfillable());
         logs.retain(|log| !only_internal || is_internal(self.brokers.layout.topic(*log)));
+        let (now_ms, Repair { broken, is_stuck, .. }) = (self.host.elapsed_ms(), &mut *self.repair);
+        *is_stuck |=
+            logs.extract_if(.., |log| broken.get(log).is_some_and(|it| it.waits(now_ms))).count() > 0;
         self.copy_anew(Phase::Repair(deadline_ms), &logs).await
     }
 
@@ -134,17 +173,20 @@ impl Round<'_> {
         let bytes_max = self.options.fetch_bytes_max() * self.brokers.distance.get().fetch_factor;
         let reads =
             self.brokers.fetch(positions, bytes_max.min(self.options.repair_bytes_per_second)).await?;
+        self.repair.has_worked = true;
         let batches = reads.logs.iter().filter_map(|(_, read)| read.as_ref().ok());
         self.repair.pace.spend(batches.map(|(batches, _)| batches.bytes().len() as u64).sum());
         Ok(reads)
     }
 
-    /// The renewal of a chain with holes has broken after `bytes`.
-    pub(super) fn fail_repair(&mut self, log: LogId, bytes: u64, why: Break) {
-        self.repair.pace.waste(bytes);
+    /// The renewal of a chain with holes has broken.
+    pub(super) fn fail_repair(&mut self, log: LogId, why: Break) {
+        self.repair.broken.entry(log).or_default().fail(self.host.elapsed_ms());
         self.repair.is_stuck = true;
         let advice = if matches!(why, Break::TooSlow(_)) { ", or --repair-rate" } else { "" };
-        self.host
-            .warn(&format!("the new copy of {} begins again: {why}{advice}", self.brokers.layout.name(log)));
+        self.host.warn(&format!(
+            "the new copy of {} begins again after a pause: {why}{advice}",
+            self.brokers.layout.name(log)
+        ));
     }
 }

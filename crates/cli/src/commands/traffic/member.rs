@@ -25,7 +25,7 @@ use super::assignor::{Assignor, Subscriber};
 use super::properties;
 use super::reader::Offsets;
 use crate::commands::change::misrouted;
-use crate::commands::group::share;
+use crate::commands::group::{OFFSET_FETCH_VERSION_MAX, share};
 use crate::prelude::*;
 
 const PROTOCOL_TYPE: &str = "consumer";
@@ -42,8 +42,6 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 const LEAVE_TIME_MAX: Duration = Duration::from_secs(5);
 /// How often one join starts again because the group has changed meanwhile.
 const JOINS_MAX: usize = 50;
-/// The last OffsetFetch version for a single group.
-pub(in crate::commands) const OFFSET_FETCH_VERSION_MAX: i16 = 7;
 /// The codes that say that the member's generation is over.
 const OUTDATED: [ErrorCode; 3] =
     [ErrorCode::RebalanceInProgress, ErrorCode::IllegalGeneration, ErrorCode::UnknownMemberId];

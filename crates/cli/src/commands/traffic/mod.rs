@@ -10,7 +10,6 @@ use fencepost_client::types::{ErrorCode, TopicPartition, TransactionVersion};
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::prelude::*;
-pub(super) use member::OFFSET_FETCH_VERSION_MAX;
 
 mod assignor;
 pub(super) mod bench;

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use fencepost_backup::{Choice, Options, Restore, Topics};
 use fencepost_kit::{TestDisk, World};
 
-use super::{BULK_BYTES, Case, MIDDLE, PLAIN, TABLE};
+use super::{BULK_BYTES, Case, HOUR_MS, MIDDLE, PLAIN, TABLE};
+use crate::backup::Ailment::Full;
 
 impl Case {
     fn uploaded_by(&self, work: impl FnOnce()) -> u64 {
@@ -97,8 +98,62 @@ fn a_compacted_log_is_renewed_at_a_limited_rate_while_the_others_get_points() {
         case.take();
         assert!(case.can_restore(PLAIN));
         partial_points += usize::from(!case.process.borrow().writer.is_whole());
+        let newest = case.run(case.site.store().find(Choice::Newest)).unwrap();
+        assert_eq!(newest.is_damaged, !case.can_restore(LARGE));
         assert!(partial_points < 100, "it does not get further");
     }
     assert!(partial_points > 5 && case.stage.handle.elapsed_ms() - began_ms > 9_000, "{partial_points}");
     case.site.audit_newest();
+}
+
+#[test]
+fn a_repair_that_does_not_fit_is_put_off_and_stops_no_point() {
+    for keep_ms in [None, Some(HOUR_MS)] {
+        let mut options = Options::new(keep_ms);
+        options.pack_bytes_max = 2 * BULK_BYTES as u64;
+        let case = Case::alone(options.clone());
+        case.take();
+        case.write_bulk(PLAIN, 10);
+        case.take();
+        case.lose(|_, content| content.len() > BULK_BYTES);
+        case.site.ail(&[Full(5 * BULK_BYTES as u64)]);
+        case.restart_with(options);
+        let uploaded = case.uploaded_by(|| {
+            for _ in 0..8 {
+                case.append(MIDDLE);
+                case.try_to_take();
+                assert!(!case.process.borrow().writer.is_repairing());
+            }
+        });
+        assert!(uploaded < 6 * BULK_BYTES as u64 && case.points().len() > 8, "{uploaded}");
+        case.site.ail(&[]);
+        case.wait(20_000);
+        case.take_after_damage();
+    }
+}
+
+/// At this rate, the table's first copy always takes too long for its `delete.retention.ms`.
+#[test]
+fn a_renewal_that_keeps_breaking_holds_up_no_other_repair() {
+    let mut options = Options::new(None);
+    (options.repair_bytes_per_second, options.repair_ms) = (BULK_BYTES as u64, 500);
+    let case = Case::alone(options.clone());
+    case.write_bulk(TABLE, 5);
+    (0..2).for_each(|_| case.write(TABLE, 0, Some(super::SECRET)));
+    case.clean();
+    case.take();
+    case.lose_secret();
+    case.restart_with(options);
+    (0..16).for_each(|_| case.try_to_take());
+    assert!(!case.process.borrow().writer.is_repairing() && !case.can_restore(TABLE));
+
+    case.write(PLAIN, 0, Some(super::SECRET));
+    case.try_to_take();
+    let holder = case.holders().pop().unwrap();
+    case.lose(|name, _| *name == holder);
+    assert!(!case.can_restore(PLAIN));
+    // The next scrub is due by then.
+    case.run(case.process.borrow_mut().rest(70_000));
+    (0..4).for_each(|_| case.try_to_take());
+    assert!(case.can_restore(PLAIN));
 }

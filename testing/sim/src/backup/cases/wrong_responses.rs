@@ -71,6 +71,7 @@ fn a_full_store_keeps_its_last_whole_point() {
         assert_eq!(case.points()[0], 1);
     }
     case.site.ail(&[]);
+    case.wait(10_000);
     (0..2).for_each(|_| case.take_after_damage());
     case.wait(2_000);
     case.take_after_damage();

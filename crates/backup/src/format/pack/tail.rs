@@ -5,7 +5,7 @@ use fencepost_records::BatchHeader;
 use fencepost_storage::FetchedBatches;
 use fencepost_types::LeaderEpoch;
 
-use super::pack::Piece;
+use super::Piece;
 
 /// Records can look like batches, and each of those costs a checksum.
 const TRIES_MAX: usize = 1_000;

@@ -5,15 +5,15 @@ use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
-use super::Object;
-use super::contents::LogId;
+use super::LogId;
+use crate::format::Object;
 
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq, Serialize)]
 #[serde(default)]
 pub(crate) struct Damage {
     /// The objects that a read has found missing or damaged. That is no proof yet.
     pub(crate) suspects: BTreeSet<Object>,
-    /// What the chains lack for the [lost packs](super::pack::Pack::lost). It is `None` until all indexes have been read.
+    /// What the chains lack for the [lost packs](crate::format::pack::Pack::lost). It is `None` until all indexes have been read.
     pub(crate) holes: Option<Vec<Hole>>,
     /// The first entry that has had one of those packs.
     pub(crate) since: u64,
