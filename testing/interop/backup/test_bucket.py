@@ -130,7 +130,9 @@ def test_a_listing_that_breaks_off_is_repeated(bucket, store, shop):
     shop.check_restored()
 
 
-@pytest.mark.parametrize(('kind', 'right', 'status'), [('LIST', 's3:ListBucket', 1), ('PUT', 's3:PutObject', 1), ('GET', 's3:GetObject', 1), ('POST', 's3:DeleteObject', 0)])
+@pytest.mark.parametrize(('kind', 'right', 'status'), [
+    ('LIST', 's3:ListBucket', 1), ('PUT', 's3:PutObject', 1), ('GET', 's3:GetObject', 1), ('POST', 's3:DeleteObject', 0),
+])
 def test_the_first_command_names_a_missing_right(bucket, store, shop, kind, right, status):
     shop.write()
     bucket.trouble = lambda request: error(403, 'AccessDenied') if request.kind == kind else None
