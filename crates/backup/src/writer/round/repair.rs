@@ -102,7 +102,12 @@ impl Round<'_> {
             && self.fill(place).await?
             && self.host.elapsed_ms() < deadline_ms
         {}
-        self.renew_broken(false, deadline_ms).await
+        let broken_before = self.repair.broken.len();
+        self.renew_broken(false, deadline_ms).await?;
+        if self.repair.broken.len() > broken_before {
+            self.renew_broken(false, deadline_ms).await?;
+        }
+        Ok(())
     }
 
     async fn renew_broken(&mut self, only_internal: bool, deadline_ms: i64) -> Result<()> {
@@ -181,12 +186,12 @@ impl Round<'_> {
 
     /// The renewal of a chain with holes has broken.
     pub(super) fn fail_repair(&mut self, log: LogId, why: Break) {
-        self.repair.broken.entry(log).or_default().fail(self.host.elapsed_ms());
+        // One break gets no pause, because the renewal may be from before an election or a long stop.
+        let now_ms = self.host.elapsed_ms();
+        self.repair.broken.entry(log).and_modify(|backoff| backoff.fail(now_ms)).or_default();
         self.repair.is_stuck = true;
         let advice = if matches!(why, Break::TooSlow(_)) { ", or --repair-rate" } else { "" };
-        self.host.warn(&format!(
-            "the new copy of {} begins again after a pause: {why}{advice}",
-            self.brokers.layout.name(log)
-        ));
+        self.host
+            .warn(&format!("the new copy of {} begins again: {why}{advice}", self.brokers.layout.name(log)));
     }
 }

@@ -133,8 +133,7 @@ fn a_repair_that_does_not_fit_is_put_off_and_stops_no_point() {
 }
 
 /// At this rate, the table's first copy always takes too long for its `delete.retention.ms`.
-#[test]
-fn a_renewal_that_keeps_breaking_holds_up_no_other_repair() {
+fn with_slow_renewal() -> Case {
     let mut options = Options::new(None);
     (options.repair_bytes_per_second, options.repair_ms) = (BULK_BYTES as u64, 500);
     let case = Case::alone(options.clone());
@@ -144,7 +143,23 @@ fn a_renewal_that_keeps_breaking_holds_up_no_other_repair() {
     case.take();
     case.lose_secret();
     case.restart_with(options);
-    (0..16).for_each(|_| case.try_to_take());
+    case
+}
+
+#[test]
+fn a_renewal_that_has_become_too_old_begins_again_at_once() {
+    let case = with_slow_renewal();
+    (0..2).for_each(|_| case.try_to_take());
+    case.wait(2_000);
+    case.restart_with(Options::new(None));
+    case.take();
+    assert!(case.process.borrow().writer.is_whole());
+}
+
+#[test]
+fn a_renewal_that_keeps_breaking_holds_up_no_other_repair() {
+    let case = with_slow_renewal();
+    (0..28).for_each(|_| case.try_to_take());
     assert!(!case.process.borrow().writer.is_repairing() && !case.can_restore(TABLE));
 
     case.write(PLAIN, 0, Some(super::SECRET));
