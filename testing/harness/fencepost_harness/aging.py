@@ -51,12 +51,21 @@ def aged(objects: Mapping[str, bytes], prefix: str, count: int) -> dict[str, byt
         body = _frame(json.dumps(contents if is_full else changes).encode())
         head = newest | {'number': number, 'time_ms': newest['time_ms'] - (count - number) * EVERY_MS, 'base': None if is_full else base, 'oldest': 1,
                          'checksum': _checksum(body)}
-        line = b'1 ' + json.dumps(head).encode()
-        store[f'{prefix}/points/{number:012}'] = b'%032x %s\n%s' % (_checksum(line), line, body)
+        store[f'{prefix}/points/{number:012}'] = _entry(head, body)
         store[key_of(pack)] = batches
         if is_full:
             base = [number, head['checksum']]
     return store
+
+
+def without(entry: bytes, *fields: str) -> bytes:
+    """The entry as a release writes it whose heads lack these fields."""
+    return _entry({name: value for name, value in head_of(entry).items() if name not in fields}, entry.partition(b'\n')[2])
+
+
+def _entry(head: Mapping[str, Any], body: bytes) -> bytes:
+    line = b'1 ' + json.dumps(head).encode()
+    return b'%032x %s\n%s' % (_checksum(line), line, body)
 
 
 @functools.cache

@@ -7,7 +7,7 @@ import time
 
 import pytest
 from confluent_kafka import Producer
-from fencepost_harness.aging import aged, head_of
+from fencepost_harness.aging import aged, head_of, without
 from fencepost_harness.bucket import NAME, Break, Bucket, error
 from fencepost_harness.disk import MIB
 from fencepost_harness.metrics import metric
@@ -137,6 +137,25 @@ def test_the_first_command_names_a_missing_right(bucket, store, shop, kind, righ
     shop.write()
     bucket.trouble = lambda request: error(403, 'AccessDenied') if request.kind == kind else None
     assert right in store.call('take', '-b', shop.bootstrap, '--keep', '7d', status=status).stderr
+
+
+@pytest.mark.parametrize('code', ['QuotaExceeded', 'SignatureDoesNotMatch'])
+def test_a_refusal_with_another_cause_names_no_right(bucket, store, shop, code):
+    shop.write()
+    bucket.trouble = lambda request: error(403, code) if request.kind == 'PUT' else None
+    refusal = store.call('take', '-b', shop.bootstrap, status=1).stderr
+    assert code in refusal and 's3:PutObject' not in refusal
+
+
+@pytest.mark.parametrize(('points', 'is_paused'), [(30, False), (100, True)])
+def test_a_store_of_0_10_shows_by_its_age_whether_its_last_writer_has_pruned(bucket, store, shop, points, is_paused):
+    """A writer of that release passes the store's time on, also if it has no --keep itself. Two minutes are 24 points."""
+    shop.write()
+    store.take(shop.bootstrap, '--keep', '2m')
+    objects = aged(bucket.objects(), PREFIX, points).items()
+    bucket.replace({key: without(it, 'was_told_keep', 'owner', 'is_damaged') if '/points/' in key else it for key, it in objects})
+    warnings = store.call('take', '-b', shop.bootstrap, '--keep', '2m').stderr
+    assert ('--yes' in warnings, len(store.points()) > points) == (is_paused, is_paused)
 
 
 @pytest.mark.parametrize('end', ['refused', 'killed'])

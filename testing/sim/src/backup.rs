@@ -178,6 +178,8 @@ impl Host for SimHost {
             self.handle.mark("backup", why);
         } else if let Some(at) = text.find("stands by") {
             self.handle.mark("backup", &text[at..]);
+        } else if text.contains("`backup take` has the store") {
+            self.handle.mark("backup", "waits for a take");
         }
     }
 

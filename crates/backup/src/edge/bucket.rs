@@ -167,7 +167,7 @@ impl Objects {
             match task.await.map_err(Failure::from).flatten() {
                 Ok(result) => Ok(result),
                 Err(error) if is_remote && is_denial(&error) => {
-                    Err(Error::Store(format!("{what}: {error}; check that the bucket gives {rights}")))
+                    Err(Error::Store(format!("{what}: {error}{}", advice(&error.to_string(), rights))))
                 }
                 Err(error @ Failure::Generic { .. }) if is_remote => {
                     Err(Error::Outage(format!("{what}: {error}")))
@@ -189,6 +189,12 @@ fn is_denial(error: &Failure) -> bool {
     let text = error.to_string();
     let is_denied = text.contains("AccessDenied") || text.contains("403 Forbidden");
     (is_denied || matches!(error, Failure::PermissionDenied { .. })) && !text.contains("InvalidObjectState")
+}
+
+/// A full quota, a wrong key and a wrong clock have the status 403 too, but a code of their own. No right would help there.
+fn advice(denial: &str, rights: &str) -> String {
+    let has_other_cause = denial.contains("<Code>") && !denial.contains("AccessDenied");
+    if has_other_cause { String::new() } else { format!("; check that the bucket gives {rights}") }
 }
 
 async fn create(store: &dyn ObjectStore, path: &Path, content: Bytes) -> object_store::Result<bool> {

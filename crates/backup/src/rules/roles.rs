@@ -3,7 +3,7 @@
 use crate::format::entry::Owner;
 
 /// For how long the other writers leave the store to a `take`. Its saved progress renews that.
-const LENT_MS: i64 = 30_000;
+pub(crate) const LENT_MS: i64 = 30_000;
 /// An owner that has written nothing for this time is not worth a `take`'s claim.
 const ABSENT_MS: i64 = 90_000;
 

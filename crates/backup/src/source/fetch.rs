@@ -32,6 +32,8 @@ pub(crate) type Read = std::result::Result<(FetchedBatches, i64), Break>;
 #[derive(Default)]
 pub(crate) struct Reads {
     pub(crate) logs: Vec<(LogId, Read)>,
+    /// The logs that are damaged in the source, each with a sentence that says so.
+    pub(crate) damaged: Vec<(LogId, String)>,
     /// The longest pause that a quota demands.
     pub(crate) throttle_ms: i64,
     /// Whether a response has used over half of its limit.
@@ -76,8 +78,12 @@ impl Brokers {
             for topic in response.responses {
                 for row in topic.partitions {
                     let log = LogId { topic_id: topic.topic_id, partition: row.partition_index };
-                    if asked.binary_search(&log).is_ok() {
-                        reads.logs.push((log, self.read(log, row)?));
+                    if asked.binary_search(&log).is_err() {
+                        continue;
+                    }
+                    match self.read(log, row)? {
+                        Ok(read) => reads.logs.push((log, read)),
+                        Err(why) => reads.damaged.push((log, why + &way_around(self.layout.topic(log)))),
                     }
                 }
             }
@@ -88,31 +94,27 @@ impl Brokers {
         Ok(reads)
     }
 
-    fn read(&self, log: LogId, row: fetch_response::Partitions) -> Result<Read> {
+    /// The inner error describes damage in the source, which concerns only this log.
+    fn read(&self, log: LogId, row: fetch_response::Partitions) -> Result<std::result::Result<Read, String>> {
         if row.error_code == ErrorCode::OffsetOutOfRange.code() {
-            return Ok(Err(Break::Purged));
+            return Ok(Ok(Err(Break::Purged)));
         }
         let checked = check(row.error_code, || format!("reading {}", self.layout.name(log)));
         let is_damaged = [ErrorCode::CorruptMessage, ErrorCode::KafkaStorageError].map(ErrorCode::code);
         match checked {
-            Err(Error::Unsettled(why)) if is_damaged.contains(&row.error_code) => {
-                return Err(Error::Unsettled(why + &way_around(self.layout.topic(log))));
-            }
+            Err(Error::Unsettled(why)) if is_damaged.contains(&row.error_code) => return Ok(Err(why)),
             checked => checked?,
         }
         if row.diverging_epoch.end_offset >= 0 {
-            return Ok(Err(Break::Diverged));
+            return Ok(Ok(Err(Break::Diverged)));
         }
         let batches = FetchedBatches::check(
             row.records.unwrap_or_default().into_bytes(),
             LeaderEpoch(self.layout.logs[&log].epoch),
         );
-        match batches.fault() {
+        Ok(match batches.fault() {
             None => Ok(Ok((batches, row.high_watermark))),
-            Some(fault) => {
-                let why = format!("{} is damaged in the source: {fault}", self.layout.name(log));
-                Err(Error::Unsettled(why + &way_around(self.layout.topic(log))))
-            }
-        }
+            Some(fault) => Err(format!("{} is damaged in the source: {fault}", self.layout.name(log))),
+        })
     }
 }

@@ -43,6 +43,8 @@ enum Phase {
     Renewal(i64),
     /// The new copies of logs that the store has lost records of, until this time and at a limited rate.
     Repair(i64),
+    /// The backlog of all logs, at that limited rate, after the store has lost all of its entries.
+    Recopy,
     CatchUp,
     Tail,
 }
@@ -52,7 +54,7 @@ impl Phase {
     fn deadline_ms(self) -> Option<i64> {
         match self {
             Self::Renewal(deadline_ms) | Self::Repair(deadline_ms) => Some(deadline_ms),
-            Self::CatchUp | Self::Tail => None,
+            Self::Recopy | Self::CatchUp | Self::Tail => None,
         }
     }
 }
@@ -91,6 +93,9 @@ impl Round<'_> {
         self.recognized.retain(|id| in_use.contains(id));
         let began_ms = self.host.elapsed_ms();
         self.renew(began_ms + chores_ms).await?;
+        if self.draft.has_lost_all_entries() {
+            self.recopy().await?;
+        }
         self.catch_up().await?;
         if !self.draft.holes().is_empty() && !self.repair.is_paused(self.host.elapsed_ms()) {
             self.repair().await?;
@@ -258,12 +263,19 @@ impl Round<'_> {
             {
                 return Ok(broken);
             }
+            if phase == Phase::Recopy {
+                self.await_pace(i64::MAX).await;
+            }
             let asked_ms = self.host.wall().0;
-            let is_paced = matches!(phase, Phase::Repair(_));
+            let is_paced = matches!(phase, Phase::Repair(_) | Phase::Recopy);
             let reads =
                 if is_paced { self.fetch_paced(&positions).await? } else { self.fetch(&positions).await? };
             let (answered_ms, cut_ms, mut has_advanced) =
                 (self.host.wall().0, self.draft.contents.cut_ms, false);
+            for (log, why) in reads.damaged {
+                let Phase::Repair(_) = phase else { return Err(Error::Unsettled(why)) };
+                self.put_off_repair(log, &why);
+            }
             for (log, read) in reads.logs {
                 let cut_end = (phase == Phase::Tail).then(|| ends[&log]);
                 let fetched = Fetched { asked_ms, answered_ms, cut_ms, cut_end, ..Fetched::default() };
@@ -325,7 +337,10 @@ impl Round<'_> {
             };
             (offset < *ends.get(log)?).then_some((*log, Position { offset, last_epoch, bytes_max }))
         };
-        chains.iter().filter_map(position).collect()
+        let now_ms = self.host.elapsed_ms();
+        let is_put_off =
+            |log: &LogId| matches!(phase, Phase::Repair(_)) && self.repair.is_put_off(*log, now_ms);
+        chains.iter().filter(|(log, _)| !is_put_off(log)).filter_map(position).collect()
     }
 
     /// Returns whether the chain has got any further.
@@ -371,7 +386,7 @@ impl Round<'_> {
     fn end_chain(&mut self, phase: Phase, log: LogId, why: Break) {
         self.chains(phase).remove(&log);
         // Streams purges its topics all the time.
-        if why != Break::Purged && phase == Phase::CatchUp {
+        if why != Break::Purged && matches!(phase, Phase::Recopy | Phase::CatchUp) {
             self.host.warn(&format!("{} is copied anew: {why}", self.brokers.layout.name(log)));
         } else if why != Break::Purged && matches!(phase, Phase::Repair(_)) {
             self.fail_repair(log, why);

@@ -6,7 +6,7 @@ use super::Writer;
 use crate::error::{Error, Result};
 use crate::format::Object;
 use crate::format::entry::{Head, Owner};
-use crate::rules::roles::{Role, Runner, role};
+use crate::rules::roles::{LENT_MS, Role, Runner, role};
 use crate::store::Choice;
 
 /// Each takeover that the owner outruns doubles the patience with it, up to this.
@@ -127,8 +127,15 @@ impl Writer {
             draft.publish_note(None).await?;
         }
         standby.reported.extend(&draft.last.contents.damage.suspects);
+        let silent_ms = self.store.host.elapsed_ms().saturating_sub(standby.heard_ms).max(0);
+        if draft.owner.is_some_and(|owner| owner.is_lent) && silent_ms >= standby.patience_ms.min(LENT_MS / 2)
+        {
+            self.store.host.warn(&format!(
+                "no point is written while a `backup take` has the store; if that was stopped, this one goes on within {} s",
+                LENT_MS / 1_000
+            ));
+        }
         if !standby.has_company {
-            let silent_ms = self.store.host.elapsed_ms().saturating_sub(standby.heard_ms).max(0);
             let patience_ms = standby.patience_ms.max(silent_ms);
             if standby.patience_ms > PATIENCE_MS_MAX {
                 let seconds = standby.patience_ms / 1_000;

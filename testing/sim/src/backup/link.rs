@@ -39,6 +39,8 @@ pub(super) struct Gate {
     pub(super) distance_ms: Cell<u64>,
     /// Whether the brokers seem to be of a release that conducts no cuts.
     pub(super) hides_conductors: Cell<bool>,
+    /// The batch with this value is damaged in the source.
+    pub(super) damaged_value: Cell<Option<i64>>,
 }
 
 struct Link {
@@ -118,7 +120,7 @@ impl Connection for Link {
         }
         let body = restless(self.send(&request)).await.ok_or_else(|| broken(&self.address))?;
         self.is_waiting.set(false);
-        Ok(Reply { api_key: request.api_key, version: request.version, body })
+        Ok(Reply { api_key: request.api_key, version: request.version, body: self.gate.damage(body) })
     }
 }
 
@@ -167,6 +169,12 @@ impl Gate {
         let at =
             body.windows(4).position(|bytes| bytes == b"?cut").filter(|_| self.hides_conductors.get())?;
         Some([&body[..at], b"!", &body[at + 1..]].concat().into())
+    }
+
+    fn damage(&self, body: Bytes) -> Bytes {
+        let find = |value: i64| body.windows(8).position(|bytes| bytes == value.to_be_bytes());
+        let Some(at) = self.damaged_value.get().and_then(find) else { return body };
+        [&body[..at], &[!body[at]], &body[at + 1..]].concat().into()
     }
 
     async fn pass(&self, api_key: ApiKey) {

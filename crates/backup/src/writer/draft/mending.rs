@@ -135,6 +135,11 @@ impl Draft {
         holes
     }
 
+    /// Whether it has passed over entries, and continues none that a point has come before.
+    pub(in crate::writer) fn has_lost_all_entries(&self) -> bool {
+        self.contents.metadata.is_none() && !self.contents.damage.skipped.is_empty()
+    }
+
     /// This must wait for a point. Until that is published, the lost packs keep the last whole one from being pruned.
     pub(in crate::writer) fn forget_mended(&mut self) {
         if self.holes().is_empty() && self.contents.damage.holes.take().is_some() {

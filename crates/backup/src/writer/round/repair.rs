@@ -18,7 +18,7 @@ const SHARE_BYTES_MIN: u64 = 64 << 10;
 /// What a writer keeps of its repairs from one round to the next.
 pub(in crate::writer) struct Repair {
     pub(in crate::writer) pace: Pace,
-    /// For the whole repair, after the store has refused a round with it, and for each log whose renewal has broken.
+    /// For the whole repair, after the store has refused a round with it, and for each log whose own has failed.
     refused: Backoff,
     broken: BTreeMap<LogId, Backoff>,
     /// Whether it has done anything for the next point.
@@ -62,6 +62,10 @@ impl Repair {
         self.refused.waits(now_ms)
     }
 
+    pub(super) fn is_put_off(&self, log: LogId, now_ms: i64) -> bool {
+        self.broken.get(&log).is_some_and(|backoff| backoff.waits(now_ms))
+    }
+
     /// The store is whole.
     pub(in crate::writer) fn end(&mut self) {
         (self.refused, self.broken) = Default::default();
@@ -82,6 +86,13 @@ impl Round<'_> {
             return Ok(());
         }
         repaired
+    }
+
+    /// No topic has a point until this has ended. What the source adds meanwhile is left to the passes that catch up.
+    pub(super) async fn recopy(&mut self) -> Result<()> {
+        let logs = Vec::from_iter(self.brokers.layout.logs.keys().copied());
+        let ends = self.survey(Phase::Recopy, &logs).await?;
+        self.copy(Phase::Recopy, &ends).await.map(drop)
     }
 
     async fn repair_until(&mut self, deadline_ms: i64) -> Result<()> {
@@ -113,9 +124,8 @@ impl Round<'_> {
     async fn renew_broken(&mut self, only_internal: bool, deadline_ms: i64) -> Result<()> {
         let mut logs = Vec::from_iter(self.unfillable());
         logs.retain(|log| !only_internal || is_internal(self.brokers.layout.topic(*log)));
-        let (now_ms, Repair { broken, is_stuck, .. }) = (self.host.elapsed_ms(), &mut *self.repair);
-        *is_stuck |=
-            logs.extract_if(.., |log| broken.get(log).is_some_and(|it| it.waits(now_ms))).count() > 0;
+        let put_off = self.put_off();
+        logs.retain(|log| !put_off.contains(log));
         self.copy_anew(Phase::Repair(deadline_ms), &logs).await
     }
 
@@ -124,20 +134,28 @@ impl Round<'_> {
         self.draft.holes().iter().filter(|hole| hole.place.is_none()).map(|hole| hole.log).collect()
     }
 
+    /// The logs whose repair has failed, and waits for its next try.
+    fn put_off(&mut self) -> BTreeSet<LogId> {
+        let (now_ms, logs) = (self.host.elapsed_ms(), self.draft.holes().iter().map(|hole| hole.log));
+        let put_off = BTreeSet::from_iter(logs.filter(|log| self.repair.is_put_off(*log, now_ms)));
+        self.repair.is_stuck |= !put_off.is_empty();
+        put_off
+    }
+
     fn next_place(&mut self) -> Option<Object> {
-        let renewed = self.unfillable();
+        let skipped = &self.unfillable() | &self.put_off();
         self.draft
             .holes()
             .iter()
-            .filter(|hole| !renewed.contains(&hole.log))
+            .filter(|hole| !skipped.contains(&hole.log))
             .filter_map(|hole| hole.place)
             .min()
     }
 
-    /// One Fetch for the holes that belong before the lost pack `place`. Returns whether any has got further.
+    /// One Fetch for the holes that belong before the lost pack `place`. Returns whether the next would be a different one.
     async fn fill(&mut self, place: Object) -> Result<bool> {
-        let (renewed, holes) = (self.unfillable(), self.draft.holes().iter().enumerate());
-        let wanted = holes.filter(|(_, hole)| hole.place == Some(place) && !renewed.contains(&hole.log));
+        let (skipped, holes) = (&self.unfillable() | &self.put_off(), self.draft.holes().iter().enumerate());
+        let wanted = holes.filter(|(_, hole)| hole.place == Some(place) && !skipped.contains(&hole.log));
         let wanted = BTreeMap::from_iter(wanted.map(|(at, hole)| (hole.log, (at, hole.clone()))));
         let share = SHARE_BYTES_MIN.max(self.options.fetch_bytes_max() / wanted.len() as u64);
         let positions = wanted.iter().map(|(log, (_, hole))| {
@@ -159,9 +177,10 @@ impl Round<'_> {
                     .await?;
             }
         }
+        reads.damaged.iter().for_each(|(log, why)| self.put_off_repair(*log, why));
         self.repair.is_stuck |= !has_advanced;
         self.save_progress_if_due().await?;
-        Ok(has_advanced)
+        Ok(has_advanced || !reads.damaged.is_empty())
     }
 
     /// Returns whether the rate allows a Fetch before `deadline_ms`.
@@ -182,6 +201,13 @@ impl Round<'_> {
         let batches = reads.logs.iter().filter_map(|(_, read)| read.as_ref().ok());
         self.repair.pace.spend(batches.map(|(batches, _)| batches.bytes().len() as u64).sum());
         Ok(reads)
+    }
+
+    /// The source cannot give the old records of `log`. That must not hold up the repair of the others.
+    pub(super) fn put_off_repair(&mut self, log: LogId, why: &str) {
+        self.repair.broken.entry(log).or_default().fail(self.host.elapsed_ms());
+        self.repair.is_stuck = true;
+        self.host.warn(&format!("what the store has lost cannot be copied yet: {why}"));
     }
 
     /// The renewal of a chain with holes has broken.

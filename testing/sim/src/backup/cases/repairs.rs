@@ -172,3 +172,48 @@ fn a_renewal_that_keeps_breaking_holds_up_no_other_repair() {
     (0..4).for_each(|_| case.try_to_take());
     assert!(case.can_restore(PLAIN));
 }
+
+/// The first lost pack has the damaged batch and one of another log.
+#[test]
+fn damage_in_the_source_holds_up_no_other_repair() {
+    for (damaged, other) in [(MIDDLE, PLAIN), (PLAIN, TABLE), (TABLE, "other")] {
+        let case = Case::alone(Options::new(None));
+        case.stage.create_topic_aside("other", &[super::COMPACTED]);
+        case.take();
+        case.write(damaged, 0, Some(super::SECRET));
+        for _ in 0..4 {
+            case.append(other);
+            case.take();
+            case.append(damaged);
+        }
+        case.lose(|name, _| [2, 4].iter().any(|number| name.starts_with(&format!("objects/{number:012}"))));
+        case.gate.damaged_value.set(Some(super::SECRET));
+        case.restart_with(Options::new(None));
+        (0..3).for_each(|_| case.try_to_take());
+        assert_eq!([damaged, other].map(|topic| case.can_restore(topic)), [false, true], "{damaged}");
+        assert!(!case.process.borrow().writer.is_repairing());
+
+        case.gate.damaged_value.set(None);
+        case.wait(20_000);
+        case.take_after_damage();
+    }
+}
+
+/// Every entry needs the first, so the writer has none to continue from.
+#[test]
+fn a_store_without_a_readable_entry_is_filled_at_the_rate_of_a_repair() {
+    let mut options = Options::new(None);
+    options.repair_bytes_per_second = BULK_BYTES as u64 / 2;
+    let case = Case::with_secret(options.clone());
+    let began_ms = case.stage.handle.elapsed_ms();
+    assert!(began_ms < 5_000, "the first copy has no limit");
+    case.lose(|name, _| &**name == "points/000000000001");
+    case.restart_with(options);
+    case.take_after_damage();
+    let mended_ms = case.stage.handle.elapsed_ms();
+    assert!(mended_ms - began_ms > 18_000, "{mended_ms}");
+
+    case.write_bulk(PLAIN, 10);
+    case.take_after_damage();
+    assert!(case.stage.handle.elapsed_ms() - mended_ms < 5_000, "new records have no limit");
+}

@@ -83,6 +83,25 @@ fn the_first_writer_mends_what_the_second_has_found() {
     case.site.audit_newest();
 }
 
+#[test]
+fn a_running_backup_says_that_it_waits_for_a_killed_take_and_then_goes_on() {
+    let case = Case::alone(Options::new(None));
+    let mut runner = case.site.launch(running(None));
+    case.run_for(1_000, &mut runner, None);
+    let lent = async {
+        while !case.site.server.objects.borrow().contains_key("points/000000000002") {
+            case.stage.handle.sleep(1).await;
+        }
+    };
+    case.run(super::beside(std::pin::pin!(case.process.borrow_mut().take_in_peace()), lent));
+    case.run_for(2_000, &mut runner, None);
+    assert!(case.stage.handle.notebook().count("backup: waits for a take") > 0);
+    assert_eq!(case.points(), [1]);
+    case.wait(28_000);
+    case.run_for(1_000, &mut runner, None);
+    assert_eq!(case.points(), [1, 3]);
+}
+
 /// Each request of the `take` waits for longer than the running backup needs for a point.
 #[test]
 fn a_slow_take_confirms_a_keep_beside_a_running_backup() {
