@@ -97,22 +97,21 @@ spec:
       automountServiceAccountToken: false
       # A service called kafka would add variables that look like settings.
       enableServiceLinks: false
-      securityContext:
-        runAsNonRoot: true
-        runAsUser: 1000
-        runAsGroup: 1000
-        fsGroup: 1000
-        # A broker whose files were touched does not count as intact after a crash.
-        fsGroupChangePolicy: OnRootMismatch
-        seccompProfile:
-          type: RuntimeDefault
       affinity:
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
-            - topologyKey: kubernetes.io/hostname
-              labelSelector:
-                matchLabels:
-                  app.kubernetes.io/name: fencepost-broker
+          - labelSelector:
+              matchLabels:
+                app.kubernetes.io/name: fencepost-broker
+            topologyKey: kubernetes.io/hostname
+      securityContext:
+        fsGroup: 1000
+        fsGroupChangePolicy: OnRootMismatch
+        runAsGroup: 1000
+        runAsNonRoot: true
+        runAsUser: 1000
+        seccompProfile:
+          type: RuntimeDefault
       containers:
         - name: broker
           image: fencepost
@@ -125,9 +124,10 @@ spec:
               cpu: 500m
           securityContext:
             allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
             capabilities:
-              drop: [ALL]
+              drop:
+              - ALL
+            readOnlyRootFilesystem: true
           args: [serve]
           envFrom:
             - configMapRef:
@@ -205,9 +205,10 @@ spec:
               cpu: 500m
           securityContext:
             allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
             capabilities:
-              drop: [ALL]
+              drop:
+              - ALL
+            readOnlyRootFilesystem: true
           command:
             - sh
             - -ec
@@ -292,22 +293,21 @@ spec:
       automountServiceAccountToken: false
       # A service called kafka would add variables that look like settings.
       enableServiceLinks: false
-      securityContext:
-        runAsNonRoot: true
-        runAsUser: 1000
-        runAsGroup: 1000
-        fsGroup: 1000
-        # A broker whose files were touched does not count as intact after a crash.
-        fsGroupChangePolicy: OnRootMismatch
-        seccompProfile:
-          type: RuntimeDefault
       affinity:
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
-            - topologyKey: kubernetes.io/hostname
-              labelSelector:
-                matchLabels:
-                  app.kubernetes.io/name: fencepost-controller
+          - labelSelector:
+              matchLabels:
+                app.kubernetes.io/name: fencepost-controller
+            topologyKey: kubernetes.io/hostname
+      securityContext:
+        fsGroup: 1000
+        fsGroupChangePolicy: OnRootMismatch
+        runAsGroup: 1000
+        runAsNonRoot: true
+        runAsUser: 1000
+        seccompProfile:
+          type: RuntimeDefault
       containers:
         - name: controller
           image: fencepost-controller
@@ -320,9 +320,10 @@ spec:
               cpu: 250m
           securityContext:
             allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
             capabilities:
-              drop: [ALL]
+              drop:
+              - ALL
+            readOnlyRootFilesystem: true
           # A restore or a rebuild leaves the metadata for a new quorum in the folder handover.
           command:
             - sh
@@ -393,9 +394,10 @@ spec:
               cpu: 250m
           securityContext:
             allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
             capabilities:
-              drop: [ALL]
+              drop:
+              - ALL
+            readOnlyRootFilesystem: true
           command:
             - sh
             - -ec

@@ -1,13 +1,16 @@
 """A release of the Helm chart, and the steps that the manual gives for it."""
 import base64
 import json
+import pathlib
 import re
+import shutil
 import socket
 import ssl
 from typing import Any
 
 from fencepost_harness.ledger import Ledger, secured
 from fencepost_harness.paths import ROOT
+from fencepost_harness.shell import sh
 
 from . import api
 from .space import Space
@@ -97,10 +100,11 @@ class Release:
         return f'{pod}.{self.service}.{self.space.name}.svc'
 
     def follow(self, heading: str) -> str:
-        """Runs the shell blocks of a section of the manual, with the claim `backups` in place of its bucket."""
+        """Runs the shell blocks of a section of the manual, with the claim `backups` in place of its bucket, and the images that the nodes have."""
         section = PAGE.read_text().split(f'\n## {heading}\n')[1].split('\n## ')[0]
         lines = ''.join(re.findall(r'(?s)```sh\n(.*?)```', section))
-        lines = lines.replace('deploy/helm/fencepost', str(CHART)).replace('s3://bucket', 'pvc://backups')
+        lines = re.sub(r'(?m)^(cargo|docker|kind) .*', '', lines).replace('image=fencepost:1', f'image={self.values["image"]}')
+        lines = lines.replace('deploy/helm', str(CHART.parent)).replace('s3://bucket', 'pvc://backups')
         (self.space.home / 'values.yaml').write_text(json.dumps(self.values))
         return self.space.sh(f'cd; set -o pipefail\n{lines}', limit_s=ROLLOUT_S)
 
@@ -108,3 +112,20 @@ class Release:
 def create_claim(space: Space, name: str) -> None:
     spec = {'accessModes': ['ReadWriteOnce'], 'resources': {'requests': {'storage': '1Gi'}}}
     api.call(f'{space.path}/persistentvolumeclaims', 'POST', {'metadata': {'name': name}, 'spec': spec})
+
+
+def parent_chart(folder: pathlib.Path, objects: str = '', aliases: tuple[str, ...] = ('fencepost',)) -> pathlib.Path:
+    """Writes a chart that has these objects, and ours as a dependency."""
+    shutil.copytree(CHART, folder / 'charts/fencepost')
+    dependencies = [{'name': 'fencepost', 'version': '*', 'alias': alias} for alias in aliases]
+    (folder / 'Chart.yaml').write_text(json.dumps({'apiVersion': 'v2', 'name': 'shop', 'version': '1.0.0', 'dependencies': dependencies}))
+    (folder / 'templates').mkdir()
+    (folder / 'templates/objects.yaml').write_text(objects)
+    return folder
+
+
+def first_chart(folder: pathlib.Path) -> pathlib.Path:
+    """Extracts the first chart that was released."""
+    commit = (ROOT / 'testing/releases/0.10.0/commit').read_text().strip()
+    sh(f'git -C {ROOT} archive {commit} deploy/helm | tar -x -C {folder}')
+    return folder / 'deploy/helm/fencepost'

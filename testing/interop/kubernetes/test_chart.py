@@ -169,7 +169,10 @@ def upgrade(release):
 def restore(release, ledger):
     space = release.space
     await_backup(space)
+    # The claims have this label, and the backup's store has not.
+    space.sh('kubectl scale statefulsets --all --replicas 0; kubectl delete pvc -l app.kubernetes.io/name')
     release.follow('Restore a backup')
+    assert 'backups/second' in (space.home / 'values.yaml').read_text()
     restored = Release(space, 'fencepost-2', **release.values)
     assert restored.secret('identity')['cluster-id'] != release.secret('identity')['cluster-id']
     assert len({broker['replicas'] for broker in restored.ask('cluster replicas')['brokers']}) == 1
@@ -178,6 +181,7 @@ def restore(release, ledger):
     ledger.check()
     with restored.ledger('billing'):
         await_backup(space, 'fencepost-2', 'second')
+    assert 'has a recent point' in space.sh('helm test fencepost-2 --logs')
 
 
 @pytest.mark.quick
@@ -188,6 +192,8 @@ def test_a_secured_cluster_has_what_its_values_ask_for(space):
     assert [setting(release, key) for key in ('fencepost.durability', 'min.insync.replicas')] == ['fsync', '2']
     release.command('topic create orders')
     assert [len(partition['replicas']) for partition in release.ask('topic describe orders')['partitions']] == [3, 3]
+    release.follow('Connect a client')
+    space.until('the new right', lambda: 'orders' in space.sh(f'cd; fencepost topic list -b {release.bootstrap} --command-config billing.properties'))
     assert 'AUTHORIZATION_FAILED' in space.run(f'fencepost topic create other -b {release.bootstrap} {release.options("billing")} 2>&1').stdout
     assert 'cluster.id cannot change' in release.refusal(cluster={'enabled': True, 'zones': True, 'id': 'other'})
     with release.ledger('billing'):
@@ -211,7 +217,7 @@ def test_a_secured_cluster_stays_exact_and_is_restored(lab, space, nodes):
 
 
 def test_a_cluster_is_rebuilt_and_reinstalled(lab, space):
-    release = Release(space, cluster={'enabled': True})
+    release = Release(space, cluster={'enabled': True}, settings={'metric.reporters': 'com.example.Absent'})
     release.install()
     assert 'setup cannot change' in release.refusal(setup=False, cluster={'enabled': True, 'id': release.secret('identity')['cluster-id']})
     with release.ledger() as ledger:

@@ -94,7 +94,7 @@ def resize(release):
         space.await_ready('fencepost-broker-3')
     space = release.space
     raise_brokers()
-    space.sh('kubectl exec fencepost-broker-0 -- sh -ec "fencepost reassign plan | fencepost reassign run /dev/stdin --yes"')
+    space.sh('kubectl exec -i fencepost-broker-0 -- fencepost reassign run - --yes', release.command('reassign plan'))
     assert [bool(broker['replicas']) for broker in release.ask('cluster replicas')['brokers']] == [True] * 4
     assert 'cluster.brokers is below' in release.refusal(cluster={'enabled': True})
 

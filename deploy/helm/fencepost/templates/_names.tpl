@@ -1,6 +1,19 @@
-{{/* The name with which the names of all objects begin. */}}
-{{- define "fencepost.name" -}}
-{{ .Release.Name }}{{ if not (contains "fencepost" .Release.Name) }}-fencepost{{ end }}
+{{/*
+The name with which the names of all objects begin. The alias in a parent chart does not count, because the claims of existing releases
+have this name. A hash keeps shortened names apart.
+*/}}
+{{- define "fencepost.name" }}
+  {{- $chart := .Values.nameOverride | default "fencepost" }}
+  {{- $name := contains $chart .Release.Name | ternary .Release.Name (print .Release.Name "-" $chart) }}
+  {{- if gt (len $name) 41 }}
+    {{- $name = print (trunc 34 $name | trimSuffix "-") "-" (sha256sum $name | trunc 6) }}
+  {{- end }}
+  {{- .Values.fullnameOverride | default $name }}
+{{- end }}
+
+{{/* Not empty if this chart is a dependency of another. */}}
+{{- define "fencepost.hasParent" -}}
+{{ if contains "/charts/" .Template.BasePath }}true{{ end }}
 {{- end }}
 
 {{/* The name of the brokers' Service and StatefulSet. */}}
@@ -12,12 +25,23 @@
 {{ ternary (int .Values.cluster.brokers) 1 .Values.cluster.enabled }}
 {{- end }}
 
-{{/* The name of an object. Takes the context and that name. Without a chosen namespace, `kubectl apply` may choose one. */}}
+{{/*
+The metadata of an object. Takes the context, its name, and optionally a map with its own `labels` and `annotations`.
+Without a chosen namespace, `kubectl apply` may choose one.
+*/}}
 {{- define "fencepost.metadata" -}}
-name: {{ last . }}
-{{- with (first .).Release.Namespace }}
-{{- if ne . "default" }}
+{{- $root := first . }}
+{{- $own := slice . 2 | first | default dict -}}
+name: {{ index . 1 }}
+{{- with $root.Release.Namespace }}
+{{- if and (ne . "default") (not $own.isClusterWide) }}
 namespace: {{ quote . }}
+{{- end }}
+{{- end }}
+{{- range $key, $common := dict "labels" $root.Values.commonLabels "annotations" $root.Values.commonAnnotations }}
+{{- with merge dict (get $own $key | default dict) $common }}
+{{ $key }}:
+  {{- toYaml . | nindent 2 }}
 {{- end }}
 {{- end }}
 {{- end }}
@@ -42,4 +66,23 @@ because a rolling update could not change the protocol between the nodes later.
 
 {{- define "fencepost.users" -}}
 {{ if .Values.auth.enabled }}{{ prepend .Values.auth.users "admin" | uniq | join " " }}{{ end }}
+{{- end }}
+
+{{- define "fencepost.usersSecret" -}}
+{{ .Values.auth.existingSecret | default (print (include "fencepost.name" .) "-users") }}
+{{- end }}
+
+{{/* By default it is beside `image`. Controllers that run on the plain name keep it, because their nodes may have no other image. */}}
+{{- define "fencepost.controllerImage" }}
+  {{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace (print (include "fencepost.name" .) "-controller") }}
+  {{- if .Values.controller.image }}
+    {{- .Values.controller.image }}
+  {{- else if and ($set.status).readyReplicas (eq (first $set.spec.template.spec.containers).image "fencepost-controller") }}
+    {{- "fencepost-controller" }}
+  {{- else if contains "@" .Values.image }}
+    {{- fail "a cluster needs controller.image if image has a digest" }}
+  {{- else }}
+    {{- $tag := regexFind ":[^:/]+$" .Values.image }}
+    {{- print (trimSuffix $tag .Values.image) "-controller" $tag }}
+  {{- end }}
 {{- end }}

@@ -1,9 +1,10 @@
-{{/* The metadata of a pod. `name` is its workload, and `main` its container if it runs for good. */}}
+{{/* The metadata of a pod. `name` is its workload, and `main` its container if it runs for good. `annotations` is optional. */}}
 {{- define "fencepost.podMetadata" -}}
+{{- $values := .root.Values }}
+{{- $labels := dict "app.kubernetes.io/name" .name "app.kubernetes.io/part-of" (include "fencepost.name" .root) -}}
 labels:
-  app.kubernetes.io/name: {{ .name }}
-  app.kubernetes.io/part-of: {{ include "fencepost.name" .root }}
-{{- $annotations := deepCopy .root.Values.podAnnotations }}
+  {{- merge $labels $values.podLabels $values.commonLabels | toYaml | nindent 2 }}
+{{- $annotations := merge dict (default dict .annotations) $values.podAnnotations $values.commonAnnotations }}
 {{- with .main }}
 {{- $_ := set $annotations "kubectl.kubernetes.io/default-container" . }}
 {{- if and $.root.Values.metrics.enabled (ne . "controller") }}
@@ -16,47 +17,36 @@ annotations:
 {{- end }}
 {{- end }}
 
-{{/* What all pods share. It meets the `restricted` Pod Security Standard. */}}
+{{/* What all pods share. `spread` names the StatefulSet of a node. */}}
 {{- define "fencepost.pod" -}}
 automountServiceAccountToken: false
 # A service called kafka would add variables that look like settings.
 enableServiceLinks: false
-securityContext:
-  runAsNonRoot: true
-  runAsUser: 1000
-  runAsGroup: 1000
-  fsGroup: 1000
-  # A broker whose files were touched does not count as intact after a crash.
-  fsGroupChangePolicy: OnRootMismatch
-  seccompProfile:
-    type: RuntimeDefault
-{{- range $key, $value := pick .Values "imagePullSecrets" "nodeSelector" "tolerations" }}
+{{- $fields := pick .root.Values "imagePullSecrets" "nodeSelector" "tolerations" "priorityClassName" }}
+{{- $_ := set $fields "securityContext" (include "fencepost.podSecurityContext" .root | fromYaml) }}
+{{- /* A rule that keeps the brokers apart could leave no node for a Job. */}}
+{{- $_ := set $fields "affinity" (omit .root.Values.affinity "podAntiAffinity") }}
+{{- with .spread }}
+{{- $_ := merge $fields (include "fencepost.spread" (list $.root .) | fromYaml) }}
+{{- end }}
+{{- range $key, $value := $fields }}
 {{- if $value }}
-{{ $key }}:
-  {{- toYaml $value | nindent 2 }}
+{{ dict $key $value | toYaml }}
 {{- end }}
 {{- end }}
 {{- end }}
 
-{{/* What all containers share. Takes a map with `image` and `resources`. */}}
+{{/* What all containers share. Takes a map with `root`, `resources`, and optionally another `image`. */}}
 {{- define "fencepost.container" -}}
-image: {{ toYaml .image }}
-imagePullPolicy: IfNotPresent
+image: {{ .image | default .root.Values.image | toYaml }}
+imagePullPolicy: {{ .root.Values.imagePullPolicy }}
 terminationMessagePolicy: FallbackToLogsOnError
 {{- with .resources }}
 resources:
   {{- toYaml . | nindent 2 }}
 {{- end }}
 securityContext:
-  allowPrivilegeEscalation: false
-  readOnlyRootFilesystem: true
-  capabilities:
-    drop: [ALL]
-{{- end }}
-
-{{- define "fencepost.smallContainer" -}}
-{{- $resources := dict "requests" (dict "cpu" "50m" "memory" "64Mi") "limits" (dict "memory" "256Mi") -}}
-{{ include "fencepost.container" (dict "image" .Values.image "resources" $resources) }}
+  {{- include "fencepost.containerSecurityContext" .root | nindent 2 }}
 {{- end }}
 
 {{- define "fencepost.podVariables" -}}
@@ -107,21 +97,25 @@ env:
 {{- end }}
 {{- end }}
 
-{{/* Takes the names of volumes, of which empty ones are skipped. */}}
+{{/* Takes the context, and then the names of volumes, of which empty ones are skipped. */}}
 {{- define "fencepost.mounts" -}}
 {{- $paths := dict "data" "/var/lib/kafka/data" "tmp" "/tmp" "store" "/store" "controller" "/controller" }}
 {{- $_ := set $paths "account" "/var/run/secrets/kubernetes.io/serviceaccount" -}}
 volumeMounts:
-  {{- range compact . }}
+  {{- range compact (rest .) }}
   - name: {{ . }}
     mountPath: {{ get $paths . | default (print "/etc/fencepost/" .) }}
+  {{- end }}
+  {{- with concat (first .).Values.volumeMounts (first .).Values.extraVolumeMounts }}
+  {{- toYaml . | nindent 2 }}
   {{- end }}
 {{- end }}
 
 {{/* Takes the context, and then names as above. */}}
 {{- define "fencepost.volumes" -}}
 {{- $root := first . }}
-{{- $name := include "fencepost.name" $root -}}
+{{- $name := include "fencepost.name" $root }}
+{{- $secrets := dict "tls" $root.Values.tls.secret "external-tls" $root.Values.tls.externalSecret "users" (include "fencepost.usersSecret" $root) -}}
 volumes:
   {{- range compact (rest .) }}
   - name: {{ . }}
@@ -131,16 +125,16 @@ volumes:
       optional: true
     {{- else if eq . "identity" }}
     projected:
-      defaultMode: 288 # 0440
+      defaultMode: {{ include "fencepost.secretMode" $root }}
       sources:
         - secret:
             name: {{ $name }}-identity
         - configMap:
             name: {{ include "fencepost.brokers" $root }}-client
-    {{- else if eq . "tls" "users" }}
+    {{- else if hasKey $secrets . }}
     secret:
-      secretName: {{ eq . "tls" | ternary $root.Values.tls.secret (print $name "-users") | quote }}
-      defaultMode: 288 # 0440
+      secretName: {{ get $secrets . | quote }}
+      defaultMode: {{ include "fencepost.secretMode" $root }}
     {{- else if eq . "account" }}
     projected:
       sources:
@@ -160,11 +154,9 @@ volumes:
     emptyDir: {}
     {{- end }}
   {{- end }}
-{{- end }}
-
-{{/* A store as its pod sees it. */}}
-{{- define "fencepost.store" -}}
-{{ regexReplaceAll "^pvc://[^/]+" . "/store" | quote }}
+  {{- with concat $root.Values.volumes $root.Values.extraVolumes }}
+  {{- toYaml . | nindent 2 }}
+  {{- end }}
 {{- end }}
 
 {{- define "fencepost.claim" -}}
@@ -189,22 +181,25 @@ if [ -e /var/lib/kafka/data/restoring ]; then echo 'The restore has not finished
 
 {{/* Keeps the pods of a StatefulSet apart. Takes the context and its name. */}}
 {{- define "fencepost.spread" -}}
+{{- $values := (first .).Values }}
+{{- $own := dict "labelSelector" (dict "matchLabels" (dict "app.kubernetes.io/name" (last .))) }}
+{{- $term := merge (dict "topologyKey" "kubernetes.io/hostname") $own }}
+{{- $presets := dict
+  "hard" (dict "requiredDuringSchedulingIgnoredDuringExecution" (list $term))
+  "soft" (dict "preferredDuringSchedulingIgnoredDuringExecution" (list (dict "weight" 100 "podAffinityTerm" $term))) }}
+{{- with or $values.affinity.podAntiAffinity (and $values.cluster.enabled (get $presets $values.podAntiAffinityPreset)) }}
 affinity:
-  podAntiAffinity:
-    requiredDuringSchedulingIgnoredDuringExecution:
-      - topologyKey: kubernetes.io/hostname
-        labelSelector:
-          matchLabels:
-            app.kubernetes.io/name: {{ last . }}
-{{- if (first .).Values.cluster.zones }}
-topologySpreadConstraints:
-  - topologyKey: topology.kubernetes.io/zone
-    maxSkew: 1
-    whenUnsatisfiable: DoNotSchedule
-    labelSelector:
-      matchLabels:
-        app.kubernetes.io/name: {{ last . }}
+  podAntiAffinity: {{ toJson . }}
 {{- end }}
+{{- $zone := dict "topologyKey" "topology.kubernetes.io/zone" "maxSkew" 1 "whenUnsatisfiable" "DoNotSchedule" }}
+{{- $constraints := $values.topologySpreadConstraints }}
+{{- if and $values.cluster.zones (not (toJson $constraints | contains (quote $zone.topologyKey))) }}
+{{- $constraints = append $constraints $zone }}
+{{- end }}
+topologySpreadConstraints:
+  {{- range $constraints }}
+  - {{ hasKey . "labelSelector" | ternary . (merge (deepCopy .) $own) | toJson }}
+  {{- end }}
 {{- end }}
 
 {{/* Takes the context and the name of a StatefulSet. */}}
@@ -228,4 +223,18 @@ annotations:
   helm.sh/hook-weight: {{ last . | quote }}
   helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
   helm.sh/hook-output-log-policy: hook-failed
+{{- end }}
+
+{{- define "fencepost.finalRefusal" -}}
+# A refusal is final.
+podFailurePolicy:
+  rules:
+    - action: FailJob
+      onExitCodes:
+        operator: In
+        values: [2]
+{{- end }}
+
+{{- define "fencepost.shellWord" -}}
+'{{ replace "'" `'\''` . }}'
 {{- end }}

@@ -14,7 +14,11 @@
     {{- else if hasKey $.into $key }}
       {{- fail (printf "settings: %s is given twice; in --set, write its dots as \\." $key) }}
     {{- else if kindIs "slice" $value }}
-      {{- $_ := set $.into $key (join "," $value) }}
+      {{- $separator := has $key (list "super.users" "fencepost.bootstrap.scram") | ternary ";" (hasSuffix "sasl.jaas.config" $key | ternary " " ",") }}
+      {{- $_ := set $.into $key (join $separator $value) }}
+    {{- else if and (eq (toJson $value) "false") (has $key (list "fencepost.console.access" "fencepost.hanging.transactions")) }}
+      {{- /* YAML reads the word as false. */}}
+      {{- $_ := set $.into $key "off" }}
     {{- else if and (kindIs "float64" $value) (eq (floor $value) $value) }}
       {{- if ge (maxf $value (mulf $value -1)) 9007199254740992.0 }}
         {{- fail (printf "settings: put the value of %s in quotes, or Helm rounds it" $key) }}
@@ -73,10 +77,16 @@ listener.security.protocol.map: CONTROLLER:SSL
 {{- end }}
 {{- end }}
 
+{{/* Not empty if `settings` asks for HTTPS on the port of the console and the probes. */}}
+{{- define "fencepost.hasHttps" -}}
+{{ if hasKey (include "fencepost.givenSettings" . | fromJson) "fencepost.admin.listener" }}true{{ end }}
+{{- end }}
+
 {{- define "fencepost.brokerSettings" }}
 {{- include "fencepost.sharedSettings" . }}
 {{- $host := printf "$(POD_NAME).%s.$(POD_NAMESPACE).svc" (include "fencepost.brokers" .) }}
 {{- $protocol := include "fencepost.protocol" . }}
+{{- $externalProtocol := empty .Values.tls.externalSecret | ternary $protocol (replace "PLAINTEXT" "SSL" $protocol) }}
 {{- $client := ternary "CLIENT" "PLAINTEXT" .Values.setup }}
 {{- $internal := include "fencepost.hasInternal" . }}
 {{- $external := .Values.external.addresses }}
@@ -88,18 +98,20 @@ advertised.listeners: {{ $client }}://{{ $host }}:9092
   {{- if $internal }},INTERNAL://{{ $host }}:9091{{ end }}
   {{- if $external }},EXTERNAL://${env:EXTERNAL_ADDRESS_{{ ternary "$(KAFKA_NODE_ID)" "0" .Values.cluster.enabled }}}{{ end }}
 {{- if .Values.setup }}
-listener.security.protocol.map: CLIENT:{{ $protocol }},EXTERNAL:{{ $protocol }},INTERNAL:SSL,CONTROLLER:SSL
+listener.security.protocol.map: CLIENT:{{ $protocol }},EXTERNAL:{{ $externalProtocol }},INTERNAL:SSL,CONTROLLER:SSL
 inter.broker.listener.name: {{ if $internal }}INTERNAL{{ else }}CLIENT{{ end }}
 fencepost.console.listener.name: CLIENT
 {{- end }}
 {{- if $internal }}
 {{- include "fencepost.mutualTls" "internal" }}
 {{- end }}
-{{- if .Values.tls.secret }}
-{{- range compact (list "client" (and $external "external")) }}
-listener.name.{{ . }}.ssl.keystore.certificate.chain: ${dir:/etc/fencepost/tls:tls.crt}
-listener.name.{{ . }}.ssl.keystore.key: ${dir:/etc/fencepost/tls:tls.key}
-listener.name.{{ . }}.ssl.keystore.type: PEM
+{{- $tls := and .Values.tls.secret "tls" }}
+{{- $externalTls := and $external (or (and .Values.tls.externalSecret "external-tls") $tls) }}
+{{- range $listener, $volume := dict "client" $tls "external" $externalTls "admin" (and (include "fencepost.hasHttps" .) $tls) }}
+{{- if $volume }}
+listener.name.{{ $listener }}.ssl.keystore.certificate.chain: ${dir:/etc/fencepost/{{ $volume }}:tls.crt}
+listener.name.{{ $listener }}.ssl.keystore.key: ${dir:/etc/fencepost/{{ $volume }}:tls.key}
+listener.name.{{ $listener }}.ssl.keystore.type: PEM
 {{- end }}
 {{- end }}
 {{- if .Values.metrics.enabled }}
@@ -158,7 +170,7 @@ The variables for a node's settings. They are part of the pod, so a pod that a r
 
 {{- define "fencepost.brokerVariables" -}}
 {{ include "fencepost.settingVariables" (dict "root" . "fixed" "fencepost.brokerSettings") }}
-{{- range $index, $address := .Values.external.addresses }}
+{{- range $index, $address := chunk 3 .Values.external.addresses | first }}
 - name: EXTERNAL_ADDRESS_{{ $index }}
   value: {{ quote $address }}
 {{- end }}

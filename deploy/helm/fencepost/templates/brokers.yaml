@@ -1,10 +1,23 @@
+{{- include "fencepost.completeValues" . }}
 {{- $name := include "fencepost.brokers" . }}
 {{- $cluster := .Values.cluster.enabled }}
 {{- $zones := .Values.cluster.zones }}
-{{- $files := list (and (include "fencepost.hasInternal" .) "identity") (and .Values.tls.secret "tls") (and $zones "zone") }}
+{{- $files := list (and (include "fencepost.hasInternal" .) "identity") (and .Values.tls.secret "tls") (and .Values.tls.externalSecret "external-tls") (and $zones "zone") }}
 {{- $initFiles := concat $files (list "hold" (and $zones "account")) }}
+{{- $scheme := and (include "fencepost.hasHttps" .) (nindent 14 "scheme: HTTPS") }}
+{{- $annotations := dict }}
+{{- with and .Values.external.addresses (include "fencepost.addressRevision" .) }}
+{{- $_ := set $annotations "fencepost/addresses" . }}
+{{- end }}
 
 {{- define "fencepost.brokerEnvironment" -}}
+{{ if and .Values.cluster.enabled .Values.external.addresses -}}
+envFrom:
+  - configMapRef:
+      name: {{ include "fencepost.brokers" . }}-addresses
+      # When `external` is removed, this goes before the rollout has reached every pod.
+      optional: true
+{{ end -}}
 {{ include "fencepost.nodeEnvironment" . }}
   {{- if .Values.cluster.enabled }}
   - name: KAFKA_NODE_ID
@@ -54,21 +67,18 @@ spec:
       app.kubernetes.io/name: {{ $name }}
   template:
     metadata:
-      {{- include "fencepost.podMetadata" (dict "root" . "name" $name "main" "broker") | nindent 6 }}
+      {{- include "fencepost.podMetadata" (dict "root" . "name" $name "main" "broker" "annotations" $annotations) | nindent 6 }}
     spec:
       {{- $shutdownMs := get (include "fencepost.givenSettings" . | fromJson) "fencepost.shutdown.timeout.ms" | atoi | default 25000 }}
       # A clean shutdown may take {{ div $shutdownMs 1000 }} s.
       terminationGracePeriodSeconds: {{ div $shutdownMs 1000 | add 5 }}
-      {{- include "fencepost.pod" . | nindent 6 }}
-      {{- if $cluster }}
-      {{- include "fencepost.spread" (list . $name) | nindent 6 }}
-      {{- end }}
+      {{- include "fencepost.pod" (dict "root" . "spread" $name) | nindent 6 }}
       {{- if $zones }}
       serviceAccountName: {{ $name }}
       {{- end }}
       containers:
         - name: broker
-          {{- include "fencepost.container" .Values | nindent 10 }}
+          {{- include "fencepost.container" (dict "root" . "resources" .Values.resources) | nindent 10 }}
           args: [serve]
           {{- include "fencepost.brokerEnvironment" . | nindent 10 }}
           ports:
@@ -84,7 +94,7 @@ spec:
           startupProbe:
             httpGet:
               path: /startupz
-              port: admin
+              port: admin{{ $scheme }}
             periodSeconds: 2
             timeoutSeconds: 2
             failureThreshold: 900
@@ -93,7 +103,7 @@ spec:
           readinessProbe:
             httpGet:
               path: /insyncz
-              port: admin
+              port: admin{{ $scheme }}
             periodSeconds: 2
             timeoutSeconds: 5
             failureThreshold: 3
@@ -102,21 +112,21 @@ spec:
           readinessProbe:
             httpGet:
               path: /readyz
-              port: admin
+              port: admin{{ $scheme }}
             periodSeconds: 5
             timeoutSeconds: 5
           {{- end }}
           livenessProbe:
             httpGet:
               path: /livez
-              port: admin
+              port: admin{{ $scheme }}
             periodSeconds: 10
             timeoutSeconds: 5
-          {{- include "fencepost.mounts" (prepend $files "data") | nindent 10 }}
+          {{- include "fencepost.mounts" (concat (list . "data") $files) | nindent 10 }}
       initContainers:
         # A held pod waits here, with the broker's volume and settings, for commands that need a stopped broker.
         - name: prepare
-          {{- include "fencepost.container" .Values | nindent 10 }}
+          {{- include "fencepost.container" (dict "root" . "resources" .Values.resources) | nindent 10 }}
           command:
             - sh
             - -ec
@@ -132,7 +142,7 @@ spec:
                 fieldRef:
                   fieldPath: spec.nodeName
             {{- end }}
-          {{- include "fencepost.mounts" (prepend $initFiles "data") | nindent 10 }}
+          {{- include "fencepost.mounts" (concat (list . "data") $initFiles) | nindent 10 }}
       {{- include "fencepost.volumes" (prepend $initFiles .) | nindent 6 }}
   volumeClaimTemplates:
     - metadata:

@@ -1,3 +1,4 @@
+{{- include "fencepost.completeValues" . }}
 {{- $name := include "fencepost.name" . }}
 {{- if include "fencepost.hasInternal" . }}
 apiVersion: v1

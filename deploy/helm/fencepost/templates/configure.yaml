@@ -1,3 +1,4 @@
+{{- include "fencepost.completeValues" . }}
 {{- $users := include "fencepost.users" . }}
 {{- $given := get (include "fencepost.givenSettings" . | fromJson) "min.insync.replicas" }}
 {{- $minIsr := and .Values.setup .Values.cluster.enabled (default "2" $given) }}
@@ -5,24 +6,36 @@
 {{- if and (or $users $minIsr) (not .Values.restore.store) }}
 {{- $name := print (include "fencepost.name" .) "-configure" }}
 {{- $files := list "identity" (and $users "users") }}
+{{- $list := print (include "fencepost.name" .) "-user-list" }}
+{{- if $users }}
+# Argo CD compares no hooks, so without this object it would not run the Job for a change of the users.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  {{- include "fencepost.metadata" (list . $list) | nindent 2 }}
+data:
+  users: {{ quote $users }}
+  secret: {{ include "fencepost.usersSecret" . | quote }}
+---
+{{- end }}
 # It applies the values that Kafka keeps in the cluster's metadata.
 apiVersion: batch/v1
 kind: Job
 metadata:
-  {{- include "fencepost.metadata" (list . (print $name "-" (include "fencepost.revision" .))) | nindent 2 }}
-  {{- include "fencepost.hook" (list $events 0) | nindent 2 }}
+  {{- include "fencepost.metadata" (list . (print $name "-" (include "fencepost.revision" .)) (include "fencepost.hook" (list $events 0) | fromYaml)) | nindent 2 }}
 spec:
   ttlSecondsAfterFinished: 600
   activeDeadlineSeconds: 3600
+  {{- include "fencepost.finalRefusal" . | nindent 2 }}
   template:
     metadata:
       {{- include "fencepost.podMetadata" (dict "root" . "name" $name) | nindent 6 }}
     spec:
-      restartPolicy: OnFailure
-      {{- include "fencepost.pod" . | nindent 6 }}
+      restartPolicy: Never
+      {{- include "fencepost.pod" (dict "root" .) | nindent 6 }}
       containers:
         - name: configure
-          {{- include "fencepost.smallContainer" . | nindent 10 }}
+          {{- include "fencepost.container" (dict "root" . "resources" .Values.jobs.resources) | nindent 10 }}
           command:
             - sh
             - -ec
@@ -30,11 +43,29 @@ spec:
               until known=`fencepost user list -o csv`; do sleep 2; done
               {{- if $users }}
               cd /etc/fencepost/users
-              for user in {{ $users }}; do fencepost user set "$user" --yes < "$user"; done
-              # The Secret still has the users that have left the values.
-              for user in *; do
-                case ' {{ $users }} ' in *" $user "*) continue; esac
-                if echo "$known" | tail -n +2 | cut -d, -f1 | grep -qxF "$user"; then fencepost user delete "$user" --yes; fi
+              # This number of iterations marks the credentials that the chart has set. The mark is in the cluster's metadata, so it
+              # also holds after a rollback or a restore, and for a tool that only renders. The last list and the keys of the chart's
+              # own Secret add the users whose passwords were set in another way.
+              mark=4097
+              former=`echo {{ lookup "v1" "ConfigMap" .Release.Namespace $list | dig "data" "users" "" | include "fencepost.shellWord" }}{{ if not .Values.auth.existingSecret }} *{{ end }}`
+              is_among() { case " $2 " in *" $1 "*) ;; *) false; esac; }
+              for user in `echo "$known" | sed -nE 's/^([A-Za-z0-9][A-Za-z0-9._-]*),SCRAM.*/\1/p' | uniq`; do
+                if is_among $user '{{ $users }}'; then continue; fi
+                if is_among $user "$former" || echo "$known" | grep -qxF "$user,SCRAM-SHA-512,$mark"; then
+                  fencepost user delete $user --yes
+                else
+                  echo "The user $user stays, because the chart does not know it."
+                fi
+              done
+              set_password() {
+                [ -s $1 ] && tr -d '\000-\037\177' < $1 | cmp -s - $1 || return 2
+                # The command takes blanks at the ends only as an option, which other processes of the node can see.
+                said=`fencepost user set $1 --iterations $mark --yes < $1 2>&1` && status=0 || status=$?
+                if [ $status != 2 ]; then echo "$said"; return $status; fi
+                fencepost user set $1 --iterations $mark --yes --password "`cat $1`"
+              }
+              for user in {{ $users }}; do
+                set_password $user || { [ $? = 2 ] || exit 1; refused="$refused $user"; }
               done
               {{- end }}
               {{- with $minIsr }}
@@ -42,9 +73,15 @@ spec:
               stored=`fencepost config get --cluster -o csv`
               echo "$stored" | grep -q '^min.insync.replicas,{{ int . }},' || fencepost config set --cluster min.insync.replicas={{ int . }} --yes
               {{- end }}
+              {{- if $users }}
+              if [ "$refused" ]; then
+                echo "The Secret {{ include "fencepost.usersSecret" . }} has no password, or one that is not a short line of text, for:$refused"
+                exit 2
+              fi
+              {{- end }}
           env:
             {{- include "fencepost.podVariables" . | nindent 12 }}
             {{- include "fencepost.clientVariable" . | nindent 12 }}
-          {{- include "fencepost.mounts" $files | nindent 10 }}
+          {{- include "fencepost.mounts" (prepend $files .) | nindent 10 }}
       {{- include "fencepost.volumes" (prepend $files .) | nindent 6 }}
 {{- end }}

@@ -1,8 +1,11 @@
+{{- include "fencepost.completeValues" . }}
 {{- if .Values.cluster.enabled }}
 {{- $name := print (include "fencepost.name" .) "-controller" }}
 {{- $identity := and .Values.setup "identity" }}
 {{- /* A controller applies many of the brokers' settings, such as the defaults of topics, so it gets all but these. */}}
 {{- $ofBrokers := `^(fencepost\.|listener\.name\.|ssl\.|sasl\.|max\.connection|broker\.rack|cordoned\.|initial\.broker\.)` }}
+{{- /* A broker ignores these Java classes, and a controller would end because it lacks them. */}}
+{{- $ofBrokers = print $ofBrokers `|\.(reporters|assignors)$|^(group|remote|replica)\..*\.class(\.|$)` }}
 apiVersion: v1
 kind: Service
 metadata:
@@ -36,11 +39,10 @@ spec:
       {{- include "fencepost.podMetadata" (dict "root" . "name" $name "main" "controller") | nindent 6 }}
     spec:
       terminationGracePeriodSeconds: 30
-      {{- include "fencepost.pod" . | nindent 6 }}
-      {{- include "fencepost.spread" (list . $name) | nindent 6 }}
+      {{- include "fencepost.pod" (dict "root" . "spread" $name) | nindent 6 }}
       containers:
         - name: controller
-          {{- include "fencepost.container" .Values.controller | nindent 10 }}
+          {{- include "fencepost.container" (dict "root" . "image" (include "fencepost.controllerImage" .) "resources" .Values.controller.resources) | nindent 10 }}
           # A restore or a rebuild leaves the metadata for a new quorum in the folder handover.
           command:
             - sh
@@ -75,11 +77,11 @@ spec:
             timeoutSeconds: 20
             failureThreshold: 1
             successThreshold: 2
-          {{- include "fencepost.mounts" (list "data" "tmp" $identity) | nindent 10 }}
+          {{- include "fencepost.mounts" (list . "data" "tmp" $identity) | nindent 10 }}
       initContainers:
         # A held pod waits here, with the controller's volume.
         - name: prepare
-          {{- include "fencepost.container" (dict "image" .Values.image "resources" .Values.controller.resources) | nindent 10 }}
+          {{- include "fencepost.container" (dict "root" . "resources" .Values.controller.resources) | nindent 10 }}
           command:
             - sh
             - -ec
@@ -87,7 +89,7 @@ spec:
               {{- include "fencepost.prepare" . | nindent 14 }}
           env:
             {{- include "fencepost.podVariables" . | nindent 12 }}
-          {{- include "fencepost.mounts" (list "data" "hold") | nindent 10 }}
+          {{- include "fencepost.mounts" (list . "data" "hold") | nindent 10 }}
       {{- include "fencepost.volumes" (list . "tmp" "hold" $identity) | nindent 6 }}
   volumeClaimTemplates:
     - metadata:

@@ -1,3 +1,4 @@
+{{- include "fencepost.completeValues" . }}
 {{- if .Values.networkPolicy.enabled }}
 {{- $name := include "fencepost.name" . }}
 apiVersion: networking.k8s.io/v1

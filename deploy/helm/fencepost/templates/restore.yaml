@@ -1,3 +1,4 @@
+{{- include "fencepost.completeValues" . }}
 {{- if .Values.restore.store }}
 {{- $name := print (include "fencepost.name" .) "-restore" }}
 {{- $store := and (hasPrefix "pvc:" .Values.restore.store) "store" }}
@@ -7,18 +8,14 @@
 {{- end }}
 {{- /* A restore writes a standalone node, which has one replica and here no listener. */}}
 {{- $unused := `^(listener\.name\.|ssl\.|sasl\.)|replication\.factor$|min\.isr$|^min\.insync\.replicas$` }}
+{{- $kept := dict "helm.sh/resource-policy" "keep" "argocd.argoproj.io/sync-options" "Prune=false,Delete=false" "kustomize.toolkit.fluxcd.io/prune" "disabled" }}
 {{- range $volume, $claim := $claims }}
 # The first pod of the StatefulSet takes this claim over.
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
-  {{- include "fencepost.metadata" (list $ $claim) | nindent 2 }}
-  labels:
-    app.kubernetes.io/name: {{ $claim | trimPrefix "data-" | trimSuffix "-0" }}
-  annotations:
-    helm.sh/resource-policy: keep
-    argocd.argoproj.io/sync-options: Prune=false,Delete=false
-    kustomize.toolkit.fluxcd.io/prune: disabled
+  {{- $labels := dict "app.kubernetes.io/name" ($claim | trimPrefix "data-" | trimSuffix "-0") }}
+  {{- include "fencepost.metadata" (list $ $claim (dict "labels" $labels "annotations" $kept)) | nindent 2 }}
 spec:
   {{- include "fencepost.claim" (eq $volume "data" | ternary $.Values.storage $.Values.controller.storage) | nindent 2 }}
 ---
@@ -34,13 +31,13 @@ spec:
       {{- include "fencepost.podMetadata" (dict "root" . "name" $name) | nindent 6 }}
     spec:
       restartPolicy: Never
-      {{- include "fencepost.pod" . | nindent 6 }}
+      {{- include "fencepost.pod" (dict "root" .) | nindent 6 }}
       {{- with .Values.backup.serviceAccount }}
       serviceAccountName: {{ quote . }}
       {{- end }}
       containers:
         - name: restore
-          {{- include "fencepost.container" .Values | nindent 10 }}
+          {{- include "fencepost.container" (dict "root" . "resources" .Values.resources) | nindent 10 }}
           command:
             - sh
             - -ec
@@ -82,7 +79,7 @@ spec:
               value: "0"
             {{- end }}
             {{- include "fencepost.settingVariables" (dict "root" . "fixed" "fencepost.nodeSettings" "without" $unused) | nindent 12 }}
-          {{- include "fencepost.mounts" (append (keys $claims | sortAlpha) $store) | nindent 10 }}
+          {{- include "fencepost.mounts" (concat (list . $store) (keys $claims | sortAlpha)) | nindent 10 }}
       {{- include "fencepost.volumes" (list . $store) | nindent 6 }}
         {{- range $volume, $claim := $claims }}
         - name: {{ $volume }}

@@ -1,15 +1,30 @@
+{{- include "fencepost.completeValues" . }}
 {{- /* The checks that the schema cannot make. This file renders no object. */}}
 {{- $name := include "fencepost.name" . }}
 {{- $count := include "fencepost.brokerCount" . | atoi }}
 {{- if not (regexMatch "^[a-z][a-z0-9-]{0,40}$" $name) }}
-  {{- fail (printf "the release's name gives %s, which must begin with a letter, have no dot, and have at most 41 characters" $name) }}
+  {{- fail (printf "the name %s must begin with a letter, have no dot, and have at most 41 characters; set fullnameOverride" $name) }}
 {{- end }}
+{{- /* All charts of a release share this map. */}}
+{{- if hasKey .Release (print "fencepost/" $name) }}
+  {{- fail (printf "two copies of the chart have the name %s; give one a nameOverride" $name) }}
+{{- end }}
+{{- $_ := set .Release (print "fencepost/" $name) true }}
 
 {{- with .Values }}
   {{- $mistakes := dict
     "cluster.brokers, cluster.zones and cluster.id need cluster.enabled"
       (and (not .cluster.enabled) (or (ne (int .cluster.brokers) 3) .cluster.zones .cluster.id))
     "auth.users needs auth.enabled" (and .auth.users (not .auth.enabled))
+    "auth.existingSecret needs auth.enabled" (and .auth.existingSecret (not .auth.enabled))
+    "tls.externalSecret needs external.addresses" (and .tls.externalSecret (not .external.addresses))
+    "external.loadBalancerAnnotations and external.loadBalancerIPs need one entry for each address"
+      (without (list (len .external.loadBalancerAnnotations) (len .external.loadBalancerIPs)) 0 (len .external.addresses))
+    "external.loadBalancerIPs, loadBalancerSourceRanges and loadBalancerClass need the type LoadBalancer"
+      (and (ne .external.type "LoadBalancer") (or .external.loadBalancerIPs .external.loadBalancerSourceRanges .external.loadBalancerClass))
+    "podLabels: the chart selects its pods by app.kubernetes.io/name and app.kubernetes.io/part-of"
+      (pick .podLabels "app.kubernetes.io/name" "app.kubernetes.io/part-of")
+    "backup.options: metrics.enabled sets --metrics" (and .metrics.enabled (include "fencepost.backupOption" (list $ "--metrics")))
     "metrics.operator needs metrics.enabled" (and .metrics.operator (not .metrics.enabled))
     "networkPolicy.clients and networkPolicy.monitoring need networkPolicy.enabled"
       (and (not .networkPolicy.enabled) (ne (list .networkPolicy.clients .networkPolicy.monitoring | uniq | toJson) `[[{"podSelector":{}}]]`))
@@ -22,6 +37,29 @@
     "a cluster without setup needs cluster.id" (and .cluster.enabled (not .setup) (not .cluster.id)) }}
   {{- range $message, $isMade := $mistakes }}
     {{- if $isMade }}{{ fail $message }}{{ end }}
+  {{- end }}
+{{- end }}
+
+{{- /* Before 1.34, Kubernetes accepts a StatefulSet with one of the next mistakes, and then creates no pod. */}}
+{{- $sections := dict "" .Values "jobs." .Values.jobs "controller." (and .Values.cluster.enabled .Values.controller) "backup." (and .Values.backup.store .Values.backup) }}
+{{- range $prefix, $section := $sections }}
+  {{- $resources := (default dict $section).resources | default dict }}
+  {{- range $resource, $limit := $resources.limits }}
+    {{- if gt (dig "requests" $resource 0 $resources | include "fencepost.quantity" | float64) (include "fencepost.quantity" $limit | float64) }}
+      {{- fail (printf "%sresources.requests.%s is above its limit of %v; raise %[1]sresources.limits.%[2]s too" $prefix $resource $limit) }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+{{- $volumes := list }}
+{{- range concat .Values.volumes .Values.extraVolumes }}
+  {{- if has .name (splitList " " "account controller data external-tls hold identity store tls tmp users zone" | concat $volumes) }}
+    {{- fail (printf "extraVolumes: the name %s is taken" .name) }}
+  {{- end }}
+  {{- $volumes = append $volumes .name }}
+{{- end }}
+{{- range concat .Values.volumeMounts .Values.extraVolumeMounts }}
+  {{- if not (has .name $volumes) }}
+    {{- fail (printf "extraVolumeMounts: %s is not among extraVolumes" .name) }}
   {{- end }}
 {{- end }}
 
@@ -49,17 +87,22 @@
   {{- $bare := regexReplaceAll `^listener\.name\.[a-z0-9_]+\.((plain|scram-sha-256|scram-sha-512|oauthbearer)\.)?` $key "" }}
   {{- $kind := get $kinds $bare }}
   {{- $isOfClients := regexMatch `^(listener\.name\.(client|external|plaintext)\.|ssl\.|sasl\.)` $key }}
-  {{- if or (hasKey $fixed $key) (regexMatch (printf "^(%s)" (join "|" $owned)) $key) }}
+  {{- $hasCertificate := or $.Values.tls.secret (and $.Values.tls.externalSecret (not (hasPrefix "listener.name.client." $key))) }}
+  {{- if eq $key "fencepost.admin.listener" }}
+    {{- if not (and $.Values.tls.secret (regexMatch `^https://(0\.0\.0\.0|\[::\])?:9644$` $value)) }}
+      {{- fail "settings: fencepost.admin.listener can only be https://:9644, which needs tls.secret" }}
+    {{- end }}
+  {{- else if or (hasKey $fixed $key) (regexMatch (printf "^(%s)" (join "|" $owned)) $key) }}
     {{- fail (printf "settings: the chart sets %s itself" $key) }}
   {{- else if not $kind }}
     {{- fail (printf "settings: %s is not a broker setting" $key) }}
-  {{- else if and (ne $key $bare) (not $isOfClients) (not (regexMatch `^listener\.name\.(internal|metrics)\.` $key)) }}
+  {{- else if and (ne $key $bare) (not $isOfClients) (not (regexMatch `^listener\.name\.(admin|internal|metrics)\.` $key)) }}
     {{- fail (printf "settings: %s names no listener; those for clients are client and external" $key) }}
   {{- else if not (or (regexMatch (get $patterns $kind) (trim $value)) (contains "${" $value)) }}
     {{- fail (printf "settings: %s is not a valid %s: %q" $key $kind $value) }}
   {{- else if and (regexMatch `replication\.factor$|min\.isr$|^min\.insync\.replicas$` $key) (or (gt (int $value) $count) (lt (int $value) 1)) }}
     {{- fail (printf "settings: %s must be between 1 and the number of brokers, which is %d" $key $count) }}
-  {{- else if and $isOfClients (hasPrefix "ssl." $bare) (not $.Values.tls.secret) }}
+  {{- else if and $isOfClients (hasPrefix "ssl." $bare) (not $hasCertificate) }}
     {{- fail (printf "settings: %s needs tls.secret" $key) }}
   {{- else if and $isOfClients (hasPrefix "sasl." $bare) (not $.Values.auth.enabled) }}
     {{- fail (printf "settings: %s needs auth.enabled" $key) }}
@@ -69,6 +112,15 @@
 {{- end }}
 
 {{- /* A tool that only renders the templates finds nothing here. */}}
+{{- if and .Release.IsUpgrade (not (include "fencepost.hasParent" .)) }}
+  {{- range (lookup "apps/v1" "StatefulSet" .Release.Namespace "").items }}
+    {{- $old := dig "spec" "template" "metadata" "labels" "app.kubernetes.io/part-of" $name . }}
+    {{- $isOwn := and (eq (dig "metadata" "annotations" "meta.helm.sh/release-name" "" .) $.Release.Name) (hasPrefix $old .metadata.name) }}
+    {{- if and $isOwn (ne $old $name) }}
+      {{- fail (printf "the name cannot change, because the nodes would start on new volumes; set fullnameOverride to %s" $old) }}
+    {{- end }}
+  {{- end }}
+{{- end }}
 {{- $sets := dict "storage" (include "fencepost.brokers" .) "controller.storage" (print $name "-controller") }}
 {{- range $value, $set := $sets }}
   {{- with (lookup "apps/v1" "StatefulSet" $.Release.Namespace $set).spec }}

@@ -1,3 +1,4 @@
+{{- include "fencepost.completeValues" . }}
 {{- if .Values.cluster.zones }}
 {{- $name := include "fencepost.brokers" . }}
 {{- $role := printf "%s:%s" .Release.Namespace $name }}
@@ -10,7 +11,7 @@ metadata:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
-  name: {{ $role }}
+  {{- include "fencepost.metadata" (list . $role (dict "isClusterWide" true)) | nindent 2 }}
 rules:
   - apiGroups: [""]
     resources: [nodes]
@@ -19,7 +20,7 @@ rules:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata:
-  name: {{ $role }}
+  {{- include "fencepost.metadata" (list . $role (dict "isClusterWide" true)) | nindent 2 }}
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole

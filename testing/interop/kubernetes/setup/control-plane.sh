@@ -54,7 +54,7 @@ until curl --silent --fail --cacert api.crt --header "Authorization: Bearer $tok
 done
 # The controllers that are turned off have nothing to do here, and some of them poll.
 kube-controller-manager --kubeconfig kubeconfig --leader-elect=false --secure-port 0 --root-ca-file api.crt --flex-volume-plugin-dir plugins \
-  --node-monitor-grace-period 1m --pvclaimbinder-sync-period 5s --controllers '*,-attachdetach,-horizontalpodautoscaling,-resourcequota,-ttl' \
+  --node-monitor-grace-period 1m --pvclaimbinder-sync-period 5s --controllers '*,-attachdetach,-horizontalpodautoscaling,-ttl' \
   &> controllers.log &
 kube-scheduler --kubeconfig kubeconfig --leader-elect=false --secure-port 0 &> scheduler.log &
 kubectl proxy &> proxy.log &
