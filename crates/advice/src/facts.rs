@@ -194,6 +194,8 @@ rows! {
         requires_stable: bool,
         /// Whether its connection has closed.
         is_closed: bool,
+        /// When its present instance first asked.
+        first_at_ms: i64,
         /// When it last asked.
         last_at_ms: i64,
     }
@@ -252,6 +254,13 @@ rows! {
         first_at_ms: i64,
         /// When it last did.
         last_at_ms: i64,
+    }
+}
+
+impl Committer {
+    /// The mean time between its plain commits; 0 before the second.
+    pub(crate) fn interval_ms(&self) -> i64 {
+        (self.last_at_ms - self.first_at_ms).max(0) / (self.advances - 1).max(1)
     }
 }
 

@@ -1,5 +1,7 @@
 //! Each mistake beside the correct behavior that looks most like it.
 
+mod paces;
+
 use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;

@@ -39,6 +39,12 @@ pub(super) struct CommitterNote {
 }
 
 impl CommitterNote {
+    /// A consumer that commits plainly after each batch is silent for as long as a batch takes.
+    fn is_current(&self, now_ms: i64) -> bool {
+        let batch_ms = if self.fact.id.is_empty() { self.fact.interval_ms() } else { 0 };
+        now_ms - self.heard_at_ms < WINDOW_MS + batch_ms
+    }
+
     /// A transaction of `id` includes the offsets of the partitions in `sent`.
     fn stage(&mut self, sender: &Sender, id: &str, is_member: bool, sent: impl Iterator<Item = i32>) {
         if self.fact.id != id && fencepost_events::clip(id) == id {
@@ -131,7 +137,9 @@ impl Notes {
         if !sender.is_tool {
             let who = &sender.who;
             self.subscribers.update(now_ms, &[group, topic, &who.client_id, &who.host], |(note, latest)| {
-                *latest = Some(Arc::clone(sender));
+                if latest.replace(Arc::clone(sender)).is_none_or(|before| before.is_closed()) {
+                    note.first_at_ms = now_ms;
+                }
                 (note.who, note.requires_stable, note.last_at_ms) =
                     (Arc::clone(who), requires_stable, now_ms);
             });
@@ -188,7 +196,7 @@ impl Notes {
             fact.is_closed = sender.as_ref().is_some_and(|it| it.is_closed());
             facts.subscribers.push(fact);
         }
-        for (names, note) in self.committers.iter().filter(|(_, it)| now_ms - it.heard_at_ms < WINDOW_MS) {
+        for (names, note) in self.committers.iter().filter(|(_, it)| it.is_current(now_ms)) {
             let (group, topic, is_member) = (names[0].into(), names[1].into(), !names[2].is_empty());
             facts.committers.push(Committer { broker, group, topic, is_member, ..note.fact.clone() });
             for it in &note.unfenced {

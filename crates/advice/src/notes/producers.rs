@@ -11,7 +11,7 @@ use super::{Notes, Sender};
 use crate::WINDOW_MS;
 use crate::facts::{Facts, Producer, Refusal, Takeover};
 use crate::finding::Finding;
-use crate::rules::shared_id;
+use crate::rules::{SAMPLES_SURE, shared_id};
 
 /// The most takeovers of an id, and the most refused epochs.
 const TURNS_MAX: usize = 12;
@@ -86,15 +86,24 @@ impl Notes {
     pub fn add_producers(&self, now_ms: i64, facts: &mut Facts) {
         let is_recent = |at_ms: i64| now_ms - at_ms < WINDOW_MS;
         for (names, note) in self.producers.iter() {
-            facts.refusals.extend(note.refusals.iter().filter(|it| is_recent(it.at_ms)).cloned());
+            // The turns of slow instances lie far apart, so a recent one brings the older ones along.
+            let was_taken = note.takeovers.last().is_some_and(|it| is_recent(it.at_ms));
+            let mut refusals = note.refusals.iter().filter(|it| is_recent(it.at_ms));
+            if was_taken || refusals.clone().next().is_some() {
+                facts.refusals.extend_from_slice(&note.refusals);
+            }
             let Some(holder) = &note.holder else { continue };
-            facts.takeovers.extend(note.takeovers.iter().filter(|it| is_recent(it.at_ms)).cloned());
+            if was_taken {
+                facts.takeovers.extend_from_slice(&note.takeovers);
+            }
+            // A slow producer learns of its timeout long afterwards.
+            let has_returned = refusals.any(|it| it.epoch == note.fact.timed_out_epoch);
             facts.producers.push(Producer {
                 id: names[0].into(),
                 who: Arc::clone(&holder.who),
                 is_closed: holder.is_closed(),
                 has_overrun: note.fact.has_overrun && now_ms - note.timed_out_at_ms < SLOWEST_AGE_MS_MAX,
-                timed_out_start_ms: if is_recent(note.timed_out_at_ms) {
+                timed_out_start_ms: if is_recent(note.timed_out_at_ms) || has_returned {
                     note.fact.timed_out_start_ms
                 } else {
                     0
@@ -175,7 +184,8 @@ impl ProducerNote {
         if now_ms - duration_ms < self.known_since_ms {
             return;
         }
-        if now_ms - self.slowest_at_ms > SLOWEST_AGE_MS_MAX {
+        // A job that runs once a day would otherwise never be measured.
+        if now_ms - self.slowest_at_ms > SLOWEST_AGE_MS_MAX && fact.transactions >= SAMPLES_SURE {
             (fact.transactions, fact.slowest_ms) = (0, 0);
         }
         fact.transactions += 1;

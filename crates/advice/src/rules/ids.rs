@@ -34,7 +34,7 @@ const RESTART_WORKER: &str = "Restart the worker of Connect or MirrorMaker, or i
 
 pub(super) fn find(case: &Case) -> Vec<Finding> {
     let contested =
-        case.facts.takeovers.iter().filter(|it| case.refused.contains_key(&(it.id.as_str(), it.epoch)));
+        case.takeovers.iter().copied().filter(|it| case.refused.contains_key(&(it.id.as_str(), it.epoch)));
     let contested = grouped(contested, |it| &it.id);
     let mut findings = Vec::new();
     for it in &case.facts.producers {
@@ -49,14 +49,18 @@ pub(super) fn find(case: &Case) -> Vec<Finding> {
         }
         findings.extend(producer_gone(case, it));
     }
-    let chosen = || {
-        case.producers()
-            .filter(|it| !it.who.is_streams() && !it.who.is_connect() && case.workers.client(it).is_none())
+    let is_chosen = |it: &Producer| {
+        !it.who.is_tool() && !it.who.is_streams() && !it.who.is_connect() && case.workers.client(it).is_none()
     };
+    let chosen = || case.producers().filter(|it| is_chosen(it));
     let by_stem = grouped(chosen(), |it| (random_stem(&it.id), &it.who.principal));
-    for ((stem, _), ids) in &by_stem {
-        if let Some(stem) = stem {
-            findings.extend(random_ids(case, stem, ids).or_else(|| pile(stem, ids)));
+    // A job that runs once an hour piles up ids too, although only one of them is recent.
+    let ever_used = grouped(case.facts.producers.iter().filter(|it| is_chosen(it)), |it| {
+        (random_stem(&it.id), &it.who.principal)
+    });
+    for (key, ids) in &by_stem {
+        if let (Some(stem), _) = key {
+            findings.extend(random_ids(case, stem, ids).or_else(|| pile(stem, &ever_used[key])));
         }
     }
     let named: BTreeSet<_> = findings

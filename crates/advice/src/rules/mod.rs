@@ -7,6 +7,7 @@ mod offsets;
 mod readers;
 mod rivals;
 mod timeouts;
+mod timing;
 mod unfenced;
 mod workers;
 
@@ -21,6 +22,7 @@ use crate::finding::{Finding, Mistake};
 use crate::names::family;
 use crate::silence::Silence;
 pub(crate) use ids::shared_id;
+pub(crate) use timeouts::SAMPLES_SURE;
 use workers::Workers;
 
 /// More findings of one kind about similar ids are shown as one.
@@ -35,9 +37,11 @@ pub fn advise(facts: &Facts, now_ms: i64, silences: &[Silence]) -> Vec<Finding> 
         refused,
         gone: facts.gone(),
         possibly_idle: facts.possibly_idle(),
+        takeovers: Vec::new(),
         rivals: BTreeMap::new(),
         workers: Workers::new(facts),
     };
+    case.takeovers = rivals::current_takeovers(&case);
     case.rivals = rivals::behind_timeouts(&case);
     let rules = [
         readers::find,
@@ -67,6 +71,8 @@ struct Case<'a> {
     gone: BTreeMap<&'a str, i64>,
     /// See [`Facts::possibly_idle`].
     possibly_idle: BTreeSet<&'a str>,
+    /// See [`rivals::current_takeovers`].
+    takeovers: Vec<&'a Takeover>,
     /// See [`rivals::behind_timeouts`].
     rivals: BTreeMap<&'a str, Vec<&'a Takeover>>,
     workers: Workers<'a>,
@@ -79,8 +85,12 @@ impl Case<'_> {
 
     /// The applications' producers that are connected or were used lately.
     fn producers(&self) -> impl Iterator<Item = &Producer> {
-        let is_current =
-            |it: &Producer| !it.is_closed || it.open_since_ms > 0 || self.is_recent(it.last_at_ms);
+        let is_current = |it: &Producer| {
+            !it.is_closed
+                || it.open_since_ms > 0
+                || it.timed_out_start_ms > 0
+                || self.is_recent(it.last_at_ms)
+        };
         self.facts.producers.iter().filter(move |it| is_current(it) && !it.who.is_tool())
     }
 

@@ -9,15 +9,11 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use super::{Case, grouped};
+use super::{Case, grouped, timing};
 use crate::connect::ConnectClient;
 use crate::facts::{Committer, Producer, Who};
 use crate::finding::{Finding, Mistake};
 
-/// How far a commit may be from its transaction: a little more than the default `auto.commit.interval.ms`.
-const STEP_MS_MAX: i64 = 6_000;
-/// With fewer commits, an equal pace may be chance.
-const PACE_SAMPLES_MIN: i64 = 100;
 /// The most producers whose outputs are followed for one group.
 const CANDIDATES_MAX: usize = 8;
 
@@ -33,7 +29,7 @@ pub(super) fn find(case: &Case) -> Vec<Finding> {
         }
     }
     let suspects = case.producers().filter(|it| {
-        it.transactions >= 2
+        it.transactions.max(it.ends) >= 2
             && !it.sends_offsets
             && !inputs.contains_key(&it.id)
             && !is_framework(&it.who)
@@ -41,15 +37,20 @@ pub(super) fn find(case: &Case) -> Vec<Finding> {
     });
     let suspects = grouped(suspects, |it| it.who.process());
     let by_id: BTreeMap<_, _> = case.producers().map(|it| (&it.id, it)).collect();
+    let assigned = case.facts.subscribers.iter().filter(|it| it.first_at_ms > 0);
+    let assigned: BTreeMap<_, _> =
+        assigned.map(|it| ((&it.group, &it.topic, it.who.identity()), it.first_at_ms)).collect();
+    let distance_ms = |it: &Committer, producer: &Producer| {
+        let assigned_at_ms = assigned.get(&(&it.group, &it.topic, it.who.identity())).copied();
+        timing::distance_ms(it, assigned_at_ms, producer)
+            .filter(|_| case.is_recent(it.last_at_ms.max(producer.last_end_at_ms)))
+    };
     let of_group = |members: Vec<&Committer>| {
         let recent = members.iter().copied().filter(|it| case.is_recent(it.last_at_ms));
-        if let Some(it) =
-            recent.clone().filter(|it| it.mixed > 0).max_by_key(|it| (it.is_member, it.last_at_ms))
-        {
+        if let Some(it) = recent.filter(|it| it.mixed > 0).max_by_key(|it| (it.is_member, it.last_at_ms)) {
             return Some(mixed(it));
         }
-        // Spring commits once when it is assigned a partition.
-        let plain = recent.filter(|it| it.id.is_empty() && it.advances > i64::from(it.who.is_java()));
+        let plain = members.iter().copied().filter(|it| it.id.is_empty() && it.advances > 0);
         // Older clients send offsets without their member id.
         for it in plain.clone().filter(|it| it.is_member && it.advances >= 2) {
             let mut senders = members
@@ -83,30 +84,6 @@ fn is_framework(who: &Who) -> bool {
     who.is_streams() || who.is_connect()
 }
 
-/// `None` unless the commits and the transactions began together and were last seen together. One client id or one pace
-/// makes up for the beginning, which a coordinator that has taken over has not seen.
-fn distance_ms(it: &Committer, producer: &Producer) -> Option<i64> {
-    let is_namesake = it.who.has_own_id() && it.who.client_id == producer.who.client_id;
-    let first_ms = if is_namesake || has_same_pace(it, producer) {
-        0
-    } else {
-        (it.first_at_ms - producer.first_end_at_ms)
-            .abs()
-            .min((it.second_at_ms - producer.first_end_at_ms).abs())
-    };
-    let last_ms = (it.last_at_ms - producer.last_end_at_ms).abs();
-    (first_ms.max(last_ms) <= STEP_MS_MAX).then_some(first_ms + last_ms)
-}
-
-/// Whether there is a commit for each transaction, to within a percent.
-fn has_same_pace(it: &Committer, producer: &Producer) -> bool {
-    let pace = |span_ms: i64, count: i64| span_ms as f64 / (count - 1) as f64;
-    let commit_ms = pace(it.last_at_ms - it.first_at_ms, it.advances);
-    let transaction_ms = pace(producer.last_end_at_ms - producer.first_end_at_ms, producer.ends);
-    it.advances.min(producer.ends) >= PACE_SAMPLES_MIN
-        && (0.99..=1.01).contains(&(commit_ms / transaction_ms))
-}
-
 /// A consumer downstream of a producer is in step with it too.
 fn feeds(flows: &Flows, producer: &Producer, topic: &String) -> bool {
     let (mut reached, mut next) = (BTreeSet::new(), Vec::from_iter(&producer.topics));
@@ -138,7 +115,8 @@ fn in_step(it: &Committer, producer: &Producer) -> Finding {
     let evidence = format!(
         "It commits its offsets of topic {} outside a transaction. The producer has the same host and library, works at the same times, and sent \
          no offsets in {} transactions. If they are one application, a crash repeats or loses records.",
-        it.topic, producer.transactions
+        it.topic,
+        producer.transactions.max(producer.ends)
     );
     let remedy = "Send the offsets with sendOffsetsToTransaction, and set enable.auto.commit=false. Silence this for Flink, \
                   which keeps its offsets in checkpoints.";

@@ -20,7 +20,7 @@ const TOO_LONG_FACTOR: i64 = 10;
 const TOO_SHORT_PERCENT: i64 = 80;
 /// The transactions that make a guess, and those that make a measurement.
 const SAMPLES_MIN: i64 = 3;
-const SAMPLES_SURE: i64 = 20;
+pub(crate) const SAMPLES_SURE: i64 = 20;
 
 pub(super) fn find(case: &Case) -> Vec<Finding> {
     let limited = case.producers().filter(|it| it.timeout_ms > 0);
