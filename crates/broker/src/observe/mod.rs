@@ -3,6 +3,7 @@
 mod advice;
 pub(crate) mod census;
 pub(crate) mod cluster_lag;
+mod controller_metrics;
 pub(crate) mod heuristics;
 pub(crate) mod lag;
 pub(crate) mod readings;

@@ -246,6 +246,17 @@ fn a_refused_list_offsets_is_reported() {
     c.run_until(|| end(&c, 0) == 1 && failed() == 0);
 }
 
+/// A follower whose leader keeps refusing its fetches counts as failed, until one succeeds.
+#[test]
+fn fetches_that_keep_failing_are_reported() {
+    let c = following(1, &[]);
+    let failed = || c.node(2).broker().census(c.node(2).now()).failed_followers;
+    refuse(&c, ErrorCode::CorruptMessage);
+    c.run_until(|| failed() == 1);
+    c.heal();
+    c.run_until(|| end(&c, 0) == 1 && failed() == 0);
+}
+
 /// A broker that is shutting down stops fetching what it has left.
 #[test]
 fn a_controlled_shutdown_ends_the_fetches() {

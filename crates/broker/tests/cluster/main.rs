@@ -3,6 +3,7 @@
 mod abandoned_writes;
 mod advice;
 mod availability;
+mod controller_metrics;
 mod coordinators;
 mod directories;
 mod discovery;

@@ -6,6 +6,7 @@
 
 mod clients;
 mod heuristics;
+mod isr;
 mod partitions;
 mod process;
 mod quorum;

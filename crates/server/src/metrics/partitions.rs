@@ -1,9 +1,11 @@
 //! The metrics of partitions, groups, topics and replication.
 
+use std::collections::BTreeMap;
 use std::ops::Add;
 
 use fencepost_broker::{ClusterLag, Flow, PartitionCensus, PartitionLag, RecordsLeft, Standing};
 
+use super::isr::Isr;
 use super::scrape::{Metric, Scrape, metrics, seconds};
 use super::text::Series;
 
@@ -104,13 +106,13 @@ pub(super) const REPLICATION: &[Metric] = metrics! {
         => |it, out| total(it, out, |of| of.is_leader);
     Gauge kafka_server_replicamanager_underreplicatedpartitions {}
         "Partitions with fewer in-sync replicas than assigned ones. A damaged replica is not in sync."
-        => |it, out| total(it, out, is_under_replicated);
+        => |it, out| isr_total(it, out, Isr::is_under_replicated);
     Gauge kafka_server_replicamanager_underminisrpartitioncount {}
         "Partitions with fewer in-sync replicas than min.insync.replicas."
-        => |it, out| total(it, out, is_under_min_isr);
+        => |it, out| isr_total(it, out, Isr::is_under_min);
     Gauge kafka_server_replicamanager_atminisrpartitioncount {}
         "Partitions with exactly min.insync.replicas in-sync replicas."
-        => |it, out| total(it, out, is_at_min_isr);
+        => |it, out| isr_total(it, out, Isr::is_at_min);
     Gauge kafka_server_replicamanager_reassigningpartitions {}
         "Partitions led here whose replicas are being reassigned."
         => |it, out| total(it, out, |of| of.is_leader && of.is_reassigning);
@@ -164,22 +166,22 @@ pub(super) const REPLICATION: &[Metric] = metrics! {
         => |it, out| each(it, out, f64::add, &|of| Some(of.slowest_follower_lag? as f64));
     Gauge kafka_cluster_partition_replicascount {topic, partition}
         "Assigned replicas; 0 on a follower."
-        => |it, out| counts(it, out, |of| if is_reported(of) { of.replicas } else { 0 });
+        => |it, out| isr_counts(it, out, |of| of.replicas);
     Gauge kafka_cluster_partition_insyncreplicascount {topic, partition}
         "In-sync replicas; 0 on a follower."
-        => |it, out| counts(it, out, |of| if is_reported(of) { of.in_sync } else { 0 });
+        => |it, out| isr_counts(it, out, |of| of.in_sync);
     Gauge kafka_cluster_partition_underreplicated {topic, partition}
         "1 if an assigned replica is not in sync."
-        => |it, out| counts(it, out, |of| is_under_replicated(of).into());
+        => |it, out| isr_counts(it, out, |of| of.is_under_replicated().into());
     Gauge kafka_cluster_partition_underminisr {topic, partition}
         "1 if fewer than min.insync.replicas are in sync."
-        => |it, out| counts(it, out, |of| is_under_min_isr(of).into());
+        => |it, out| isr_counts(it, out, |of| of.is_under_min().into());
     Gauge kafka_cluster_partition_atminisr {topic, partition}
         "1 if exactly min.insync.replicas are in sync."
-        => |it, out| counts(it, out, |of| is_at_min_isr(of).into());
+        => |it, out| isr_counts(it, out, |of| of.is_at_min().into());
     Gauge kafka_controller_kafkacontroller_activecontrollercount {}
-        "1 if this node leads the metadata log."
-        => |it, out| out.one(it.census.is_active_controller);
+        "1 on one broker while a controller is active."
+        => |it, out| out.one(it.broker.reports_for_controller() && it.broker.hears_active_controller(it.now));
     Gauge kafka_server_kafkaserver_brokerstate {}
         "3 while the broker runs, 6 during a controlled shutdown, 7 after it."
         => |it, out| out.one(it.census.state as usize);
@@ -190,8 +192,8 @@ pub(super) const REPLICATION: &[Metric] = metrics! {
         "Registered brokers that are fenced, usually because they are down."
         => |it, out| out.one(it.broker.fenced_brokers());
     Gauge kafka_controller_kafkacontroller_offlinepartitionscount {}
-        "Partitions with a replica here and without a working leader."
-        => |it, out| total(it, out, |of| of.is_offline);
+        "Partitions without a working leader. One broker counts each."
+        => |it, out| isr_total(it, out, |of| of.is_offline);
     Counter kafka_controller_controllerstats_uncleanleaderelections_total {}
         "Leaders elected after startup although they may lack acknowledged records."
         => |it, out| out.one(it.census.unclean_elections);
@@ -233,21 +235,20 @@ fn fullest_disk(census: &fencepost_broker::Census) -> Option<fencepost_storage::
     disks.min_by_key(|disk| disk.usable_bytes / (disk.total_bytes / 10_000).max(1))
 }
 
-/// A follower leaves these to its leader, so that a sum over the brokers counts a partition once.
-fn is_reported(of: &PartitionCensus) -> bool {
-    of.is_leader || of.is_offline
+fn isr_counts(scrape: &Scrape<'_>, out: &mut Series<'_>, value: fn(&Isr) -> usize) {
+    for (topic, isrs) in &scrape.isrs {
+        if scrape.census.is_per_partition {
+            for (index, isr) in isrs {
+                out.put(&[topic, &index.0.to_string()], value(isr));
+            }
+        } else {
+            out.put(&[topic], isrs.values().map(value).sum::<usize>());
+        }
+    }
 }
 
-fn is_under_replicated(of: &PartitionCensus) -> bool {
-    is_reported(of) && of.in_sync < of.replicas
-}
-
-fn is_under_min_isr(of: &PartitionCensus) -> bool {
-    is_reported(of) && of.in_sync < of.in_sync_min
-}
-
-fn is_at_min_isr(of: &PartitionCensus) -> bool {
-    is_reported(of) && of.in_sync == of.in_sync_min
+fn isr_total(scrape: &Scrape<'_>, out: &mut Series<'_>, counts: fn(&Isr) -> bool) {
+    out.one(scrape.isrs.values().flat_map(BTreeMap::values).filter(|of| counts(of)).count());
 }
 
 /// A series for each partition that has a value, or for each topic with the values combined.

@@ -11,6 +11,7 @@ use fencepost_broker::{
 use fencepost_types::Now;
 use tokio::runtime::Handle;
 
+use super::isr::{Isr, Isrs};
 use super::text::{Kind, Series};
 use crate::clock::Clock;
 use crate::connection::load::Held;
@@ -102,6 +103,7 @@ pub(super) struct Scrape<'a> {
     pub(super) meters: &'a Meters,
     pub(super) now: Now,
     pub(super) census: Census,
+    pub(super) isrs: Isrs,
     pub(super) lag: ClusterLag,
     pub(super) share: ShareCensus,
     pub(super) share_lag: ClusterLag,
@@ -116,12 +118,26 @@ impl<'a> Scrape<'a> {
         let (broker, meters, now) =
             (server.broker.upgrade()?, server.edge.meters.as_deref()?, server.clock.now());
         let census = broker.census(now);
+        let isrs = Isr::all(&broker, &census);
         let tables = meters.events.read(&|name| topic(&census, name).is_some());
         let quotas = QuotaKind::ALL.into_iter().map(|kind| (kind, broker.quota_report(now, kind))).collect();
         let lag = server.lag(LagGroups::Own, LAG_LIMITS)?;
         let (share, share_lag) = (broker.share_census(now), server.share_lag(&broker));
         let heuristics = broker.heuristic_counts();
-        Some(Self { lag, share, share_lag, heuristics, server, broker, meters, now, census, tables, quotas })
+        Some(Self {
+            lag,
+            share,
+            share_lag,
+            heuristics,
+            server,
+            broker,
+            meters,
+            now,
+            census,
+            isrs,
+            tables,
+            quotas,
+        })
     }
 
     pub(super) fn topic(&self, name: &str) -> Option<&TopicCensus> {

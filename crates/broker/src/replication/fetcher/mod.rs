@@ -104,7 +104,9 @@ impl Fetchers {
         let (fetchers, mut report) = (self.running.lock().fetchers.clone(), FetcherReport::default());
         for fetcher in fetchers.iter().flat_map(|stripe| &stripe.fetchers) {
             for entry in fetcher.state.lock().roster.entries() {
-                report.failed_partitions += usize::from(entry.has_failed);
+                // A leader that refuses every fetch, as at a damaged batch, stops its follower too.
+                let is_refused = entry.setbacks > response::QUIET_SETBACKS;
+                report.failed_partitions += usize::from(entry.has_failed || is_refused);
                 report.max_lag = report.max_lag.max(entry.lag.unwrap_or(0));
                 report.lags.extend(entry.lag.map(|lag| (entry.replica.name.clone(), lag)));
             }

@@ -18,7 +18,7 @@ use super::roster::{Entry, Key, Line, Pause, Phase, Roster};
 use super::round::{Fetcher, State};
 
 /// Setbacks in a row that are not logged. With the back-off, they cover about a second.
-const QUIET_SETBACKS: u32 = 9;
+pub(super) const QUIET_SETBACKS: u32 = 9;
 
 /// The work that the partitions of one response share.
 #[derive(Default)]
