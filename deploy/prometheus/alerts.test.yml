@@ -491,3 +491,29 @@ tests:
       - expr: count by (job) (ALERTS{alertname="FencepostBrokerDown",alertstate="firing"})
         eval_time: 6m
         exp_samples: [{labels: '{job="down"}', value: 1}, {labels: '{job="vanished"}', value: 1}]
+
+  - name: A broker and a backup that have never run are known by their jobs
+    interval: 1m
+    input_series:
+      - series: up{job="fencepost",instance="never"}
+        values: 0x6
+      - series: fencepost_ready{job="fencepost",instance="good"}
+        values: 1x6
+      - series: up{job="fencepost-backup",instance="never"}
+        values: 0x6
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{alertname="FencepostBrokerDown",instance="never"}', value: 1}
+          - {labels: '{alertname="FencepostBackupStale",instance="never"}', value: 1}
+
+  - name: A backup of Apache Kafka needs neither a broker nor its standby
+    interval: 1m
+    input_series:
+      - series: fencepost_backup_point_age_seconds{job="fencepost-backup",instance="good"}
+        values: 3x6
+      - series: up{job="fencepost-backup",instance="standby"}
+        values: 0x6
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 6m, exp_samples: []}

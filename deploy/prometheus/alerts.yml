@@ -1,4 +1,5 @@
 # Alerts for Fencepost. Test changes with `promtool test rules *.test.yml`.
+# A process that has never run has no metrics, so two rules know it by the name of its job in prometheus.yml.
 groups:
   - name: fencepost
     rules:
@@ -201,7 +202,7 @@ groups:
           runbook_url: https://github.com/fencepost/fencepost/blob/main/docs/runbook.md#node-gone
 
       - alert: FencepostQuorumDegraded
-        expr: max without (instance, pod) (fencepost_quorum_lagging_voters) > 0
+        expr: max without (instance, pod, kubernetes_pod_name) (fencepost_quorum_lagging_voters) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -210,7 +211,7 @@ groups:
           runbook_url: https://github.com/fencepost/fencepost/blob/main/docs/runbook.md#node-gone
 
       - alert: FencepostBrokerFenced
-        expr: max without (instance, pod) (kafka_controller_kafkacontroller_fencedbrokercount) > 0
+        expr: max without (instance, pod, kubernetes_pod_name) (kafka_controller_kafkacontroller_fencedbrokercount) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -218,15 +219,18 @@ groups:
           description: Run `fencepost doctor`. Remove a retired broker with `fencepost cluster unregister`.
           runbook_url: https://github.com/fencepost/fencepost/blob/main/docs/runbook.md#node-gone
 
-      # The second line finds a job that has lost all of its brokers within a day, as when their pods cannot be scheduled.
+      # The third line finds a job that has lost all of its brokers within a day, as when their pods cannot be scheduled.
+      # The last finds that nothing is scraped at all. A backup alone is no fault, because its source can be Apache Kafka.
       - alert: FencepostBrokerDown
         expr: |
-          (up == 0 and on (job, instance) last_over_time(fencepost_ready[7d]))
+          up{job="fencepost"} == 0
+          or (up == 0 and on (job, instance) last_over_time(fencepost_ready[7d]))
           or on (job) (group by (job) (last_over_time(fencepost_ready[1d])) unless on (job) fencepost_ready)
+          or on () (absent(fencepost_ready) unless on () fencepost_backup_point_age_seconds)
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: A broker no longer answers scrapes
+          summary: A broker does not answer scrapes
           description: Its other alerts cannot fire. Look at its process, its machine and its log.
           runbook_url: https://github.com/fencepost/fencepost/blob/main/docs/runbook.md#node-gone
 
@@ -236,7 +240,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $value }} partitions are offline"
-          description: The broker's log names the damaged files.
+          description: Their replicas are down or damaged, possibly on other brokers. Run `fencepost doctor`.
           runbook_url: https://github.com/fencepost/fencepost/blob/main/docs/runbook.md#offline-partition
 
       - alert: FencepostUnderMinIsr
@@ -310,6 +314,7 @@ groups:
         expr: |
           fencepost_backup_point_age_seconds > 120
           or (last_over_time(fencepost_backup_point_age_seconds[7d]) unless on (job) fencepost_backup_point_age_seconds)
+          or on (job) (up{job="fencepost-backup"} == 0 unless on (job) fencepost_backup_point_age_seconds)
         for: 2m
         labels: {severity: critical}
         annotations:

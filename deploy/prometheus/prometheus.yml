@@ -7,6 +7,7 @@ scrape_configs:
   - job_name: fencepost
     static_configs:
       - targets: ["localhost:9404"]
+  # Remove this job if you run no backup, or FencepostBackupStale fires.
   - job_name: fencepost-backup
     static_configs:
       - targets: ["localhost:9405"]

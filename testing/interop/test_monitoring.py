@@ -4,58 +4,21 @@
 
 Covers: operator/checklist-5
 """
+import ast
 import json
-import math
-import os
 import re
-import shutil
 import subprocess
 import time
-import urllib.parse
-import urllib.request
 
 import kprobe as k
 import pytest
-from fencepost_harness import programs
-from fencepost_harness.paths import ROOT
+import yaml
+from fencepost_harness.paths import INTEROP, ROOT
 from fencepost_harness.process import new_port
+from fencepost_harness.prometheus import LOCAL, SHIPPED, Prometheus, program
 
-RULES = ROOT / 'deploy/prometheus'
 PATIENCE_S = 90
-SELECTOR = re.compile(r'\b(?:kafka|fencepost|process)_\w+(?:\{[^}]*\})?')
-LOCAL = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-# Installing the packages would start a service. Newer releases have promtool in its own package, and conda-forge has none.
-UNPACK = """apt-get download prometheus || { apt-get update && apt-get download prometheus; }
-    apt-get download promtool || true
-    for package in *.deb; do dpkg-deb --extract "$package" .; rm "$package"; done
-    usr/bin/promtool --version"""
-
-
-class Prometheus:
-    """The shipped configuration, with a shorter interval and the broker's port."""
-
-    def __init__(self, lab, target, backup):
-        directory = lab.folder
-        self.address = f'127.0.0.1:{new_port()}'
-        shutil.copy(RULES / 'alerts.yml', directory)
-        config = (RULES / 'prometheus.yml').read_text().replace('15s', '1s').replace('localhost:9404', target).replace('localhost:9405', backup)
-        (directory / 'prometheus.yml').write_text(config)
-        command = ['prometheus', '--config.file=prometheus.yml', '--storage.tsdb.path=series', '--log.level=error']
-        self.process = lab.spawn([*command, f'--web.listen-address={self.address}'], cwd=directory)
-
-    def ask(self, path, **parameters):
-        with LOCAL.open(f'http://{self.address}/api/v1/{path}?{urllib.parse.urlencode(parameters)}', timeout=PATIENCE_S) as answer:
-            return json.load(answer)['data']
-
-    def draws(self, query):
-        """Whether the query gives a number. It does not while Prometheus starts, or if it is malformed."""
-        try:
-            return any(math.isfinite(float(row['value'][1])) for row in self.ask('query', query=query)['result'])
-        except OSError:
-            return False
-
-    def rules(self):
-        return [rule for group in self.ask('rules')['groups'] for rule in group['rules']]
+SELECTOR = re.compile(r'\b(?:(?:kafka|fencepost|process)_\w+|up\b)(?:\{[^}]*\})?')
 
 
 def load(probe):
@@ -89,7 +52,7 @@ def queries(node):
 def require_data(prometheus, probe, wanted):
     """Keeps the broker under load until every query has drawn."""
     deadline = time.monotonic() + PATIENCE_S
-    while wanted := [query for query in wanted if not prometheus.draws(query)]:
+    while wanted := [query for query in wanted if prometheus.value(query) is None]:
         assert time.monotonic() < deadline and prometheus.process.poll() is None, 'no data for:\n' + '\n'.join(wanted)
         load(probe)
         time.sleep(0.3)
@@ -97,7 +60,7 @@ def require_data(prometheus, probe, wanted):
 
 def check_rules(rules):
     """Each rule evaluates, has a test, and links to a section of the runbook."""
-    tests, runbook = ''.join(path.read_text() for path in RULES.glob('*.test.yml')), (ROOT / 'docs/runbook.md').read_text()
+    tests, runbook = ''.join(path.read_text() for path in SHIPPED.glob('*.test.yml')), (ROOT / 'docs/runbook.md').read_text()
     anchors = [title.lower().replace(' ', '-') for title in re.findall(r'^#+ (.*)', runbook, re.MULTILINE)]
     for rule in rules:
         assert rule['health'] == 'ok' and f'alertname="{rule["name"]}"' in tests, rule
@@ -112,7 +75,7 @@ def check_page(target):
         page = answer.read().decode()
     series = [line.rsplit(' ', 1)[0] for line in page.splitlines() if not line.startswith('#')]
     assert len(series) == len(set(series))
-    lint = subprocess.run(['promtool', 'check', 'metrics'], input=page, text=True, capture_output=True, check=False)
+    lint = subprocess.run([program('promtool'), 'check', 'metrics'], input=page, text=True, capture_output=True, check=False)
     objections = [line for line in (lint.stdout + lint.stderr).splitlines() if line and not line.startswith('kafka_')]
     assert not objections, objections
     print(f'OK promtool reads the {len(series)} series of the page')
@@ -120,7 +83,7 @@ def check_page(target):
 
 def check_all(prometheus, probe, target):
     for command in ['check config prometheus.yml', 'test rules alerts.test.yml growth.test.yml']:
-        subprocess.run(['promtool', *command.split()], cwd=RULES, check=True)
+        subprocess.run([program('promtool'), *command.split()], cwd=SHIPPED, check=True)
     probe.create_topic('orders', 2)
     _, pid, epoch = probe.init_pid('hangs')
     assert probe.produce('orders', k.batch([b'v'], pid, epoch, 0, True), partition=1, txn_id='hangs')[0] == 'NONE'
@@ -136,17 +99,25 @@ def check_all(prometheus, probe, target):
 
 @pytest.mark.check('monitoring')
 @pytest.mark.quick
-def test_the_rules_and_the_dashboard(lab, monkeypatch):
-    if not (shutil.which('prometheus') and shutil.which('promtool')):
-        unpacked = programs.installed('prometheus', 'debian', lambda directory: lab.run(['sh', '-ec', UNPACK], cwd=directory))
-        monkeypatch.setenv('PATH', str(unpacked / 'usr/bin'), prepend=os.pathsep)
+def test_the_rules_and_the_dashboard(lab):
     target = f'127.0.0.1:{new_port()}'
     node = lab.broker(f'fencepost.metrics.listener={target}', 'transaction.partition.verification.enable=false')
     backup = f'127.0.0.1:{new_port()}'
     lab.spawn([lab.executable, 'backup', 'run', lab.folder / 'store', '-b', node.bootstrap, '--metrics', backup])
-    prometheus = Prometheus(lab, target, backup)
+    jobs = [job['job_name'] for job in yaml.safe_load((SHIPPED / 'prometheus.yml').read_text())['scrape_configs']]
+    prometheus = Prometheus(lab, dict(zip(jobs, [[target], [backup]], strict=True)), (SHIPPED / 'alerts.yml').read_text())
     check_all(prometheus, node.probe(), target)
     check_page(backup)
     if lab.options.scenario:
         for query in queries(json.loads((ROOT / lab.options.scenario).read_text())):
-            lab.note(f'{"draws" if prometheus.draws(query) else "EMPTY"} {query}')
+            lab.note(f'{"EMPTY" if prometheus.value(query) is None else "draws"} {query}')
+
+
+@pytest.mark.check('monitoring')
+def test_every_alert_has_a_proof():
+    """Some test of test_alerts.py must see it fire."""
+    tests = [one for one in ast.parse((INTEROP / 'test_alerts.py').read_text()).body if isinstance(one, ast.FunctionDef) and one.name.startswith('test_')]
+    blocks = [one.context_expr for test in tests for one in ast.walk(test) if isinstance(one, ast.withitem)]
+    proven = {name.value for block in blocks if ast.unparse(block).startswith('prometheus.fires(') for name in block.args}
+    groups = yaml.safe_load((SHIPPED / 'alerts.yml').read_text())['groups']
+    assert proven == {rule['alert'] for group in groups for rule in group['rules']}
