@@ -11,7 +11,7 @@
 //! A command is a struct of arguments with a [`Spec`], and a line in `commands/mod.rs`.
 //!
 //! Invariants
-//! - CL1: stdout carries only data. A reader that closes it ends the command quietly.
+//! - CL1: stdout carries only data, and the failure of a health filter. A reader that closes it ends the command quietly.
 //! - CL2: help, completion, `--help-json` and the reference page are made from the same specs.
 //! - CL3: text from a cluster or a file reaches a table or a message only escaped.
 //! - CL4: a command that changes a cluster calls [`Session::approve`] first, so `--dry-run` changes nothing.

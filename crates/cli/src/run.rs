@@ -6,6 +6,7 @@ use std::process::ExitCode;
 use std::time::Instant;
 
 use clap::ArgMatches;
+use fencepost_inspect::text;
 use tokio::runtime::Builder;
 
 use crate::entry::{Code, Entry, Start};
@@ -26,7 +27,21 @@ pub fn run(own: &[Entry], metrics_page: fn() -> String) -> ExitCode {
 fn run_one_of(entries: &[Entry], metrics_page: fn() -> String) -> ExitCode {
     let catalog = entries.iter().map(|entry| entry.declaration).collect();
     let mut session = Session::new(ROOT, Options::default(), catalog, metrics_page);
-    let done = dispatch(entries, std::env::args_os().skip(1).collect(), &mut session);
+    let arguments = Vec::from_iter(std::env::args_os().skip(1));
+    let mut done = dispatch(entries, arguments.clone(), &mut session);
+    if let Err(failure) = &mut done {
+        if failure.exit == Exit::Usage
+            && let Some(refusal) = spellings::unsupported(&session.catalog, &arguments)
+        {
+            *failure = refusal;
+        }
+        // A script for a rolling restart stops the next broker once stdout is empty. Kafka's tool prints this line too.
+        if failure.exit != Exit::Ok && spellings::has_health_filter(&arguments) {
+            let line =
+                format!("Error while executing topic command : {}\n", text::escape(&failure.to_string()));
+            let _ = session.write(line.as_bytes());
+        }
+    }
     let finished = session.finish(done.is_ok());
     match done.and(finished) {
         Ok(()) => ExitCode::SUCCESS,

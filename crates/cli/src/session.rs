@@ -132,6 +132,11 @@ impl Session {
         self.printer.borrow_mut().view(serde_json::to_string(view))
     }
 
+    /// Prints the tables of several views, which stay on the screen together during a watch.
+    pub(crate) fn print_together(&self, views: impl Iterator<Item = impl Serialize>) -> Result<(), Failure> {
+        self.printer.borrow_mut().views(views.map(|view| serde_json::to_string(&view)).collect())
+    }
+
     /// Replaces the tables that the command's spec declares.
     pub(crate) fn set_tables(&self, tables: &'static [Table]) {
         self.printer.borrow_mut().set_tables(tables);

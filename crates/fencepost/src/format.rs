@@ -34,6 +34,9 @@ pub struct FormatArguments {
     /// Record this node as the only voter [default unless controller.quorum.voters is set].
     #[arg(long, short = 's')]
     standalone: bool,
+    /// As in kafka-storage. A broker of a cluster records no voters anyway.
+    #[arg(long, short = 'N', hide = true, conflicts_with = "standalone")]
+    no_initial_controllers: bool,
 }
 
 impl Program for FormatArguments {
@@ -52,6 +55,11 @@ impl Program for FormatArguments {
 
 fn run(arguments: FormatArguments) -> anyhow::Result<()> {
     let settings = read_settings(&arguments.settings, None, None)?;
+    if arguments.no_initial_controllers && settings.broker.statics.is_standalone() {
+        bail!(
+            "--no-initial-controllers needs process.roles=broker; for a controller, use `fencepost controller`"
+        );
+    }
     let format = Format {
         cluster_id: arguments.cluster_id,
         scram: Secret::new(arguments.add_scram),

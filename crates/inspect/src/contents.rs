@@ -83,7 +83,7 @@ impl Inspector {
         })
     }
 
-    fn brief(&self) -> Self {
+    pub(crate) fn brief(&self) -> Self {
         self.with_cluster(self.cluster.with_timeout(self.cluster.timeout().min(CALL_TIME_MAX)))
     }
 

@@ -24,6 +24,7 @@ mod cluster;
 mod commit;
 mod contents;
 pub mod decoding;
+mod eligible;
 mod error;
 mod events;
 mod facts;

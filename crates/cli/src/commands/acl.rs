@@ -16,7 +16,7 @@ use crate::prelude::*;
 const ANY: i8 = 1;
 
 /// The parts of an ACL. In a filter, one that is left out matches anything.
-#[derive(Args)]
+#[derive(Args, Clone)]
 struct Parts {
     /// Whom it is for: User:alice or just alice, or * for everyone.
     #[arg(long)]
@@ -60,6 +60,12 @@ struct Parts {
     /// Whether it allows or denies [default for a new ACL: allow].
     #[arg(long)]
     permission: Option<Permission>,
+    /// Whom a line of kafka-acls denies, if it also allows someone.
+    #[arg(long, hide = true)]
+    deny_principal: Vec<String>,
+    /// The addresses of those principals.
+    #[arg(long, hide = true)]
+    deny_host: Vec<String>,
 }
 
 #[derive(Clone, Copy, ValueEnum)]
@@ -96,6 +102,17 @@ fn operations() -> impl TypedValueParser<Value = Operation> {
 }
 
 impl Parts {
+    /// These parts, and the same for the denied principals if there are any.
+    fn by_permission(&self) -> Vec<Self> {
+        let denied = (!self.deny_principal.is_empty()).then(|| Self {
+            principal: self.deny_principal.clone(),
+            host: self.deny_host.clone(),
+            permission: Some(Permission::Deny),
+            ..self.clone()
+        });
+        [self.clone()].into_iter().chain(denied).collect()
+    }
+
     fn principals(&self) -> Vec<String> {
         self.principal
             .iter()
@@ -145,8 +162,43 @@ impl Parts {
         ]
     }
 
+    fn new_acls(&self) -> Result<Vec<Acl>, Failure> {
+        let mut acls = Vec::new();
+        let principals = self.principals();
+        let hosts = if self.host.is_empty() { &vec!["*".to_owned()] } else { &self.host };
+        for (resource_type, name) in self.resources() {
+            let operations = self.operations_on(resource_type);
+            if operations.is_empty() && (self.producer || self.consumer) {
+                return Err(Failure::usage(format!("that role has no operation on {name}")));
+            }
+            for (principal, host) in principals.iter().flat_map(|it| hosts.iter().map(move |host| (it, host)))
+            {
+                acls.extend(operations.iter().map(|operation| Acl {
+                    resource_type,
+                    resource_name: name.clone(),
+                    pattern_type: self.pattern.unwrap_or(Pattern::Literal) as i8,
+                    principal: principal.clone(),
+                    host: host.clone(),
+                    operation: *operation,
+                    permission_type: self.permission.unwrap_or(Permission::Allow) as i8,
+                }));
+            }
+        }
+        Ok(acls)
+    }
+
     /// The cluster's ACLs that match, sorted. Warns of each value that selects none.
     async fn find(&self, session: &Session) -> Result<Vec<Acl>, Failure> {
+        let mut found = Vec::new();
+        for parts in self.by_permission() {
+            found.extend(parts.find_for_permission(session).await?);
+        }
+        found.sort();
+        found.dedup();
+        Ok(found)
+    }
+
+    async fn find_for_permission(&self, session: &Session) -> Result<Vec<Acl>, Failure> {
         let mut resources: Vec<_> =
             self.resources().into_iter().map(|(kind, name)| (kind, Some(name))).collect();
         if resources.is_empty() {
@@ -188,8 +240,6 @@ impl Parts {
             }
             found.extend(own);
         }
-        found.sort();
-        found.dedup();
         self.warn_of_unmatched(session, &found, &fruitless);
         Ok(found)
     }
@@ -296,27 +346,9 @@ impl Command for Create {
         ]);
 
     async fn run(&self, session: &Session) -> Result<(), Failure> {
-        let parts = &self.parts;
         let mut acls = Vec::new();
-        let principals = parts.principals();
-        let hosts = if parts.host.is_empty() { &vec!["*".to_owned()] } else { &parts.host };
-        for (resource_type, name) in parts.resources() {
-            let operations = parts.operations_on(resource_type);
-            if operations.is_empty() && (parts.producer || parts.consumer) {
-                return Err(Failure::usage(format!("that role has no operation on {name}")));
-            }
-            for (principal, host) in principals.iter().flat_map(|it| hosts.iter().map(move |host| (it, host)))
-            {
-                acls.extend(operations.iter().map(|operation| Acl {
-                    resource_type,
-                    resource_name: name.clone(),
-                    pattern_type: parts.pattern.unwrap_or(Pattern::Literal) as i8,
-                    principal: principal.clone(),
-                    host: host.clone(),
-                    operation: *operation,
-                    permission_type: parts.permission.unwrap_or(Permission::Allow) as i8,
-                }));
-            }
+        for parts in self.parts.by_permission() {
+            acls.extend(parts.new_acls()?);
         }
         if acls.is_empty() {
             return Err(Failure::usage(

@@ -1,6 +1,7 @@
 //! `fencepost config`: the configuration of brokers, topics and groups, and of this client.
 
 mod aborts;
+mod each;
 mod edit;
 mod layers;
 mod unmatched;
@@ -23,6 +24,7 @@ use super::change::{self, Outcome, listed, misrouted};
 use super::health::PROBE_TIME_MAX;
 use crate::prelude::*;
 use crate::settings;
+pub(super) use each::DescribeEach;
 use edit::{Edit, Operation};
 use layers::{Layers, is_of_own_list};
 
@@ -199,6 +201,9 @@ pub(super) struct Get {
     /// Leave out the keys that have their default.
     #[arg(long)]
     changed: bool,
+    /// kafka-configs without `--all`, which leaves out what is inherited too.
+    #[arg(long, hide = true)]
+    only_own: bool,
 }
 
 impl Command for Get {
@@ -229,6 +234,8 @@ impl Command for Get {
         }
         view.configs.retain(|config| self.keys.is_empty() || self.keys.contains(&config.name));
         view.configs.retain(|config| !self.changed || config.source != "default");
+        view.configs
+            .retain(|config| !self.only_own || config.source == each::own_source(&self.whose.resource()));
         // Scripts read the numbers from a pipe.
         if session.format() == Format::Table && std::io::stdout().is_terminal() {
             for config in &mut view.configs {

@@ -1,5 +1,6 @@
 //! `fencepost group`.
 
+mod filter;
 pub(super) mod share;
 
 use std::collections::BTreeSet;
@@ -21,6 +22,7 @@ use super::lists;
 use super::positions::{self, Offsets, Position, Selector};
 use crate::names::look_up;
 use crate::prelude::*;
+use filter::Filter;
 
 /// The last OffsetFetch version for a single group.
 pub(super) const OFFSET_FETCH_VERSION_MAX: i16 = 7;
@@ -29,12 +31,29 @@ const GROUPS: Table = Table::new(
     "GROUP=group_id state TYPE=group_type LAG-TO-LSO=lag_to_last_stable_offset LAG-TO-HW=lag_to_high_watermark \
      +coordinator +assignor MEMBERS=#members",
 );
+const OFFSETS: Table = Table::new(
+    "groups.offsets",
+    "topic partition COMMITTED=committed_offset LSO=last_stable_offset HW=high_watermark \
+     LAG-TO-LSO=lag_to_last_stable_offset LAG-TO-HW=lag_to_high_watermark \
+     +unstable +STAGED=staged.offset +STAGED-BY=staged.transactional_id +member_id note",
+);
+const MEMBERS: Table =
+    Table::new("groups.members", "member_id +instance_id client_id client_host assignment");
 
 /// The most groups whose lag `group list` explains one by one.
 const LAG_NOTES_MAX: usize = 5;
 
 #[derive(Args)]
-pub(super) struct List {}
+pub(super) struct List {
+    #[command(flatten)]
+    filter: Filter,
+    /// Kafka's `--describe` for several groups: the offsets and members follow each group.
+    #[arg(long, hide = true)]
+    in_detail: bool,
+    /// The groups of that `--describe`, unless it is for all.
+    #[arg(long, hide = true)]
+    group: Vec<String>,
+}
 
 impl Command for List {
     const SPEC: Spec = Spec::new("group list", "List groups with their total lag and number of members")
@@ -44,7 +63,18 @@ impl Command for List {
         .watchable();
 
     async fn run(&self, session: &Session) -> Result<(), Failure> {
-        let view = show(session, &[]).await?;
+        let mut view = read(session, &self.group).await?;
+        self.filter.apply(session, &mut view).await?;
+        if self.in_detail
+            && !view.groups.is_empty()
+            && matches!(session.format(), Format::Table | Format::Wide)
+        {
+            session.set_tables(&[GROUPS, OFFSETS, MEMBERS]);
+            session.print_together(view.groups.iter().map(|it| serde_json::json!({ "groups": [it] })))?;
+        } else {
+            session.print(&view)?;
+        }
+        session.require_complete(&view.omissions)?;
         let disabled = listed(view.groups.iter().filter(|it| it.is_disabled()).map(|it| &it.group_id));
         if !disabled.is_empty() {
             session.note(format!("note: the lag of {disabled} is unknown, because {}", share::OFF));
@@ -80,20 +110,16 @@ impl Command for Describe {
     )
     .aliases(&["lag"])
     .examples(&[("Watch a group's lag", "group describe billing --watch")])
-    .prints::<Groups>(&[
-        Table::new(
-            "groups.offsets",
-            "topic partition COMMITTED=committed_offset LSO=last_stable_offset HW=high_watermark \
-                 LAG-TO-LSO=lag_to_last_stable_offset LAG-TO-HW=lag_to_high_watermark \
-                 +unstable +STAGED=staged.offset +STAGED-BY=staged.transactional_id +member_id note",
-        ),
-        Table::new("groups.members", "member_id +instance_id client_id client_host assignment"),
-        GROUPS,
-    ])
+    .prints::<Groups>(&[OFFSETS, MEMBERS, GROUPS])
     .watchable();
 
     async fn run(&self, session: &Session) -> Result<(), Failure> {
-        let view = show(session, std::slice::from_ref(&self.group)).await?;
+        let view = read(session, std::slice::from_ref(&self.group)).await?;
+        if view.groups.iter().any(Group::is_share_group) {
+            session.set_tables(share::TABLES);
+        }
+        session.print(&view)?;
+        session.require_complete(&view.omissions)?;
         share::require_enabled(&view.groups)?;
         let offsets = || view.groups.iter().flat_map(|group| &group.offsets);
         // The note of an only row is also that of the total.
@@ -165,19 +191,13 @@ impl Command for Tasks {
     }
 }
 
-async fn show(session: &Session, ids: &[String]) -> Result<Groups, Failure> {
+async fn read(session: &Session, ids: &[String]) -> Result<Groups, Failure> {
     let inspector = session.inspector().await?;
-    let progress = session.progress("Reading offsets", None);
-    let view = inspector.groups(ids, usize::MAX).await?;
-    drop(progress);
-    if !ids.is_empty() && view.groups.iter().any(Group::is_share_group) {
-        session.set_tables(share::TABLES);
-    }
-    session.print(&view)?;
-    session.require_complete(&view.omissions).map(|()| view)
+    let _progress = session.progress("Reading offsets", None);
+    Ok(inspector.groups(ids, usize::MAX).await?)
 }
 
-#[derive(Args)]
+#[derive(Args, Clone)]
 #[command(group = ArgGroup::new("destination").required(true))]
 pub(super) struct Seek {
     /// The group id. It must have no members.
@@ -204,6 +224,15 @@ pub(super) struct Seek {
     /// If the group does not exist, create it as a share group.
     #[arg(long)]
     share: bool,
+    /// Kafka's `--to-current`: a partition without an offset gets the end of its log.
+    #[arg(long, hide = true)]
+    or_latest: bool,
+    /// Kafka's `--group`, from the second on.
+    #[arg(long, hide = true)]
+    further_group: Vec<String>,
+    /// Kafka's `--all-groups`, which takes the place of the group id.
+    #[arg(long, hide = true)]
+    every_group: bool,
 }
 
 impl Command for Seek {
@@ -219,6 +248,32 @@ impl Command for Seek {
             ]);
 
     async fn run(&self, session: &Session) -> Result<(), Failure> {
+        let ids = match self.every_group {
+            true => filter::consumer_groups(session).await?,
+            false => [std::slice::from_ref(&self.group), &self.further_group].concat(),
+        };
+        let (mut outcomes, mut failures) = (None::<Vec<_>>, Vec::new());
+        // As in Kafka's tool, a group that has members does not keep the others from moving.
+        for group in ids {
+            match (Self { group, ..self.clone() }).seek(session).await {
+                Ok(Some(own)) => outcomes.get_or_insert_default().extend(own),
+                Ok(None) => {}
+                Err(failure) => failures.push(failure),
+            }
+        }
+        failures.extend(outcomes.and_then(|outcomes| {
+            if self.export { change::check_all(&outcomes) } else { change::report(session, outcomes) }.err()
+        }));
+        let last = failures.pop();
+        failures.iter().for_each(|failure| session.report(failure));
+        last.map_or(Ok(()), Err)
+    }
+}
+
+impl Seek {
+    /// Moves one group. `None` if nothing was sent.
+    async fn seek(&self, session: &Session) -> Result<Option<Vec<Outcome>>, Failure> {
+        let is_one_of_several = self.every_group || !self.further_group.is_empty();
         let group = self.idle_group(session).await?;
         let is_share_group = group.as_ref().map_or(self.share, Group::is_share_group);
         if self.share && !is_share_group {
@@ -226,18 +281,22 @@ impl Command for Seek {
                 .hint("a group keeps its type; --to-group copies its offsets to a new one"));
         }
         let old = committed(group.as_slice());
+        if self.every_group && old.is_empty() && self.partitions.is_empty() && self.from_file.is_none() {
+            return Ok(None);
+        }
         let new = self.new_offsets(session, group.as_ref(), &old).await?;
         if let Some(group) = group.as_ref().filter(|_| is_share_group && self.shift_by.is_some()) {
             share::warn_of_finished(session, group, &new, "--shift-by counts from");
         }
         if self.export {
-            let lines = new
-                .iter()
-                .map(|(it, offset)| format!("{},{},{offset}\n", text::escape(&it.topic), it.partition));
+            let owner = if is_one_of_several { csv_cell(&self.group) + "," } else { String::new() };
+            let lines = new.iter().map(|(it, offset)| {
+                format!("{owner}{},{},{offset}\n", text::escape(&it.topic), it.partition)
+            });
             session.write(lines.collect::<String>().as_bytes())?;
         }
         if self.only_exports(session) {
-            return Ok(());
+            return Ok(None);
         }
         if is_share_group {
             share::warn_of_unnamed(session, group.as_ref(), &new).await?;
@@ -268,22 +327,15 @@ impl Command for Seek {
         } else {
             self.commit(session, plan, &new).await?
         };
-        let Some(codes) = codes else { return Ok(()) };
+        let Some(codes) = codes else { return Ok(None) };
+        let owner = if is_one_of_several { format!(" of {}", self.group) } else { String::new() };
         let outcomes = codes.iter().map(|(partition, code)| {
-            Outcome::new(&positions::name(partition), &format!("moved {}", movement(partition)), *code, None)
+            let name = positions::name(partition) + &owner;
+            Outcome::new(&name, &format!("moved {}", movement(partition)), *code, None)
         });
-        let outcomes: Vec<_> = outcomes.collect();
-        if self.export { change::check_all(&outcomes) } else { change::report(session, outcomes) }
+        Ok(Some(outcomes.collect()))
     }
-}
 
-fn committed(groups: &[Group]) -> Offsets {
-    let rows = groups.iter().flat_map(|group| &group.offsets);
-    rows.filter_map(|it| Some((TopicPartition::new(it.topic.as_str(), it.partition), it.committed_offset?)))
-        .collect()
-}
-
-impl Seek {
     fn only_exports(&self, session: &Session) -> bool {
         self.export && (session.is_dry_run() || !session.options.change.yes)
     }
@@ -320,7 +372,10 @@ impl Seek {
 
     /// `None` if the group is to be created.
     async fn idle_group(&self, session: &Session) -> Result<Option<Group>, Failure> {
-        let may_create = self.shift_by.is_none() && (self.to.is_none() || !self.partitions.is_empty());
+        let may_create = match self.to.is_some() || self.or_latest {
+            true => !self.partitions.is_empty(),
+            false => self.shift_by.is_none(),
+        };
         let mut view = match session.inspector().await?.groups(std::slice::from_ref(&self.group), 1).await {
             Err(InspectError::NotFound { .. }) if may_create => {
                 return Ok(None);
@@ -387,7 +442,8 @@ impl Seek {
             let name = positions::name(&partition);
             let missing =
                 || Failure::usage(format!("{name} has no committed offset to shift")).hint("use --to");
-            let wanted = base.get(&partition).ok_or_else(missing)?.saturating_add(self.shift_by.unwrap_or(0));
+            let from = base.get(&partition).or(ends.get(&partition).filter(|_| self.or_latest));
+            let wanted = from.ok_or_else(missing)?.saturating_add(self.shift_by.unwrap_or(0));
             let offset = wanted.min(ends[&partition]).max(starts[&partition]);
             if offset != wanted {
                 session.warn(format!("{name} has no offset {wanted}; using {offset}"));
@@ -437,11 +493,28 @@ impl Seek {
     }
 }
 
+fn committed(groups: &[Group]) -> Offsets {
+    let rows = groups.iter().flat_map(|group| &group.offsets);
+    rows.filter_map(|it| Some((TopicPartition::new(it.topic.as_str(), it.partition), it.committed_offset?)))
+        .collect()
+}
+
+/// Unlike a topic's name, a group id can have a separator, or begin like a comment.
+fn csv_cell(id: &str) -> String {
+    match id.chars().all(|it| it.is_alphanumeric() || "._-".contains(it)) {
+        true => id.to_owned(),
+        false => format!("\"{}\"", text::escape(id).replace('"', "\"\"")),
+    }
+}
+
 #[derive(Args)]
 pub(super) struct Delete {
     /// The group ids. They must have no members.
     #[arg(required = true, add = complete::groups())]
     groups: Vec<String>,
+    /// As in kafka-consumer-groups.
+    #[arg(long, hide = true, conflicts_with = "groups")]
+    all_groups: bool,
 }
 
 impl Command for Delete {
@@ -451,31 +524,36 @@ impl Command for Delete {
 
     async fn run(&self, session: &Session) -> Result<(), Failure> {
         let cluster = session.cluster().await?;
+        let groups =
+            if self.all_groups { filter::consumer_groups(session).await? } else { self.groups.clone() };
+        if groups.is_empty() {
+            return change::report(session, Vec::new());
+        }
         let request = |id: &String| DeleteGroupsRequest { groups_names: vec![id.clone()] };
         // Otherwise the coordinators' responses say so.
         if session.is_dry_run() {
-            let absent = Name::Group.absent(&session.inspector().await?, &self.groups).await;
+            let absent = Name::Group.absent(&session.inspector().await?, &groups).await;
             session.warn_unmatched("the id", absent, "group that the brokers list");
         }
         let mut settings = BTreeSet::new();
-        for id in &self.groups {
+        for id in &groups {
             // It only words the question. The deletion reports a coordinator's failure.
             let is_share_group = share::exists(&cluster, id).await.unwrap_or(false);
             settings.insert(if is_share_group { "share.auto.offset.reset" } else { "auto.offset.reset" });
         }
         let mut plan = Plan::dangerous(format!(
             "Delete {}, with all committed offsets. Consumers will start again where {} says.",
-            self.groups.join(", "),
+            groups.join(", "),
             Vec::from_iter(settings).join(" or ")
         ));
-        for id in &self.groups {
+        for id in &groups {
             plan.add(&cluster, &Target::Group(id.clone()), &request(id)).await?;
         }
         if !session.approve(&plan)? {
             return Ok(());
         }
         let (mut outcomes, mut sent) = (Vec::new(), Ok(()));
-        for id in session.progress("Deleting", Some(self.groups.len() as u64)).wrap_iter(self.groups.iter()) {
+        for id in session.progress("Deleting", Some(groups.len() as u64)).wrap_iter(groups.iter()) {
             let (target, request) = (Target::Group(id.clone()), request(id));
             match cluster
                 .call_checked(&target, &request, |it| {

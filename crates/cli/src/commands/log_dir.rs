@@ -46,6 +46,9 @@ pub(super) struct Replicas {
     /// Put the largest first.
     #[arg(long)]
     by_size: bool,
+    /// The `--broker-list` of kafka-log-dirs.
+    #[arg(long, hide = true, value_delimiter = ',')]
+    broker_ids: Vec<i32>,
 }
 
 impl Command for Replicas {
@@ -64,14 +67,15 @@ impl Command for Replicas {
     async fn run(&self, session: &Session) -> Result<(), Failure> {
         let partitions = positions::select(session, &self.partitions).await?;
         let topics = by_topic(&partitions).map(|(name, _)| name).collect();
-        let scope = Scope { topics, broker_id: self.broker, partition: None };
+        let brokers = Vec::from_iter(self.broker_ids.iter().copied().chain(self.broker));
+        let broker_id = brokers.first().copied().filter(|_| brokers.len() == 1);
         let inspector = session.inspector().await?;
-        if let Some(id) = self.broker
-            && inspector.cluster().brokers().await?.iter().all(|it| it.id != id)
-        {
+        let live = inspector.cluster().brokers().await?;
+        if let Some(id) = brokers.iter().find(|id| live.iter().all(|it| it.id != **id)) {
             return Err(Failure::new(Exit::Refused, &format!("there is no live broker {id}")));
         }
-        let mut view = inspector.sizes(&scope).await?;
+        let mut view = inspector.sizes(&Scope { topics, broker_id, partition: None }).await?;
+        view.replicas.retain(|it| brokers.is_empty() || brokers.contains(&it.broker_id));
         view.replicas.retain(|it| {
             partitions.is_empty()
                 || partitions.binary_search(&TopicPartition::new(&*it.topic, it.partition)).is_ok()

@@ -10,6 +10,7 @@ use fencepost_client::types::ErrorCode;
 use fencepost_inspect::text;
 
 use super::change::{self, Outcome, listed, misrouted};
+use super::user;
 use crate::prelude::*;
 
 const USER: &str = "user";
@@ -125,6 +126,14 @@ fencepost_inspect::view! {
     }
 }
 
+impl Row {
+    fn has_exactly(&self, types: &[String]) -> bool {
+        [(USER, &self.user), (CLIENT_ID, &self.client_id), (IP, &self.ip)].iter().all(|(kind, name)| {
+            (name.is_some() || self.defaults.iter().any(|it| it == kind)) == types.iter().any(|it| it == kind)
+        })
+    }
+}
+
 /// The quotas of the entities that include `entity`, or if `strict` of that one alone.
 async fn quotas(session: &Session, entity: Entity, strict: bool) -> Result<Vec<Row>, Failure> {
     let components = entity.into_iter().map(|(entity_type, name)| Components {
@@ -157,6 +166,24 @@ async fn quotas(session: &Session, entity: Entity, strict: bool) -> Result<Vec<R
     Ok(rows)
 }
 
+/// The SCRAM credentials of one user or of all. They need another right than the quotas, so a failure is only a warning.
+async fn credentials(session: &Session, only: Option<&str>) -> Vec<Row> {
+    let all =
+        user::credentials(session).await.inspect_err(|failure| session.warn(failure)).unwrap_or_default();
+    let own = all.into_iter().filter(|(name, ..)| only.is_none_or(|only| only == name));
+    let rows = own.map(|(name, mechanism, iterations)| Row {
+        entity: label(&vec![(USER.to_owned(), Some(name.clone()))]),
+        user: Some(name),
+        client_id: None,
+        ip: None,
+        defaults: Vec::new(),
+        key: user::mechanism_name(mechanism),
+        value: iterations.into(),
+        limit: format!("iterations={iterations}"),
+    });
+    rows.collect()
+}
+
 /// Applies all of `ops` or none. `result` holds if they succeed.
 async fn alter(
     session: &Session,
@@ -181,6 +208,9 @@ async fn alter(
 
 #[derive(Args)]
 pub(super) struct List {
+    /// As in kafka-configs, only the entities that consist of exactly these types.
+    #[arg(long, hide = true)]
+    of_type: Vec<String>,
     #[command(flatten)]
     whose: Whose,
 }
@@ -195,7 +225,15 @@ impl Command for List {
         .prints::<Vec<Row>>(&[Table::new("", "entity key limit +value")]);
 
     async fn run(&self, session: &Session) -> Result<(), Failure> {
-        let rows = quotas(session, self.whose.entity(), false).await?;
+        let mut rows = quotas(session, self.whose.entity(), false).await?;
+        rows.retain(|row| self.of_type.is_empty() || row.has_exactly(&self.of_type));
+        // kafka-configs shows both for a user. In the other formats, every row is a quota.
+        if self.of_type == [USER]
+            && !self.whose.default_user
+            && matches!(session.format(), Format::Table | Format::Wide)
+        {
+            rows.extend(credentials(session, self.whose.user.as_deref()).await);
+        }
         session.print(&rows)?;
         let Whose { user, client_id, ip, .. } = &self.whose;
         for (option, name) in [("--user", user), ("--client-id", client_id), ("--ip", ip)] {
@@ -215,6 +253,9 @@ pub(super) struct Set {
     /// for an address connection_creation_rate.
     #[arg(required = true, value_name = "KEY=VALUE")]
     values: Vec<String>,
+    /// As in kafka-configs.
+    #[arg(long, hide = true, value_delimiter = ',')]
+    delete_config: Vec<String>,
     #[command(flatten)]
     whose: Whose,
 }
@@ -237,7 +278,13 @@ impl Command for Set {
             let key = key(&name)?;
             ops.push(alter::Ops { key: key.to_owned(), value: value(key, &text)?, remove: false });
         }
-        let result = listed(ops.iter().map(|it| format!("set {}={}", it.key, limit(&it.key, it.value))));
+        for name in &self.delete_config {
+            ops.push(alter::Ops { key: key(name.trim())?.to_owned(), value: 0.0, remove: true });
+        }
+        let result = listed(ops.iter().map(|it| match it.remove {
+            true => format!("unset {}", it.key),
+            false => format!("set {}={}", it.key, limit(&it.key, it.value)),
+        }));
         let plan = Plan::new(format!("For {}, {result}.", label(&entity)));
         alter(session, plan, entity, ops, &result).await
     }

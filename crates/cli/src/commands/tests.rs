@@ -1,6 +1,6 @@
 use super::all;
-use crate::grammar::Selection;
 use crate::output::fields;
+use crate::spellings;
 
 /// A misspelled or renamed field would be an empty column.
 #[test]
@@ -31,7 +31,7 @@ fn every_example_parses() {
                 .unwrap()
                 .into_iter()
                 .take_while(|word| !["|", "<", ">"].contains(&word.as_str()));
-            let selection = Selection::new(&catalog, words.map(Into::into).collect());
+            let selection = spellings::select(&catalog, words.map(Into::into).collect()).unwrap();
             assert_eq!(selection.command, Some(index), "{line}");
             let parsed =
                 selection.parser(&catalog).no_binary_name(true).try_get_matches_from(&selection.rest);

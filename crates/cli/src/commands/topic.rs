@@ -1,5 +1,8 @@
 //! `fencepost topic`.
 
+mod kafka_describe;
+mod patterns;
+
 use std::collections::BTreeMap;
 use std::io::IsTerminal;
 use std::path::PathBuf;
@@ -12,19 +15,41 @@ use fencepost_client::protocol::messages::{
 use fencepost_client::types::{ErrorCode, TopicPartition};
 use fencepost_client::{Cluster, Target, by_topic};
 use fencepost_config::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC};
-use fencepost_inspect::view::{Omission, TopicListing, TopicReport};
+use fencepost_inspect::InspectError;
+use fencepost_inspect::view::{Omission, TopicDescription, TopicListing};
 
 use super::change::{self, Outcome, listed, misrouted};
 use super::lists;
 use super::positions::{self, Offsets, Position, Selector};
 use super::trim::Trim;
 use crate::prelude::*;
+pub(super) use kafka_describe::KafkaDescribe;
+use patterns::{PartitionPattern, TopicPattern};
+
+const SUMMARY: Table = Table::new(
+    "summary",
+    "name partitions REPLICAS=replication_factor +topic_id +internal records size_bytes +disk_bytes",
+);
+const PARTITIONS: Table = Table::new(
+    "partitions",
+    "partition leader +leader_epoch replicas isr START=log_start_offset LSO=last_stable_offset HW=high_watermark \
+     records size_bytes +ELR=eligible_leader_replicas +last_known_elr",
+);
+const PARTITIONS_WITH_ELR: Table = Table::new(
+    "partitions",
+    "partition leader +leader_epoch replicas isr START=log_start_offset LSO=last_stable_offset HW=high_watermark \
+     records size_bytes ELR=eligible_leader_replicas last_known_elr",
+);
+const SETTINGS: Table = Table::new("settings", "SETTING=name VALUE=readable source");
 
 #[derive(Args)]
 pub(super) struct List {
     /// Leave out the topics in which the brokers keep their own state.
     #[arg(long)]
     exclude_internal: bool,
+    /// As in kafka-topics.
+    #[arg(long, hide = true)]
+    topic: Option<TopicPattern>,
 }
 
 impl Command for List {
@@ -41,6 +66,10 @@ impl Command for List {
     async fn run(&self, session: &Session) -> Result<(), Failure> {
         let mut view = session.inspector().await?.topic_listing().await?;
         view.topics.retain(|topic| !(self.exclude_internal && topic.internal));
+        if let Some(pattern) = &self.topic {
+            view.topics.retain(|topic| pattern.matches(&topic.name));
+            session.warn_unmatched("--topic", view.topics.is_empty().then_some(pattern), "topic");
+        }
         if session.format() == Format::Table && std::io::stdout().is_terminal() {
             // Their settings would fill the screen before the user's own topics.
             view.topics.sort_by_key(|topic| topic.internal);
@@ -60,18 +89,22 @@ pub(super) struct Describe {
 }
 
 impl Command for Describe {
-    const SPEC: Spec = Spec::new("topic describe", "Show a topic's settings, and the replicas, offsets and sizes of its partitions")
-        .aliases(&["offsets"])
-        .examples(&[("Show leaders, last stable offsets and high watermarks", "topic describe orders")])
-        .prints::<TopicReport>(&[
-            Table::new("summary", "name partitions REPLICAS=replication_factor +topic_id +internal records size_bytes +disk_bytes"),
-            Table::new("partitions", "partition leader +leader_epoch replicas isr START=log_start_offset LSO=last_stable_offset HW=high_watermark records size_bytes"),
-            Table::new("settings", "SETTING=name VALUE=readable source"),
-        ])
-        .watchable();
+    const SPEC: Spec = Spec::new(
+        "topic describe",
+        "Show a topic's settings, and the replicas, offsets and sizes of its partitions",
+    )
+    .aliases(&["offsets"])
+    .examples(&[("Show leaders, last stable offsets and high watermarks", "topic describe orders")])
+    .prints::<TopicDescription>(&[SUMMARY, PARTITIONS, SETTINGS])
+    .watchable();
 
     async fn run(&self, session: &Session) -> Result<(), Failure> {
-        let view = session.inspector().await?.topic_report(&self.topic).await?;
+        let view = session.inspector().await?.topic_description(&self.topic).await?;
+        // Both lists are empty unless an ISR is below its minimum.
+        let lists = view.partitions.iter().flat_map(|it| [&it.eligible_leader_replicas, &it.last_known_elr]);
+        if lists.flatten().any(|ids| !ids.is_empty()) {
+            session.set_tables(&[SUMMARY, PARTITIONS_WITH_ELR, SETTINGS]);
+        }
         session.print(&view)?;
         explain_gaps(session, &view.unavailable);
         session.require_complete(&view.omissions)
@@ -104,6 +137,15 @@ pub(super) struct OffsetAt {
     /// earliest, stable, latest, or a time such as 2h, 2026-03-01T12:00Z or milliseconds since 1970.
     #[arg(long, allow_negative_numbers = true, value_parser = time)]
     time: Position,
+    /// The `--topic` and `--topic-partitions` of kafka-get-offsets, unless they are plain names.
+    #[arg(long, hide = true, conflicts_with = "partitions")]
+    matching: Vec<PartitionPattern>,
+    /// As in kafka-get-offsets.
+    #[arg(long = "partitions", hide = true, value_delimiter = ',')]
+    indexes: Vec<i32>,
+    /// As in kafka-get-offsets.
+    #[arg(long, hide = true)]
+    exclude_internal_topics: bool,
 }
 
 /// As kafka-get-offsets takes it.
@@ -123,7 +165,7 @@ impl Command for OffsetAt {
             .prints::<Vec<Found>>(&[Table::new("", "topic partition offset")]);
 
     async fn run(&self, session: &Session) -> Result<(), Failure> {
-        let partitions = positions::select(session, &self.partitions).await?;
+        let partitions = self.selected(session).await?;
         let offsets = self.time.find(&session.cluster().await?, &partitions).await?.into_iter();
         let rows = offsets.map(|(it, offset)| Found {
             topic: it.topic.to_string(),
@@ -131,6 +173,28 @@ impl Command for OffsetAt {
             offset,
         });
         session.print(&rows.collect::<Vec<_>>())
+    }
+}
+
+impl OffsetAt {
+    async fn selected(&self, session: &Session) -> Result<Vec<TopicPartition>, Failure> {
+        let mut partitions = positions::select(session, &self.partitions).await?;
+        if !self.matching.is_empty() {
+            let view = session.inspector().await?.topics().await?;
+            session.require_complete(&view.omissions)?;
+            for topic in &view.topics {
+                let own = Vec::from_iter(self.matching.iter().filter(|it| it.topics.matches(&topic.name)));
+                let indexes = (0..topic.partitions as i32)
+                    .filter(|index| own.iter().any(|it| it.indexes.contains(index)));
+                partitions.extend(indexes.map(|index| TopicPartition::new(topic.name.as_str(), index)));
+            }
+        }
+        partitions.retain(|it| self.indexes.is_empty() || self.indexes.contains(&it.partition.0));
+        partitions.retain(|it| !(self.exclude_internal_topics && fencepost_config::is_internal(&it.topic)));
+        if partitions.is_empty() {
+            return Err(Failure::new(Exit::Refused, &"the options select no partition"));
+        }
+        Ok(partitions)
     }
 }
 
@@ -210,6 +274,9 @@ pub(super) struct Delete {
     /// Accept a topic that does not exist.
     #[arg(long)]
     if_exists: bool,
+    /// The `--topic` of kafka-topics, unless it has plain names.
+    #[arg(long, hide = true, conflicts_with = "topics")]
+    matching: Vec<TopicPattern>,
 }
 
 impl Command for Delete {
@@ -220,9 +287,12 @@ impl Command for Delete {
         ]);
 
     async fn run(&self, session: &Session) -> Result<(), Failure> {
+        let topics = self.selected(session).await?;
+        if topics.is_empty() {
+            return change::report(session, Vec::new());
+        }
         // Kafka's controllers would allow it (docs/design/coordinator.md).
-        if let Some(name) = self
-            .topics
+        if let Some(name) = topics
             .iter()
             .find(|name| [OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC, SHARE_STATE_TOPIC].contains(&name.as_str()))
         {
@@ -232,20 +302,20 @@ impl Command for Delete {
         }
         // Otherwise the controller's response says so.
         if session.is_dry_run() && !self.if_exists {
-            let absent = Name::Topic.absent(&session.inspector().await?, &self.topics).await;
+            let absent = Name::Topic.absent(&session.inspector().await?, &topics).await;
             session.warn_unmatched("the name", absent, "topic");
         }
         let topic =
             |name: &String| delete_topics_request::Topics { name: Some(name.clone()), ..Default::default() };
         // Each version has one of the two lists.
         let request = DeleteTopicsRequest {
-            topics: self.topics.iter().map(topic).collect(),
-            topic_names: self.topics.clone(),
+            topics: topics.iter().map(topic).collect(),
+            topic_names: topics.clone(),
             timeout_ms: session.timeout_ms(),
         };
         let plan = Plan::dangerous(format!(
             "Delete {}, with all records and committed offsets. This cannot be undone.",
-            self.topics.join(", ")
+            topics.join(", ")
         ));
         let sent = change::send(session, plan, &Target::Controller, &request, |it| {
             misrouted(it.responses.iter().map(|topic| topic.error_code))
@@ -262,6 +332,23 @@ impl Command for Delete {
     }
 }
 
+impl Delete {
+    /// Differs from Kafka: a pattern never matches an internal topic.
+    async fn selected(&self, session: &Session) -> Result<Vec<String>, Failure> {
+        if self.matching.is_empty() {
+            return Ok(self.topics.clone());
+        }
+        let view = session.inspector().await?.topics().await?;
+        session.require_complete(&view.omissions)?;
+        let names = view.topics.into_iter().filter(|it| !it.internal).map(|it| it.name);
+        let names = Vec::from_iter(names.filter(|name| self.matching.iter().any(|it| it.matches(name))));
+        match self.matching.iter().find(|it| !self.if_exists && !names.iter().any(|name| it.matches(name))) {
+            Some(unmatched) => Err(Failure::not_found(Name::Topic, &unmatched.to_string())),
+            None => Ok(names),
+        }
+    }
+}
+
 #[derive(Args)]
 pub(super) struct AddPartitions {
     /// The topic.
@@ -274,6 +361,12 @@ pub(super) struct AddPartitions {
     /// How many to add.
     #[arg(long, short = 'n', value_name = "N", conflicts_with = "total", value_parser = value_parser!(i32).range(1..))]
     num: Option<i32>,
+    /// As in kafka-topics, it also lists the existing partitions, which stay where they are.
+    #[arg(long, hide = true, value_delimiter = ',', value_parser = replicas)]
+    replica_assignment: Vec<Box<[i32]>>,
+    /// As in kafka-topics.
+    #[arg(long, hide = true)]
+    if_exists: bool,
 }
 
 impl Command for AddPartitions {
@@ -282,7 +375,12 @@ impl Command for AddPartitions {
 
     async fn run(&self, session: &Session) -> Result<(), Failure> {
         let topic = &self.topic;
-        let current = session.inspector().await?.topic(topic).await?.summary;
+        let current = match session.inspector().await?.topic(topic).await {
+            Err(InspectError::NotFound { .. }) if self.if_exists => {
+                return change::report(session, vec![Outcome::new(topic, "absent", 0, None)]);
+            }
+            found => found?.summary,
+        };
         let total = self.total.unwrap_or((current.partitions as i32).saturating_add(self.num.unwrap_or(0)));
         // Kafka would allow it.
         if current.internal {
@@ -290,8 +388,11 @@ impl Command for AddPartitions {
                 "{topic} is internal; with more partitions, its coordinators would lose their state"
             )));
         }
+        let added = self.replica_assignment.iter().skip(current.partitions);
+        let added = added.map(|ids| create_partitions_request::Assignments { broker_ids: ids.to_vec() });
+        let assignments = (!self.replica_assignment.is_empty()).then(|| added.collect());
         let topics =
-            vec![create_partitions_request::Topics { name: topic.clone(), count: total, assignments: None }];
+            vec![create_partitions_request::Topics { name: topic.clone(), count: total, assignments }];
         let request =
             CreatePartitionsRequest { topics, timeout_ms: session.timeout_ms(), validate_only: false };
         let plan = Plan::dangerous(format!(

@@ -36,12 +36,12 @@ impl Mechanism {
     }
 }
 
-fn mechanism_name(code: i8) -> String {
+pub(super) fn mechanism_name(code: i8) -> String {
     ScramHash::from_code(code).map_or(code.to_string(), |hash| sasl::Mechanism::Scram(hash).name().to_owned())
 }
 
 /// The user, mechanism and iterations of every credential, sorted.
-async fn credentials(session: &Session) -> Result<Vec<(String, i8, i32)>, Failure> {
+pub(super) async fn credentials(session: &Session) -> Result<Vec<(String, i8, i32)>, Failure> {
     let request = DescribeUserScramCredentialsRequest { users: None };
     let response = session.cluster().await?.call(&Target::Any, &request).await?;
     change::check("cannot list users", response.error_code, response.error_message.as_deref())?;

@@ -63,9 +63,14 @@ impl Printer {
     }
 
     pub(crate) fn view(&mut self, json: serde_json::Result<String>) -> Result<(), Failure> {
+        self.views(json.map(|json| vec![json]))
+    }
+
+    pub(crate) fn views(&mut self, jsons: serde_json::Result<Vec<String>>) -> Result<(), Failure> {
         // The terminal may be resized during a watch.
         self.text.layout.screen = terminal::width();
-        let mut text = self.text.document(json.map_err(io::Error::from)?)?;
+        let documents = jsons.map_err(io::Error::from)?.into_iter().map(|json| self.text.document(json));
+        let mut text = documents.collect::<io::Result<String>>()?;
         if self.clears_screen {
             let now = text::timestamp(text::now_ms());
             text = format!("{CLEAR_SCREEN}fencepost {}, {now}\n\n{}", self.text.spec.path, text.trim_start());

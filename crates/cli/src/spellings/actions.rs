@@ -1,7 +1,7 @@
 //! The flags that Kafka's tools have in place of a verb, and the defaults that come with them.
 
-use super::configs;
 use super::line::Line;
+use super::{configs, topics};
 use crate::failure::Failure;
 
 /// A noun, a flag and its command.
@@ -28,12 +28,8 @@ const ACTIONS: [(&str, &str, &str); 21] = [
     ("reassign", "--list", "reassign status"),
     ("log-dir", "--describe", "log-dir replicas"),
 ];
-const HEALTH_FILTERS: [&str; 4] = [
-    "--under-replicated-partitions",
-    "--unavailable-partitions",
-    "--under-min-isr-partitions",
-    "--at-min-isr-partitions",
-];
+const ACL_RESOURCES: [&str; 6] =
+    ["--topic", "--group", "--cluster", "--transactional-id", "--delegation-token", "--user-principal"];
 
 pub(super) fn is_given(noun: &str, line: &Line) -> bool {
     ACTIONS.iter().any(|(own, flag, _)| *own == noun && line.has(&[flag]))
@@ -49,20 +45,28 @@ pub(super) fn take(noun: &str, line: &mut Line) -> Result<Option<&'static str>, 
         // These tools do only one thing.
         None if noun == "leader" && line.has(&["--election-type"]) => Ok(Some("leader elect")),
         None if noun == "topic" && line.has(&["--offset-json-file"]) => Ok(Some("topic delete-records")),
-        None if noun == "topic" && line.has(&["--time"]) => Ok(Some("topic offset-at")),
+        None if noun == "topic"
+            && line.has(&["--time", "--topic-partitions", "--exclude-internal-topics"]) =>
+        {
+            if !line.has(&["--topic-partitions"]) && !topics::has_operand(line) {
+                line.or("--topic", ".*");
+            }
+            Ok(Some("topic offset-at"))
+        }
         None => Ok(None),
     }
 }
 
 fn with_defaults(path: &'static str, line: &mut Line) -> Result<&'static str, Failure> {
+    // Kafka's tools count milliseconds. After one of our verbs, a bare number could be meant as seconds, and is refused.
+    line.map("--timeout", |it| Some(if it.parse::<u64>().is_ok() { it + "ms" } else { it }));
     match path {
-        "topic describe" if line.has(&HEALTH_FILTERS) => {
-            return Err(Failure::usage("`topic` has no filter by the state of replicas")
-                .hint("`fencepost cluster replicas` lists those that lag or are offline"));
-        }
+        "topic describe" if topics::needs_kafkas_lines(line) => {}
         "topic describe" if !line.has(&["--topic"]) => return Ok("topic list"),
-        "group describe" if line.take("--all-groups") => return Ok("group list"),
         "group seek" if !line.has(&["--execute", "--yes", "-y"]) => line.push("--dry-run"),
+        "acl list" if line.has(&ACL_RESOURCES) && !line.has(&["--resource-pattern-type"]) => {
+            line.or("--pattern", "literal")
+        }
         "acl create" | "acl delete" => exact_acl(line),
         "config get" => return configs::describe(line),
         "config set" => return configs::alter(line),

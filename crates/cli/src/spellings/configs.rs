@@ -13,35 +13,47 @@ const ENTITIES: [(&str, &str, Option<&str>); 6] = [
     ("clients", "--client", Some("--client-defaults")),
     ("ips", "--ip", Some("--ip-defaults")),
 ];
-const OF_QUOTAS: [&str; 6] =
-    ["--user", "--user-defaults", "--client", "--client-defaults", "--ip", "--ip-defaults"];
+/// A type of entity that has quotas, its name in the protocol, and its options.
+const QUOTA_TYPES: [(&str, &str, &[&str]); 3] = [
+    ("users", "user", &["--user", "--user-defaults", "-u", "--default-user"]),
+    ("clients", "client-id", &["--client", "--client-defaults", "--client-id", "--default-client-id"]),
+    ("ips", "ip", &["--ip", "--ip-defaults", "--default-ip"]),
+];
 /// Stands for `--entity-default` among the names. No argument can hold it.
 const DEFAULT: &str = "\0";
 
 pub(super) fn describe(line: &mut Line) -> Result<&'static str, Failure> {
-    if !line.has(&["--entity-name", "--entity-default"])
-        && let Some(kind) = line.values("--entity-type").first()
-    {
-        return match kind.as_str() {
-            "topics" => Ok("topic list"),
-            "users" | "clients" | "ips" => Ok("quota list"),
-            _ => Err(unnamed()),
-        };
-    }
-    entities(line)?;
+    let mut whole_types = named_entities(line)?;
     let shows_all = line.take("--all");
-    if line.has(&OF_QUOTAS) {
-        return Ok("quota list");
+    for (kind, on_the_wire, options) in QUOTA_TYPES {
+        if whole_types.extract_if(.., |it| it == kind).count() > 0 || line.has(options) {
+            line.push(format!("--of-type={on_the_wire}"));
+        }
     }
-    if !shows_all {
-        line.push("--changed");
+    match (&whole_types[..], line.has(&["--of-type"])) {
+        ([], true) => Ok("quota list"),
+        ([], false) => {
+            if !shows_all && !line.has(&["--changed"]) {
+                let is_named = line.has(&["--topic", "--group", "--broker"]);
+                line.push(if is_named { "--only-own" } else { "--changed" });
+            }
+            Ok("config get")
+        }
+        ([kind], false) if kind == "topics" && !shows_all => Ok("topic list"),
+        ([kind], false) => {
+            line.or("--entity-type", kind);
+            if shows_all {
+                line.push("--all");
+            }
+            Ok("config --describe")
+        }
+        _ => Err(unnamed()),
     }
-    Ok("config get")
 }
 
 pub(super) fn alter(line: &mut Line) -> Result<&'static str, Failure> {
     entities(line)?;
-    if !line.has(&OF_QUOTAS) {
+    if !QUOTA_TYPES.iter().any(|(.., options)| line.has(options)) {
         return Ok(set_or_unset(line));
     }
     let adds = line.has(&["--add-config"]);
@@ -76,14 +88,19 @@ fn set_or_unset(line: &mut Line) -> &'static str {
     "config unset"
 }
 
-/// Pairs the types and the names in their order.
 pub(super) fn entities(line: &mut Line) -> Result<(), Failure> {
+    if named_entities(line)?.is_empty() { Ok(()) } else { Err(unnamed()) }
+}
+
+/// Pairs the types and the names in their order, and returns the types that are left over.
+fn named_entities(line: &mut Line) -> Result<Vec<String>, Failure> {
     line.replace("--entity-default", &format!("--entity-name={DEFAULT}"));
-    let kinds = line.values("--entity-type");
+    let mut kinds = line.values("--entity-type");
     let names = line.values("--entity-name");
-    if kinds.len() != names.len() {
+    if kinds.len() < names.len() {
         return Err(unnamed());
     }
+    let left_over = kinds.split_off(names.len());
     for (kind, name) in kinds.iter().zip(names) {
         let (_, option, default) = ENTITIES.iter().find(|(known, ..)| known == kind).ok_or_else(|| {
             Failure::usage(format!("the entity type `{kind}` is not supported"))
@@ -95,7 +112,7 @@ pub(super) fn entities(line: &mut Line) -> Result<(), Failure> {
             format!("{option}={name}")
         });
     }
-    Ok(())
+    Ok(left_over)
 }
 
 pub(super) fn additions(line: &mut Line, option: &str) {

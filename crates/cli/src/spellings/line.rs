@@ -3,6 +3,7 @@
 use crate::grammar::{flags, shared};
 
 /// An option is `--name VALUE` or `--name=VALUE`.
+#[derive(Clone)]
 pub(super) struct Line {
     words: Vec<String>,
     /// What follows `--`, so that no name is taken for an option.
@@ -58,6 +59,12 @@ impl Line {
         !values.is_empty()
     }
 
+    /// Rewrites each value of an option, and drops those for which `ours` has none.
+    pub(super) fn map(&mut self, option: &str, ours: impl Fn(String) -> Option<String>) {
+        let values = self.values(option).into_iter().filter_map(ours);
+        self.words.extend(values.map(|value| format!("{option}={value}")));
+    }
+
     /// Makes an operand of each value.
     pub(super) fn operand(&mut self, option: &str) {
         let values = self.values(option);
@@ -93,6 +100,11 @@ impl Line {
             at += if option.get_action().takes_values() && flags(option).contains(word) { 2 } else { 1 };
         }
         Some(self.words.remove(at))
+    }
+
+    /// The values of an option, which stays.
+    pub(super) fn peek(&self, option: &str) -> Vec<String> {
+        self.clone().values(option)
     }
 
     pub(super) fn has(&self, options: &[&str]) -> bool {

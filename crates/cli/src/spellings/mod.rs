@@ -4,7 +4,10 @@
 mod actions;
 mod configs;
 mod line;
+mod topics;
+mod unsupported;
 
+use std::collections::BTreeSet;
 use std::ffi::OsString;
 
 use clap::{ArgAction, Command};
@@ -14,9 +17,20 @@ use crate::grammar::{Selection, flags};
 use crate::spec::Declaration;
 use line::Line;
 
+/// The nouns and commands that take the command line of one of Kafka's tools.
+const TOOLS: [&str; 12] = [
+    "topic", "group", "config", "acl", "reassign", "leader", "log-dir", "txn", "produce", "consume",
+    "dump-log", "format",
+];
+
 /// The command that the arguments name, in any spelling.
 pub(crate) fn select(catalog: &[Declaration], arguments: Vec<OsString>) -> Result<Selection, Failure> {
     let selection = Selection::new(catalog, arguments.clone());
+    if let Some(tool) = tool_of(catalog, &selection)
+        && (selection.has(&["--version"]) || (tool == "txn" && selection.rest == ["-v"]))
+    {
+        return Ok(Selection::new(catalog, vec!["version".into()]));
+    }
     let Some((noun, mut line)) = selection.noun.zip(line_of(&selection.rest)) else { return Ok(selection) };
     let named = selection.command.map(|index| catalog[index].spec.path);
     // In `topics --create --topic list`, the last word is no verb.
@@ -39,6 +53,20 @@ pub(crate) fn select(catalog: &[Declaration], arguments: Vec<OsString>) -> Resul
     })
 }
 
+/// Why a command line was refused, if it has an option of Kafka's tool that we lack.
+pub(crate) fn unsupported(catalog: &[Declaration], arguments: &[OsString]) -> Option<Failure> {
+    unsupported::refusal(
+        tool_of(catalog, &Selection::new(catalog, arguments.to_vec()))?,
+        &line_of(arguments)?,
+    )
+}
+
+/// Whether the caller takes an empty stdout for a healthy cluster.
+pub(crate) fn has_health_filter(arguments: &[OsString]) -> bool {
+    let options = arguments.iter().take_while(|it| *it != "--");
+    options.filter_map(|it| it.to_str()).any(topics::is_health_filter)
+}
+
 /// A warning for each of the command's own options of which only the last value counts.
 pub(crate) fn repeated(declaration: &Declaration, arguments: &[OsString]) -> Vec<String> {
     let Some(line) = line_of(arguments).filter(|_| declaration.spec.connects) else { return Vec::new() };
@@ -50,6 +78,11 @@ pub(crate) fn repeated(declaration: &Declaration, arguments: &[OsString]) -> Vec
         .collect()
 }
 
+fn tool_of(catalog: &[Declaration], selection: &Selection) -> Option<&'static str> {
+    let command = selection.command.map(|index| catalog[index].spec.path);
+    selection.noun.map(|noun| noun.name).or(command).filter(|name| TOOLS.contains(name))
+}
+
 fn line_of(arguments: &[OsString]) -> Option<Line> {
     arguments.iter().map(|it| it.to_str().map(str::to_owned)).collect::<Option<_>>().map(Line::new)
 }
@@ -58,21 +91,29 @@ fn line_of(arguments: &[OsString]) -> Option<Line> {
 fn options(path: &'static str, line: &mut Line) -> Result<&'static str, Failure> {
     match path {
         "topic describe" if line.has(&["--time"]) => return options("topic offset-at", line),
+        "topic describe" if topics::needs_kafkas_lines(line) => {
+            line.operand("--topic");
+            return Ok("topic --describe");
+        }
+        "topic add-partitions" if topics::has_pattern(line) => {
+            return Err(
+                Failure::usage("this command takes the name of one topic").hint("run it for each topic")
+            );
+        }
+        "topic delete" if topics::has_pattern(line) => _ = line.rename("--topic", "--matching="),
         "topic describe" | "topic create" | "topic add-partitions" => line.operand("--topic"),
         "topic delete" => line.topics("--topic"),
-        "topic offset-at" => ["--topic", "--topic-partitions"].into_iter().for_each(|it| line.topics(it)),
+        "topic offset-at" => topics::offsets(line),
         "topic delete-records" | "leader elect" => line.operand("--topic"),
-        "group describe" => {
-            line.operand("--group");
-            line.replace("--verbose", "--output=wide");
-            // All three are always shown.
-            for part in ["--offsets", "--members", "--state"] {
-                line.take(part);
-            }
+        "group list" => {
+            line.replace("--share", "--type=share");
+            line.replace("--streams", "--type=streams");
         }
+        "group describe" => return Ok(described_groups(line)),
         "group delete" => line.operand("--group"),
         "group delete-offsets" => group_and_topics(line)?,
         "group seek" => {
+            moved_groups(line)?;
             group_and_topics(line)?;
             destination(line);
         }
@@ -84,6 +125,9 @@ fn options(path: &'static str, line: &mut Line) -> Result<&'static str, Failure>
         "reassign plan" => _ = line.rename("--broker-list", "--to="),
         "reassign run" => {
             line.operand("--reassignment-json-file");
+            for option in ["--throttle", "--replica-alter-log-dirs-throttle"] {
+                line.map(option, |rate| (rate != "-1").then_some(rate));
+            }
             if line.rename("--replica-alter-log-dirs-throttle", "--throttle=") {
                 let mut rates = line.values("--throttle");
                 rates.dedup();
@@ -97,9 +141,12 @@ fn options(path: &'static str, line: &mut Line) -> Result<&'static str, Failure>
             line.take("--additional");
         }
         "log-dir replicas" | "log-dir list" => {
+            for option in ["--topic-list", "--broker-list"] {
+                line.map(option, |list| (!list.is_empty()).then_some(list));
+            }
             line.topics("--topic-list");
             line.topics("--topics");
-            line.rename("--broker-list", "--broker=");
+            line.rename("--broker-list", if path == "log-dir list" { "--broker=" } else { "--broker-ids=" });
         }
         _ => {}
     }
@@ -107,6 +154,38 @@ fn options(path: &'static str, line: &mut Line) -> Result<&'static str, Failure>
         election(line)?;
     }
     Ok(path)
+}
+
+fn described_groups(line: &mut Line) -> &'static str {
+    line.replace("--verbose", "--output=wide");
+    // For one group, all three are always shown.
+    let [offsets, members, state] = ["--offsets", "--members", "--state"].map(|part| line.take(part));
+    if line.count("--group") <= 1 && !line.take("--all-groups") {
+        line.operand("--group");
+        return "group describe";
+    }
+    if offsets || members || !state {
+        line.push("--in-detail");
+    }
+    "group list"
+}
+
+/// Leaves one `--group`, which becomes the first operand.
+fn moved_groups(line: &mut Line) -> Result<(), Failure> {
+    let groups = line.values("--group");
+    if line.take("--all-groups") {
+        if !groups.is_empty() || line.first_operand().is_some() {
+            return Err(Failure::usage("--all-groups cannot be combined with the name of a group")
+                .hint("name the topics with --topic"));
+        }
+        line.push("--group=*");
+        line.push("--every-group");
+    }
+    // A group that is named twice must not be shifted twice.
+    for (at, group) in BTreeSet::from_iter(groups).iter().enumerate() {
+        line.push(format!("{}={group}", if at == 0 { "--group" } else { "--further-group" }));
+    }
+    Ok(())
 }
 
 fn group_and_topics(line: &mut Line) -> Result<(), Failure> {
@@ -130,7 +209,10 @@ fn destination(line: &mut Line) {
     line.replace("--execute", "--yes");
     line.replace("--to-earliest", "--to=earliest");
     line.replace("--to-latest", "--to=latest");
-    line.replace("--to-current", "--shift-by=0");
+    if line.take("--to-current") {
+        line.push("--shift-by=0");
+        line.push("--or-latest");
+    }
     line.rename("--to-offset", "--to=");
     line.rename("--to-datetime", "--to=@");
     line.rename("--by-duration", "--to=@");
@@ -138,11 +220,15 @@ fn destination(line: &mut Line) {
 
 fn permissions(line: &mut Line) -> Result<(), Failure> {
     line.replace("--force", "--yes");
-    for permission in ["allow", "deny"] {
+    // The commands take the denied principals apart if there are allowed ones too.
+    let has_both =
+        line.has(&["--allow-principal"]) && line.has(&["--deny-principal"]) && !line.has(&["--host"]);
+    for permission in ["allow"].into_iter().chain((!has_both).then_some("deny")) {
         let has_principal = line.rename(&format!("--{permission}-principal"), "--principal=");
         let has_host = line.rename(&format!("--{permission}-host"), "--host=");
         if (has_principal || has_host) && line.has(&["--permission"]) {
-            return Err(Failure::usage("one command either allows or denies").hint("run it once for each"));
+            return Err(Failure::usage("it is not clear who is allowed and who is denied")
+                .hint("give --allow-host with --allow-principal, and --deny-host with --deny-principal"));
         }
         if has_principal || has_host {
             line.or("--permission", permission);

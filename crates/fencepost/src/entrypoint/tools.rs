@@ -87,6 +87,11 @@ enum Cluster {
 }
 
 pub(super) fn topics(command: &[&str], session: &Session) -> Result<Step, Failure> {
+    // The command has the other options of `--describe`, and reports the failure of a health filter on stdout.
+    if command.contains(&"--describe") && Topics::try_parse_from(command).is_err() {
+        let words = ["topics", "--output=kafka"].iter().chain(&command[1..]);
+        return Ok(Step::Fencepost(words.map(|it| (*it).to_owned()).collect()));
+    }
     let Topics { connection, list, create, topic, creation, exclude_internal, .. } = parse(command)?;
     if list {
         let mut arguments = connection.arguments(["topic", "list"]);

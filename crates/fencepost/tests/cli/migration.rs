@@ -229,6 +229,14 @@ fn kafkas_tools_create_and_list_topics() {
     assert_eq!((&topic["partitions"], &topic["settings"][0]["value"]), (&3.into(), &"5000".into()));
     assert_eq!(tool("kafka-topics.sh --list --exclude-internal").ok(), "orders\n");
     assert!(tool("kafka-topics --describe --topic orders").ok().contains("retention.ms"));
+    assert_eq!(
+        tool("kafka-topics --describe --at-min-isr-partitions --topic orders").ok().lines().count(),
+        3
+    );
+    assert_ne!(
+        tool("kafka-topics --describe --unavailable-partitions --zookeeper z").fails(2, "--zookeeper").stdout,
+        ""
+    );
     assert!(tool("kafka-broker-api-versions.sh").ok().contains("Produce"));
     tool("kafka-cluster.sh cluster-id").ok();
     for (line, refused) in [

@@ -30,6 +30,8 @@ fn their_lines_send_the_requests_of_ours() {
             "topic create list -p 2 -c cleanup.policy=delete,compact",
         ),
         ("topics --topic t --alter --partitions 5", "topic add-partitions t --num 3"),
+        ("topics --delete --topic .*", "topic delete t"),
+        ("topics --delete --topic t --timeout 20000", "topic delete t --timeout 20s"),
         ("topics --delete --topic t,u", "topic delete t u"),
         (
             "topic trim-prefix t --offset 2 t --partitions 1 --no-confirm",
@@ -95,8 +97,11 @@ fn no_part_of_a_line_is_dropped_in_silence() {
     for (line, cause) in [
         ("-o json topic list --delete --topic t -y", "--delete"),
         ("topics --list --delete --topic t -y", "--delete"),
-        ("groups --reset-offsets --group g --group t --to-latest", "one group"),
-        ("acls --add --allow-principal a --deny-principal b --topic t", "either allows or denies"),
+        ("groups --delete-offsets --group g --group t --topic t", "one group"),
+        ("group seek g --all-groups --to latest", "--all-groups"),
+        ("topics --alter --topic t.* --partitions 3 --if-exists", "one topic"),
+        ("group describe g --timeout 20", "with a unit"),
+        ("acls --add --allow-principal a --deny-host b --topic t", "who is denied"),
         ("configs --alter --entity-type topics --add-config flush.ms=1", "--entity-name"),
         ("topic list -X tls.enabled=true -X security.protocol=plaintext", "asks for TLS"),
         ("reassign run a --throttle 1 --replica-alter-log-dirs-throttle 2", "one rate"),
@@ -167,4 +172,164 @@ fn the_other_files_of_kafkas_tools_are_read() {
     let plan = r#"{"partitions":[{"topic":"t","partition":0,"replicas":[1]}]}"#;
     assert_eq!(results("reassign --execute --reassignment-json-file", plan), json!(["unchanged"]));
     assert_eq!(results("reassign --verify --reassignment-json-file", plan), json!(["ended"]));
+}
+
+/// A script for a rolling restart stops the next broker as soon as stdout is empty.
+#[test]
+fn a_health_filter_is_silent_only_if_all_is_well() {
+    let builder = TestBroker::builder().topic("t", 1).user("ann", "a").user("bob", "a");
+    let broker = Broker(builder.acl("ann:all:topic:t").acl("bob:describe:topic:t").start().unwrap());
+    let describe =
+        |rest: &str| broker.run(&format!("topics --describe -X sasl.password=a -X sasl.username={rest}"));
+    assert_eq!(describe("ann --under-replicated-partitions").ok(), "");
+    assert_eq!(
+        describe("ann --under-replicated-partitions --at-min-isr-partitions").ok(),
+        "\tTopic: t\tPartition: 0\tLeader: 1\tReplicas: 1\tIsr: 1\tElr: \tLastKnownElr: \n"
+    );
+    for (rest, code, cause) in [
+        ("bob --under-replicated-partitions", 4, "TOPIC_AUTHORIZATION_FAILED"),
+        ("eve --unavailable-partitions", 4, "cannot log in"),
+        ("ann --under-min-isr-partitions -b 127.0.0.1:1", 3, "cannot connect"),
+        ("ann --at-min-isr-partitions --topic u", 4, "no topic"),
+        ("ann --unavailable-partitions --command-config absent", 2, "cannot read"),
+        ("ann --under-replicated", 2, "--under-replicated"),
+    ] {
+        let stdout = describe(rest).fails(code, cause).stdout;
+        assert!(
+            stdout.starts_with("Error while executing topic command : ") && stdout.contains(cause),
+            "{rest}"
+        );
+    }
+}
+
+#[test]
+fn a_cluster_without_eligible_leaders_is_described() {
+    let broker = Broker(TestBroker::builder().topic("t", 1).as_version("3.6").start().unwrap());
+    assert!(broker.ok("topic describe t -o kafka").ends_with("\tIsr: 1\tElr: N/A\tLastKnownElr: N/A\n"));
+    let view = broker.json("topic describe t");
+    assert_eq!(
+        (&view["partitions"][0]["eligible_leader_replicas"], &view["unavailable"]),
+        (&json!(null), &json!([]))
+    );
+}
+
+#[test]
+fn topics_and_partitions_are_selected_as_by_kafkas_tools() {
+    let broker = start();
+    broker.ok("topic create a.b a-c -p 3");
+    broker.ok("topics --delete --topic a.c --if-exists -y");
+    broker.ok("topics --delete --topic z.* --if-exists -y");
+    broker.run("topics --delete --topic z.* -y").fails(4, "no topic");
+    let listed = broker.json("topics --list --topic a.*")["topics"].take();
+    assert_eq!(column(&listed, "name"), json!(["a-c", "a.b"]));
+    let id = listed[1]["topic_id"].as_str().unwrap();
+    assert!(broker.ok(&format!("topics --describe --topic t --topic-id={id}")).starts_with("Topic: a.b\t"));
+    for (line, rows) in [
+        ("--topic-partitions a-.*:1-,t:-1", "a-c,1,0 a-c,2,0 t,0,3"),
+        ("--topic-partitions :1-2 --exclude-internal-topics", "a-c,1,0 a.b,1,0 t,1,3"),
+        ("--time -2 --partitions 2 --exclude-internal-topics", "a-c,2,0 a.b,2,0"),
+        ("--time -1 t", "t,0,3 t,1,3"),
+    ] {
+        let printed = broker.ok(&format!("topics {line} -o csv"));
+        assert_eq!(Vec::from_iter(printed.lines().skip(1)).join(" "), rows, "{line}");
+    }
+    broker.ok("topics --alter --topic absent --partitions 3 --if-exists");
+    broker
+        .run("topics --alter --topic t --partitions 3 --replica-assignment 1,1,7 -y")
+        .fails(4, "INVALID_REPLICA");
+    broker.ok("topics --alter --topic t --partitions 3 --replica-assignment 7,7,1 -y");
+}
+
+#[test]
+fn several_groups_are_listed_moved_and_deleted() {
+    let broker = start();
+    broker.ok("groups --reset-offsets --group g --group h,i --topic t --to-current --execute");
+    broker.ok("group seek queue t --share --to 1 -y");
+    let listed = |line: &str| column(&broker.json(&format!("groups {line}"))["groups"], "group_id");
+    assert_eq!(listed("--list --state stable,EMPTY --type classic"), json!(["g", "h,i"]));
+    assert_eq!(listed("--list --consumer"), json!(["g", "h,i"]));
+    assert_eq!(listed("--list --state stable"), json!([]));
+    assert_eq!(listed("--list --share --state"), json!(["queue"]));
+    assert_eq!(listed("--list --protocol share"), json!(["queue"]));
+    assert_eq!(listed("--describe --group g --group queue"), json!(["g", "queue"]));
+    assert_eq!(broker.ok("groups --describe --all-groups").matches("\nt ").count(), 6);
+
+    let saved = broker.ok("groups --reset-offsets --all-groups --all-topics --to-current --export");
+    assert_eq!(saved, "g,t,0,3\ng,t,1,3\n\"h,i\",t,0,3\n\"h,i\",t,1,3\n");
+    broker
+        .run("groups --reset-offsets --group absent --group g --group g --shift-by -1 --execute")
+        .fails(4, "absent");
+    assert_eq!(offsets(&broker, "g"), json!([2, 2]));
+    broker.json("groups --reset-offsets --all-groups --all-topics --to-earliest --execute");
+    assert_eq!(["h,i", "queue"].map(|it| offsets(&broker, it)), [json!([0, 0]), json!([1, 1])]);
+    broker.run_with_file("groups --reset-offsets --all-groups --from-file file --execute", &saved).ok();
+    assert_eq!(offsets(&broker, "h,i"), json!([3, 3]));
+    broker.ok("groups --delete --all-groups -y");
+    assert_eq!(listed("--list"), json!(["queue"]));
+}
+
+#[test]
+fn configs_are_described_for_the_entities_that_kafkas_tool_means() {
+    let broker = start();
+    for line in [
+        "--broker-defaults --add-config message.max.bytes=5000",
+        "--broker 1 --add-config log.retention.ms=86400000",
+        "--topic t --add-config flush.ms=1",
+        "--group future --add-config consumer.session.timeout.ms=50000",
+        "--user u --add-config producer_byte_rate=1",
+        "--user u --add-config consumer_byte_rate=2 --delete-config producer_byte_rate",
+        "--user u --add-config SCRAM-SHA-512=[password=x]",
+        "--user u --client c --add-config producer_byte_rate=3",
+        "--client-defaults --add-config producer_byte_rate=4",
+    ] {
+        broker.ok(&format!("configs --alter {line}"));
+    }
+    assert_eq!(column(&broker.json("configs --describe --topic t")["configs"], "name"), json!(["flush.ms"]));
+    for (line, value) in
+        [("users", 2.0), ("clients", 4.0), ("users --entity-name u --entity-type clients", 3.0)]
+    {
+        assert_eq!(
+            column(&broker.json(&format!("configs --describe --entity-type {line}")), "value"),
+            json!([value])
+        );
+    }
+    assert!(broker.ok("configs --describe --user u").contains("SCRAM-SHA-512"));
+    for (line, row, is_shown) in [
+        ("brokers", "1,log.retention.ms,86400000", true),
+        ("brokers", "<default>,message.max.bytes,5000", true),
+        ("brokers", "1,message.max.bytes", false),
+        ("brokers --all", "1,message.max.bytes,5000", true),
+        ("topics --all", "t,cleanup.policy,delete", true),
+        ("groups", "future,consumer.session.timeout.ms,50000", true),
+    ] {
+        let printed = broker.ok(&format!("configs --describe --entity-type {line} -o csv"));
+        assert_eq!(printed.contains(row), is_shown, "{line}: {row}");
+    }
+}
+
+#[test]
+fn one_line_allows_and_denies() {
+    let broker = start();
+    let both =
+        "--allow-principal User:a --deny-principal User:b --deny-host 127.0.0.2 --operation Read --group g";
+    broker.ok(&format!("acls --add {both}"));
+    let listed = broker.json("acls --list --group g");
+    assert_eq!(
+        ["principal", "host", "permission"].map(|it| column(&listed, it)),
+        [json!(["User:a", "User:b"]), json!(["*", "127.0.0.2"]), json!(["allow", "deny"])]
+    );
+    broker.ok("acls --add --deny-principal User:a --operation Read --group g");
+    broker.ok(&format!("acls --remove {both} --force"));
+    assert_eq!(column(&broker.json("acls --list --group g"), "principal"), json!(["User:a"]));
+    assert!(!broker.ok("acls --list --topic t").contains("prefixed"));
+    assert!(broker.ok("acls --list").contains("prefixed"));
+}
+
+#[test]
+fn a_property_overrides_the_file_of_a_console_tool() {
+    let broker = Broker::start();
+    let produce = "produce --topic t --reader-property key.separator=: --reader-config file --timeout 1 k:v";
+    broker.run_with_file(produce, "parse.key=true\nkey.separator=;").ok();
+    let consume = "consume --topic t --max-messages 1 --formatter-config file";
+    assert_eq!(broker.run_with_file(consume, "print.key=true\nkey.separator=\\t").ok(), "k\tv\n");
 }

@@ -78,6 +78,50 @@ crate::view! {
         pub size_bytes: Option<i64>,
     }
 
+    /// A [`TopicReport`] with the eligible leader replicas. That type is exhaustive, so it cannot get fields.
+    #[non_exhaustive]
+    pub struct TopicDescription {
+        /// The topic.
+        pub summary: TopicContents,
+        /// By index.
+        pub partitions: Vec<PartitionDescription>,
+        /// What could not be examined.
+        pub omissions: Vec<Omission>,
+        /// The keys that do not have their default, whether the topic or the brokers set them.
+        pub settings: Vec<Setting>,
+        /// Why sizes or settings are missing.
+        pub unavailable: Vec<Omission>,
+    }
+
+    /// [`PartitionContents`] with the eligible leader replicas.
+    #[non_exhaustive]
+    pub struct PartitionDescription {
+        /// The partition's index.
+        pub partition: i32,
+        /// The leader's broker id, or -1.
+        pub leader: i32,
+        /// The leader epoch.
+        pub leader_epoch: i32,
+        /// The brokers with a replica.
+        pub replicas: Vec<i32>,
+        /// Those that are in sync.
+        pub isr: Vec<i32>,
+        /// The log's first offset.
+        pub log_start_offset: Option<i64>,
+        /// Where a read_committed reader stops.
+        pub last_stable_offset: Option<i64>,
+        /// Where a read_uncommitted reader stops.
+        pub high_watermark: Option<i64>,
+        /// The offsets from log start to high watermark.
+        pub records: Option<i64>,
+        /// The size of its largest replica.
+        pub size_bytes: Option<i64>,
+        /// The replicas outside the ISR that can lead without a loss. `None` if the cluster does not report them.
+        pub eligible_leader_replicas: Option<Vec<i32>>,
+        /// What Kafka's tool shows as `LastKnownElr`.
+        pub last_known_elr: Option<Vec<i32>>,
+    }
+
     /// A key of a topic that does not have its default.
     pub struct Setting {
         /// The key.

@@ -33,8 +33,7 @@ use file::Targets;
 pub(super) use file::Wanted;
 pub(super) use job::{Job, Pace};
 use moves::{Move, Moves};
-pub(super) use placement::Placement;
-use placement::ids;
+pub(super) use placement::{Placement, ids};
 pub(super) use planning::{Drain, Propose};
 pub use replicate::Replicate;
 use requests::Changes;
@@ -48,6 +47,9 @@ pub(super) struct Run {
     plan: PathBuf,
     #[command(flatten)]
     pace: Pace,
+    /// As in kafka-reassign-partitions. It is checked here, so that it also holds on a cluster without KIP-860.
+    #[arg(long, hide = true)]
+    disallow_replication_factor_change: bool,
 }
 
 impl Command for Run {
@@ -60,7 +62,19 @@ impl Command for Run {
 
     async fn run(&self, session: &Session) -> Result<(), Failure> {
         let targets = file::read(&self.plan)?;
-        Job::new(session, Placement::read(session).await?, targets).await?.run(&self.pace).await
+        let placement = Placement::read(session).await?;
+        for (partition, wanted) in targets.iter().filter(|_| self.disallow_replication_factor_change) {
+            let (old, new) = (placement.replicas_of(partition)?.len(), wanted.replicas.len());
+            if old != new {
+                let message = format!("The plan changes its replication factor from {old} to {new}.");
+                return Err(Failure::refused(
+                    name(partition),
+                    ErrorCode::InvalidReplicationFactor,
+                    Some(&message),
+                ));
+            }
+        }
+        Job::new(session, placement, targets).await?.run(&self.pace).await
     }
 }
 
@@ -272,6 +286,9 @@ impl Command for Wait {
 
 #[derive(Args)]
 pub(super) struct Cancel {
+    /// As in kafka-reassign-partitions.
+    #[arg(long, hide = true)]
+    preserve_throttles: bool,
     #[command(flatten)]
     selection: Selection,
 }
@@ -305,19 +322,25 @@ impl Command for Cancel {
         let moving = partitions_of(&own);
         // The partitions of the same plan that have arrived are still throttled.
         let partitions = &found.partitions;
-        let throttle = found.throttle(session).await?;
+        let throttle = if self.preserve_throttles { None } else { Some(found.throttle(session).await?) };
         let mut plan = Plan::dangerous(format!(
-            "Cancel the moves of {}, and remove their throttle. What has been copied is deleted, and the \
+            "Cancel the moves of {}, and {} their throttle. What has been copied is deleted, and the \
              order of the replicas can differ from that before the move.",
-            listed(moving.iter().map(name))
+            listed(moving.iter().map(name)),
+            if self.preserve_throttles { "keep" } else { "remove" }
         ));
         changes.add_to(&mut plan, session).await?;
-        throttle.removal(session, partitions, &others).await?.requests.add_to(&mut plan, session).await?;
+        if let Some(throttle) = &throttle {
+            throttle.removal(session, partitions, &others).await?.requests.add_to(&mut plan, session).await?;
+        }
         if !session.approve(&plan)? {
             return Ok(());
         }
         let refusals = changes.send(session).await?;
-        let released = job::release(session, &throttle, partitions).await;
+        let released = match &throttle {
+            Some(throttle) => job::release(session, throttle, partitions).await,
+            None => Ok(()),
+        };
         let outcomes = own.iter().map(|it| {
             let name = name(&it.key());
             let place = it.from_path.clone().unwrap_or_else(|| ids(&it.from));

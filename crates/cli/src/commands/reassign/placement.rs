@@ -110,6 +110,6 @@ pub(super) fn without(brokers: &[i32], others: &[i32]) -> Vec<i32> {
 }
 
 /// `1,2,3`.
-pub(super) fn ids(brokers: &[i32]) -> String {
+pub(in crate::commands) fn ids(brokers: &[i32]) -> String {
     brokers.iter().map(i32::to_string).collect::<Vec<_>>().join(",")
 }

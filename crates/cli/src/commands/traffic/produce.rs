@@ -82,6 +82,9 @@ pub(crate) struct Produce {
     /// topic's max.message.bytes.
     #[arg(long, alias = "batch-size", value_name = "SIZE", default_value = "900000", value_parser = batch_bytes)]
     batch_bytes: usize,
+    /// The `--timeout` of Kafka's console producer: the longest that a record waits for others.
+    #[arg(long, hide = true, value_parser = parse::duration)]
+    linger_max: Option<Duration>,
     /// Use no producer id; a retry can then write records twice.
     #[arg(long, conflicts_with = "transactional_id")]
     no_idempotence: bool,

@@ -7,6 +7,7 @@ use std::path::Path;
 
 use super::reader::Start;
 use crate::prelude::*;
+use crate::settings::files;
 
 /// Options with a value, and ours for each, in which `{}` stands for that value.
 type Renamed = &'static [(&'static str, &'static [&'static str])];
@@ -20,6 +21,10 @@ const PRODUCE: Renamed = &[
     ("--request-timeout-ms", &["-Xrequest.timeout.ms={}"]),
     ("--max-message-bytes", &["-Xmax.request.size={}"]),
     ("--delivery-timeout", &["--timeout={}"]),
+    ("--max-block-ms", &["--timeout={}ms"]),
+    ("--max-partition-memory-bytes", &[]),
+    ("--line-reader", &[]),
+    ("--reader-config", &[]),
     ("-f", &[]),
 ];
 const CONSUME: Renamed = &[
@@ -32,6 +37,7 @@ const CONSUME: Renamed = &[
     ("--include", &[]),
     ("--whitelist", &[]),
     ("--formatter", &[]),
+    ("--formatter-config", &[]),
     ("-s", &[]),
 ];
 /// Twenty years. A larger number with a unit counts from 1970.
@@ -75,6 +81,8 @@ struct CommandLine {
     renamed: Renamed,
     rest: VecDeque<String>,
     options: Vec<String>,
+    /// The options that win wherever they stand on the line.
+    overriding: Vec<String>,
     topics: Vec<String>,
     operands: Vec<String>,
     /// kcat's `-t`, `-P` and `-l`, which make the operands files.
@@ -159,12 +167,29 @@ impl CommandLine {
                 self.topics.push(value.to_owned());
                 Some(vec!["--regex".to_owned()])
             }
+            "--reader-config" | "--formatter-config" if self.ours(flag).is_some() => {
+                return self.add_properties_of(Path::new(value));
+            }
+            "--max-partition-memory-bytes" if self.is_producing => {
+                self.overriding.push(format!("--batch-bytes={value}"));
+                Some(Vec::new())
+            }
             "-p" | "--partition" if value == "-1" => Some(Vec::new()),
             _ if self.is_producing => of_producer(flag, value)?,
             _ => of_consumer(flag, value)?,
         };
         let renamed = self.ours(flag).map(|ours| ours.iter().map(|it| it.replace("{}", value)).collect());
         self.options.extend(ours.or(renamed).unwrap_or_else(|| vec![format!("{flag}={value}")]));
+        Ok(())
+    }
+
+    /// They come first, so that each `--property` overrides the file.
+    fn add_properties_of(&mut self, path: &Path) -> Result<(), Failure> {
+        let earlier = std::mem::take(&mut self.options);
+        for line in files::properties(path)? {
+            self.add_valued("--property", &format!("{}={}", line.key, line.value))?;
+        }
+        self.options.extend(earlier);
         Ok(())
     }
 
@@ -183,7 +208,7 @@ impl CommandLine {
             let flag = if self.has_kcat_lines { "--from-file" } else { "--file" };
             self.options.extend(self.operands.drain(..).map(|path| format!("{flag}={path}")));
         }
-        Ok([self.options, vec!["--".to_owned()], self.topics, self.operands].concat())
+        Ok([self.options, self.overriding, vec!["--".to_owned()], self.topics, self.operands].concat())
     }
 }
 
@@ -192,9 +217,19 @@ fn is_option(word: &str) -> bool {
 }
 
 fn of_producer(flag: &str, value: &str) -> Result<Option<Vec<String>>, Failure> {
-    if flag != "-f" && !(flag == "--format" && value.contains('%')) {
-        return Ok(None);
+    match flag {
+        // In Kafka's producer this is linger.ms. Our own --timeout has a unit.
+        "--timeout" if value.parse::<u64>().is_ok() => Ok(Some(vec![format!("--linger-max={value}ms")])),
+        "--line-reader" if value.ends_with("LineMessageReader") => Ok(Some(Vec::new())),
+        "--line-reader" => Err(Failure::usage(format!("the reader {value} is not supported"))),
+        "-f" => input_format(flag, value).map(Some),
+        "--format" if value.contains('%') => input_format(flag, value).map(Some),
+        _ => Ok(None),
     }
+}
+
+/// rpk's `-f`.
+fn input_format(flag: &str, value: &str) -> Result<Vec<String>, Failure> {
     let is_plain = |text: &str| !text.is_empty() && !text.contains(['%', '{']);
     let parts = value.split_once("%v").filter(|(key, end)| {
         is_plain(end) && (key.is_empty() || key.strip_prefix("%k").is_some_and(is_plain))
@@ -204,7 +239,7 @@ fn of_producer(flag: &str, value: &str) -> Result<Option<Vec<String>>, Failure> 
             .hint("--input ndjson reads records with all their parts, and --file sends a file")
     })?;
     let key = key.strip_prefix("%k").map(|separator| format!("--key-separator={separator}"));
-    Ok(Some(key.into_iter().chain([format!("--delimiter={end}")]).collect()))
+    Ok(key.into_iter().chain([format!("--delimiter={end}")]).collect())
 }
 
 fn of_consumer(flag: &str, value: &str) -> Result<Option<Vec<String>>, Failure> {

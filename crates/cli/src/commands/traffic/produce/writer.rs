@@ -410,7 +410,8 @@ impl Writer<'_> {
         let began = Instant::now();
         let sends = self.producer.send_series(std::mem::take(&mut self.series)).await?;
         self.is_link_quick = began.elapsed() / counts.len() as u32 <= timeout / SENDS_PER_TIMEOUT_MIN;
-        self.lingers_until = Instant::now() + began.elapsed().min(LINGER_MAX);
+        let linger_max = self.command.linger_max.unwrap_or(LINGER_MAX);
+        self.lingers_until = Instant::now() + began.elapsed().min(linger_max);
         let mut result = Ok(());
         for (outcomes, counts) in sends.into_iter().zip(&counts) {
             result = result.and(self.note_outcomes(outcomes, counts));

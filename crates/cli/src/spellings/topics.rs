@@ -1,0 +1,63 @@
+//! kafka-topics and kafka-get-offsets.
+
+use super::line::Line;
+
+/// The options of `--describe` that `topic describe` lacks.
+const OF_KAFKAS_LINES: [&str; 8] = [
+    "--under-replicated-partitions",
+    "--unavailable-partitions",
+    "--under-min-isr-partitions",
+    "--at-min-isr-partitions",
+    "--topics-with-overrides",
+    "--topic-id",
+    "--if-exists",
+    "--partition-size-limit-per-response",
+];
+/// The starts of the health filters. A script that misspells one must not get silence either.
+const HEALTH_FILTER_STARTS: [&str; 3] = ["--under", "--unavail", "--at-min"];
+
+pub(super) fn is_health_filter(word: &str) -> bool {
+    HEALTH_FILTER_STARTS.iter().any(|start| word.starts_with(start))
+}
+
+pub(super) fn needs_kafkas_lines(line: &Line) -> bool {
+    line.has(&OF_KAFKAS_LINES)
+        || ["-o", "--output"].iter().any(|option| line.peek(option) == ["kafka"])
+        || line.peek("--topic").iter().any(|it| !is_name(it) || line.has(&["--exclude-internal"]))
+}
+
+/// Differs from Kafka: a valid name is no regular expression, so deleting `a.b` spares `a-b`.
+pub(super) fn has_pattern(line: &Line) -> bool {
+    line.peek("--topic").iter().any(|names| !names.split(',').all(is_name))
+}
+
+pub(super) fn offsets(line: &mut Line) {
+    const OPTIONS: [&str; 2] = ["--topic", "--topic-partitions"];
+    if line.has(&OPTIONS) {
+        line.or("--time", "latest");
+    }
+    let is_plain = |item: &str| {
+        let (name, index) = item.split_once([':', '/']).unwrap_or((item, "0"));
+        is_name(name) && index.parse::<u32>().is_ok()
+    };
+    if OPTIONS.iter().flat_map(|it| line.peek(it)).all(|items| items.split(',').all(is_plain)) {
+        return OPTIONS.iter().for_each(|it| line.topics(it));
+    }
+    for topics in line.values("--topic") {
+        line.push(format!("--matching={topics}:"));
+    }
+    for items in line.values("--topic-partitions") {
+        items.split(',').for_each(|item| line.push(format!("--matching={item}")));
+    }
+}
+
+/// Whether a line of kafka-get-offsets names a topic in our way, without an option.
+pub(super) fn has_operand(line: &Line) -> bool {
+    let mut rest = line.clone();
+    rest.values("--time");
+    rest.first_operand().is_some() || !rest.operands.is_empty()
+}
+
+fn is_name(text: &str) -> bool {
+    !text.is_empty() && text.chars().all(|it| it.is_ascii_alphanumeric() || "._-".contains(it))
+}
