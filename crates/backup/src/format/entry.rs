@@ -14,6 +14,8 @@ use super::contents::Changes;
 use super::{FORMAT, POINTS, checksum, name_in};
 use crate::error::{Error, Result};
 
+/// At least every so many entries, one is full.
+pub(crate) const FULL_EVERY: u64 = 64;
 /// The first line is shorter than this.
 pub(crate) const HEAD_BYTES_MAX: u64 = 2_048;
 /// Enough for a million partitions and as many packs.

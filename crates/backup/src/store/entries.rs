@@ -3,11 +3,11 @@
 use std::collections::VecDeque;
 use std::ops::RangeInclusive;
 
-use futures_util::StreamExt;
+use futures_util::{StreamExt, TryStreamExt, stream};
 
 use super::{REPEAT_PAUSES_MS, SKIPPED_MAX, SMALL_CALLS_MAX, Store};
 use crate::error::{Error, Result};
-use crate::format::entry::Head;
+use crate::format::entry::{FULL_EVERY, Head};
 use crate::format::{NUMBER_MAX, POINTS, name_in, number_of};
 
 /// Beyond this many entries, a stray name has probably made a gap, so they are listed.
@@ -76,14 +76,43 @@ impl Store {
         if let Some(listed) = newest {
             newest = newest.max(self.highest_listed(listed).await?);
         }
-        let (mut found, mut step, mut has_passed) = (newest.unwrap_or(number), 1, false);
+        let mut found = self.last_consecutive(newest.unwrap_or(number)).await?;
+        // Pruning leaves a gap behind the full entry that the list needs. If a listing ends there, that old entry would pass
+        // for the newest: a restore would give its state, and a writer would copy all later records again.
+        while found > number
+            && (Some(found) != newest || self.may_be_full_entry(found).await?)
+            && let Some(later) = self.behind_gap(found).await?
+        {
+            found = self.last_consecutive(later).await?;
+        }
+        Ok(Some(found).filter(|found| *found > number))
+    }
+
+    async fn may_be_full_entry(&self, number: u64) -> Result<bool> {
+        match self.head(number).await {
+            Err(error @ Error::Outage(_)) => Err(error),
+            head => Ok(!head.is_ok_and(|head| head.base.is_some())),
+        }
+    }
+
+    /// The highest of the entries that could build on entry `number`.
+    async fn behind_gap(&self, number: u64) -> Result<Option<u64>> {
+        let numbers = number + 1..=NUMBER_MAX.min(number + FULL_EVERY);
+        let reads = stream::iter(numbers.clone()).map(|number| self.has_entry(number));
+        let found: Vec<bool> = reads.buffered(SMALL_CALLS_MAX).try_collect().await?;
+        Ok(numbers.zip(found).filter_map(|(number, is_there)| is_there.then_some(number)).max())
+    }
+
+    /// The last of the entries that follow `found` without a gap, or a later one.
+    async fn last_consecutive(&self, mut found: u64) -> Result<u64> {
+        let (mut step, mut has_passed) = (1, false);
         while step > 0 {
             let is_there = found + step <= NUMBER_MAX && self.has_entry(found + step).await?;
             found += if is_there { step } else { 0 };
             has_passed |= !is_there;
             step = if has_passed { step / 2 } else { 2 * step };
         }
-        Ok(Some(found).filter(|found| *found > number))
+        Ok(found)
     }
 
     /// The first number that is not pruned.

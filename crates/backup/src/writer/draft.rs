@@ -12,7 +12,7 @@ use futures_util::future::{OptionFuture, join4};
 use super::options::Options;
 use crate::error::{Error, Result};
 use crate::format::contents::{Contents, StoredMetadata};
-use crate::format::entry::{Head, Owner};
+use crate::format::entry::{FULL_EVERY, Head, Owner};
 use crate::format::pack::{OpenPack, Piece};
 use crate::format::{NUMBER_MAX, Object, POINTS, checksum, name_in, number_of};
 use crate::source::metadata::Metadata;
@@ -20,8 +20,6 @@ use crate::store::{Entry, LARGE_CALLS_MAX, REPEAT_PAUSES_MS, Store};
 use crate::world::Pending;
 use mending::last_readable;
 
-/// At least every so many entries, one is full.
-pub(super) const FULL_EVERY: u64 = 64;
 /// Room for the packs of a repair, between two that were neighbours.
 const PLACES_GAP: u64 = 1 << 20;
 /// However short `--keep` is, erased records are looked for no more often.

@@ -3,9 +3,9 @@
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 
-use super::draft::{Draft, FULL_EVERY};
+use super::draft::Draft;
 use crate::error::{Error, Result};
-use crate::format::entry::Head;
+use crate::format::entry::{FULL_EVERY, Head};
 use crate::format::{OBJECTS, POINTS, name_in};
 use crate::rules::pruning::{Evidence, garbage};
 use crate::store::{Entry, SMALL_CALLS_MAX, Store};

@@ -33,6 +33,20 @@ fn a_reader_finds_what_a_listing_or_one_read_has_missed() {
     }
 }
 
+/// Only entry 1 and the last two exist.
+#[test]
+fn the_full_entry_of_a_pruned_store_does_not_pass_for_the_newest() {
+    let case = Case::alone(Options::new(Some(1_000)));
+    (0..4).for_each(|_| case.take());
+    case.wait(2_000);
+    case.take_after_damage();
+    assert_eq!(case.points(), [4, 5]);
+    for ailment in [EmptyListings(1)].into_iter().chain([ShortListings(1); 30]) {
+        case.site.ail(&[ailment]);
+        assert_eq!(case.run(case.site.store().find(Choice::Newest)).unwrap().number, 5, "{ailment:?}");
+    }
+}
+
 #[test]
 fn a_writer_that_cannot_read_copies_nothing() {
     let case = Case::alone(Options::new(Some(HOUR_MS)));
