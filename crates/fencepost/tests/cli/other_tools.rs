@@ -45,6 +45,17 @@ fn a_line_without_its_separator_is_named() {
 }
 
 #[test]
+fn a_printed_tombstone_is_named() {
+    let broker = Broker::start();
+    warns(
+        produce(&broker, "t -K :", b"a:1\na:null\n"),
+        "line 2 is written as text; --property null.marker=null",
+    );
+    produce(&broker, "t -K : --property null.marker=null", b"a:null\n").ok();
+    assert_eq!(broker.ok("consume t -eZK: -D,"), "a:1,a:null,a:NULL,");
+}
+
+#[test]
 fn the_flags_of_other_producers_are_read() {
     let broker = Broker::start();
     let kafka =

@@ -89,6 +89,22 @@ fn records_reach_a_command_on_stdin() {
     assert_eq!(ran.data()["runs"][0]["log"], serde_json::json!([LINE]));
 }
 
+/// Each file has too few records, so that nothing runs.
+#[test]
+fn a_line_that_may_be_a_tombstone_is_named() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    for (text, option, words) in [
+        ("a:1\r\na:null\r\n", "-K :", "fed as a tombstone, first in line 2"),
+        ("NULL", "--strict", "fed as a tombstone, first in line 1"),
+        ("null:1", "-K :", "fed as no key"),
+        ("a:", "-K :", "not as a tombstone"),
+    ] {
+        std::fs::write(&file, text).unwrap();
+        run(&format!("verify --in a --out b --records {} {option} -- true", file.path().display()))
+            .fails(2, words);
+    }
+}
+
 #[test]
 fn a_file_that_is_nearly_one_of_records_is_named() {
     let file = tempfile::NamedTempFile::new().unwrap();

@@ -109,6 +109,11 @@ impl Parts<'_> {
     }
 }
 
+/// Whether this is what Kafka's console consumer, `kcat -Z` and `consume -Z` print for a null key or value.
+pub(super) fn is_printed_null(part: &[u8]) -> bool {
+    matches!(part, b"null" | b"NULL")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

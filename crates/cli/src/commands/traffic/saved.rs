@@ -1,5 +1,6 @@
 //! The input of `produce`, read at once for the commands of the binary.
 
+use std::collections::BTreeMap;
 use std::io::Read;
 
 use fencepost_client::records::RecordHeader;
@@ -7,7 +8,7 @@ use fencepost_input::text::TextReader;
 use serde_json::Value;
 
 use super::escapes::separator;
-use super::line::Parts;
+use super::line::{Parts, is_printed_null};
 use super::ndjson::{Indented, Record};
 use super::stdin::{lines, split_once};
 use crate::prelude::*;
@@ -101,12 +102,17 @@ impl SavedRecord {
                 Ok(Some(Self { value: Some(item), ..Self::default() }))
             }
         };
-        items
-            .into_iter()
-            .filter_map(|(number, item)| {
-                parse(item).map_err(|why| format!("line {number}: {why}")).transpose()
-            })
-            .collect()
+        let mut records = Vec::new();
+        for (number, item) in items {
+            records
+                .extend(parse(item).map_err(|why| format!("line {number}: {why}"))?.map(|it| (number, it)));
+        }
+        if matches!(format, SavedFormat::Guessed | SavedFormat::Keyed(_)) {
+            for warning in restore_nulls(&mut records) {
+                session.warn(format!("{name}: {warning}; --input ndjson tells null from text"));
+            }
+        }
+        Ok(records.into_iter().map(|(_, record)| record).collect())
     }
 
     fn from_json(line: &[u8]) -> Result<Option<Self>, String> {
@@ -120,6 +126,26 @@ impl SavedRecord {
             partition: it.partition,
         }))
     }
+}
+
+/// Lines cannot tell a tombstone from text. An application that gets the text would pass without having met a tombstone.
+/// Returns a warning for the first line of each doubtful kind.
+fn restore_nulls(records: &mut [(usize, SavedRecord)]) -> Vec<String> {
+    let mut first_lines = BTreeMap::new();
+    for (number, SavedRecord { key, value, .. }) in records {
+        let kinds = [
+            (key.take_if(|it| is_printed_null(it)).is_some(), "the key null is fed as no key"),
+            (value.take_if(|it| is_printed_null(it)).is_some(), "the value null is fed as a tombstone"),
+            (
+                value.as_ref().is_some_and(Vec::is_empty),
+                "an empty value is fed as it is, and not as a tombstone",
+            ),
+        ];
+        for (_, kind) in kinds.into_iter().filter(|(occurs, _)| *occurs) {
+            first_lines.entry(kind).or_insert(*number);
+        }
+    }
+    first_lines.iter().map(|(kind, number)| format!("{kind}, first in line {number}")).collect()
 }
 
 /// The lines that are not empty, with their numbers. With `joins_objects`, an indented object counts as its last line.
@@ -165,4 +191,19 @@ fn resemblance(items: &[(usize, Vec<u8>)]) -> Option<String> {
     let has_records =
         items.iter().take(SAMPLED_MAX).any(|(_, item)| Record::parse(item).is_ok_and(|it| it.is_some()));
     Record::parse(first).err().filter(|_| is_near || has_records).map(|why| format!("line {number}: {why}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_whole_word_stands_for_null() {
+        let mut records = [["k", "null"], ["NULL", "\"null\""], ["nullable", ""]].map(|[key, value]| {
+            (1, SavedRecord { key: Some(key.into()), value: Some(value.into()), ..SavedRecord::default() })
+        });
+        assert_eq!(restore_nulls(&mut records).len(), 3);
+        let nulls = records.map(|(_, it)| [it.key.is_none(), it.value.is_none()]);
+        assert_eq!(nulls, [[false, true], [true, false], [false, false]]);
+    }
 }

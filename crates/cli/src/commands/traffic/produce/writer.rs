@@ -17,7 +17,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::{End, Input, Produce, Produced, Written};
 use crate::commands::traffic::interruption;
-use crate::commands::traffic::line::{KEY_SEPARATOR, LineFormat};
+use crate::commands::traffic::line::{KEY_SEPARATOR, LineFormat, is_printed_null};
 use crate::commands::traffic::ndjson;
 use crate::commands::traffic::partitioner::Partitioner;
 use crate::commands::traffic::stdin::{LINE_BYTES_MAX, lines, read_blocks};
@@ -225,6 +225,14 @@ impl Writer<'_> {
                 "line {} is not UTF-8 text, and binary input loses each CR and LF, where it is split; --file FILE sends a \
                  file as one record",
                 self.lines
+            ));
+        }
+        if let Some(word) = parts.value.filter(|it| parts.key.is_some() && is_printed_null(it))
+            && self.warned_of.insert("null")
+        {
+            let (number, word) = (self.lines, word.escape_ascii());
+            self.session.warn(format!(
+                "the value {word} in line {number} is written as text; --property null.marker={word} makes it a tombstone"
             ));
         }
         if let Some(separator) = parts.missing {
