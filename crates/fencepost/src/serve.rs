@@ -117,6 +117,7 @@ pub fn run(arguments: &ServeArguments) -> anyhow::Result<()> {
         Storage::Directory(path) => DataDisk::check(path, settings.broker.statics.is_standalone())?,
         Storage::Ephemeral => None,
     };
+    disk.iter().try_for_each(|disk| disk.check_others(&settings.log_dirs))?;
     let say_ready = async |server: &Server| {
         if let Some(Err(error)) = disk.as_ref().map(DataDisk::remember) {
             tracing::warn!("{error:#}");

@@ -72,6 +72,19 @@ def test_a_first_start_waits_for_a_disk_in_fstab(machine):
     until('the start', machine.is_up)
 
 
+@pytest.mark.parametrize(('directories', 'point'), [
+    ('/srv/link/disk/log', '/srv/link/disk'), ('/srv/volumes/disk/log', '/srv/link/disk'), ('/srv/volumes/first,/srv/link/disk/log', '/srv/volumes/disk'),
+])
+def test_a_first_start_waits_for_a_disk_whose_mount_point_is_missing_behind_a_link(machine, directories, point):
+    machine.sh(f'''install -d -o fencepost /srv/volumes; ln -s volumes /srv/link; echo log.dirs={directories} >> {SETTINGS}
+        echo tmpfs {point} tmpfs nofail,X-mount.mkdir,uid=$(id -u fencepost) >> /etc/fstab''')
+    machine.edit('[Service]\nReadWritePaths=/srv/volumes')
+    assert not machine.works('systemctl restart fencepost')
+    machine.refusal('/etc/fstab')
+    machine.sh(f'test -z "$(ls /srv/volumes)"; mount {point}')
+    until('the start', machine.is_up)
+
+
 def test_systemd_waits_for_the_default_directory_in_fstab(machine):
     use_disk(machine, DEFAULT)
     # A file cannot be mounted on a directory, so the mount fails.

@@ -3,6 +3,7 @@
 //! The directory cannot tell that its disk is absent: what lies under a mount point may be empty, another cluster, or
 //! an old copy of this one. So a file elsewhere, the *record*, keeps the mount point of each directory that was used.
 
+mod links;
 mod mounts;
 
 use std::collections::BTreeMap;
@@ -26,7 +27,7 @@ pub struct DataDisk {
     file: PathBuf,
     record: Option<Record>,
     directory: PathBuf,
-    /// The directory, or its nearest ancestor that exists, without symbolic links.
+    /// The directory without symbolic links.
     resolved: PathBuf,
     is_formatted: bool,
     mounted: Vec<PathBuf>,
@@ -78,11 +79,23 @@ impl DataDisk {
         })?;
         // This access comes before the table is read, because it triggers an automount. The start reports its error.
         let is_formatted = directory.join(META).try_exists().unwrap_or(true);
-        let resolved = directory.ancestors().find_map(|it| it.canonicalize().ok()).unwrap_or_default();
+        let resolved = links::resolved(&directory);
         let table = fs::read("/proc/self/mountinfo").context("cannot read /proc/self/mountinfo")?;
         let mounted = mounts::mounted(&String::from_utf8_lossy(&table));
         let listed = mounts::listed(&String::from_utf8_lossy(&fs::read("/etc/fstab").unwrap_or_default()));
-        Ok(Self { file, record, directory, resolved, is_formatted, mounted, in_fstab: listed })
+        // A look at a mounted file server can hang, so only the lines that can lead to a refusal are resolved.
+        let absent =
+            listed.iter().filter(|point| !is_formatted && point.is_absolute() && !mounted.contains(point));
+        let in_fstab = absent.map(|point| links::resolved(point)).collect();
+        Ok(Self { file, record, directory, resolved, is_formatted, mounted, in_fstab })
+    }
+
+    /// The first start formats all log directories, so the disks of the others must be there too.
+    pub fn check_others(&self, directories: &[impl AsRef<Path>]) -> anyhow::Result<()> {
+        directories
+            .iter()
+            .filter(|_| !self.is_formatted)
+            .try_for_each(|it| Self::check(it.as_ref(), false).map(drop))
     }
 
     /// Records the directory's mount point, once the directory is formatted.
