@@ -67,7 +67,7 @@ fn replicas(it: &TopicContents) -> Markup {
 pub(super) async fn topic(visit: &Visit) -> Result<Reply> {
     let (url, topic) = (&visit.url, visit.url.require("topic")?);
     let (source, view) =
-        (visit.source("topic describe", Some(topic), &[]), visit.inspector.topic_report(topic).await?);
+        (visit.source("topic describe", Some(topic), &[]), visit.inspector.topic_description(topic).await?);
     if visit.wants_json() {
         return source.json(&view);
     }
