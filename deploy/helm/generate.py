@@ -7,7 +7,7 @@ import re
 import subprocess
 from collections.abc import Iterator
 
-import yaml
+import yaml  # type: ignore[import-untyped, unused-ignore]
 from fencepost_harness import programs
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]

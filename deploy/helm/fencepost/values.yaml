@@ -140,6 +140,7 @@ topologySpreadConstraints: []
 
 # Any ids work, and null removes one. OpenShift chooses those that are 1000, unless global.compatibility.openshift.adaptSecurityContext
 # is disabled. Set that to force for a tool that renders without asking the cluster.
+# Once there is data, change fsGroup together with runAsUser, so that Kubernetes hands the files over.
 podSecurityContext:
   enabled: true
   runAsNonRoot: true

@@ -70,7 +70,7 @@ def test_passwords_survive_rendering_and_reinstalling(space):
     space.until('the refusal', lambda: 'cluster-id' in str(space.pods()['fencepost-broker-0']['status']))
     assert not space.gone(before)
     assert 'fencepost:9091' in space.sh('kubectl get configmap fencepost-client -o yaml')
-    space.sh('kubectl delete jobs,statefulsets,pods,services,pdb,networkpolicies --all --now; kubectl delete configmap fencepost-client')
+    space.sh('kubectl delete jobs,statefulsets,pods,services,pdb,networkpolicies --all --now; kubectl delete configmap fencepost-{client,user-list}')
 
     release.install()
     space.sh('helm uninstall fencepost --wait')

@@ -2,6 +2,7 @@
 from .chart import CHART, ROLLOUT_S, Release
 
 SMALL = {'offsets.topic.num.partitions': 3, 'transaction.state.log.num.partitions': 3}
+OTHER_USER = {'runAsUser': 1_000_680_000, 'runAsGroup': 0, 'fsGroup': 1_000_680_000}
 UPGRADE = f'helm upgrade fencepost {CHART} --reuse-values'
 NODES = "-l 'app.kubernetes.io/name in (fencepost-broker, fencepost-controller)'"
 
@@ -21,7 +22,7 @@ def await_jobs(space):
 
 
 def test_a_rendered_cluster_is_applied_twice_and_repaired(space):
-    release = Release(space, cluster={'enabled': True}, settings=SMALL)
+    release = Release(space, cluster={'enabled': True}, settings=SMALL, podSecurityContext=OTHER_USER)
     release.apply()
     release.await_ready()
     await_jobs(space)
@@ -142,3 +143,8 @@ def test_a_node_takes_a_new_volume_size_and_survives_the_loss_of_its_identity(sp
     release.install()
     space.replace('fencepost-0')
     await_records(release, 'orders', 'tea')
+
+    # OpenShift does this to a release that has had the user 1000.
+    release.install(podSecurityContext=OTHER_USER)
+    release.command('produce orders pot')
+    await_records(release, 'orders', 'teapot')

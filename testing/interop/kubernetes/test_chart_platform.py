@@ -136,7 +136,8 @@ def test_a_backup_that_cannot_run_is_noticed(lab, prometheus_program, space):
 
 def test_a_cluster_of_the_first_chart_is_upgraded_and_grows(lab, space):
     def advertised():
-        described = space.sh(f'fencepost cluster describe -b {addresses[0]} {release.options("admin")} -o json')
+        # Nothing listens at the changed address, so the command also reports a failure.
+        described = space.run(f'fencepost cluster describe -b {addresses[0]} {release.options("admin")} -o json --timeout 10s').stdout
         return sorted('{host}:{port}'.format(**broker) for broker in json.loads(described)['data']['brokers'])
     create_claim(space, 'backups')
     release = Release(space, cluster={'enabled': True}, tls={'secret': 'tls'}, auth={'enabled': True, 'users': ['ann', 'bob']}, backup=BACKUP,

@@ -173,7 +173,7 @@ groups:
       description: No leader can be elected. Check that a majority of the controllers runs, and stop no broker.
       runbook_url: https://github.com/fencepost/fencepost/blob/main/docs/runbook.md#node-gone
   - alert: FencepostQuorumDegraded
-    expr: max without (instance, pod, kubernetes_pod_name, node_name, node_ip) (fencepost_quorum_lagging_voters{job="RELEASE"}) > 0
+    expr: max without (instance, pod, kubernetes_pod_name) (fencepost_quorum_lagging_voters{job="RELEASE"}) > 0
     for: 5m
     labels:
       severity: warning
@@ -182,7 +182,7 @@ groups:
       description: The next failure may lose the quorum. Run `fencepost cluster quorum`.
       runbook_url: https://github.com/fencepost/fencepost/blob/main/docs/runbook.md#node-gone
   - alert: FencepostBrokerFenced
-    expr: max without (instance, pod, kubernetes_pod_name, node_name, node_ip) (kafka_controller_kafkacontroller_fencedbrokercount{job="RELEASE"}) > 0
+    expr: max without (instance, pod, kubernetes_pod_name) (kafka_controller_kafkacontroller_fencedbrokercount{job="RELEASE"}) > 0
     for: 5m
     labels:
       severity: warning
