@@ -58,9 +58,13 @@ def aged(objects: Mapping[str, bytes], prefix: str, count: int) -> dict[str, byt
     return store
 
 
-def without(entry: bytes, *fields: str) -> bytes:
-    """The entry as a release writes it whose heads lack these fields."""
-    return _entry({name: value for name, value in head_of(entry).items() if name not in fields}, entry.partition(b'\n')[2])
+def without(objects: Mapping[str, bytes], prefix: str, *fields: str) -> dict[str, bytes]:
+    """A store of one point, as a release writes it whose entries lack these fields."""
+    def stripped(value: Any) -> Any:
+        return {name: stripped(inner) for name, inner in value.items() if name not in fields} if isinstance(value, dict) else value
+    (key,) = (key for key in objects if key.startswith(f'{prefix}/points/'))
+    body = _frame(json.dumps(stripped(_changes(objects[key]))).encode())
+    return {**objects, key: _entry(stripped(head_of(objects[key])) | {'checksum': _checksum(body)}, body)}
 
 
 def _entry(head: Mapping[str, Any], body: bytes) -> bytes:

@@ -26,6 +26,9 @@ AGE = 'fencepost_backup_point_age_seconds'
 LOST_S = 1e9
 LOST = 'the store has had points, and is now empty'
 LARGE = MIB // 2
+# The fields of an entry that these releases do not write.
+AFTER_0_10 = ('was_told_keep', 'owner', 'is_damaged')
+AFTER_0_9 = (*AFTER_0_10, 'keep_ms', 'began_ms', 'was_compacted', 'passes', 'supplement')
 
 
 class Shop:
@@ -152,10 +155,28 @@ def test_a_store_of_0_10_shows_by_its_age_whether_its_last_writer_has_pruned(buc
     """A writer of that release passes the store's time on, also if it has no --keep itself. Two minutes are 24 points."""
     shop.write()
     store.take(shop.bootstrap, '--keep', '2m')
-    objects = aged(bucket.objects(), PREFIX, points).items()
-    bucket.replace({key: without(it, 'was_told_keep', 'owner', 'is_damaged') if '/points/' in key else it for key, it in objects})
+    bucket.replace(aged(without(bucket.objects(), PREFIX, *AFTER_0_10), PREFIX, points))
     warnings = store.call('take', '-b', shop.bootstrap, '--keep', '2m').stderr
     assert ('--yes' in warnings, len(store.points()) > points) == (is_paused, is_paused)
+
+
+@pytest.mark.quick
+@pytest.mark.parametrize('fields', [AFTER_0_9, AFTER_0_10], ids=['0.9', '0.10'])
+def test_a_store_of_an_earlier_release_goes_on_without_a_new_copy(lab, bucket, store, shop, fields):
+    """Its one pack has a plain log, a compacted one, and a record that the source deletes."""
+    def on_source(line):
+        lab.run([lab.executable, *line.split(), '--yes', '-b', shop.bootstrap])
+    values = [shop.write(topic, size=LARGE) for topic in ('orders', 'prices')]
+    on_source('config set --topic prices cleanup.policy=compact')
+    shop.write('scratch')
+    store.take(shop.bootstrap, '--keep', '7d')
+    bucket.replace(without(bucket.objects(), PREFIX, *fields))
+    on_source('topic delete scratch')
+    for _ in range(2):
+        store.take(shop.bootstrap, '--keep', '7d')
+    assert [len(bucket.holding(value)) for value in values] == [1, 1]
+    store.restore(shop.restored.data)
+    shop.check_restored('orders', 'prices')
 
 
 @pytest.mark.parametrize('end', ['refused', 'killed'])

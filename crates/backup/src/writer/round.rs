@@ -128,6 +128,10 @@ impl Round<'_> {
         let (mut logs, now_ms) = (Vec::new(), self.host.wall().0);
         for (log, chain) in &mut contents.chains {
             chain.was_compacted |= self.metadata.cleaning[&log.topic_id].is_compacted;
+            // Release 0.9 notes no such time. Its chains must not all count as old, or an upgrade would copy them anew.
+            if chain.began_ms == 0 {
+                chain.began_ms = now_ms;
+            }
             // The source's cleaner may have removed values that must leave the store too.
             let is_old = chain.is_settled() && every_ms.is_some_and(|ms| is_due(chain.began_ms, ms, now_ms));
             if contents.renewals.contains_key(log)

@@ -33,6 +33,10 @@ impl Draft {
     /// Continues the pass that rewrites each pack with an erased record, however few it has.
     async fn erase(&mut self, every_ms: i64, starts: &Starts, deadline_ms: i64) -> Result<()> {
         let (store, passes) = (self.store.clone(), &mut self.contents.passes);
+        // Nearly every pack of release 0.9 has a dead batch, so a pass right after the upgrade would write the whole store anew.
+        if passes.erasure_ms == 0 {
+            passes.erasure_ms = store.host.wall().0;
+        }
         if passes.erasure_place.is_none() && is_due(passes.erasure_ms, every_ms, store.host.wall().0) {
             (passes.erasure_ms, passes.erasure_place) = (store.host.wall().0, Some(0));
         }
