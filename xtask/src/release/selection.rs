@@ -23,6 +23,7 @@ const SELECTION: &[Row] = &[
     ("covers", 1.0, ""),
     ("docs", 1.0, ""),
     ("monitoring", 1.0, ""),
+    ("tools", 1.0, ""),
     ("chart-lint", 1.0, ""),
     ("quick-secure", 1.0, ""),
     ("page-tests", 1.0, ""),
