@@ -140,7 +140,7 @@ impl Command for Doctor {
         match listed(failed.map(|it| it.check)).as_str() {
             "" => Ok(()),
             failed => Err(Failure::found(format!("these checks failed: {failed}"))
-                .hint("`fencepost help cli` explains each check")),
+                .hint("docs/design/operator.md explains each check, under \"The checks of doctor\"")),
         }
     }
 }
