@@ -107,6 +107,12 @@ impl Store {
         self.apply(self.changes(number).await?, base).await
     }
 
+    /// Whether the rest of that entry can be read, and the full one that it builds on.
+    #[doc(hidden)]
+    pub async fn can_read_entry(&self, head: &Head) -> bool {
+        self.entry(head.number, &mut Entry::default()).await.is_ok()
+    }
+
     /// Like [`Self::entry`], for changes that have been read.
     pub(crate) async fn apply(&self, (head, changes): (Head, Changes), base: &mut Entry) -> Result<Entry> {
         let Some(wanted) = head.base else {

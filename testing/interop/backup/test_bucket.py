@@ -8,7 +8,7 @@ import time
 import pytest
 from confluent_kafka import Producer
 from fencepost_harness.aging import aged, head_of, without
-from fencepost_harness.bucket import NAME, Break, Bucket, error
+from fencepost_harness.bucket import NAME, Break, Bucket, Response, error
 from fencepost_harness.disk import MIB
 from fencepost_harness.metrics import metric
 from fencepost_harness.process import new_port
@@ -246,6 +246,36 @@ def test_an_emptied_store_is_reported_also_after_a_restart(bucket, store, shop):
     until('a healthy metric', lambda: metric(metrics, AGE) < LOST_S)
     store.restore(shop.restored.data)
     shop.check_restored()
+
+
+@pytest.mark.parametrize('is_idle', [False, True])
+def test_a_new_machine_deletes_nothing_while_no_entry_is_listed(lab, bucket, store, shop, is_idle):
+    """The store is pruned far beyond its first entry. If the source is idle, no object has the number of a listed one either."""
+    shop.write(size=LARGE)
+    for _ in range(132 if is_idle else 1):
+        store.take(shop.bootstrap)
+    if not is_idle:
+        bucket.replace(aged(bucket.objects(), PREFIX, 140))
+    before = {key: content for key, content in bucket.objects().items() if not f'{PREFIX}/points/' < key < f'{PREFIX}/points/{129:012}'}
+    bucket.replace(before)
+    store.environment['XDG_STATE_HOME'] = str(lab.folder / 'new-machine')
+    bucket.trouble = lambda request: Response(200, b'<ListBucketResult/>') if request.kind == 'LIST' and 'points' in request.key else None
+    for _ in range(2):
+        store.call('take', '-b', shop.bootstrap, '--keep', '1ms', '--yes', status=1)
+    assert before.keys() <= bucket.objects().keys()
+    assert is_idle or f'{PREFIX}/points/{1:012}' not in bucket.objects()
+
+
+def test_the_metric_shows_a_lost_full_entry_from_the_start(bucket, store, shop):
+    """At this rate, the new copy outlasts the test."""
+    for _ in range(2):
+        shop.write(count=2, size=LARGE)
+        store.take(shop.bootstrap)
+    bucket.replace({key: content for key, content in bucket.objects().items() if key != f'{PREFIX}/points/{1:012}'})
+    metrics = f'127.0.0.1:{new_port()}'
+    writer = store.run(shop.bootstrap, '--metrics', metrics, '--repair-rate', '1KiB')
+    until('the warning', lambda: 'all logs are copied anew' in writer.output())
+    assert metric(metrics, AGE) > LOST_S
 
 
 def test_a_second_run_stands_by_cheaply_and_reports_the_age_of_the_store(lab, bucket, store, shop):

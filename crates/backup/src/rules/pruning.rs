@@ -60,6 +60,12 @@ impl Evidence {
     }
 }
 
+/// Nothing is deleted until the first point on the list has expired. A writer that has found no entries begins a list of its own,
+/// to which all objects of the hidden points are garbage. This gives them the time of `--keep` to be found again.
+pub(crate) fn may_delete(kept: &Head, keep_ms: i64, now_ms: i64) -> bool {
+    now_ms.saturating_sub(kept.time_ms) >= keep_ms
+}
+
 /// Those of the names that were `found` which no listed point needs. `newest` was read back from the store, and begins its list
 /// with the point `kept`, which has the `contents`.
 pub(crate) fn garbage(

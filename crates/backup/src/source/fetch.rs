@@ -13,7 +13,6 @@ use super::offsets::DEBUGGING_REPLICA_ID;
 use crate::error::{Error, Result};
 use crate::format::contents::LogId;
 use crate::rules::chain::Break;
-use crate::rules::layout::way_around;
 
 /// How long a leader waits for its high watermark.
 const WAIT_MS: i32 = 200;
@@ -83,7 +82,7 @@ impl Brokers {
                     }
                     match self.read(log, row)? {
                         Ok(read) => reads.logs.push((log, read)),
-                        Err(why) => reads.damaged.push((log, why + &way_around(self.layout.topic(log)))),
+                        Err(why) => reads.damaged.push((log, why)),
                     }
                 }
             }
@@ -112,7 +111,8 @@ impl Brokers {
             row.records.unwrap_or_default().into_bytes(),
             LeaderEpoch(self.layout.logs[&log].epoch),
         );
-        Ok(match batches.fault() {
+        // The batches before a damaged one may be all that a hole lacks. Otherwise the next Fetch begins with it.
+        Ok(match batches.fault().filter(|_| batches.bytes().is_empty()) {
             None => Ok(Ok((batches, row.high_watermark))),
             Some(fault) => Err(format!("{} is damaged in the source: {fault}", self.layout.name(log))),
         })

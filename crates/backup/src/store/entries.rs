@@ -3,12 +3,13 @@
 use std::collections::VecDeque;
 use std::ops::RangeInclusive;
 
+use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 
-use super::{REPEAT_PAUSES_MS, SKIPPED_MAX, SMALL_CALLS_MAX, Store};
+use super::{PROBE_NUMBER, REPEAT_PAUSES_MS, SKIPPED_MAX, SMALL_CALLS_MAX, Store};
 use crate::error::{Error, Result};
 use crate::format::entry::{FULL_EVERY, Head};
-use crate::format::{NUMBER_MAX, POINTS, name_in, number_of};
+use crate::format::{NUMBER_MAX, Object, POINTS, name_in, number_of};
 
 /// Beyond this many entries, a stray name has probably made a gap, so they are listed.
 const UNLISTED_MAX: u64 = 8 << 20;
@@ -86,6 +87,25 @@ impl Store {
             found = self.last_consecutive(later).await?;
         }
         Ok(Some(found).filter(|found| *found > number))
+    }
+
+    /// For a writer that has found no entry, and would copy everything. The listing of the objects counts only if it shows one that
+    /// was just written behind all others. Their numbers then say where to read.
+    pub(crate) async fn newest_by_objects(&self) -> Result<Option<u64>> {
+        let probe = Object::of(PROBE_NUMBER, self.host.random(), &[]).name();
+        self.bucket.create(&probe, Bytes::from_static(b"first")).await?;
+        let objects = self.objects().await;
+        // A writer without `--keep` need not have that right.
+        let _ = self.bucket.delete(&probe).await;
+        let objects = objects?;
+        if !objects.contains_key(&probe) {
+            return Err(Error::Outage("the store does not list an object that it has just taken".into()));
+        }
+        let numbers = objects.keys().filter_map(|name| number_of(name));
+        let Some(highest) = numbers.filter(|number| *number < PROBE_NUMBER).max() else { return Ok(None) };
+        // The entry of the last objects may never have been written.
+        let found = self.behind_gap(highest.saturating_sub(2)).await?;
+        Ok(self.newest_after(found.unwrap_or(0)).await?.or(found))
     }
 
     async fn may_be_full_entry(&self, number: u64) -> Result<bool> {

@@ -41,6 +41,8 @@ pub(super) struct Draft {
     excluded_topics: u64,
     /// Whether its last entry is this process's own.
     pub(super) has_published: bool,
+    /// Whether it leaves out merges and renewals, for which the store may have no room.
+    pub(super) skips_chores: bool,
     /// The objects that a read has found missing or damaged.
     pub(super) suspects: BTreeSet<Object>,
     open: OpenPack,
@@ -81,6 +83,7 @@ impl Draft {
             is_doubtful: false,
             excluded_topics: 0,
             has_published: false,
+            skips_chores: false,
             suspects: last.contents.damage.suspects.clone(),
             last,
             base,

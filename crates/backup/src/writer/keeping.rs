@@ -56,7 +56,7 @@ impl Writer {
         let expiry = Expiry::find(&store, draft, (keep_ms, Some(time_ms)), deadline_ms).await?;
         draft.publish(cluster_id, Some(time_ms), expiry.oldest).await?;
         if let Some(kept) = expiry.kept.or_else(|| expiry.oldest.map(|_| draft.last.clone())) {
-            self.begin_pruning(kept);
+            self.begin_pruning(kept, keep_ms);
         }
         let pause_ms = if expiry.is_partial { 0 } else { self.options.pruning_every_ms() };
         self.upkeep.pruning_ms = store.host.elapsed_ms() + pause_ms;
@@ -73,6 +73,6 @@ impl Writer {
         if kept.head.number > draft.last.head.oldest {
             draft.publish_note(expiry.oldest).await?;
         }
-        prune(&store, &kept).await.map(drop)
+        prune(&store, &kept, keep_ms).await.map(drop)
     }
 }

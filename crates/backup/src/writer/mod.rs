@@ -64,6 +64,8 @@ pub struct Writer {
     has_applied_keep: bool,
     was_empty: bool,
     may_be_full: bool,
+    /// Merges and renewals wait until this time. After a refusal it is `None` until the next point, which may fit without them.
+    chores_from_ms: Option<i64>,
     /// How long the next call for a point waits, and the most that this may be after a further refusal.
     waste_pause_ms: (i64, i64),
     /// The patterns of excluded topics that stand for none, of which it has warned.
@@ -91,6 +93,7 @@ impl Writer {
             has_applied_keep: false,
             was_empty: false,
             may_be_full: false,
+            chores_from_ms: Some(0),
             waste_pause_ms: (0, PAUSE_MS.1),
             unmatched: BTreeSet::new(),
         }
@@ -213,6 +216,7 @@ impl Writer {
         if std::mem::take(&mut self.may_be_full) {
             self.make_room().await?;
         }
+        self.draft().skips_chores = self.chores_from_ms.is_none_or(|ms| self.store.host.elapsed_ms() < ms);
         let Self { store, options, draft: Some(draft), recognized, backlog, repair, unmatched, .. } = self
         else {
             unreachable!("the store was followed")
@@ -258,6 +262,7 @@ impl Writer {
             self.publish(&cluster_id, time_ms).await?;
         }
         self.waste_pause_ms = (0, PAUSE_MS.1);
+        self.chores_from_ms.get_or_insert(self.store.host.elapsed_ms() + self.options.pruning_every_ms());
         if self.draft().is_whole() {
             self.repair.end();
         }
@@ -303,6 +308,9 @@ impl Writer {
         let mut newest = self.store.newest_after(seen.saturating_sub(1)).await?;
         if newest.is_none() && seen > 0 {
             newest = Some(self.store.newest_after(0).await?.ok_or_else(Error::lost)?);
+        }
+        if newest.is_none() {
+            newest = self.store.newest_by_objects().await?;
         }
         self.was_empty |= newest.is_none();
         let mut draft = Draft::load(&self.store, newest.unwrap_or(0), &self.options).await?;
@@ -371,6 +379,7 @@ impl Writer {
             if self.repair.note_refusal(self.store.host.elapsed_ms()) {
                 self.store.host.warn(&format!("the repair of the store is put off: {error}"));
             }
+            self.chores_from_ms = None;
             let (_, longest_ms) = self.waste_pause_ms;
             let pause_ms = longest_ms.min((draft.unsaved_bytes() / WASTED_BYTES_PER_MS) as i64);
             self.waste_pause_ms = (pause_ms, longest_ms.max(2 * pause_ms).min(WASTE_PAUSE_MS_MAX));

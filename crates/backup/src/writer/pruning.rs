@@ -7,7 +7,7 @@ use super::draft::Draft;
 use crate::error::{Error, Result};
 use crate::format::entry::{FULL_EVERY, Head};
 use crate::format::{OBJECTS, POINTS, name_in};
-use crate::rules::pruning::{Evidence, garbage};
+use crate::rules::pruning::{Evidence, garbage, may_delete};
 use crate::store::{Entry, SMALL_CALLS_MAX, Store};
 
 /// So many heads are read even after the deadline.
@@ -89,7 +89,14 @@ impl Expiry {
 }
 
 /// `kept` is the first point on a published list. Returns how many listings it has needed.
-pub(super) async fn prune(store: &Store, Entry { head: kept, contents }: &Entry) -> Result<usize> {
+pub(super) async fn prune(
+    store: &Store,
+    Entry { head: kept, contents }: &Entry,
+    keep_ms: i64,
+) -> Result<usize> {
+    if !may_delete(kept, keep_ms, store.host.wall().0) {
+        return Ok(0);
+    }
     // A writer that was far behind may have published in a pruned place. The newest entry then begins its list elsewhere.
     let newest = store.head(store.newest_after(kept.number).await?.unwrap_or(kept.number)).await?;
     if newest.oldest != kept.number {
@@ -103,6 +110,11 @@ pub(super) async fn prune(store: &Store, Entry { head: kept, contents }: &Entry)
         if !found.is_sorted_by(|one, next| one >= next) {
             return Ok(0);
         }
+    }
+    // A listing that lacks this entry may lack later ones too, and one with a gap behind it shows the true list.
+    let listed = store.numbers_after(newest.number - 1).await?;
+    if listed.is_empty() || listed.iter().zip(newest.number..).any(|(found, next)| *found != next) {
+        return Ok(0);
     }
     let mut listings = 0;
     for folder in [POINTS, OBJECTS] {

@@ -132,6 +132,9 @@ impl Round<'_> {
             if chain.began_ms == 0 {
                 chain.began_ms = now_ms;
             }
+            if self.draft.skips_chores {
+                continue;
+            }
             // The source's cleaner may have removed values that must leave the store too.
             let is_old = chain.is_settled() && every_ms.is_some_and(|ms| is_due(chain.began_ms, ms, now_ms));
             if contents.renewals.contains_key(log)
@@ -277,8 +280,7 @@ impl Round<'_> {
             let (answered_ms, cut_ms, mut has_advanced) =
                 (self.host.wall().0, self.draft.contents.cut_ms, false);
             for (log, why) in reads.damaged {
-                let Phase::Repair(_) = phase else { return Err(Error::Unsettled(why)) };
-                self.put_off_repair(log, &why);
+                self.pass_damaged(phase, log, why)?;
             }
             for (log, read) in reads.logs {
                 let cut_end = (phase == Phase::Tail).then(|| ends[&log]);
@@ -316,6 +318,23 @@ impl Round<'_> {
                 }));
             }
         }
+    }
+
+    /// Damage in the source stops the points only if it is in records that the store has never had.
+    fn pass_damaged(&mut self, phase: Phase, log: LogId, why: String) -> Result<()> {
+        match phase {
+            Phase::Repair(_) => self.put_off_repair(log, &why),
+            Phase::Renewal(_) => {
+                self.chains(phase).remove(&log);
+                self.host.warn(&format!(
+                    "{why}; the store keeps its copy, with the values that the source has removed"
+                ));
+            }
+            Phase::Recopy | Phase::CatchUp | Phase::Tail => {
+                return Err(Error::Unsettled(why + &way_around(self.brokers.layout.topic(log))));
+            }
+        }
+        Ok(())
     }
 
     async fn save_progress_if_due(&mut self) -> Result<()> {
@@ -391,7 +410,9 @@ impl Round<'_> {
         self.chains(phase).remove(&log);
         // Streams purges its topics all the time.
         if why != Break::Purged && matches!(phase, Phase::Recopy | Phase::CatchUp) {
-            self.host.warn(&format!("{} is copied anew: {why}", self.brokers.layout.name(log)));
+            let is_held_back = phase == Phase::Recopy && matches!(why, Break::TooSlow(_));
+            let advice = if is_held_back { ", or --repair-rate" } else { "" };
+            self.host.warn(&format!("{} is copied anew: {why}{advice}", self.brokers.layout.name(log)));
         } else if why != Break::Purged && matches!(phase, Phase::Repair(_)) {
             self.fail_repair(log, why);
         } else if matches!(why, Break::TooSlow(_)) {

@@ -161,8 +161,9 @@ impl Writer {
     /// What would change if this writer took over, as the end of a sentence.
     async fn difference(&mut self) -> Result<String> {
         let last = self.draft().last.head.clone();
-        let has_same_keep =
-            last.keep_ms.filter(|_| last.was_told_keep != Some(false)) == self.options.keep_ms;
+        // Release 0.9 does not note its time.
+        let has_same_keep = (last.keep_ms, last.was_told_keep) == (None, None)
+            || last.keep_ms.filter(|_| last.was_told_keep != Some(false)) == self.options.keep_ms;
         Ok(self.other_topics().await? + if has_same_keep { "" } else { "; the other has another --keep" })
     }
 

@@ -92,9 +92,9 @@ impl Writer {
     }
 
     /// `oldest` is the first point on a published list.
-    pub(super) fn begin_pruning(&mut self, oldest: Entry) {
+    pub(super) fn begin_pruning(&mut self, oldest: Entry, keep_ms: i64) {
         let store = self.store.clone();
-        self.upkeep.pruning = Some(Box::pin(async move { prune(&store, &oldest).await }));
+        self.upkeep.pruning = Some(Box::pin(async move { prune(&store, &oldest, keep_ms).await }));
     }
 
     /// Lets what is under way go on for at most `ms`.

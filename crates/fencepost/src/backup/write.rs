@@ -269,7 +269,10 @@ impl Run {
         if let Some(address) = &self.metrics {
             // A restart must not make an old point, a damaged one or none look new.
             let newest = store.find(Choice::Newest).await.ok();
-            let whole_ms = newest.as_ref().filter(|head| !head.is_damaged).map_or(0, |head| head.time_ms);
+            let whole_ms = match &newest {
+                Some(head) if !head.is_damaged && store.can_read_entry(head).await => head.time_ms,
+                Some(_) | None => 0,
+            };
             *metrics.lock() = Standing { whole_ms, newest, is_pruning_paused: false };
             metrics.serve(session, address).await?;
         }

@@ -194,7 +194,11 @@ pub(super) async fn last_readable(
             return Err(Error::Overtaken);
         }
     }
-    store.host.warn(&format!("{fault}; the backup continues from an earlier entry"));
+    let remedy = match last.head.number {
+        0 => "no earlier entry can be read, so all logs are copied anew at --repair-rate",
+        _ => "the backup continues from an earlier entry",
+    };
+    store.host.warn(&format!("{fault}; {remedy}"));
     *base = Entry::default();
     Ok(last)
 }

@@ -15,6 +15,9 @@ impl Draft {
     /// what stays.
     pub(in crate::writer) async fn merge(&mut self, options: &Options, deadline_ms: i64) -> Result<()> {
         self.flush().await?;
+        if self.skips_chores {
+            return Ok(());
+        }
         let (host, starts) = (self.store.host.clone(), Starts::of(&self.contents));
         let merges = merging::plan(&self.contents.packs, &starts, options.merging());
         for (done, places) in (0..).zip(&merges) {

@@ -217,3 +217,28 @@ fn a_store_without_a_readable_entry_is_filled_at_the_rate_of_a_repair() {
     case.take_after_damage();
     assert!(case.stage.handle.elapsed_ms() - mended_ms < 5_000, "new records have no limit");
 }
+
+#[test]
+fn a_hole_is_filled_although_the_source_is_damaged_behind_it() {
+    let case = Case::with_secret(Options::new(None));
+    case.write(PLAIN, 0, Some(!super::SECRET));
+    case.append(PLAIN);
+    case.take();
+    case.lose_secret();
+    case.gate.damaged_value.set(Some(!super::SECRET));
+    case.restart_with(Options::new(None));
+    case.take_after_damage();
+}
+
+#[test]
+fn a_renewal_that_meets_damage_in_the_source_stops_no_point() {
+    let case = Case::alone(Options::new(Some(1_000)));
+    case.write(TABLE, 0, Some(super::SECRET));
+    case.append(TABLE);
+    case.take();
+    case.gate.damaged_value.set(Some(super::SECRET));
+    case.wait(1_500);
+    case.append(PLAIN);
+    case.try_to_take();
+    assert_eq!(case.points(), [1, 2]);
+}

@@ -47,6 +47,45 @@ fn the_full_entry_of_a_pruned_store_does_not_pass_for_the_newest() {
     }
 }
 
+/// It has no entry below 129, and its first pack is still in use.
+fn long_pruned() -> Case {
+    let case = Case::alone(Options::new(None));
+    case.write_bulk(PLAIN, 10);
+    (0..130).for_each(|_| case.run(case.process.borrow_mut().take_in_peace()));
+    case.restart_with(Options::new(Some(1_000)));
+    case.wait(2_000);
+    case.append(PLAIN);
+    case.take_after_damage();
+    assert_eq!(case.points(), [130, 131]);
+    case
+}
+
+#[test]
+fn empty_listings_do_not_make_a_pruned_store_an_empty_one() {
+    let case = long_pruned();
+    case.site.begin_budget();
+    case.site.ail(&[EmptyListings(1)]);
+    case.restart_with(Options::new(Some(HOUR_MS)));
+    assert!(case.run(case.process.borrow_mut().take(3_000, 0)).is_err());
+    case.site.ail(&[]);
+    case.take_after_damage();
+    assert_eq!(case.points().last(), Some(&132));
+}
+
+/// No read finds them either, as in a directory whose folder is not mounted.
+#[test]
+fn entries_that_are_away_for_less_than_the_keep_lose_no_object() {
+    let case = Case::with_secret(Options::new(Some(HOUR_MS)));
+    let objects = &case.site.server.objects;
+    objects.borrow_mut().retain(|name, _| name.starts_with("objects/"));
+    let before = objects.borrow().clone();
+    for _ in 0..4 {
+        case.restart_with(Options::new(Some(HOUR_MS)));
+        case.take_after_damage();
+    }
+    assert!(before.keys().all(|name| objects.borrow().contains_key(name)));
+}
+
 #[test]
 fn a_writer_that_cannot_read_copies_nothing() {
     let case = Case::alone(Options::new(Some(HOUR_MS)));
@@ -90,6 +129,28 @@ fn a_full_store_keeps_its_last_whole_point() {
     case.wait(2_000);
     case.take_after_damage();
     assert!(case.points()[0] > 3);
+}
+
+/// The first pack has the bulk and the internal topics. It is due to be written anew, and a table is due to be copied anew.
+#[test]
+fn a_merge_or_a_renewal_that_does_not_fit_stops_no_point() {
+    for topic in [PLAIN, super::TABLE] {
+        let case = Case::alone(Options::new(Some(1_000)));
+        case.write_bulk(topic, 5);
+        case.take();
+        case.wait(1_500);
+        case.site.ail(&[Full(2 * super::BULK_BYTES as u64)]);
+        for number in 2..5 {
+            case.append(PLAIN);
+            case.try_to_take();
+            assert_eq!(case.points().last(), Some(&number), "{topic}");
+        }
+        case.site.ail(&[]);
+        case.wait(200);
+        let uploaded = case.site.server.uploaded_bytes.get();
+        case.take();
+        assert!(case.site.server.uploaded_bytes.get() - uploaded > 5 * super::BULK_BYTES as u64, "{topic}");
+    }
 }
 
 #[test]
