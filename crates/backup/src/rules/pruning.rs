@@ -146,7 +146,7 @@ mod tests {
         let objects = [(2, 1), (2, 2), (5, 1), (6, 1)].map(|(number, random)| object(number, random).name());
         let entries = [2, 3, 4, 5, 6].map(|number| name_in(POINTS, number));
         let found = [&objects[..], &entries, &["objects/notes".to_owned()]].concat();
-        let newest = Head { oldest: 5, ..Head::default() };
+        let newest = Head { number: 6, oldest: 5, ..Head::default() };
         assert_eq!(
             garbage(&newest, &kept, &Contents { packs, ..Contents::default() }, found),
             [&*objects[1], &objects[2], &entries[0], &entries[2]]
