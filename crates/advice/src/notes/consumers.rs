@@ -13,6 +13,7 @@ use crate::partitions::{self, Block};
 const RANGES_MAX: usize = 64;
 /// The most ids that send offsets without a member id, for one group, topic and host.
 const UNFENCED_MAX: usize = 8;
+const HASH_SEED: u64 = 0x9E37_79B9_7F4A_7C15;
 
 /// A partition, and consecutive offsets that a reader got from it.
 pub type Served = (i32, Range<i64>);
@@ -34,6 +35,8 @@ pub(super) struct CommitterNote {
     staged_high: Vec<Block>,
     /// Of the offsets of the last plain commit.
     sum: i64,
+    /// A hash of its partitions, in any order.
+    partitions_hash: u64,
     heard_at_ms: i64,
     unfenced: Vec<Unfenced>,
 }
@@ -163,10 +166,11 @@ impl Notes {
             if let Some(id) = id {
                 return note.stage(sender, id, !member.is_empty(), offsets.map(|(partition, _)| partition));
             }
-            let mut sum = 0_i64;
+            let (mut sum, mut hash) = (0_i64, 0_u64);
             let mut was_staged = false;
             for (partition, offset) in offsets {
                 sum = sum.wrapping_add(offset);
+                hash = hash.wrapping_add((partition as u64).wrapping_add(HASH_SEED).wrapping_pow(7));
                 was_staged |= partitions::contains(note.staged_low, &note.staged_high, partition);
             }
             let fact = &mut note.fact;
@@ -183,6 +187,11 @@ impl Notes {
                 fact.second_at_ms = now_ms;
             }
             if sum != note.sum {
+                // The sums of different partitions cannot be compared, and neither can those around a seek.
+                let is_comparable =
+                    core::mem::replace(&mut note.partitions_hash, hash) == hash && sum > note.sum;
+                let read = if is_comparable { sum.saturating_sub(note.sum) } else { sum };
+                fact.offsets_max = read.saturating_add(if fact.advances < 2 { 0 } else { fact.offsets_max });
                 (fact.advances, fact.last_at_ms, note.sum) = (fact.advances + 1, now_ms, sum);
             }
         });

@@ -6,6 +6,8 @@ use crate::facts::{Committer, Producer};
 
 /// How far a commit may be from its transaction at any pace: a little more than the default `auto.commit.interval.ms`.
 const STEP_MS_MAX: i64 = 6_000;
+/// Above this, the transactions seem to have another cause than the consumer's records.
+const TRANSACTIONS_PER_RECORD_MAX: i64 = 4;
 /// With fewer commits, an equal pace may be chance.
 const PACE_SAMPLES_MIN: i64 = 100;
 
@@ -16,15 +18,20 @@ const PACE_SAMPLES_MIN: i64 = 100;
 pub(super) fn distance_ms(it: &Committer, assigned_at_ms: Option<i64>, producer: &Producer) -> Option<i64> {
     // The first commit may only repeat the position of an idle consumer.
     let delays_ms = [it.first_at_ms, it.second_at_ms].map(|at_ms| at_ms - producer.first_end_at_ms);
-    let may_drive = assigned_at_ms.is_some_and(|at_ms| at_ms <= producer.first_end_at_ms);
-    let first_batch_ms = delays_ms.into_iter().find(|ms| may_drive && *ms >= 0);
+    let is_batch = |ms: &i64| match assigned_at_ms {
+        Some(at_ms) => at_ms <= producer.first_end_at_ms,
+        // A coordinator that has restarted has not seen the assignment.
+        None => *ms <= STEP_MS_MAX + it.interval_ms(),
+    };
+    let transaction_ms = (producer.last_end_at_ms - producer.first_end_at_ms) / (producer.ends - 1).max(1);
+    let first_batch_ms = delays_ms.into_iter().find(|ms| *ms >= 0).filter(is_batch);
+    let first_batch_ms = first_batch_ms.filter(|_| has_read_enough(it, producer, transaction_ms));
     // Spring commits once when it is assigned a partition, and an idle Java consumer after its first interval.
     if it.advances < 2 && it.who.is_java() && first_batch_ms.is_none_or(|ms| ms <= STEP_MS_MAX) {
         return None;
     }
 
     // An automatic commit can come while the application still works on those records.
-    let transaction_ms = (producer.last_end_at_ms - producer.first_end_at_ms) / (producer.ends - 1).max(1);
     let work_ms = producer.slowest_ms.max(transaction_ms.min(it.interval_ms()));
     let near = delays_ms.into_iter().filter(|ms| (-STEP_MS_MAX - work_ms..=STEP_MS_MAX).contains(ms));
     let is_namesake = it.who.has_own_id() && it.who.client_id == producer.who.client_id;
@@ -39,6 +46,13 @@ pub(super) fn distance_ms(it: &Committer, assigned_at_ms: Option<i64>, producer:
     let batch_ms = 2 * commit_ms.max(first_batch_ms.unwrap_or(0));
     let last_ms = it.last_at_ms - producer.last_end_at_ms;
     (-STEP_MS_MAX - batch_ms..=STEP_MS_MAX + commit_ms).contains(&last_ms).then_some(first_ms + last_ms.abs())
+}
+
+/// A consumer that gets a record now and then does not drive a busy producer, although it too commits seldom.
+fn has_read_enough(it: &Committer, producer: &Producer, transaction_ms: i64) -> bool {
+    let from_ms = producer.first_end_at_ms.max(if it.advances < 2 { 0 } else { it.first_at_ms });
+    let transactions = (it.last_at_ms.min(producer.last_end_at_ms) - from_ms) / transaction_ms.max(1);
+    transactions / TRANSACTIONS_PER_RECORD_MAX < it.offsets_max
 }
 
 /// Whether there is a commit for each transaction, to within a percent.

@@ -47,6 +47,31 @@ fn a_commit_after_each_batch_is_found_at_any_pace() {
     }
 }
 
+/// Each row has the consumer's first offset, and the records that it reads during ten transactions.
+#[test]
+fn a_consumer_that_reads_too_little_does_not_drive_the_producer() {
+    for (first, records, is_assigned, expected) in [
+        (0, 1, true, ["", ""]),
+        (5_000, 1, true, [OUTSIDE, ""]),
+        (0, 10, true, [OUTSIDE, OUTSIDE]),
+        // The coordinator has restarted.
+        (5_000, 10, false, ["", OUTSIDE]),
+        (5_000, 1, false, ["", ""]),
+    ] {
+        let mut stage = Stage::default();
+        if is_assigned {
+            stage.assign();
+        }
+        let found = [1, 2].map(|batch| {
+            (0..10).for_each(|_| stage.transaction_after(2_000));
+            let offsets = [(0, first + batch * records)].into_iter();
+            stage.notes.committed(stage.now_ms(), &java("consumer"), ["g", "m", "in"], None, offsets);
+            stage.found()
+        });
+        assert_eq!(found, expected, "{first} {records} {is_assigned}");
+    }
+}
+
 /// That is what librdkafka's automatic commit does to a slow application.
 #[test]
 fn a_commit_before_the_work_is_found_at_any_pace() {
