@@ -63,8 +63,13 @@ fn with_defaults(path: &'static str, line: &mut Line) -> Result<&'static str, Fa
     match path {
         "topic describe" if topics::needs_kafkas_lines(line) => {}
         "topic describe" if !line.has(&["--topic"]) => return Ok("topic list"),
+        "topic delete" => topics::deletions(line),
         "group seek" if !line.has(&["--execute", "--yes", "-y"]) => line.push("--dry-run"),
-        "acl list" if line.has(&ACL_RESOURCES) && !line.has(&["--resource-pattern-type"]) => {
+        "acl list"
+            if line.has(&ACL_RESOURCES)
+                && !line.has(&["--resource-pattern-type"])
+                && !line.has_own_output() =>
+        {
             line.or("--pattern", "literal")
         }
         "acl create" | "acl delete" => exact_acl(line),

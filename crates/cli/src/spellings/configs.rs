@@ -31,11 +31,16 @@ pub(super) fn describe(line: &mut Line) -> Result<&'static str, Failure> {
         }
     }
     match (&whole_types[..], line.has(&["--of-type"])) {
-        ([], true) => Ok("quota list"),
+        ([], true) => {
+            if line.has_own_output() {
+                line.values("--of-type");
+            }
+            Ok("quota list")
+        }
         ([], false) => {
             if !shows_all && !line.has(&["--changed"]) {
                 let is_named = line.has(&["--topic", "--group", "--broker"]);
-                line.push(if is_named { "--only-own" } else { "--changed" });
+                line.push(if is_named && !line.has_own_output() { "--only-own" } else { "--changed" });
             }
             Ok("config get")
         }

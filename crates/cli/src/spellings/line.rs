@@ -107,6 +107,11 @@ impl Line {
         self.clone().values(option)
     }
 
+    /// Kafka's tools have no `-o`. So such a line was written for this program, and keeps the rows of our own command.
+    pub(super) fn has_own_output(&self) -> bool {
+        self.has(&["--output"]) || self.words.iter().any(|word| word.starts_with("-o"))
+    }
+
     pub(super) fn has(&self, options: &[&str]) -> bool {
         options.iter().any(|option| self.count(option) > 0)
     }

@@ -100,7 +100,6 @@ fn options(path: &'static str, line: &mut Line) -> Result<&'static str, Failure>
                 Failure::usage("this command takes the name of one topic").hint("run it for each topic")
             );
         }
-        "topic delete" if topics::has_pattern(line) => _ = line.rename("--topic", "--matching="),
         "topic describe" | "topic create" | "topic add-partitions" => line.operand("--topic"),
         "topic delete" => line.topics("--topic"),
         "topic offset-at" => topics::offsets(line),

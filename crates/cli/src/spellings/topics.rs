@@ -26,7 +26,17 @@ pub(super) fn needs_kafkas_lines(line: &Line) -> bool {
         || line.peek("--topic").iter().any(|it| !is_name(it) || line.has(&["--exclude-internal"]))
 }
 
-/// Differs from Kafka: a valid name is no regular expression, so deleting `a.b` spares `a-b`.
+/// Differs from Kafka: a valid name is no regular expression, so deleting `a.b` spares `a-b`, whatever else is in the list.
+pub(super) fn deletions(line: &mut Line) {
+    let values = line.values("--topic");
+    let items = values.iter().flat_map(|it| it.split(',')).map(str::trim).filter(|it| !it.is_empty());
+    if items.clone().all(is_name) {
+        return items.for_each(|name| line.push(format!("--topic={name}")));
+    }
+    let patterns = items.map(|it| if is_name(it) { it.replace('.', "\\.") } else { it.to_owned() });
+    line.push(format!("--matching={}", Vec::from_iter(patterns).join(",")));
+}
+
 pub(super) fn has_pattern(line: &Line) -> bool {
     line.peek("--topic").iter().any(|names| !names.split(',').all(is_name))
 }

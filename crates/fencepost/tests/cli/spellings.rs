@@ -217,7 +217,10 @@ fn a_cluster_without_eligible_leaders_is_described() {
 fn topics_and_partitions_are_selected_as_by_kafkas_tools() {
     let broker = start();
     broker.ok("topic create a.b a-c -p 3");
-    broker.ok("topics --delete --topic a.c --if-exists -y");
+    for names in ["a.c", "a.c,", "'z, a.c'", "a.c,z.*"] {
+        broker.ok(&format!("topics --delete --topic {names} --if-exists -y"));
+    }
+    broker.ok("topic delete --topic .* --if-exists -y");
     broker.ok("topics --delete --topic z.* --if-exists -y");
     broker.run("topics --delete --topic z.* -y").fails(4, "no topic");
     let listed = broker.json("topics --list --topic a.*")["topics"].take();
@@ -284,13 +287,22 @@ fn configs_are_described_for_the_entities_that_kafkas_tool_means() {
     ] {
         broker.ok(&format!("configs --alter {line}"));
     }
-    assert_eq!(column(&broker.json("configs --describe --topic t")["configs"], "name"), json!(["flush.ms"]));
-    for (line, value) in
-        [("users", 2.0), ("clients", 4.0), ("users --entity-name u --entity-type clients", 3.0)]
-    {
+    // With our -o, each line also has the rows that Kafka's tool leaves out.
+    for (line, own, other) in [
+        ("--topic t", "flush.ms", "max.message.bytes"),
+        ("--entity-type users", "consumer_byte_rate", "producer_byte_rate"),
+        ("--entity-type clients", "producer_byte_rate", "consumer_byte_rate"),
+        (
+            "--entity-type users --entity-name u --entity-type clients",
+            "producer_byte_rate",
+            "consumer_byte_rate",
+        ),
+    ] {
+        let printed = ["", "-o csv"].map(|option| broker.ok(&format!("configs --describe {line} {option}")));
         assert_eq!(
-            column(&broker.json(&format!("configs --describe --entity-type {line}")), "value"),
-            json!([value])
+            printed.map(|it| [it.contains(own), it.contains(other)]),
+            [[true, false], [true, true]],
+            "{line}"
         );
     }
     assert!(broker.ok("configs --describe --user u").contains("SCRAM-SHA-512"));
@@ -322,6 +334,7 @@ fn one_line_allows_and_denies() {
     broker.ok(&format!("acls --remove {both} --force"));
     assert_eq!(column(&broker.json("acls --list --group g"), "principal"), json!(["User:a"]));
     assert!(!broker.ok("acls --list --topic t").contains("prefixed"));
+    assert!(broker.ok("acls --list --topic t -o csv").contains("prefixed"));
     assert!(broker.ok("acls --list").contains("prefixed"));
 }
 

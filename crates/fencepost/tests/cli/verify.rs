@@ -97,6 +97,7 @@ fn a_line_that_may_be_a_tombstone_is_named() {
         ("a:1\r\na:null\r\n", "-K :", "fed as a tombstone, first in line 2"),
         ("NULL", "--strict", "fed as a tombstone, first in line 1"),
         ("null:1", "-K :", "fed as no key"),
+        ("null", "--input lines", "fed as text"),
         ("a:", "-K :", "not as a tombstone"),
     ] {
         std::fs::write(&file, text).unwrap();

@@ -112,6 +112,14 @@ impl SavedRecord {
                 session.warn(format!("{name}: {warning}; --input ndjson tells null from text"));
             }
         }
+        if format == SavedFormat::Lines
+            && let Some((number, _)) =
+                records.iter().find(|(_, it)| it.value.as_deref().is_some_and(is_printed_null))
+        {
+            session.warn(format!(
+                "{name}: the value null in line {number} is fed as text, and not as a tombstone"
+            ));
+        }
         Ok(records.into_iter().map(|(_, record)| record).collect())
     }
 
