@@ -85,6 +85,23 @@ fn acknowledged_writes_after_a_gap_are_kept() {
     }
 }
 
+/// No reader could reach the end of such a log. Only a log start within the gap keeps the end behind it.
+#[test]
+fn a_gap_that_no_batch_follows_ends_the_log() {
+    for starts_in_gap in [false, true] {
+        let (disk, begin, end) = with_gap();
+        let path = format!("t-0/{end:020}.log");
+        let torn = read(&disk, &path).unwrap().slice(..36);
+        disk.remove(&path).unwrap();
+        write(&disk, &path, &torn);
+        let log_start_offset = Offset(if starts_in_gap { begin + 1 } else { 0 });
+        let recovery = Recovery { high_watermark: Offset(RECORDS), log_start_offset, ..unclean(1) };
+        let log = open(&disk, "t-0", &config(), recovery, at(T));
+        assert_eq!(log.log_end_offset(), Offset(if starts_in_gap { end } else { begin }));
+        assert!(starts_in_gap || offsets(&log) == (0..begin).collect());
+    }
+}
+
 /// A gap that one startup accepted is recorded in the cleaner checkpoint, so later startups accept it too.
 /// Covers: damage/missing-unsynced-segment
 #[test]

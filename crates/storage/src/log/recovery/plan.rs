@@ -74,7 +74,7 @@ impl Plan {
         Survey { files, ends, .. }: &Survey,
         table: Table,
     ) -> Result<(), StorageError> {
-        let last_with_data = files.last_with_data();
+        let (last_with_data, mut before_losses) = (files.last_with_data(), Vec::new());
         for (at, (source, found)) in files.segments.iter().zip(ends).enumerate() {
             let next_base = files.next_base(at);
             match (*found, next_base) {
@@ -92,6 +92,7 @@ impl Plan {
                         Seam::Continues => {}
                         Seam::Deleted => self.kept.start = at + 1,
                         Seam::Lost => {
+                            before_losses.push((at, end, self.last_gap_end));
                             self.lost.push((end.offset, base));
                             self.last_gap_end = Some(base);
                         }
@@ -105,6 +106,12 @@ impl Plan {
             if self.cuts {
                 break;
             }
+        }
+        while let Some((at, end, last_gap_end)) = before_losses.pop()
+            && self.lost.pop_if(|(from, to)| table.ends_log(*from..*to, self.end.offset)).is_some()
+        {
+            self.last_gap_end = last_gap_end;
+            self.cut(at, end);
         }
         Ok(())
     }

@@ -118,6 +118,12 @@ impl Table {
         }
     }
 
+    /// Whether the log ends before a gap of [`Seam::Lost`] after all, because all that followed it is cut. No reader could reach
+    /// an `end` behind that gap.
+    pub(crate) fn ends_log(self, lost: Range<Offset>, end: Offset) -> bool {
+        lost.end == end && lost.start >= self.recovery.log_start_offset
+    }
+
     /// The last segment ends at `end`.
     pub(crate) fn ending(self, end: Offset, newest_snapshot: Option<Offset>) -> Ending {
         let Recovery { clean, log_start_offset, high_watermark, .. } = self.recovery;
