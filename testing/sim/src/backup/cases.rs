@@ -494,5 +494,6 @@ fn pruning_spares_the_test_of_conditional_writes() {
     case.wait(100);
     assert_eq!(case.site.server.objects.borrow().len(), 1);
     case.run(pruner.take_in_peace());
+    case.run(pruner.writer.finish());
     case.run(taking);
 }
