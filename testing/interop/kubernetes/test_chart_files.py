@@ -141,11 +141,27 @@ def test_a_key_with_only_comments_counts_as_empty(tmp_path):
         return {key: part for key, part in objects.items() if key[0] not in ('Job', 'Pod')}
     defaults = yaml.safe_load((CHART / 'values.yaml').read_text())
     empty = {key: None for key, value in defaults.items() if isinstance(value, dict | list) and key != 'resources'}
-    nested = {'auth': {'users': None}, 'tls': {'secret': None}, 'external': {'annotations': None}, 'backup': {'options': None}}
+    nested = {'auth': {'users': None}, 'external': {'annotations': None}, 'backup': {'options': None}}
     parent, expected = parent_chart(tmp_path), plain(render({}))
     for values in (empty, nested):
         assert plain(render(values)) == plain(render({'fencepost': values}, chart=parent)) == expected
     assert 'resources' not in pods({'resources': None})['broker']['spec']['containers'][0]
+
+
+@pytest.mark.parametrize(('section', 'key'), [('tls', 'secret'), ('auth', 'enabled'), ('backup', 'store'), ('restore', 'store')])
+def test_a_value_that_an_unset_variable_has_left_out_turns_no_protection_off(section, key):
+    done = helm('template', 'shop', values={section: {key: None}})
+    assert done.returncode and key in done.stderr
+
+
+def test_a_super_user_that_yaml_has_split_is_joined_again():
+    objects = render(EXAMPLE | yaml.safe_load('settings: {super.users: [User:CN=audit,O=Library, User:ann]}'))
+    assert variables(objects, 'broker')['KAFKA_SUPER_USERS'].endswith(';User:CN=audit,O=Library;User:ann')
+
+
+def test_the_charts_metrics_override_those_of_the_backups_options():
+    [container] = pods(EXAMPLE | {'backup': {'store': 's3://bucket/a', 'options': ['--metrics=0.0.0.0:1']}})['backup']['spec']['containers']
+    assert container['ports'][0]['containerPort'] == 9404 and ':9404' in container['command'][2]
 
 
 def test_each_release_and_each_copy_has_names_of_its_own(tmp_path):

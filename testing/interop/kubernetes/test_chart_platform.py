@@ -69,6 +69,32 @@ def test_only_the_charts_own_users_are_deleted(space):
     space.until('the deletion', lambda: users(release) == {'admin', 'eve', 'other'})
 
 
+def test_the_job_of_a_failed_upgrade_deletes_no_later_user(space):
+    release = Release(space, auth={'enabled': True, 'users': ['ann']})
+    release.install()
+    assert space.run(f'helm upgrade fencepost {CHART} --reuse-values --set auth.existingSecret=late --timeout 45s').returncode
+    release.install(auth={'enabled': True, 'users': ['ann', 'eve']})
+    space.sh('kubectl create -f -', secret('late', dict.fromkeys(['admin', 'ann'], 'tea')))
+    space.until('the old Job', lambda: 'has other users' in space.run('kubectl logs -l app.kubernetes.io/name=fencepost-configure').stdout)
+    assert users(release) == {'admin', 'ann', 'eve'}
+
+
+def test_a_refused_restore_does_not_make_helm_delete_the_next_volume(space):
+    release = Release(space)
+    assert 'restore.options' in release.refusal(restore={'store': 'pvc://backups/old', 'options': ['--at=noon']})
+    for hours in (1, 2):
+        release.install(settings={'log.retention.hours': hours})
+        claim = api.call(f'{space.path}/persistentvolumeclaims/data-fencepost-0')['metadata']
+        assert 'deletionTimestamp' not in claim and claim['annotations']['helm.sh/resource-policy'] == 'keep'
+
+
+def test_an_hourly_backup_holds_up_no_upgrade(space):
+    create_claim(space, 'backups')
+    Release(space, backup=BACKUP | {'options': ['--every=1h']}).install()
+    space.sh(f'helm upgrade fencepost {CHART} --reuse-values --set backup.keep=8d --wait --timeout 4m', limit_s=ROLLOUT_S)
+    assert 'has a recent point' in space.sh('helm test fencepost --logs')
+
+
 @pytest.fixture(scope='module')
 def prometheus_program():
     """Debian's build cannot discover pods."""

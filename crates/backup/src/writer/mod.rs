@@ -39,6 +39,8 @@ const STANDBY_LOOKS: i64 = 12;
 /// While a `take` has borrowed the store, the running backup writes no point. So it leaves the chores to that one.
 const BORROWED_CHORES_MS: i64 = 500;
 
+type StandbyCallback = Box<dyn FnOnce(&str)>;
+
 pub struct Writer {
     store: Store,
     source: Source,
@@ -70,6 +72,7 @@ pub struct Writer {
     waste_pause_ms: (i64, i64),
     /// The patterns of excluded topics that stand for none, of which it has warned.
     unmatched: BTreeSet<String>,
+    on_standby: Option<StandbyCallback>,
 }
 
 impl Writer {
@@ -96,7 +99,14 @@ impl Writer {
             chores_from_ms: Some(0),
             waste_pause_ms: (0, PAUSE_MS.1),
             unmatched: BTreeSet::new(),
+            on_standby: None,
         }
+    }
+
+    /// `callback` gets the cluster id when this writer has checked the store and the source, and first waits for another writer.
+    #[doc(hidden)]
+    pub fn on_standby(&mut self, callback: impl FnOnce(&str) + 'static) {
+        self.on_standby = Some(Box::new(callback));
     }
 
     /// Tries rounds until one holds, or until `patience_ms` have passed without progress. If nothing has changed, a point
@@ -195,6 +205,9 @@ impl Writer {
         if matches!(role, Role::StandBy | Role::Watch) {
             if self.cluster_id.clone().as_ref() != Some(&self.draft().last.head.cluster_id) {
                 self.brokers = Some(self.connect().await?);
+            }
+            if let Some(callback) = self.on_standby.take() {
+                callback(&self.draft().last.head.cluster_id);
             }
             self.unconfirmed_ms = None;
             return Ok(self.stand_by(role).await?.map(|head| (head.clone(), head.time_ms)));

@@ -199,6 +199,10 @@ impl Run {
         let (store, operator) = self.writing.store.open(true)?;
         let metrics = self.serve_metrics(session, &store).await?;
         let mut writer = Writer::new(store, Rc::new(cluster), options);
+        // After a restart the first point can be a whole interval away, and the chart's probe waits for this file.
+        if let Some(memory) = self.writing.store.memory() {
+            writer.on_standby(move |cluster_id| _ = memory.remember(cluster_id));
+        }
         let (mut has_point, mut is_news, mut withheld) = (false, true, Vec::new());
         loop {
             let (began_ms, repaired_ms) = (operator.elapsed_ms(), writer.repaired_ms());

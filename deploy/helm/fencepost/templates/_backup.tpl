@@ -14,8 +14,13 @@
 {{ regexReplaceAll $start (join "\n" (first .).Values.backup.options | regexFind (print $start ".*")) "" }}
 {{- end }}
 
+{{/* The --metrics of `backup.options`, unless `metrics.enabled` overrides it. */}}
+{{- define "fencepost.backupAddress" -}}
+{{ if not .Values.metrics.enabled }}{{ include "fencepost.backupOption" (list . "--metrics") }}{{ end }}
+{{- end }}
+
 {{- define "fencepost.backupPort" -}}
-{{ include "fencepost.backupOption" (list . "--metrics") | splitList ":" | last | default "9404" }}
+{{ include "fencepost.backupAddress" . | splitList ":" | last | default "9404" }}
 {{- end }}
 
 {{/* The age in seconds at which the last point counts as stale: two intervals, and at least two minutes. */}}

@@ -123,6 +123,9 @@ volumes:
     configMap:
       name: {{ $name }}-hold
       optional: true
+    {{- else if eq . "user-list" }}
+    configMap:
+      name: {{ $name }}-user-list
     {{- else if eq . "identity" }}
     projected:
       defaultMode: {{ include "fencepost.secretMode" $root }}
@@ -156,6 +159,20 @@ volumes:
   {{- end }}
   {{- with concat $root.Values.volumes $root.Values.extraVolumes }}
   {{- toYaml . | nindent 2 }}
+  {{- end }}
+{{- end }}
+
+{{/*
+After a refused install with `restore.store`, Helm counts the first claims as its own although it has not created them. An upgrade without
+that value would delete them just after the new StatefulSet has made them, and the data would go with the first pod. A StatefulSet that
+exists must keep what it has, because these templates cannot change. Takes the context and its name.
+*/}}
+{{- define "fencepost.claimAnnotations" }}
+  {{- $release := (first .).Release }}
+  {{- $stored := (lookup "apps/v1" "StatefulSet" $release.Namespace (last .)).spec }}
+  {{- if or (and $release.IsUpgrade (not $stored) (lookup "v1" "ConfigMap" $release.Namespace "kube-root-ca.crt")) (toJson ($stored).volumeClaimTemplates | contains "helm.sh/resource-policy") }}
+        annotations:
+          helm.sh/resource-policy: keep
   {{- end }}
 {{- end }}
 

@@ -15,7 +15,13 @@
       {{- fail (printf "settings: %s is given twice; in --set, write its dots as \\." $key) }}
     {{- else if kindIs "slice" $value }}
       {{- $separator := has $key (list "super.users" "fencepost.bootstrap.scram") | ternary ";" (hasSuffix "sasl.jaas.config" $key | ternary " " ",") }}
-      {{- $_ := set $.into $key (join $separator $value) }}
+      {{- $text := "" }}
+      {{- range $index, $item := without $value nil }}
+        {{- /* In brackets, YAML also splits User:CN=audit,O=Library at its comma. */}}
+        {{- $isRest := and (eq $key "super.users") (regexMatch "^[^:]+=" (toString $item)) }}
+        {{- $text = print $text (eq $index 0 | ternary "" ($isRest | ternary "," $separator)) (toString $item) }}
+      {{- end }}
+      {{- $_ := set $.into $key $text }}
     {{- else if and (eq (toJson $value) "false") (has $key (list "fencepost.console.access" "fencepost.hanging.transactions")) }}
       {{- /* YAML reads the word as false. */}}
       {{- $_ := set $.into $key "off" }}

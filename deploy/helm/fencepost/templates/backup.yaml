@@ -2,7 +2,7 @@
 {{- if include "fencepost.hasBackup" . }}
 {{- $name := print (include "fencepost.name" .) "-backup" }}
 {{- $files := list (and (include "fencepost.hasInternal" .) "identity") (and (hasPrefix "pvc:" .Values.backup.store) "store") "tmp" }}
-{{- $ownAddress := include "fencepost.backupOption" (list . "--metrics") }}
+{{- $ownAddress := include "fencepost.backupAddress" . }}
 # The test of the release finds the backup here, once it is ready.
 apiVersion: v1
 kind: Service
@@ -64,7 +64,7 @@ spec:
             - name: metrics
               containerPort: {{ include "fencepost.backupPort" . }}
           {{- end }}
-          # The backup writes this file with its first point. Before that, the age may be that of another cluster's point.
+          # The backup writes this file once it has checked the store. Before that, the age may be that of another cluster's point.
           readinessProbe:
             exec:
               command:

@@ -147,6 +147,7 @@ spec:
   volumeClaimTemplates:
     - metadata:
         name: data
+        {{- include "fencepost.claimAnnotations" (list . $name) }}
       spec:
         {{- include "fencepost.claim" .Values.storage | nindent 8 }}
 {{- if $cluster }}

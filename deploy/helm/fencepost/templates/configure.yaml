@@ -5,8 +5,9 @@
 {{- $events := list (and (or $users $given) "post-install") "post-upgrade" "post-rollback" | compact | join "," }}
 {{- if and (or $users $minIsr) (not .Values.restore.store) }}
 {{- $name := print (include "fencepost.name" .) "-configure" }}
-{{- $files := list "identity" (and $users "users") }}
+{{- $files := list "identity" (and $users "users") (and $users "user-list") }}
 {{- $list := print (include "fencepost.name" .) "-user-list" }}
+{{- $checksum := list $users (include "fencepost.usersSecret" .) | toJson | sha256sum }}
 {{- if $users }}
 # Argo CD compares no hooks, so without this object it would not run the Job for a change of the users.
 apiVersion: v1
@@ -16,6 +17,7 @@ metadata:
 data:
   users: {{ quote $users }}
   secret: {{ include "fencepost.usersSecret" . | quote }}
+  checksum: {{ quote $checksum }}
 ---
 {{- end }}
 # It applies the values that Kafka keeps in the cluster's metadata.
@@ -42,6 +44,11 @@ spec:
             - |
               until known=`fencepost user list -o csv`; do sleep 2; done
               {{- if $users }}
+              # The Job of a failed upgrade can get here long after a later one, whose users it must not delete. It may have waited
+              # for its Secret, which the variable covers, or for the brokers, which the file does.
+              for current in "$USER_LIST" "`cat /etc/fencepost/user-list/checksum`"; do
+                [ "$current" = {{ $checksum }} ] || { echo 'The ConfigMap {{ $list }} has other users than this Job.'; exit 1; }
+              done
               cd /etc/fencepost/users
               # This number of iterations marks the credentials that the chart has set. The mark is in the cluster's metadata, so it
               # also holds after a rollback or a restore, and for a tool that only renders. The last list and the keys of the chart's
@@ -82,6 +89,13 @@ spec:
           env:
             {{- include "fencepost.podVariables" . | nindent 12 }}
             {{- include "fencepost.clientVariable" . | nindent 12 }}
+            {{- if $users }}
+            - name: USER_LIST
+              valueFrom:
+                configMapKeyRef:
+                  name: {{ $list }}
+                  key: checksum
+            {{- end }}
           {{- include "fencepost.mounts" (prepend $files .) | nindent 10 }}
       {{- include "fencepost.volumes" (prepend $files .) | nindent 6 }}
 {{- end }}

@@ -94,6 +94,7 @@ spec:
   volumeClaimTemplates:
     - metadata:
         name: data
+        {{- include "fencepost.claimAnnotations" (list . $name) }}
       spec:
         {{- include "fencepost.claim" .Values.controller.storage | nindent 8 }}
 ---

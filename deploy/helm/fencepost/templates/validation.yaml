@@ -24,7 +24,6 @@
       (and (ne .external.type "LoadBalancer") (or .external.loadBalancerIPs .external.loadBalancerSourceRanges .external.loadBalancerClass))
     "podLabels: the chart selects its pods by app.kubernetes.io/name and app.kubernetes.io/part-of"
       (pick .podLabels "app.kubernetes.io/name" "app.kubernetes.io/part-of")
-    "backup.options: metrics.enabled sets --metrics" (and .metrics.enabled (include "fencepost.backupOption" (list $ "--metrics")))
     "metrics.operator needs metrics.enabled" (and .metrics.operator (not .metrics.enabled))
     "networkPolicy.clients and networkPolicy.monitoring need networkPolicy.enabled"
       (and (not .networkPolicy.enabled) (ne (list .networkPolicy.clients .networkPolicy.monitoring | uniq | toJson) `[[{"podSelector":{}}]]`))
