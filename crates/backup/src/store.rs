@@ -169,6 +169,7 @@ impl Store {
                 }
                 Ok(None) => Error::missing(name),
                 Err(Error::Store(why)) if self.serves_other_reads().await? => Error::Damage(why),
+                Err(refusal @ Error::Store(_)) => refusal,
                 Err(error) => return Err(error),
             };
             self.host.sleep(pauses_ms.next().ok_or(fault)?).await;

@@ -41,7 +41,7 @@ pub(super) struct Draft {
     excluded_topics: u64,
     /// Whether its last entry is this process's own.
     pub(super) has_published: bool,
-    /// Whether it leaves out merges and renewals, for which the store may have no room.
+    /// Whether it leaves out merges and renewals, because they would probably be uploaded in vain.
     pub(super) skips_chores: bool,
     /// The objects that a read has found missing or damaged.
     pub(super) suspects: BTreeSet<Object>,

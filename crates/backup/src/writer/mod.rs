@@ -229,7 +229,11 @@ impl Writer {
         if std::mem::take(&mut self.may_be_full) {
             self.make_room().await?;
         }
-        self.draft().skips_chores = self.chores_from_ms.is_none_or(|ms| self.store.host.elapsed_ms() < ms);
+        // A round that follows another writer's entry is the likeliest to be lost, with all that it has uploaded.
+        let is_contested =
+            role == Role::TakeOver || (self.options.standby_ms > 0 && !self.draft().has_published);
+        self.draft().skips_chores =
+            is_contested || self.chores_from_ms.is_none_or(|ms| self.store.host.elapsed_ms() < ms);
         let Self { store, options, draft: Some(draft), recognized, backlog, repair, unmatched, .. } = self
         else {
             unreachable!("the store was followed")

@@ -9,7 +9,7 @@ use super::{BULK_BYTES, Case, HOUR_MS, MIDDLE, PLAIN, TABLE};
 use crate::backup::Ailment::Full;
 
 impl Case {
-    fn uploaded_by(&self, work: impl FnOnce()) -> u64 {
+    pub(super) fn uploaded_by(&self, work: impl FnOnce()) -> u64 {
         let before = self.site.server.uploaded_bytes.get();
         work();
         self.site.server.uploaded_bytes.get() - before

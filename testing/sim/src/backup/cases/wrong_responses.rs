@@ -25,7 +25,12 @@ fn no_wrong_listing_deletes_a_point() {
 fn a_reader_finds_what_a_listing_or_one_read_has_missed() {
     let case = Case::alone(Options::new(None));
     (0..20).for_each(|_| case.run(case.process.borrow_mut().take_in_peace()));
-    for ailments in [[EmptyListings(1), HiddenNames], [ShortListings(1), HiddenNames], [FalseAbsence(1); 2]] {
+    for ailments in [
+        [EmptyListings(1), HiddenNames],
+        [ShortListings(1), HiddenNames],
+        [FalseAbsence(1); 2],
+        [FalseAbsence(1), HiddenNames],
+    ] {
         case.site.ail(&ailments);
         assert_eq!(case.run(case.site.store().find(Choice::Newest)).unwrap().number, 20, "{ailments:?}");
         let verified = case.run(verify(&case.site.store())).unwrap();
