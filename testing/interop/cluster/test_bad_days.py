@@ -42,12 +42,16 @@ def endure_crowd(lab, limit, *settings, handles=None, shares_listener=False):
     for index in range(3):
         cluster.place('__transaction_state', index, two)
     cluster.create('orders', [[one, two, three]])
+
+    def connect():
+        # A broker can need a place at any moment, so the producer's connection must never be the least recently used.
+        producer.at_leader('orders', 0, lambda client: client.call('ApiVersions', 0))
+        return one.connect()
     with Producer(cluster, 'till') as producer:
         producer.write('orders', b'before')
-        with crowd(one.connect, CROWD) as count:
+        with crowd(connect, CROWD) as count:
             assert count < CROWD
             until('the warning', lambda: limit in one.output())
-            # The producer's connection must not be the least recently used.
             producer.write('orders', b'meanwhile')
             three.stop()
             until('broker 3 to leave', lambda: two.partitions('orders')[0].isr == {1, 2})
