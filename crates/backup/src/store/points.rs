@@ -47,6 +47,7 @@ impl Store {
         let mut numbers = if filter.last.is_some() { self.listed().await? } else { self.existing().await? };
         let (count_max, until_ms) = (filter.last.unwrap_or(usize::MAX), filter.until_ms.unwrap_or(i64::MAX));
         let (mut points, mut damaged) = (Vec::new(), gaps(&numbers));
+        let newest = numbers.last().copied().unwrap_or(0);
         self.drop_later(&mut numbers, until_ms).await?;
         if let Some(topic) = &filter.topic {
             self.warn_of_namesakes(numbers.clone(), topic).await?;
@@ -70,8 +71,8 @@ impl Store {
                 }
             }
         }
-        // A writer may have pruned meanwhile.
-        let oldest = self.oldest().await?;
+        // A writer may have pruned meanwhile, which takes a new entry.
+        let oldest = if self.newest_after(newest).await?.is_some() { self.oldest().await? } else { 0 };
         points.retain(|head| head.number >= oldest);
         points.reverse();
         damaged.retain(|(number, _)| *number >= oldest);
