@@ -105,7 +105,8 @@ mod tests {
     #[cfg(target_os = "linux")]
     fn the_work_of_a_grandchild_counts() {
         let before = processor_time_of_children().unwrap();
-        let busy = "(ulimit -t 1; while :; do :; done); true";
+        // `ulimit -t` counts by samples, and can end a process early on a busy machine.
+        let busy = "(until read -r it < /proc/self/stat; set -- $it; [ $((${14} + ${15})) -ge 100 ]; do :; done); true";
         tools::run(tools::command("sh").args(["-c", busy])).unwrap();
         assert!(processor_time_of_children().unwrap() - before >= Duration::from_millis(900));
     }
