@@ -32,7 +32,9 @@ fn a_reader_finds_what_a_listing_or_one_read_has_missed() {
         [FalseAbsence(1), HiddenNames],
     ] {
         case.site.ail(&ailments);
-        assert_eq!(case.run(case.site.store().find(Choice::Newest)).unwrap().number, 20, "{ailments:?}");
+        for (choice, number) in [(Choice::Number(7), 7), (Choice::Newest, 20)] {
+            assert_eq!(case.run(case.site.store().find(choice)).unwrap().number, number, "{ailments:?}");
+        }
         let verified = case.run(verify(&case.site.store())).unwrap();
         assert_eq!((verified.points.len(), verified.damage), (20, Vec::new()), "{ailments:?}");
     }
