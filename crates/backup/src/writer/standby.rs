@@ -161,9 +161,7 @@ impl Writer {
     /// What would change if this writer took over, as the end of a sentence.
     async fn difference(&mut self) -> Result<String> {
         let last = self.draft().last.head.clone();
-        // Release 0.9 does not note its time.
-        let has_same_keep = (last.keep_ms, last.was_told_keep) == (None, None)
-            || last.keep_ms.filter(|_| last.was_told_keep != Some(false)) == self.options.keep_ms;
+        let has_same_keep = may_have_keep(&last, self.options.keep_ms);
         Ok(self.other_topics().await? + if has_same_keep { "" } else { "; the other has another --keep" })
     }
 
@@ -188,11 +186,30 @@ impl Writer {
     }
 }
 
+/// Whether the writer of this entry may have been given `keep_ms`. Release 0.9 does not note its time.
+fn may_have_keep(head: &Head, keep_ms: Option<i64>) -> bool {
+    (head.keep_ms, head.was_told_keep) == (None, None)
+        || head.keep_ms.filter(|_| head.was_told_keep != Some(false)) == keep_ms
+}
+
 fn clause<'a>(what: &str, mut topics: impl Iterator<Item = &'a str>) -> String {
     let named = Vec::from_iter(topics.by_ref().take(NAMED_TOPICS_MAX));
     match (named.len(), topics.count()) {
         (0, _) => String::new(),
         (_, 0) => format!("; {what} {}", named.join(", ")),
         (_, others) => format!("; {what} {} and {others} more", named.join(", ")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_entry_that_notes_its_keep_can_show_another() {
+        let heads =
+            [(None, None), (Some(7), None), (Some(8), None), (Some(7), Some(false)), (None, Some(false))];
+        let heads = heads.map(|(keep_ms, was_told_keep)| Head { keep_ms, was_told_keep, ..Head::default() });
+        assert_eq!(heads.map(|head| may_have_keep(&head, Some(7))), [true, true, false, false, false]);
     }
 }

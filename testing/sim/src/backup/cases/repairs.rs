@@ -242,3 +242,13 @@ fn a_renewal_that_meets_damage_in_the_source_stops_no_point() {
     case.try_to_take();
     assert_eq!(case.points(), [1, 2]);
 }
+
+#[test]
+fn a_whole_new_copy_that_is_too_slow_for_a_table_names_the_rate() {
+    let case = with_slow_renewal();
+    case.site.server.objects.borrow_mut().insert("points/000000000001".into(), "damaged".into());
+    case.take_after_damage();
+    let mark = "backup: it is compacted, and its first copy took over half of delete.retention.ms=1000; raise that setting, \
+                or --repair-rate";
+    assert!(case.stage.handle.notebook().count(mark) > 0);
+}
