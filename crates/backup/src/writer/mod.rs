@@ -229,11 +229,13 @@ impl Writer {
         if std::mem::take(&mut self.may_be_full) {
             self.make_room().await?;
         }
-        // A round that follows another writer's entry is the likeliest to be lost, with all that it has uploaded.
-        let is_contested =
-            role == Role::TakeOver || (self.options.standby_ms > 0 && !self.draft().has_published);
-        self.draft().skips_chores =
-            is_contested || self.chores_from_ms.is_none_or(|ms| self.store.host.elapsed_ms() < ms);
+        // The first rounds after another writer's entry are the likeliest to be lost, with all that they have uploaded: that writer
+        // may only be slow, or send a note, and a process that keeps crashing gets no further.
+        let now_ms = self.store.host.elapsed_ms();
+        if role == Role::TakeOver || !self.draft().has_published {
+            self.chores_from_ms = self.chores_from_ms.map(|ms| ms.max(now_ms + self.options.standby_ms));
+        }
+        self.draft().skips_chores = self.chores_from_ms.is_none_or(|ms| now_ms < ms);
         let Self { store, options, draft: Some(draft), recognized, backlog, repair, unmatched, .. } = self
         else {
             unreachable!("the store was followed")

@@ -72,14 +72,17 @@ fn a_restarted_writer_goes_on_soon_although_its_predecessor_was_idle() {
 
 /// The table is due to be copied anew.
 #[test]
-fn a_takeover_leaves_merges_and_renewals_to_its_next_round() {
+fn merges_and_renewals_wait_until_a_takeover_has_held() {
     let case = Case::alone(running(Some(1_000)));
     case.write_bulk(super::TABLE, 2);
     case.take();
     case.wait(1_500);
     case.restart_with(running(Some(1_000)));
-    let has_renewed = [(); 2].map(|()| case.uploaded_by(|| case.take()) > super::BULK_BYTES as u64);
-    assert_eq!(has_renewed, [false, true]);
+    let has_renewed = [0, 500, 500].map(|pause_ms| {
+        case.wait(pause_ms);
+        case.uploaded_by(|| case.take()) > super::BULK_BYTES as u64
+    });
+    assert_eq!(has_renewed, [false, false, true]);
 }
 
 /// The first writer has checked the store before the loss, and will not do so again for minutes.
