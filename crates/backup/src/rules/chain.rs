@@ -58,6 +58,10 @@ impl Chain {
 
     /// Compares the last batch with the first that the source has from that offset on.
     pub(crate) fn recognize(&self, found: &BatchHeader) -> Result<(), Break> {
+        // Without a cleaner, only a power cut leaves such a gap, and the source may have given those offsets to other records.
+        if self.last_batch.is_some() && found.base_offset.0 >= self.end_offset && !self.was_compacted {
+            return Err(Break::Diverged);
+        }
         // If the cleaner has removed it, only the leader epoch of the next Fetch can tell.
         let Some(last) = self.last_batch.filter(|_| found.base_offset.0 < self.end_offset) else {
             return Ok(());

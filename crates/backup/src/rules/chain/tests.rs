@@ -84,7 +84,7 @@ fn a_first_copy_takes_no_gap_from_another_leader() {
 
 #[test]
 fn the_last_batch_may_be_cleaned_but_not_replaced() {
-    let recognize = |found| settled().recognize(&found);
+    let recognize = |found| Chain { was_compacted: true, ..settled() }.recognize(&found);
     assert_eq!([batch(0), thinned(0), batch(6)].map(recognize), [Ok(()); 3]);
     let others = [
         BatchHeader { crc: 7, ..batch(0) },
@@ -93,6 +93,12 @@ fn the_last_batch_may_be_cleaned_but_not_replaced() {
     ];
     assert_eq!(others.map(recognize), [Err(Break::Diverged); 3]);
     assert_eq!(end_after(settled(), &[batch(1)], FETCHED), Err(Break::Diverged));
+}
+
+#[test]
+fn only_a_compacted_log_may_lack_the_last_batch() {
+    let results = [0, 2, 6].map(|offset| settled().recognize(&batch(offset)));
+    assert_eq!(results, [Ok(()), Err(Break::Diverged), Err(Break::Diverged)]);
 }
 
 #[test]
@@ -124,7 +130,7 @@ fn a_chain_takes_nothing_that_goes_back() {
         [0, 1].map(|at| end_after(empty.clone(), &[batch(at)], FETCHED)),
         [Err(Break::Diverged), Ok(3)]
     );
-    assert_eq!(settled().recognize(&batch(2)), Ok(()));
+    assert_eq!(Chain { was_compacted: true, ..settled() }.recognize(&batch(2)), Ok(()));
 }
 
 #[test]
