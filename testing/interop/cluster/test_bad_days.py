@@ -6,6 +6,7 @@ import socket
 import struct
 import subprocess
 import threading
+import time
 
 import pytest
 from fencepost_harness.crowd import crowd
@@ -180,6 +181,31 @@ def test_brokers_go_before_retrying_clients(lab, settings):
                 two.spawn()
                 until('broker 2 to copy the record', lambda: two.log_end('orders') == 1)
     until('room for a client', one.metadata)
+
+
+@pytest.mark.leaves_no_replicas('it has one broker')
+def test_a_broker_that_was_evicted_unheard_keeps_its_places(lab):
+    """With 512 handles, four places are kept, and eight are for any address. A login that has begun holds its place for 2 s."""
+    def connect(address, greeting=b'\0'):
+        client = sockets.enter_context(socket.create_connection(('127.0.0.1', one.port), WAIT_S, (address, 0)))
+        client.sendall(greeting)
+        # The broker must have read this before the next one comes.
+        time.sleep(0.01)
+        return client
+    cluster = lab.cluster()
+    one = cluster.broker(1)
+    share_listener(one)
+    one.set('max.connections=20')
+    one.launcher = ['prlimit', '--nofile=512']
+    cluster.start(one)
+    with crowd(one.connect, CROWD), contextlib.ExitStack() as sockets:
+        clients = [connect('127.0.1.1') for _ in range(11)]
+        unheard = connect('127.0.2.1', b'')
+        connect('127.0.1.1')
+        assert unheard.recv(1) == b''
+        clients[0].shutdown(socket.SHUT_WR)
+        assert clients[0].recv(1) == b''
+        assert greet_as_broker(one.port, '127.0.2.1')
 
 
 def test_a_restarted_follower_that_cannot_fetch_delays_no_write(lab):

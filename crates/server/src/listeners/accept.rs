@@ -24,7 +24,7 @@ use tokio::time::{Instant, interval_at, sleep_until, timeout};
 
 use super::limits::{Limits, Quota};
 use super::login::Accepted;
-use super::reserve::Reserve;
+use super::reserve::{Part, Reserve};
 use super::set::{Dropped, ListenerSet, OpenListener, Reached};
 use crate::connection::farewell::FAREWELL_MAX;
 use crate::connection::pending_logins::{Entered, PendingLogins, SILENT_FOR_MAX};
@@ -77,6 +77,8 @@ struct Open {
     task: AbortHandle,
     /// `None` while it is in the reserve.
     handle: Option<Taken>,
+    /// See [`Part::tried_from`]. `None` if it came within the limits.
+    tried_from: Option<Instant>,
 }
 
 impl Acceptor {
@@ -202,10 +204,10 @@ impl Acceptor {
             }
             reached = self.take_room().await;
         }
-        let logins = match &reached {
-            None => Arc::clone(&self.listeners.pending),
+        let (tried_from, logins) = match &reached {
+            None => (None, Arc::clone(&self.listeners.pending)),
             Some(reached) => match self.place_in_reserve(&listener, peer.ip()).await {
-                Some(logins) => logins,
+                Some(part) => (Some(part.tried_from(Instant::now())), part.logins),
                 None => return listener.note_refusal(reached, peer),
             },
         };
@@ -237,7 +239,7 @@ impl Acceptor {
         });
         let task = self.tasks.spawn(accepted.run(stream, pending, Arc::clone(&activity)));
         let task_id = task.id();
-        self.open.insert(task_id, Open { peer, listener, activity, task, handle: None });
+        self.open.insert(task_id, Open { peer, listener, activity, task, handle: None, tried_from });
         self.record_rates(at, limits);
         if is_within_limits {
             self.count(task_id);
@@ -289,15 +291,11 @@ impl Acceptor {
         })
     }
 
-    async fn place_in_reserve(
-        &mut self,
-        listener: &OpenListener,
-        address: IpAddr,
-    ) -> Option<Arc<PendingLogins>> {
+    async fn place_in_reserve(&mut self, listener: &OpenListener, address: IpAddr) -> Option<Part> {
         let parts = self.reserve.parts_for(listener.is_inter_broker, address, Instant::now()).to_vec();
         for part in parts {
             if part.has_room() || self.evict_from(&part.logins, part.silent_for_max).await {
-                return Some(part.logins);
+                return Some(part);
             }
         }
         None
@@ -377,9 +375,12 @@ impl Acceptor {
     }
 
     fn forget(&mut self, task: task::Id) {
-        let Some(Open { peer, listener, activity, handle, .. }) = self.open.remove(&task) else { return };
+        let Some(Open { peer, listener, activity, handle, tried_from, .. }) = self.open.remove(&task) else {
+            return;
+        };
         if handle.is_none() {
-            if listener.is_inter_broker && !activity.is_broker.load(Ordering::Relaxed) {
+            let has_had_its_try = tried_from.is_some_and(|from| from <= Instant::now());
+            if has_had_its_try && listener.is_inter_broker && !activity.is_broker.load(Ordering::Relaxed) {
                 self.reserve.note_client(peer.ip(), Instant::now());
             }
             return;

@@ -61,6 +61,12 @@ impl Reserve {
 }
 
 impl Part {
+    /// From when the end of a connection that enters `now` says something about its address. Where it is not sure of its place,
+    /// a broker can be evicted before its request is read. If that made it a client, each retry would keep it from the kept places.
+    pub(super) fn tried_from(&self, now: Instant) -> Instant {
+        now + SILENT_FOR_MAX.saturating_sub(self.silent_for_max)
+    }
+
     pub(super) fn has_room(&self) -> bool {
         self.logins.count_and_bytes().0 < self.places
     }
