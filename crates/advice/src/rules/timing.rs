@@ -19,7 +19,9 @@ pub(super) fn distance_ms(it: &Committer, assigned_at_ms: Option<i64>, producer:
     // The first commit may only repeat the position of an idle consumer.
     let delays_ms = [it.first_at_ms, it.second_at_ms].map(|at_ms| at_ms - producer.first_end_at_ms);
     let is_batch = |ms: &i64| match assigned_at_ms {
-        Some(at_ms) => at_ms <= producer.first_end_at_ms,
+        Some(at_ms) if at_ms <= producer.first_end_at_ms => true,
+        // A slow application may write once before it subscribes, or open a new consumer for each batch.
+        Some(_) => it.interval_ms() > STEP_MS_MAX && *ms <= STEP_MS_MAX + 2 * it.interval_ms(),
         // A coordinator that has restarted has not seen the assignment.
         None => *ms <= STEP_MS_MAX + it.interval_ms(),
     };

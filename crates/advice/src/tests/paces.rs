@@ -47,6 +47,23 @@ fn a_commit_after_each_batch_is_found_at_any_pace() {
     }
 }
 
+/// A consumer that is opened anew for each batch has such a late assignment too.
+#[test]
+fn a_slow_application_that_writes_before_it_subscribes_is_found() {
+    for pace_ms in &PACES_MS[1..] {
+        let mut stage = Stage::default();
+        stage.transaction_after(0);
+        stage.elapsed_ms += 3_000;
+        stage.assign();
+        for batch in 1..4 {
+            (0..4).for_each(|_| stage.transaction_after(*pace_ms));
+            let offsets = [(0, batch * 4)].into_iter();
+            stage.notes.committed(stage.now_ms(), &java("consumer"), ["g", "m", "in"], None, offsets);
+        }
+        assert_eq!(stage.found(), OUTSIDE, "{pace_ms}");
+    }
+}
+
 /// Each row has the consumer's first offset, and the records that it reads during ten transactions.
 #[test]
 fn a_consumer_that_reads_too_little_does_not_drive_the_producer() {
