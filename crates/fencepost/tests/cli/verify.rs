@@ -99,6 +99,8 @@ fn a_line_that_may_be_a_tombstone_is_named() {
         ("null:1", "-K :", "fed as no key"),
         ("null", "--input lines", "fed as text"),
         ("a:", "-K :", "not as a tombstone"),
+        ("a\tnull", "--strict", "last column is null"),
+        ("a: null", "-K :", "last column is null"),
     ] {
         std::fs::write(&file, text).unwrap();
         run(&format!("verify --in a --out b --records {} {option} -- true", file.path().display()))

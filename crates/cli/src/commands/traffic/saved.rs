@@ -148,12 +148,21 @@ fn restore_nulls(records: &mut [(usize, SavedRecord)]) -> Vec<String> {
                 value.as_ref().is_some_and(Vec::is_empty),
                 "an empty value is fed as it is, and not as a tombstone",
             ),
+            (
+                value.as_deref().is_some_and(ends_in_null),
+                "a value whose last column is null is fed as text, and not as a tombstone",
+            ),
         ];
         for (_, kind) in kinds.into_iter().filter(|(occurs, _)| *occurs) {
             first_lines.entry(kind).or_insert(*number);
         }
     }
     first_lines.iter().map(|(kind, number)| format!("{kind}, first in line {number}")).collect()
+}
+
+/// Kafka's console consumer prints the time and the key before the value, with tabs between them.
+fn ends_in_null(value: &[u8]) -> bool {
+    value.rsplit(|it| *it == b'\t').next().is_some_and(|column| is_printed_null(column.trim_ascii()))
 }
 
 /// The lines that are not empty, with their numbers. With `joins_objects`, an indented object counts as its last line.
