@@ -14,10 +14,12 @@ const OF_KAFKAS_LINES: [&str; 8] = [
     "--partition-size-limit-per-response",
 ];
 /// The starts of the health filters. A script that misspells one must not get silence either.
-const HEALTH_FILTER_STARTS: [&str; 3] = ["--under", "--unavail", "--at-min"];
+const HEALTH_FILTER_STARTS: [&str; 3] = ["under", "unavail", "at-min"];
 
+/// Kafka's tools also take a long option after one dash.
 pub(super) fn is_health_filter(word: &str) -> bool {
-    HEALTH_FILTER_STARTS.iter().any(|start| word.starts_with(start))
+    let name = word.trim_start_matches('-');
+    name != word && HEALTH_FILTER_STARTS.iter().any(|start| name.starts_with(start))
 }
 
 pub(super) fn needs_kafkas_lines(line: &Line) -> bool {

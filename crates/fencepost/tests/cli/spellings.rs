@@ -193,6 +193,7 @@ fn a_health_filter_is_silent_only_if_all_is_well() {
         ("ann --at-min-isr-partitions --topic u", 4, "no topic"),
         ("ann --unavailable-partitions --command-config absent", 2, "cannot read"),
         ("ann --under-replicated", 2, "--under-replicated"),
+        ("ann -under-replicated-partitions", 2, "-u"),
     ] {
         let stdout = describe(rest).fails(code, cause).stdout;
         assert!(
