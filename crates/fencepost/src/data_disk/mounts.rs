@@ -28,10 +28,15 @@ pub fn mounted(mountinfo: &str) -> Vec<PathBuf> {
     mounts.values().filter(is_real).map(|it| it.point.clone()).chain(["/".into()]).collect()
 }
 
-/// The mount points that the text of an fstab lists.
+/// The mount points that the text of an fstab lists. A directory that is bound to itself does not count here either.
 pub fn listed(fstab: &str) -> Vec<PathBuf> {
     let entries = fstab.lines().filter(|line| !line.trim_start().starts_with('#'));
-    entries.filter_map(|line| line.split_whitespace().nth(1)).map(unescaped).collect()
+    let point = |line: &str| {
+        let mut paths = line.split_whitespace().map(unescaped);
+        let source = paths.next()?;
+        paths.next().filter(|point| *point != source)
+    };
+    entries.filter_map(point).collect()
 }
 
 fn parse(line: &str) -> Option<(&str, Mount<'_>)> {
@@ -57,6 +62,10 @@ mod tests {
                      4 1 8:17 / /big\\040disk ro - xfs /dev/sdb1 rw\n\
                      5 4 8:17 /logs /big\\040disk/logs rw - xfs /dev/sdb1 rw\n";
         assert_eq!(mounted(table), ["/subvolume", "/big disk", "/"].map(PathBuf::from));
+        assert_eq!(
+            listed("/data /data/ none bind,noexec\n/big/logs /logs none bind"),
+            [PathBuf::from("/logs")]
+        );
     }
 
     /// A disk that was given up often stays in the file as a comment.
