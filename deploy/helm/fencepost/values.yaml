@@ -1,4 +1,5 @@
 # docs/kubernetes.md explains these values with examples.
+# A parent chart's global.imageRegistry, global.imagePullSecrets and global.storageClass do not apply. Set the values below.
 
 # The names of all objects begin with RELEASE-fencepost. These replace the second part, or both. Neither can change once there is data.
 nameOverride: ""

@@ -22,6 +22,8 @@
         {{- $text = print $text (eq $index 0 | ternary "" ($isRest | ternary "," $separator)) (toString $item) }}
       {{- end }}
       {{- $_ := set $.into $key $text }}
+    {{- else if and (eq $key "super.users") (regexMatch ",\\s*User:" (toString $value)) }}
+      {{- fail "settings: super.users takes a list, or names with semicolons between them" }}
     {{- else if and (eq (toJson $value) "false") (has $key (list "fencepost.console.access" "fencepost.hanging.transactions")) }}
       {{- /* YAML reads the word as false. */}}
       {{- $_ := set $.into $key "off" }}

@@ -51,7 +51,7 @@
 {{- end }}
 {{- $volumes := list }}
 {{- range concat .Values.volumes .Values.extraVolumes }}
-  {{- if has .name (splitList " " "account controller data external-tls hold identity store tls tmp users zone" | concat $volumes) }}
+  {{- if has .name (splitList " " "account controller data external-tls hold identity store tls tmp user-list users zone" | concat $volumes) }}
     {{- fail (printf "extraVolumes: the name %s is taken" .name) }}
   {{- end }}
   {{- $volumes = append $volumes .name }}
@@ -59,6 +59,9 @@
 {{- range concat .Values.volumeMounts .Values.extraVolumeMounts }}
   {{- if not (has .name $volumes) }}
     {{- fail (printf "extraVolumeMounts: %s is not among extraVolumes" .name) }}
+  {{- end }}
+  {{- if regexMatch "^/(tmp|var/lib/kafka/data|etc/fencepost/identity)$" (clean (toString .mountPath)) }}
+    {{- fail (printf "extraVolumeMounts: the chart mounts %s itself" .mountPath) }}
   {{- end }}
 {{- end }}
 
