@@ -16,7 +16,7 @@ case "${CARGO_PKG_NAME#fencepost-} $* " in
   # generic functions that a library has already compiled, so one unoptimized library would slow down all crates above it.
   advice\ * | broker\ * | config\ * | coordinator\ * | dump\ * | engine\ * | events\ * | group\ * | history\ * | kit\ * | layout\ * | \
     metadata\ * | model\ * | partition\ * | peers\ * | protocol\ * | re2\ * | records\ * | security\ * | share\ * | sim\ * | \
-    storage\ * | transaction\ * | types\ *)
+    storage\ * | tiered\ * | transaction\ * | types\ *)
     case " $* " in
       *" --crate-type lib "*) set -- "$@" -Copt-level=s -Clto=off ;;
     esac ;;

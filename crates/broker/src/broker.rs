@@ -174,6 +174,13 @@ impl Broker {
     /// How often `event` has happened since startup.
     pub fn cluster_event_count(&self, event: ClusterEvent) -> u64 {
         self.node.health.event_count(event)
+            + self.node.tiering.as_ref().map_or(0, |it| it.tiers.event_count(event))
+    }
+
+    /// The state of tiered storage; `None` on a node without it.
+    #[doc(hidden)]
+    pub fn tiered_report(&self) -> Option<fencepost_tiered::Report> {
+        self.node.tiering.as_ref().map(|tiering| tiering.tiers.report())
     }
 
     /// Runs everything that is due at `now`, in both lanes.
@@ -336,6 +343,7 @@ impl Drop for Broker {
             self.node.persister.clear();
             self.node.share_leader.clear();
             self.node.hanging.clear();
+            self.node.tiering.iter().for_each(|tiering| tiering.tiers.clear());
             self.node.departures.clear();
             self.node.partial_commits.clear();
             self.node.trailing_markers.clear();

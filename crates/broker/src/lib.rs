@@ -16,6 +16,7 @@
 //! directories/       the log directories at startup, and in the metadata
 //! replication/       the followers' fetchers, and the leaders' ISR changes
 //! health/            partial failures: dead peers, handovers, slow replicas, stranded clients
+//! tiering.rs         gives tiered storage its settings and the deleted topics
 //! quotas.rs          the quotas in effect, and their accounts
 //! cluster/           the metadata image and its appliers, the controller, the metadata log
 //! access/            the listeners, and what logins are checked against
@@ -62,6 +63,7 @@ mod share;
 mod start_error;
 #[cfg(test)]
 mod testing;
+mod tiering;
 mod transactions;
 
 pub use access::listeners::{Listener, Listeners, Reconfigurable};
@@ -86,6 +88,8 @@ pub use fencepost_engine::{
 };
 pub use fencepost_metadata as metadata;
 pub use fencepost_metadata::lifecycle::{BrokerState, FENCE_WAIT_MS, Rejection};
+#[doc(hidden)]
+pub use fencepost_tiered as tiered;
 pub use fencepost_transaction::{HangingReason, Remedy};
 pub use hanging::{HangingCounts, HangingTransaction, OffsetsInDoubt};
 pub use life::reload::Reloaded;

@@ -43,9 +43,20 @@ pub fn ignored_settings<'a>(
     configs: &Configs,
     resources: impl Iterator<Item = &'a ConfigResource>,
 ) -> Vec<String> {
+    ignored_settings_with(configs, resources, false)
+}
+
+/// [`ignored_settings`] for a node that may have tiered storage.
+#[doc(hidden)]
+pub fn ignored_settings_with<'a>(
+    configs: &Configs,
+    resources: impl Iterator<Item = &'a ConfigResource>,
+    has_tiered_storage: bool,
+) -> Vec<String> {
     let mut found: BTreeMap<(&str, String), Vec<&ConfigResource>> = BTreeMap::new();
     for resource in resources {
-        let unusable = unusable_keys(configs, resource);
+        let mut unusable = unusable_keys(configs, resource);
+        unusable.retain(|name| !has_tiered_storage || *name != "remote.storage.enable");
         for name in configs.get(resource).into_iter().flat_map(|values| values.keys()) {
             if let Some(why) = why_ignored(resource.kind, name, unusable.contains(&name.as_str())) {
                 found.entry((name, why)).or_default().push(resource);

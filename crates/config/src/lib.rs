@@ -35,6 +35,7 @@ mod resolve;
 mod scrub;
 mod share;
 mod statics;
+mod tiered;
 mod topic;
 mod typed;
 mod validate;
@@ -43,7 +44,7 @@ pub use broker::BrokerConfig;
 pub use commits::CommitConfig;
 pub use documentation::render_configuration_page;
 pub use environment::{CLUSTER_ID, key_of_variable, variable_of_key};
-pub use inherited::{REMOVED_KEYS, ignored_settings, removed_key};
+pub use inherited::{REMOVED_KEYS, ignored_settings, ignored_settings_with, removed_key};
 pub use internal_topics::{
     InternalTopic, OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC, is_internal, offsets_topic,
     share_state_topic, transaction_state_topic,
@@ -62,6 +63,7 @@ pub use statics::cluster::ControllerAddress;
 pub use statics::directories::check_cordoned;
 pub use statics::listeners::{ListenerAddress, SecurityProtocol};
 pub use statics::{ConfigError, IgnoredKey, StaticConfig};
+pub use tiered::{TieredConfig, TieredTopicConfig, check_topic_change};
 pub use topic::TopicConfig;
 pub use validate::{
     ConfigFault, LISTENERS, check_broker_changes, check_client_metrics, check_dynamic_broker_configs,

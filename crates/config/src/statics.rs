@@ -5,6 +5,7 @@ mod alone;
 pub(crate) mod cluster;
 pub(crate) mod directories;
 pub(crate) mod listeners;
+mod tiered;
 
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -86,6 +87,7 @@ impl StaticConfig {
             cluster::check(&config)?;
         }
         alone::check(&config)?;
+        tiered::check(&config)?;
         Ok(config)
     }
 

@@ -1,6 +1,6 @@
-//! The events of a broker that acts on a partial failure. They concern no producer, so they are logged and counted, but not kept.
+//! The events of a broker that meets a partial failure. They concern no producer, so they are logged and counted, but not kept.
 
-/// What a broker has done about a sick one, or about itself. All have the level `warn`, and their names are stable.
+/// What a broker has done about a sick one or about itself, or has met in its remote store. All have the level `warn`, and their names are stable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ClusterEvent {
@@ -16,6 +16,14 @@ pub enum ClusterEvent {
     ClientsDisconnected,
     /// `broker.impaired`
     Impaired,
+    /// `remote.unavailable`
+    RemoteUnavailable,
+    /// `remote.damaged`
+    RemoteDamaged,
+    /// `remote.stalled`
+    RemoteStalled,
+    /// `remote.upload_held`
+    RemoteUploadHeld,
 }
 
 impl ClusterEvent {
@@ -27,6 +35,10 @@ impl ClusterEvent {
         Self::ReplicaSlow,
         Self::ClientsDisconnected,
         Self::Impaired,
+        Self::RemoteUnavailable,
+        Self::RemoteDamaged,
+        Self::RemoteStalled,
+        Self::RemoteUploadHeld,
     ];
 
     /// Its name, such as `broker.deposed`.
@@ -38,6 +50,10 @@ impl ClusterEvent {
             Self::ReplicaSlow => "replica.slow",
             Self::ClientsDisconnected => "clients.disconnected",
             Self::Impaired => "broker.impaired",
+            Self::RemoteUnavailable => "remote.unavailable",
+            Self::RemoteDamaged => "remote.damaged",
+            Self::RemoteStalled => "remote.stalled",
+            Self::RemoteUploadHeld => "remote.upload_held",
         }
     }
 }

@@ -12,10 +12,11 @@ use fencepost_types::TopicPartition;
 
 use crate::error::{Omissions, Result};
 use crate::inspector::Inspector;
+use crate::tiers::TierBound;
 use crate::view::{PartitionDescription, TopicDescription, TopicReport};
 
 impl Inspector {
-    /// [`Self::topic_report`] with the eligible leader replicas.
+    /// [`Self::topic_report`] with the eligible leader replicas, and the tiers of a tiered topic.
     pub async fn topic_description(&self, name: &str) -> Result<TopicDescription> {
         let TopicReport { summary, partitions, omissions, settings, unavailable } =
             self.topic_report(name).await?;
@@ -24,8 +25,24 @@ impl Inspector {
         let mut described = described
             .inspect_err(|error| unavailable.failed("eligible leader replicas".into(), error))
             .unwrap_or_default();
+        let is_tiered = settings
+            .iter()
+            .any(|it| it.name == "remote.storage.enable" && it.value.as_deref() == Some("true"));
+        let led = partitions.iter().filter(|it| is_tiered && it.log_start_offset.is_some());
+        let led = Vec::from_iter(led.map(|it| TopicPartition::new(name, it.partition)));
+        let mut tiers = [BTreeMap::new(), BTreeMap::new()];
+        for (offsets, bound) in tiers.iter_mut().zip([TierBound::LocalStart, TierBound::LastUploaded]) {
+            *offsets = self.brief().tier_offsets(&led, bound).await;
+        }
+        if let Some(error) = tiers.iter().flat_map(BTreeMap::values).find_map(|offset| offset.as_ref().err())
+        {
+            unavailable.failed("the tiers".into(), error);
+        }
         let partitions = partitions.into_iter().map(|it| {
-            let state = described.remove(&TopicPartition::new(name, it.partition)).unwrap_or_default();
+            let partition = TopicPartition::new(name, it.partition);
+            let state = described.remove(&partition).unwrap_or_default();
+            let [local_log_start_offset, last_remote_offset] =
+                tiers.each_mut().map(|offsets| offsets.remove(&partition)?.ok()?);
             PartitionDescription {
                 partition: it.partition,
                 leader: it.leader,
@@ -39,6 +56,8 @@ impl Inspector {
                 size_bytes: it.size_bytes,
                 eligible_leader_replicas: state.eligible_leader_replicas,
                 last_known_elr: state.last_known_elr,
+                local_log_start_offset,
+                last_remote_offset,
             }
         });
         let partitions = partitions.collect();

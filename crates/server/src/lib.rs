@@ -44,6 +44,7 @@ mod listeners;
 mod metrics;
 mod monitoring;
 mod network;
+mod remote_store;
 mod response_turns;
 mod threads;
 mod tls;

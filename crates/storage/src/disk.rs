@@ -261,6 +261,12 @@ impl FilePart {
         Self { file, position, bytes, lease, is_final }
     }
 
+    /// A range of a file that belongs to no log.
+    #[doc(hidden)]
+    pub fn of_file(file: Arc<dyn DiskFile>, position: u64, bytes: usize) -> Self {
+        Self::new(file, position, bytes, Lease::default(), false)
+    }
+
     /// Its length in bytes.
     pub fn bytes(&self) -> usize {
         self.bytes

@@ -21,6 +21,14 @@ pub const RESTORE_DIRECTORY: &str = "fencepost.unfinished.restore";
 pub(crate) const GAPS_FILE: &str = "fencepost.gaps";
 /// Holds the number of entries in each transaction index of a partition. Kafka ignores it.
 pub(crate) const ABORT_COUNTS_FILE: &str = "fencepost.abort-counts";
+/// Lists the segments that a tiered partition has in the remote store.
+pub(crate) const REMOTE_FILE: &str = "fencepost.remote-segments";
+/// An empty file beside that list, so that its loss does not pass for a log that has no remote part.
+pub(crate) const TIERED_FILE: &str = "fencepost.tiered";
+/// In each log directory of a node with tiered topics. Kafka and earlier releases refuse to start there, because it is no partition.
+/// They would take the first local segment for the start of the log.
+#[doc(hidden)]
+pub const TIERED_DIRECTORY: &str = "tiered.topics.need.a.newer.fencepost.do.not.remove";
 /// Holds the offset from which a repair has outdated a partition's indexes and snapshots, until recovery has rebuilt them.
 pub(crate) const REBUILD_FILE: &str = "fencepost.rebuild";
 

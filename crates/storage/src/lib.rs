@@ -75,7 +75,7 @@ pub use disk::{
 };
 pub use error::{AppendError, FollowError, ReadError, Shortage, StorageError};
 pub use fetched::{BatchFault, FetchedBatches};
-pub use file_name::{FAILED_SYNC_FILE, PartitionDirKind, RESTORE_DIRECTORY, is_topic_name};
+pub use file_name::{FAILED_SYNC_FILE, PartitionDirKind, RESTORE_DIRECTORY, TIERED_DIRECTORY, is_topic_name};
 pub use journal::{Journal, JournalReplay, JournaledBatches};
 pub use log::{AbortRebuild, AbortSearch, BatchListing, LogSearch, SearchStep};
 pub use log::{
@@ -84,6 +84,10 @@ pub use log::{
     RetentionReason, Retired, SegmentCheck, TimestampSearch, inspect_log,
 };
 pub use log::{Cleanable, CleanerConfig, Cleaning, CleaningReport, CleaningStep, CleaningTurn};
+#[doc(hidden)]
+pub use log::{
+    ClosedSegment, ProducerFiles, RecalledSegment, RemoteLog, RemoteSegment, SegmentExport, Sweep,
+};
 pub use log::{CutTxn, ExpectedLog, Losses, LostRange, Salvage, TxnEffect, for_each_intact_batch};
 #[doc(hidden)]
 pub use log::{LogFiles, TailCopy};

@@ -41,6 +41,8 @@ mod rng;
 pub mod share_groups;
 #[cfg(feature = "wire")]
 pub mod share_state;
+#[cfg(feature = "world")]
+mod store;
 #[cfg(feature = "wire")]
 mod wire;
 #[cfg(feature = "world")]
@@ -52,8 +54,10 @@ pub use disk::{CrashModel, ErrorRates, Faults, TestDisk};
 pub use edge::TestEdge;
 pub use effort::{scaled, seed};
 #[cfg(feature = "world")]
-pub use fencepost_peers::Channel;
+pub use fencepost_peers::{Channel, NoNetwork};
 pub use rng::Rng;
+#[cfg(feature = "world")]
+pub use store::{StoreCall, StoreFault, TestStore};
 #[cfg(feature = "wire")]
 pub use wire::{PATIENCE, SocketClient, decode_response};
 #[cfg(feature = "world")]

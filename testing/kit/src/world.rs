@@ -23,7 +23,7 @@ use fencepost_protocol::messages::{
 use fencepost_storage::Disk;
 use fencepost_types::{Millis, Nanos, Now, TopicPartition, Uuid};
 
-use crate::{Faults, Rng, TestDisk, TestEdge, requests};
+use crate::{Faults, Rng, TestDisk, TestEdge, TestStore, requests};
 pub use client::{Call, Client, OutcomeSlot};
 pub use producer::Producer;
 pub use share_consumer::ShareConsumer;
@@ -55,6 +55,8 @@ pub struct World<D = TestDisk> {
     pub other_disks: RefCell<Vec<(&'static str, D)>>,
     /// What the broker has asked of its surroundings.
     pub edge: Arc<TestEdge>,
+    /// The remote store, if the settings turn tiered storage on.
+    pub store: Arc<TestStore>,
     /// The settings of every startup.
     pub settings: BrokerSettings,
     faults: Faults,
@@ -139,10 +141,12 @@ impl<D: Disk + Clone + 'static> World<D> {
         let pairs = settings.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned()));
         // A used disk holds topic ids that another world drew, so this one must draw different ones.
         let seed = disk.list("").unwrap().len() as u64;
+        let edge = Arc::new(TestEdge::new(Rng::new(seed)));
         Self {
             disk,
             other_disks: RefCell::default(),
-            edge: Arc::new(TestEdge::new(Rng::new(seed))),
+            store: Arc::new(TestStore::new(Arc::clone(&edge))),
+            edge,
             settings: BrokerSettings::new(StaticConfig::new(pairs).unwrap(), "/test".to_owned()),
             faults: Faults::default(),
             is_checked: false,
@@ -164,8 +168,16 @@ impl<D: Disk + Clone + 'static> World<D> {
             disks.log_dirs.push(LogDisk::Own((*path).to_owned(), Ok(shared(disk))));
         }
         let (edge, settings, network) = (self.edge.clone(), self.settings.clone(), Arc::new(NoNetwork));
-        let started =
-            Broker::start_with(disks, edge, settings, listener().into(), network, &|| self.now(), &|it| it)?;
+        let started = Broker::start_with_store(
+            disks,
+            Some(self.store.clone()),
+            edge,
+            settings,
+            listener().into(),
+            network,
+            &|| self.now(),
+            &|it| it,
+        )?;
         *self.broker.borrow_mut() = Some(started);
         Ok(())
     }
@@ -196,6 +208,7 @@ impl<D> World<D> {
     pub fn kill(&self) {
         let broker = self.broker.borrow_mut().take().expect("a broker runs");
         self.edge.drop_works();
+        self.store.drop_works();
         assert_eq!(Arc::strong_count(&broker), 1, "a reference keeps the killed broker alive");
     }
 

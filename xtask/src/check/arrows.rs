@@ -26,6 +26,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("fencepost-keystore", &["types", "security"]),
     ("fencepost-dump", &["types", "layout", "records", "partition", "storage"]),
     ("fencepost-engine", &["types", "records", "coordinator", "partition", "storage", "events"]),
+    ("fencepost-tiered", &["types", "config", "events", "records", "partition", "storage", "engine"]),
+    ("fencepost-bucket", &["client"]),
     ("fencepost-peers", &["types", "protocol", "engine"]),
     (
         "fencepost-broker",
@@ -46,6 +48,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "dump",
             "engine",
             "peers",
+            "tiered",
             "events",
             "advice",
         ],
@@ -54,7 +57,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         "fencepost-server",
         &[
             "broker", "engine", "peers", "client", "dump", "keystore", "storage", "protocol", "records",
-            "config", "security", "types", "input",
+            "config", "security", "types", "input", "bucket",
         ],
     ),
     ("fencepost-client", &["types", "protocol", "records", "security", "keystore", "layout"]),
@@ -91,6 +94,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "metadata",
             "storage",
             "broker",
+            "bucket",
             "client",
         ],
     ),

@@ -26,7 +26,7 @@ const READERS: &[(&str, &str, &str)] = &[
         "crates/cli/src/commands/guides.rs",
         "docs/(advice|backup|cli|clients|cluster|console|decoding|design/glossary|design/hanging|exactly-once|first-steps\
          |guarantees|install|kubernetes|limits|measurements|monitoring|operations|performance|remedies|rights|runbook\
-         |security|share-groups|testing-with-fencepost|verify).md",
+         |security|share-groups|testing-with-fencepost|tiered-storage|verify).md",
         OF_THE_EXECUTABLE,
     ),
     ("crates/events/src/reference.rs", "docs/(errors|events).md", OF_THE_EXECUTABLE),
@@ -73,6 +73,8 @@ const TOUCHED: &[(&str, &str)] = &[
     ("crates/server/", "hostile capped-memory macos"),
     ("crates/security/ crates/keystore/ crates/broker/src/access/", "secure authorizer"),
     ("crates/backup/ crates/fencepost/src/backup/", "backup-full"),
+    ("crates/bucket/", "backup-full tiered-full"),
+    ("crates/tiered/ crates/storage/src/log/remote/", "tiered-full"),
     ("crates/verify/ crates/fencepost/src/verify/", "verify-full"),
     ("crates/cli/ crates/client/ crates/inspect/", "admin-commands txn-commands"),
     ("crates/console/ crates/top/", "console"),

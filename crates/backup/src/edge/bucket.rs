@@ -1,352 +1,66 @@
-//! A directory or a prefix in S3, through `object_store`.
+//! A backup's store in a directory or in S3.
 
-use std::fs::{self, DirBuilder, File};
-use std::io;
 use std::ops::Range;
-use std::os::unix::fs::DirBuilderExt;
-use std::path::PathBuf;
+use std::path::Path;
 use std::rc::Rc;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::time::Duration;
+use std::{fs, io};
 
 use bytes::Bytes;
-use fencepost_client::web::reqwest::Url;
-use futures_util::{StreamExt, TryStreamExt};
-use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey as Key, Checksum};
-use object_store::local::LocalFileSystem;
-use object_store::path::Path;
-use object_store::prefix::PrefixStore;
-use object_store::{
-    BackoffConfig, ClientConfigKey, Error as Failure, GetOptions, ObjectStore, ObjectStoreExt, PutMode,
-    RetryConfig,
-};
+use fencepost_bucket::{Objects, create_private};
 
-use super::http::{Connector, is_true};
 use crate::error::{Error, Result};
 use crate::format::{OBJECTS, POINTS, number_of};
 use crate::world::{Bucket, Pending};
 
-/// How long one call is retried. A writer begins its round again after that, and a reader has nothing else to do.
-const WRITER_RETRIES: Duration = Duration::from_secs(10);
-const READER_RETRIES: Duration = Duration::from_secs(60);
-const BACKOFF_MAX: Duration = Duration::from_secs(1);
-/// `object_store` repeats no call to a directory, and no download or listing that breaks late. These get so many attempts here.
-const ATTEMPTS_MAX: usize = 3;
-const ATTEMPT_PAUSE: Duration = Duration::from_millis(100);
-/// How many names S3 gives in one response.
-const PAGE_NAMES: usize = 1_000;
-
-/// Each kind of call, and the rights that it needs in S3.
-const LIST: (&str, &str) = ("list", "the right s3:ListBucket");
-const WRITE: (&str, &str) =
-    ("write", "the right s3:PutObject, and kms:GenerateDataKey if it is encrypted with KMS");
-const READ: (&str, &str) = ("read", "the right s3:GetObject, and kms:Decrypt if it is encrypted with KMS");
-const DELETE: (&str, &str) = ("delete", "the right s3:DeleteObject");
-
-type Names = Vec<(String, u64)>;
-
-struct Objects {
-    store: Arc<dyn ObjectStore>,
-    /// Set unless it is S3.
-    directory: Option<PathBuf>,
-    /// The same bucket with a checksum in each upload, and whether it has demanded that, as it does with Object Lock. Other
-    /// servers than Amazon's may refuse the header.
-    with_checksums: Option<(Arc<dyn ObjectStore>, Arc<AtomicBool>)>,
-}
-
 /// `location` is a path, or `s3://BUCKET/PREFIX`. A directory is created only for one who `writes`.
 pub fn open_bucket(location: &str, writes: bool) -> Result<Rc<dyn Bucket>> {
-    let opened = match location.split_once("://") {
-        Some(("s3", rest)) => s3(rest, writes),
-        Some(_) => Err("it is neither a path nor s3://BUCKET/PREFIX".into()),
-        None => directory(location.into(), writes),
-    };
-    Ok(Rc::new(opened.map_err(|why| Error::Unusable(format!("cannot open the store {location}: {why}")))?))
-}
-
-type Opened = std::result::Result<Objects, Box<dyn std::error::Error>>;
-
-fn directory(path: PathBuf, writes: bool) -> Opened {
-    if writes {
+    if writes && !location.contains("://") {
         // A store has all records and secrets.
-        for folder in [POINTS, OBJECTS] {
-            create_private(&path.join(folder))?;
-        }
+        let created =
+            [POINTS, OBJECTS].iter().try_for_each(|folder| create_private(&Path::new(location).join(folder)));
+        created.map_err(|why| Error::Unusable(format!("cannot open the store {location}: {why}")))?;
     }
-    fs::read_dir(&path)?;
-    let store = Arc::new(LocalFileSystem::new_with_prefix(&path)?.with_fsync(true));
-    Ok(Objects { store, directory: Some(path), with_checksums: None })
+    Ok(Rc::new(Objects::open(location, writes).map_err(Error::Unusable)?))
 }
 
-/// Creates a directory and its missing parents durably, for this user alone.
-pub(super) fn create_private(path: &std::path::Path) -> io::Result<()> {
-    let path = std::path::absolute(path)?;
-    let missing = path.ancestors().take_while(|path| !path.exists()).count();
-    DirBuilder::new().recursive(true).mode(0o700).create(&path)?;
-    path.ancestors().skip(1).take(missing).try_for_each(|parent| File::open(parent)?.sync_all())
-}
-
-fn s3(bucket_and_prefix: &str, writes: bool) -> Opened {
-    let (bucket, prefix) = bucket_and_prefix.split_once('/').unwrap_or((bucket_and_prefix, ""));
-    if bucket.is_empty() || !bucket.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_".contains(&byte))
-    {
-        return Err("the name of its bucket is invalid".into());
-    }
-    let builder = AmazonS3Builder::from_env();
-    check_variables(&|key| builder.get_config_value(&key), std::env::var("AWS_EC2_METADATA_DISABLED").ok())?;
-    let retries = RetryConfig {
-        backoff: BackoffConfig { max_backoff: BACKOFF_MAX, ..BackoffConfig::default() },
-        max_retries: 1_000,
-        retry_timeout: if writes { WRITER_RETRIES } else { READER_RETRIES },
-    };
-    let builder = builder.with_bucket_name(bucket).with_retry(retries).with_http_connector(Connector);
-    let prefix = Path::parse(prefix)?;
-    let open = |builder: AmazonS3Builder| {
-        builder.build().map(|store| Arc::new(PrefixStore::new(store, prefix.clone())) as Arc<dyn ObjectStore>)
-    };
-    let with_checksums = writes.then(|| open(builder.clone().with_checksum_algorithm(Checksum::SHA256)));
-    let with_checksums = with_checksums.transpose()?.map(|store| (store, Arc::default()));
-    Ok(Objects { store: open(builder)?, directory: None, with_checksums })
-}
-
-fn check_variables(
-    value: &dyn Fn(Key) -> Option<String>,
-    metadata_disabled: Option<String>,
-) -> std::result::Result<(), &'static str> {
-    let has = |key| value(key).is_some();
-    let has_credentials = has(Key::AccessKeyId)
-        || has(Key::ContainerCredentialsRelativeUri)
-        || (has(Key::WebIdentityTokenFile) && has(Key::RoleArn))
-        || (has(Key::ContainerCredentialsFullUri) && has(Key::ContainerAuthorizationTokenFile));
-    // `object_store` would ask the machine's metadata service all the same.
-    if !has_credentials && metadata_disabled.is_some_and(|text| is_true(&text)) {
-        return Err(
-            "it needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, because AWS_EC2_METADATA_DISABLED is set",
-        );
-    }
-    // These become headers, and a file with Windows line ends leaves a carriage return in each.
-    let texts =
-        [Key::AccessKeyId, Key::SecretAccessKey, Key::Token, Key::Region, Key::Endpoint, Key::S3Endpoint];
-    if texts.into_iter().filter_map(value).any(|text| text.chars().any(char::is_control)) {
-        return Err("an AWS_ variable has a line break or another control character");
-    }
-    let Some(endpoint) = value(Key::S3Endpoint).or_else(|| value(Key::Endpoint)) else { return Ok(()) };
-    let allows_http = value(Key::Client(ClientConfigKey::AllowHttp)).is_some_and(|text| is_true(&text));
-    match Url::parse(&endpoint).as_ref().map(Url::scheme) {
-        Ok("http") if !allows_http => {
-            Err("AWS_ENDPOINT_URL has no TLS; set AWS_ALLOW_HTTP=true to send all records in the clear")
-        }
-        Ok("http" | "https") if !endpoint.contains(' ') => Ok(()),
-        Ok(_) | Err(_) => Err("AWS_ENDPOINT_URL is not of the form https://HOST:PORT"),
-    }
-}
-
-impl Objects {
-    /// Runs the call as a task of its own, so that it goes on while the caller fetches.
-    fn spawn<T, F>(
-        &self,
-        (verb, rights): (&str, &'static str),
-        name: &str,
-        call: impl FnOnce(Arc<dyn ObjectStore>, Path) -> F,
-    ) -> Pending<T>
-    where
-        T: Send + 'static,
-        F: Future<Output = object_store::Result<T>> + Send + 'static,
-    {
-        // A write would create it again, perhaps where its disk should be mounted.
-        if let Some(path) = self.directory.as_ref().filter(|path| !path.is_dir()) {
-            return Box::pin(std::future::ready(Err(Error::Lost(format!(
-                "the store {} is gone; check that its disk is mounted",
-                path.display()
-            )))));
-        }
-        let task = tokio::spawn(call(Arc::clone(&self.store), name.into()));
-        let (what, is_remote) = (format!("cannot {verb} {name} in the store"), self.directory.is_none());
-        Box::pin(async move {
-            match task.await.map_err(Failure::from).flatten() {
-                Ok(result) => Ok(result),
-                Err(error) if is_remote && is_denial(&error) => {
-                    Err(Error::Store(format!("{what}: {error}{}", advice(&error.to_string(), rights))))
-                }
-                Err(error @ Failure::Generic { .. }) if is_remote => {
-                    Err(Error::Outage(format!("{what}: {error}")))
-                }
-                Err(Failure::Generic { source, .. }) if source.to_string().contains("Unable to rename") => {
-                    Err(Error::Store(format!(
-                        "{what}: {source}; its file system needs hard links, and syncs of directories"
-                    )))
-                }
-                Err(Failure::Generic { source, .. }) => Err(Error::Store(format!("{what}: {source}"))),
-                Err(error) => Err(Error::Store(format!("{what}: {error}"))),
+fn pending<T: 'static>(call: fencepost_bucket::Pending<T>) -> Pending<T> {
+    Box::pin(async {
+        call.await.map_err(|error| {
+            if let fencepost_bucket::Error::Outage(text) = error {
+                Error::Outage(text)
+            } else if let fencepost_bucket::Error::Lost(text) = error {
+                Error::Lost(text)
+            } else {
+                Error::Store(error.to_string())
             }
         })
-    }
-}
-
-/// `object_store` has a variant for that only with some kinds of call.
-fn is_denial(error: &Failure) -> bool {
-    let text = error.to_string();
-    let is_denied = text.contains("AccessDenied") || text.contains("403 Forbidden");
-    (is_denied || matches!(error, Failure::PermissionDenied { .. })) && !text.contains("InvalidObjectState")
-}
-
-/// A full quota, a wrong key and a wrong clock have the status 403 too, but a code of their own. No right would help there.
-fn advice(denial: &str, rights: &str) -> String {
-    let has_other_cause = denial.contains("<Code>") && !denial.contains("AccessDenied");
-    if has_other_cause { String::new() } else { format!("; check that the bucket gives {rights}") }
-}
-
-async fn create(store: &dyn ObjectStore, path: &Path, content: Bytes) -> object_store::Result<bool> {
-    match store.put_opts(path, content.into(), PutMode::Create.into()).await {
-        Err(Failure::AlreadyExists { .. }) => Ok(false),
-        put => put.map(|_| true),
-    }
-}
-
-/// The outer error is one for which `object_store` has done all that can be done.
-async fn read_once(
-    store: &dyn ObjectStore,
-    path: &Path,
-    range: Option<Range<u64>>,
-) -> object_store::Result<object_store::Result<Option<Bytes>>> {
-    let start = range.as_ref().map_or(0, |range| range.start);
-    match store.get_opts(path, GetOptions::new().with_range(range)).await {
-        Ok(found) => Ok(found.bytes().await.map(Some)),
-        Err(Failure::NotFound { .. }) => Ok(Ok(None)),
-        // A range beyond the end is an error of the store, but damage to us.
-        Err(_) if store.head(path).await.is_ok_and(|found| found.size <= start) => Ok(Ok(Some(Bytes::new()))),
-        Err(error) => Err(error),
-    }
-}
-
-async fn repeat<T, F: Future<Output = object_store::Result<T>>>(
-    call: impl Fn() -> F,
-) -> object_store::Result<T> {
-    for _ in 1..ATTEMPTS_MAX {
-        if let Ok(result) = call().await {
-            return Ok(result);
-        }
-        tokio::time::sleep(ATTEMPT_PAUSE).await;
-    }
-    call().await
-}
-
-/// `object_store` would look at every file, and leave out one whose `stat` fails. Such a file has the size 0 here.
-fn list_directory(directory: &std::path::Path, folder: &str, after: &str) -> io::Result<Names> {
-    let files = match fs::read_dir(directory.join(folder)) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
-        files => files?,
-    };
-    let mut names = Vec::new();
-    for file in files {
-        let file = file?;
-        let name = format!("{folder}/{}", file.file_name().display());
-        if name.as_str() > after {
-            names.push((name, file.metadata().map_or(0, |found| found.len())));
-        }
-    }
-    Ok(names)
-}
-
-async fn list_bucket(
-    store: &dyn ObjectStore,
-    folder: &Path,
-    after: &Path,
-    count: usize,
-) -> object_store::Result<Names> {
-    let list = || async {
-        let found = store.list_with_offset(Some(folder), after).take(count);
-        match found.map_ok(|object| (object.location.into(), object.size)).try_collect().await {
-            // `object_store` has repeated the request, unless only the body of its response was at fault.
-            Err(error) if error.to_string().contains("list response") => Err(error),
-            listed => Ok(listed),
-        }
-    };
-    repeat(list).await.flatten()
-}
-
-impl Objects {
-    /// At least the first `count` names, and whether more may follow.
-    fn list_first(&self, folder: &str, after: &str, count: usize) -> Pending<(Names, bool)> {
-        let (directory, after) = (self.directory.clone(), after.to_owned());
-        self.spawn(LIST, folder, move |store, folder| async move {
-            let Some(directory) = directory else {
-                let (after, store) = (after.into(), &*store);
-                let page = list_bucket(store, &folder, &after, count).await?;
-                // A directory bucket of Amazon's lists in no order.
-                return match (page.len() == count, page.is_sorted()) {
-                    (true, false) => Ok((list_bucket(store, &folder, &after, usize::MAX).await?, false)),
-                    (has_more, _) => Ok((page, has_more)),
-                };
-            };
-            let list = || {
-                let (directory, folder, after) = (directory.clone(), folder.clone(), after.clone());
-                async move {
-                    let listing = tokio::task::spawn_blocking(move || {
-                        list_directory(&directory, folder.as_ref(), &after)
-                    });
-                    listing
-                        .await?
-                        .map_err(|error| Failure::Generic { store: "directory", source: error.into() })
-                }
-            };
-            Ok((repeat(list).await?, false))
-        })
-    }
+    })
 }
 
 impl Bucket for Objects {
     fn create(&self, name: &str, content: Bytes) -> Pending<bool> {
-        let with_checksums = self.with_checksums.clone();
-        self.spawn(WRITE, name, |store, path| async move {
-            let Some((other, is_demanded)) = with_checksums else {
-                return create(&*store, &path, content).await;
-            };
-            if !is_demanded.load(Relaxed) {
-                match create(&*store, &path, content.clone()).await {
-                    Err(error) if error.to_string().contains("InvalidRequest") => {}
-                    created => return created,
-                }
-            }
-            create(&*other, &path, content).await.inspect(|_| is_demanded.store(true, Relaxed))
-        })
+        pending(self.create(name, content))
     }
 
     fn read(&self, name: &str, range: Option<Range<u64>>) -> Pending<Option<Bytes>> {
-        let is_remote = self.directory.is_none();
-        self.spawn(READ, name, |store, path| async move {
-            let read = || async {
-                match read_once(&*store, &path, range.clone()).await {
-                    Err(last) if is_remote => Ok(Err(last)),
-                    read => read.flatten().map(Ok),
-                }
-            };
-            repeat(read).await.flatten()
-        })
+        pending(self.read(name, range))
     }
 
-    fn list(&self, folder: &str, after: &str) -> Pending<Names> {
-        let listing = self.list_first(folder, after, usize::MAX);
-        Box::pin(async { Ok(listing.await?.0) })
+    fn list(&self, folder: &str, after: &str) -> Pending<Vec<(String, u64)>> {
+        pending(self.list(folder, after))
     }
 
-    fn list_page(&self, folder: &str, after: &str) -> Pending<(Names, bool)> {
-        self.list_first(folder, after, PAGE_NAMES)
+    fn list_page(&self, folder: &str, after: &str) -> Pending<(Vec<(String, u64)>, bool)> {
+        pending(self.list_page(folder, after))
     }
 
     fn delete(&self, name: &str) -> Pending<()> {
-        self.spawn(DELETE, name, |store, path| async move {
-            match store.delete(&path).await {
-                Err(Failure::NotFound { .. }) => Ok(()),
-                deleted => deleted,
-            }
-        })
+        pending(self.delete(name))
     }
 
     /// `object_store` writes a file as `NAME#N` first, and lists no such name.
     fn sweep(&self, folder: &str, before: &str) -> Pending<()> {
-        let sweep = |directory: &PathBuf| {
+        let sweep = |directory: &Path| {
             for file in fs::read_dir(directory.join(folder))? {
                 let name = format!("{folder}/{}", file?.file_name().display());
                 if name.split_once('#').is_some_and(|(name, _)| name < before && number_of(name).is_some()) {
@@ -355,29 +69,9 @@ impl Bucket for Objects {
             }
             Ok(())
         };
-        let swept: io::Result<()> = self.directory.iter().try_for_each(sweep);
+        let swept: io::Result<()> = self.directory().into_iter().try_for_each(sweep);
         Box::pin(std::future::ready(
             swept.map_err(|error| Error::Store(format!("cannot clear up {folder}: {error}"))),
         ))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn variables_that_cannot_work_are_refused_by_name() {
-        let refusal = |given: &[(Key, &str)]| {
-            let value = |key| given.iter().find(|(known, _)| *known == key).map(|(_, text)| text.to_string());
-            check_variables(&value, Some("true".into())).err().unwrap_or_default()
-        };
-        let (key, plain) = ((Key::AccessKeyId, "id"), (Key::Endpoint, "http://127.0.0.1:1"));
-        assert!(refusal(&[]).contains("AWS_EC2_METADATA_DISABLED"));
-        assert!(refusal(&[(Key::RoleArn, "role")]).contains("AWS_EC2_METADATA_DISABLED"));
-        assert!(refusal(&[key, plain]).contains("AWS_ALLOW_HTTP"));
-        assert!(refusal(&[key, (Key::Endpoint, "localhost:9000")]).contains("https://HOST"));
-        assert!(refusal(&[(Key::AccessKeyId, "id\r")]).contains("line break"));
-        assert_eq!(refusal(&[key, plain, (Key::Client(ClientConfigKey::AllowHttp), "TRUE")]), "");
     }
 }

@@ -9,9 +9,9 @@ use std::thread;
 
 use fencepost_storage::RESTORE_DIRECTORY;
 
-use super::bucket::create_private;
 use crate::error::{Error, Result};
 use crate::restore::WORK;
+use fencepost_bucket::create_private;
 
 /// Syncs at a time. They share the file system's commits.
 const SYNC_THREADS: usize = 32;

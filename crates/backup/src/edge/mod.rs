@@ -2,7 +2,6 @@
 
 mod bucket;
 mod directory;
-mod http;
 mod network;
 mod unsynced;
 

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use fencepost_broker::{BrokerSettings, Format};
 use fencepost_client::security::sasl::NewUser;
 use fencepost_config::{
-    BrokerConfig, ConfigResource, ConfigView, RemedyConfig, TRANSACTION_STATE_TOPIC, ignored_settings,
+    BrokerConfig, ConfigResource, ConfigView, RemedyConfig, TRANSACTION_STATE_TOPIC, ignored_settings_with,
 };
 use fencepost_metadata::{Image, MetadataRecord};
 use fencepost_records::persisted::ProducerIdsRecord;
@@ -148,6 +148,7 @@ impl Restore {
             fold(image::with_topics(&self.with_first_users(settings)?, |topic| self.selection.has(topic)))?;
         let chains = self.point.chains(&self.selection);
         let mut records = image::standalone(&chosen, &chains, (node_id, log_dir.directory_id()))?;
+        records.retain(|record| settings.statics.has_tiered_storage() || !image::is_tiering(record));
         records.extend(self.never_expiring(settings));
         let described = (&source.image, &source.supplement);
         let changed = settings::inherit(&mut records, described, (&settings.statics, node_id))?;
@@ -168,7 +169,9 @@ impl Restore {
         (restored.finished, restored.aborted, restored.exempt) =
             (ended.finished, ended.aborted, ended.exempt);
         groups.empty(&mut logs)?;
-        let ignored = ignored_settings(image.configs(), image.configs().iter().map(|(resource, _)| resource));
+        let resources = image.configs().iter().map(|(resource, _)| resource);
+        let ignored =
+            ignored_settings_with(image.configs(), resources, settings.statics.has_tiered_storage());
         let replication = settings::replication(&image, described);
         restored.warnings =
             [self.doubts(faults), ended.hanging, self.warnings(settings, now), ignored, changed, replication]

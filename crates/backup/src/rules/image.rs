@@ -16,6 +16,8 @@ const EPOCH_MARGIN: i32 = 1_000;
 /// The keys that would stop one replica from taking writes, or slow down its growth into a cluster, end with these.
 const REPLICATION_KEYS: [&str; 3] = ["min.insync.replicas", ".throttled.replicas", ".throttled.rate"];
 
+pub(crate) const TIERED_KEY: &str = "remote.storage.enable";
+
 pub(crate) fn fold(records: impl IntoIterator<Item = MetadataRecord>) -> Result<Image> {
     let mut fold = ImageFold::default();
     for record in records {
@@ -73,6 +75,11 @@ pub(crate) fn standalone(
         ..Default::default()
     });
     Ok(kept.chain(partitions.map(Into::into)).collect())
+}
+
+/// Whether `record` makes a topic tiered. A node without a remote store must not get it, or Kafka would refuse its directory.
+pub(crate) fn is_tiering(record: &MetadataRecord) -> bool {
+    matches!(record, MetadataRecord::Config(set) if set.resource_type == ResourceType::TOPIC.0 && set.name == TIERED_KEY)
 }
 
 fn suits_one_node(record: &MetadataRecord) -> bool {

@@ -15,7 +15,7 @@ use super::brokers::Brokers;
 use super::described;
 use crate::error::{Error, Result};
 use crate::format::supplement::Supplement;
-use crate::rules::image::{fold, setting, with_topics};
+use crate::rules::image::{TIERED_KEY, fold, setting, with_topics};
 use crate::rules::layout::way_around;
 use crate::rules::selection::Topics;
 
@@ -53,6 +53,10 @@ impl Brokers {
                 connection.require_describe(topics.into_values()).await?;
                 return Err(Error::Unsettled("a topic was created or deleted".into()));
             }
+            // In a cluster, only Kafka's brokers have tiered topics.
+            if self.layout.brokers.len() > 1 {
+                refuse_tiered(&image)?;
+            }
             return Metadata::new(
                 image,
                 Supplement { replicas: self.layout.replicas.clone(), ..supplement },
@@ -62,7 +66,25 @@ impl Brokers {
         }
         let all = described::describe(self).await?;
         let supplement = Supplement { replicas: self.layout.replicas.clone(), ..all.supplement };
-        Metadata::new(fold(all.records)?, supplement, all.withheld, Vec::new())
+        let image = fold(all.records)?;
+        refuse_tiered(&image)?;
+        Metadata::new(image, supplement, all.withheld, Vec::new())
+    }
+}
+
+/// A backup relies on its source to serve remote offsets without a gap, or else to fail. Only Fencepost promises that.
+fn refuse_tiered(image: &Image) -> Result<()> {
+    let is_tiered = |topic: &str| {
+        let value = image.configs().value(&ConfigResource::topic(topic), TIERED_KEY);
+        value.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
+    };
+    match image.topics().iter().find(|topic| is_tiered(&topic.name)) {
+        None => Ok(()),
+        Some(topic) => Err(Error::Unusable(format!(
+            "the topic {} has Apache Kafka's tiered storage, which a backup cannot copy{}",
+            topic.name,
+            way_around(&topic.name)
+        ))),
     }
 }
 
@@ -78,13 +100,6 @@ impl Metadata {
         let (mut cleaning, mut unclean_topics) = (BTreeMap::new(), BTreeSet::new());
         for topic in image.topics().iter() {
             let value = |key| view.topic_value(&topic.name, Scope::Topic.find(key)?);
-            if value("remote.storage.enable").as_ref().and_then(Value::as_bool) == Some(true) {
-                return Err(Error::Unusable(format!(
-                    "the topic {} has tiered storage, which a backup cannot copy{}",
-                    topic.name,
-                    way_around(&topic.name)
-                )));
-            }
             let is_compacted =
                 value("cleanup.policy").is_some_and(|policy| policy.to_text().contains("compact"));
             let delete_retention_ms =

@@ -42,6 +42,7 @@ use crate::replication::fetcher::Fetchers;
 use crate::replication::mending::Mender;
 use crate::share::leader::ShareLeader;
 use crate::share::state::{Persister, ShareCoordinator};
+use crate::tiering::Tiering;
 use crate::transactions::TransactionCoordinator;
 use crate::transactions::hold::Holds;
 use crate::transactions::local_markers::LocalMarkers;
@@ -63,6 +64,8 @@ pub(crate) struct Node {
     pub(crate) authorization: Option<Arc<Authorization>>,
     pub(crate) replicas: Arc<Replicas>,
     pub(crate) log_starts: Arc<LogStarts>,
+    /// `None` without tiered storage.
+    pub(crate) tiering: Option<Arc<Tiering>>,
     pub(crate) first_batches: Arc<FirstBatches>,
     pub(crate) fetchers: Arc<Fetchers>,
     pub(crate) mender: Arc<Mender>,

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use fencepost_config::{ConfigResource, ResourceType, ignored_settings};
+use fencepost_config::{ConfigResource, ResourceType, ignored_settings_with};
 use fencepost_engine::{Cx, LogLimit};
 use fencepost_metadata::Image;
 use fencepost_storage::StorageError;
@@ -39,7 +39,11 @@ impl Applier for Guard {
                 && resource.name.parse().is_ok_and(|id: i32| id != self.cluster.node_id.0)
         };
         let changed = change.delta.configs.iter().filter(|resource| !is_another_broker(resource));
-        let ignored = ignored_settings(change.image.configs(), changed);
+        let ignored = ignored_settings_with(
+            change.image.configs(),
+            changed,
+            self.cluster.statics().has_tiered_storage(),
+        );
         if !ignored.is_empty()
             && let Some(allowed) = self.warnings.allow(cx.now.mono)
         {

@@ -50,7 +50,7 @@ impl LookBack {
     /// `None` if the log cannot be read any further.
     fn read_piece(&mut self) -> Option<()> {
         let read = self.replica.as_leader(|state| {
-            state.log.read(self.next.max(state.log.log_start_offset()), STEP_BYTES, self.end, true)
+            state.log.read(self.next.max(state.log.local_log_start_offset()), STEP_BYTES, self.end, true)
         });
         let slice = read.ok()?.ok().filter(|slice| slice.next_offset > self.next)?;
         (self.next, self.bytes) = (slice.next_offset, self.bytes + slice.records.len());

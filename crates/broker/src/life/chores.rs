@@ -1,4 +1,4 @@
-//! The recurring work of a broker: producer expiry, retention, checkpoints, token expiry, scrubbing, strays and compaction.
+//! The recurring work of a broker: producer expiry, retention, checkpoints, token expiry, scrubbing, strays, tiering and compaction.
 
 use std::sync::Arc;
 
@@ -66,6 +66,8 @@ pub(super) fn start(broker: &Broker, cx: &mut Cx) {
             retention_ms,
         );
     }
+
+    broker.node.tiering.iter().for_each(|tiering| tiering.tiers.start(cx));
 
     if config.log_cleaner_enable {
         broker.cleaner.start(cx);

@@ -6,6 +6,7 @@ use fencepost_config::{BrokerConfig, ConfigView, Durability, check_dynamic_broke
 use fencepost_engine::{Cx, Edge, Kernel, ProducerBudget};
 use fencepost_peers::{Network, NoNetwork, RemoteController};
 use fencepost_storage::Disk;
+use fencepost_tiered::{RemoteStore, has_tiered_topics};
 use fencepost_types::Now;
 
 use super::wiring::Parts;
@@ -23,6 +24,7 @@ use crate::cluster::view::ClusterView;
 use crate::directories::startup::{self, Disks};
 use crate::settings::BrokerSettings;
 use crate::start_error::StartError;
+use crate::tiering::{self, Tiering};
 use crate::transactions::remote::markers::MarkerPeers;
 
 impl Broker {
@@ -61,6 +63,27 @@ impl Broker {
         clock: &dyn Fn() -> Now,
         decorate: &dyn Fn(Arc<dyn MarkerPeers>) -> Arc<dyn MarkerPeers>,
     ) -> Result<Arc<Self>, StartError> {
+        Self::start_with_store(disks, None, edge, settings, listeners, network, clock, decorate)
+    }
+
+    /// [`Self::start_with`] for a node that may have tiered storage. `store` is the one that `fencepost.remote.log.store` names.
+    #[doc(hidden)]
+    pub fn start_with_store(
+        disks: Disks,
+        store: Option<Arc<dyn RemoteStore>>,
+        edge: Arc<dyn Edge>,
+        settings: BrokerSettings,
+        listeners: Listeners,
+        network: Arc<dyn Network>,
+        clock: &dyn Fn() -> Now,
+        decorate: &dyn Fn(Arc<dyn MarkerPeers>) -> Arc<dyn MarkerPeers>,
+    ) -> Result<Arc<Self>, StartError> {
+        let is_tiered = settings.statics.has_tiered_storage() && !settings.is_controller_only;
+        if is_tiered && store.is_none() {
+            return Err(StartError::Setting(
+                "remote.log.storage.system.enable=true needs a remote store".to_owned(),
+            ));
+        }
         let config = BrokerConfig::from_static(&settings.statics);
         let versions = ServedVersions::new(dispatch::row, &config, settings.statics.is_standalone())
             .map_err(StartError::Setting)?;
@@ -96,10 +119,23 @@ impl Broker {
         let is_first = if own_log.is_some() { known.metadata_version().is_none() } else { log_dir.is_new() };
         let replicas =
             disks.open((&settings.log_dir_path, log_dir), is_first, budget, &|| kernel.edge.random())?;
+        if !settings.is_controller_only {
+            tiering::check_has_store(&cluster, &replicas).map_err(StartError::Setting)?;
+        }
         let publisher = Publisher::new(Arc::clone(&cluster), Arc::clone(&replicas));
-        let parts = Parts { settings, cluster, replicas, publisher, network, versions, authorizer, decorate };
+        let parts = Parts {
+            settings,
+            cluster,
+            replicas,
+            publisher,
+            network,
+            versions,
+            authorizer,
+            tiering: None,
+            decorate,
+        };
         match own_log {
-            Some(checked) => Self::start_alone(&kernel, parts, checked, clock),
+            Some(checked) => Self::start_alone(&kernel, parts, store.filter(|_| is_tiered), checked, clock),
             None => kernel.enter(clock(), |cx| Self::start_in_cluster(cx, parts)),
         }
     }
@@ -107,13 +143,21 @@ impl Broker {
     fn start_alone(
         kernel: &Arc<Kernel>,
         parts: Parts,
+        store: Option<Arc<dyn RemoteStore>>,
         checked: CheckedLog,
         clock: &dyn Fn() -> Now,
     ) -> Result<Arc<Self>, StartError> {
         let Parts { settings, cluster, replicas, publisher, .. } = &parts;
-        refuse_tiered(&inherited_topics(replicas), checked.image()).map_err(StartError::Setting)?;
+        // Kafka does not start in a directory with our tiered topics, even if a crash has left its checkpoints without their copies.
+        if !has_tiered_topics(replicas) {
+            refuse_tiered(&inherited_topics(replicas), checked.image()).map_err(StartError::Setting)?;
+        }
         let first_image = checked.first_image(&settings.statics, &|| kernel.edge.random())?;
         kernel.enter(clock(), |cx| startup::take_over(cx, replicas))?;
+        // Only now is the cluster id durable, which a new store is about to get.
+        let tiering =
+            store.map(|store| kernel.enter(clock(), |cx| Tiering::open(cx, store, cluster, replicas)));
+        let tiering = tiering.transpose().map_err(StartError::Setting)?;
         let (is_suspect, is_broker) = (checked.is_suspect(), !settings.is_controller_only);
         let journal_bytes = cluster.config().journal_bytes.unsigned_abs();
         if is_broker && settings.durability == Durability::Fsync && journal_bytes > 0 {
@@ -123,7 +167,8 @@ impl Broker {
         }
         let log = Arc::new(MetadataLog::open(cluster, replicas, publisher, checked, clock())?);
         let controller = ControllerSite::Embedded(Arc::clone(&log.controller));
-        let broker = kernel.enter(clock(), |cx| Self::wire(cx, parts, controller, log.clone()));
+        let broker =
+            kernel.enter(clock(), |cx| Self::wire(cx, Parts { tiering, ..parts }, controller, log.clone()));
         broker.lead_metadata(&log, first_image, clock)?;
         if is_broker {
             broker.serve_alone(is_suspect, clock)?;

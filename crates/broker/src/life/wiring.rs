@@ -42,6 +42,7 @@ use crate::replication::mending::Mender;
 use crate::settings::BrokerSettings;
 use crate::share::leader::ShareLeader;
 use crate::share::state::{Persister, ShareStateHost};
+use crate::tiering::Tiering;
 use crate::transactions::TransactionHost;
 use crate::transactions::local_markers::LocalMarkers;
 use crate::transactions::remote::Outboxes;
@@ -57,6 +58,7 @@ pub(super) struct Parts<'a> {
     pub(super) network: Arc<dyn Network>,
     pub(super) versions: ServedVersions,
     pub(super) authorizer: Option<Authorizer>,
+    pub(super) tiering: Option<Arc<Tiering>>,
     pub(super) decorate: &'a dyn Fn(Arc<dyn MarkerPeers>) -> Arc<dyn MarkerPeers>,
 }
 
@@ -95,14 +97,14 @@ impl Broker {
             replicas: Arc::clone(replicas),
             durability: self.durability,
         };
-        let mut appliers: Vec<Arc<dyn Applier>> = vec![
-            Guard::new(cluster.clone()),
-            self.node.departures.clone(),
-            self.node.first_batches.clone(),
-            Arc::new(replicas),
+        let mut appliers: Vec<Arc<dyn Applier>> =
+            vec![Guard::new(cluster.clone()), self.node.departures.clone(), self.node.first_batches.clone()];
+        appliers.extend(self.node.tiering.clone().map(|tiering| tiering as Arc<dyn Applier>));
+        appliers.extend([
+            Arc::new(replicas) as Arc<dyn Applier>,
             self.node.directories.clone(),
             self.node.fetchers.clone(),
-        ];
+        ]);
         appliers.extend(coordinators.iter().map(|coordinator| coordinator.clone() as Arc<dyn Applier>));
         appliers.extend([
             self.node.share_leader.clone(),
@@ -129,7 +131,7 @@ fn node(
     link: Arc<dyn ControllerLink>,
     cleaner: Arc<Cleaner>,
 ) -> Arc<Node> {
-    let Parts { cluster, replicas, publisher, network, versions, authorizer, decorate, .. } = parts;
+    let Parts { cluster, replicas, publisher, network, versions, authorizer, tiering, decorate, .. } = parts;
     if let Err(problem) = check_silences(cluster.config_view(&cluster.statics(), &cluster.image())) {
         tracing::warn!("ignoring an entry of {problem}");
     }
@@ -142,8 +144,14 @@ fn node(
     let share_state = Shards::new(SHARE_STATE_TOPIC, share_host);
     let persister = Persister::new(share_state.clone(), controller.clone(), network.clone());
     let groups = Shards::new(OFFSETS_TOPIC, GroupHost::new(cluster.clone(), replicas.clone()));
-    let share_leader =
-        ShareLeader::new(cluster.clone(), replicas.clone(), persister.clone(), network.clone(), link.clone());
+    let share_leader = ShareLeader::new(
+        cluster.clone(),
+        replicas.clone(),
+        persister.clone(),
+        network.clone(),
+        link.clone(),
+        tiering.as_deref().map(Tiering::reads),
+    );
     let marker_versions = versions.advertised_range(ApiKey::WriteTxnMarkers);
     let markers = LocalMarkers::new(marker_versions, replicas.clone(), groups.clone());
     let leaders = Leaders::new(cluster.clone(), network.clone(), markers.clone(), decorate);
@@ -200,6 +208,7 @@ fn node(
         share_leader,
         transactions,
         markers,
+        tiering,
         versions,
     })
 }

@@ -7,6 +7,7 @@
 use std::sync::Arc;
 
 use fencepost_engine::Replica;
+use fencepost_storage::ReadError;
 use fencepost_types::{ErrorCode, Offset, TopicPartition};
 
 use super::readings::{Standing, standing};
@@ -215,6 +216,12 @@ impl Query<'_> {
                 (from < end).then(|| state.log.count_records(from, end, batches_max)).transpose()
             });
             match counted {
+                // These offsets are only in the remote store.
+                Ok(Err(ReadError::OffsetOutOfRange { offset, log_start_offset, .. }))
+                    if offset < log_start_offset =>
+                {
+                    return RecordsLeft::BeyondLimit;
+                }
                 Err(code) => return RecordsLeft::Unreadable(code),
                 Ok(Err(error)) => return RecordsLeft::Unreadable(error.code()),
                 Ok(Ok(None)) => break,

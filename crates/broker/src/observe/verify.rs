@@ -73,7 +73,7 @@ fn verify_producers(replica: &Replica, windows: KnownWindows, some_evicted: bool
             replayed.advance_map_end_offset(log.log_end_offset());
             replayed.on_high_watermark(log.high_watermark());
             let is_compacted = log.config().cleanup_policy.compact;
-            let start = log.log_start_offset();
+            let start = log.local_log_start_offset();
             let is_whole = start == Offset(0);
             if !is_whole {
                 for (id, entry) in replayed.producers() {
@@ -106,7 +106,8 @@ fn verify_producers(replica: &Replica, windows: KnownWindows, some_evicted: bool
             let may_be_cleaned = is_compacted && last_marker >= log.high_watermark();
             let is_gone =
                 |first: &Offset| *first < start || (may_be_cleaned && !base_offsets.contains(first));
-            let missed = live.first_unstable_offset().filter(is_gone).map(|first| first.max(start));
+            let missed =
+                live.first_unstable_offset().filter(is_gone).map(|first| first.max(log.log_start_offset()));
             let of_replay = replayed.last_stable_offset(log.high_watermark(), start);
             let expected = missed.map_or(of_replay, |first| first.min(of_replay));
             assert_eq!(log.last_stable_offset(), expected, "the last stable offset of {name}");

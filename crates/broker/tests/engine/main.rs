@@ -46,6 +46,7 @@ mod share_leader;
 mod share_members;
 mod share_state;
 mod streams_groups;
+mod tiered;
 mod topic_deletion;
 mod transaction_late_commit;
 mod transaction_rotation;

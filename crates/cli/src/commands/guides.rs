@@ -36,6 +36,7 @@ static PAGES: &[(&str, &str)] = &[
     ("advice", ADVICE),
     ("operations", OPERATIONS),
     ("backups", BACKUP),
+    ("tiered-storage", page!("tiered-storage")),
     ("monitoring", MONITORING),
     ("security", SECURITY),
     // `help backup`, `help cluster` and `help verify` are the help of those commands.

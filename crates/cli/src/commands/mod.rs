@@ -74,6 +74,7 @@ const ADMIN: &[Entry] = &[
     entry::<topic::Delete>(),
     entry::<topic::AddPartitions>(),
     entry::<topic::DeleteRecords>(),
+    entry::<topic::Untier>(),
     entry::<record::Records>(),
     entry::<record::Record>(),
     entry::<record::Search>(),

@@ -2,6 +2,7 @@
 
 mod kafka_describe;
 mod patterns;
+mod untier;
 
 use std::collections::BTreeMap;
 use std::io::IsTerminal;
@@ -25,6 +26,7 @@ use super::trim::Trim;
 use crate::prelude::*;
 pub(super) use kafka_describe::KafkaDescribe;
 use patterns::{PartitionPattern, TopicPattern};
+pub(super) use untier::Untier;
 
 const SUMMARY: Table = Table::new(
     "summary",
@@ -34,6 +36,11 @@ const PARTITIONS: Table = Table::new(
     "partitions",
     "partition leader +leader_epoch replicas isr START=log_start_offset LSO=last_stable_offset HW=high_watermark \
      records size_bytes +ELR=eligible_leader_replicas +last_known_elr",
+);
+const TIERED_PARTITIONS: Table = Table::new(
+    "partitions",
+    "partition leader +leader_epoch replicas isr START=log_start_offset LOCAL_START=local_log_start_offset LAST_REMOTE=last_remote_offset \
+     LSO=last_stable_offset HW=high_watermark records LOCAL_SIZE=size_bytes +ELR=eligible_leader_replicas +last_known_elr",
 );
 const PARTITIONS_WITH_ELR: Table = Table::new(
     "partitions",
@@ -104,6 +111,8 @@ impl Command for Describe {
         let lists = view.partitions.iter().flat_map(|it| [&it.eligible_leader_replicas, &it.last_known_elr]);
         if lists.flatten().any(|ids| !ids.is_empty()) {
             session.set_tables(&[SUMMARY, PARTITIONS_WITH_ELR, SETTINGS]);
+        } else if view.partitions.iter().any(|it| it.local_log_start_offset.is_some()) {
+            session.set_tables(&[SUMMARY, TIERED_PARTITIONS, SETTINGS]);
         }
         session.print(&view)?;
         explain_gaps(session, &view.unavailable);

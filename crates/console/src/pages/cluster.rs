@@ -72,15 +72,22 @@ pub(super) async fn topic(visit: &Visit) -> Result<Reply> {
         return source.json(&view);
     }
     let brokers = |ids: &[i32]| name(format!("{ids:?}").trim_matches(['[', ']']));
-    let columns =
-        "Partition|#Leader|#Replicas|#In sync|#Log start|#Last stable offset|#High watermark|#Size|Undecided";
+    let is_tiered = view.partitions.iter().any(|it| it.local_log_start_offset.is_some());
+    let columns = match is_tiered {
+        false => {
+            "Partition|#Leader|#Replicas|#In sync|#Log start|#Last stable offset|#High watermark|#Size|Undecided"
+        }
+        true => {
+            "Partition|#Leader|#Replicas|#In sync|#Log start|#Last stable offset|#High watermark|#Local size|Undecided|#Local start|#Last remote offset"
+        }
+    };
     let table =
         Table::new("Partitions", columns, "No partition was found.").show(url, &view.partitions, |it| {
             let undecided = it
                 .high_watermark
                 .zip(it.last_stable_offset)
                 .map(|(high, stable)| high.saturating_sub(stable));
-            vec![
+            let mut cells = vec![
                 partition_link(topic, it.partition),
                 if it.leader < 0 { badge(Tone::Bad, "none") } else { plain(&it.leader) },
                 brokers(&it.replicas),
@@ -94,7 +101,14 @@ pub(super) async fn topic(visit: &Visit) -> Result<Reply> {
                         .filter(|count| *count > 0)
                         .map(|count| badge(Tone::Open, &format!("{count} held back"))),
                 ),
-            ]
+            ];
+            cells.extend(
+                [it.local_log_start_offset, it.last_remote_offset]
+                    .into_iter()
+                    .filter(|_| is_tiered)
+                    .map(number),
+            );
+            cells
         });
     let body = html! {
         (omissions(&view.omissions))

@@ -78,6 +78,9 @@ impl FetchPoint {
         if self.is_any_enough {
             return Available::Bytes(u64::from(self.offset < end));
         }
+        if self.offset < log.local_log_start_offset() {
+            return if self.offset < end { Available::RespondNow } else { Available::Bytes(0) };
+        }
         // The response will report the read error.
         self.bytes_before_end(log, end).unwrap_or(Available::RespondNow)
     }

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use fencepost_events::Kind;
-use fencepost_storage::StorageError;
-use fencepost_types::Offset;
+use fencepost_storage::{Log, StorageError};
+use fencepost_types::{ErrorCode, Offset};
 
 use super::Replica;
 use super::set::Replicas;
@@ -53,6 +53,29 @@ impl Replica {
     pub(super) fn run_retention(self: &Arc<Self>, cx: &mut Cx, end: Offset) {
         let applied = self.retire_below(cx, end);
         self.end_chore(cx, applied);
+    }
+
+    /// Runs `change` on the log of a leader, to move segments between its tiers. It then syncs what that has written, and removes
+    /// the segments that it has released.
+    ///
+    /// Errors: this replica does not lead, or `change` has failed, which counts like the failure of a chore.
+    #[doc(hidden)]
+    pub fn change_tiers<T>(
+        self: &Arc<Self>,
+        cx: &mut Cx,
+        change: impl FnOnce(&mut Log) -> Result<T, StorageError>,
+    ) -> Result<Result<T, StorageError>, ErrorCode> {
+        let changed = self.as_leader(|state| {
+            let changed = change(&mut state.log);
+            state.wake_satisfied_fetches(cx);
+            self.queue(cx, state);
+            changed
+        })?;
+        match &changed {
+            Ok(_) => self.run_retention(cx, self.log_end_offset()),
+            Err(error) => self.end_chore(cx, Err(error.clone())),
+        }
+        Ok(changed)
     }
 
     /// Handles the result of a chore that reads the log: damage takes only this replica offline.

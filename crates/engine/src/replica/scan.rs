@@ -39,7 +39,7 @@ impl Scan {
     /// The next piece; `None` at the log's end. Errors: as for [`Replica::for_each_batch`].
     pub(crate) fn read(&mut self, log: &Log, bytes_max: usize) -> Result<Option<Piece>, ErrorCode> {
         let end = log.log_end_offset();
-        self.at = self.at.max(log.log_start_offset());
+        self.at = self.at.max(log.local_log_start_offset());
         if self.at >= end {
             return Ok(None);
         }

@@ -120,6 +120,10 @@ crate::view! {
         pub eligible_leader_replicas: Option<Vec<i32>>,
         /// What Kafka's tool shows as `LastKnownElr`.
         pub last_known_elr: Option<Vec<i32>>,
+        /// In a tiered topic, the first offset on the disk. The earlier ones are only in the remote store, and the size leaves them out.
+        pub local_log_start_offset: Option<i64>,
+        /// In a tiered topic, the last offset in the remote store.
+        pub last_remote_offset: Option<i64>,
     }
 
     /// A key of a topic that does not have its default.

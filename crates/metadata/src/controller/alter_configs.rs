@@ -9,7 +9,7 @@ use alloc::vec::Vec;
 use fencepost_config::keys::{Key, Kind, Scope};
 use fencepost_config::{
     ConfigFault, ConfigResource, ConfigView, ResourceType, check_broker_changes, check_client_metrics,
-    check_group_config, check_topic_config, redact,
+    check_group_config, check_topic_change, redact,
 };
 use fencepost_coordinator::Refusal;
 use fencepost_records::persisted::clear_elr_record::ClearElrRecord;
@@ -396,7 +396,7 @@ impl NodeSettings<'_> {
         changes: &[ConfigChange],
     ) -> Result<(), AlterConfigsRefusal> {
         match resource.kind {
-            ResourceType::TOPIC => Ok(check_topic_config(&to_validate(old, new))?),
+            ResourceType::TOPIC => Ok(check_topic_change((old, new), &to_validate(old, new), self.view)?),
             ResourceType::GROUP => Ok(check_group_config(new, self.view)?),
             ResourceType::CLIENT_METRICS => Ok(check_client_metrics(new)?),
             _ => {

@@ -7,7 +7,7 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
 use fencepost_config::keys::Scope;
-use fencepost_config::{ConfigFault, ResourceType, check_topic_config};
+use fencepost_config::{ConfigFault, ResourceType, check_topic_change};
 use fencepost_coordinator::Refusal;
 use fencepost_records::persisted::clear_elr_record::ClearElrRecord;
 use fencepost_records::persisted::config_record::ConfigRecord;
@@ -203,7 +203,7 @@ impl Controller {
             return Err(CreateTopicRefusal::Collides { name: topic.name.clone(), with: with.to_string() });
         }
         let configs = given_configs(&topic.configs)?;
-        check_topic_config(&configs)?;
+        check_topic_change((&BTreeMap::new(), &configs), &configs, self.view())?;
         let partitions = if topic.assignments.is_empty() {
             self.place_topic(topic, budget)?
         } else {

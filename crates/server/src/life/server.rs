@@ -35,6 +35,7 @@ use crate::monitoring::logging::{log_lines_dropped, tell_dropped};
 use crate::monitoring::meters::Meters;
 use crate::monitoring::traces::Tracer;
 use crate::network::jwks;
+use crate::remote_store::Store;
 use crate::threads::edge::{RealEdge, Threads};
 
 /// What the program around a server adds to it.
@@ -314,8 +315,19 @@ async fn load(
             None => leaders,
             Some(hooks) => hooks.markers(leaders),
         };
-        let broker = Broker::start_with(
+        let mut log_dirs = settings.log_dirs.clone();
+        if let Storage::Directory(path) = &settings.storage {
+            log_dirs.push(path.clone());
+        }
+        let store = settings
+            .broker
+            .statics
+            .remote_store()
+            .map(|location| Store::open(location, &log_dirs, &clock))
+            .transpose()?;
+        let broker = Broker::start_with_store(
             disk,
+            store.clone().map(|store| store as _),
             edge.clone(),
             settings.broker,
             listeners.for_broker(),
@@ -323,6 +335,7 @@ async fn load(
             &|| clock.now(),
             &markers,
         )?;
+        store.iter().for_each(|store| store.end_start());
         edge.meters.iter().for_each(|meters| broker.probe_transactions(meters.clone()));
         // The markers of decided transactions wait for these syncs.
         edge.health.begin(Step::Transactions);

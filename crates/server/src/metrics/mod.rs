@@ -14,6 +14,7 @@ mod requests;
 mod scrape;
 mod share;
 mod text;
+mod tiered;
 mod transactions;
 
 use std::fmt::Write as _;
@@ -26,7 +27,7 @@ use text::{Kind, Series};
 /// The format of the page.
 pub(crate) const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-static SECTIONS: [(&str, &[Metric]); 13] = [
+static SECTIONS: [(&str, &[Metric]); 14] = [
     ("Transactions", transactions::TRANSACTIONS),
     ("Producers", transactions::PRODUCERS),
     ("Coordinators", transactions::COORDINATORS),
@@ -34,6 +35,7 @@ static SECTIONS: [(&str, &[Metric]); 13] = [
     ("Share groups", share::SHARE_GROUPS),
     ("Topics", partitions::TOPICS),
     ("Replication and storage", partitions::REPLICATION),
+    ("Tiered storage", tiered::TIERED),
     ("The metadata log", quorum::QUORUM),
     ("Requests", requests::REQUESTS),
     ("Connections and logins", clients::CONNECTIONS),

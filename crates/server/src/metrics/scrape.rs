@@ -108,6 +108,7 @@ pub(super) struct Scrape<'a> {
     pub(super) share: ShareCensus,
     pub(super) share_lag: ClusterLag,
     pub(super) heuristics: HeuristicCounts,
+    pub(super) tiered: Option<fencepost_broker::tiered::Report>,
     pub(super) tables: Tables,
     pub(super) quotas: Vec<(QuotaKind, QuotaReport)>,
 }
@@ -129,6 +130,7 @@ impl<'a> Scrape<'a> {
             share,
             share_lag,
             heuristics,
+            tiered: broker.tiered_report(),
             server,
             broker,
             meters,

@@ -74,6 +74,12 @@ impl AbortSearch {
         search
     }
 
+    /// Begins the search for the aborted transactions that overlap `[from, to)` and have their markers on this disk. It reads no file.
+    pub fn of_offsets(log: &Log, from: Offset, to: Offset) -> Self {
+        let search = Self::within(log, from, to, log.floor_index(from).unwrap_or(0));
+        Self { lease: search.needs_read().then(|| log.lease.clone()), ..search }
+    }
+
     fn within(log: &Log, from: Offset, upper_bound: Offset, first_segment: usize) -> Self {
         let segments = log.segments.get(first_segment..).unwrap_or(&[]);
         let mut failure = None;

@@ -25,7 +25,7 @@ impl Log {
         if let Some(&(epoch, start)) = self.epochs.entries().last().filter(|last| last.0 > leader_epoch) {
             return Err(self.wrong_epoch(start, epoch, &format!("the partition's is {leader_epoch}")));
         }
-        self.epochs.truncate_from_start(self.log_start_offset);
+        self.epochs.truncate_from_start(self.log_start_offset());
         Ok(self.write_epochs()?)
     }
 

@@ -57,7 +57,7 @@ impl Log {
     pub fn follow_offsets(&mut self, high_watermark: Offset, log_start_offset: Offset) {
         self.end_first_copy(high_watermark);
         self.update_high_watermark(high_watermark);
-        if log_start_offset > self.log_start_offset {
+        if log_start_offset > self.log_start_offset() {
             self.start_at(log_start_offset.min(self.high_watermark));
         }
     }

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use fencepost_types::{LeaderEpoch, Now, Offset, TopicPartition};
 
-use super::Log;
 use super::first_copy::FIRST_COPY_FILE;
+use super::{Log, RemoteLog};
 use crate::disk::Disk;
 use crate::error::{FollowError, StorageError};
 use crate::fetched::FetchedBatches;
@@ -31,6 +31,8 @@ pub struct FuturePiece {
     records: Bytes,
     base_offset: Offset,
     log_start_offset: Offset,
+    /// The start of a tiered log. `log_start_offset` is then the local one.
+    remote_start: Option<Offset>,
     high_watermark: Offset,
     /// Whether they reached its end.
     pub is_last: bool,
@@ -68,11 +70,14 @@ impl FutureLog {
             // Two logs are equal up to an offset that has the same leader epoch in both.
             let epoch = source.leader_epoch_for(from.plus(-1));
             let is_kept = epoch.is_some() && epoch == self.log.leader_epoch_for(from.plus(-1));
-            if !is_kept || source.log_start_offset < self.log.log_start_offset {
+            if !is_kept {
                 return Ok(None);
             }
         }
-        if !(source.log_start_offset..=end).contains(&from) {
+        // The local start falls when segments come back from the remote store.
+        if source.log_start_offset < self.log.log_start_offset
+            || !(source.log_start_offset..=end).contains(&from)
+        {
             return Ok(None);
         }
         self.log.config = source.config.clone();
@@ -86,6 +91,7 @@ impl FutureLog {
             base_offset: slice.base_offset.unwrap_or(from).min(from),
             records: slice.records,
             log_start_offset: source.log_start_offset,
+            remote_start: source.remote().map(RemoteLog::start),
             high_watermark: source.high_watermark,
         }))
     }
@@ -106,6 +112,7 @@ impl FutureLog {
             FollowError::Batch(_) | FollowError::StartsInside(_) => self.unreadable(&error),
         })?;
         self.log.follow_offsets(piece.high_watermark, piece.log_start_offset);
+        self.log.show_remote_start(piece.remote_start);
         Ok(piece.records.len())
     }
 
@@ -134,6 +141,7 @@ impl FutureLog {
         source.commit_journal().map_err(|error| self.unreadable(&error))?;
         self.copy_state(source);
         self.log.write_epochs()?;
+        self.log.rewrite_remote_file()?;
         if let Some(text) = source.first_copy_text().map_err(|error| self.unreadable(&error))? {
             self.log.replace_file(FIRST_COPY_FILE, text.as_bytes())?;
         }
@@ -170,6 +178,7 @@ impl FutureLog {
         (log.producers, log.replayed_from) = (source.producers.clone(), source.replayed_from);
         log.epochs_changed |= log.epochs.entries() != source.epochs.entries();
         log.epochs = source.epochs.clone();
+        log.copy_remote(source);
     }
 
     fn unreadable(&self, problem: &dyn std::fmt::Display) -> StorageError {

@@ -27,6 +27,7 @@ mod patch;
 mod position;
 mod read;
 mod recovery;
+mod remote;
 mod repair;
 mod replay;
 mod retire;
@@ -71,6 +72,9 @@ pub use outline::LogFiles;
 pub use patch::Patch;
 pub use position::LogPosition;
 pub use recovery::{Cut, Recovery, RecoveryReport};
+pub use remote::{
+    ClosedSegment, ProducerFiles, RecalledSegment, RemoteLog, RemoteSegment, SegmentExport, Sweep,
+};
 pub use retire::{RetentionReason, Retired};
 pub use rewind::{Rewind, Rewound};
 pub use salvage::{CutTxn, ExpectedLog, Losses, LostRange, Salvage, TxnEffect, for_each_intact_batch};
@@ -105,7 +109,9 @@ pub struct Log {
     config: LogConfig,
     /// Ordered by base offset, the active one last. Empty while there is no directory (L4).
     segments: Vec<Segment>,
+    /// The first offset that is read from `segments`. A tiered log starts where `remote` says.
     log_start_offset: Offset,
+    remote: Option<Box<RemoteLog>>,
     log_end_offset: Offset,
     high_watermark: Offset,
     known_positions: KnownPositions,
@@ -164,6 +170,7 @@ impl Log {
             config,
             segments: Vec::new(),
             log_start_offset: offset,
+            remote: None,
             log_end_offset: offset,
             high_watermark: offset,
             known_positions: KnownPositions::default(),
@@ -281,9 +288,9 @@ impl Log {
         &self.config
     }
 
-    /// The first offset that may be read.
+    /// The first offset that clients may read. The reads of this crate begin at [`Self::local_log_start_offset`].
     pub fn log_start_offset(&self) -> Offset {
-        self.log_start_offset
+        self.remote().map_or(self.log_start_offset, RemoteLog::start)
     }
 
     /// The offset that the next record gets.
@@ -298,7 +305,7 @@ impl Log {
 
     /// Records below it are decided and acknowledged.
     pub fn last_stable_offset(&self) -> Offset {
-        self.producers.last_stable_offset(self.high_watermark, self.log_start_offset)
+        self.producers.last_stable_offset(self.high_watermark, self.log_start_offset())
     }
 
     /// The bytes of all segments, without indexes.

@@ -79,15 +79,23 @@ impl Log {
     /// 1. The roll, whose snapshot is all that will be left of the segment's producers.
     /// 2. The removal of the segment.
     /// 3. The removal of its snapshots, which it needs if it comes back, and of the next segment, which would leave a gap.
+    ///
+    /// A tiered log first notes its new start. After a crash it would otherwise look in the store for a segment that was never uploaded.
     fn retire_old_segments(&mut self, now: Millis, end: Offset, retired: &mut Retired) -> DiskResult<()> {
         // The metadata log has no producers, and loses only what a durable snapshot of the metadata covers.
         let is_ordered = self.topic_id != Uuid::METADATA_TOPIC;
         while !is_ordered || self.is_retirement_durable() {
             let base = self.first_segment_base();
             self.retire_snapshots_below(base, retired)?;
-            let Some(reason) = self.retention_reason(now)?.filter(|_| base < end) else {
-                return self.write_epochs();
-            };
+            self.expire_remote_segments(now);
+            let reason = self.retention_reason(now)?.filter(|_| base < end);
+            if self.remote.is_some() && reason.is_some_and(|reason| reason != RetentionReason::LogStart) {
+                self.start_at(self.segments.get(1).map_or(self.log_end_offset, |next| next.base_offset));
+            }
+            if self.note_remote_start()? {
+                break;
+            }
+            let Some(reason) = reason else { return self.write_epochs() };
             if self.segments.len() == 1 {
                 self.roll(now)?;
             }
@@ -107,7 +115,9 @@ impl Log {
         let segment = self.segments.remove(0);
         retired.segments.push((segment.base_offset, reason));
         self.sync.owe_retirement(self.directory.clone());
-        self.start_at(self.segments[0].base_offset);
+        if self.remote.is_none() {
+            self.start_at(self.segments[0].base_offset);
+        }
         segment.paths().into_iter().skip(1).try_for_each(|path| self.retire_file(path, retired))
     }
 
@@ -122,14 +132,14 @@ impl Log {
         if next_base <= self.log_start_offset {
             return Ok(Some(RetentionReason::LogStart));
         }
-        if !self.config.cleanup_policy.delete {
+        if !self.config.cleanup_policy.delete || self.has_remote_only_segments() {
             return Ok(None);
         }
         let excess = i64::try_from(self.size_bytes()).unwrap_or(i64::MAX) - self.config.retention_bytes;
         if self.config.retention_bytes >= 0 && excess >= i64::try_from(first.bytes).unwrap_or(i64::MAX) {
             return Ok(Some(RetentionReason::Size));
         }
-        if self.config.retention_ms >= 0 {
+        if self.config.retention_ms >= 0 && self.log_start_offset() >= first.base_offset {
             let is_old = |timestamp: Millis| now.since(timestamp) > self.config.retention_ms;
             if first.age_timestamp()?.is_some_and(is_old) {
                 return Ok(Some(RetentionReason::Time));
@@ -161,8 +171,10 @@ impl Log {
     pub(super) fn start_at(&mut self, offset: Offset) {
         self.log_start_offset = self.log_start_offset.max(offset);
         self.high_watermark = self.high_watermark.max(self.log_start_offset);
-        self.epochs_changed |= self.epochs.truncate_from_start(self.log_start_offset);
-        self.producers.on_log_start(self.log_start_offset);
+        self.remote.iter_mut().for_each(|remote| remote.start_at(offset));
+        let start = self.log_start_offset();
+        self.epochs_changed |= self.epochs.truncate_from_start(start);
+        self.producers.on_log_start(start);
     }
 
     /// Advances the log start for DeleteRecords and returns it. A lower offset has no effect. The next
@@ -176,16 +188,16 @@ impl Log {
         if new_log_start_offset > self.high_watermark {
             return Err(ReadError::OffsetOutOfRange {
                 offset: new_log_start_offset,
-                log_start_offset: self.log_start_offset,
+                log_start_offset: self.log_start_offset(),
                 log_end_offset: self.high_watermark,
             });
         }
-        if new_log_start_offset > self.log_start_offset {
+        if new_log_start_offset > self.log_start_offset() {
             self.start_at(new_log_start_offset);
             // On a full disk a later call writes the epochs. Recovery trims them too.
             unless_shortage(self.write_epochs()).map_err(StorageError::from)?;
         }
-        Ok(self.log_start_offset)
+        Ok(self.log_start_offset())
     }
 
     /// Deletes the partition by renaming its directory, so that startup does not load it. Returns the new name;

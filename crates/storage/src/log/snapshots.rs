@@ -13,9 +13,9 @@ use crate::disk::{Disk, DiskErrorKind, DiskResult, join, read_whole, remove_if_t
 use crate::file_name::{FileKind, offset_file};
 
 /// Maximum snapshot size, enough for more than a million producers on one partition.
-const SNAPSHOT_BYTES_MAX: u64 = 64 * 1024 * 1024;
+pub(super) const SNAPSHOT_BYTES_MAX: u64 = 64 * 1024 * 1024;
 /// Maximum `.window` size, enough for five batches for each producer in the largest snapshot.
-const WINDOW_BYTES_MAX: u64 = 3 * SNAPSHOT_BYTES_MAX;
+pub(super) const WINDOW_BYTES_MAX: u64 = 3 * SNAPSHOT_BYTES_MAX;
 
 impl Log {
     /// Writes a snapshot of the current producer state, unless one exists at this offset or the log is empty.

@@ -169,7 +169,12 @@ impl SyncState {
 
     /// Queues the directory sync that keeps removed segments from reappearing after a power loss.
     pub(crate) fn owe_retirement(&mut self, directory: String) {
-        self.owe([SyncStep::Directory(directory)]);
+        self.owe_before_retirement(SyncStep::Directory(directory));
+    }
+
+    /// Queues a step that must run before the next segment is removed.
+    pub(crate) fn owe_before_retirement(&mut self, step: SyncStep) {
+        self.owe([step]);
         self.retired_at = self.done + self.owed.len() as u64;
     }
 

@@ -29,7 +29,9 @@ impl LogOffsets {
             self.cleaner_checkpoints.insert(partition.clone(), clean_end.min(limit));
         }
         // The first segment implies the log start only once a power loss cannot bring back removed segments.
-        let begins_there = log.log_start_offset() == log.first_segment_base() && log.is_retirement_durable();
+        let begins_there = log.log_start_offset() == log.first_segment_base()
+            && log.is_retirement_durable()
+            && log.remote().is_none();
         // After a power loss, a start beyond the end of the log would look like damage.
         let start = log.log_start_offset().min(log.durable_end()).min(limit);
         if !begins_there && start > Offset(0) {

@@ -88,6 +88,11 @@ fencepost.metrics.listener: text
 fencepost.metrics.per.partition: boolean
 fencepost.producer.entries.max: integer
 fencepost.producer.entries.partition.max: integer
+fencepost.remote.log.check.bytes.per.second: integer
+fencepost.remote.log.delete.delay.ms: integer
+fencepost.remote.log.read.memory.bytes: integer
+fencepost.remote.log.recall.topics: text
+fencepost.remote.log.store: text
 fencepost.reserve.bytes: integer
 fencepost.scrub.bytes.per.second: integer
 fencepost.scrub.interval.ms: integer

@@ -1,12 +1,14 @@
 //! ListOffsets: looks up offsets by timestamp, or special offsets such as earliest and latest.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
-use fencepost_engine::{Cx, FetchIsolation, ReplicaState};
+use fencepost_engine::{Cx, FetchIsolation, Gather, ReplicaState};
 use fencepost_protocol::RequestBody;
 use fencepost_protocol::messages::list_offsets_response::{Partitions, Topics};
 use fencepost_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse, list_offsets_request};
 use fencepost_storage::{FoundTimestamp, TimestampSearch};
+use fencepost_tiered::{RemoteReads, TimeQuery};
 use fencepost_types::{ErrorCode, LeaderEpoch, Millis, Offset, PartitionIndex};
 
 use super::check_epoch;
@@ -53,7 +55,7 @@ pub(crate) fn list_offsets(node: &Node, cx: &mut Cx, exchange: Exchange, request
     let needs_leader = request.replica_id != DEBUGGING;
     let (repeated, mut reported) = (repeated_partitions(&request), BTreeSet::new());
     let rights = node.rights(cx, &exchange);
-    let mut topics = Vec::new();
+    let (mut topics, mut searches) = (Vec::new(), Vec::new());
     for topic in &request.topics {
         if let Err(code) = rights.require(Right::Topic(Operation::Describe), &topic.name) {
             let rows = topic.partitions.iter().map(|requested| refused(requested.partition_index, code));
@@ -72,13 +74,61 @@ pub(crate) fn list_offsets(node: &Node, cx: &mut Cx, exchange: Exchange, request
             let found =
                 bound.and_then(|bound| look_up(node, version, bound, needs_leader, &topic.name, requested));
             rows.push(match found {
-                Ok(found) => row(version, requested.partition_index, found),
+                Ok((found, search)) => {
+                    searches.extend(search.map(|search| ((topics.len(), rows.len()), search)));
+                    row_or_refusal(version, requested.partition_index, found)
+                }
                 Err(code) => refused(requested.partition_index, code),
             });
         }
         topics.push(Topics { name: topic.name.clone(), partitions: rows });
     }
-    exchange.respond(ListOffsetsResponse { topics, ..Default::default() });
+    let response = ListOffsetsResponse { topics, ..Default::default() };
+    match node.tiering.as_ref().filter(|_| !searches.is_empty()) {
+        None => exchange.respond(response),
+        Some(tiering) => {
+            search_store(cx, &tiering.tiers.reads, request.timeout_ms, (exchange, response), searches)
+        }
+    }
+}
+
+/// A search that goes on in the remote store, and the offset below which its result counts.
+type RemoteSearch = (TimeQuery, Offset);
+
+/// Replaces the rows at these positions with what the store has, and responds (KIP-1075).
+fn search_store(
+    cx: &mut Cx,
+    reads: &Arc<RemoteReads>,
+    timeout_ms: i32,
+    (exchange, mut response): (Exchange, ListOffsetsResponse),
+    searches: Vec<((usize, usize), RemoteSearch)>,
+) {
+    let timeout_ms = if timeout_ms > 0 { timeout_ms.into() } else { reads.search_timeout_ms() };
+    let places = Vec::from_iter(searches.iter().map(|(place, (_, end))| (*place, *end)));
+    let results =
+        Gather::new(cx, places.len(), move |_, results: Vec<Result<Option<FoundTimestamp>, ErrorCode>>| {
+            for (((topic, partition), end), result) in places.into_iter().zip(results) {
+                let row = &mut response.topics[topic].partitions[partition];
+                if let Some(found) = result.transpose() {
+                    let found = found.map(|found| if found.offset < end { found } else { NOTHING });
+                    *row = row_or_refusal(exchange.version(), row.partition_index, found);
+                }
+            }
+            exchange.respond(response);
+        });
+    results.fill_after(cx, timeout_ms, |_| Err(ErrorCode::RequestTimedOut));
+    for (at, (_, (query, _))) in searches.into_iter().enumerate() {
+        let results = Arc::clone(&results);
+        reads.search(cx, query, timeout_ms, move |cx, found| results.put(cx, at, found));
+    }
+}
+
+fn row_or_refusal(
+    version: i16,
+    partition_index: i32,
+    found: Result<FoundTimestamp, ErrorCode>,
+) -> Partitions {
+    found.map_or_else(|code| refused(partition_index, code), |found| row(version, partition_index, found))
 }
 
 /// The partitions that a request names more than once. If they are in strictly ascending order, one pass shows that there are none.
@@ -118,6 +168,7 @@ fn row(version: i16, partition_index: i32, found: FoundTimestamp) -> Partitions 
 const NOTHING: FoundTimestamp =
     FoundTimestamp { timestamp: Millis::NONE, offset: Offset::NONE, leader_epoch: LeaderEpoch::NONE };
 
+/// What the disk has, and the search that the remote store still needs.
 fn look_up(
     node: &Node,
     version: i16,
@@ -125,9 +176,10 @@ fn look_up(
     needs_leader: bool,
     topic: &str,
     requested: &list_offsets_request::Partitions,
-) -> Result<FoundTimestamp, ErrorCode> {
+) -> Result<(Result<FoundTimestamp, ErrorCode>, Option<RemoteSearch>), ErrorCode> {
     let replica = node.replica_by_name(topic, PartitionIndex(requested.partition_index))?;
-    let (lookup, settled) = replica.with(|state| {
+    let is_tiered = || node.tiering.as_ref().is_some_and(|it| it.tiers.is_tiered(replica.topic_id));
+    let (lookup, settled, local_start) = replica.with(|state| {
         // Only −1 means "none" here. Any other negative epoch counts as stale.
         match requested.current_leader_epoch {
             NO_EPOCH => {}
@@ -137,11 +189,12 @@ fn look_up(
         if needs_leader {
             state.tenure()?;
         }
-        Ok((find(state, version, bound, requested.timestamp)?, check_settled(state, version, bound)))
+        let lookup = find(state, version, bound, requested.timestamp, &is_tiered)?;
+        Ok((lookup, check_settled(state, version, bound), state.log.local_log_start_offset()))
     })??;
     let (mut search, end) = match lookup {
-        Lookup::Known(found) if requested.timestamp == LATEST => return settled.map(|()| found),
-        Lookup::Known(found) => return Ok(found),
+        Lookup::Known(found) if requested.timestamp == LATEST => return Ok((settled.map(|()| found), None)),
+        Lookup::Known(found) => return Ok((Ok(found), None)),
         Lookup::Search(search, end) => (search, end),
     };
     while let Some(batch) =
@@ -149,7 +202,18 @@ fn look_up(
     {
         search.visit(&batch).map_err(|error| error.code())?;
     }
-    search.found().filter(|found| found.offset < end).map_or(settled.map(|()| NOTHING), Ok)
+    let found = search.found();
+    let query = match &node.tiering {
+        None => None,
+        Some(_) => replica.with(|ReplicaState { log, .. }| match requested.timestamp {
+            MAX_TIMESTAMP => TimeQuery::largest(&replica, log, local_start, found.map(|it| it.timestamp)),
+            time => TimeQuery::first(&replica, log, local_start, Millis(time)),
+        })??,
+    };
+    Ok((
+        found.filter(|found| found.offset < end).map_or(settled.map(|()| NOTHING), Ok),
+        query.map(|query| (query, end)),
+    ))
 }
 
 /// Fails while a new leader's high watermark may be below the one that clients got from its predecessor (cluster §10.2).
@@ -175,6 +239,7 @@ fn find(
     version: i16,
     bound: FetchIsolation,
     timestamp: i64,
+    is_tiered: &dyn Fn() -> bool,
 ) -> Result<Lookup, ErrorCode> {
     let log = &state.log;
     let end = bound.end_offset(log);
@@ -186,16 +251,23 @@ fn find(
         };
         FoundTimestamp { timestamp: Millis::NONE, offset, leader_epoch: epoch.unwrap_or(LeaderEpoch::NONE) }
     };
+    let remote_end = || log.remote().and_then(|remote| remote.end_offset());
     match timestamp {
         LATEST => Ok(Lookup::Known(at(end))),
         EARLIEST => Ok(Lookup::Known(at(log.log_start_offset()))),
-        EARLIEST_LOCAL if version >= EARLIEST_LOCAL_FROM => Ok(Lookup::Known(at(log.log_start_offset()))),
+        EARLIEST_LOCAL if version >= EARLIEST_LOCAL_FROM => {
+            Ok(Lookup::Known(at(log.local_log_start_offset())))
+        }
         MAX_TIMESTAMP if version >= MAX_TIMESTAMP_FROM => {
             Ok(Lookup::Search(TimestampSearch::largest(log), end))
         }
-        // There is no tiered storage.
-        LATEST_TIERED if version >= LATEST_TIERED_FROM => Ok(Lookup::Known(NOTHING)),
-        EARLIEST_PENDING_UPLOAD if version >= EARLIEST_PENDING_UPLOAD_FROM => Ok(Lookup::Known(NOTHING)),
+        LATEST_TIERED if version >= LATEST_TIERED_FROM => {
+            Ok(Lookup::Known(remote_end().map_or(NOTHING, |end| at(end.plus(-1)))))
+        }
+        EARLIEST_PENDING_UPLOAD if version >= EARLIEST_PENDING_UPLOAD_FROM => {
+            let pending = remote_end().unwrap_or_default().max(log.local_log_start_offset());
+            Ok(Lookup::Known(if log.remote().is_some() || is_tiered() { at(pending) } else { NOTHING }))
+        }
         ..0 => Err(ErrorCode::UnsupportedVersion),
         time => Ok(Lookup::Search(TimestampSearch::first(log, Millis(time)), end)),
     }

@@ -18,6 +18,7 @@ mod pending;
 mod quota;
 mod read;
 mod read_replica;
+mod remote;
 mod response;
 mod session;
 mod session_table;
@@ -35,6 +36,7 @@ use super::Node;
 use super::request::exchange::Exchange;
 use super::request::rights::{CLUSTER, Operation, Right, Rights};
 use crate::replication::mending::DEBUGGING_REPLICA_ID;
+use crate::tiering::Tiering;
 
 use budget::UNBUDGETED_WAIT_MS_MAX;
 pub(crate) use budget::WaitBudget;
@@ -42,6 +44,7 @@ use parked::Parked;
 use pending::Pending;
 use quota::FetchQuota;
 pub(crate) use read::check_epoch;
+use remote::RemoteFetch;
 use session::{Circumstances, FetchKey, FetchParams, Plan, Session, Visit};
 pub(crate) use session_table::FetchSessions;
 use session_table::SessionClaim;
@@ -169,6 +172,8 @@ pub(crate) fn fetch(node: &Node, cx: &mut Cx, exchange: Exchange, request: Fetch
         return quota::respond_empty(&node.fetch_sessions, exchange, &plan);
     }
     let (mut quota, mut permit) = (None, None);
+    let remote = node.tiering.as_deref().map(Tiering::reads);
+    remote.iter().for_each(|reads| RemoteFetch::allow_wait(reads, &mut reading, &wanted));
     // A follower needs no permit: it waits only on its own partitions, and once on each.
     if follower.is_none() {
         if reading.may_be_redirected {
@@ -203,6 +208,7 @@ pub(crate) fn fetch(node: &Node, cx: &mut Cx, exchange: Exchange, request: Fetch
         changed,
         quota,
         notebook,
+        remote,
         _permit: permit,
     };
     Parked::begin(cx, &node.cluster, reading, pending, has_idle);

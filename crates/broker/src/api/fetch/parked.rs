@@ -6,8 +6,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use fencepost_engine::{
     Available, Cx, DeadlineKey, FetchPoint, FetchWait, FetchWatch, Lane, Lock, Replica, ReplicaState,
 };
+use fencepost_tiered::RemoteWait;
+use fencepost_types::Offset;
 
 use super::pending::Pending;
+use super::remote::{RemoteFetch, is_remote};
 use super::session::FetchParams;
 use super::{Follower, Reading, Wanted, read};
 use crate::cluster::view::ClusterView;
@@ -36,6 +39,8 @@ enum Look {
     Counted(u64, FetchPoint),
     /// The leader's throttle holds its records back.
     Throttled,
+    /// Its next batch is in the remote store.
+    Remote,
     RespondNow,
 }
 
@@ -51,9 +56,13 @@ impl Parked {
     ) {
         let (wanted, connection) = (Arc::clone(&pending.wanted), Arc::clone(&pending.exchange.connection));
         let throttle_ms = reading.follower.map_or(0, |_| cluster.throttles.leader.delay_ms(cx.now.mono));
-        let Some((wait_ms, points)) = reading.look_at_all(cx, &wanted, has_idle, throttle_ms) else {
+        let mut remote_offsets = Vec::new();
+        let Some((wait_ms, points)) =
+            reading.look_at_all(cx, &wanted, has_idle, throttle_ms, &mut remote_offsets)
+        else {
             return pending.respond(cx, cluster, reading);
         };
+        let remote = pending.remote.clone();
         let idle = pending.plan.while_latest(|session| Arc::clone(&session.idle)).filter(|_| has_idle);
         let parked = Arc::new(Self {
             cluster: Arc::clone(cluster),
@@ -69,6 +78,13 @@ impl Parked {
             if parked.wait_on(cx, replica, point) {
                 return parked.wake(cx);
             }
+        }
+        if let Some(mut remote) = remote.map(RemoteFetch::new)
+            && remote_offsets
+                .into_iter()
+                .any(|(replica, offset)| remote.wait(cx, replica, offset, Arc::<Self>::downgrade(&parked)))
+        {
+            return parked.wake(cx);
         }
         if let Some(idle) = idle {
             idle.park(Arc::<Self>::downgrade(&parked));
@@ -92,6 +108,12 @@ impl Parked {
     fn respond_after(self: &Arc<Self>, cx: &Cx, wait_ms: i64) -> DeadlineKey {
         let due = Arc::clone(self);
         cx.after(Lane::Prompt, wait_ms, move |cx| due.wake(cx))
+    }
+}
+
+impl RemoteWait for Parked {
+    fn loaded(self: Arc<Self>, cx: &mut Cx) {
+        self.wake(cx);
     }
 }
 
@@ -139,13 +161,14 @@ impl FetchWait for Parked {
 
 impl Reading {
     /// For how long and where the request must wait; `None` if it can complete now. A follower's position is recorded in
-    /// every partition, whatever the others hold.
+    /// every partition, whatever the others hold. It adds the offsets that are in the remote store to `remote`.
     fn look_at_all<'a>(
         &self,
         cx: &mut Cx,
         wanted: &'a [Wanted],
         has_idle: bool,
         throttle_ms: i64,
+        remote: &mut Vec<(&'a Arc<Replica>, Offset)>,
     ) -> Option<(i64, Vec<(&'a Arc<Replica>, FetchPoint)>)> {
         let waits = self.bytes_min > 0 && (has_idle || wanted.iter().any(|wanted| wanted.found.is_ok()));
         let mut wait_ms = if waits { self.max_wait_ms } else { 0 };
@@ -162,6 +185,7 @@ impl Reading {
                             available += bytes;
                             points.push((replica, point));
                         }
+                        Look::Remote => remote.push((replica, one.params.offset)),
                         Look::Throttled => wait_ms = wait_ms.min(throttle_ms),
                         Look::Counted(..) | Look::RespondNow => wait_ms = 0,
                     }
@@ -183,6 +207,9 @@ impl Reading {
                 if is_over_rate && read::obeys_throttle(cx, replica, state, id) {
                     return Look::Throttled;
                 }
+            }
+            if is_remote(&state.log, params.offset, self.isolation) {
+                return Look::Remote;
             }
             let mut point = self.point(state, params);
             match point.available(&mut state.log) {

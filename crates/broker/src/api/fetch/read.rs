@@ -5,8 +5,10 @@ use std::sync::Arc;
 use fencepost_engine::{Cx, FetchIsolation, Flow, IdleSet, IdleWatch, Replica, ReplicaState};
 use fencepost_partition::AbortedTxn;
 use fencepost_storage::{AbortSearch, Log, LogRecords, LogSearch, ReadError, SearchStep};
+use fencepost_tiered::{Block, RemoteReads};
 use fencepost_types::{BrokerId, ErrorCode, LeaderEpoch, Offset};
 
+use super::remote::{RemoteFetch, RemotePart};
 use super::session::{FetchKey, FetchParams};
 use super::{Reading, Wanted};
 use crate::cluster::throttles::Throttle;
@@ -78,10 +80,15 @@ pub(super) struct Reader {
     parts: Vec<Part>,
     /// The partition after `parts`, while its files are read.
     current: Option<Current>,
+    remote: Option<RemoteFetch>,
 }
 
 struct Current {
     search: LogSearch,
+    /// Where it begins. After a gap at the end of the remote store, that is above the offset of the request.
+    from: Offset,
+    /// The block that `found` is in, if it is of the remote store.
+    block: Option<Arc<Block>>,
     /// The records that were found, while the index entries of their aborted transactions are read.
     found: Option<Box<(LogRecords, AbortSearch)>>,
     at: Watermarks,
@@ -100,6 +107,10 @@ enum Progress {
 }
 
 impl Current {
+    fn new(search: LogSearch, from: Offset, at: Watermarks) -> Self {
+        Self { search, from, block: None, found: None, at, end: from, is_counted: false, idle: None }
+    }
+
     /// Returns false if it has stopped at a read that `reads` does not allow.
     fn read(&mut self, reads: Reads) -> bool {
         match (self.found.as_deref_mut(), reads) {
@@ -139,15 +150,33 @@ impl Current {
             self.found = Some(Box::new((records, aborts)));
             return Ok(Progress::NeedsRead);
         }
-        Ok(aborts.finish(log)?.map_or(Progress::Outdated, |aborted| Progress::Found(records, Some(aborted))))
+        let Some(mut aborted) = aborts.finish(log)? else { return Ok(Progress::Outdated) };
+        if let Some(block) = &self.block {
+            aborted = block.aborted(offset..self.end, aborted);
+        }
+        Ok(Progress::Found(records, Some(aborted)))
     }
 }
 
 impl Reader {
-    pub(super) fn new(reading: Reading, wanted: Arc<Vec<Wanted>>, idle: Option<Arc<IdleSet>>) -> Self {
+    pub(super) fn new(
+        reading: Reading,
+        wanted: Arc<Vec<Wanted>>,
+        idle: Option<Arc<IdleSet>>,
+        remote: Option<Arc<RemoteReads>>,
+    ) -> Self {
         let limits = Limits { bytes_max: reading.bytes_max, held_bytes_max: HELD_BYTES_MAX };
         let parts = Vec::with_capacity(wanted.len());
-        Self { reading, wanted, idle, limits, has_found_records: false, parts, current: None }
+        Self {
+            reading,
+            wanted,
+            idle,
+            limits,
+            has_found_records: false,
+            parts,
+            current: None,
+            remote: remote.map(RemoteFetch::new),
+        }
     }
 
     /// Reads the remaining partitions. Returns false if it has stopped at a read that `reads` does not allow.
@@ -188,9 +217,46 @@ impl Reader {
         state: &mut ReplicaState,
     ) -> Result<Option<Read>, Outcome> {
         let at = check_params(&self.reading, state, &one.params)?;
-        let current = match self.current.take() {
+        // The segment of a search may have left the disk while it was read.
+        let local_start = state.log.local_log_start_offset();
+        let current = match self.current.take().filter(|it| it.block.is_some() || it.from >= local_start) {
             Some(current) => current,
-            None => self.begin(cx, throttle, one, replica, state, at),
+            None if one.params.offset >= local_start => {
+                self.begin(cx, throttle, (one, one.params.offset), replica, state, at)
+            }
+            None => {
+                let limits = self.limits_of(&one.params);
+                let read = |remote: &mut RemoteFetch| {
+                    remote.read(cx, (replica, state), &self.reading, one.params.offset, limits)
+                };
+                let served = |records, aborted| Read {
+                    at,
+                    records,
+                    aborted,
+                    read_replica: None,
+                    uncommitted_end: None,
+                };
+                match self.remote.as_mut().map_or(RemotePart::Failed, read) {
+                    RemotePart::Failed => return Err(refused(ErrorCode::KafkaStorageError)),
+                    RemotePart::Nothing => {
+                        let is_committed = self.reading.isolation == FetchIsolation::TxnCommitted;
+                        return Ok(Some(served(
+                            LogRecords::Held(Default::default()),
+                            is_committed.then(Vec::new),
+                        )));
+                    }
+                    RemotePart::Batches(_, slice, None) => {
+                        return Ok(Some(served(LogRecords::File(slice.records), None)));
+                    }
+                    RemotePart::Batches(block, slice, Some(aborts)) => Current {
+                        block: Some(block),
+                        end: slice.next_offset,
+                        found: Some(Box::new((LogRecords::File(slice.records), aborts))),
+                        ..Current::new(LogSearch::new(local_start, 0, local_start, false, 0), local_start, at)
+                    },
+                    RemotePart::Local(from) => self.begin(cx, throttle, (one, from), replica, state, at),
+                }
+            }
         };
         let current = self.current.insert(current);
         let (records, aborted) = match current.advance(&state.log, one.params.offset, self.reading.isolation)
@@ -223,7 +289,7 @@ impl Reader {
         &self,
         cx: &mut Cx,
         throttle: &Throttle,
-        one: &Wanted,
+        (one, from): (&Wanted, Offset),
         replica: &Arc<Replica>,
         state: &mut ReplicaState,
         at: Watermarks,
@@ -250,15 +316,20 @@ impl Reader {
         if let Some(error) = state.log.failed_read() {
             replica.read_failed(cx, state, &error.clone().into());
         }
-        let bytes_max = (params.bytes_max.max(0) as usize).min(self.limits.bytes_max);
-        let at_least_one = !self.has_found_records && params.bytes_max >= 0;
-        let search = LogSearch::new(params.offset, bytes_max, end, at_least_one, self.limits.held_bytes_max);
+        let (bytes_max, at_least_one) = self.limits_of(params);
+        let search = LogSearch::new(from, bytes_max, end, at_least_one, self.limits.held_bytes_max);
         let search = match self.reading.follower {
             Some(_) => search.for_follower(),
             None if self.reading.is_debugging => search,
             None => search.for_consumer(),
         };
-        Current { search, found: None, at, end: params.offset, is_counted, idle }
+        Current { is_counted, idle, ..Current::new(search, from, at) }
+    }
+
+    /// The most bytes that the next partition may give, and whether it gives a batch even if that is larger.
+    fn limits_of(&self, params: &FetchParams) -> (usize, bool) {
+        let bytes_max = (params.bytes_max.max(0) as usize).min(self.limits.bytes_max);
+        (bytes_max, !self.has_found_records && params.bytes_max >= 0)
     }
 }
 

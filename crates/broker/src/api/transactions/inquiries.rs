@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use fencepost_engine::Cx;
 use fencepost_protocol::messages::list_transactions_response::{EventLog, Events};
 use fencepost_protocol::messages::{ListTransactionsRequest, ListTransactionsResponse};
-use fencepost_types::ErrorCode;
+use fencepost_types::{ErrorCode, TopicPartition};
 
 use crate::api::Node;
 use crate::api::request::exchange::Exchange;
@@ -39,6 +39,9 @@ pub(super) fn response(
                 report.problems.push(("outcome_in_doubt", doubt.to_string()));
             }
         }
+        let may_describe =
+            |name: &TopicPartition| rights.allows(Right::Topic(Operation::Describe), &name.topic);
+        report.problems.extend(node.tiering.iter().flat_map(|tiering| tiering.problems(may_describe)));
         let limit = node.cluster.listeners.edge.as_ref().and_then(|edge| edge.reached_limit());
         report.problems.extend(limit.map(|sentence| ("connection_limit", sentence)));
         return Some(report.into_wire());

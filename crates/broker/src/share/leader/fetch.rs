@@ -18,6 +18,7 @@ use fencepost_engine::{
 use fencepost_share::custody::SLOW_CONFIRMATION_MS;
 use fencepost_share::{Demand, SessionPartition, StateBatch};
 use fencepost_storage::FilePart;
+use fencepost_tiered::RemoteWait;
 use fencepost_types::{ErrorCode, Nanos, Offset};
 
 use super::ShareLeader;
@@ -164,8 +165,7 @@ impl ShareFetch {
         }
         job.now = job.now.max(cx.now.mono);
         let is_late = job.now >= job.began.plus_ms(job.plan.max_wait_ms);
-        let next =
-            if is_late || job.has_enough_bytes(cx) { job.pass(cx, self.ticket, reads) } else { Next::Wait };
+        let next = if is_late || job.has_enough_bytes(cx) { job.pass(cx, &self, reads) } else { Next::Wait };
         job.late_passes += usize::from(is_late && next != Next::Wait);
         let FetchPlan { parts, demand, .. } = &job.plan;
         let has_moved = |part: &FetchPart| matches!(part.result, Err(ErrorCode::NotLeaderOrFollower));
@@ -230,6 +230,12 @@ impl Waiter for ShareFetch {
     }
 }
 
+impl RemoteWait for ShareFetch {
+    fn loaded(self: Arc<Self>, cx: &mut Cx) {
+        self.call(cx);
+    }
+}
+
 /// For its connection, which wakes it when it closes.
 impl FetchWait for ShareFetch {
     fn count(&self, _: u64) -> bool {
@@ -282,7 +288,7 @@ impl Job {
     }
 
     /// A partition that needs the disk or a confirmation keeps its place, or quicker ones could starve it.
-    fn pass(&mut self, cx: &mut Cx, ticket: u64, reads: Reads) -> Next {
+    fn pass(&mut self, cx: &mut Cx, fetch: &Arc<ShareFetch>, reads: Reads) -> Next {
         let FetchPlan { member, parts, demand, may_read, max_wait_ms, .. } = &mut self.plan;
         let (mut next, mut confirmations) = (Next::Wait, 0);
         for part in parts.iter_mut().filter(|part| matches!(part.result, Ok(None))) {
@@ -296,7 +302,7 @@ impl Job {
             let Some(hosted) = part.hosted.clone() else { continue };
             let wanted;
             (part.seen, wanted) = if confirmations < CONFIRMATIONS_MAX {
-                hosted.wanted(cx, ticket, demand)
+                hosted.wanted(cx, fetch.ticket, demand)
             } else {
                 (hosted.offer(cx), None)
             };
@@ -307,7 +313,7 @@ impl Job {
             }
             let Some(wanted) = wanted.filter(|_| confirmations == 0) else { continue };
             let allowed = self.deadline.map_or(Ok(()), |_| may_read(&hosted.replica.name.topic));
-            match allowed.and_then(|()| part.acquire(cx, &hosted, member, demand, wanted, reads)) {
+            match allowed.and_then(|()| part.acquire(cx, &hosted, (fetch, member), demand, wanted, reads)) {
                 Ok(needed) => next = next.max(needed),
                 Err(code) => part.result = Err(code),
             }
@@ -325,7 +331,7 @@ impl FetchPart {
         &mut self,
         cx: &mut Cx,
         hosted: &Arc<HostedPartition>,
-        member: &Member,
+        (fetch, member): (&Arc<ShareFetch>, &Member),
         demand: &mut Demand,
         wanted: Range<Offset>,
         reads: Reads,
@@ -335,7 +341,8 @@ impl FetchPart {
             // One more shows whether a marker follows.
             false => (wanted.start..wanted.end.next(), demand.bytes_left()),
         };
-        let listed = reading::list(cx, &hosted.replica, wanted, bytes_max, hosted.isolation(), reads)?;
+        let source = hosted.source(fencepost_tiered::Demand::Wait(Arc::<ShareFetch>::downgrade(fetch)));
+        let listed = reading::list(cx, source, wanted, bytes_max, hosted.isolation(), reads)?;
         let Some(listed) = listed.and_then(|listed| listed.with_holes(reads)) else {
             return Ok(Next::DiskThread);
         };

@@ -8,7 +8,8 @@ use fencepost_engine::{Cx, FetchIsolation, Replica, ReplicaState};
 use fencepost_partition::AbortedTxn;
 use fencepost_records::{Batch, BatchHeader};
 use fencepost_share::LogBatch;
-use fencepost_storage::{BatchListing, FilePart, ReadError};
+use fencepost_storage::{AbortSearch, BatchListing, FilePart, Log, ReadError};
+use fencepost_tiered::{Block, Demand, Found, RemoteReads};
 use fencepost_types::{ErrorCode, Offset};
 
 /// A delivery without a record lies in the end of one batch and the beginning of the next.
@@ -28,7 +29,43 @@ pub(super) enum Reads {
 pub(super) struct Listed {
     pub(super) offsets: Range<Offset>,
     pub(super) batches: Vec<LogBatch>,
-    listing: Option<BatchListing>,
+    listing: Option<Listing>,
+}
+
+/// Where the batches are.
+#[allow(clippy::large_enum_variant, reason = "it lives on the stack for one read")]
+enum Listing {
+    Local(BatchListing),
+    /// A block of the remote store, the index of the first batch in it, and the headers from there on.
+    Remote(Arc<Block>, usize, Vec<BatchHeader>),
+}
+
+impl Listing {
+    fn headers(&self) -> Box<dyn Iterator<Item = &BatchHeader> + '_> {
+        match self {
+            Self::Local(listing) => Box::new(listing.headers()),
+            Self::Remote(.., headers) => Box::new(headers.iter()),
+        }
+    }
+
+    fn part(&self, indexes: Range<usize>) -> Option<FilePart> {
+        match self {
+            Self::Local(listing) => listing.part(indexes),
+            Self::Remote(block, first, _) => {
+                Some(block.slice(first + indexes.start..first + indexes.end)?.records)
+            }
+        }
+    }
+}
+
+/// How a listing begins.
+#[allow(clippy::large_enum_variant, reason = "it lives on the stack for one read")]
+enum Begun {
+    Local(BatchListing),
+    Remote(Listing, Offset, Option<AbortSearch>),
+    /// There is no batch below this offset.
+    Nothing(Offset),
+    Failed,
 }
 
 impl Listed {
@@ -72,54 +109,88 @@ fn holes_of(part: &FilePart, from: Offset) -> Option<Vec<Range<Offset>>> {
 }
 
 /// Lists the beginning of `wanted`. `None` if that must be tried again on a disk thread, because it needs the device or the log has
-/// changed.
+/// changed. The listing is empty while its batches are loaded from the `remote` store.
 pub(super) fn list(
     cx: &mut Cx,
-    replica: &Arc<Replica>,
+    (replica, remote): (&Arc<Replica>, Option<(&Arc<RemoteReads>, Demand)>),
     wanted: Range<Offset>,
     bytes_max: usize,
     isolation: FetchIsolation,
     reads: Reads,
 ) -> Result<Option<Listed>, ErrorCode> {
     let start = wanted.start;
-    let begun = locked(cx, replica, start, |ReplicaState { log, .. }| {
+    let begun = locked(cx, replica, start, |cx, ReplicaState { log, .. }| {
         let end = isolation.end_offset(log);
-        Ok(Some((BatchListing::begin(log, wanted, end, bytes_max)?, end)))
+        if let Some(remote) =
+            remote.filter(|_| (log.log_start_offset()..log.local_log_start_offset()).contains(&start))
+        {
+            return Ok(Some(begin_remote(cx, (replica, log), remote, wanted, bytes_max, isolation)));
+        }
+        Ok(Some(BatchListing::begin(log, wanted, end, bytes_max)?.map_or(Begun::Nothing(end), Begun::Local)))
     });
-    let mut listing = match begun? {
-        Some((Some(listing), _)) => listing,
-        Some((None, end)) => {
+    let (listing, end, search) = match begun? {
+        None => return Ok(None),
+        Some(Begun::Failed) => return Err(ErrorCode::KafkaStorageError),
+        Some(Begun::Nothing(end)) => {
             return Ok(Some(Listed { offsets: start..end, batches: Vec::new(), listing: None }));
         }
-        None => return Ok(None),
-    };
-    if reads == Reads::Any {
-        listing.read();
-    } else if !listing.try_read() {
-        return Ok(None);
-    }
-    let filters =
-        isolation == FetchIsolation::TxnCommitted && listing.headers().any(BatchHeader::is_transactional);
-    let finished = locked(cx, replica, start, |ReplicaState { log, .. }| {
-        Ok(listing.finish(log)?.then(|| filters.then(|| listing.abort_search(log))))
-    });
-    let aborted = match finished? {
-        None => None,
-        Some(None) => Some(Vec::new()),
-        Some(Some(mut search)) => {
+        Some(Begun::Remote(listing, end, search)) => (listing, end, search),
+        Some(Begun::Local(mut listing)) => {
             if reads == Reads::Any {
-                search.read();
-            } else if !search.try_read() {
+                listing.read();
+            } else if !listing.try_read() {
                 return Ok(None);
             }
-            locked(cx, replica, start, |state| Ok(search.finish(&state.log)?))?
+            let filters = isolation == FetchIsolation::TxnCommitted
+                && listing.headers().any(BatchHeader::is_transactional);
+            let finished = locked(cx, replica, start, |_, ReplicaState { log, .. }| {
+                Ok(listing.finish(log)?.then(|| filters.then(|| listing.abort_search(log))))
+            });
+            let (Some(search), end) = (finished?, listing.offsets().end) else { return Ok(None) };
+            (Listing::Local(listing), end, search)
         }
     };
-    Ok(aborted.map(|aborted| Listed {
-        offsets: listing.offsets(),
-        batches: classify(&listing, aborted),
-        listing: Some(listing),
-    }))
+    let mut aborted = Vec::new();
+    if let Some(mut search) = search {
+        if reads == Reads::Any {
+            search.read();
+        } else if !search.try_read() {
+            return Ok(None);
+        }
+        let Some(found) = locked(cx, replica, start, |_, state| Ok(search.finish(&state.log)?))? else {
+            return Ok(None);
+        };
+        aborted =
+            if let Listing::Remote(block, ..) = &listing { block.aborted(start..end, found) } else { found };
+    }
+    Ok(Some(Listed { offsets: start..end, batches: classify(&listing, aborted), listing: Some(listing) }))
+}
+
+fn begin_remote(
+    cx: &mut Cx,
+    (replica, log): (&Replica, &Log),
+    (remote, demand): (&Arc<RemoteReads>, Demand),
+    wanted: Range<Offset>,
+    bytes_max: usize,
+    isolation: FetchIsolation,
+) -> Begun {
+    /// As many as a listing of the disk has at most.
+    const BATCHES_MAX: usize = 4_096;
+    let bound = isolation.end_offset(log);
+    let (block, end) = match remote.find(cx, replica, log, wanted.start, demand) {
+        Found::Block(block, end) => (block, end),
+        Found::Loading => return Begun::Nothing(wanted.start),
+        Found::Failed => return Begun::Failed,
+        Found::Local(next) => return Begun::Nothing(next.min(bound)),
+    };
+    let readable = block.fitting(block.batches(wanted.start, end.min(bound)), bytes_max, true);
+    let last_wanted = block.batches(wanted.end.plus(-1), end).start.max(readable.start);
+    let headers =
+        block.headers(readable.start..readable.end.min(last_wanted + 1).min(readable.start + BATCHES_MAX));
+    let Some(end) = headers.last().map(BatchHeader::next_offset) else { return Begun::Nothing(wanted.start) };
+    let search =
+        (isolation == FetchIsolation::TxnCommitted).then(|| AbortSearch::of_offsets(log, wanted.start, end));
+    Begun::Remote(Listing::Remote(block, readable.start, headers), end, search)
 }
 
 /// Runs one step under the replica's lock, and reports damage as a Fetch does.
@@ -127,13 +198,13 @@ fn locked<T>(
     cx: &mut Cx,
     replica: &Arc<Replica>,
     offset: Offset,
-    step: impl FnOnce(&ReplicaState) -> Result<Option<T>, ReadError>,
+    step: impl FnOnce(&mut Cx, &ReplicaState) -> Result<Option<T>, ReadError>,
 ) -> Result<Option<T>, ErrorCode> {
     replica.as_leader(|state| {
         if let Some(error) = state.log.failed_read() {
             replica.read_failed(cx, state, &error.clone().into());
         }
-        step(state).or_else(|error| {
+        step(cx, state).or_else(|error| {
             // Otherwise the log start has passed the offset, and the share partition is about to follow it.
             let ReadError::Storage(cause) = &error else { return Ok(None) };
             if !replica.scrub_after(cx, state, offset, cause) {
@@ -144,7 +215,7 @@ fn locked<T>(
     })?
 }
 
-fn classify(listing: &BatchListing, mut aborted: Vec<AbortedTxn>) -> Vec<LogBatch> {
+fn classify(listing: &Listing, mut aborted: Vec<AbortedTxn>) -> Vec<LogBatch> {
     aborted.sort_unstable_by_key(|txn| (txn.producer_id, txn.last_offset));
     let is_aborted = |header: &BatchHeader| {
         let next = aborted.partition_point(|txn| {

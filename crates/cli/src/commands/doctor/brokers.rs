@@ -13,6 +13,7 @@ use futures_util::future::join_all;
 use super::Finding;
 
 const CHECK: &str = "brokers";
+pub(super) const REMOTE_CHECK: &str = "tiering";
 /// The only client that a broker still serves if it is deposed, or has too many connections.
 const CLIENT_ID: &str = "fencepost-health";
 /// A fenced broker is often down, and must not hold up the other checks for long.
@@ -98,7 +99,11 @@ fn findings_of(broker: &str, response: ListTransactionsResponse) -> Option<Vec<F
     Some(
         problems
             .map(|row| {
-                Finding::ok(CHECK, format!("{broker}: {}", row.message)).fail_if(true, advice(&row.name))
+                let check = if row.name.starts_with("remote_") { REMOTE_CHECK } else { CHECK };
+                let (finding, advice) =
+                    (Finding::ok(check, format!("{broker}: {}", row.message)), advice(&row.name));
+                // A long transaction may be intended.
+                finding.warn_if(true, advice).fail_if(row.name != "remote_upload_held", advice)
             })
             .collect(),
     )
@@ -126,6 +131,12 @@ fn advice(problem: &str) -> &'static str {
         "outcome_in_doubt" => {
             "ask the application whether it committed these records; `fencepost help hanging` has the steps"
         }
+        "remote_unavailable" => {
+            "check the store's disk, or the network and the credentials; no segment leaves the disk meanwhile"
+        }
+        "remote_damaged" => "put the object back, and remove any rule of the bucket that expires objects",
+        "remote_stalled" => "end that cause, or the disk fills up",
+        "remote_upload_held" => "let that transaction end; `fencepost txn who-holds` shows its client",
         _ => "see the broker's log",
     }
 }

@@ -26,7 +26,7 @@ const FREE_BYTES_MIN: u64 = 1 << 30;
 
 fencepost_inspect::view! {
     struct Finding {
-        /// `connection`, `advertised`, `brokers`, `readiness`, `partitions`, `transactions`, `coordinators`, `applications`, `share-groups`, `clock`, `disk`, `settings`, `hanging`, `fsync` or `files`.
+        /// `connection`, `advertised`, `brokers`, `readiness`, `partitions`, `transactions`, `coordinators`, `applications`, `share-groups`, `tiering`, `clock`, `disk`, `settings`, `hanging`, `fsync` or `files`.
         check: &'static str,
         /// `ok`, `warning`, `failed`, or `skipped` if it could not be checked.
         status: &'static str,
@@ -63,6 +63,12 @@ impl Finding {
             .warn_if(is_low, ADVICE)
             .fail_if(is_low && free_bytes < FREE_BYTES_MIN, ADVICE)
     }
+}
+
+/// What the brokers report of their remote stores.
+pub(super) async fn remote_problems(cluster: &fencepost_client::Cluster) -> Vec<String> {
+    let findings = brokers::check(cluster).await.into_iter();
+    findings.filter(|it| it.check == brokers::REMOTE_CHECK).map(|it| it.detail).collect()
 }
 
 #[derive(Args)]

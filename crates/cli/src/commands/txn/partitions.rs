@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clap::Args;
-use fencepost_inspect::Inspector;
+use fencepost_client::types::TopicPartition;
 use fencepost_inspect::view::{self, Omission, OpenTransaction, Verdict};
+use fencepost_inspect::{Inspector, TierBound};
 
 use super::arguments::{Place, Replicas, is_table, millis};
 use crate::prelude::*;
@@ -76,6 +77,7 @@ impl Command for WhoHolds {
         }
         if is_table(session) {
             note_waiting_tasks(session, &inspector.waiting_tasks(&view.partitions).await);
+            note_held_uploads(session, &inspector, &view).await;
         }
         let is_bad = |it: &OpenTransaction| {
             it.verdict == Verdict::Hanging
@@ -96,6 +98,37 @@ impl Command for WhoHolds {
             ));
         }
         conclude(session, bad.len(), "stuck partition", &view.omissions)
+    }
+}
+
+/// One line for each tiered partition, in which no segment is uploaded beyond the last stable offset.
+async fn note_held_uploads(session: &Session, inspector: &Inspector, view: &view::Stuck) {
+    const NAMED_MAX: usize = 10;
+    let name = |held: &view::HeldPartition| TopicPartition::new(&*held.topic, held.partition);
+    let partitions = Vec::from_iter(view.partitions.iter().map(name));
+    let pending = inspector.tier_offsets(&partitions, TierBound::FirstPending).await;
+    let tiered =
+        view.partitions.iter().filter_map(|held| Some((held, (*pending.get(&name(held))?.as_ref().ok()?)?)));
+    let tiered = Vec::from_iter(tiered.take(NAMED_MAX));
+    for (held, offset) in tiered {
+        let scope = view::Scope { topics: vec![held.topic.to_string()], ..Default::default() };
+        let bytes = inspector
+            .sizes(&scope)
+            .await
+            .ok()
+            .and_then(|sizes| sizes.partition_bytes(&held.topic, held.partition));
+        let size = bytes
+            .map(|bytes| format!(", which now has {}", fencepost_inspect::text::size(bytes)))
+            .unwrap_or_default();
+        let holder = held
+            .holder
+            .transactional_id
+            .as_ref()
+            .map_or_else(|| format!("producer {}", held.holder.producer_id), ToString::to_string);
+        session.note(format!(
+            "{}/{} is tiered. While {holder} holds it, the offsets from {offset} on stay on the disk{size}.",
+            held.topic, held.partition
+        ));
     }
 }
 

@@ -57,7 +57,9 @@ impl Log {
         self.repair_aborts(&faults, first_recovered, now.wall)?;
         self.fold(first_recovered, recovery, now.wall)?;
         self.sync_segments(first_recovered)?;
-        self.settle_offsets(plan, recovery, now)?;
+        // A repair that has removed all segments names the log end as the start, although the store may have the earlier records.
+        let checkpointed = if bases.is_empty() { Offset(0) } else { recovery.log_start_offset };
+        self.settle_offsets(plan, recovery, files.is_tiered.then_some(checkpointed), now)?;
         if is_unchanged {
             self.owe_unsynced_names();
         }
@@ -187,23 +189,32 @@ impl Log {
         if position < last.bytes { Err(damaged(last, position)) } else { Ok(()) }
     }
 
-    /// Sets the log end and log start, and trims epochs and snapshots to the recovered segments.
-    fn settle_offsets(&mut self, plan: &Plan, recovery: Recovery, now: Now) -> Result<(), StorageError> {
+    /// Sets the log end and log start, and trims epochs and snapshots to the recovered segments. `tiered_start` is the checkpointed
+    /// start of a tiered log.
+    fn settle_offsets(
+        &mut self,
+        plan: &Plan,
+        recovery: Recovery,
+        tiered_start: Option<Offset>,
+        now: Now,
+    ) -> Result<(), StorageError> {
         self.log_end_offset = plan.end.offset;
         self.log_start_offset = recovery.log_start_offset.max(self.segments[0].base_offset);
         if plan.ending == Ending::StartsOver {
             let retired = self.truncate_fully_and_start_at(self.log_start_offset, now)?;
             retired.files.iter().try_for_each(|path| remove_if_there(&*self.disk, path))?;
-            return Ok(());
+            return Ok(tiered_start.map_or(Ok(()), |start| self.load_remote(start))?);
         }
+        tiered_start.map_or(Ok(()), |start| self.load_remote(start))?;
         self.high_watermark = self.log_start_offset;
         self.producers.advance_map_end_offset(self.log_end_offset);
-        self.producers.on_log_start(self.log_start_offset);
+        let start = self.log_start_offset();
+        self.producers.on_log_start(start);
         // Expire the producers that loading a snapshot would have skipped.
         self.producers.expire(now.wall, self.config.producer_id_expiration_ms);
         // Keep an epoch that starts at the log end and has no data yet.
         self.epochs_changed |= self.epochs.truncate_from_end(self.log_end_offset.next());
-        self.epochs_changed |= self.epochs.truncate_from_start(self.log_start_offset);
+        self.epochs_changed |= self.epochs.truncate_from_start(start);
         self.write_epochs()?;
         self.remove_snapshots_above(self.log_end_offset)?;
         self.remove_stray_snapshots()?;

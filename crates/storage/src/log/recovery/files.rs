@@ -10,7 +10,8 @@ use super::table::{Fate, SEGMENT_OFFSETS_MAX};
 use crate::disk::{DirEntry, Disk, DiskFile, DiskResult, join, read_text};
 use crate::error::StorageError;
 use crate::file_name::{
-    ABORT_COUNTS_FILE, FileKind, FileStage, GAPS_FILE, METADATA_FILE, OffsetFile, REBUILD_FILE,
+    ABORT_COUNTS_FILE, FileKind, FileStage, GAPS_FILE, METADATA_FILE, OffsetFile, REBUILD_FILE, REMOTE_FILE,
+    TIERED_FILE,
 };
 use crate::journal::Token;
 use crate::scan::Scan;
@@ -33,6 +34,8 @@ pub(crate) struct Files {
     pub(crate) gaps_end: Option<Offset>,
     /// The content of `fencepost.abort-counts`.
     pub(crate) abort_counts: String,
+    /// Whether there is a `fencepost.remote-segments` or a `fencepost.tiered`.
+    pub(crate) is_tiered: bool,
     /// What is wrong with a `.log.swap`. It was synced before it got that name, so it cannot be torn.
     pub(crate) swap_damage: Option<StorageError>,
     /// Its base offset, if the segments that it was to replace are still there.
@@ -76,6 +79,7 @@ impl Files {
                 }
                 None if name == GAPS_FILE => files.gaps_end = text()?.parse().ok().map(Offset),
                 None if name == ABORT_COUNTS_FILE => files.abort_counts = text()?,
+                None if name == REMOTE_FILE || name == TIERED_FILE => files.is_tiered = true,
                 None => {}
             }
         }

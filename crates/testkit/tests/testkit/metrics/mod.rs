@@ -3,6 +3,7 @@
 mod clients;
 mod logs;
 mod share;
+mod tiered;
 mod transactions;
 mod watch;
 
@@ -47,6 +48,8 @@ const EXEMPT: &[&str] = &[
     // These need a slow disk and a distant client. The tests of the journal and of the receive buffers check the counts behind them.
     "fencepost_journal_gathered_commits_total",
     "fencepost_receive_buffer_grown_bytes",
+    // This needs a store that refuses only deletions. The broker's tests of tiering check the count behind it.
+    "kafka_server_brokertopicmetrics_remotedeleteerrors_total",
     // The server ends with the failure.
     "kafka_log_logmanager_offlinelogdirectorycount",
     // These depend on the machine.
@@ -70,7 +73,7 @@ fn every_metric_moves() {
             moved
         })
     };
-    let scenes: Vec<_> = [transactions::SCENES, logs::SCENES, clients::SCENES, share::SCENES]
+    let scenes: Vec<_> = [transactions::SCENES, logs::SCENES, clients::SCENES, share::SCENES, tiered::SCENES]
         .into_iter()
         .flatten()
         .map(play)

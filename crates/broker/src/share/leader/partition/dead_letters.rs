@@ -11,6 +11,7 @@ use bytes::Bytes;
 use fencepost_engine::{ConnectionId, Cx, Span};
 use fencepost_records::{Batch, BatchBuilder, HEADER_BYTES, RecordHeader};
 use fencepost_share::DeadLetters;
+use fencepost_tiered::Demand;
 use fencepost_types::{LeaderEpoch, Offset};
 
 use super::{HostedPartition, Phase, State};
@@ -104,10 +105,17 @@ impl HostedPartition {
     /// Fills the round's batch, and returns the offset below which no further letter is due.
     fn compose(&self, cx: &mut Cx, round: &mut Round) -> Result<Offset, Box<dyn Error>> {
         let wanted = round.due[0].offsets.start..round.due[round.due.len() - 1].offsets.end;
-        let listed = reading::list(cx, &self.replica, wanted, ROUND_BYTES_MAX, self.isolation(), Reads::Any)
-            .map_err(|code| format!("reading their records gives {code}"))?
-            .filter(|listed| !listed.offsets.is_empty())
-            .ok_or("their records are not readable yet")?;
+        let listed = reading::list(
+            cx,
+            self.source(Demand::Load),
+            wanted,
+            ROUND_BYTES_MAX,
+            self.isolation(),
+            Reads::Any,
+        )
+        .map_err(|code| format!("reading their records gives {code}"))?
+        .filter(|listed| !listed.offsets.is_empty())
+        .ok_or("their records are not readable yet")?;
         for (at, batch) in listed.batches.iter().enumerate().filter(|(_, batch)| batch.is_deliverable) {
             let offsets = round.due_within(batch.offsets.start, batch.offsets.end);
             let Some(part) = listed.part(at..at + 1).filter(|_| !offsets.is_empty()) else { continue };

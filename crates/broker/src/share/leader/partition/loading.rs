@@ -6,7 +6,8 @@ use fencepost_config::OffsetReset;
 use fencepost_engine::{ConnectionId, Cx, Lane, Replica, Span};
 use fencepost_share::custody::{Call, Custody, is_fenced};
 use fencepost_share::{SharePartition, SharePartitionKey, StoredState};
-use fencepost_storage::TimestampSearch;
+use fencepost_storage::{FoundTimestamp, TimestampSearch};
+use fencepost_tiered::TimeQuery;
 use fencepost_types::{ErrorCode, Millis, Offset};
 
 use super::{HostedPartition, Phase, RETRY_MS};
@@ -83,10 +84,7 @@ impl HostedPartition {
         let reset = (stored.start_offset < Offset(0)).then(|| self.group.settings.load().offset_reset);
         if let Some(OffsetReset::ByDuration(age_ms)) = reset {
             let since = Millis(cx.now.wall.0.saturating_sub(age_ms).max(0));
-            return cx.work(first.connection, Span::Long, move |cx| match self.first_offset_since(since) {
-                Ok(offset) => self.end_load(cx, &stored, offset),
-                Err(code) => self.fail_load(cx, code),
-            });
+            return cx.work(first.connection, Span::Long, move |cx| self.start_since(cx, stored, since));
         }
         self.end_load(
             cx,
@@ -95,15 +93,41 @@ impl HostedPartition {
         );
     }
 
-    fn first_offset_since(&self, time: Millis) -> Result<Offset, ErrorCode> {
-        let mut search = self.replica.as_leader(|state| TimestampSearch::first(&state.log, time))?;
+    /// Ends the load at the first record at or after `time`.
+    fn start_since(self: Arc<Self>, cx: &mut Cx, stored: StoredState, time: Millis) {
+        let (local, query) = match self.search_disk(time) {
+            Ok(searched) => searched,
+            Err(code) => return self.fail_load(cx, code),
+        };
+        let remote = self.leader.remote.clone().zip(query);
+        let end = move |cx: &mut Cx, remote: Result<Option<FoundTimestamp>, ErrorCode>| {
+            let found = remote.map(|remote| remote.or(local).map(|found| found.offset));
+            let readable = found.map(|found| found.filter(|offset| *offset < self.replica.high_watermark()));
+            match readable.and_then(|found| found.ok_or(ErrorCode::OffsetNotAvailable)) {
+                Ok(offset) => self.end_load(cx, &stored, offset),
+                Err(code) => self.fail_load(cx, code),
+            }
+        };
+        match remote {
+            Some((remote, query)) => remote.search(cx, query, remote.search_timeout_ms(), end),
+            None => end(cx, Ok(None)),
+        }
+    }
+
+    /// Also returns what is left to search in the remote store.
+    fn search_disk(&self, time: Millis) -> Result<(Option<FoundTimestamp>, Option<TimeQuery>), ErrorCode> {
+        let (mut search, local_start) = self.replica.as_leader(|state| {
+            (TimestampSearch::first(&state.log, time), state.log.local_log_start_offset())
+        })?;
         while let Some(batch) =
             self.replica.as_leader(|state| search.next_batch(&state.log))?.map_err(|it| it.code())?
         {
             search.visit(&batch).map_err(|error| error.code())?;
         }
-        let found = search.found().map(|found| found.offset);
-        found.filter(|offset| *offset < self.replica.high_watermark()).ok_or(ErrorCode::OffsetNotAvailable)
+        let query = self
+            .replica
+            .as_leader(|state| TimeQuery::first(&self.replica, &state.log, local_start, time))??;
+        Ok((search.found(), query))
     }
 
     fn end_load(self: &Arc<Self>, cx: &mut Cx, stored: &StoredState, reset_offset: Offset) {

@@ -16,6 +16,7 @@ use std::sync::{Arc, Weak};
 use fencepost_engine::{Cx, DeadlineKey, FetchIsolation, Lane, Lock, Replica, Tenure};
 use fencepost_share::custody::Custody;
 use fencepost_share::{Acknowledgements, Demand, RecordState, SharePartition, SharePartitionKey};
+use fencepost_tiered::{Demand as RemoteDemand, RemoteReads};
 use fencepost_types::{ErrorCode, LeaderEpoch, Nanos, Offset, TopicPartition};
 
 use super::ShareLeader;
@@ -194,6 +195,14 @@ impl HostedPartition {
         if let Phase::Loaded(records) = &state.phase {
             state.custody.check(records, self.tickets_end());
         }
+    }
+
+    /// Where its batches are: the replica, and perhaps the remote store, with what to do if that must be asked.
+    pub(super) fn source(
+        &self,
+        demand: RemoteDemand,
+    ) -> (&Arc<Replica>, Option<(&Arc<RemoteReads>, RemoteDemand)>) {
+        (&self.replica, self.leader.remote.as_ref().map(|remote| (remote, demand)))
     }
 
     fn update<T>(self: &Arc<Self>, cx: &mut Cx, act: impl FnOnce(&mut Cx, &mut State) -> T) -> T {

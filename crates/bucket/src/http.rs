@@ -25,7 +25,7 @@ const RESPONSE_BYTES: usize = 16 << 20;
 const BYTES_PER_SECOND_MIN: usize = 128 << 10;
 
 #[derive(Debug)]
-pub(super) struct Connector;
+pub(crate) struct Connector;
 
 #[derive(Debug)]
 struct Service(reqwest::Client);
@@ -70,7 +70,7 @@ impl HttpService for Service {
     }
 }
 
-/// Every request of a backup may be repeated, so any broken connection is worth a retry.
+/// Every request to a store may be repeated, so any broken connection is worth a retry.
 fn classify(error: reqwest::Error) -> HttpError {
     let kind = match &error {
         error if error.is_builder() => HttpErrorKind::InvalidRequest,
@@ -81,6 +81,6 @@ fn classify(error: reqwest::Error) -> HttpError {
 }
 
 /// The spellings that `object_store` takes for true.
-pub(super) fn is_true(text: &str) -> bool {
+pub(crate) fn is_true(text: &str) -> bool {
     ["1", "true", "on", "yes", "y"].iter().any(|word| text.eq_ignore_ascii_case(word))
 }

@@ -1,0 +1,165 @@
+//! Retention over both tiers, and what leaves the store.
+
+use super::*;
+
+/// Keys: fencepost.remote.log.delete.delay.ms
+#[test]
+fn an_expired_segment_leaves_the_store_after_the_delay() {
+    let rig = Rig::with(&[("fencepost.remote.log.delete.delay.ms", "10000")], &[]);
+    rig.write(13);
+    rig.pass(2);
+    rig.set(&[("retention.bytes", "400")]);
+    rig.pass(1);
+    assert_eq!(rig.offsets_read(), Vec::from_iter(6..13));
+    rig.pass(9);
+    assert_eq!(rig.uploaded(), [0, 3, 6, 9]);
+    // The delay does not begin again.
+    rig.crash(5);
+    rig.pass(11);
+    assert_eq!((rig.uploaded(), rig.objects().len(), rig.offset(EARLIEST)), (vec![6, 9], 4, 6));
+}
+
+#[test]
+fn a_deletion_that_fails_is_reported_and_repeated() {
+    let rig = Rig::with(&[("fencepost.remote.log.delete.delay.ms", "0")], &[]);
+    rig.write(7);
+    rig.pass(1);
+    rig.world.store.fail(|call, _| (call == StoreCall::Delete).then_some(StoreFault::Error));
+    rig.delete_records("t", 3);
+    rig.pass(3);
+    let report = rig.report();
+    assert!(report.topics.values().all(|it| it.counters.failed_deletions > 0) && report.stalled.len() == 1);
+    rig.world.store.repair();
+    rig.pass(2);
+    assert_eq!((rig.uploaded(), rig.report().stalled.len()), (vec![3], 0));
+}
+
+#[test]
+fn retention_by_time_needs_no_store() {
+    let rig = Rig::with(&[], &[("retention.ms", "10000")]);
+    rig.write(6);
+    rig.pass(5);
+    rig.write(7);
+    rig.pass(1);
+    rig.outage();
+    rig.pass(5);
+    assert_eq!(rig.offset(EARLIEST), 6);
+    rig.pass(5);
+    rig.crash(6);
+    assert_eq!((rig.offset(EARLIEST), rig.local_bases()), (13, vec![13]));
+}
+
+/// The segments that retention has removed were never uploaded. A start below them would name offsets that nobody has.
+#[test]
+fn no_power_cut_leaves_a_hole_between_the_tiers() {
+    let rig = Rig::new();
+    rig.write(7);
+    rig.pass(1);
+    rig.outage();
+    rig.write(12);
+    rig.set(&[("retention.bytes", "300")]);
+    let before = rig.world.disk.copy();
+    for calls in 0.. {
+        rig.world.disk.faults.power_off_at(calls, true);
+        rig.world.advance_ms(1_000);
+        (0..40).for_each(|_| _ = rig.world.sync_one());
+        let is_done = !rig.world.disk.faults.is_off();
+        rig.world.kill();
+        rig.world.disk.crash(calls);
+        rig.world.disk.faults.power_on();
+        rig.world.store.repair();
+        rig.world.start();
+        // Retention goes on as soon as the world settles.
+        let offset = |timestamp| {
+            rig.world.client().send(11, &list_offsets("t", timestamp, -1, 0)).response().topics[0].partitions
+                [0]
+            .offset
+        };
+        let (start, local_start) = (offset(EARLIEST), offset(EARLIEST_LOCAL));
+        assert!(local_start <= start.max(6), "{start} and {local_start} after {calls} calls");
+        rig.settle();
+        assert_eq!(rig.offsets_read(), Vec::from_iter(rig.offset(EARLIEST)..19), "after {calls} calls");
+        if is_done {
+            return assert_eq!(rig.offset(EARLIEST), 12);
+        }
+        rig.world.kill();
+        rig.world.disk.restore(&before);
+        rig.outage();
+        rig.world.start();
+    }
+}
+
+/// A listing leaves the description out, and one read misses it.
+#[test]
+fn records_without_a_description_go_only_after_two_reads_have_missed_it() {
+    let rig = Rig::with(&[("fencepost.remote.log.delete.delay.ms", "3000")], &[]);
+    rig.write(4);
+    rig.pass(1);
+    let folder = rig.objects()[0].split_once('/').unwrap().0.to_owned();
+    let name = |id: u8, suffix: &str| format!("{folder}/{:020}-{:020}-{:013}-{id:016x}.{suffix}", 3, 6, 1);
+    let foreign = format!("{folder}/notes.txt");
+    for name in [name(1, "0000"), name(1, "0001#1"), name(2, "0000"), foreign.clone()] {
+        rig.world.store.put(&name, Some("x".into()));
+    }
+    let (late, mut is_missed) = (name(2, "description"), false);
+    let (store, appearing) = (rig.world.store.clone(), late.clone());
+    rig.world.store.fail(move |call, name| {
+        (call == StoreCall::Read && name == appearing && !std::mem::replace(&mut is_missed, true))
+            .then_some(StoreFault::Blank)
+    });
+    while !store.take_calls().iter().any(|(call, _)| *call == StoreCall::List) {
+        rig.pass(1);
+    }
+    store.put(&late, Some("x".into()));
+    rig.pass(10);
+    assert_eq!(rig.objects()[2..], [name(2, "0000"), late, foreign]);
+}
+
+#[test]
+fn a_deleted_topic_leaves_the_store_also_after_an_outage_and_a_restart() {
+    let rig = Rig::new();
+    rig.orders();
+    rig.outage();
+    assert_eq!(rig.world.delete_topic("t"), 0);
+    rig.world.create_topic_with("t", 1, &TOPIC);
+    rig.write(4);
+    rig.crash(7);
+    let mut is_blank = true;
+    rig.world.store.fail(move |call, _| {
+        (call == StoreCall::List && std::mem::take(&mut is_blank)).then_some(StoreFault::Blank)
+    });
+    rig.pass(6);
+    assert_eq!((rig.uploaded(), rig.offsets_read()), (vec![0], vec![0, 1, 2, 3]));
+    assert!(!rig.world.disk.files().contains(&"fencepost.remote-deletions".to_owned()));
+}
+
+/// Keys: topic:remote.log.delete.on.disable
+#[test]
+fn turning_tiering_off_gives_up_the_remote_records_but_no_later_ones() {
+    let rig = Rig::with(&[("fencepost.remote.log.delete.delay.ms", "5000")], &[]);
+    rig.write(7);
+    rig.pass(1);
+    rig.set(&[("remote.storage.enable", "false"), ("topic:remote.log.delete.on.disable", "true")]);
+    rig.pass(1);
+    assert_eq!((rig.offset(EARLIEST), rig.offset(EARLIEST_PENDING), rig.uploaded()), (6, -1, vec![0, 3]));
+    rig.set(&[("remote.storage.enable", "true")]);
+    rig.write(6);
+    rig.pass(6);
+    assert_eq!((rig.uploaded(), rig.offsets_read()), (vec![6, 9], Vec::from_iter(6..13)));
+}
+
+/// Without both of these files the log starts at its first local segment, but that is no evidence that the earlier ones have expired.
+#[test]
+fn the_uploads_of_a_log_that_has_lost_its_list_stay_in_the_store() {
+    let rig = Rig::with(&[("fencepost.remote.log.delete.delay.ms", "0")], &[]);
+    rig.write(7);
+    rig.pass(1);
+    rig.world.kill();
+    for path in [LIST_FILE, "t-0/fencepost.tiered"] {
+        fencepost_storage::Disk::remove(&rig.world.disk, path).unwrap();
+    }
+    rig.world.start();
+    rig.write(3);
+    rig.pass(5);
+    assert_eq!(rig.uploaded(), [0, 3, 6]);
+}

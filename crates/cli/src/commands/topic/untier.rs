@@ -1,0 +1,187 @@
+//! `fencepost topic untier`: has the broker copy a topic's remote segments back, and turns tiering off once the disk has them all.
+
+use std::time::Duration;
+
+use clap::Args;
+use fencepost_client::protocol::messages::IncrementalAlterConfigsRequest;
+use fencepost_client::protocol::messages::incremental_alter_configs_request::{Configs, Resources};
+use fencepost_client::requests::{self, Isolation};
+use fencepost_client::types::TopicPartition;
+use fencepost_client::{Cluster, Target};
+use fencepost_config::ResourceType;
+use fencepost_inspect::view::{ConfigResource, TopicDescription};
+use fencepost_inspect::{Inspector, TierBound};
+use tokio::time::{Instant, sleep};
+
+use super::super::change::{self, Outcome, misrouted};
+use super::super::doctor;
+use crate::prelude::*;
+
+const RECALL_KEY: &str = "fencepost.remote.log.recall.topics";
+const TIERED_KEY: &str = "remote.storage.enable";
+const CONSENT_KEY: &str = "remote.log.delete.on.disable";
+/// The operations of IncrementalAlterConfigs.
+const SET: i8 = 0;
+const DELETE: i8 = 1;
+const APPEND: i8 = 2;
+const SUBTRACT: i8 = 3;
+const EARLIEST: i64 = -2;
+const PAUSE: Duration = Duration::from_millis(200);
+/// How often a copy that stands still is explained, and a line shows the progress if there is no terminal.
+const NOTE_INTERVAL: Duration = Duration::from_secs(10);
+
+#[derive(Args)]
+pub(in crate::commands) struct Untier {
+    /// The tiered topic.
+    #[arg(add = complete::topics())]
+    topic: String,
+}
+
+impl Command for Untier {
+    const SPEC: Spec = change::spec(
+        "topic untier",
+        "Bring a tiered topic's records back to the disk, and turn its tiering off",
+    )
+    .examples(&[("Prepare a topic for a move to Apache Kafka", "topic untier orders")]);
+
+    async fn run(&self, session: &Session) -> Result<(), Failure> {
+        let (cluster, inspector, topic) = (session.cluster().await?, session.inspector().await?, &self.topic);
+        let TopicDescription { partitions, .. } = inspector.topic_description(topic).await?;
+        let partitions =
+            Vec::from_iter(partitions.iter().map(|it| TopicPartition::new(topic.as_str(), it.partition)));
+        let Some(recalled) = recalled_topics(&inspector).await? else {
+            return Err(Failure::found(
+                "this cluster cannot bring remote segments back; only Fencepost's own tiered storage can",
+            ));
+        };
+        let is_tiered =
+            value_of(&inspector, ConfigResource::Topic(topic.clone()), TIERED_KEY).await?.as_deref()
+                == Some("true");
+        if !is_tiered && !recalled.contains(topic) {
+            return change::report(session, vec![Outcome::new(topic, "is not tiered", 0, None)]);
+        }
+        let recall = |operation| alter(ResourceType::BROKER, "", &[(RECALL_KEY, operation, topic)]);
+        let turn_off =
+            alter(ResourceType::TOPIC, topic, &[(TIERED_KEY, SET, "false"), (CONSENT_KEY, SET, "true")]);
+        // If it stayed, turning the topic's tiering on and off again would give up its records without a refusal.
+        let withdraw = alter(ResourceType::TOPIC, topic, &[(CONSENT_KEY, DELETE, "")]);
+        let mut plan = Plan::new(format!(
+            "Copy the remote records of {topic} to the disk, and then turn its tiering off."
+        ));
+        for request in [&recall(APPEND), &turn_off, &withdraw, &recall(SUBTRACT)] {
+            plan.add(&cluster, &Target::Controller, request).await?;
+        }
+        if !session.approve(&plan)? {
+            return Ok(());
+        }
+        // A user who may not change the topic must learn that before the copy.
+        send(&cluster, &IncrementalAlterConfigsRequest { validate_only: true, ..turn_off.clone() }).await?;
+        send(&cluster, &recall(APPEND)).await?;
+        await_copy(session, &inspector, &partitions)
+            .await
+            .map_err(|failure| failure.hint("the broker goes on copying; run the command again to finish"))?;
+        send(&cluster, &turn_off).await?;
+        while inspector
+            .tier_offsets(&partitions, TierBound::FirstPending)
+            .await
+            .into_values()
+            .collect::<Result<Vec<_>, _>>()?
+            .iter()
+            .any(Option::is_some)
+        {
+            sleep(PAUSE).await;
+        }
+        send(&cluster, &withdraw).await?;
+        // An empty value would make Kafka and earlier releases warn of an unknown key.
+        let is_last = recalled_topics(&inspector).await?.is_some_and(|all| all == [topic.as_str()]);
+        send(&cluster, &recall(if is_last { DELETE } else { SUBTRACT })).await?;
+        change::report(session, vec![Outcome::new(topic, "is on the disk", 0, None)])
+    }
+}
+
+/// Returns once no offset is only in the store.
+async fn await_copy(
+    session: &Session,
+    inspector: &Inspector,
+    partitions: &[TopicPartition],
+) -> Result<(), Failure> {
+    let total = remote_offsets(inspector, partitions).await?;
+    let (progress, mut left, mut noted) =
+        (session.progress("Copying", Some(total)), total, (Instant::now(), total));
+    while left > 0 {
+        sleep(PAUSE).await;
+        left = remote_offsets(inspector, partitions).await?;
+        progress.set_position(total.saturating_sub(left));
+        if noted.0.elapsed() >= NOTE_INTERVAL {
+            if progress.is_hidden() {
+                session.note(format!("{left} of {total} offsets are only in the remote store"));
+            }
+            if left == noted.1 {
+                doctor::remote_problems(inspector.cluster())
+                    .await
+                    .iter()
+                    .for_each(|it| progress.suspend(|| session.warn(it)));
+            }
+            noted = (Instant::now(), left);
+        }
+    }
+    Ok(())
+}
+
+/// How many offsets lie between the log starts and the local ones.
+async fn remote_offsets(inspector: &Inspector, partitions: &[TopicPartition]) -> Result<u64, Failure> {
+    let mut starts = inspector.cluster().list_offsets(partitions, EARLIEST, Isolation::ReadUncommitted).await;
+    let mut count = 0;
+    for (partition, local_start) in inspector.tier_offsets(partitions, TierBound::LocalStart).await {
+        let (start, local_start) = (starts.remove(&partition).transpose()?, local_start?);
+        let unknown = || Failure::found(format!("the start of {partition} is unknown"));
+        count += local_start.zip(start).map(|(local, start)| local.abs_diff(start.0)).ok_or_else(unknown)?;
+    }
+    Ok(count)
+}
+
+/// `None` if the broker does not know the key.
+async fn recalled_topics(inspector: &Inspector) -> Result<Option<Vec<String>>, Failure> {
+    let broker = inspector.cluster().brokers().await?.first().map(|node| node.id);
+    let list = value_of(inspector, ConfigResource::Broker(broker), RECALL_KEY).await?;
+    Ok(list.map(|list| list.split(',').map(|name| name.trim().to_owned()).collect()))
+}
+
+async fn value_of(
+    inspector: &Inspector,
+    resource: ConfigResource,
+    key: &str,
+) -> Result<Option<String>, Failure> {
+    Ok(inspector
+        .configs(&resource)
+        .await?
+        .configs
+        .into_iter()
+        .find(|it| it.name == key)
+        .and_then(|it| it.value))
+}
+
+fn alter(kind: ResourceType, name: &str, changes: &[(&str, i8, &str)]) -> IncrementalAlterConfigsRequest {
+    let configs = changes.iter().map(|(name, operation, value)| Configs {
+        name: (*name).to_owned(),
+        config_operation: *operation,
+        value: (*operation != DELETE).then(|| (*value).to_owned()),
+    });
+    let resource =
+        Resources { resource_type: kind.0, resource_name: name.to_owned(), configs: configs.collect() };
+    IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false }
+}
+
+async fn send(cluster: &Cluster, request: &IncrementalAlterConfigsRequest) -> Result<(), Failure> {
+    let response = cluster.call_checked(&Target::Controller, request, |it| {
+        misrouted(it.responses.iter().map(|resource| resource.error_code))
+    });
+    match response.await?.responses.into_iter().find(|it| it.error_code != 0) {
+        None => Ok(()),
+        Some(it) => Err(Failure::refused(
+            format!("setting {}", request.resources[0].configs[0].name),
+            requests::code(it.error_code),
+            it.error_message.as_deref(),
+        )),
+    }
+}

@@ -1,0 +1,335 @@
+//! What a tiered log knows of its segments in the remote store (KIP-405). This crate never calls that store.
+//!
+//! ```text
+//! log start          local log start                        log end
+//!     ├──── only remote ────┼──── in both tiers ────┼── only local ──┤
+//! ```
+//!
+//! Differs from Kafka, which keeps this list in a topic. Here it lies beside the segments, so retention needs no store, and a disk
+//! that is restored from a copy never reads the uploads of the history that it has lost.
+
+mod export;
+mod file;
+mod recall;
+mod retention;
+
+use std::collections::VecDeque;
+use std::ops::Range;
+
+use fencepost_types::{Millis, Now, Offset};
+
+use super::Log;
+use super::sync::SyncStep;
+use crate::disk::{DiskResult, read_whole, remove_if_there, replace_unsynced, unless_shortage};
+use crate::error::StorageError;
+use crate::file_name::{OFFSET_MAX, REMOTE_FILE, TIERED_FILE};
+use file::{FILE_BYTES_MAX, RECORD_BYTES, Record};
+
+pub use export::{ClosedSegment, ProducerFiles, SegmentExport};
+pub use recall::RecalledSegment;
+
+/// The file is written anew when it has this many records more than twice those that still count.
+const SPARE_RECORDS: u64 = 64;
+
+/// One upload of a segment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RemoteSegment {
+    /// Its first offset.
+    pub base_offset: Offset,
+    /// The base offset of the next segment.
+    pub end_offset: Offset,
+    /// The size of its batches.
+    pub bytes: u64,
+    /// The largest timestamp of its records; negative if there is none.
+    pub largest_timestamp: Millis,
+    /// When the upload began.
+    pub uploaded_at: Millis,
+    /// Random bits that tell it from other uploads of these offsets.
+    pub id: u64,
+}
+
+impl RemoteSegment {
+    /// `None` if no segment can have these offsets or this size.
+    pub fn new(
+        offsets: Range<Offset>,
+        bytes: u64,
+        (largest_timestamp, uploaded_at): (Millis, Millis),
+        id: u64,
+    ) -> Option<Self> {
+        let Range { start: base_offset, end: end_offset } = offsets;
+        let is_possible = Offset(0) <= base_offset && base_offset < end_offset && end_offset.0 <= OFFSET_MAX;
+        (is_possible && bytes <= u64::from(u32::MAX)).then_some(Self {
+            base_offset,
+            end_offset,
+            bytes,
+            largest_timestamp,
+            uploaded_at,
+            id,
+        })
+    }
+}
+
+/// Where the log started at some time. What lay below may leave the store once a delay has passed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Sweep {
+    /// The log start offset then.
+    pub log_start_offset: Offset,
+    /// The time.
+    pub at: Millis,
+}
+
+/// The remote part of a log.
+#[derive(Clone, Debug)]
+pub struct RemoteLog {
+    origin: Offset,
+    /// The log start offset. It is at most the local one.
+    start: Offset,
+    /// The start that the file has.
+    noted_start: Offset,
+    /// Those that end above the start, by base offset. Where two overlap, the later one counts.
+    segments: VecDeque<RemoteSegment>,
+    sweep: Option<Sweep>,
+    /// The number of records in the file, damaged ones included.
+    records: u64,
+}
+
+impl RemoteLog {
+    fn starting_at(start: Offset) -> Self {
+        Self { origin: start, start, noted_start: start, segments: VecDeque::new(), sweep: None, records: 0 }
+    }
+
+    /// The log start offset when tiering was turned on. Uploads that end at or below it are of an earlier time.
+    pub fn origin(&self) -> Offset {
+        self.origin
+    }
+
+    /// The last [`Log::note_sweep`].
+    pub fn sweep(&self) -> Option<Sweep> {
+        self.sweep
+    }
+
+    /// The segments that may hold `offset` or later ones, in order.
+    pub fn segments_from(&self, offset: Offset) -> impl DoubleEndedIterator<Item = &RemoteSegment> {
+        let after = self.segments.partition_point(|it| it.base_offset <= offset);
+        let holds = after.checked_sub(1).filter(|at| offset < self.segments[*at].end_offset);
+        self.segments.range(holds.unwrap_or(after)..)
+    }
+
+    /// The segment that holds `offset`.
+    pub fn segment_at(&self, offset: Offset) -> Option<&RemoteSegment> {
+        self.segments_from(offset).next().filter(|it| it.base_offset <= offset)
+    }
+
+    /// The offset after the last upload.
+    pub fn end_offset(&self) -> Option<Offset> {
+        self.segments.back().map(|last| last.end_offset)
+    }
+
+    /// The first offset in `offsets` that no segment holds. Below the local start, only damage to the file leaves one.
+    pub fn first_hole(&self, offsets: Range<Offset>) -> Option<Offset> {
+        let mut next = offsets.start;
+        for segment in self.segments_from(next) {
+            if next >= offsets.end || segment.base_offset > next {
+                break;
+            }
+            next = segment.end_offset;
+        }
+        (next < offsets.end).then_some(next)
+    }
+
+    fn insert(&mut self, new: RemoteSegment) {
+        let from = self.segments.partition_point(|it| it.base_offset < new.base_offset);
+        let is_replaced =
+            |it: &RemoteSegment| it.base_offset == new.base_offset || it.end_offset <= new.end_offset;
+        while self.segments.get(from).is_some_and(is_replaced) {
+            self.segments.remove(from);
+        }
+        self.segments.insert(from, new);
+    }
+
+    pub(super) fn start_at(&mut self, offset: Offset) {
+        self.start = self.start.max(offset);
+        while self.segments.pop_front_if(|first| first.end_offset <= self.start).is_some() {}
+    }
+
+    pub(super) fn start(&self) -> Offset {
+        self.start
+    }
+}
+
+impl Log {
+    /// The remote part, if the log is tiered.
+    pub fn remote(&self) -> Option<&RemoteLog> {
+        self.remote.as_deref()
+    }
+
+    /// The first offset that is read from this disk. Only in a tiered log can it be above the log start offset.
+    pub fn local_log_start_offset(&self) -> Offset {
+        self.log_start_offset
+    }
+
+    /// Makes the log tiered, durably. It must have a directory. Errors: the disk fails or is full.
+    pub fn begin_remote(&mut self) -> Result<(), StorageError> {
+        self.check_online()?;
+        if self.remote.is_none() {
+            self.remote = Some(Box::new(RemoteLog::starting_at(self.log_start_offset)));
+            self.rewrite_remote_file().inspect_err(|_| self.remote = None)?;
+        }
+        Ok(())
+    }
+
+    /// Gives up the remote part, durably: the log then starts at its local start. Errors: the disk fails.
+    pub fn end_remote(&mut self) -> Result<(), StorageError> {
+        self.check_online()?;
+        for name in [TIERED_FILE, REMOTE_FILE] {
+            remove_if_there(&*self.disk, &self.path(name))?;
+            self.disk.sync_dir(&self.directory)?;
+        }
+        self.remote = None;
+        self.start_at(self.log_start_offset);
+        Ok(())
+    }
+
+    /// Notes a finished upload. No segment leaves the disk before a sync has made that durable.
+    ///
+    /// Errors: the disk fails or is full.
+    pub fn add_remote_segment(&mut self, segment: RemoteSegment) -> Result<(), StorageError> {
+        self.check_online()?;
+        if segment.end_offset > self.log_start_offset() {
+            self.append_remote(Record::Segment(segment))?;
+            self.remote.iter_mut().for_each(|remote| remote.insert(segment));
+        }
+        Ok(())
+    }
+
+    /// Notes where the log starts now. It is durable once [`Self::is_retirement_durable`]. Errors: the disk fails or is full.
+    pub fn note_sweep(&mut self, now: Now) -> Result<(), StorageError> {
+        self.check_online()?;
+        self.note_remote_start()?;
+        let sweep = Sweep { log_start_offset: self.log_start_offset(), at: now.wall };
+        self.append_remote(Record::Sweep(sweep))?;
+        self.remote.iter_mut().for_each(|remote| remote.sweep = Some(sweep));
+        Ok(())
+    }
+
+    /// Appends the start to the file, unless it is there. Returns whether it has.
+    pub(super) fn note_remote_start(&mut self) -> DiskResult<bool> {
+        let Some(start) = self.remote().filter(|it| it.noted_start < it.start).map(RemoteLog::start) else {
+            return Ok(false);
+        };
+        self.append_remote(Record::Start(start))?;
+        self.remote.iter_mut().for_each(|remote| remote.noted_start = start);
+        Ok(true)
+    }
+
+    fn append_remote(&mut self, record: Record) -> DiskResult<()> {
+        if self.remote().is_some_and(|it| it.records > 2 * it.segments.len() as u64 + SPARE_RECORDS) {
+            unless_shortage(self.rewrite_remote_file())?;
+        }
+        let path = self.path(REMOTE_FILE);
+        let Some(remote) = &mut self.remote else { return Ok(()) };
+        let file = self.disk.open(&path)?;
+        file.write_at(remote.records * RECORD_BYTES as u64, &[&record.encode()])?;
+        remote.records += 1;
+        self.sync.owe_before_retirement(SyncStep::File(file));
+        Ok(())
+    }
+
+    /// Replaces the file durably.
+    pub(super) fn rewrite_remote_file(&mut self) -> DiskResult<()> {
+        let path = self.path(REMOTE_FILE);
+        let Some(remote) = &mut self.remote else { return Ok(()) };
+        let head = [Record::Origin(remote.origin), Record::Start(remote.start)];
+        let records = head.into_iter().chain(remote.sweep.map(Record::Sweep));
+        let records = records.chain(remote.segments.iter().copied().map(Record::Segment));
+        let content: Vec<u8> = records.flat_map(Record::encode).collect();
+        replace_unsynced(&*self.disk, &path, &content)?;
+        (remote.records, remote.noted_start) = ((content.len() / RECORD_BYTES) as u64, remote.start);
+        self.disk.sync_dir(&self.directory)?;
+        if !self.has_tiered_file() {
+            // On a full disk, the next start creates it.
+            unless_shortage(self.disk.create(&self.path(TIERED_FILE)).map(drop))?;
+            self.disk.sync_dir(&self.directory)?;
+        }
+        Ok(())
+    }
+
+    fn has_tiered_file(&self) -> bool {
+        self.disk.open(&self.path(TIERED_FILE)).is_ok()
+    }
+
+    /// Reads the file, once recovery knows the segments, the local start and the log end. `checkpointed` is the start that
+    /// DeleteRecords may have left.
+    pub(super) fn load_remote(&mut self, checkpointed: Offset) -> DiskResult<()> {
+        let path = self.path(REMOTE_FILE);
+        let content = read_whole(&*self.disk, &path, FILE_BYTES_MAX)?;
+        let (mut remote, mut origin) = (RemoteLog::starting_at(Offset(0)), None);
+        let (records, rest) = content.as_deref().unwrap_or_default().as_chunks::<RECORD_BYTES>();
+        let mut is_damaged = content.is_none() || !rest.is_empty();
+        for record in records {
+            match Record::decode(record) {
+                Some(Record::Origin(offset)) => origin = Some(offset),
+                Some(Record::Start(offset)) => remote.noted_start = offset,
+                Some(Record::Segment(segment)) => remote.insert(segment),
+                Some(Record::Sweep(sweep)) => remote.sweep = Some(sweep),
+                None => is_damaged = true,
+            }
+        }
+        // A power cut under `page-cache` can take the end of a log whose records had all expired.
+        let start =
+            remote.noted_start.max(origin.unwrap_or_default()).max(checkpointed).min(self.log_end_offset);
+        let is_lower = start < remote.noted_start;
+        remote.start_at(start);
+        remote.origin = origin.unwrap_or(start).min(start);
+        remote.sweep = remote.sweep.filter(|sweep| sweep.log_start_offset <= start);
+        remote.records = records.len() as u64;
+        self.log_start_offset = self.log_start_offset.max(start);
+        self.remote = Some(Box::new(remote));
+        if is_damaged {
+            self.report.rebuilt.push(path.clone());
+        }
+        if self.forget_foreign_uploads() || is_damaged || is_lower || !self.has_tiered_file() {
+            return self.rewrite_remote_file();
+        }
+        // After a kill, its last records may be only in the page cache.
+        self.sync.owe_before_retirement(SyncStep::File(self.disk.open(&path)?));
+        Ok(())
+    }
+
+    /// Forgets the uploads that begin on this disk but are of no segment here, as after a repair has cut the log. They could otherwise
+    /// stand in for the records that get their offsets next. Returns whether there were any.
+    fn forget_foreign_uploads(&mut self) -> bool {
+        let first_base = self.first_segment_base();
+        let Some(mut remote) = self.remote.take() else { return false };
+        let before = remote.segments.len();
+        remote.segments.retain(|it| {
+            it.base_offset < first_base
+                || self.closed_segment_at(it.base_offset).is_some_and(|own| own.is(it))
+        });
+        let has_changed = remote.segments.len() < before;
+        self.remote = Some(remote);
+        has_changed
+    }
+
+    /// Lets a copy in another log directory show the start of its original, which its checkpoint must have.
+    pub(super) fn show_remote_start(&mut self, start: Option<Offset>) {
+        self.remote = start.map(|start| Box::new(RemoteLog::starting_at(start)));
+    }
+
+    /// Gives a copy in another log directory the remote part of `source`. The copy has rolled at other offsets, so its segments
+    /// are uploaded again.
+    pub(super) fn copy_remote(&mut self, source: &Log) {
+        self.remote.clone_from(&source.remote);
+        self.keep_released();
+        self.forget_foreign_uploads();
+    }
+
+    /// Reads the segments from the disk again that were released and have not been removed.
+    fn keep_released(&mut self) {
+        if let Some(start) = self.remote().map(RemoteLog::start) {
+            self.log_start_offset = start.max(self.first_segment_base());
+        }
+    }
+}

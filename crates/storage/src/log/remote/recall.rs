@@ -1,0 +1,132 @@
+//! Puts a remote segment back in front of the first local one. Its files grow under temporary names, without the log's lock.
+
+use std::sync::Arc;
+
+use fencepost_partition::AbortedTxn;
+use fencepost_types::{Now, Offset};
+
+use super::{Log, ProducerFiles, RemoteSegment};
+use crate::disk::{Disk, DiskResult, join, remove_if_there, replace_unsynced};
+use crate::error::StorageError;
+use crate::file_name::{FileKind, offset_file};
+use crate::log::segment_files;
+use crate::log::sync::SyncStep;
+use crate::scan::Scan;
+use crate::segment::Segment;
+
+/// Recovery removes such files.
+const SUFFIX: &str = ".tmp";
+
+/// A segment on its way back from the store. Dropping it removes its files.
+#[derive(Debug)]
+pub struct RecalledSegment {
+    disk: Arc<dyn Disk>,
+    directory: String,
+    index_interval_bytes: u64,
+    upload: RemoteSegment,
+    /// `None` once the log has it.
+    segment: Option<Segment>,
+}
+
+impl RecalledSegment {
+    /// Appends whole batches, which the caller has verified. Errors: the disk fails or is full.
+    pub fn append(&mut self, batches: &[u8]) -> DiskResult<()> {
+        let Some(segment) = &mut self.segment else { return Ok(()) };
+        let (file, position) = (Arc::clone(&segment.log), segment.bytes);
+        file.write_at(position, &[batches])?;
+        let mut walk = Scan::walk(&*file, position, position + batches.len() as u64);
+        while let Some(batch) = walk.next()? {
+            segment.index_batch(&batch, self.index_interval_bytes);
+        }
+        segment.spill_indexes(&*self.disk)
+    }
+
+    /// Completes and syncs the files. Of the `aborted` transactions, the index gets those whose markers lie in this segment.
+    ///
+    /// Errors: the disk fails or is full.
+    pub fn finish(&mut self, aborted: &[AbortedTxn]) -> DiskResult<()> {
+        let Some(segment) = &mut self.segment else { return Ok(()) };
+        let offsets = self.upload.base_offset..self.upload.end_offset;
+        let mut own: Vec<_> =
+            aborted.iter().filter(|txn| offsets.contains(&txn.last_offset)).copied().collect();
+        own.sort_unstable_by_key(|txn| txn.last_offset);
+        own.into_iter().for_each(|txn| segment.txn_index.push(txn));
+        segment.end_offset = offsets.end;
+        segment.finish(&*self.disk)?;
+        segment_files(segment, &*self.disk)?
+            .iter()
+            .filter_map(SyncStep::file)
+            .try_for_each(|file| file.sync())
+    }
+}
+
+impl Drop for RecalledSegment {
+    fn drop(&mut self) {
+        let paths = self.segment.iter().flat_map(Segment::paths).filter(|path| path.ends_with(SUFFIX));
+        // The next start removes what is left.
+        paths.for_each(|path| drop(remove_if_there(&*self.disk, &path)));
+    }
+}
+
+impl Log {
+    /// The last offset that is only in the store; `None` if the disk has all records.
+    pub fn offset_to_recall(&mut self) -> Option<Offset> {
+        self.keep_released();
+        (self.log_start_offset() < self.log_start_offset).then(|| self.log_start_offset.plus(-1))
+    }
+
+    /// Creates empty files for `upload`. Errors: the disk fails or is full.
+    pub fn begin_recall(&self, upload: RemoteSegment, now: Now) -> Result<RecalledSegment, StorageError> {
+        self.check_online()?;
+        let segment = Segment::create(&*self.disk, &self.directory, upload.base_offset, SUFFIX, now.wall)?;
+        Ok(RecalledSegment {
+            disk: Arc::clone(&self.disk),
+            directory: self.directory.clone(),
+            index_interval_bytes: self.config.index_interval_bytes,
+            upload,
+            segment: Some(segment),
+        })
+    }
+
+    /// Makes a finished segment the first, durably. `producers` is the producer state at its base. Returns false if the log has
+    /// changed so that the segment no longer precedes it.
+    ///
+    /// Errors: the disk fails or is full.
+    pub fn end_recall(
+        &mut self,
+        mut recalled: RecalledSegment,
+        producers: &ProducerFiles,
+    ) -> Result<bool, StorageError> {
+        self.check_online()?;
+        let RemoteSegment { base_offset, end_offset, bytes, .. } = recalled.upload;
+        let fits = self.offset_to_recall() == Some(end_offset.plus(-1))
+            && self.replacing.is_none()
+            && Arc::ptr_eq(&self.disk, &recalled.disk);
+        let Some(segment) = recalled.segment.as_mut().filter(|it| fits && it.bytes == bytes) else {
+            return Ok(false);
+        };
+        let (disk, directory) = (&*recalled.disk, &recalled.directory);
+        let path = |kind| join(directory, &offset_file(base_offset, kind));
+        // Recovery removes these files without their `.log`, but would take a `.log` without its `.txnindex` for one without aborts.
+        for (kind, content) in
+            [(FileKind::Window, &producers.windows), (FileKind::Snapshot, &producers.snapshot)]
+        {
+            if !content.is_empty() {
+                replace_unsynced(disk, &path(kind), content)?;
+            }
+        }
+        segment.offset_index.rename(disk, path(FileKind::OffsetIndex))?;
+        segment.time_index.rename(disk, path(FileKind::TimeIndex))?;
+        segment.txn_index.rename(disk, path(FileKind::TxnIndex))?;
+        disk.sync_dir(directory)?;
+        segment.rename(disk, directory, "")?;
+        segment.close_indexes();
+        self.segments.splice(..0, recalled.segment.take());
+        self.snapshots.extend((!producers.snapshot.is_empty()).then_some(base_offset));
+        self.keep_released();
+        self.sync.owe_retirement(self.directory.clone());
+        self.disk.sync_dir(&self.directory)?;
+        self.write_abort_counts()?;
+        Ok(true)
+    }
+}

@@ -1,0 +1,88 @@
+//! Retention in a tiered log. `retention.ms` and `retention.bytes` move the log start, whether or not the store can be reached.
+//! `local.retention.ms` and `local.retention.bytes` only name a segment, which goes when the caller has found it in the store.
+
+use fencepost_types::{Millis, Now, Offset};
+
+use super::{Log, RemoteSegment};
+use crate::disk::DiskResult;
+use crate::error::StorageError;
+
+impl Log {
+    /// Moves the log start past the expired segments that are only in the store.
+    pub(in crate::log) fn expire_remote_segments(&mut self, now: Millis) {
+        if !self.config.cleanup_policy.delete || !self.has_remote_only_segments() {
+            return;
+        }
+        let (retention_ms, retention_bytes) = (self.config.retention_ms, self.config.retention_bytes);
+        let total: u64 = self.remote_only().map(|(_, bytes)| bytes).sum::<u64>() + self.size_bytes();
+        let mut excess = u64::try_from(retention_bytes).ok().and_then(|limit| total.checked_sub(limit));
+        let mut start = self.log_start_offset();
+        for (segment, bytes) in self.remote_only() {
+            excess = excess.and_then(|excess| excess.checked_sub(bytes));
+            let written_at = if segment.largest_timestamp.0 >= 0 {
+                segment.largest_timestamp
+            } else {
+                segment.uploaded_at
+            };
+            // Nothing is known about the age of the records in a hole.
+            let is_old = segment.base_offset <= start && (0..now.since(written_at)).contains(&retention_ms);
+            if is_old || (excess.is_some() && bytes == segment.bytes) {
+                start = segment.end_offset;
+            } else if excess.is_none() {
+                break;
+            }
+        }
+        self.start_at(start.min(self.first_segment_base()));
+    }
+
+    /// Whether uploads hold records before the first segment. They expire first.
+    pub(in crate::log) fn has_remote_only_segments(&self) -> bool {
+        self.log_start_offset() < self.first_segment_base() && self.remote_only().next().is_some()
+    }
+
+    /// Each with the bytes that it adds to the log. One that overlaps the next adds none, since a sum that is too high would delete
+    /// records too early (KAFKA-17062).
+    fn remote_only(&self) -> impl Iterator<Item = (&RemoteSegment, u64)> {
+        let first_base = self.first_segment_base();
+        let all = self.remote().into_iter().flat_map(|remote| &remote.segments);
+        let next_bases = all.clone().skip(1).map(|next| next.base_offset).chain([first_base]);
+        let pairs = all.zip(next_bases).take_while(move |(it, _)| it.base_offset < first_base);
+        pairs.map(move |(it, next)| (it, if it.end_offset <= next.min(first_base) { it.bytes } else { 0 }))
+    }
+
+    /// The end of the first local segment, if it is past one of these limits. A negative limit is none. The end is the log end if
+    /// that segment is the active one.
+    ///
+    /// Errors: the disk fails.
+    ///
+    /// Source: Kafka UnifiedLog.deleteOldSegments.
+    pub fn end_past_local_retention(
+        &self,
+        now: Now,
+        ms: i64,
+        bytes: i64,
+    ) -> Result<Option<Offset>, StorageError> {
+        self.check_online()?;
+        let Some(at) = self.floor_index(self.log_start_offset) else { return Ok(None) };
+        let (first, later) = (&self.segments[at], &self.segments[at + 1..]);
+        let end = later.first().map_or(self.log_end_offset, |next| next.base_offset);
+        let later_bytes: u64 = later.iter().map(|segment| segment.bytes).sum();
+        let is_large = u64::try_from(bytes).is_ok_and(|limit| later_bytes >= limit);
+        let is_old = || -> DiskResult<bool> {
+            Ok(ms >= 0 && first.age_timestamp()?.is_some_and(|timestamp| now.wall.since(timestamp) > ms))
+        };
+        Ok((self.log_start_offset < end && (is_large || is_old()?)).then_some(end))
+    }
+
+    /// Reads the offsets of `upload` from the store from now on, if it holds the first local segment. The next
+    /// [`Log::apply_retention`] removes that segment. Returns whether it does.
+    pub fn release(&mut self, upload: &RemoteSegment) -> bool {
+        let is_listed =
+            self.remote().is_some_and(|remote| remote.segment_at(upload.base_offset) == Some(upload));
+        let is_first = self.closed_segment_at(self.log_start_offset).is_some_and(|first| first.is(upload));
+        if is_listed && is_first {
+            self.log_start_offset = upload.end_offset;
+        }
+        is_listed && is_first
+    }
+}

@@ -1,0 +1,152 @@
+//! The one rule for what may leave the store (R6). A listing only brings objects before it.
+
+use fencepost_types::{Millis, Offset};
+
+use crate::format::names::{Role, Stem};
+
+/// Why a partition's objects are no longer needed. A record of the metadata has said so.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Order {
+    TopicDeleted,
+    /// Tiering was turned off at this time, with `remote.log.delete.on.disable=true`.
+    TurnedOff(Millis),
+}
+
+/// What is known about one object's partition.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Evidence {
+    pub(crate) now: Millis,
+    /// `fencepost.remote.log.delete.delay.ms`.
+    pub(crate) delay_ms: i64,
+    pub(crate) order: Option<Order>,
+    /// A log start offset that survives any crash, and when the log had it.
+    pub(crate) sweep: Option<(Offset, Millis)>,
+    /// The log start offset when tiering was turned on.
+    pub(crate) origin: Offset,
+    /// Whether the log lists the object's upload.
+    pub(crate) is_listed: bool,
+    /// Whether the log has remote offsets for which it lists no upload. Any object could be what it lacks.
+    pub(crate) has_hole: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Verdict {
+    Keep,
+    Delete,
+    /// It is left from an unfinished upload, if two reads with a pause between them find no description.
+    DeleteUnlessDescribed,
+}
+
+impl Evidence {
+    /// Whether the delay has passed since `at`.
+    pub(crate) fn is_old(&self, at: Millis) -> bool {
+        self.now.since(at) >= self.delay_ms
+    }
+
+    /// Whether its order may be carried out now.
+    pub(crate) fn is_order_due(&self) -> bool {
+        match self.order {
+            Some(Order::TopicDeleted) => true,
+            Some(Order::TurnedOff(at)) => self.is_old(at) && !self.has_hole,
+            None => false,
+        }
+    }
+
+    /// Its sweep, once the delay has passed.
+    pub(crate) fn due_sweep(&self) -> Option<(Offset, Millis)> {
+        self.sweep.filter(|(_, at)| self.is_old(*at))
+    }
+}
+
+/// The caller must not upload to this partition meanwhile.
+pub(crate) fn verdict(stem: Stem, role: Role, evidence: &Evidence) -> Verdict {
+    assert!(!evidence.is_listed || evidence.order != Some(Order::TopicDeleted), "a deleted topic has no log");
+    if evidence.is_listed {
+        return Verdict::Keep;
+    }
+    let is_ordered = match evidence.order {
+        Some(Order::TurnedOff(at)) => stem.uploaded_at <= at,
+        Some(Order::TopicDeleted) => true,
+        None => false,
+    };
+    if is_ordered && evidence.is_order_due() {
+        return Verdict::Delete;
+    }
+    let Some((log_start_offset, swept_at)) = evidence.due_sweep() else { return Verdict::Keep };
+    // What lies below the origin has not expired. It is there if the log has lost its list of uploads.
+    if evidence.origin < stem.end_offset && stem.end_offset <= log_start_offset {
+        return Verdict::Delete;
+    }
+    match role {
+        _ if stem.uploaded_at > swept_at || evidence.has_hole => Verdict::Keep,
+        Role::Description => Verdict::Keep,
+        Role::Records => Verdict::DeleteUnlessDescribed,
+        Role::Unfinished => Verdict::Delete,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use Verdict::{Delete, DeleteUnlessDescribed, Keep};
+
+    const STEM: Stem =
+        Stem { base_offset: Offset(10), end_offset: Offset(20), uploaded_at: Millis(100), id: 1 };
+
+    /// The verdicts on a description, on records and on an unfinished write, at the time 1,000 with a delay of 500.
+    fn verdicts(change: impl FnOnce(&mut Evidence)) -> [Verdict; 3] {
+        let mut evidence = Evidence { now: Millis(1_000), delay_ms: 500, ..Evidence::default() };
+        change(&mut evidence);
+        [Role::Description, Role::Records, Role::Unfinished].map(|role| verdict(STEM, role, &evidence))
+    }
+
+    fn sweep(start: i64, at: i64) -> Option<(Offset, Millis)> {
+        Some((Offset(start), Millis(at)))
+    }
+
+    #[test]
+    fn nothing_goes_without_evidence() {
+        assert_eq!(verdicts(|_| {}), [Keep; 3]);
+    }
+
+    #[test]
+    fn a_segment_goes_once_it_has_been_below_the_log_start_for_the_delay() {
+        assert_eq!(verdicts(|it| it.sweep = sweep(20, 500)), [Delete; 3]);
+        assert_eq!(verdicts(|it| it.sweep = sweep(20, 501)), [Keep; 3]);
+        assert_eq!(verdicts(|it| it.sweep = sweep(19, 500))[0], Keep);
+    }
+
+    #[test]
+    fn a_segment_from_before_the_origin_stays() {
+        assert_eq!(
+            verdicts(|it| (it.sweep, it.origin) = (sweep(50, 500), Offset(20)))[..2],
+            [Keep, DeleteUnlessDescribed]
+        );
+    }
+
+    #[test]
+    fn a_listed_upload_stays() {
+        let order = Some(Order::TurnedOff(Millis(200)));
+        assert_eq!(
+            verdicts(|it| (it.sweep, it.order, it.is_listed) = (sweep(20, 500), order, true)),
+            [Keep; 3]
+        );
+    }
+
+    #[test]
+    fn the_rest_of_an_unfinished_upload_goes_when_it_is_old_and_nothing_lacks() {
+        assert_eq!(verdicts(|it| it.sweep = sweep(0, 100)), [Keep, DeleteUnlessDescribed, Delete]);
+        assert_eq!(verdicts(|it| it.sweep = sweep(0, 99)), [Keep; 3]);
+        assert_eq!(verdicts(|it| (it.sweep, it.has_hole) = (sweep(0, 100), true)), [Keep; 3]);
+    }
+
+    #[test]
+    fn an_order_covers_only_what_preceded_it() {
+        let off = |at| Some(Order::TurnedOff(Millis(at)));
+        assert_eq!(verdicts(|it| it.order = Some(Order::TopicDeleted)), [Delete; 3]);
+        assert_eq!(verdicts(|it| it.order = off(100)), [Delete; 3]);
+        assert_eq!(verdicts(|it| it.order = off(99)), [Keep; 3]);
+        assert_eq!(verdicts(|it| it.order = off(501)), [Keep; 3]);
+        assert_eq!(verdicts(|it| (it.order, it.has_hole) = (off(100), true)), [Keep; 3]);
+    }
+}

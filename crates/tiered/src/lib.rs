@@ -1,0 +1,37 @@
+//! Tiered storage (KIP-405): copies closed segments to a remote store, lets their local files go, and reads them from there
+//! (docs/design/tiered-storage.md). This crate serves only the broker.
+//!
+//! ```text
+//! tiers.rs    gives each partition with work a turn, in which it runs its jobs
+//! tiers/tasks upload, release, sweep, recall, adoption; the background check
+//! reads/      the cache of verified blocks that fetches read from; the search by time
+//! deletion.rs the one rule for what may leave the store
+//! store.rs    checked reads and writes of the objects, over the RemoteStore of the edge
+//! format/     the names and the content of those objects
+//! ```
+//!
+//! A call to the store blocks, so it runs only on the threads of [`RemoteStore::run`], and never under a lock.
+//!
+//! Invariants
+//! - R1: a segment is uploaded only when every transaction in it is decided, and those decisions are durable.
+//! - R2: a description lists every aborted transaction that overlaps its segment.
+//! - R3: no byte of the store is served unless it has matched a checksum of its description.
+//! - R4: a local segment is released only after its description and its objects were found in this cluster's store.
+//! - R5: nothing that the store has or lacks moves a log start offset.
+//! - R6: an object is deleted only if [`deletion::verdict`] says so.
+#![doc(hidden)]
+#![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm))]
+
+mod deletion;
+mod format;
+mod node_files;
+mod reads;
+mod report;
+mod store;
+mod tiers;
+
+pub use node_files::has_tiered_topics;
+pub use reads::{Block, Demand, Found, RemoteReads, RemoteWait, Slice, TimeQuery};
+pub use report::{Counters, HeldUpload, Report, TopicReport, Trouble};
+pub use store::{RemoteStore, StoreError};
+pub use tiers::{Host, Tiers};

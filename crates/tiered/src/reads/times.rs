@@ -1,0 +1,191 @@
+//! The search for a record by its time, among the offsets that are only in the store. The log knows the largest timestamp of each
+//! upload, so a search that ends on the disk never calls the store.
+
+use std::collections::VecDeque;
+use std::ops::Range;
+use std::sync::Arc;
+
+use fencepost_engine::{Cx, Replica};
+use fencepost_records::Batches;
+use fencepost_storage::{FoundTimestamp, Log, RemoteSegment};
+use fencepost_types::{ErrorCode, Millis, Nanos, Offset};
+
+use super::RemoteReads;
+use crate::format::names::Place;
+use crate::store::Fault;
+
+/// The most searches that wait.
+const WAITING_MAX: usize = 20_000;
+/// Only the upload with the log start can lack what its largest timestamp promises, so the next one has the record.
+const UPLOADS_MAX: usize = 2;
+
+type Then = Box<dyn FnOnce(&mut Cx, Result<Option<FoundTimestamp>, ErrorCode>) + Send>;
+
+/// What is left to search in the store. A record that it finds takes the place of the one from the disk.
+#[derive(Debug)]
+pub struct TimeQuery {
+    offsets: Range<Offset>,
+    at_least: Millis,
+    wants_largest: bool,
+    places: Vec<Place>,
+}
+
+#[derive(Default)]
+pub(super) struct Queue {
+    /// Each with the time after which nobody waits for it.
+    waiting: VecDeque<(TimeQuery, Nanos, Then)>,
+    running: usize,
+}
+
+impl TimeQuery {
+    /// For the first record at or after `timestamp`. The disk was searched from `local_start` on. `None` if the store has no such record.
+    ///
+    /// Errors: the log lists no upload for offsets that may have it.
+    pub fn first(
+        replica: &Replica,
+        log: &Log,
+        local_start: Offset,
+        timestamp: Millis,
+    ) -> Result<Option<Self>, ErrorCode> {
+        Self::new(replica, log, local_start, timestamp, false)
+    }
+
+    /// For the first record with the largest timestamp. The largest on the disk is `local`. Errors: as [`Self::first`].
+    pub fn largest(
+        replica: &Replica,
+        log: &Log,
+        local_start: Offset,
+        local: Option<Millis>,
+    ) -> Result<Option<Self>, ErrorCode> {
+        let (offsets, uploads) = remote_part(log, local_start);
+        let whole = uploads.filter(|it| it.base_offset >= offsets.start).map(|it| it.largest_timestamp);
+        Self::new(replica, log, local_start, whole.chain(local).fold(Millis(0), Millis::max), true)
+    }
+
+    fn new(
+        replica: &Replica,
+        log: &Log,
+        local_start: Offset,
+        at_least: Millis,
+        wants_largest: bool,
+    ) -> Result<Option<Self>, ErrorCode> {
+        let (offsets, uploads) = remote_part(log, local_start);
+        let uploads = uploads.filter(|it| it.largest_timestamp >= at_least).take(UPLOADS_MAX);
+        let places: Vec<_> = uploads.map(|upload| Place::new(replica, *upload)).collect();
+        let sure = places
+            .iter()
+            .map(|it| it.upload.base_offset)
+            .find(|base| *base >= offsets.start && !wants_largest);
+        if log
+            .remote()
+            .is_some_and(|remote| remote.first_hole(offsets.start..sure.unwrap_or(offsets.end)).is_some())
+        {
+            return Err(ErrorCode::KafkaStorageError);
+        }
+        Ok((!places.is_empty()).then_some(Self { offsets, at_least, wants_largest, places }))
+    }
+
+    fn run(mut self, cx: &Cx, reads: &RemoteReads) -> Result<Option<FoundTimestamp>, Fault> {
+        let mut found = None;
+        for place in std::mem::take(&mut self.places) {
+            if place.upload.largest_timestamp < self.at_least || self.offsets.is_empty() {
+                continue;
+            }
+            let description = reads.store.description(&place);
+            reads.notes.note_read(cx, &place, None, &description);
+            let description = description?;
+            let blocks = description.blocks_from(self.offsets.start);
+            // Without this, rising timestamps would make it read every block.
+            let whole =
+                blocks.iter().filter(|it| self.wants_largest && it.offsets.start >= self.offsets.start);
+            self.at_least = whole.map(|it| it.largest_timestamp).fold(self.at_least, Millis::max);
+            for block in blocks {
+                if block.largest_timestamp >= self.at_least && !self.offsets.is_empty() {
+                    let content = reads.store.block(&place, block);
+                    reads.notes.note_read(cx, &place, Some(&block.offsets), &content);
+                    found = self.visit(content?)?.or(found);
+                }
+            }
+        }
+        Ok(found)
+    }
+
+    fn visit(&mut self, content: bytes::Bytes) -> Result<Option<FoundTimestamp>, Fault> {
+        let (mut found, unreadable) =
+            (None, |error: fencepost_records::BatchError| Fault::Local(error.to_string()));
+        for batch in Batches::new(content) {
+            let batch = batch.map_err(unreadable)?;
+            let header = batch.header();
+            if header.max_timestamp < self.at_least || self.offsets.is_empty() {
+                continue;
+            }
+            let walked = batch.walk_records(|record| {
+                let (offset, timestamp) = (
+                    header.record_offset(record.offset_delta),
+                    header.record_timestamp(record.timestamp_delta),
+                );
+                if self.offsets.contains(&offset) && timestamp >= self.at_least {
+                    found = Some(FoundTimestamp { timestamp, offset, leader_epoch: header.leader_epoch });
+                    match timestamp.0.checked_add(1).filter(|_| self.wants_largest) {
+                        Some(later) => self.at_least = Millis(later),
+                        None => self.offsets.end = self.offsets.start,
+                    }
+                }
+            });
+            walked.map_err(unreadable)?;
+        }
+        Ok(found)
+    }
+}
+
+/// The offsets that a search of the disk from `local_start` may have missed, and their uploads. Segments may have left the disk
+/// meanwhile, or come back.
+fn remote_part(log: &Log, local_start: Offset) -> (Range<Offset>, impl Iterator<Item = &RemoteSegment>) {
+    let (start, end) = (log.log_start_offset(), local_start.max(log.local_log_start_offset()));
+    let uploads = log.remote().into_iter().flat_map(move |remote| remote.segments_from(start));
+    (start..end, uploads.take_while(move |it| it.base_offset.max(start) < end))
+}
+
+impl RemoteReads {
+    /// Runs `query` on a thread of the store. `then` gets a retriable error if the store fails, or if `timeout_ms` passes before the
+    /// search begins.
+    pub fn search(
+        self: &Arc<Self>,
+        cx: &mut Cx,
+        query: TimeQuery,
+        timeout_ms: i64,
+        then: impl FnOnce(&mut Cx, Result<Option<FoundTimestamp>, ErrorCode>) + Send + 'static,
+    ) {
+        let mut state = self.state.lock();
+        if state.searches.waiting.len() >= WAITING_MAX {
+            return cx.push(|cx| then(cx, Err(ErrorCode::RequestTimedOut)));
+        }
+        state.searches.waiting.push_back((query, cx.now.mono.plus_ms(timeout_ms), Box::new(then)));
+        drop(state);
+        self.begin_search(cx);
+    }
+
+    fn begin_search(self: &Arc<Self>, cx: &mut Cx) {
+        let mut state = self.state.lock();
+        while state.searches.running < state.limits.threads
+            && let Some((query, until, then)) = state.searches.waiting.pop_front()
+        {
+            if until < cx.now.mono {
+                cx.push(|cx| then(cx, Err(ErrorCode::RequestTimedOut)));
+                continue;
+            }
+            state.searches.running += 1;
+            drop(state);
+            let (running, ending) = (Arc::clone(self), Arc::clone(self));
+            return self.store.call(
+                cx,
+                move |cx| query.run(cx, &running),
+                move |cx, found| {
+                    ending.state.lock().searches.running -= 1;
+                    ending.begin_search(cx);
+                    then(cx, found.or(Err(ErrorCode::KafkaStorageError)));
+                },
+            );
+        }
+    }
+}

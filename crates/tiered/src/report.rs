@@ -1,0 +1,288 @@
+//! What an operator sees of tiering: counters, troubles and their events.
+
+use std::collections::BTreeMap;
+use std::fmt::{self, Display};
+use std::ops::Range;
+use std::sync::Arc;
+
+use fencepost_engine::{Cx, Lock, Outage};
+use fencepost_events::ClusterEvent;
+use fencepost_types::{Offset, ProducerId, TopicName, TopicPartition};
+
+use crate::format::names::Place;
+use crate::store::Fault;
+
+/// The most damaged uploads that are remembered.
+const DAMAGED_MAX: usize = 10_000;
+
+/// The state of tiering on this node.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Report {
+    /// Why the store cannot be used, if it cannot.
+    pub outage: Option<String>,
+    /// The tiered topics.
+    pub topics: BTreeMap<TopicName, TopicReport>,
+    /// The partitions whose last turn has failed.
+    pub stalled: Vec<Trouble>,
+    /// One for each damaged remote segment.
+    pub damaged: Vec<Trouble>,
+    /// The partitions in which a transaction keeps segments from the store.
+    pub held: Vec<HeldUpload>,
+}
+
+/// One tiered topic.
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+pub struct TopicReport {
+    /// Since startup.
+    pub counters: Counters,
+    /// Its segments in the store.
+    pub remote_segments: u64,
+    /// Their size.
+    pub remote_bytes: u64,
+    /// Its closed segments that are not in the store.
+    pub pending_segments: u64,
+    /// Their size.
+    pub pending_bytes: u64,
+}
+
+/// A topic's use of the store.
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+pub struct Counters {
+    /// Uploads of a segment that have begun.
+    pub copies: u64,
+    /// Those that have failed.
+    pub failed_copies: u64,
+    /// Bytes of records that were uploaded.
+    pub copied_bytes: u64,
+    /// Reads of a block or a description for fetches.
+    pub fetches: u64,
+    /// Those that have failed.
+    pub failed_fetches: u64,
+    /// Bytes of records that they have read.
+    pub fetched_bytes: u64,
+    /// Deletions of an object.
+    pub deletions: u64,
+    /// Those that have failed.
+    pub failed_deletions: u64,
+}
+
+/// Something that is wrong with a partition.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Trouble {
+    /// The partition.
+    pub partition: TopicPartition,
+    /// What is wrong, for an operator.
+    pub sentence: String,
+}
+
+/// An open transaction that keeps closed segments from the store.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct HeldUpload {
+    /// The partition.
+    pub partition: TopicPartition,
+    /// The transaction's producer.
+    pub producer_id: ProducerId,
+    /// Its transactional id, if it has written since startup.
+    pub transactional_id: Option<Arc<str>>,
+    /// Its first offset.
+    pub first_offset: Offset,
+    /// The size of those segments.
+    pub bytes: u64,
+}
+
+impl Display for HeldUpload {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { partition, producer_id, transactional_id, first_offset, bytes } = self;
+        let id = transactional_id
+            .as_deref()
+            .map(|id| format!("{:?} ", fencepost_events::clip(id)))
+            .unwrap_or_default();
+        write!(
+            formatter,
+            "the transaction {id}of producer {producer_id} is open from offset {first_offset} of {partition}, and keeps {bytes} bytes \
+             from the remote store and on the disk"
+        )
+    }
+}
+
+/// Where all parts of this crate note what they meet. Its lock is a leaf.
+#[derive(Default)]
+pub(crate) struct Notes {
+    state: Lock<State>,
+    outage_lines: Outage,
+    damage_lines: Outage,
+    stall_lines: Outage,
+    held_lines: Outage,
+}
+
+#[derive(Default)]
+struct State {
+    outage: Option<String>,
+    counters: BTreeMap<TopicName, Counters>,
+    stalled: BTreeMap<TopicPartition, String>,
+    /// By the id of the upload.
+    damaged: BTreeMap<u64, Damaged>,
+    /// Each with whether the previous look has found the same transaction.
+    held: BTreeMap<TopicPartition, (HeldUpload, bool)>,
+    events: [u64; ClusterEvent::ALL.len()],
+}
+
+/// A damaged upload.
+#[derive(Clone)]
+pub(crate) struct Damaged {
+    pub(crate) place: Place,
+    /// An offset in a damaged block; `None` if its description is damaged, or an object has a wrong size.
+    pub(crate) offset: Option<Offset>,
+    sentence: String,
+}
+
+impl Notes {
+    pub(crate) fn count(&self, topic: &TopicName, count: impl FnOnce(&mut Counters)) {
+        count(self.state.lock().counters.entry(topic.clone()).or_default());
+    }
+
+    pub(crate) fn event_count(&self, event: ClusterEvent) -> u64 {
+        self.state.lock().events[event as usize]
+    }
+
+    /// Takes the result of a look at the whole store.
+    pub(crate) fn note_store(&self, cx: &Cx, result: Result<(), Fault>) {
+        self.state.lock().outage = result.as_ref().err().map(Fault::to_string);
+        match result {
+            Err(fault) => self.emit(cx, ClusterEvent::RemoteUnavailable, &self.outage_lines, None, &fault),
+            Ok(()) if self.outage_lines.end().is_some() => {
+                tracing::info!("the remote store can be used again")
+            }
+            Ok(()) => {}
+        }
+    }
+
+    /// Takes the result of reading the block with these offsets, or else the description or the sizes.
+    pub(crate) fn note_read<T>(
+        &self,
+        cx: &Cx,
+        place: &Place,
+        block: Option<&Range<Offset>>,
+        result: &Result<T, Fault>,
+    ) {
+        let (mut state, id) = (self.state.lock(), place.upload.id);
+        match result {
+            Ok(_) => {
+                let is_disproved =
+                    |it: &Damaged| it.offset.zip(block).is_some_and(|(at, block)| block.contains(&at));
+                if state.damaged.get(&id).is_some_and(is_disproved) {
+                    state.damaged.remove(&id);
+                }
+            }
+            Err(Fault::Damage(sentence)) => {
+                let sentence = format!(
+                    "offsets {} to {} of {}: {sentence}",
+                    place.upload.base_offset,
+                    place.upload.end_offset.0 - 1,
+                    place.name
+                );
+                if state.damaged.len() < DAMAGED_MAX {
+                    let offset = block.map(|block| block.start);
+                    state
+                        .damaged
+                        .insert(id, Damaged { place: place.clone(), offset, sentence: sentence.clone() });
+                }
+                drop(state);
+                self.emit(cx, ClusterEvent::RemoteDamaged, &self.damage_lines, Some(&place.name), &sentence);
+            }
+            Err(fault @ Fault::Outage(_)) => {
+                drop(state);
+                self.note_store(cx, Err(fault.clone()));
+            }
+            Err(Fault::Local(_)) => {}
+        }
+    }
+
+    /// The description and all sizes of this upload are right.
+    pub(crate) fn note_whole(&self, id: u64) {
+        let damaged = &mut self.state.lock().damaged;
+        if damaged.get(&id).is_some_and(|it| it.offset.is_none()) {
+            damaged.remove(&id);
+        }
+    }
+
+    pub(crate) fn is_damaged(&self, id: u64) -> bool {
+        self.state.lock().damaged.contains_key(&id)
+    }
+
+    pub(crate) fn damaged(&self) -> Vec<Damaged> {
+        self.state.lock().damaged.values().cloned().collect()
+    }
+
+    /// The upload was replaced, or has expired.
+    pub(crate) fn forget_damage(&self, id: u64) {
+        self.state.lock().damaged.remove(&id);
+    }
+
+    /// Takes the first failure of a partition's turn, if it had one.
+    pub(crate) fn note_turn(&self, cx: &Cx, name: &TopicPartition, failure: Option<String>) {
+        let Some(failure) = failure else { return drop(self.state.lock().stalled.remove(name)) };
+        self.emit(cx, ClusterEvent::RemoteStalled, &self.stall_lines, Some(name), &failure);
+        self.state.lock().stalled.insert(name.clone(), failure);
+    }
+
+    /// Takes the uploads that are held now, and forgets the topics that are no longer `tiered`. A transaction counts from the second
+    /// look on, since one is open at nearly every roll of a busy partition.
+    pub(crate) fn note_look(&self, cx: &Cx, held: Vec<HeldUpload>, is_tiered: impl Fn(&TopicName) -> bool) {
+        let mut state = self.state.lock();
+        state.counters.retain(|topic, _| is_tiered(topic));
+        state.stalled.retain(|name, _| is_tiered(&name.topic));
+        let before = std::mem::take(&mut state.held);
+        let mut lasting = None;
+        for held in held {
+            let lasts =
+                before.get(&held.partition).is_some_and(|(it, _)| it.first_offset == held.first_offset);
+            lasting = lasting.or_else(|| lasts.then(|| held.clone()));
+            state.held.insert(held.partition.clone(), (held, lasts));
+        }
+        drop(state);
+        if let Some(held) = lasting {
+            self.emit(cx, ClusterEvent::RemoteUploadHeld, &self.held_lines, Some(&held.partition), &held);
+        }
+    }
+
+    /// It lacks the sizes of the topics.
+    pub(crate) fn report(&self) -> Report {
+        let state = self.state.lock();
+        let topic = |counters: &Counters| TopicReport { counters: *counters, ..TopicReport::default() };
+        let stalled = |(partition, why): (&TopicPartition, &String)| Trouble {
+            partition: partition.clone(),
+            sentence: format!("{partition}: {why}"),
+        };
+        let damaged =
+            |it: &Damaged| Trouble { partition: it.place.name.clone(), sentence: it.sentence.clone() };
+        Report {
+            outage: state.outage.clone(),
+            topics: state.counters.iter().map(|(name, counters)| (name.clone(), topic(counters))).collect(),
+            stalled: state.stalled.iter().map(stalled).collect(),
+            damaged: state.damaged.values().map(damaged).collect(),
+            held: state.held.values().filter(|(_, lasts)| *lasts).map(|(held, _)| held.clone()).collect(),
+        }
+    }
+
+    fn emit(
+        &self,
+        cx: &Cx,
+        event: ClusterEvent,
+        lines: &Outage,
+        name: Option<&TopicPartition>,
+        message: &dyn Display,
+    ) {
+        self.state.lock().events[event as usize] += 1;
+        if let Some(allowed) = lines.allow(cx.now.mono) {
+            let (topic, partition) = name.map(|name| (&*name.topic, name.partition.0)).unzip();
+            let suppressed = allowed.suppressed;
+            tracing::warn!(target: "fencepost::event", event = event.name(), topic, partition, suppressed, "{message}");
+        }
+    }
+}

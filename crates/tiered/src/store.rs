@@ -1,0 +1,262 @@
+//! The remote store as the edge gives it, and the checked reads and writes on top of it.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::SeqCst;
+
+use bytes::Bytes;
+use fencepost_engine::{ConnectionId, Cx, Span, Work};
+use fencepost_storage::{DiskError, StorageError};
+use fencepost_types::ErrorCode;
+
+use crate::format::blocks::BlockEntry;
+use crate::format::description::{DESCRIPTION_BYTES_MAX, Description};
+use crate::format::names::{Folder, IDENTITY, Place, Role, Stem};
+use crate::format::{OBJECT_BYTES, sealed, unsealed};
+
+const IDENTITY_BYTES_MAX: u64 = 1_024;
+const IDENTITY_PREFIX: &str = "fencepost-tiered-storage version=1 cluster.id=";
+
+/// Objects with names of the form `FOLDER/NAME`. Each call blocks, for a limited time.
+pub trait RemoteStore: Send + Sync {
+    /// Writes durably, and whole or not at all. Returns false if the name is taken.
+    fn create(&self, name: &str, content: Bytes) -> Result<bool, StoreError>;
+
+    /// `None` if there is no such object. The range is cut at the object's end.
+    fn read(&self, name: &str, range: Range<u64>) -> Result<Option<Bytes>, StoreError>;
+
+    /// The whole names in `folder`, in any order. Some may be left out.
+    fn list(&self, folder: &str) -> Result<Vec<String>, StoreError>;
+
+    /// An object that is gone already is no error.
+    fn delete(&self, name: &str) -> Result<(), StoreError>;
+
+    /// Runs `work` soon, on a thread that nothing else waits for. The callers limit how much is under way.
+    fn run(&self, work: Work);
+}
+
+/// A call to the store has failed. It may have taken effect all the same.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct StoreError(String);
+
+impl StoreError {
+    /// `sentence` is for the operator.
+    pub fn new(sentence: impl Into<String>) -> Self {
+        Self(sentence.into())
+    }
+}
+
+/// Why some work has failed. Each text is a sentence for the operator.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Fault {
+    /// The store fails, or is not ours.
+    #[error("{0}")]
+    Outage(String),
+    /// An object is missing from our store, or is not what was written.
+    #[error("{0}")]
+    Damage(String),
+    /// The cause is on this node.
+    #[error("{0}")]
+    Local(String),
+}
+
+impl From<StoreError> for Fault {
+    fn from(error: StoreError) -> Self {
+        Self::Outage(error.0)
+    }
+}
+
+impl From<StorageError> for Fault {
+    fn from(error: StorageError) -> Self {
+        Self::Local(error.to_string())
+    }
+}
+
+impl From<DiskError> for Fault {
+    fn from(error: DiskError) -> Self {
+        Self::Local(error.to_string())
+    }
+}
+
+impl From<ErrorCode> for Fault {
+    fn from(code: ErrorCode) -> Self {
+        Self::Local(format!("the partition is offline ({code})"))
+    }
+}
+
+/// What the store says about whose it is.
+#[derive(Debug, PartialEq, Eq)]
+enum Identity {
+    Ours,
+    Other(String),
+    Damaged,
+    Absent,
+}
+
+/// This cluster's store.
+pub(crate) struct Store {
+    pub(crate) objects: Arc<dyn RemoteStore>,
+    cluster_id: String,
+    /// Whether it has ever named this cluster. From then on an empty store is an outage, such as a disk that is not mounted.
+    pub(crate) is_initialized: AtomicBool,
+}
+
+impl Store {
+    pub(crate) fn new(objects: Arc<dyn RemoteStore>, cluster_id: String, is_initialized: bool) -> Self {
+        Self { objects, cluster_id, is_initialized: is_initialized.into() }
+    }
+
+    /// Runs `call` on a thread of the store, and then `then` with the time at which it has returned.
+    pub(crate) fn call<T: Send + 'static>(
+        &self,
+        cx: &Cx,
+        call: impl FnOnce(&mut Cx) -> T + Send + 'static,
+        then: impl FnOnce(&mut Cx, T) + Send + 'static,
+    ) {
+        let objects = Arc::clone(&self.objects);
+        run(&*self.objects, cx, move |cx| {
+            let result = call(cx);
+            run(&*objects, cx, |cx| then(cx, result));
+        });
+    }
+
+    /// Fails unless the store names this cluster. It claims a store that nobody has used. The inner error is one that only
+    /// an operator can end.
+    pub(crate) fn claim(&self) -> Result<Result<(), String>, Fault> {
+        let mut identity = self.identity()?;
+        if identity == Identity::Absent && !self.is_initialized.load(SeqCst) {
+            let content = Bytes::from(sealed(&format!("{IDENTITY_PREFIX}{}", self.cluster_id)));
+            if self.objects.create(IDENTITY, content.clone())? && self.objects.create(IDENTITY, content)? {
+                self.objects.delete(IDENTITY)?;
+                return Ok(Err(
+                    "the remote store lets an object be created twice; it needs conditional writes".into(),
+                ));
+            }
+            identity = self.identity()?;
+        }
+        match identity {
+            Identity::Ours => {
+                self.is_initialized.store(true, SeqCst);
+                Ok(Ok(()))
+            }
+            Identity::Other(other) => Ok(Err(format!(
+                "the remote store belongs to cluster {other:?}, and this is {}; give each cluster its own directory or prefix",
+                self.cluster_id
+            ))),
+            Identity::Damaged => Err(Fault::Outage(format!("{IDENTITY} in the remote store is damaged"))),
+            Identity::Absent => Err(Fault::Outage(format!(
+                "the remote store was in use, and now lacks {IDENTITY}; check that its disk is mounted"
+            ))),
+        }
+    }
+
+    /// [`Self::claim`] for a running broker.
+    pub(crate) fn confirm(&self) -> Result<(), Fault> {
+        self.claim()?.map_err(Fault::Outage)
+    }
+
+    fn identity(&self) -> Result<Identity, Fault> {
+        let Some(content) = self.objects.read(IDENTITY, 0..IDENTITY_BYTES_MAX)? else {
+            return Ok(Identity::Absent);
+        };
+        let text = String::from_utf8_lossy(&content);
+        Ok(match unsealed(&text).and_then(|text| text.strip_prefix(IDENTITY_PREFIX)) {
+            Some(id) if id == self.cluster_id => Identity::Ours,
+            Some(id) => Identity::Other(id.to_owned()),
+            None => Identity::Damaged,
+        })
+    }
+
+    /// Each name has a random part. So one that is taken was taken by this call, in an attempt whose response was lost.
+    pub(crate) fn create(&self, name: &str, content: Bytes) -> Result<(), Fault> {
+        Ok(self.objects.create(name, content).map(drop)?)
+    }
+
+    /// The objects of `folder` that a listing finds, with each description before its records.
+    pub(crate) fn list(&self, folder: Folder) -> Result<Vec<(Stem, Role, String)>, Fault> {
+        let names = self.objects.list(&folder.to_string())?.into_iter();
+        let mut found: Vec<_> = names
+            .filter_map(|name| Stem::parse(folder, &name).map(|(stem, role)| (stem, role, name)))
+            .collect();
+        found.sort_unstable();
+        Ok(found)
+    }
+
+    pub(crate) fn description(&self, place: &Place) -> Result<Description, Fault> {
+        let description = self.description_of(place.folder, Stem::of(&place.upload))?;
+        if description.upload == place.upload {
+            Ok(description)
+        } else {
+            Err(self.damage(&place.description(), "is of another segment"))
+        }
+    }
+
+    pub(crate) fn description_of(&self, folder: Folder, stem: Stem) -> Result<Description, Fault> {
+        let name = stem.description(folder);
+        let description = Description::decode(&self.read(&name, 0..DESCRIPTION_BYTES_MAX)?);
+        let own = description.filter(|it| it.folder == folder && Stem::of(&it.upload) == stem);
+        own.ok_or_else(|| self.damage(&name, "is damaged"))
+    }
+
+    /// R3: the verified bytes of a block.
+    pub(crate) fn block(&self, place: &Place, block: &BlockEntry) -> Result<Bytes, Fault> {
+        let Range { start, end } = block.bytes;
+        let indexes = start / OBJECT_BYTES..end.div_ceil(OBJECT_BYTES);
+        let read = |index: u64| {
+            let base = index * OBJECT_BYTES;
+            self.read(&place.records(index), start.saturating_sub(base)..OBJECT_BYTES.min(end - base))
+        };
+        let mut parts = indexes.clone().map(read).collect::<Result<Vec<_>, _>>()?;
+        let content = if parts.len() == 1 { parts.remove(0) } else { parts.concat().into() };
+        if content.len() as u64 == block.len() && crc32c::crc32c(&content) == block.checksum {
+            return Ok(content);
+        }
+        Err(self
+            .damage(&Vec::from_iter(indexes.map(|index| place.records(index))).join(" or "), "is damaged"))
+    }
+
+    /// R4: fails unless this is our store, and it has the description and every object at its size.
+    pub(crate) fn find_whole(&self, place: &Place) -> Result<Description, Fault> {
+        let (description, bytes) = (self.description(place)?, place.upload.bytes);
+        for index in 0..bytes.div_ceil(OBJECT_BYTES) {
+            let (name, size) = (place.records(index), OBJECT_BYTES.min(bytes - index * OBJECT_BYTES));
+            if self.read(&name, size - 1..size + 1)?.len() != 1 {
+                return Err(self.damage(&name, "has a wrong size"));
+            }
+        }
+        self.confirm().map(|()| description)
+    }
+
+    /// An object that fails twice while the store responds is damaged, for example by a rule that has archived it.
+    fn read(&self, name: &str, range: Range<u64>) -> Result<Bytes, Fault> {
+        let again = |_| {
+            self.confirm()?;
+            self.objects
+                .read(name, range.clone())
+                .map_err(|error| self.damage(name, &format!("cannot be read: {error}")))
+        };
+        self.objects.read(name, range.clone()).or_else(again)?.ok_or_else(|| self.damage(name, "is missing"))
+    }
+
+    /// In a store that is not ours, a missing object is no damage.
+    fn damage(&self, name: &str, what: &str) -> Fault {
+        self.confirm().err().unwrap_or_else(|| Fault::Damage(format!("{name} {what}")))
+    }
+}
+
+/// The work is dropped once the broker is stopping.
+fn run(objects: &dyn RemoteStore, cx: &Cx, task: impl FnOnce(&mut Cx) + Send + 'static) {
+    let kernel = Arc::downgrade(cx.kernel);
+    objects.run(Work::new(ConnectionId(u64::MAX), Span::Long, cx.now, move |now| {
+        if let Some(kernel) = kernel.upgrade().filter(|kernel| !kernel.health.is_stopping()) {
+            kernel.enter(now, task);
+        }
+    }));
+}
+
+/// How long `bytes` take at this rate.
+pub(crate) fn ms_for(bytes: u64, bytes_per_second: u64) -> i64 {
+    (bytes.saturating_mul(1_000) / bytes_per_second.max(1)).try_into().unwrap_or(i64::MAX)
+}

@@ -1,0 +1,445 @@
+//! Looks at all partitions in each `remote.log.manager.task.interval.ms`, and gives those with work a turn.
+//!
+//! What needs no store happens in that look, so an outage does not delay it. A turn runs one job after the other, and goes to the end
+//! of the queue after each, so that a large partition does not hold up the rest.
+
+mod tasks;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::sync::atomic::Ordering::SeqCst;
+
+use fencepost_config::{TieredConfig, TieredTopicConfig};
+use fencepost_engine::{Cx, Lane, Lock, Replica, ReplicaState, Replicas};
+use fencepost_events::ClusterEvent;
+use fencepost_storage::Log;
+use fencepost_types::{Nanos, Offset, Uuid};
+
+use crate::deletion::Order;
+use crate::format::names::Folder;
+use crate::node_files::NodeFiles;
+use crate::reads::RemoteReads;
+use crate::report::{Notes, Report};
+use crate::store::{Fault, RemoteStore, Store, ms_for};
+use tasks::check::Check;
+use tasks::{Job, KINDS, Look, Step, Sweep, upload};
+
+/// So many uploads of one segment follow each other at once. Further ones wait twice as long each time, because a store that loses
+/// each of them would be sent the segment for ever.
+const PROMPT_ATTEMPTS: u32 = 3;
+/// The longest such wait is 2 to this power in task intervals.
+const DOUBLINGS_MAX: u32 = 6;
+
+/// The settings, as the broker's metadata has them now. It is asked under a replica's lock.
+pub trait Host: Send + Sync {
+    /// The broker's.
+    fn settings(&self) -> Arc<TieredConfig>;
+
+    /// A topic's; `None` if the metadata lacks it.
+    fn topic(&self, id: Uuid) -> Option<TieredTopicConfig>;
+}
+
+/// Tiered storage on one node.
+pub struct Tiers {
+    /// The way from fetches to the store.
+    pub reads: Arc<RemoteReads>,
+    pub(crate) host: Arc<dyn Host>,
+    pub(crate) replicas: Arc<Replicas>,
+    pub(crate) store: Arc<Store>,
+    pub(crate) notes: Arc<Notes>,
+    pub(crate) files: NodeFiles,
+    /// Its lock is a leaf.
+    schedule: Lock<Schedule>,
+}
+
+#[derive(Default)]
+struct Schedule {
+    waiting: VecDeque<Turn>,
+    running: usize,
+    /// The partitions whose turn waits or runs, each with whether an interval has passed in it. Such a turn tries all kinds of job
+    /// again, since one that always has an upload to do would never end.
+    busy: BTreeMap<Folder, bool>,
+    /// For each, the segment of its last upload, how often that has begun, and when it may begin again.
+    attempts: BTreeMap<Folder, (Offset, u32, Nanos)>,
+    /// Until when the uploads have used up their rate.
+    copies_until: Nanos,
+    has_early_look: bool,
+    /// Whether only running turns have kept the last look from letting other brokers into the log directories.
+    wants_unmark: bool,
+}
+
+struct Turn {
+    folder: Folder,
+    /// `None` for a deleted topic.
+    replica: Option<Arc<Replica>>,
+    /// The index of its kind, and the job.
+    job: (usize, Box<dyn Job>),
+    /// The kinds that have failed or found nothing to do.
+    skipped: [bool; KINDS.len()],
+    failure: Option<String>,
+}
+
+impl Tiers {
+    /// Checks the store, which blocks. One that cannot be reached or is empty counts as an outage.
+    ///
+    /// Errors: the store is another cluster's or is unsafe, or the disk fails.
+    pub fn open(
+        cx: &Cx,
+        objects: Arc<dyn RemoteStore>,
+        cluster_id: &str,
+        replicas: &Arc<Replicas>,
+        host: Arc<dyn Host>,
+    ) -> Result<Arc<Self>, String> {
+        let (files, is_initialized) = NodeFiles::open(replicas).map_err(|error| error.to_string())?;
+        let (store, notes) = (
+            Arc::new(Store::new(objects, cluster_id.to_owned(), is_initialized)),
+            Arc::new(Notes::default()),
+        );
+        match store.claim() {
+            Ok(claimed) => claimed?,
+            Err(fault) => notes.note_store(cx, Err(fault)),
+        }
+        let reads = RemoteReads::new(Arc::clone(&store), Arc::clone(&notes));
+        Ok(Arc::new(Self {
+            reads,
+            host,
+            replicas: Arc::clone(replicas),
+            store,
+            notes,
+            files,
+            schedule: Lock::default(),
+        }))
+    }
+
+    /// Begins the recurring work, once all replicas are open.
+    pub fn start(self: &Arc<Self>, cx: &Cx) {
+        let tiers = Arc::clone(self);
+        cx.every(self.host.settings().task_interval_ms, move |cx| tiers.look_at_all(cx));
+        self.look_soon(cx);
+        Check::default().schedule(cx, self, 0);
+    }
+
+    /// Takes the broker's new settings.
+    pub fn configure(&self) {
+        self.reads.configure(&self.host.settings());
+    }
+
+    /// Acts on changed settings without waiting for the interval.
+    pub fn look_soon(self: &Arc<Self>, cx: &Cx) {
+        if !std::mem::replace(&mut self.schedule.lock().has_early_look, true) {
+            let tiers = Arc::clone(self);
+            cx.after(Lane::Chores, 0, move |cx| {
+                tiers.schedule.lock().has_early_look = false;
+                tiers.look_at_all(cx);
+            });
+        }
+    }
+
+    /// Keeps Kafka and earlier releases out of the log directories, because a topic is tiered. A failure is logged, and no segment
+    /// is uploaded until a later attempt has succeeded.
+    pub fn mark_tiered(&self) {
+        if let Err(error) = self.files.mark_tiered(self.store.is_initialized.load(SeqCst)) {
+            tracing::warn!(%error, "the log directories cannot be marked as tiered");
+        }
+    }
+
+    /// Takes the replicas whose topics a record of the metadata deletes, before they are closed.
+    pub fn note_deleted(&self, replicas: impl Iterator<Item = Arc<Replica>>) {
+        let may_have_objects = |replica: &Arc<Replica>| {
+            let (folder, has_remote) =
+                (Folder::of(replica), replica.with(|state| state.log.remote().is_some()));
+            has_remote.unwrap_or_else(|_| self.files.is_tiered())
+                || self.files.order(folder).is_some()
+                || self.has_uploaded(folder)
+        };
+        let orders: Vec<_> = replicas
+            .filter(may_have_objects)
+            .map(|replica| (Folder::of(&replica), Order::TopicDeleted))
+            .collect();
+        self.add_orders(orders);
+    }
+
+    /// Whether a topic is tiered by its settings.
+    pub fn is_tiered(&self, topic_id: Uuid) -> bool {
+        self.host.topic(topic_id).is_some_and(|topic| topic.is_enabled)
+    }
+
+    /// How often `event` has happened since startup.
+    pub fn event_count(&self, event: ClusterEvent) -> u64 {
+        self.notes.event_count(event)
+    }
+
+    /// The state of tiering. It locks each replica in turn.
+    pub fn report(&self) -> Report {
+        let mut report = self.notes.report();
+        for of_topic in self.replicas.all().chunk_by(|one, next| one.topic_id == next.topic_id) {
+            if !report.topics.contains_key(&of_topic[0].name.topic) {
+                continue;
+            }
+            let topic = report.topics.entry(of_topic[0].name.topic.clone()).or_default();
+            for replica in of_topic {
+                let _offline = replica.with(|ReplicaState { log, .. }| {
+                    for upload in log
+                        .remote()
+                        .into_iter()
+                        .flat_map(|remote| remote.segments_from(log.log_start_offset()))
+                    {
+                        topic.remote_segments += 1;
+                        topic.remote_bytes += upload.bytes;
+                    }
+                    for closed in upload::pending(log, |_| false) {
+                        topic.pending_segments += 1;
+                        topic.pending_bytes += closed.bytes;
+                    }
+                });
+            }
+        }
+        report
+    }
+
+    /// Drops all that waits, which refers to the replicas.
+    pub fn clear(&self) {
+        let schedule = std::mem::take(&mut *self.schedule.lock());
+        drop(schedule);
+        self.reads.clear();
+    }
+
+    /// Runs `act` under the lock of a leader, with the settings of that moment. `None` if it does not lead.
+    pub(crate) fn look<T>(
+        &self,
+        cx: &Cx,
+        replica: &Arc<Replica>,
+        act: impl FnOnce(&Look<'_>, &mut ReplicaState) -> T,
+    ) -> Option<T> {
+        let looked = replica.as_leader(|state| {
+            let (settings, topic) = (self.host.settings(), self.host.topic(replica.topic_id)?);
+            Some(act(&Look { cx, tiers: self, replica, settings: &settings, topic: &topic }, state))
+        });
+        looked.ok()?
+    }
+
+    /// Notes that an upload begins. Errors: that segment has been uploaded too often of late.
+    pub(crate) fn begin_attempt(&self, cx: &Cx, folder: Folder, base_offset: Offset) -> Result<(), Fault> {
+        let interval_ms = self.host.settings().task_interval_ms;
+        let attempts = &mut self.schedule.lock().attempts;
+        let earlier = attempts.get(&folder).filter(|(base, ..)| *base == base_offset);
+        let (count, not_before) =
+            earlier.map_or((0, cx.now.mono), |(_, count, not_before)| (*count, *not_before));
+        if cx.now.mono < not_before {
+            return Err(Fault::Local(format!(
+                "{count} uploads of the segment at offset {base_offset} have failed or were lost"
+            )));
+        }
+        let doublings = (count + 1).checked_sub(PROMPT_ATTEMPTS);
+        let wait_ms =
+            doublings.map_or(0, |doublings| interval_ms.saturating_mul(1 << doublings.min(DOUBLINGS_MAX)));
+        attempts.insert(folder, (base_offset, count + 1, cx.now.mono.plus_ms(wait_ms)));
+        Ok(())
+    }
+
+    /// How long an upload must pause after `bytes`, to keep all of them to their rate.
+    pub(crate) fn pace_copies(&self, cx: &Cx, bytes: u64) -> i64 {
+        let ms = ms_for(bytes, self.host.settings().copy_bytes_per_second.unsigned_abs());
+        let until = &mut self.schedule.lock().copies_until;
+        *until = cx.now.mono.max(*until).plus_ms(ms);
+        ((until.0 - cx.now.mono.0) / 1_000_000) as i64
+    }
+
+    fn has_uploaded(&self, folder: Folder) -> bool {
+        self.schedule.lock().attempts.contains_key(&folder)
+    }
+
+    /// Returns whether all orders are durable.
+    fn add_orders(&self, orders: Vec<(Folder, Order)>) -> bool {
+        let added = self.files.add_orders(orders);
+        added
+            .inspect_err(
+                |error| tracing::warn!(%error, "the deletions from the remote store cannot be noted"),
+            )
+            .is_ok()
+    }
+
+    fn look_at_all(self: &Arc<Self>, cx: &mut Cx) {
+        let (orders, mut replicas) = (self.files.orders(), self.replicas.all());
+        let (mut topics, mut has_offline) = (BTreeSet::new(), self.replicas.offline_directory_count() > 0);
+        let mut last: Option<(Uuid, bool)> = None;
+        replicas.retain(|replica| {
+            let known = last.filter(|(id, _)| *id == replica.topic_id);
+            let (_, is_enabled) =
+                *last.insert(known.unwrap_or_else(|| (replica.topic_id, self.is_tiered(replica.topic_id))));
+            let has_remote = replica.with(|state| state.log.remote().is_some());
+            has_offline |= has_remote.is_err();
+            let is_tiered = is_enabled || has_remote == Ok(true);
+            topics.extend(is_tiered.then(|| replica.name.topic.clone()));
+            is_tiered || orders.contains_key(&Folder::of(replica))
+        });
+        if !topics.is_empty() {
+            self.mark_tiered();
+        } else if self.files.is_tiered() && !has_offline {
+            self.unmark();
+        }
+        topics.iter().for_each(|topic| self.notes.count(topic, |_| {}));
+        self.turn_off(cx, &replicas);
+        let held = replicas.iter().filter_map(|replica| self.look_at(cx, replica)).collect();
+        self.notes.note_look(cx, held, |topic| topics.contains(topic));
+        for (folder, _) in orders.into_iter().filter(|(_, order)| *order == Order::TopicDeleted) {
+            self.enqueue(folder, None, (0, Box::new(Sweep::new(folder, None))));
+        }
+        self.forget_outdated(cx, &replicas);
+        self.pump(cx);
+    }
+
+    /// A turn that runs could still make a log tiered.
+    fn unmark(&self) {
+        let mut schedule = self.schedule.lock();
+        let is_busy = schedule.busy.keys().any(|folder| self.host.topic(folder.topic_id).is_some());
+        schedule.wants_unmark = is_busy;
+        drop(schedule);
+        if !is_busy && let Err(error) = self.files.unmark() {
+            tracing::warn!(%error, "the log directories are still marked as tiered");
+        }
+    }
+
+    /// Ends the remote parts of the topics whose settings give them up. The order to delete their objects is durable first.
+    fn turn_off(self: &Arc<Self>, cx: &mut Cx, replicas: &[Arc<Replica>]) {
+        let is_given_up = |look: &Look<'_>, log: &Log| {
+            !look.topic.is_enabled && look.topic.deletes_on_disable && log.remote().is_some()
+        };
+        let given_up: Vec<_> = replicas
+            .iter()
+            .filter(|it| self.look(cx, it, |look, state| is_given_up(look, &state.log)) == Some(true))
+            .collect();
+        if !self
+            .add_orders(given_up.iter().map(|it| (Folder::of(it), Order::TurnedOff(cx.now.wall))).collect())
+        {
+            return;
+        }
+        for replica in given_up {
+            if let Ok(Ok(())) = replica.change_tiers(cx, Log::end_remote) {
+                tracing::info!(partition = %replica.name, "tiering is turned off, and the log starts at its local start");
+                self.look_soon(cx);
+            }
+        }
+    }
+
+    /// Rolls a quiet partition that is past its local retention, and queues its turn if it has work.
+    fn look_at(&self, cx: &mut Cx, replica: &Arc<Replica>) -> Option<crate::HeldUpload> {
+        let (must_roll, held, hindrance) = self.look(cx, replica, |look, state| {
+            let (ms, bytes) = look.topic.local_retention();
+            let end = state.log.end_past_local_retention(look.cx.now, ms, bytes).ok().flatten();
+            let must_roll = end > Some(state.log.active_segment_base());
+            if look.moves_segments() {
+                return (must_roll, upload::held(replica, state), None);
+            }
+            (
+                false,
+                None,
+                look.hindrance().filter(|_| upload::pending(&state.log, |_| false).next().is_some()),
+            )
+        })?;
+        if must_roll {
+            let now = cx.now;
+            let _reported = replica.change_tiers(cx, |log| log.begin_segment(now));
+        }
+        match self.next_job(cx, replica, [false; KINDS.len()]) {
+            Some(job) => self.enqueue(Folder::of(replica), Some(Arc::clone(replica)), job),
+            None => self.notes.note_turn(cx, &replica.name, hindrance.map(str::to_owned)),
+        }
+        held
+    }
+
+    fn forget_outdated(&self, cx: &Cx, replicas: &[Arc<Replica>]) {
+        let folders: BTreeSet<_> = replicas.iter().map(|it| Folder::of(it)).collect();
+        self.schedule.lock().attempts.retain(|folder, _| folders.contains(folder));
+        for place in self.notes.damaged().into_iter().map(|it| it.place) {
+            let replica = self.replicas.get(&place.name).filter(|it| it.topic_id == place.folder.topic_id);
+            let is_listed = |state: &mut ReplicaState| {
+                state
+                    .log
+                    .remote()
+                    .is_some_and(|it| it.segment_at(place.upload.base_offset) == Some(&place.upload))
+            };
+            if replica.is_none_or(|replica| replica.with(is_listed) == Ok(false)) {
+                self.notes.forget_damage(place.upload.id);
+            }
+        }
+        self.reads.trim(cx.now.mono);
+    }
+
+    fn next_job(
+        &self,
+        cx: &Cx,
+        replica: &Arc<Replica>,
+        skipped: [bool; KINDS.len()],
+    ) -> Option<(usize, Box<dyn Job>)> {
+        self.look(cx, replica, |look, state| {
+            let mut kinds = KINDS.iter().enumerate().filter(|(kind, _)| !skipped[*kind]);
+            kinds.find_map(|(kind, due)| Some((kind, due(look, &mut state.log)?)))
+        })?
+    }
+
+    fn enqueue(&self, folder: Folder, replica: Option<Arc<Replica>>, job: (usize, Box<dyn Job>)) {
+        let mut schedule = self.schedule.lock();
+        if schedule.busy.insert(folder, true).is_none() {
+            schedule.busy.insert(folder, false);
+            schedule.waiting.push_back(Turn {
+                folder,
+                replica,
+                job,
+                skipped: [false; KINDS.len()],
+                failure: None,
+            });
+        }
+    }
+
+    /// Begins as many turns as `remote.log.manager.copier.thread.pool.size` allows.
+    fn pump(self: &Arc<Self>, cx: &Cx) {
+        let (threads, mut schedule) =
+            (self.host.settings().copier_threads.max(1) as usize, self.schedule.lock());
+        let count = threads.saturating_sub(schedule.running).min(schedule.waiting.len());
+        let turns: Vec<_> = schedule.waiting.drain(..count).collect();
+        schedule.running += count;
+        drop(schedule);
+        turns.into_iter().for_each(|turn| self.step(cx, turn));
+    }
+
+    fn step(self: &Arc<Self>, cx: &Cx, mut turn: Turn) {
+        let (stepping, ending) = (Arc::clone(self), Arc::clone(self));
+        self.store.call(
+            cx,
+            move |cx| (turn.job.1.step(cx, &stepping), turn),
+            move |cx, (stepped, turn)| match stepped {
+                Ok(Step::Again(0)) => ending.step(cx, turn),
+                Ok(Step::Again(ms)) => drop(cx.after(Lane::Prompt, ms, move |cx| ending.step(cx, turn))),
+                Ok(Step::Done) => ending.end_job(cx, turn, Ok(true)),
+                Ok(Step::Nothing) => ending.end_job(cx, turn, Ok(false)),
+                Err(fault) => ending.end_job(cx, turn, Err(fault)),
+            },
+        );
+    }
+
+    /// `result` says whether the job has changed anything.
+    fn end_job(self: &Arc<Self>, cx: &Cx, mut turn: Turn, result: Result<bool, Fault>) {
+        if self.schedule.lock().busy.get_mut(&turn.folder).is_some_and(std::mem::take) {
+            (turn.skipped, turn.failure) = Default::default();
+        }
+        turn.skipped[turn.job.0] = result != Ok(true);
+        turn.failure = turn.failure.or(result.err().map(|fault| fault.to_string()));
+        let next = turn.replica.as_ref().and_then(|replica| self.next_job(cx, replica, turn.skipped));
+        if let Some(replica) = turn.replica.as_ref().filter(|it| !it.is_offline()) {
+            self.notes.note_turn(cx, &replica.name, turn.failure.clone());
+        }
+        let mut schedule = self.schedule.lock();
+        schedule.running -= 1;
+        match next {
+            Some(job) => schedule.waiting.push_back(Turn { job, ..turn }),
+            None => drop(schedule.busy.remove(&turn.folder)),
+        }
+        let wants_unmark = std::mem::take(&mut schedule.wants_unmark);
+        drop(schedule);
+        if wants_unmark {
+            self.look_soon(cx);
+        }
+        self.pump(cx);
+    }
+}

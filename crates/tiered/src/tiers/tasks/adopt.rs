@@ -1,0 +1,88 @@
+//! Fills a hole in a log's list of uploads from the store, which describes itself. Only damage to that list leaves one.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use fencepost_engine::{Cx, Replica};
+use fencepost_storage::Log;
+use fencepost_types::{LeaderEpoch, Offset};
+
+use super::{Job, Look, Step};
+use crate::format::description::Description;
+use crate::format::names::{Folder, Role, Stem};
+use crate::store::Fault;
+use crate::tiers::Tiers;
+
+struct Adopt {
+    replica: Arc<Replica>,
+    /// The descriptions that a listing has found.
+    stems: Option<Vec<Stem>>,
+}
+
+pub(super) fn due(look: &Look<'_>, log: &mut Log) -> Option<Box<dyn Job>> {
+    hole(log).map(|_| Box::new(Adopt { replica: Arc::clone(look.replica), stems: None }) as _)
+}
+
+fn hole(log: &Log) -> Option<Offset> {
+    log.remote()?.first_hole(log.log_start_offset()..log.local_log_start_offset())
+}
+
+impl Job for Adopt {
+    fn step(&mut self, cx: &mut Cx, tiers: &Tiers) -> Result<Step, Fault> {
+        let folder = Folder::of(&self.replica);
+        let (offset, epochs, readable) = self.replica.as_leader(|state| {
+            let log = &state.log;
+            (hole(log), log.leader_epochs().to_vec(), log.log_start_offset()..log.local_log_start_offset())
+        })?;
+        let Some(offset) = offset else { return Ok(Step::Nothing) };
+        let Some(stems) = &self.stems else {
+            tiers.store.confirm()?;
+            let listed = tiers.store.list(folder)?.into_iter();
+            self.stems = Some(
+                listed.filter(|(_, role, _)| *role == Role::Description).map(|(stem, ..)| stem).collect(),
+            );
+            return Ok(Step::Again(0));
+        };
+        let mut fitting = Vec::new();
+        for stem in stems
+            .iter()
+            .filter(|it| (it.base_offset..it.end_offset).contains(&offset) && it.end_offset <= readable.end)
+        {
+            match tiers.store.description_of(folder, *stem) {
+                Err(Fault::Damage(_)) => {}
+                read => {
+                    fitting.extend(Some(read?).filter(|it| has_epochs(it, &epochs, offset..stem.end_offset)))
+                }
+            }
+        }
+        let lacks =
+            |why: &str| Fault::Local(format!("its list of remote segments lacks offset {offset}, and {why}"));
+        let newest = fitting
+            .iter()
+            .max_by_key(|it| it.upload.uploaded_at)
+            .ok_or_else(|| lacks("the store shows no segment for it"))?;
+        // A disk that was restored from a copy can use a leader epoch twice.
+        if fitting.iter().any(|other| other.blocks != newest.blocks) {
+            return Err(lacks("the store has different segments for it"));
+        }
+        self.replica.change_tiers(cx, |log| {
+            if hole(log) == Some(offset) { log.add_remote_segment(newest.upload) } else { Ok(()) }
+        })??;
+        Ok(Step::Again(0))
+    }
+}
+
+/// Whether the log has given `offsets` the same leader epochs as `description`. An upload of a history that was lost has others.
+fn has_epochs(description: &Description, own: &[(LeaderEpoch, Offset)], offsets: Range<Offset>) -> bool {
+    let epoch_at = |epochs: &[(LeaderEpoch, Offset)], offset: Offset| {
+        epochs.iter().rfind(|(_, start)| *start <= offset).map(|(epoch, _)| *epoch)
+    };
+    let starts = own
+        .iter()
+        .chain(&description.leader_epochs)
+        .map(|(_, start)| *start)
+        .filter(|start| offsets.contains(start));
+    starts.chain([offsets.start]).all(|offset| {
+        epoch_at(own, offset).is_some_and(|epoch| Some(epoch) == epoch_at(&description.leader_epochs, offset))
+    })
+}

@@ -1,0 +1,113 @@
+//! The background check: reads the store at a limited rate, so that damage is known while it can still be mended. A damaged
+//! segment that is still on the disk is uploaded again.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use fencepost_engine::{Cx, Lane, Replica};
+use fencepost_types::Offset;
+
+use crate::format::names::{Folder, Place};
+use crate::store::{Fault, ms_for};
+use crate::tiers::Tiers;
+
+/// The blocks of one step.
+const BLOCKS_MAX: usize = 8;
+/// After a step that has read less, the next one waits for the task interval. Small segments would otherwise cost many requests.
+const LARGE_STEP_BYTES: u64 = 4 << 20;
+
+/// Takes the partitions in turn.
+#[derive(Default)]
+pub(crate) struct Check {
+    /// Where each goes on.
+    offsets: BTreeMap<Folder, Offset>,
+    steps: usize,
+}
+
+impl Check {
+    pub(crate) fn schedule(mut self, cx: &Cx, tiers: &Arc<Tiers>, bytes: u64) {
+        let settings = tiers.host.settings();
+        let rate = settings.check_bytes_per_second.unsigned_abs();
+        let pause_ms = if rate > 0 && bytes >= LARGE_STEP_BYTES { 0 } else { settings.task_interval_ms };
+        let tiers = Arc::clone(tiers);
+        cx.after(Lane::Chores, pause_ms.max(if rate > 0 { ms_for(bytes, rate) } else { 0 }), move |cx| {
+            let ending = Arc::clone(&tiers);
+            let step = move |cx: &mut Cx| (self.step(cx, &tiers, rate > 0), self);
+            Arc::clone(&ending.store)
+                .call(cx, step, move |cx, (bytes, check)| check.schedule(cx, &ending, bytes));
+        });
+    }
+
+    /// Looks at the store itself, at one known damage, and at the next blocks. Returns the bytes that it has read.
+    fn step(&mut self, cx: &Cx, tiers: &Tiers, reads_all: bool) -> u64 {
+        let confirmed = tiers.store.confirm();
+        tiers.notes.note_store(cx, confirmed.clone());
+        if confirmed.is_err() {
+            return 0;
+        }
+        self.steps += 1;
+        let (mut bytes, damaged) = (0, tiers.notes.damaged());
+        if let Some(damaged) = damaged.get(self.steps % damaged.len().max(1)) {
+            let _reported = read(cx, tiers, &damaged.place, damaged.offset, 1, &mut bytes);
+        }
+        let mut replicas = if reads_all { tiers.replicas.all() } else { Vec::new() };
+        replicas.retain(|it| {
+            it.as_leader(|state| state.log.remote().and_then(|remote| remote.end_offset()).is_some())
+                == Ok(true)
+        });
+        self.offsets = replicas.iter().filter_map(|it| self.offsets.remove_entry(&Folder::of(it))).collect();
+        if let Some(replica) = replicas.get(self.steps % replicas.len().max(1)) {
+            self.go_on(cx, tiers, replica, &mut bytes);
+        }
+        bytes
+    }
+
+    /// A partition's first step reads its oldest segment, which a bucket's rule for expiry takes first. It goes on at a random
+    /// offset, so that a broker that restarts often still reaches all.
+    fn go_on(&mut self, cx: &Cx, tiers: &Tiers, replica: &Replica, bytes: &mut u64) {
+        let (folder, before) = (Folder::of(replica), self.offsets.get(&Folder::of(replica)).copied());
+        let next = replica.as_leader(|state| {
+            let (remote, start) = (state.log.remote()?, state.log.log_start_offset());
+            let end = remote.end_offset()?;
+            let offset = before.filter(|offset| (start..end).contains(offset)).unwrap_or(start);
+            Some((*remote.segments_from(offset).next()?, offset, start..end))
+        });
+        let Ok(Some((upload, offset, all))) = next else { return };
+        let from = (offset > upload.base_offset.max(all.start)).then_some(offset);
+        let reached = match read(cx, tiers, &Place::new(replica, upload), from, BLOCKS_MAX, bytes) {
+            Ok(reached) => reached,
+            Err(Fault::Damage(_)) => upload.end_offset,
+            Err(Fault::Outage(_) | Fault::Local(_)) => return,
+        };
+        let random =
+            || all.start.plus((cx.random() % u128::from(all.end.0.abs_diff(all.start.0).max(1))) as i64);
+        self.offsets.insert(folder, if before.is_some() { reached } else { random() });
+    }
+}
+
+/// Verifies some blocks from the offset `from` on, or else the sizes of all objects and the first blocks. Returns where to go on.
+fn read(
+    cx: &Cx,
+    tiers: &Tiers,
+    place: &Place,
+    from: Option<Offset>,
+    blocks_max: usize,
+    bytes: &mut u64,
+) -> Result<Offset, Fault> {
+    let description =
+        if from.is_some() { tiers.store.description(place) } else { tiers.store.find_whole(place) };
+    tiers.notes.note_read(cx, place, None, &description);
+    let description = description?;
+    if from.is_none() {
+        tiers.notes.note_whole(place.upload.id);
+    }
+    *bytes += description.memory_bytes();
+    let blocks = description.blocks_from(from.unwrap_or(place.upload.base_offset));
+    for block in blocks.iter().take(blocks_max) {
+        let content = tiers.store.block(place, block);
+        tiers.notes.note_read(cx, place, Some(&block.offsets), &content);
+        *bytes += block.len();
+        content?;
+    }
+    Ok(blocks.get(blocks_max).map_or(place.upload.end_offset, |next| next.offsets.start))
+}

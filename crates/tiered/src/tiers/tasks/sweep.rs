@@ -1,0 +1,186 @@
+//! Deletes the objects of one partition that [`verdict`] lets go. A log is swept once in each delay: a sweep ends by noting the log
+//! start, and the next one deletes what lies below that.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use fencepost_engine::{Cx, Replica};
+use fencepost_storage::Log;
+
+use super::{Job, Look, Step};
+use crate::deletion::{Evidence, Order, Verdict, verdict};
+use crate::format::names::{Folder, Role, Stem};
+use crate::store::Fault;
+use crate::tiers::Tiers;
+
+/// The most calls of one step.
+const CALLS_MAX: usize = 32;
+/// The pause between the two reads that must miss a description, and between two listings of a deleted topic.
+const PAUSE_MS: i64 = 1_000;
+
+pub(crate) struct Sweep {
+    folder: Folder,
+    /// `None` if the topic is deleted.
+    replica: Option<Arc<Replica>>,
+    /// What was known at the listing. Later evidence may concern objects that it has not found.
+    listed_with: Option<Evidence>,
+    objects: VecDeque<(Stem, Role, String)>,
+    described: BTreeSet<Stem>,
+    /// The upload whose description reads have missed, and how many.
+    missed: Option<(Stem, u8)>,
+    empty_listings: u8,
+}
+
+pub(super) fn due(look: &Look<'_>, log: &mut Log) -> Option<Box<dyn Job>> {
+    let evidence = evidence(look, log);
+    let has_none = log.remote().is_some_and(|remote| remote.sweep().is_none());
+    let is_due = has_none || evidence.is_order_due() || evidence.due_sweep().is_some();
+    is_due.then(|| Box::new(Sweep::new(look.folder(), Some(Arc::clone(look.replica)))) as _)
+}
+
+fn evidence(look: &Look<'_>, log: &Log) -> Evidence {
+    let (remote, start) = (log.remote(), log.log_start_offset());
+    let sweep = remote.and_then(|remote| remote.sweep()).filter(|_| log.is_retirement_durable());
+    Evidence {
+        now: look.cx.now.wall,
+        delay_ms: look.settings.delete_delay_ms,
+        order: look.tiers.files.order(look.folder()).filter(|order| *order != Order::TopicDeleted),
+        sweep: sweep.map(|it| (it.log_start_offset.min(start), it.at)),
+        origin: remote.map_or(start, |remote| remote.origin()),
+        is_listed: false,
+        has_hole: remote
+            .is_some_and(|remote| remote.first_hole(start..log.local_log_start_offset()).is_some()),
+    }
+}
+
+impl Sweep {
+    pub(crate) fn new(folder: Folder, replica: Option<Arc<Replica>>) -> Self {
+        Self {
+            folder,
+            replica,
+            listed_with: None,
+            objects: VecDeque::new(),
+            described: BTreeSet::new(),
+            missed: None,
+            empty_listings: 0,
+        }
+    }
+
+    /// Runs `judge` with what is known now, and a test of whether the log lists an upload. `None` if the replica is offline.
+    fn with_evidence<T>(
+        &self,
+        cx: &Cx,
+        tiers: &Tiers,
+        judge: impl FnOnce(Evidence, &dyn Fn(Stem) -> bool) -> T,
+    ) -> Option<T> {
+        let Some(replica) = &self.replica else {
+            let order = tiers.files.order(self.folder).filter(|order| *order == Order::TopicDeleted);
+            return Some(judge(Evidence { order, ..Evidence::default() }, &|_| false));
+        };
+        tiers.look(cx, replica, |look, state| {
+            let listed =
+                |stem: Stem| state.log.remote().and_then(|remote| remote.segment_at(stem.base_offset));
+            judge(evidence(look, &state.log), &|stem| listed(stem).is_some_and(|upload| upload.id == stem.id))
+        })
+    }
+
+    fn list(&mut self, cx: &Cx, tiers: &Tiers) -> Result<Step, Fault> {
+        let Some(evidence) = self.with_evidence(cx, tiers, |evidence, _| evidence) else {
+            return Ok(Step::Nothing);
+        };
+        self.listed_with = Some(evidence);
+        if evidence.is_order_due() || evidence.due_sweep().is_some() {
+            tiers.store.confirm()?;
+            self.objects = tiers.store.list(self.folder)?.into();
+        }
+        self.empty_listings = if self.objects.is_empty() { self.empty_listings + 1 } else { 0 };
+        let descriptions = self.objects.iter().filter(|(_, role, _)| *role == Role::Description);
+        self.described = descriptions.map(|(stem, ..)| *stem).collect();
+        Ok(Step::Again(0))
+    }
+
+    /// Drops the first objects that stay, and returns the verdict on the next. `None` if none is left.
+    fn next_verdict(&mut self, cx: &Cx, tiers: &Tiers) -> Option<Verdict> {
+        /// The most objects that are judged under the replica's lock at once.
+        const JUDGED_MAX: usize = 1_000;
+        while !self.objects.is_empty() {
+            let judged = self.with_evidence(cx, tiers, |evidence, is_listed| {
+                let verdicts = self.objects.iter().take(JUDGED_MAX).map(|(stem, role, _)| {
+                    match verdict(*stem, *role, &Evidence { is_listed: is_listed(*stem), ..evidence }) {
+                        Verdict::DeleteUnlessDescribed if self.described.contains(stem) => Verdict::Keep,
+                        verdict @ (Verdict::Keep | Verdict::Delete | Verdict::DeleteUnlessDescribed) => {
+                            verdict
+                        }
+                    }
+                });
+                verdicts.enumerate().find(|(_, verdict)| *verdict != Verdict::Keep)
+            })?;
+            self.objects.drain(..judged.map_or(JUDGED_MAX.min(self.objects.len()), |(at, _)| at));
+            if let Some((_, verdict)) = judged {
+                return Some(verdict);
+            }
+        }
+        None
+    }
+
+    fn delete_some(&mut self, cx: &Cx, tiers: &Tiers) -> Result<Step, Fault> {
+        tiers.store.confirm()?;
+        for _ in 0..CALLS_MAX {
+            let Some(verdict) = self.next_verdict(cx, tiers) else {
+                return Ok(if self.objects.is_empty() { Step::Again(0) } else { Step::Nothing });
+            };
+            let (stem, _, name) = &self.objects[0];
+            let misses = self.missed.filter(|(missed, _)| missed == stem).map_or(0, |(_, misses)| misses);
+            if verdict == Verdict::DeleteUnlessDescribed && misses < 2 {
+                if tiers.store.objects.read(&stem.description(self.folder), 0..1)?.is_some() {
+                    self.described.insert(*stem);
+                    continue;
+                }
+                self.missed = Some((*stem, misses + 1));
+                return Ok(Step::Again(if misses == 0 { PAUSE_MS } else { 0 }));
+            }
+            let deleted = tiers.store.objects.delete(name);
+            if let Some(replica) = &self.replica {
+                tiers.notes.count(&replica.name.topic, |it| {
+                    it.deletions += 1;
+                    it.failed_deletions += u64::from(deleted.is_err());
+                });
+            }
+            deleted?;
+            self.objects.pop_front();
+        }
+        Ok(Step::Again(0))
+    }
+
+    fn end(&mut self, cx: &mut Cx, tiers: &Tiers, listed_with: Evidence) -> Result<Step, Fault> {
+        let Some(replica) = &self.replica else {
+            // Nothing will look at this folder again, so one empty listing is not enough.
+            if self.empty_listings >= 2 || !listed_with.is_order_due() {
+                tiers.files.end_order(self.folder, Order::TopicDeleted);
+                return Ok(Step::Nothing);
+            }
+            self.listed_with = None;
+            return Ok(Step::Again(PAUSE_MS));
+        };
+        if let Some(order) = listed_with.order.filter(|_| listed_with.is_order_due()) {
+            tiers.files.end_order(self.folder, order);
+        }
+        let now = cx.now;
+        replica.change_tiers(cx, |log| match log.remote().map(|remote| remote.sweep()) {
+            Some(Some(_)) if listed_with.due_sweep().is_none() => Ok(()),
+            Some(_) => log.note_sweep(now),
+            None => Ok(()),
+        })??;
+        Ok(Step::Nothing)
+    }
+}
+
+impl Job for Sweep {
+    fn step(&mut self, cx: &mut Cx, tiers: &Tiers) -> Result<Step, Fault> {
+        match self.listed_with {
+            None => self.list(cx, tiers),
+            Some(_) if !self.objects.is_empty() => self.delete_some(cx, tiers),
+            Some(listed_with) => self.end(cx, tiers, listed_with),
+        }
+    }
+}

@@ -1,0 +1,181 @@
+//! A remote store in memory, whose calls can fail and whose work can wait.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use bytes::Bytes;
+use fencepost_broker::tiered::{RemoteStore, StoreError};
+use fencepost_engine::{Edge, Work};
+
+use crate::TestEdge;
+
+/// A kind of call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum StoreCall {
+    /// Writes an object.
+    Create,
+    /// Reads one.
+    Read,
+    /// Lists a folder.
+    List,
+    /// Deletes an object.
+    Delete,
+}
+
+/// How a call goes wrong.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum StoreFault {
+    /// It fails without an effect.
+    Error,
+    /// It takes effect, and fails.
+    LostResponse,
+    /// It succeeds as if the store were empty, and has no effect.
+    Blank,
+}
+
+type Faults = Box<dyn FnMut(StoreCall, &str) -> Option<StoreFault> + Send>;
+
+/// The store of a [`World`](crate::World). It outlives restarts.
+pub struct TestStore {
+    edge: Arc<TestEdge>,
+    state: Arc<Mutex<State>>,
+}
+
+#[derive(Default)]
+struct State {
+    objects: BTreeMap<String, Bytes>,
+    faults: Option<Faults>,
+    /// Set while the store hangs.
+    held: Option<VecDeque<Work>>,
+    calls: Vec<(StoreCall, String)>,
+}
+
+impl TestStore {
+    /// An empty store, whose work runs on `edge`.
+    pub fn new(edge: Arc<TestEdge>) -> Self {
+        Self { edge, state: Arc::default() }
+    }
+
+    /// The same store for a new process. The work of the last one is dropped.
+    pub fn reopened(&self, edge: Arc<TestEdge>) -> Self {
+        self.drop_works();
+        Self { edge, state: Arc::clone(&self.state) }
+    }
+
+    /// All objects.
+    pub fn objects(&self) -> BTreeMap<String, Bytes> {
+        self.state().objects.clone()
+    }
+
+    /// Replaces all objects.
+    pub fn restore(&self, objects: BTreeMap<String, Bytes>) {
+        self.state().objects = objects;
+    }
+
+    /// Replaces or removes one object.
+    pub fn put(&self, name: &str, content: Option<Bytes>) {
+        let objects = &mut self.state().objects;
+        objects.remove(name);
+        objects.extend(content.map(|content| (name.to_owned(), content)));
+    }
+
+    /// Asks `faults` before each call from now on.
+    pub fn fail(&self, faults: impl FnMut(StoreCall, &str) -> Option<StoreFault> + Send + 'static) {
+        self.state().faults = Some(Box::new(faults));
+    }
+
+    /// From now on, work waits for [`Self::release_one`] or [`Self::repair`].
+    pub fn hang(&self) {
+        self.state().held.get_or_insert_default();
+    }
+
+    /// How many pieces of work wait.
+    pub fn held(&self) -> usize {
+        self.state().held.as_ref().map_or(0, VecDeque::len)
+    }
+
+    /// Passes the waiting work at this index on to the edge.
+    pub fn release_one(&self, index: usize) {
+        let work = self.state().held.as_mut().and_then(|held| held.remove(index));
+        work.into_iter().for_each(|work| self.edge.work(work));
+    }
+
+    /// Ends all faults, and the hang.
+    pub fn repair(&self) {
+        let held = self.state().held.take();
+        self.state().faults = None;
+        held.into_iter().flatten().for_each(|work| self.edge.work(work));
+    }
+
+    /// The calls since the last time, each with its name.
+    pub fn take_calls(&self) -> Vec<(StoreCall, String)> {
+        std::mem::take(&mut self.state().calls)
+    }
+
+    /// Drops the waiting work, which would keep a killed broker's replicas alive.
+    pub fn drop_works(&self) {
+        let held = self.state().held.as_mut().map(std::mem::take);
+        drop(held);
+    }
+
+    fn call<T>(
+        &self,
+        call: StoreCall,
+        name: &str,
+        act: impl FnOnce(&mut BTreeMap<String, Bytes>) -> T,
+    ) -> Result<T, StoreError> {
+        let mut state = self.state();
+        state.calls.push((call, name.to_owned()));
+        let failure = || StoreError::new(format!("the store has failed a call on {name}"));
+        match state.faults.as_mut().and_then(|faults| faults(call, name)) {
+            None => Ok(act(&mut state.objects)),
+            Some(StoreFault::Blank) => Ok(act(&mut BTreeMap::new())),
+            Some(StoreFault::Error) => Err(failure()),
+            Some(StoreFault::LostResponse) => {
+                act(&mut state.objects);
+                Err(failure())
+            }
+        }
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap()
+    }
+}
+
+impl RemoteStore for TestStore {
+    fn create(&self, name: &str, content: Bytes) -> Result<bool, StoreError> {
+        self.call(StoreCall::Create, name, |objects| {
+            !objects.contains_key(name) && objects.insert(name.to_owned(), content).is_none()
+        })
+    }
+
+    fn read(&self, name: &str, range: Range<u64>) -> Result<Option<Bytes>, StoreError> {
+        let cut = |content: &Bytes| {
+            content.slice(content.len().min(range.start as usize)..content.len().min(range.end as usize))
+        };
+        self.call(StoreCall::Read, name, |objects| objects.get(name).map(cut))
+    }
+
+    fn list(&self, folder: &str) -> Result<Vec<String>, StoreError> {
+        let prefix = format!("{folder}/");
+        self.call(StoreCall::List, folder, |objects| {
+            objects.keys().filter(|name| name.starts_with(&prefix)).cloned().collect()
+        })
+    }
+
+    fn delete(&self, name: &str) -> Result<(), StoreError> {
+        self.call(StoreCall::Delete, name, |objects| drop(objects.remove(name)))
+    }
+
+    fn run(&self, work: Work) {
+        let mut state = self.state();
+        match &mut state.held {
+            Some(held) => held.push_back(work),
+            None => self.edge.work(work),
+        }
+    }
+}
