@@ -16,6 +16,7 @@ pub(crate) mod reader;
 pub(crate) mod records;
 pub(crate) mod resetter;
 pub(crate) mod stage;
+pub(crate) mod storekeeper;
 pub(crate) mod survivor;
 pub(crate) mod teller;
 pub(crate) mod writer;

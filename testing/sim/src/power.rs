@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use fencepost_broker::{Broker, Durability, Edge, SyncRound};
-use fencepost_kit::{CrashModel, ErrorRates, Rng, TestEdge};
+use fencepost_kit::{CrashModel, ErrorRates, NoNetwork, Rng, TestEdge};
 use fencepost_storage::{Disk, StorageError};
 use fencepost_types::{Nanos, Now};
 
@@ -66,7 +66,17 @@ impl World {
         let disk = Arc::new(self.disk.clone()) as Arc<dyn Disk>;
         let clock = Now { wall: self.wall(), mono: Nanos(MONO_START_NS) };
         let as_edge = Arc::clone(&edge) as Arc<dyn Edge>;
-        let started = Broker::start(disk, as_edge, self.settings.clone(), listener(), &|| clock);
+        self.store = Arc::new(self.store.reopened(Arc::clone(&edge)));
+        let started = Broker::start_with_store(
+            disk.into(),
+            Some(self.store.clone()),
+            as_edge,
+            self.settings.clone(),
+            listener().into(),
+            Arc::new(NoNetwork),
+            &|| clock,
+            &|it| it,
+        );
         if self.disk.faults.is_off() {
             self.note("the accident comes during the start");
             return self.accident_came();
@@ -184,6 +194,7 @@ impl World {
         self.armed = None;
         if let Some(node) = self.node.take() {
             node.edge.drop_works();
+            self.store.drop_works();
         }
         if accident.takes_the_machine() {
             self.disk.crash_with(CrashModel::UNIFORM);

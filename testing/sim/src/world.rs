@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use fencepost_broker::{Broker, BrokerSettings, Durability, KnownWindows};
-use fencepost_kit::{Rng, TestDisk};
+use fencepost_kit::{Rng, TestDisk, TestEdge, TestStore};
 use fencepost_types::{Millis, Now};
 
 use crate::faults::{Accident, Faults};
@@ -86,6 +86,8 @@ pub struct World {
     pub(crate) durability: Durability,
     pub(crate) settings: BrokerSettings,
     pub(crate) disk: TestDisk,
+    /// The remote store of the latest process. Only tiered storage uses it.
+    pub(crate) store: Arc<TestStore>,
     pub(crate) node: Option<Node>,
     /// Incremented on each process start.
     pub(crate) generation: u64,
@@ -141,6 +143,7 @@ impl World {
             durability: settings.durability,
             settings,
             disk,
+            store: Arc::new(TestStore::new(Arc::new(TestEdge::new(Rng::new(0))))),
             node: None,
             generation: 0,
             next_connection: 0,

@@ -144,6 +144,19 @@ fn every_listed_point_of_a_backup_is_restored() {
     panic!("{missing:?} were not reached");
 }
 
+/// Readers of a tiered topic get what was committed, through crashes and a faulty store.
+#[test]
+fn tiered_accounts_stay_exact() {
+    let mut missing = vec!["Create", "Read", "List", "Delete"];
+    for seed in 0..SEEDS {
+        let trace = Trace::new(false);
+        let notebook = trace.notebook();
+        Scenario::Tiered.run(seed, trace);
+        missing.retain(|call| notebook.count(&format!("storekeeper: sees a call to {call}")) == 0);
+    }
+    assert!(missing.is_empty(), "{missing:?} were not reached");
+}
+
 /// Every saved seed can be read.
 #[test]
 fn saved_seeds_can_be_read() {

@@ -13,6 +13,7 @@ mod share;
 mod sick;
 mod strained;
 pub mod swarm;
+mod tiered;
 
 pub use crate::trace::Summary;
 use crate::trace::Trace;
@@ -65,11 +66,13 @@ pub enum Scenario {
     ClusterLostEnds,
     /// Two backups on a store that gives wrong responses, refuses, fills up and loses objects.
     BackupStore,
+    /// The bank with a tiered topic, on a store that fails, hangs, denies objects and loses uploads.
+    Tiered,
 }
 
 impl Scenario {
     /// All scenarios that must pass.
-    pub const ALL: [Self; 21] = [
+    pub const ALL: [Self; 22] = [
         Self::Bank,
         Self::Hanging,
         Self::Replication,
@@ -91,6 +94,7 @@ impl Scenario {
         Self::ClusterCrowd,
         Self::ClusterLostEnds,
         Self::BackupStore,
+        Self::Tiered,
     ];
 
     /// Its name on the command line.
@@ -118,6 +122,7 @@ impl Scenario {
             Self::ClusterCrowd => "cluster-crowd",
             Self::ClusterLostEnds => "cluster-lost-ends",
             Self::BackupStore => "backup-store",
+            Self::Tiered => "tiered",
         }
     }
 
@@ -138,7 +143,7 @@ impl Scenario {
             | Self::ClusterShareResets
             | Self::ClusterShareLosses
             | Self::ClusterShare => 100,
-            Self::Remedies | Self::Share | Self::ShareResets | Self::Backup => 10,
+            Self::Remedies | Self::Share | Self::ShareResets | Self::Backup | Self::Tiered => 10,
             Self::BackupStore => 25,
         }
     }
@@ -173,6 +178,7 @@ impl Scenario {
             Self::ClusterCrowd => bank::run_with_crowd(seed, trace),
             Self::ClusterLostEnds => lost_ends::run(seed, trace),
             Self::BackupStore => backup_store::run(seed, trace),
+            Self::Tiered => tiered::run(seed, trace),
         }
     }
 }
