@@ -492,6 +492,83 @@ tests:
         eval_time: 6m
         exp_samples: [{labels: '{job="down"}', value: 1}, {labels: '{job="vanished"}', value: 1}]
 
+  - name: The alerts for disks ignore one with room, and a directory that has returned
+    interval: 1m
+    input_series:
+      - {series: 'fencepost_disk_size_bytes{instance="bad"}', values: 1000x2}
+      - {series: 'fencepost_disk_available_bytes{instance="bad"}', values: 49x2}
+      - {series: 'kafka_log_logmanager_offlinelogdirectorycount{instance="bad"}', values: 1x2}
+      - {series: 'fencepost_disk_size_bytes{instance="good"}', values: 1000x2}
+      - {series: 'fencepost_disk_available_bytes{instance="good"}', values: 50x2}
+      - {series: 'kafka_log_logmanager_offlinelogdirectorycount{instance="good"}', values: 1 1 0}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="FencepostDiskNearlyFull",alertstate="firing"})
+        eval_time: 2m
+        exp_samples: [{labels: '{instance="bad"}', value: 1}]
+      - expr: count by (instance) (ALERTS{alertname="FencepostLogDirectoryOffline",alertstate="firing"})
+        eval_time: 2m
+        exp_samples: [{labels: '{instance="bad"}', value: 1}]
+
+  - name: FencepostRemoteStoreUnavailable ignores a short outage
+    interval: 1m
+    input_series:
+      - series: fencepost_remote_store_available{instance="bad"}
+        values: 0x5
+      - series: fencepost_remote_store_available{instance="good"}
+        values: 0 0 0 1 0 0
+    alert_rule_test:
+      - {alertname: FencepostRemoteStoreUnavailable, eval_time: 4m, exp_alerts: []}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="FencepostRemoteStoreUnavailable",alertstate="firing"})
+        eval_time: 5m
+        exp_samples: [{labels: '{instance="bad"}', value: 1}]
+
+  - name: FencepostRemoteUploadsStalled leaves an outage to its own alert
+    interval: 1m
+    input_series:
+      - series: fencepost_remote_stalled_partitions{instance="bad"}
+        values: 1x5
+      - series: fencepost_remote_store_available{instance="bad"}
+        values: 1x5
+      - series: fencepost_remote_stalled_partitions{instance="good"}
+        values: 1x5
+      - series: fencepost_remote_store_available{instance="good"}
+        values: 0x5
+    alert_rule_test:
+      - {alertname: FencepostRemoteUploadsStalled, eval_time: 4m, exp_alerts: []}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="FencepostRemoteUploadsStalled",alertstate="firing"})
+        eval_time: 5m
+        exp_samples: [{labels: '{instance="bad"}', value: 1}]
+
+  - name: FencepostRemoteSegmentsDamaged ignores a segment that was uploaded again
+    interval: 1m
+    input_series:
+      - series: fencepost_remote_damaged_segments{instance="bad"}
+        values: 0 1 1
+      - series: fencepost_remote_damaged_segments{instance="good"}
+        values: 0 1 0
+    alert_rule_test:
+      - {alertname: FencepostRemoteSegmentsDamaged, eval_time: 1m, exp_alerts: []}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="FencepostRemoteSegmentsDamaged",alertstate="firing"})
+        eval_time: 2m
+        exp_samples: [{labels: '{instance="bad"}', value: 1}]
+
+  - name: FencepostRemoteUploadHeld ignores transactions that end in time
+    interval: 1m
+    input_series:
+      - series: fencepost_remote_held_bytes{instance="bad",topic="t",partition="0",producer_id="7",transactional_id="flink"}
+        values: 1000x10
+      - series: fencepost_remote_held_bytes{instance="good",topic="t",partition="0",producer_id="7",transactional_id="flink"}
+        values: 1000x4 stale 1000x4
+    alert_rule_test:
+      - {alertname: FencepostRemoteUploadHeld, eval_time: 9m, exp_alerts: []}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="FencepostRemoteUploadHeld",alertstate="firing"})
+        eval_time: 10m
+        exp_samples: [{labels: '{instance="bad"}', value: 1}]
+
   - name: A broker and a backup that have never run are known by their jobs
     interval: 1m
     input_series:

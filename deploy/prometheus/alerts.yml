@@ -30,6 +30,25 @@ groups:
           description: Writes to its partitions may be slow or fail. Run `fencepost doctor`, and repair what it names.
           runbook_url: https://github.com/fencepost/fencepost/blob/main/docs/runbook.md#impaired-broker
 
+      # Raise the share if your disks fill faster than you can react.
+      - alert: FencepostDiskNearlyFull
+        expr: fencepost_disk_available_bytes < 0.05 * fencepost_disk_size_bytes
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "A log directory has only {{ $value | humanize1024 }}B left"
+          description: A full disk refuses writes. Run `fencepost log-dir list`, and make room.
+          runbook_url: https://github.com/fencepost/fencepost/blob/main/docs/runbook.md#full-or-failed-disk
+
+      - alert: FencepostLogDirectoryOffline
+        expr: kafka_log_logmanager_offlinelogdirectorycount > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} log directories have failed or are absent"
+          description: Their replicas are offline. Run `fencepost log-dir list`.
+          runbook_url: https://github.com/fencepost/fencepost/blob/main/docs/runbook.md#full-or-failed-disk
+
       # The signal of KIP-664. It needs 20 minutes by default, but works on Apache Kafka too.
       - alert: FencepostLateTransactions
         expr: kafka_server_replicamanager_partitionswithlatetransactionscount > 0
@@ -308,6 +327,44 @@ groups:
           summary: "{{ $value }} share partitions cannot write their dead letters"
           description: Their groups soon get no new records there. Run `fencepost doctor`.
           runbook_url: https://github.com/fencepost/fencepost/blob/main/docs/runbook.md#stuck-dead-letters
+
+      - alert: FencepostRemoteStoreUnavailable
+        expr: fencepost_remote_store_available == 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: The store of the tiered topics cannot be used
+          description: Consumers of remote offsets stand still, and the disk fills because no segment is uploaded. Run `fencepost doctor`.
+          runbook_url: https://github.com/fencepost/fencepost/blob/main/docs/runbook.md#remote-store
+
+      # An outage of the whole store has the alert above.
+      - alert: FencepostRemoteUploadsStalled
+        expr: fencepost_remote_stalled_partitions > 0 unless fencepost_remote_store_available == 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} tiered partitions cannot move their segments"
+          description: The disk fills until they can. Run `fencepost doctor` for the cause.
+          runbook_url: https://github.com/fencepost/fencepost/blob/main/docs/runbook.md#remote-store
+
+      - alert: FencepostRemoteSegmentsDamaged
+        expr: fencepost_remote_damaged_segments > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} remote segments have an object that is missing or damaged"
+          description: Consumers stop there. Run `fencepost doctor` for the objects and their offsets.
+          runbook_url: https://github.com/fencepost/fencepost/blob/main/docs/runbook.md#remote-store
+
+      # Raise the 10 minutes if your transactions normally stay open for longer.
+      - alert: FencepostRemoteUploadHeld
+        expr: fencepost_remote_held_bytes > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "A transaction keeps {{ $value | humanize1024 }}B of {{ $labels.topic }}/{{ $labels.partition }} from the remote store"
+          description: "It belongs to {{ with $labels.transactional_id }}{{ . }}, {{ end }}producer {{ $labels.producer_id }}, and the disk fills until it ends. Run `fencepost txn who-holds`."
+          runbook_url: https://github.com/fencepost/fencepost/blob/main/docs/runbook.md#remote-store
 
       # Raise the 120 s if `backup run` has a longer --every. The second line finds a backup that has stopped within a week.
       - alert: FencepostBackupStale

@@ -11,6 +11,7 @@ import pytest
 from fencepost_harness import programs, schema
 from fencepost_harness.client import outcome
 from fencepost_harness.cluster import OFFSETS, REPLICATED, STATE
+from fencepost_harness.disk import Disk
 from fencepost_harness.process import new_port
 from fencepost_harness.prometheus import SHIPPED, Prometheus, shortened
 from fencepost_harness.session import Producer, create_internal_topics, key_in
@@ -142,6 +143,45 @@ def test_a_missing_topic_for_dead_letters(lab):
         session = ShareSession(client.socket, 'queue', 'member', topic['topic_id'])
         until('the record', lambda: any(one['acquired_records'] for one in partitions_of(session.fetch())))
         session.acknowledge((0, 0, REJECT))
+
+
+def test_a_full_disk_and_an_absent_one(lab):
+    disk, target = Disk(lab, 'tmpfs'), new_address()
+    node = disk.host(lab.broker(f'fencepost.metrics.listener={target}', name='disk/data', start=False))
+    node.start()
+    prometheus = Prometheus(lab, {'fencepost': [target]}, RULES)
+    prometheus.await_quiet()
+    with prometheus.fires('FencepostDiskNearlyFull'):
+        disk.add_ballast()
+    disk.remove_ballast()
+    with prometheus.fires('FencepostLogDirectoryOffline'):
+        node.stop()
+        at = node.command.index('--data')
+        node.command[at:at + 2] = '-X', f'log.dirs={node.data},{lab.folder}/absent/logs'
+        node.start()
+
+
+def test_a_remote_store_in_trouble(lab):
+    store = lab.folder / 'remote'
+    node, prometheus = watched_node(lab, 'remote.log.storage.system.enable=true', f'fencepost.remote.log.store={store}',
+                                    'remote.log.manager.task.interval.ms=200')
+    for topic in ('rotting', 'blocked', 'held'):
+        equal(node.probe().create_topic(topic, remote_storage_enable='true', local_retention_ms=1), 'NONE')
+    with node.connect() as client:
+        [blocked] = client.call('Metadata', 12, topics=[{'name': 'blocked'}]).topics
+    write(node, 'rotting')
+    until('the segment to leave the disk', lambda: not (node.data / f'rotting-0/{0:020}.log').exists())
+    with Producer(node.bootstrap, 'patient') as producer, \
+            prometheus.fires('FencepostRemoteSegmentsDamaged', 'FencepostRemoteUploadsStalled', 'FencepostRemoteUploadHeld'):
+        [records] = store.glob('*/*.0000')
+        records.unlink()
+        # A file has the name of the partition's folder, so only the uploads of that partition fail.
+        (store / f'{blocked.topic_id.hex}-0').touch()
+        write(node, 'blocked')
+        producer.write('held', b'v')
+    with prometheus.fires('FencepostRemoteStoreUnavailable'):
+        store.rename(lab.folder / 'unmounted')
+    prometheus.await_quiet('FencepostRemoteUploadsStalled')
 
 
 @pytest.mark.parametrize('topic', [STATE, OFFSETS])

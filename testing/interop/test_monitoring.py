@@ -36,6 +36,14 @@ def load(probe):
     probe.fetch('orders')
 
 
+def hold_an_upload(probe):
+    """`fencepost_remote_held_bytes` has a series only while a transaction is open in a closed segment of a tiered topic."""
+    probe.create_topic('tiered', remote_storage_enable='true', local_retention_ms=1)
+    _, pid, epoch = probe.init_pid('holds', 600_000)
+    probe.add_partitions('holds', pid, epoch, {'tiered': [0]})
+    assert probe.produce('tiered', k.batch([b'v'], pid, epoch, 0, True), txn_id='holds')[0] == 'NONE'
+
+
 def queries(node):
     """The queries of a dashboard's panels and variables, with each variable set to All."""
     if isinstance(node, dict):
@@ -85,6 +93,7 @@ def check_all(prometheus, probe, target):
     for command in ['check config prometheus.yml', 'test rules alerts.test.yml growth.test.yml']:
         subprocess.run([program('promtool'), *command.split()], cwd=SHIPPED, check=True)
     probe.create_topic('orders', 2)
+    hold_an_upload(probe)
     _, pid, epoch = probe.init_pid('hangs')
     assert probe.produce('orders', k.batch([b'v'], pid, epoch, 0, True), partition=1, txn_id='hangs')[0] == 'NONE'
     require_data(prometheus, probe, ['ALERTS{alertname="FencepostHangingTransaction"}'])
@@ -101,7 +110,8 @@ def check_all(prometheus, probe, target):
 @pytest.mark.quick
 def test_the_rules_and_the_dashboard(lab):
     target = f'127.0.0.1:{new_port()}'
-    node = lab.broker(f'fencepost.metrics.listener={target}', 'transaction.partition.verification.enable=false')
+    node = lab.broker(f'fencepost.metrics.listener={target}', 'transaction.partition.verification.enable=false',
+                      'remote.log.storage.system.enable=true', f'fencepost.remote.log.store={lab.folder / "remote"}', 'remote.log.manager.task.interval.ms=200')
     backup = f'127.0.0.1:{new_port()}'
     lab.spawn([lab.executable, 'backup', 'run', lab.folder / 'store', '-b', node.bootstrap, '--metrics', backup])
     jobs = [job['job_name'] for job in yaml.safe_load((SHIPPED / 'prometheus.yml').read_text())['scrape_configs']]

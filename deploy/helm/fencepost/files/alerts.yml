@@ -28,6 +28,24 @@ groups:
       summary: A broker with a broken link or a faulty disk keeps its leaderships
       description: Writes to its partitions may be slow or fail. Run `fencepost doctor`, and repair what it names.
       runbook_url: https://github.com/fencepost/fencepost/blob/main/docs/runbook.md#impaired-broker
+  - alert: FencepostDiskNearlyFull
+    expr: fencepost_disk_available_bytes{job="RELEASE"} < 0.05 * fencepost_disk_size_bytes{job="RELEASE"}
+    for: 1m
+    labels:
+      severity: critical
+    annotations:
+      summary: A log directory has only {{ $value | humanize1024 }}B left
+      description: A full disk refuses writes. Run `fencepost log-dir list`, and make room.
+      runbook_url: https://github.com/fencepost/fencepost/blob/main/docs/runbook.md#full-or-failed-disk
+  - alert: FencepostLogDirectoryOffline
+    expr: kafka_log_logmanager_offlinelogdirectorycount{job="RELEASE"} > 0
+    for: 1m
+    labels:
+      severity: critical
+    annotations:
+      summary: '{{ $value }} log directories have failed or are absent'
+      description: Their replicas are offline. Run `fencepost log-dir list`.
+      runbook_url: https://github.com/fencepost/fencepost/blob/main/docs/runbook.md#full-or-failed-disk
   - alert: FencepostLateTransactions
     expr: kafka_server_replicamanager_partitionswithlatetransactionscount{job="RELEASE"} > 0
     for: 5m
@@ -271,6 +289,42 @@ groups:
       summary: '{{ $value }} share partitions cannot write their dead letters'
       description: Their groups soon get no new records there. Run `fencepost doctor`.
       runbook_url: https://github.com/fencepost/fencepost/blob/main/docs/runbook.md#stuck-dead-letters
+  - alert: FencepostRemoteStoreUnavailable
+    expr: fencepost_remote_store_available{job="RELEASE"} == 0
+    for: 5m
+    labels:
+      severity: critical
+    annotations:
+      summary: The store of the tiered topics cannot be used
+      description: Consumers of remote offsets stand still, and the disk fills because no segment is uploaded. Run `fencepost doctor`.
+      runbook_url: https://github.com/fencepost/fencepost/blob/main/docs/runbook.md#remote-store
+  - alert: FencepostRemoteUploadsStalled
+    expr: fencepost_remote_stalled_partitions{job="RELEASE"} > 0 unless fencepost_remote_store_available{job="RELEASE"} == 0
+    for: 5m
+    labels:
+      severity: critical
+    annotations:
+      summary: '{{ $value }} tiered partitions cannot move their segments'
+      description: The disk fills until they can. Run `fencepost doctor` for the cause.
+      runbook_url: https://github.com/fencepost/fencepost/blob/main/docs/runbook.md#remote-store
+  - alert: FencepostRemoteSegmentsDamaged
+    expr: fencepost_remote_damaged_segments{job="RELEASE"} > 0
+    for: 1m
+    labels:
+      severity: critical
+    annotations:
+      summary: '{{ $value }} remote segments have an object that is missing or damaged'
+      description: Consumers stop there. Run `fencepost doctor` for the objects and their offsets.
+      runbook_url: https://github.com/fencepost/fencepost/blob/main/docs/runbook.md#remote-store
+  - alert: FencepostRemoteUploadHeld
+    expr: fencepost_remote_held_bytes{job="RELEASE"} > 0
+    for: 10m
+    labels:
+      severity: warning
+    annotations:
+      summary: A transaction keeps {{ $value | humanize1024 }}B of {{ $labels.topic }}/{{ $labels.partition }} from the remote store
+      description: It belongs to {{ with $labels.transactional_id }}{{ . }}, {{ end }}producer {{ $labels.producer_id }}, and the disk fills until it ends. Run `fencepost txn who-holds`.
+      runbook_url: https://github.com/fencepost/fencepost/blob/main/docs/runbook.md#remote-store
   - alert: FencepostBackupStale
     expr: fencepost_backup_point_age_seconds{job="RELEASE"} > 120 or (last_over_time(fencepost_backup_point_age_seconds{job="RELEASE"}[7d]) unless on (job) fencepost_backup_point_age_seconds{job="RELEASE"}) or on (job) (up{job="RELEASE",container="backup"} == 0 unless on (job) fencepost_backup_point_age_seconds{job="RELEASE"})
     for: 2m
