@@ -119,6 +119,7 @@ const LISTED: &[Part] = &[
     interop("differential", 45).scaled("--rounds", 300),
     interop("swap", 30).scaled("--swaps", 40),
     interop("backup-full", 60).scaled("--rounds", 6),
+    interop("tiered-full", 60).scaled("--rounds", 8),
     interop("late-commit", 30),
     interop("streams", 60).scaled("--rounds", 10),
     interop("share", 45),

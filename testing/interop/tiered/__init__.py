@@ -1,0 +1,1 @@
+"""Tiered topics on one node, with real clients and real stores."""
