@@ -49,7 +49,7 @@ pub use internal_topics::{
     InternalTopic, OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC, is_internal, offsets_topic,
     share_state_topic, transaction_state_topic,
 };
-pub use keys::{Durability, OffsetReset, split_listener_key};
+pub use keys::{DYNAMIC_RATES, Durability, OffsetReset, split_listener_key};
 pub use memory_limits::MemoryLimits;
 pub use overrides::{ConfigResource, ConfigValues, Configs, ResourceType};
 pub use placeholder::Placeholder;

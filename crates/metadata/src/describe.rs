@@ -8,8 +8,8 @@ use alloc::vec::Vec;
 
 use fencepost_config::keys::{self, Key, Kind, Scope, Update};
 use fencepost_config::{
-    ConfigResource, ConfigSource, ConfigView, ResourceType, SourcedValue, in_force, removed_key,
-    split_listener_key,
+    ConfigResource, ConfigSource, ConfigView, DYNAMIC_RATES, ResourceType, SourcedValue, in_force,
+    removed_key, split_listener_key,
 };
 use fencepost_coordinator::Refusal;
 use fencepost_types::{BrokerId, ErrorCode};
@@ -285,15 +285,6 @@ fn entry(key: &'static Key, chain: Vec<SourcedValue>, read_only: bool, shows_syn
         documentation: key.documentation,
     }
 }
-
-/// Replication throttles. In Kafka they can only be set dynamically and have no visible default.
-///
-/// Source: Kafka QuotaConfig.brokerQuotaConfigs.
-const DYNAMIC_RATES: [&str; 3] = [
-    "follower.replication.throttled.rate",
-    "leader.replication.throttled.rate",
-    "replica.alter.log.dirs.io.max.bytes.per.second",
-];
 
 fn synonym(name: &str, value: &str, source: ConfigSource) -> SynonymEntry {
     SynonymEntry { name: name.to_string(), value: Some(value.to_string()), source }

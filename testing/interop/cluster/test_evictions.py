@@ -88,3 +88,21 @@ def test_stopping_controllers(lab):
     assert 'no controller responds' in cluster.fencepost('cluster can-stop 1 --timeout 5s', 1)
     cluster.start(second, third)
     until('three voters', lambda: all(map(is_ready, cluster.controllers)))
+
+
+@pytest.mark.quick
+def test_a_setting_waits_for_its_broker(lab):
+    """A script removes a throttle as soon as the broker's process runs. A killed broker is still listed, and a stopped one is not."""
+    cluster = lab.cluster()
+    one, two = cluster.start(*map(cluster.broker, (1, 2)))
+    cluster.create('t', [[one, two]])
+    cluster.fencepost('produce t a')
+    for rate, ending in (1000, two.kill), (2000, two.stop):
+        ending()
+        line = f'config set --broker 2 follower.replication.throttled.rate={rate} --timeout {WAIT_S}s -b {one.bootstrap}'
+        with subprocess.Popen([cluster.executable, *line.split()], stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True) as command:
+            assert 'waiting for broker 2' in command.stderr.readline()
+            two.start()
+            assert command.wait(WAIT_S) == 0, command.stderr.read()
+        until('the new rate', lambda rate=rate: str(rate) in cluster.fencepost('config get --broker 2 --changed', None))
+    cluster.fencepost('config unset --broker 9 log.roll.ms --timeout 1s', 3)

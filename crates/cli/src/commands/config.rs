@@ -8,15 +8,15 @@ mod unmatched;
 
 use std::io::IsTerminal;
 use std::path::PathBuf;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use clap::Args;
 use fencepost_client::protocol::messages::{
     IncrementalAlterConfigsRequest, incremental_alter_configs_request as alter,
 };
-use fencepost_client::{Cluster, Target};
+use fencepost_client::{Cluster, ErrorKind, Target};
 use fencepost_config::keys::Scope;
-use fencepost_config::{ResourceType, redact, removed_key};
+use fencepost_config::{DYNAMIC_RATES, ResourceType, redact, removed_key};
 use fencepost_inspect::units::show_setting;
 use fencepost_inspect::view::{ConfigResource, Configs};
 
@@ -34,6 +34,8 @@ const ABORTING_KEYS: [&str; 2] =
 /// How often, and with what pause, the brokers are asked whether they have a new list.
 const POLLS_MAX: usize = 100;
 const POLL_PAUSE: Duration = Duration::from_millis(50);
+/// The pause between two looks for a broker that is down.
+const BROKER_PAUSE: Duration = Duration::from_millis(250);
 /// Another command that has read the old list writes its own within this time.
 const RIVAL_WAIT: Duration = Duration::from_secs(1);
 
@@ -77,6 +79,9 @@ impl Whose {
         };
         warn_of_unknown_keys(session, scope, &changes);
         let cluster = session.cluster().await?;
+        if let Some(id) = self.broker {
+            await_broker(session, &cluster, id).await?;
+        }
         // A broker that has just died is still listed, and must not hold up the change for long.
         let brisk = cluster.with_timeout(session.timeout().min(PROBE_TIME_MAX));
         let may_abort = |edit: &Edit| ABORTING_KEYS.iter().any(|start| edit.key.starts_with(start));
@@ -172,6 +177,24 @@ impl Whose {
     }
 }
 
+/// Only a broker itself takes its settings. Scripts send them right after its restart, and Kafka's tool waits for it too.
+async fn await_broker(session: &Session, cluster: &Cluster, id: i32) -> Result<(), Failure> {
+    let (began, mut has_told) = (Instant::now(), false);
+    loop {
+        cluster.brokers().await?;
+        let left = session.timeout().saturating_sub(began.elapsed());
+        match cluster.with_timeout(left.max(BROKER_PAUSE)).link(&Target::Node(id)).await {
+            Err(error) if error.kind() == ErrorKind::Unreachable && began.elapsed() < session.timeout() => {
+                if !std::mem::replace(&mut has_told, true) {
+                    session.note(format!("note: waiting for broker {id}, for at most --timeout"));
+                }
+                tokio::time::sleep(BROKER_PAUSE).await;
+            }
+            reached => return Ok(reached.map(drop)?),
+        }
+    }
+}
+
 fn warn_of_hidden_keys(session: &Session, layers: &Layers, changes: &[Edit]) {
     for Edit { key, .. } in changes {
         for id in layers.hiding(key) {
@@ -184,7 +207,8 @@ fn warn_of_hidden_keys(session: &Session, layers: &Layers, changes: &[Edit]) {
 fn warn_of_unknown_keys(session: &Session, scope: Scope, changes: &[Edit]) {
     for Edit { key, operation, .. } in changes {
         let is_cleanup = *operation == Operation::Delete && removed_key(key).is_some();
-        if scope.find(key).is_none() && !key.starts_with("listener.name.") && !is_cleanup {
+        let is_rate = scope == Scope::Broker && DYNAMIC_RATES.contains(&key.as_str());
+        if scope.find(key).is_none() && !key.starts_with("listener.name.") && !is_cleanup && !is_rate {
             let suggestion = similar(key, scope.keys().iter().map(|key| key.name))
                 .map(|key| format!("; did you mean {key}?"));
             session.warn(format!("{key} is not a known key{}", suggestion.unwrap_or_default()));

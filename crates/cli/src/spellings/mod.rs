@@ -212,6 +212,10 @@ fn destination(line: &mut Line) {
         line.push("--shift-by=0");
         line.push("--or-latest");
     }
+    // Kafka's tool takes an offset below the log start for that start, and scripts give -1 for that.
+    line.map("--to-offset", |it| {
+        Some(if it.parse::<i64>().is_ok_and(|it| it < 0) { "earliest".into() } else { it })
+    });
     line.rename("--to-offset", "--to=");
     line.rename("--to-datetime", "--to=@");
     line.rename("--by-duration", "--to=@");

@@ -37,6 +37,16 @@ pub use synonyms::{Synonym, group_synonym, topic_synonyms};
 pub(crate) use synonyms::{broker_synonyms, scaled};
 pub use value::{InvalidValue, Value};
 
+/// Replication throttles. In Kafka they can only be set dynamically and have no visible default.
+///
+/// Source: Kafka QuotaConfig.brokerQuotaConfigs.
+#[doc(hidden)]
+pub const DYNAMIC_RATES: [&str; 3] = [
+    "follower.replication.throttled.rate",
+    "leader.replication.throttled.rate",
+    "replica.alter.log.dirs.io.max.bytes.per.second",
+];
+
 /// One configuration key.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Key {

@@ -264,6 +264,8 @@ fn several_groups_are_listed_moved_and_deleted() {
         .run("groups --reset-offsets --group absent --group g --group g --shift-by -1 --execute")
         .fails(4, "absent");
     assert_eq!(offsets(&broker, "g"), json!([2, 2]));
+    broker.ok("groups --reset-offsets --group g --topic t --to-offset -1 --execute");
+    assert_eq!(offsets(&broker, "g"), json!([0, 0]));
     broker.json("groups --reset-offsets --all-groups --all-topics --to-earliest --execute");
     assert_eq!(["h,i", "queue"].map(|it| offsets(&broker, it)), [json!([0, 0]), json!([1, 1])]);
     broker.run_with_file("groups --reset-offsets --all-groups --from-file file --execute", &saved).ok();

@@ -87,6 +87,7 @@ fn what_selects_nothing_in_a_cluster_is_named() {
         ("config unset --group future consumer.session.timeout.ms", &[]),
         ("config unset --group nope consumer.session.timeout.ms", &["the key consumer.session.timeout.ms "]),
         ("config unset --broker 1 log.retention.ms,log.roll.ms", &["the key log.roll.ms selects no value"]),
+        ("config set --broker 1 follower.replication.throttled.rate=1000", &[]),
         ("config unset --cluster log.retention.ms,log.roll.ms", &["the key log.roll.ms selects no value"]),
         (
             "consume --regex ord.* nope orders/9 -e",
