@@ -42,7 +42,7 @@ pub struct Bench {
     /// Use this Fencepost executable instead of building one. `authorizer`, `compaction` and `metadata` run none.
     #[arg(long)]
     executable: Option<PathBuf>,
-    /// For the table and `backup`: one short round. It prints the figures and leaves the page alone.
+    /// For the table, `backup` and `tiered`: one short round. It prints the figures and leaves the page alone.
     #[arg(long)]
     quick: bool,
     /// For `counts`: write new budgets.
@@ -68,6 +68,8 @@ pub enum Name {
     Silence,
     /// What a backup loses and costs, and the rates and memory of copy and restore, for docs/measurements.md.
     Backup,
+    /// Replays from a remote store, producers during uploads, and a start with many remote segments, for docs/measurements.md.
+    Tiered,
     /// Decisions among 100,000 ACLs, beside a naive model.
     Authorizer,
     /// Log sizes after a million offset commits and transactions.
@@ -95,8 +97,8 @@ pub fn run(options: &Bench) -> Result<Summary> {
         "--record and --shipped apply only to `counts`"
     );
     ensure!(
-        !options.quick || matches!(options.name, None | Some(Name::Backup)),
-        "--quick applies only to the table and to `backup`"
+        !options.quick || matches!(options.name, None | Some(Name::Backup | Name::Tiered)),
+        "--quick applies only to the table, `backup` and `tiered`"
     );
     ensure!(
         (options.table.against.is_none() && options.table.only.is_empty())
@@ -111,6 +113,7 @@ pub fn run(options: &Bench) -> Result<Summary> {
         Some(Name::Failover) => package("failover", &[])?,
         Some(Name::Silence) => package("silence", &[])?,
         Some(Name::Backup) => package("backup", &[])?,
+        Some(Name::Tiered) => package("tiered", &[])?,
         Some(Name::Authorizer) => package("in_memory", &["authorizer"])?,
         Some(Name::Compaction) => package("in_memory", &["compaction"])?,
         Some(Name::Metadata) => package("in_memory", &["metadata"])?,

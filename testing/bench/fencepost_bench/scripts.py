@@ -17,7 +17,6 @@ SHORT = {
     'timeouts': '{broker} --transactions=20 --load=1 --longest=3000',
     'rebalance': '{broker} {pid} --members=20 --groups=20',
     'streams_groups': '--fencepost={executable} --members=20 --rounds=1',
-    'remote_store': '--fencepost={executable} --directory={folder} --mb=30 --segments=200 --rounds=1',
 }
 ARGUMENTS = SHORT | {'scale': '{executable} {folder}', 'security': '{executable} {folder} --runs={rounds}'}
 # Ends a script that hangs.

@@ -1,13 +1,12 @@
 """Stores on real S3 servers, on loopback and with static keys."""
-import json
-import urllib.request
-
 import pytest
 from fencepost_harness.bucket import environment
 from fencepost_harness.metrics import metric
 from fencepost_harness.process import Node, new_port
 from fencepost_harness.programs import conda
-from fencepost_harness.waiting import WAIT_S, until
+from fencepost_harness.seaweedfs import BUCKET, KEY, SECRET
+from fencepost_harness.seaweedfs import start as start_seaweedfs
+from fencepost_harness.waiting import until
 from pipelines import java_program
 
 from .drill import Drill
@@ -15,7 +14,6 @@ from .store import Store
 
 pytestmark = pytest.mark.only_ours
 
-KEY, SECRET, BUCKET = 'a-test-key', 'a-test-secret', 'backups'
 AGE = 'fencepost_backup_point_age_seconds'
 OUTAGE_S = 10
 
@@ -33,20 +31,6 @@ def server(lab):
 def store(lab, server):
     return Store(lab, f's3://{BUCKET}/shop', AWS_ENDPOINT_URL=f'http://{server.bootstrap}', AWS_ACCESS_KEY_ID=KEY, AWS_SECRET_ACCESS_KEY=SECRET,
                  AWS_REGION='us-east-1', AWS_ALLOW_HTTP='true')
-
-
-def start_seaweedfs(server):
-    keys = server.data / 'keys.json'
-    keys.write_text(json.dumps({'identities': [{'name': 'test', 'credentials': [{'accessKey': KEY, 'secretKey': SECRET}], 'actions': ['Admin']}]}))
-    ports = {f'{part}.{kind}': new_port() for part in ('master', 'volume', 'filer', 's3') for kind in ('port', 'port.grpc')} | {'s3.port': server.port}
-    server.command = [conda('seaweedfs', '4.18') / 'weed', '-logtostderr', 'server', '-s3', '-ip=127.0.0.1', '-ip.bind=127.0.0.1', '-master.telemetry=false',
-                      '-master.peers=none', '-master.volumeSizeLimitMB=64', '-volume.max=32', '-s3.port.iceberg=0', f'-s3.config={keys}',
-                      f'-dir={server.data}', '-filer.localSocket=filer.sock', '-s3.localSocket=s3.sock',
-                      *(f'-{name}={port}' for name, port in ports.items())]
-    server.spawn()
-    server.wait_for_port()
-    # A bucket is a folder of the filer, which asks for no signature.
-    urllib.request.urlopen(urllib.request.Request(f'http://127.0.0.1:{ports["filer.port"]}/buckets/{BUCKET}/', method='POST'), timeout=WAIT_S).close()
 
 
 def test_run_outlives_an_outage_of_s3(lab, server, store):

@@ -94,6 +94,7 @@ const ONLY_AT_NIGHT: &[Row] = &[
     ("bench-authorizer", LOW_EFFORT, ""),
     ("bench-security", LOW_EFFORT, "--runs 1"),
     ("bench-failover", LOW_EFFORT, "--runs 1"),
+    ("bench-tiered", LOW_EFFORT, "--quick"),
     ("bench-silence", LOW_EFFORT, "--runs 1"),
     ("cluster-measured", LOW_EFFORT, "--rounds 1"),
     ("exactly-once-measured", LOW_EFFORT, ""),
