@@ -33,7 +33,7 @@ pub(crate) fn check_has_store(cluster: &ClusterView, replicas: &Replicas) -> Res
         return Ok(());
     }
     Err("the log directory has tiered topics, which need a standalone node with remote.log.storage.system.enable=true and \
-         fencepost.remote.log.store. Nothing was changed. To do without them, first run `fencepost topic untier` for each on that node"
+         fencepost.remote.log.store. No record was deleted. To do without them, first run `fencepost topic untier` for each on that node"
         .to_owned())
 }
 
@@ -49,6 +49,8 @@ impl Tiering {
             broker: ArcSwap::from_pointee(resolve(cluster)),
             cluster: Arc::clone(cluster),
         });
+        let statics = cluster.statics();
+        let store = (statics.remote_store().unwrap_or_default(), store);
         let tiers = Tiers::open(cx, store, &cluster.cluster_id, replicas, settings.clone())?;
         tiers.configure();
         Ok(Arc::new(Self { tiers, settings, replicas: Arc::clone(replicas) }))

@@ -95,3 +95,18 @@ fn why_ignored(kind: ResourceType, name: &str, is_unusable: bool) -> Option<Stri
         (key.is_none() && scope != Scope::Broker).then(|| "the key is unknown".into())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn tiering_is_ignored_only_without_tiered_storage() {
+        let (mut configs, topic) = (Configs::default(), ConfigResource::topic("t"));
+        configs.set(topic.clone(), "remote.storage.enable", Some("true"));
+        let count = |has_tiered_storage| {
+            ignored_settings_with(&configs, [&topic].into_iter(), has_tiered_storage).len()
+        };
+        assert_eq!([false, true].map(count), [1, 0]);
+    }
+}

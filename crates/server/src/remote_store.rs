@@ -1,6 +1,8 @@
 //! The store of tiered topics, and the threads that wait for it. They have a runtime of their own, so a store that hangs takes no
 //! thread from the connections or from the disk's readers.
 
+use std::fs::File;
+use std::io::{self, Read, Seek, SeekFrom};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
@@ -12,6 +14,7 @@ use bytes::Bytes;
 use fencepost_broker::Work;
 use fencepost_broker::tiered::{RemoteStore, StoreError};
 use fencepost_bucket::{Objects, Pending, create_private};
+use rustix::process::{getpriority_process, setpriority_process};
 use tokio::runtime::{Builder, Handle, Runtime};
 
 use crate::clock::Clock;
@@ -24,16 +27,49 @@ const LISTING_MAX: Duration = Duration::from_mins(15);
 const STARTING_MAX: Duration = Duration::from_secs(3);
 /// They encrypt and sign the requests to S3.
 const NETWORK_THREADS: usize = 2;
+/// The store's threads give way to the others, so that an upload or a replay takes no core from a producer.
+const NICENESS: i32 = 10;
+/// So many calls may go on after their time. A call to a file server cannot be cancelled, and each keeps its threads and its buffer.
+const OVERDUE_MAX: usize = 64;
 
 pub(crate) struct Store {
-    location: String,
-    /// A directory is opened when it is first seen, because its disk may be absent at the start.
-    objects: OnceLock<Objects>,
+    location: Arc<Location>,
     /// Taken when it is dropped.
     runtime: Option<Runtime>,
     handle: Handle,
     clock: Clock,
     is_starting: AtomicBool,
+    /// Each call that has run out of time holds a clone until it ends.
+    overdue: Arc<()>,
+}
+
+/// Each method can hang, because even a look at a file server's directory can.
+struct Location {
+    text: String,
+    /// A directory is opened when it is first seen, because its disk may be absent at the start.
+    objects: OnceLock<Objects>,
+}
+
+impl Location {
+    fn objects(&self) -> Result<&Objects, String> {
+        if let Some(objects) = self.objects.get() {
+            return Ok(objects);
+        }
+        let opened = Objects::open(&self.text, true)?;
+        Ok(self.objects.get_or_init(|| opened))
+    }
+
+    fn is_absent(&self) -> bool {
+        self.objects.get().is_none() && matches!(Path::new(&self.text).try_exists(), Ok(false))
+    }
+
+    fn read(&self, name: &str, range: Range<u64>) -> Result<Option<Bytes>, String> {
+        if self.is_absent() { Ok(None) } else { self.finish(|objects| objects.read(name, Some(range))) }
+    }
+
+    fn finish<T>(&self, call: impl FnOnce(&Objects) -> Pending<T>) -> Result<T, String> {
+        Handle::current().block_on(call(self.objects()?)).map_err(|error| error.to_string())
+    }
 }
 
 impl Store {
@@ -43,33 +79,35 @@ impl Store {
         log_dirs: &[PathBuf],
         clock: &Clock,
     ) -> Result<Arc<Self>, ServerError> {
-        let objects = OnceLock::new();
-        if location.contains("://") {
-            let opened = Objects::open(location, true).map_err(ServerError::Configuration)?;
-            objects.get_or_init(|| opened);
-        } else if let Some(log_dir) =
-            log_dirs.iter().find(|log_dir| resolved(location.as_ref()).starts_with(resolved(log_dir)))
-        {
-            let message = format!(
-                "fencepost.remote.log.store={location} is invalid: it lies in the log directory {}.",
-                log_dir.display()
-            );
-            return Err(ServerError::Configuration(message));
-        }
+        let niceness = getpriority_process(None).unwrap_or(0) + NICENESS;
         let runtime = Builder::new_multi_thread()
+            // Only on Linux does each thread have its own priority.
+            .on_thread_start(move || {
+                _ = cfg!(target_os = "linux").then(|| setpriority_process(None, niceness))
+            })
             .worker_threads(NETWORK_THREADS)
             .thread_name("remote")
             .enable_all()
             .build()?;
-        let (handle, runtime, clock) = (runtime.handle().clone(), Some(runtime), clock.clone());
-        Ok(Arc::new(Self {
-            location: location.to_owned(),
-            objects,
-            runtime,
-            handle,
-            clock,
+        let store = Self {
+            location: Arc::new(Location { text: location.to_owned(), objects: OnceLock::new() }),
+            handle: runtime.handle().clone(),
+            runtime: Some(runtime),
+            clock: clock.clone(),
             is_starting: true.into(),
-        }))
+            overdue: Arc::default(),
+        };
+        if location.contains("://") {
+            store.location.objects().map_err(ServerError::Configuration)?;
+        } else if let Ok(path) = store.wait(CALL_MAX, |location| Ok(resolved(location.text.as_ref())))
+            && let Some(log_dir) = log_dirs.iter().find(|log_dir| path.starts_with(resolved(log_dir)))
+        {
+            return Err(ServerError::Configuration(format!(
+                "fencepost.remote.log.store={location} is invalid: it lies in the log directory {}.",
+                log_dir.display()
+            )));
+        }
+        Ok(Arc::new(store))
     }
 
     /// From now on, calls get their full time.
@@ -77,77 +115,89 @@ impl Store {
         self.is_starting.store(false, Relaxed);
     }
 
-    fn objects(&self) -> Result<&Objects, StoreError> {
-        if let Some(objects) = self.objects.get() {
-            return Ok(objects);
-        }
-        let opened = Objects::open(&self.location, true).map_err(StoreError::new)?;
-        Ok(self.objects.get_or_init(|| opened))
-    }
-
-    fn is_absent(&self) -> bool {
-        self.objects.get().is_none() && matches!(Path::new(&self.location).try_exists(), Ok(false))
-    }
-
+    /// Runs `call` on another thread, so that this one can give up.
     fn wait<T: Send + 'static>(
         &self,
         limit: Duration,
-        call: impl FnOnce(&Objects) -> Pending<T>,
+        call: impl FnOnce(&Location) -> Result<T, String> + Send + 'static,
     ) -> Result<T, StoreError> {
-        let limit = if self.is_starting.load(Relaxed) { STARTING_MAX } else { limit };
-        let (_entered, (sender, receiver)) = (self.handle.enter(), mpsc::channel());
-        let pending = call(self.objects()?);
-        self.handle.spawn(async move { sender.send(pending.await) });
-        match receiver.recv_timeout(limit) {
-            Ok(result) => result.map_err(|error| StoreError::new(error.to_string())),
-            Err(_) => Err(StoreError::new(format!(
-                "the remote store has not responded within {} s",
-                limit.as_secs()
-            ))),
+        if Arc::strong_count(&self.overdue) > OVERDUE_MAX {
+            return Err(StoreError::new(format!(
+                "{OVERDUE_MAX} earlier calls to the remote store still hang"
+            )));
         }
+        let limit = if self.is_starting.load(Relaxed) { STARTING_MAX } else { limit };
+        let (location, (sender, receiver)) = (Arc::clone(&self.location), mpsc::channel());
+        let running = self.handle.spawn_blocking(move || drop(sender.send(call(&location))));
+        let result = receiver.recv_timeout(limit).unwrap_or_else(|_| {
+            let overdue = Arc::clone(&self.overdue);
+            self.handle.spawn(async move { drop((running.await, overdue)) });
+            Err(format!("the remote store has not responded within {} s", limit.as_secs()))
+        });
+        result.map_err(StoreError::new)
     }
 }
 
 impl RemoteStore for Store {
     fn create(&self, name: &str, content: Bytes) -> Result<bool, StoreError> {
-        // Only a store that nobody has used is written without having been read.
-        if self.is_absent() {
-            create_private(self.location.as_ref())
-                .map_err(|error| StoreError::new(format!("cannot create {}: {error}", self.location)))?;
-        }
-        self.wait(CALL_MAX, |objects| objects.create(name, content))
+        let name = name.to_owned();
+        self.wait(CALL_MAX, move |location| {
+            // The first write claims a new store. Every later one follows a read that has found the store.
+            if location.is_absent() {
+                create_private(location.text.as_ref())
+                    .map_err(|error| format!("cannot create {}: {error}", location.text))?;
+            }
+            location.finish(|objects| objects.create(&name, content))
+        })
     }
 
     fn read(&self, name: &str, range: Range<u64>) -> Result<Option<Bytes>, StoreError> {
-        if self.is_absent() {
-            Ok(None)
-        } else {
-            self.wait(CALL_MAX, |objects| objects.read(name, Some(range)))
-        }
+        let name = name.to_owned();
+        self.wait(CALL_MAX, move |location| location.read(&name, range))
+    }
+
+    fn read_into(
+        &self,
+        name: &str,
+        range: Range<u64>,
+        mut buffer: Vec<u8>,
+    ) -> Result<Option<Vec<u8>>, StoreError> {
+        let name = name.to_owned();
+        self.wait(CALL_MAX, move |location| {
+            // A failure is left to `object_store`, which tells its causes apart.
+            let (directory, length) = (location.objects.get().and_then(Objects::directory), buffer.len());
+            if directory
+                .is_none_or(|directory| append_file(&directory.join(&name), &range, &mut buffer).is_err())
+            {
+                let Some(content) = location.read(&name, range)? else { return Ok(None) };
+                buffer.truncate(length);
+                buffer.extend_from_slice(&content);
+            }
+            Ok(Some(buffer))
+        })
     }
 
     fn list(&self, folder: &str) -> Result<Vec<String>, StoreError> {
-        Ok(self
-            .wait(LISTING_MAX, |objects| objects.list(folder, ""))?
-            .into_iter()
-            .map(|(name, _)| name)
-            .collect())
+        let folder = folder.to_owned();
+        let listed =
+            self.wait(LISTING_MAX, move |location| location.finish(|objects| objects.list(&folder, "")))?;
+        Ok(listed.into_iter().map(|(name, _)| name).collect())
     }
 
     fn delete(&self, name: &str) -> Result<(), StoreError> {
-        // `object_store` refuses the names of its own unfinished writes.
-        match self
-            .objects()?
-            .directory()
-            .filter(|_| name.contains('#'))
-            .map(|path| std::fs::remove_file(path.join(name)))
-        {
-            Some(Err(error)) if error.kind() != std::io::ErrorKind::NotFound => {
-                Err(StoreError::new(format!("cannot delete {name} in the store: {error}")))
+        let name = name.to_owned();
+        self.wait(CALL_MAX, move |location| {
+            // `object_store` refuses the names of its own unfinished writes.
+            let Some(directory) = location.objects()?.directory().filter(|_| name.contains('#')) else {
+                return location.finish(|objects| objects.delete(&name));
+            };
+            match std::fs::remove_file(directory.join(&name)) {
+                Err(error) if error.kind() != io::ErrorKind::NotFound => {
+                    Err(format!("cannot delete {name} in the store: {error}"))
+                }
+                Ok(()) | Err(_) => Ok(()),
             }
-            Some(_) => Ok(()),
-            None => self.wait(CALL_MAX, |objects| objects.delete(name)),
-        }
+        })
     }
 
     fn run(&self, work: Work) {
@@ -163,6 +213,12 @@ impl Drop for Store {
     }
 }
 
+fn append_file(path: &Path, range: &Range<u64>, buffer: &mut Vec<u8>) -> io::Result<usize> {
+    let mut file = File::open(path)?;
+    file.seek(SeekFrom::Start(range.start))?;
+    file.take(range.end - range.start).read_to_end(buffer)
+}
+
 /// `path` without links, as far as it exists.
 fn resolved(path: &Path) -> PathBuf {
     let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
@@ -170,4 +226,31 @@ fn resolved(path: &Path) -> PathBuf {
         .ancestors()
         .find_map(|known| Some(known.canonicalize().ok()?.join(path.strip_prefix(known).ok()?)));
     real.unwrap_or(path)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::RwLock;
+
+    use super::*;
+
+    #[test]
+    fn calls_that_hang_end_in_time_and_do_not_pile_up() {
+        let folder = tempfile::tempdir().unwrap();
+        let store = Store::open(folder.path().to_str().unwrap(), &[], &Clock::start()).unwrap();
+        store.end_start();
+        let gate = Arc::new(RwLock::new(()));
+        let closed = gate.write().unwrap();
+        for _ in 0..OVERDUE_MAX {
+            let gate = Arc::clone(&gate);
+            let failure = store.wait(Duration::ZERO, move |_| Ok(gate.read().is_ok())).unwrap_err();
+            assert!(failure.to_string().contains("has not responded"), "{failure}");
+        }
+        assert!(store.read("a/b", 0..1).unwrap_err().to_string().contains("still hang"));
+        drop(closed);
+        while Arc::strong_count(&store.overdue) > 1 {
+            std::thread::yield_now();
+        }
+        assert_eq!(store.read("a/b", 0..1), Ok(None));
+    }
 }

@@ -94,5 +94,7 @@ pub use log::{LogFiles, TailCopy};
 pub use log::{Patch, Rewind, Rewound, Scrub, ScrubRead, ScrubStep, Scrubbed};
 pub use log_dir::{Checkpoint, IncarnationFiles, LogDir, LogOffsets, PartitionDir, Stray};
 pub use memory_disk::MemoryDisk;
+#[doc(hidden)]
+pub use old_message::{OLD_HEAD_BYTES, header as old_message_header};
 pub use scan::batch_facts;
 pub use text_file::MetaProperties;

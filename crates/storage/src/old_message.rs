@@ -9,8 +9,8 @@
 use fencepost_records::{Attributes, BatchHeader, LOG_OVERHEAD_BYTES};
 use fencepost_types::{LeaderEpoch, Millis, Offset, ProducerEpoch, ProducerId, Sequence};
 
-/// The size of the smallest message. This many bytes hold all that [`header`] reads.
-pub(crate) const OLD_HEAD_BYTES: usize = 26;
+/// The size of the smallest message. This many bytes hold all that stands for its header.
+pub const OLD_HEAD_BYTES: usize = 26;
 /// Where the magic byte is, and the checksummed bytes begin.
 pub(crate) const MAGIC_AT: usize = 16;
 /// The attribute bits that exist: the codecs up to LZ4, and the timestamp type.
@@ -19,7 +19,7 @@ const ATTRIBUTES: u8 = 0b1011;
 const LENGTH_MAX: i32 = 100 << 20;
 
 /// What stands for the header of the message with which `bytes` begin; `None` if they begin with none.
-pub(crate) fn header(bytes: &[u8]) -> Option<BatchHeader> {
+pub fn header(bytes: &[u8]) -> Option<BatchHeader> {
     let head = bytes.first_chunk::<OLD_HEAD_BYTES>()?;
     let long = |at: usize| head[at..].first_chunk().map(|field| i64::from_be_bytes(*field));
     let length = int(head, 8)?;

@@ -25,6 +25,8 @@ pub(crate) struct Evidence {
     pub(crate) origin: Offset,
     /// Whether the log lists the object's upload.
     pub(crate) is_listed: bool,
+    /// Whether the object's own upload has given up before it began to write its description.
+    pub(crate) is_abandoned: bool,
     /// Whether the log has remote offsets for which it lists no upload. Any object could be what it lacks.
     pub(crate) has_hole: bool,
 }
@@ -69,7 +71,7 @@ pub(crate) fn verdict(stem: Stem, role: Role, evidence: &Evidence) -> Verdict {
         Some(Order::TopicDeleted) => true,
         None => false,
     };
-    if is_ordered && evidence.is_order_due() {
+    if evidence.is_abandoned || (is_ordered && evidence.is_order_due()) {
         return Verdict::Delete;
     }
     let Some((log_start_offset, swept_at)) = evidence.due_sweep() else { return Verdict::Keep };

@@ -25,6 +25,7 @@
 mod deletion;
 mod format;
 mod node_files;
+mod pace;
 mod reads;
 mod report;
 mod store;

@@ -16,6 +16,9 @@ use crate::format::{sealed, unsealed};
 const INITIALIZED_FILE: &str = "store-is-initialized";
 /// Beside the metadata log. Kafka and earlier releases ignore it.
 const ORDERS_FILE: &str = "fencepost.remote-deletions";
+/// Beside it too, with the location of the last store that has had a tiered topic. It stays when the last such topic goes, so that
+/// a mount point without its disk is not taken for a new store then either.
+const USED_STORE_FILE: &str = "fencepost.remote-store";
 const ORDERS_BYTES_MAX: u64 = 256 << 20;
 const DELETED: &str = "deleted";
 
@@ -31,6 +34,8 @@ fn disks(replicas: &Replicas) -> impl Iterator<Item = &dyn Disk> {
 /// Its lock is a leaf, and is held over the writes.
 pub(crate) struct NodeFiles {
     replicas: Arc<Replicas>,
+    /// `fencepost.remote.log.store`.
+    location: String,
     state: Lock<State>,
 }
 
@@ -46,7 +51,7 @@ struct State {
 
 impl NodeFiles {
     /// Also returns whether the store was initialized. A damaged order is dropped, which leaves its objects in the store.
-    pub(crate) fn open(replicas: &Arc<Replicas>) -> DiskResult<(Self, bool)> {
+    pub(crate) fn open(replicas: &Arc<Replicas>, location: &str) -> DiskResult<(Self, bool)> {
         let mut state = State { is_tiered: has_tiered_topics(replicas), ..State::default() };
         match replicas.log_dir.disk().open(ORDERS_FILE) {
             Err(error) if error.kind == DiskErrorKind::NotFound => {}
@@ -64,8 +69,14 @@ impl NodeFiles {
                 }
             }
         }
-        let is_initialized = disks(replicas).any(|disk| disk.open(&initialized_file()).is_ok());
-        Ok((Self { replicas: Arc::clone(replicas), state: Lock::new(state) }, is_initialized))
+        let used =
+            replicas.log_dir.disk().open(USED_STORE_FILE).and_then(|file| file.read(0, location.len() + 1));
+        let is_initialized = used.is_ok_and(|used| used == location.as_bytes())
+            || disks(replicas).any(|disk| disk.open(&initialized_file()).is_ok());
+        Ok((
+            Self { replicas: Arc::clone(replicas), location: location.to_owned(), state: Lock::new(state) },
+            is_initialized,
+        ))
     }
 
     pub(crate) fn is_tiered(&self) -> bool {
@@ -86,6 +97,9 @@ impl NodeFiles {
                 disk.sync_dir(TIERED_DIRECTORY)?;
             }
             disk.sync_dir("")?;
+        }
+        if is_initialized {
+            write_atomically(&**self.replicas.log_dir.disk(), USED_STORE_FILE, self.location.as_bytes())?;
         }
         state.written = Some(is_initialized);
         Ok(())

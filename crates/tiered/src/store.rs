@@ -26,6 +26,19 @@ pub trait RemoteStore: Send + Sync {
     /// `None` if there is no such object. The range is cut at the object's end.
     fn read(&self, name: &str, range: Range<u64>) -> Result<Option<Bytes>, StoreError>;
 
+    /// [`Self::read`] to the end of `buffer`. New memory for each block would cost more than reading and verifying it.
+    fn read_into(
+        &self,
+        name: &str,
+        range: Range<u64>,
+        mut buffer: Vec<u8>,
+    ) -> Result<Option<Vec<u8>>, StoreError> {
+        Ok(self.read(name, range)?.map(|content| {
+            buffer.extend_from_slice(&content);
+            buffer
+        }))
+    }
+
     /// The whole names in `folder`, in any order. Some may be left out.
     fn list(&self, folder: &str) -> Result<Vec<String>, StoreError>;
 
@@ -122,8 +135,8 @@ impl Store {
         });
     }
 
-    /// Fails unless the store names this cluster. It claims a store that nobody has used. The inner error is one that only
-    /// an operator can end.
+    /// Fails unless the store names this cluster. It claims a new store. The inner error means that the settings name a store
+    /// which this cluster must not use.
     pub(crate) fn claim(&self) -> Result<Result<(), String>, Fault> {
         let mut identity = self.identity()?;
         if identity == Identity::Absent && !self.is_initialized.load(SeqCst) {
@@ -200,21 +213,33 @@ impl Store {
         own.ok_or_else(|| self.damage(&name, "is damaged"))
     }
 
-    /// R3: the verified bytes of a block.
     pub(crate) fn block(&self, place: &Place, block: &BlockEntry) -> Result<Bytes, Fault> {
+        self.block_in(place, block, Vec::with_capacity(block.len() as usize))
+    }
+
+    /// R3: the verified bytes of a block, in the memory of the empty `buffer`.
+    pub(crate) fn block_in(
+        &self,
+        place: &Place,
+        block: &BlockEntry,
+        mut buffer: Vec<u8>,
+    ) -> Result<Bytes, Fault> {
         let Range { start, end } = block.bytes;
         let indexes = start / OBJECT_BYTES..end.div_ceil(OBJECT_BYTES);
-        let read = |index: u64| {
-            let base = index * OBJECT_BYTES;
-            self.read(&place.records(index), start.saturating_sub(base)..OBJECT_BYTES.min(end - base))
-        };
-        let mut parts = indexes.clone().map(read).collect::<Result<Vec<_>, _>>()?;
-        let content = if parts.len() == 1 { parts.remove(0) } else { parts.concat().into() };
+        let names = Vec::from_iter(indexes.clone().map(|index| place.records(index)));
+        let content = self.found(&names.join(" or "), || {
+            let mut content = std::mem::take(&mut buffer);
+            for (base, name) in indexes.clone().map(|index| index * OBJECT_BYTES).zip(&names) {
+                let range = start.saturating_sub(base)..OBJECT_BYTES.min(end - base);
+                let Some(longer) = self.objects.read_into(name, range, content)? else { return Ok(None) };
+                content = longer;
+            }
+            Ok(Some(content))
+        })?;
         if content.len() as u64 == block.len() && crc32c::crc32c(&content) == block.checksum {
-            return Ok(content);
+            return Ok(content.into());
         }
-        Err(self
-            .damage(&Vec::from_iter(indexes.map(|index| place.records(index))).join(" or "), "is damaged"))
+        Err(self.damage(&names.join(" or "), "is damaged"))
     }
 
     /// R4: fails unless this is our store, and it has the description and every object at its size.
@@ -229,15 +254,21 @@ impl Store {
         self.confirm().map(|()| description)
     }
 
-    /// An object that fails twice while the store responds is damaged, for example by a rule that has archived it.
     fn read(&self, name: &str, range: Range<u64>) -> Result<Bytes, Fault> {
-        let again = |_| {
+        self.found(name, || self.objects.read(name, range.clone()))
+    }
+
+    /// An object that fails twice while the store responds is damaged, for example by a rule that has archived it.
+    fn found<T>(
+        &self,
+        name: &str,
+        mut read: impl FnMut() -> Result<Option<T>, StoreError>,
+    ) -> Result<T, Fault> {
+        let found = read().or_else(|_| {
             self.confirm()?;
-            self.objects
-                .read(name, range.clone())
-                .map_err(|error| self.damage(name, &format!("cannot be read: {error}")))
-        };
-        self.objects.read(name, range.clone()).or_else(again)?.ok_or_else(|| self.damage(name, "is missing"))
+            read().map_err(|error| self.damage(name, &format!("cannot be read: {error}")))
+        });
+        found?.ok_or_else(|| self.damage(name, "is missing"))
     }
 
     /// In a store that is not ours, a missing object is no damage.
@@ -254,9 +285,4 @@ fn run(objects: &dyn RemoteStore, cx: &Cx, task: impl FnOnce(&mut Cx) + Send + '
             kernel.enter(now, task);
         }
     }));
-}
-
-/// How long `bytes` take at this rate.
-pub(crate) fn ms_for(bytes: u64, bytes_per_second: u64) -> i64 {
-    (bytes.saturating_mul(1_000) / bytes_per_second.max(1)).try_into().unwrap_or(i64::MAX)
 }

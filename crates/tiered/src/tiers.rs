@@ -3,32 +3,30 @@
 //! What needs no store happens in that look, so an outage does not delay it. A turn runs one job after the other, and goes to the end
 //! of the queue after each, so that a large partition does not hold up the rest.
 
+mod attempts;
 mod tasks;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::SeqCst;
 
 use fencepost_config::{TieredConfig, TieredTopicConfig};
 use fencepost_engine::{Cx, Lane, Lock, Replica, ReplicaState, Replicas};
 use fencepost_events::ClusterEvent;
 use fencepost_storage::Log;
-use fencepost_types::{Nanos, Offset, Uuid};
+use fencepost_types::Uuid;
 
 use crate::deletion::Order;
 use crate::format::names::Folder;
 use crate::node_files::NodeFiles;
+use crate::pace::Pace;
 use crate::reads::RemoteReads;
 use crate::report::{Notes, Report};
-use crate::store::{Fault, RemoteStore, Store, ms_for};
+use crate::store::{Fault, RemoteStore, Store};
+use attempts::Attempts;
 use tasks::check::Check;
-use tasks::{Job, KINDS, Look, Step, Sweep, upload};
-
-/// So many uploads of one segment follow each other at once. Further ones wait twice as long each time, because a store that loses
-/// each of them would be sent the segment for ever.
-const PROMPT_ATTEMPTS: u32 = 3;
-/// The longest such wait is 2 to this power in task intervals.
-const DOUBLINGS_MAX: u32 = 6;
+use tasks::{Job, KINDS, Look, Step, Sweep, UPLOAD_KIND, upload};
 
 /// The settings, as the broker's metadata has them now. It is asked under a replica's lock.
 pub trait Host: Send + Sync {
@@ -48,24 +46,37 @@ pub struct Tiers {
     pub(crate) store: Arc<Store>,
     pub(crate) notes: Arc<Notes>,
     pub(crate) files: NodeFiles,
+    pub(crate) attempts: Attempts,
+    /// Of all uploads. Its lock is a leaf.
+    pub(crate) copy_pace: Lock<Pace>,
+    /// The bytes that the running recalls have yet to write.
+    pub(crate) recalling_bytes: Arc<AtomicU64>,
     /// Its lock is a leaf.
     schedule: Lock<Schedule>,
 }
 
 #[derive(Default)]
 struct Schedule {
-    waiting: VecDeque<Turn>,
-    running: usize,
+    /// Uploads have a queue of their own, because those that wait for their rate must not hold up the jobs that make room.
+    queues: [Queue; 2],
     /// The partitions whose turn waits or runs, each with whether an interval has passed in it. Such a turn tries all kinds of job
     /// again, since one that always has an upload to do would never end.
     busy: BTreeMap<Folder, bool>,
-    /// For each, the segment of its last upload, how often that has begun, and when it may begin again.
-    attempts: BTreeMap<Folder, (Offset, u32, Nanos)>,
-    /// Until when the uploads have used up their rate.
-    copies_until: Nanos,
     has_early_look: bool,
     /// Whether only running turns have kept the last look from letting other brokers into the log directories.
     wants_unmark: bool,
+}
+
+#[derive(Default)]
+struct Queue {
+    waiting: VecDeque<Turn>,
+    running: usize,
+}
+
+impl Schedule {
+    fn queue(&mut self, kind: usize) -> &mut Queue {
+        &mut self.queues[usize::from(kind == UPLOAD_KIND)]
+    }
 }
 
 struct Turn {
@@ -85,12 +96,13 @@ impl Tiers {
     /// Errors: the store is another cluster's or is unsafe, or the disk fails.
     pub fn open(
         cx: &Cx,
-        objects: Arc<dyn RemoteStore>,
+        (location, objects): (&str, Arc<dyn RemoteStore>),
         cluster_id: &str,
         replicas: &Arc<Replicas>,
         host: Arc<dyn Host>,
     ) -> Result<Arc<Self>, String> {
-        let (files, is_initialized) = NodeFiles::open(replicas).map_err(|error| error.to_string())?;
+        let (files, is_initialized) =
+            NodeFiles::open(replicas, location).map_err(|error| error.to_string())?;
         let (store, notes) = (
             Arc::new(Store::new(objects, cluster_id.to_owned(), is_initialized)),
             Arc::new(Notes::default()),
@@ -107,6 +119,9 @@ impl Tiers {
             store,
             notes,
             files,
+            attempts: Attempts::default(),
+            copy_pace: Lock::default(),
+            recalling_bytes: Arc::default(),
             schedule: Lock::default(),
         }))
     }
@@ -150,13 +165,26 @@ impl Tiers {
                 (Folder::of(replica), replica.with(|state| state.log.remote().is_some()));
             has_remote.unwrap_or_else(|_| self.files.is_tiered())
                 || self.files.order(folder).is_some()
-                || self.has_uploaded(folder)
+                || self.attempts.has(folder)
         };
         let orders: Vec<_> = replicas
             .filter(may_have_objects)
             .map(|replica| (Folder::of(&replica), Order::TopicDeleted))
             .collect();
         self.add_orders(orders);
+    }
+
+    /// Takes the topics that durable records of the metadata delete. One that still has directories was deleted in the moment of a crash.
+    pub fn note_deleted_at_start(&self, topic_ids: &BTreeSet<Uuid>) {
+        if topic_ids.is_empty() || !self.files.is_tiered() {
+            return;
+        }
+        let online = self.replicas.directories.iter().filter(|it| it.is_online());
+        let orders = online.flat_map(|it| it.log_dir.partitions().unwrap_or_default()).filter_map(|it| {
+            let topic_id = it.topic_id.filter(|id| topic_ids.contains(id))?;
+            Some((Folder { topic_id, partition: it.partition.partition }, Order::TopicDeleted))
+        });
+        self.add_orders(orders.collect());
     }
 
     /// Whether a topic is tiered by its settings.
@@ -218,37 +246,6 @@ impl Tiers {
         looked.ok()?
     }
 
-    /// Notes that an upload begins. Errors: that segment has been uploaded too often of late.
-    pub(crate) fn begin_attempt(&self, cx: &Cx, folder: Folder, base_offset: Offset) -> Result<(), Fault> {
-        let interval_ms = self.host.settings().task_interval_ms;
-        let attempts = &mut self.schedule.lock().attempts;
-        let earlier = attempts.get(&folder).filter(|(base, ..)| *base == base_offset);
-        let (count, not_before) =
-            earlier.map_or((0, cx.now.mono), |(_, count, not_before)| (*count, *not_before));
-        if cx.now.mono < not_before {
-            return Err(Fault::Local(format!(
-                "{count} uploads of the segment at offset {base_offset} have failed or were lost"
-            )));
-        }
-        let doublings = (count + 1).checked_sub(PROMPT_ATTEMPTS);
-        let wait_ms =
-            doublings.map_or(0, |doublings| interval_ms.saturating_mul(1 << doublings.min(DOUBLINGS_MAX)));
-        attempts.insert(folder, (base_offset, count + 1, cx.now.mono.plus_ms(wait_ms)));
-        Ok(())
-    }
-
-    /// How long an upload must pause after `bytes`, to keep all of them to their rate.
-    pub(crate) fn pace_copies(&self, cx: &Cx, bytes: u64) -> i64 {
-        let ms = ms_for(bytes, self.host.settings().copy_bytes_per_second.unsigned_abs());
-        let until = &mut self.schedule.lock().copies_until;
-        *until = cx.now.mono.max(*until).plus_ms(ms);
-        ((until.0 - cx.now.mono.0) / 1_000_000) as i64
-    }
-
-    fn has_uploaded(&self, folder: Folder) -> bool {
-        self.schedule.lock().attempts.contains_key(&folder)
-    }
-
     /// Returns whether all orders are durable.
     fn add_orders(&self, orders: Vec<(Folder, Order)>) -> bool {
         let added = self.files.add_orders(orders);
@@ -282,7 +279,11 @@ impl Tiers {
         self.turn_off(cx, &replicas);
         let held = replicas.iter().filter_map(|replica| self.look_at(cx, replica)).collect();
         self.notes.note_look(cx, held, |topic| topics.contains(topic));
-        for (folder, _) in orders.into_iter().filter(|(_, order)| *order == Order::TopicDeleted) {
+        // A metadata log that was put back from a copy can have the topic again.
+        let is_deleted = |folder: &Folder, order| {
+            order == Order::TopicDeleted && self.host.topic(folder.topic_id).is_none()
+        };
+        for (folder, _) in orders.into_iter().filter(|(folder, order)| is_deleted(folder, *order)) {
             self.enqueue(folder, None, (0, Box::new(Sweep::new(folder, None))));
         }
         self.forget_outdated(cx, &replicas);
@@ -350,7 +351,7 @@ impl Tiers {
 
     fn forget_outdated(&self, cx: &Cx, replicas: &[Arc<Replica>]) {
         let folders: BTreeSet<_> = replicas.iter().map(|it| Folder::of(it)).collect();
-        self.schedule.lock().attempts.retain(|folder, _| folders.contains(folder));
+        self.attempts.retain(&folders);
         for place in self.notes.damaged().into_iter().map(|it| it.place) {
             let replica = self.replicas.get(&place.name).filter(|it| it.topic_id == place.folder.topic_id);
             let is_listed = |state: &mut ReplicaState| {
@@ -382,7 +383,7 @@ impl Tiers {
         let mut schedule = self.schedule.lock();
         if schedule.busy.insert(folder, true).is_none() {
             schedule.busy.insert(folder, false);
-            schedule.waiting.push_back(Turn {
+            schedule.queue(job.0).waiting.push_back(Turn {
                 folder,
                 replica,
                 job,
@@ -392,13 +393,16 @@ impl Tiers {
         }
     }
 
-    /// Begins as many turns as `remote.log.manager.copier.thread.pool.size` allows.
+    /// Begins as many turns of each queue as `remote.log.manager.copier.thread.pool.size` allows.
     fn pump(self: &Arc<Self>, cx: &Cx) {
         let (threads, mut schedule) =
             (self.host.settings().copier_threads.max(1) as usize, self.schedule.lock());
-        let count = threads.saturating_sub(schedule.running).min(schedule.waiting.len());
-        let turns: Vec<_> = schedule.waiting.drain(..count).collect();
-        schedule.running += count;
+        let mut turns = Vec::new();
+        for Queue { waiting, running } in &mut schedule.queues {
+            let count = threads.saturating_sub(*running).min(waiting.len());
+            turns.extend(waiting.drain(..count));
+            *running += count;
+        }
         drop(schedule);
         turns.into_iter().for_each(|turn| self.step(cx, turn));
     }
@@ -430,9 +434,9 @@ impl Tiers {
             self.notes.note_turn(cx, &replica.name, turn.failure.clone());
         }
         let mut schedule = self.schedule.lock();
-        schedule.running -= 1;
+        schedule.queue(turn.job.0).running -= 1;
         match next {
-            Some(job) => schedule.waiting.push_back(Turn { job, ..turn }),
+            Some(job) => schedule.queue(job.0).waiting.push_back(Turn { job, ..turn }),
             None => drop(schedule.busy.remove(&turn.folder)),
         }
         let wants_unmark = std::mem::take(&mut schedule.wants_unmark);

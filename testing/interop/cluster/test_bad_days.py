@@ -316,3 +316,19 @@ def test_tiered_directory(lab):
         assert node.exit_status() != 0
         assert 'tiered storage, whose remote records would be lost: orders.' in node.tail()
         assert files() == before
+
+
+@pytest.mark.leaves_no_replicas('it only reads the metadata')
+def test_backup_of_kafkas_tiered_topic(lab):
+    """Kafka can skip remote records in silence, so a backup refuses its tiered topics, whichever broker tells it of them."""
+    cluster = lab.cluster(controllers=0)
+    cluster.settings.append('remote.log.storage.system.enable=true')
+    cluster.start_quorum(1)
+    cluster.settings.remove('remote.log.storage.system.enable=true')
+    java, = cluster.start(cluster.broker(1, java=True))
+    cluster.create('orders', [[java]], 'remote.storage.enable=true')
+    for joins in False, True:
+        source = cluster.start(cluster.broker(2))[0] if joins else java
+        command = [cluster.executable, 'backup', 'take', lab.folder / 'backup', '-b', source.bootstrap]
+        done = subprocess.run(command, capture_output=True, text=True, timeout=WAIT_S)
+        assert done.returncode != 0 and "orders has Apache Kafka's tiered storage" in done.stderr, done

@@ -244,7 +244,7 @@ MOMENTS = {
 
 
 @pytest.mark.parametrize('kind', ['ext4', 'xfs'])
-@pytest.mark.parametrize(('victim', 'durability'), [('log', 'fsync'), ('store', 'fsync'), ('store', 'page-cache')])
+@pytest.mark.parametrize(('victim', 'durability'), [('log', 'fsync'), ('log', 'page-cache'), ('store', 'fsync'), ('store', 'page-cache')])
 def test_a_reader_from_offset_0_gets_exactly_the_commits_after_power_cuts(lab, victim, kind, durability):
     rig = Rig(lab, victim, kind, durability)
     for name, moment in itertools.islice(itertools.cycle(MOMENTS.items()), lab.rounds(len(MOMENTS))):

@@ -5,10 +5,12 @@ use fencepost_metadata::quorum::{
     QUORUM_STATE_FILE, QuorumState, SNAPSHOT_BYTES_MAX, SnapshotId, checkpoint_file_name,
     parse_checkpoint_file_name,
 };
-use fencepost_metadata::{Image, ImageFold, SnapshotWriter, read_snapshot, snapshot_time};
-use fencepost_records::Batches;
+use fencepost_metadata::{
+    Image, ImageFold, MetadataRecord, SnapshotWriter, VersionedRecord, read_snapshot, snapshot_time,
+};
+use fencepost_records::{Batch, Batches};
 use fencepost_storage::{Disk, DiskErrorKind, StorageError};
-use fencepost_types::{LeaderEpoch, Millis, Offset};
+use fencepost_types::{LeaderEpoch, Millis, Offset, Uuid};
 
 use crate::start_error::StartError;
 
@@ -22,6 +24,20 @@ const QUORUM_STATE_BYTES_MAX: u64 = 1 << 20;
 pub(super) const DIRECTORY: &str = "__cluster_metadata-0";
 /// An empty file in it, which says that the log is a copy of a quorum's. Kafka ignores the file.
 pub(super) const COPY_FILE: &str = "fencepost-cluster-member";
+
+/// The topics that a batch of the log deletes. Only those records are decoded.
+pub(super) fn removed_topics(batch: &Batch) -> impl Iterator<Item = Uuid> {
+    /// How the value of a RemoveTopicRecord begins: the frame's version and the type.
+    const PREFIX: [u8; 2] = [1, 9];
+    let values =
+        batch.records().into_iter().flatten().map_while(Result::ok).filter_map(|record| record.value);
+    values.filter(|value| value.starts_with(&PREFIX)).filter_map(|value| {
+        match VersionedRecord::from_value(&value) {
+            Ok(VersionedRecord { record: MetadataRecord::RemoveTopic(record), .. }) => Some(record.topic_id),
+            Ok(_) | Err(_) => None,
+        }
+    })
+}
 
 /// Whether the directory has [`COPY_FILE`].
 pub(super) fn is_copy(disk: &dyn Disk) -> Result<bool, StorageError> {

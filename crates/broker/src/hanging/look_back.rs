@@ -2,8 +2,11 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use fencepost_engine::{Cx, Lane, OpenTxn, Replica};
 use fencepost_records::{Batches, EndTxnMarker};
+use fencepost_storage::Log;
+use fencepost_tiered::{Demand, Found, RemoteReads};
 use fencepost_transaction::{History, MarkerSearch};
 use fencepost_types::Offset;
 
@@ -14,11 +17,14 @@ use crate::transactions::log_search::STEP_BYTES;
 const OFFSETS_MAX: i64 = 100_000;
 /// A search gives up once it has read this much.
 const BYTES_MAX: usize = 256 << 20;
+/// How often, and with what pause, it looks for a block of the remote store. After that it goes on with what the disk has.
+const REMOTE_WAITS_MAX: u32 = 500;
+const REMOTE_PAUSE_MS: i64 = 20;
 
 /// Adds to `history` what the partition's log shows, if the outcome of `open` depends on that.
 pub(super) fn look_back(
     cx: &mut Cx,
-    replica: Arc<Replica>,
+    (replica, remote): (Arc<Replica>, Option<Arc<RemoteReads>>),
     open: OpenTxn,
     history: History,
     then: Then<History>,
@@ -28,33 +34,68 @@ pub(super) fn look_back(
         return then(cx, history);
     };
     let (next, end) = (Offset(open.first_offset.0.saturating_sub(OFFSETS_MAX)), open.first_offset);
-    LookBack { replica, search, next, end, bytes: 0 }.schedule(cx, then);
+    LookBack { replica, remote, search, next, end, bytes: 0, remote_waits: 0 }.schedule(cx, 0, then);
 }
 
 struct LookBack {
     replica: Arc<Replica>,
+    remote: Option<Arc<RemoteReads>>,
     search: MarkerSearch,
     next: Offset,
     end: Offset,
     bytes: usize,
+    remote_waits: u32,
+}
+
+enum Piece {
+    /// Batches, and the offset after them.
+    Read(Bytes, Offset),
+    Loading,
 }
 
 impl LookBack {
-    fn schedule(mut self, cx: &Cx, then: Then<History>) {
-        cx.after(Lane::Chores, 0, move |cx| match self.read_piece() {
-            Some(()) if self.next < self.end && self.bytes < BYTES_MAX => self.schedule(cx, then),
-            Some(()) | None => then(cx, self.search.history(self.end)),
+    fn schedule(mut self, cx: &Cx, pause_ms: i64, then: Then<History>) {
+        cx.after(Lane::Chores, pause_ms, move |cx| {
+            let replica = Arc::clone(&self.replica);
+            match replica.as_leader(|state| self.read(cx, &state.log)).ok().flatten() {
+                Some(Piece::Loading) => self.schedule(cx, REMOTE_PAUSE_MS, then),
+                Some(Piece::Read(batches, next)) => match self.take(batches, next) {
+                    Some(()) if self.next < self.end && self.bytes < BYTES_MAX => self.schedule(cx, 0, then),
+                    Some(()) | None => then(cx, self.search.history(self.end)),
+                },
+                None => then(cx, self.search.history(self.end)),
+            }
         });
     }
 
     /// `None` if the log cannot be read any further.
-    fn read_piece(&mut self) -> Option<()> {
-        let read = self.replica.as_leader(|state| {
-            state.log.read(self.next.max(state.log.local_log_start_offset()), STEP_BYTES, self.end, true)
-        });
-        let slice = read.ok()?.ok().filter(|slice| slice.next_offset > self.next)?;
-        (self.next, self.bytes) = (slice.next_offset, self.bytes + slice.records.len());
-        for batch in Batches::new(slice.records) {
+    fn read(&mut self, cx: &mut Cx, log: &Log) -> Option<Piece> {
+        let (from, local_start) = (self.next.max(log.log_start_offset()), log.local_log_start_offset());
+        let remote =
+            self.remote.as_ref().filter(|_| from < local_start && self.remote_waits < REMOTE_WAITS_MAX);
+        match remote.map(|remote| remote.find(cx, &self.replica, log, from, Demand::Load)) {
+            Some(Found::Block(block, end)) => {
+                let slice = block.slice(block.batches(from, end.min(self.end)))?;
+                let mut batches = vec![0; slice.records.bytes()];
+                slice.records.read_exact(0, &mut batches).ok()?;
+                self.remote.iter().for_each(|remote| remote.note_read(log, &block, slice.next_offset));
+                Some(Piece::Read(batches.into(), slice.next_offset))
+            }
+            Some(Found::Loading) => {
+                self.remote_waits += 1;
+                Some(Piece::Loading)
+            }
+            Some(Found::Failed | Found::Local(_)) | None => {
+                let slice = log.read(from.max(local_start), STEP_BYTES, self.end, true).ok()?;
+                (slice.next_offset > self.next).then_some(Piece::Read(slice.records, slice.next_offset))
+            }
+        }
+    }
+
+    /// `None` if a batch is damaged.
+    fn take(&mut self, batches: Bytes, next: Offset) -> Option<()> {
+        (self.next, self.bytes) = (next, self.bytes + batches.len());
+        for batch in Batches::new(batches) {
             let batch = batch.ok()?;
             batch.verify_crc().ok()?;
             let (header, marker) = (batch.header(), EndTxnMarker::from_batch(&batch).ok()?);

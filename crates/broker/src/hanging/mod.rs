@@ -26,6 +26,7 @@ use fencepost_config::keys::HangingMode;
 use fencepost_engine::{Cx, Kernel, Lane, Lock, OpenTxn, Replica, Replicas, Tenure, TxnWatcher};
 use fencepost_peers::Network;
 use fencepost_storage::{MarkerAppend, StorageError};
+use fencepost_tiered::RemoteReads;
 use fencepost_transaction::{CoordinatorView, History, OngoingAt, OpenRecords, Remedy};
 use fencepost_types::{ErrorCode, Nanos, ProducerId};
 
@@ -52,6 +53,7 @@ pub(crate) struct Detector {
     /// At most one for each producer entry or refused marker. Locked before a replica.
     cases: Lock<BTreeMap<Suspect, Case>>,
     schedule: Schedule,
+    remote: Option<Arc<RemoteReads>>,
     settlements: Settlements,
     pub(crate) doubts: Doubts,
     detected: AtomicU64,
@@ -97,6 +99,7 @@ impl Detector {
         markers: Arc<LocalMarkers>,
         coordinator: Arc<TransactionCoordinator>,
         network: Arc<dyn Network>,
+        remote: Option<Arc<RemoteReads>>,
     ) -> Arc<Self> {
         Arc::new_cyclic(|this: &Weak<Self>| {
             replicas.watch_transactions(this.clone());
@@ -121,6 +124,7 @@ impl Detector {
                 witness,
                 cases,
                 schedule,
+                remote,
                 settlements,
                 doubts,
                 detected,

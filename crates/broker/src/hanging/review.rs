@@ -344,8 +344,11 @@ struct Search {
 impl Search {
     fn read_partition(self, cx: &mut Cx, history: Result<History, ErrorCode>) {
         let Subject { replica, open, .. } = self.subject.clone();
+        let remote = self.step.detector.upgrade().and_then(|detector| detector.remote.clone());
         match history {
-            Ok(history) => look_back(cx, replica, open, history, Box::new(move |cx, all| self.end(cx, all))),
+            Ok(history) => {
+                look_back(cx, (replica, remote), open, history, Box::new(move |cx, all| self.end(cx, all)))
+            }
             Err(code) => self.step.end(cx, Err(code)),
         }
     }

@@ -144,7 +144,7 @@ impl Broker {
         kernel: &Arc<Kernel>,
         parts: Parts,
         store: Option<Arc<dyn RemoteStore>>,
-        checked: CheckedLog,
+        mut checked: CheckedLog,
         clock: &dyn Fn() -> Now,
     ) -> Result<Arc<Self>, StartError> {
         let Parts { settings, cluster, replicas, publisher, .. } = &parts;
@@ -165,12 +165,19 @@ impl Broker {
                 startup::start_journals(cx, replicas, journal_bytes, cluster.gathers_requests())
             })?;
         }
+        let removed_topics = std::mem::take(&mut checked.removed_topics);
         let log = Arc::new(MetadataLog::open(cluster, replicas, publisher, checked, clock())?);
         let controller = ControllerSite::Embedded(Arc::clone(&log.controller));
         let broker =
             kernel.enter(clock(), |cx| Self::wire(cx, Parts { tiering, ..parts }, controller, log.clone()));
         broker.lead_metadata(&log, first_image, clock)?;
         if is_broker {
+            // Those records are durable now, and the directories of their topics are about to be set aside.
+            broker
+                .node
+                .tiering
+                .iter()
+                .for_each(|tiering| tiering.tiers.note_deleted_at_start(&removed_topics));
             broker.serve_alone(is_suspect, clock)?;
         }
         Ok(broker)

@@ -165,6 +165,7 @@ fn node(
         markers.clone(),
         transactions.clone(),
         network.clone(),
+        tiering.as_deref().map(Tiering::reads),
     );
     let peers = Link { cluster: cluster.clone(), network: network.clone() };
     let presence: Arc<Presence> = Arc::default();

@@ -85,7 +85,7 @@ pub(super) const KEYS: &[Key] = &[
     key("fencepost.remote.log.read.memory.bytes", Long, Some("67108864"), AtLeast(1), ClusterWide,
         "Memory for the records and indexes that all consumers together read from the remote store.").used(),
     key("fencepost.remote.log.recall.topics", List, Some(""), Any, ClusterWide,
-        "Tiered topics that upload nothing, and whose remote segments come back to the disk. `fencepost topic untier` sets it.").used(),
+        "The names or ids of tiered topics that upload nothing, and whose remote segments come back to the disk. `fencepost topic untier` sets it.").used(),
     key("fencepost.remote.log.store", String, None, Any, ReadOnly,
         "The store of tiered topics: a directory, or s3://BUCKET/PREFIX with the usual AWS_ variables.").used(),
     key("fencepost.reserve.bytes", Long, Some("-1"), Between(-1, 1 << 40), ReadOnly,

@@ -74,9 +74,13 @@ impl AbortSearch {
         search
     }
 
-    /// Begins the search for the aborted transactions that overlap `[from, to)` and have their markers on this disk. It reads no file.
+    /// Begins the search for the aborted transactions that overlap `[from, to)` and have their markers on this disk, or are
+    /// [late](Log::add_late_abort). It reads no file.
     pub fn of_offsets(log: &Log, from: Offset, to: Offset) -> Self {
-        let search = Self::within(log, from, to, log.floor_index(from).unwrap_or(0));
+        let mut search = Self::within(log, from, to, log.floor_index(from).unwrap_or(0));
+        let late = log.remote().into_iter().flat_map(|remote| &remote.late_aborts);
+        let is_released = |txn: &&AbortedTxn| (from..log.first_segment_base()).contains(&txn.last_offset);
+        search.found.extend(late.filter(is_released));
         Self { lease: search.needs_read().then(|| log.lease.clone()), ..search }
     }
 

@@ -48,9 +48,12 @@ impl Log {
         let first_dirty_offset = if is_valid { checkpoint } else { self.log_start_offset };
         let (mut clean_bytes, mut cleanable_bytes, mut is_overdue) = (0, 0, false);
         let mut end_offset = self.segments.first().map_or(first_dirty_offset, |first| first.base_offset);
+        // A broker's default can make a tiered topic compacted. A tombstone must not go while the store has what it deletes.
+        let is_partly_remote = self.log_start_offset() < self.log_start_offset;
         for (segment, next) in self.segments.iter().zip(self.segments.iter().skip(1)) {
             let is_dirty = next.base_offset > first_dirty_offset;
-            if next.base_offset > self.last_stable_offset()
+            if is_partly_remote
+                || next.base_offset > self.last_stable_offset()
                 || (is_dirty && is_young(segment, now.wall, config))
             {
                 break;

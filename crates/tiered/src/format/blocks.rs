@@ -4,12 +4,42 @@
 use std::ops::Range;
 
 use fencepost_records::{BatchHeader, HEADER_BYTES};
+use fencepost_storage::{OLD_HEAD_BYTES, old_message_header};
 use fencepost_types::{Millis, Offset};
 
 /// A block is larger only if it is one batch. Consumers ask for this much of a partition by default.
-const BLOCK_BYTES: u64 = 1 << 20;
-/// Where a batch's own checksum begins to apply.
+pub(crate) const BLOCK_BYTES: u64 = 1 << 20;
+/// Where a batch's own checksum begins to apply, and that of a message of format 0 or 1.
 const CHECKSUMMED_FROM: usize = 21;
+const OLD_CHECKSUMMED_FROM: usize = 16;
+
+/// The header of the batch with which `bytes` begin. A message of format 0 or 1 counts as a batch, as it does in a log.
+pub(crate) fn header_at(bytes: &[u8]) -> Option<BatchHeader> {
+    BatchHeader::parse(bytes).ok().or_else(|| old_message_header(bytes))
+}
+
+/// The checksum of a batch so far.
+#[derive(Debug)]
+enum Checksum {
+    Batch(u32),
+    OldMessage(flate2::Crc),
+}
+
+impl Checksum {
+    fn add(&mut self, bytes: &[u8]) {
+        match self {
+            Self::Batch(sum) => *sum = crc32c::crc32c_append(*sum, bytes),
+            Self::OldMessage(crc) => crc.update(bytes),
+        }
+    }
+
+    fn sum(&self) -> u32 {
+        match self {
+            Self::Batch(sum) => *sum,
+            Self::OldMessage(crc) => crc.sum(),
+        }
+    }
+}
 
 /// Whole batches of a segment.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,32 +70,42 @@ pub(crate) struct BlockBuilder {
     last: Option<BatchHeader>,
     /// The bytes of the last batch that are still to come, and the checksum of those before.
     rest: usize,
-    checksum: u32,
+    checksum: Checksum,
 }
 
 impl BlockBuilder {
     pub(crate) fn new(offsets: Range<Offset>) -> Self {
-        Self { offsets, blocks: Vec::new(), head: Vec::new(), last: None, rest: 0, checksum: 0 }
+        Self {
+            offsets,
+            blocks: Vec::new(),
+            head: Vec::new(),
+            last: None,
+            rest: 0,
+            checksum: Checksum::Batch(0),
+        }
     }
 
     /// Errors: what is wrong with a batch.
     pub(crate) fn push(&mut self, mut piece: &[u8]) -> Result<(), String> {
         while !piece.is_empty() {
-            let wanted = if self.rest > 0 { self.rest } else { HEADER_BYTES - self.head.len() };
+            // An old message can be shorter than the header of a batch.
+            let head_bytes = if self.head.len() < OLD_HEAD_BYTES { OLD_HEAD_BYTES } else { HEADER_BYTES };
+            let wanted = if self.rest > 0 { self.rest } else { head_bytes - self.head.len() };
             let (taken, later) = piece.split_at(wanted.min(piece.len()));
             piece = later;
             if self.rest > 0 {
                 self.rest -= taken.len();
-                self.checksum = crc32c::crc32c_append(self.checksum, taken);
+                self.checksum.add(taken);
                 self.add_to_block(taken);
             } else {
                 self.head.extend_from_slice(taken);
-                if self.head.len() < HEADER_BYTES {
-                    break;
+                let old = old_message_header(&self.head);
+                if old.is_none() && self.head.len() < HEADER_BYTES {
+                    continue;
                 }
-                self.begin_batch()?;
+                self.begin_batch(old)?;
             }
-            if let Some(last) = self.last.filter(|last| self.rest == 0 && last.crc != self.checksum) {
+            if let Some(last) = self.last.filter(|last| self.rest == 0 && last.crc != self.checksum.sum()) {
                 return Err(format!("the batch at offset {} has a wrong checksum", last.base_offset));
             }
         }
@@ -80,10 +120,10 @@ impl BlockBuilder {
         }
     }
 
-    fn begin_batch(&mut self) -> Result<(), String> {
+    fn begin_batch(&mut self, old: Option<BatchHeader>) -> Result<(), String> {
         let (head, from) = (std::mem::take(&mut self.head), self.offsets.start);
-        let header =
-            BatchHeader::parse(&head).map_err(|error| format!("the batch at offset {from}: {error}"))?;
+        let header = old.map_or_else(|| BatchHeader::parse(&head), Ok);
+        let header = header.map_err(|error| format!("the batch at offset {from}: {error}"))?;
         let goes_on = (from..self.offsets.end).contains(&header.base_offset)
             && (header.base_offset..self.offsets.end).contains(&header.last_offset());
         // Recovery keeps an exact duplicate of the previous batch.
@@ -105,7 +145,12 @@ impl BlockBuilder {
             }
         }
         (self.offsets.start, self.last) = (header.next_offset(), Some(header));
-        (self.rest, self.checksum) = (total - HEADER_BYTES, crc32c::crc32c(&head[CHECKSUMMED_FROM..]));
+        let (checksum, from) = match old {
+            None => (Checksum::Batch(0), CHECKSUMMED_FROM),
+            Some(_) => (Checksum::OldMessage(flate2::Crc::new()), OLD_CHECKSUMMED_FROM),
+        };
+        (self.rest, self.checksum) = (total - head.len(), checksum);
+        self.checksum.add(&head[from..]);
         self.head = head;
         self.head.clear();
         Ok(())

@@ -10,6 +10,8 @@ use fencepost_records::BatchHeader;
 use fencepost_storage::{DiskError, DiskErrorKind, DiskFile, DiskResult, FilePart};
 use fencepost_types::{Millis, Offset};
 
+use crate::format::blocks::header_at;
+
 /// Consecutive batches of a remote segment.
 pub struct Block {
     pub(super) offsets: Range<Offset>,
@@ -41,7 +43,7 @@ impl Block {
     /// `content` has matched its checksum, so it is what the upload has found to be whole batches.
     pub(super) fn new(offsets: Range<Offset>, content: Bytes, aborted: Vec<AbortedTxn>) -> Self {
         let (mut batches, mut end) = (Vec::new(), 0);
-        while let Ok(header) = BatchHeader::parse(&content[end..])
+        while let Some(header) = header_at(&content[end..])
             && end + header.total_bytes() <= content.len()
         {
             end += header.total_bytes();
@@ -88,7 +90,7 @@ impl Block {
     /// The headers of the batches at `indexes`. There are none if the cache has taken the content.
     pub fn headers(&self, indexes: Range<usize>) -> Vec<BatchHeader> {
         let content = self.content.lock().clone().unwrap_or_default();
-        indexes.map_while(|at| BatchHeader::parse(content.get(self.position(at)..)?).ok()).collect()
+        indexes.map_while(|at| header_at(content.get(self.position(at)..)?)).collect()
     }
 
     /// The aborted transactions that overlap `offsets`. `local` are those that the log's own indexes have for them: a marker there
@@ -101,9 +103,9 @@ impl Block {
         local
     }
 
-    /// Frees the content, so that a response that still needs it closes its connection.
-    pub(super) fn revoke(&self) {
-        *self.content.lock() = None;
+    /// Takes the content, so that a response that still needs it closes its connection.
+    pub(super) fn revoke(&self) -> Option<Bytes> {
+        self.content.lock().take()
     }
 
     /// Whether a reader that has got `next_offset` has got all of it.

@@ -3,11 +3,12 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Weak};
 
+use bytes::Bytes;
 use fencepost_partition::AbortedTxn;
 use fencepost_types::{Nanos, Offset};
 
 use super::{Block, RemoteWait};
-use crate::format::blocks::BlockEntry;
+use crate::format::blocks::{BLOCK_BYTES, BlockEntry};
 use crate::format::description::Description;
 use crate::format::names::Place;
 
@@ -18,6 +19,8 @@ const AHEAD_MAX: usize = 64;
 const ENTRY_BYTES_MIN: u64 = 16 << 10;
 /// Descriptions may take this share of the memory.
 const DESCRIPTIONS_SHARE: u64 = 4;
+/// The most buffers of evicted blocks that wait for the next loads.
+const SPARES_MAX: usize = 2;
 /// For how long a failed load is not repeated.
 const FAILED_MS: i64 = 500;
 /// A block that a reader has begun stays for this long after its last use, however many others wait.
@@ -37,6 +40,8 @@ pub(super) struct Load {
     pub(super) place: Place,
     /// `None` for the description.
     pub(super) block: Option<(BlockEntry, Vec<AbortedTxn>)>,
+    /// The memory of an evicted block, if one was at hand.
+    pub(super) buffer: Vec<u8>,
 }
 
 impl Load {
@@ -48,8 +53,14 @@ impl Load {
         self.block.as_ref().map_or(0, |(block, _)| block.len())
     }
 
+    /// All blocks that are nearly full get one size, so that each can have the memory of another.
+    pub(super) fn buffer_bytes(&self) -> u64 {
+        let bytes = self.block_bytes();
+        if bytes > BLOCK_BYTES / 4 * 3 { bytes.max(BLOCK_BYTES) } else { bytes }
+    }
+
     fn counted_bytes(&self) -> u64 {
-        self.block.as_ref().map_or(0, |(block, _)| block.len().max(ENTRY_BYTES_MIN))
+        self.block.as_ref().map_or(0, |_| self.buffer_bytes().max(ENTRY_BYTES_MIN))
     }
 }
 
@@ -92,6 +103,7 @@ pub(super) struct Cache {
     /// Those of the running loads count too.
     block_bytes: u64,
     description_bytes: u64,
+    spares: Vec<Vec<u8>>,
 }
 
 impl Cache {
@@ -191,7 +203,9 @@ impl Cache {
                 Some(bytes) if has_room => {
                     self.running += 1;
                     self.block_bytes += bytes;
-                    return self.wanted.get_mut(&key)?.load.take();
+                    let load = self.wanted.get_mut(&key)?.load.take()?;
+                    let spare = self.spares.pop_if(|_| load.buffer_bytes() == BLOCK_BYTES);
+                    return Some(Load { buffer: spare.unwrap_or_default(), ..load });
                 }
                 Some(_) => drop(self.wanted.remove(&key)),
                 None => {}
@@ -228,11 +242,12 @@ impl Cache {
         waiters
     }
 
-    /// Frees what nobody has used for a while.
+    /// Frees the entries that have been idle for a while.
     pub(super) fn trim(&mut self, now: Nanos) {
         self.failed.retain(|_, at| now < at.plus_ms(IDLE_MS));
         let idle = self.entries.iter().filter(|(_, it)| it.used_at.plus_ms(IDLE_MS) <= now && !it.is_held());
         Vec::from_iter(idle.map(|(key, _)| *key)).into_iter().for_each(|key| self.remove(key));
+        self.spares.clear();
     }
 
     /// Reading ahead may fill half of the room for blocks, and displaces only what is finished or forgotten. One block fits at any size.
@@ -266,7 +281,13 @@ impl Cache {
     fn remove(&mut self, key: Key) {
         match self.entries.remove(&key) {
             Some(Entry { loaded: Loaded::Block(block), bytes, .. }) => {
-                block.revoke();
+                let is_spare = |content: &Bytes| {
+                    content.is_unique() && bytes == BLOCK_BYTES && self.spares.len() < SPARES_MAX
+                };
+                if let Some(mut buffer) = block.revoke().filter(is_spare).map(Vec::from) {
+                    buffer.clear();
+                    self.spares.push(buffer);
+                }
                 self.block_bytes -= bytes;
             }
             Some(Entry { loaded: Loaded::Description(_), bytes, .. }) => self.description_bytes -= bytes,

@@ -20,8 +20,9 @@ use fencepost_types::{Nanos, Offset};
 use crate::format::blocks::BlockEntry;
 use crate::format::description::Description;
 use crate::format::names::Place;
+use crate::pace::Pace;
 use crate::report::Notes;
-use crate::store::{Fault, Store, ms_for};
+use crate::store::{Fault, Store};
 use cache::{Cache, Load, Loaded, Waiter};
 
 pub use block::{Block, Slice};
@@ -73,8 +74,7 @@ pub struct RemoteReads {
 struct State {
     cache: Cache,
     limits: Limits,
-    /// No load begins before, to keep to the rate.
-    not_before: Nanos,
+    pace: Pace,
     has_alarm: bool,
     searches: times::Queue,
 }
@@ -189,10 +189,10 @@ impl RemoteReads {
         let (now, mut state, mut loads) = (cx.now.mono, self.state.lock(), Vec::new());
         let Limits { threads, bytes, bytes_per_second, .. } = state.limits;
         while state.cache.running < threads
-            && state.not_before <= now
+            && state.pace.wait_ms(now, bytes_per_second) == 0
             && let Some(load) = state.cache.begin(now, bytes)
         {
-            state.not_before = now.plus_ms(ms_for(load.block_bytes(), bytes_per_second));
+            state.pace.begin(now, load.block_bytes());
             loads.push(load);
         }
         if state.cache.has_demand()
@@ -200,7 +200,8 @@ impl RemoteReads {
             && !std::mem::replace(&mut state.has_alarm, true)
         {
             let reads = Arc::clone(self);
-            cx.kernel.at(Lane::Prompt, state.not_before.max(now.plus_ms(ROOM_RETRY_MS)), move |cx| {
+            let wait_ms = state.pace.wait_ms(now, bytes_per_second).max(ROOM_RETRY_MS);
+            cx.kernel.at(Lane::Prompt, now.plus_ms(wait_ms), move |cx| {
                 reads.state.lock().has_alarm = false;
                 reads.pump(cx);
             });
@@ -288,15 +289,18 @@ fn load(place: Place, block: Option<(&Description, &BlockEntry)>) -> Load {
     Load {
         place,
         block: block.map(|(description, block)| (block.clone(), description.aborted_in(&block.offsets))),
+        buffer: Vec::new(),
     }
 }
 
 fn read(store: &Store, mut load: Load) -> (Load, Result<Loaded, Fault>) {
+    let mut buffer = std::mem::take(&mut load.buffer);
+    buffer.reserve_exact(load.buffer_bytes() as usize);
     let result = match &mut load.block {
         None => store.description(&load.place).map(|it| {
             Loaded::Description(Arc::new(Description { producers: ProducerFiles::default(), ..it }))
         }),
-        Some((block, aborted)) => store.block(&load.place, block).map(|content| {
+        Some((block, aborted)) => store.block_in(&load.place, block, buffer).map(|content| {
             Loaded::Block(Arc::new(Block::new(block.offsets.clone(), content, std::mem::take(aborted))))
         }),
     };

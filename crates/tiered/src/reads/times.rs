@@ -6,11 +6,12 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use fencepost_engine::{Cx, Replica};
-use fencepost_records::Batches;
+use fencepost_records::Batch;
 use fencepost_storage::{FoundTimestamp, Log, RemoteSegment};
 use fencepost_types::{ErrorCode, Millis, Nanos, Offset};
 
 use super::RemoteReads;
+use crate::format::blocks::header_at;
 use crate::format::names::Place;
 use crate::store::Fault;
 
@@ -32,7 +33,7 @@ pub struct TimeQuery {
 
 #[derive(Default)]
 pub(super) struct Queue {
-    /// Each with the time after which nobody waits for it.
+    /// Each with the deadline of its request.
     waiting: VecDeque<(TimeQuery, Nanos, Then)>,
     running: usize,
 }
@@ -110,15 +111,15 @@ impl TimeQuery {
         Ok(found)
     }
 
-    fn visit(&mut self, content: bytes::Bytes) -> Result<Option<FoundTimestamp>, Fault> {
+    fn visit(&mut self, mut content: bytes::Bytes) -> Result<Option<FoundTimestamp>, Fault> {
         let (mut found, unreadable) =
             (None, |error: fencepost_records::BatchError| Fault::Local(error.to_string()));
-        for batch in Batches::new(content) {
-            let batch = batch.map_err(unreadable)?;
-            let header = batch.header();
+        while let Some(header) = header_at(&content).filter(|it| it.total_bytes() <= content.len()) {
+            let batch = content.split_to(header.total_bytes());
             if header.max_timestamp < self.at_least || self.offsets.is_empty() {
                 continue;
             }
+            let batch = Batch::parse(batch).map_err(unreadable)?;
             let walked = batch.walk_records(|record| {
                 let (offset, timestamp) = (
                     header.record_offset(record.offset_delta),

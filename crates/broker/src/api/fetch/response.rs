@@ -15,6 +15,9 @@ use crate::api::request::exchange::Exchange;
 use crate::api::response::leader_hints::LeaderHints;
 use crate::cluster::view::{BrokerAddress, ClusterView};
 
+/// From this version on clients know KAFKA_STORAGE_ERROR. Earlier ones would not retry it.
+const STORAGE_ERROR_FROM: i16 = 6;
+
 /// Responds with every part or, in an incremental fetch, with those that have changed.
 pub(crate) fn respond(cluster: &ClusterView, exchange: Exchange, plan: Plan, parts: Vec<Part>) {
     let version = exchange.version();
@@ -100,6 +103,8 @@ fn row(
                 last_stable_offset: fencepost_types::Offset::NONE,
                 log_start_offset: fencepost_types::Offset::NONE,
             };
+            let is_unknown = code == ErrorCode::KafkaStorageError && version < STORAGE_ERROR_FROM;
+            let code = if is_unknown { ErrorCode::NotLeaderOrFollower } else { code };
             let names_leader = version >= CURRENT_LEADER_FROM
                 && matches!(code, ErrorCode::NotLeaderOrFollower | ErrorCode::FencedLeaderEpoch);
             let leader =

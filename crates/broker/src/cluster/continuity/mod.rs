@@ -14,19 +14,18 @@ pub(super) mod rule;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use fencepost_metadata::Image;
 use fencepost_metadata::observer::{Content, ObservedLog, Observer, Step};
-use fencepost_metadata::{Image, MetadataRecord, VersionedRecord};
 use fencepost_records::Batch;
 use fencepost_types::{BrokerId, ErrorCode, LeaderEpoch, Offset, Uuid};
 
+use super::metadata_files::removed_topics;
 use bookmark::{BatchId, Bookmark};
 use logs::StoredLog;
 use rule::{Comparison, Gap, Held, Lineage};
 
 /// The most deletions that are remembered between two images. The strays of further topics stay.
 const DELETED_TOPICS_MAX: usize = 100_000;
-/// How the value of a RemoveTopicRecord begins: the frame's version and the type.
-const REMOVE_TOPIC_PREFIX: [u8; 2] = [1, 9];
 
 /// What is known of how the quorum's log relates to this broker's past.
 pub(super) struct Continuity {
@@ -161,14 +160,9 @@ impl Continuity {
 
     fn append(&mut self, batch: &Batch) {
         self.tail.push_back(BatchId::of(batch.header()));
-        let values =
-            batch.records().into_iter().flatten().map_while(Result::ok).filter_map(|record| record.value);
-        for value in values.filter(|value| value.starts_with(&REMOVE_TOPIC_PREFIX)) {
-            if let Ok(VersionedRecord { record: MetadataRecord::RemoveTopic(record), .. }) =
-                VersionedRecord::from_value(&value)
-                && self.lineage.deleted.len() < DELETED_TOPICS_MAX
-            {
-                self.lineage.deleted.insert(record.topic_id, batch.last_offset());
+        for topic_id in removed_topics(batch) {
+            if self.lineage.deleted.len() < DELETED_TOPICS_MAX {
+                self.lineage.deleted.insert(topic_id, batch.last_offset());
                 self.lineage.has_skipped |= self.lineage.deleted.len() == DELETED_TOPICS_MAX;
             }
         }

@@ -12,6 +12,7 @@
 //!
 //! Differs from Kafka, which truncates the log at the first broken batch, wherever that is (docs/design/storage.md).
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use fencepost_config::StaticConfig;
@@ -23,7 +24,7 @@ use fencepost_types::{BrokerId, LeaderEpoch, Offset, TopicPartition, Uuid};
 
 use super::{METADATA_TOPIC, has_records};
 use crate::cluster::metadata_files::{
-    Formatted, Newest, is_copy, newest_snapshot, read_bootstrap, read_state, snapshots,
+    Formatted, Newest, is_copy, newest_snapshot, read_bootstrap, read_state, removed_topics, snapshots,
 };
 use crate::settings::BrokerSettings;
 use crate::start_error::StartError;
@@ -56,6 +57,8 @@ pub(crate) struct CheckedLog {
     pub(super) bytes_since_snapshot: u64,
     /// The torn tail to truncate.
     pub(super) torn: Option<LogFault>,
+    /// The topics that its records delete, on a node with tiered storage. A crash may have come before it acted on them.
+    pub(crate) removed_topics: BTreeSet<Uuid>,
     /// Whether a newer snapshot was skipped because it is unreadable.
     has_unreadable_snapshots: bool,
 }
@@ -97,7 +100,11 @@ impl CheckedLog {
         let mut controller = Controller::new(settings.node_id, statics);
         let snapshot_epoch = newest.image.as_ref().map(Image::epoch);
         newest.image.iter().for_each(|image| controller.load_snapshot(image.clone()));
-        let mut take = |batch: &Batch| replay(&mut controller, snapshot_end, batch);
+        let (is_tiered, mut removed) = (settings.statics.has_tiered_storage(), BTreeSet::new());
+        let mut take = |batch: &Batch| {
+            removed.extend(is_tiered.then(|| removed_topics(batch)).into_iter().flatten());
+            replay(&mut controller, snapshot_end, batch)
+        };
         let found = inspect_log(disk, &directory, snapshot_end, snapshot_end, &mut take)?;
         let is_empty = !controller.is_bootstrapped();
         // A bootstrapped log does not need the bootstrap file, so damage to that file must not fail startup.
@@ -119,6 +126,7 @@ impl CheckedLog {
             last_epoch: found.last_epoch,
             bytes_since_snapshot: found.bytes_from,
             torn,
+            removed_topics: removed,
             has_unreadable_snapshots: !newest.unreadable.is_empty(),
         };
         let directory_id = (is_empty || !log_dir.is_new()).then(|| log_dir.directory_id());

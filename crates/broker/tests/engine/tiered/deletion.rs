@@ -49,7 +49,7 @@ fn retention_by_time_needs_no_store() {
     assert_eq!((rig.offset(EARLIEST), rig.local_bases()), (13, vec![13]));
 }
 
-/// The segments that retention has removed were never uploaded. A start below them would name offsets that nobody has.
+/// The segments that retention has removed were never uploaded. A start below them would name offsets that are in neither tier.
 #[test]
 fn no_power_cut_leaves_a_hole_between_the_tiers() {
     let rig = Rig::new();
@@ -162,4 +162,83 @@ fn the_uploads_of_a_log_that_has_lost_its_list_stay_in_the_store() {
     rig.write(3);
     rig.pass(5);
     assert_eq!(rig.uploaded(), [0, 3, 6]);
+}
+
+#[test]
+fn a_power_cut_in_a_topics_deletion_leaves_all_of_it_or_nothing() {
+    let rig = Rig::new();
+    let orders = rig.orders();
+    rig.world.stop_and_start();
+    let (disk, objects) = (rig.world.disk.copy(), rig.world.store.objects());
+    let request =
+        DeleteTopicsRequest { topic_names: vec!["t".into()], timeout_ms: 1_000, ..Default::default() };
+    let mut outcomes = BTreeSet::new();
+    for calls in 0..12 {
+        rig.world.disk.faults.power_off_at(calls, true);
+        let _call = rig.world.client().send(5, &request);
+        (0..10).for_each(|_| _ = rig.world.sync_one());
+        rig.world.kill();
+        rig.world.disk.crash(calls);
+        rig.world.disk.faults.power_on();
+        rig.world.start();
+        rig.pass(4);
+        let is_deleted = rig.search("t", EARLIEST) == Err(ErrorCode::UnknownTopicOrPartition);
+        if is_deleted {
+            assert_eq!(rig.objects(), [""; 0], "after {calls} calls");
+        } else {
+            assert_eq!(rig.read(), orders, "after {calls} calls");
+        }
+        outcomes.insert(is_deleted);
+        rig.world.kill();
+        rig.world.disk.restore(&disk);
+        rig.world.store.restore(objects.clone());
+        rig.world.start();
+        rig.settle();
+    }
+    assert!(outcomes.contains(&true));
+}
+
+#[test]
+fn a_store_without_its_disk_is_not_taken_for_a_new_one_after_the_last_topic() {
+    let rig = Rig::new();
+    rig.orders();
+    let objects = rig.world.store.objects();
+    rig.world.store.restore(Default::default());
+    assert_eq!(rig.world.delete_topic("t"), 0);
+    rig.pass(3);
+    rig.crash(1);
+    rig.pass(5);
+    assert!(rig.world.store.objects().is_empty());
+    rig.world.store.restore(objects);
+    rig.pass(5);
+    assert_eq!(rig.objects(), [""; 0]);
+}
+
+#[test]
+fn a_clock_that_was_ahead_does_not_stop_the_deletions() {
+    const YEAR_MS: i64 = 365 * 86_400_000;
+    let rig = Rig::with(&[("fencepost.remote.log.delete.delay.ms", "2000")], &[("retention.ms", "-1")]);
+    rig.write(7);
+    for step_ms in [YEAR_MS, -YEAR_MS] {
+        rig.pass(3);
+        rig.world.step_wall_ms(step_ms);
+    }
+    rig.delete_records("t", 3);
+    rig.pass(7);
+    assert_eq!(rig.uploaded(), [3]);
+}
+
+/// The tombstone of a key must stay while its old value is in the store.
+#[test]
+fn a_default_of_compaction_leaves_a_log_with_remote_records_alone() {
+    let rig = Rig::with(&[("log.cleaner.backoff.ms", "1000"), ("log.cleaner.min.cleanable.ratio", "0")], &[]);
+    rig.write(4);
+    rig.pass(1);
+    rig.outage();
+    // These records have no key, so a cleaner would drop them.
+    rig.write(9);
+    rig.try_set("", &[("log.cleanup.policy", "compact")]).unwrap();
+    rig.world.store.repair();
+    rig.pass(40);
+    assert_eq!(rig.offsets_read(), Vec::from_iter(0..13));
 }

@@ -87,12 +87,12 @@ fn a_remote_read_stops_at_a_transaction_whose_marker_was_lost() {
     rig.write(2);
     (0..7).for_each(|_| till.produce(12, "t", 0, &["void"]));
     rig.world.settle();
-    let before_the_abort = rig.world.disk.copy();
-    till.end(5, false);
+    let before_the_end = rig.world.disk.copy();
+    till.end(5, true);
     rig.pass(2);
     assert_eq!(rig.local_bases(), [9]);
     rig.world.kill();
-    // All is as before the abort, except for the uploads.
+    // All is as before the commit, except for the uploads.
     let tiered = Vec::from_iter(
         rig.world
             .disk
@@ -101,7 +101,7 @@ fn a_remote_read_stops_at_a_transaction_whose_marker_was_lost() {
             .filter(|path| path.starts_with("t-0/"))
             .map(|path| (rig.world.disk.content(&path), path)),
     );
-    rig.world.disk.restore(&before_the_abort);
+    rig.world.disk.restore(&before_the_end);
     let old = rig.world.disk.files().into_iter().filter(|path| path.starts_with("t-0/"));
     old.for_each(|path| fencepost_storage::Disk::remove(&rig.world.disk, &path).unwrap());
     for (content, path) in tiered {
@@ -118,6 +118,19 @@ fn a_remote_read_stops_at_a_transaction_whose_marker_was_lost() {
     rig.settle();
     rig.write(1);
     assert_eq!(rig.offsets_read(), [0, 1, 10]);
+    // The new marker leaves the disk, and the first descriptions know nothing of it.
+    rig.write(3);
+    rig.pass(2);
+    assert!(rig.offset(EARLIEST_LOCAL) > 9);
+    let list = rig.world.disk.content(LIST_FILE);
+    for position in (0..list.len()).step_by(56) {
+        assert_eq!(rig.offsets_read(), [0, 1, 10, 11, 12, 13], "before byte {position} is damaged");
+        rig.world.kill();
+        rig.world.disk.put(LIST_FILE, &list);
+        rig.world.disk.flip_bits(LIST_FILE, position, 1);
+        rig.world.start();
+        rig.pass(2);
+    }
 }
 
 /// Keys: remote.fetch.max.wait.ms
@@ -301,4 +314,36 @@ fn a_share_group_gets_no_aborted_record_from_the_store() {
         acquired.retain(|offset| ![5, 16, 27].contains(offset));
         assert_eq!(acquired, Vec::from_iter(orders.iter().map(|(offset, _)| *offset)), "{reset}");
     }
+}
+
+#[test]
+fn an_old_client_gets_an_error_that_it_retries() {
+    let rig = Rig::new();
+    rig.orders();
+    rig.outage();
+    let codes = [5, 6].map(|version| {
+        let call = rig.world.client().send(version, &requests::fetch("t", 0, 0, READ_COMMITTED));
+        checked(rig.await_response(&call).responses[0].partitions[0].error_code)
+    });
+    assert_eq!(codes, [Err(ErrorCode::NotLeaderOrFollower), Err(ErrorCode::KafkaStorageError)]);
+}
+
+/// The proof that the marker is lost needs every offset before the transaction.
+#[test]
+fn a_lost_commit_marker_is_healed_although_the_earlier_offsets_are_remote() {
+    let rig =
+        Rig::with(&[("fencepost.durability", "page-cache"), ("fencepost.hanging.transactions", "heal")], &[]);
+    rig.write(7);
+    rig.pass(2);
+    let (till, path) = (Producer::start(rig.world.client(), "till"), format!("t-0/{:020}.log", 6));
+    till.produce(12, "t", 0, &["paid"]);
+    let without_marker = rig.world.disk.content(&path);
+    till.end(5, true);
+    rig.settle();
+    rig.world.kill();
+    rig.world.disk.put(&path, &without_marker);
+    rig.world.start();
+    assert_eq!((rig.offset(EARLIEST_LOCAL), rig.offsets_read().len()), (6, 7));
+    rig.pass(120);
+    assert_eq!(rig.read().last(), Some(&(7, "paid".to_owned())));
 }

@@ -99,3 +99,61 @@ fn a_topic_that_stays_on_the_list_is_reported() {
     rig.pass(2);
     assert!(rig.report().stalled[0].sentence.contains("topic untier"));
 }
+
+/// Kafka wrote these before 0.11, and a topic that keeps its records for ever still has them.
+#[test]
+fn messages_of_the_formats_0_and_1_go_to_the_store_and_come_back() {
+    let message = |offset: i64, magic: u8, value: &[u8]| {
+        let timestamp = &[0; 8][..8 * usize::from(magic)];
+        let body = [&[magic, 0], timestamp, &[0xff; 4], &(value.len() as i32).to_be_bytes(), value].concat();
+        let by_bit = |crc: u32, _| if crc & 1 == 1 { crc >> 1 ^ 0xedb8_8320 } else { crc >> 1 };
+        let crc = !body.iter().fold(!0, |crc, byte| (0..8).fold(crc ^ u32::from(*byte), by_bit));
+        [&offset.to_be_bytes()[..], &(body.len() as i32 + 4).to_be_bytes(), &crc.to_be_bytes(), &body]
+            .concat()
+    };
+    let rig = Rig::with(&[], &[("remote.storage.enable", "false"), ("retention.ms", "-1")]);
+    rig.write(4);
+    rig.world.stop_and_start();
+    rig.world.kill();
+    let (path, now) = (format!("t-0/{:020}.log", 0), rig.world.now().wall);
+    let batches = rig.world.disk.content(&path);
+    let last = &batches[batches.len() / 3 * 2..];
+    let first = message(0, 0, b"");
+    // The segment keeps its size, and ends with a batch of today.
+    let padding = vec![7; batches.len() - last.len() - first.len() - message(1, 1, b"").len()];
+    let segment = [&first, &message(1, 1, &padding), last].concat();
+    rig.world.disk.put(&path, &segment);
+    // The kit's check of the replay reads only batches.
+    let rig = Rig { world: Rc::new(World::bare(rig.world.disk.copy(), &BROKER, now)), ..rig };
+    rig.world.start();
+    rig.set(&[("remote.storage.enable", "true")]);
+    rig.pass(2);
+    assert_eq!((rig.offset(EARLIEST_LOCAL), rig.offset(now.0)), (3, 2));
+    let fetched = |offset| rig.fetch("t", offset, 1 << 20).records.unwrap().into_bytes();
+    assert_eq!([fetched(0), fetched(1)], [&segment[..], &segment[first.len()..]]);
+    rig.try_set("", &RECALL).unwrap();
+    rig.pass(1);
+    assert_eq!(rig.world.disk.content(&path), segment);
+}
+
+#[test]
+fn a_recall_stops_when_producers_take_its_room() {
+    let rig = Rig::new();
+    rig.write(4);
+    rig.pass(2);
+    rig.world.store.hang();
+    rig.try_set("", &RECALL).unwrap();
+    rig.pass(1);
+    while !rig.world.disk.files().iter().any(|path| path.ends_with(".log.tmp")) {
+        rig.world.store.release_one(0);
+        rig.settle();
+    }
+    // Another program leaves 1 MiB of 1 GiB.
+    rig.world.disk.put("other", &vec![0; 1 << 20]);
+    rig.world.disk.set_capacity(1 << 30);
+    rig.world.disk.fill();
+    rig.world.disk.remove("other").unwrap();
+    rig.world.store.repair();
+    rig.pass(2);
+    assert!(rig.report().stalled[0].sentence.contains("no room"));
+}

@@ -197,7 +197,8 @@ fn uploads_begin_with_the_interval_and_keep_to_their_rate() {
     rig.write(13);
     rig.pass(2);
     assert_eq!(rig.objects().len(), 0);
-    rig.pass(6);
+    // A segment takes a little over 2 s.
+    rig.pass(5);
     assert_eq!(rig.uploaded(), [0, 3]);
 }
 
@@ -300,4 +301,42 @@ fn a_move_to_another_log_directory_keeps_the_remote_part() {
     rig.world.restart();
     let read = rig.read();
     assert!(read.starts_with(&orders) && read.len() == orders.len() + 17 && rig.offset(EARLIEST_LOCAL) > 30);
+}
+
+#[test]
+fn a_limit_on_a_rate_ends_when_it_is_lifted() {
+    const LIMITS: [&str; 2] =
+        ["remote.log.manager.copy.max.bytes.per.second", "remote.log.manager.fetch.max.bytes.per.second"];
+    let rig = Rig::new();
+    rig.try_set("", &LIMITS.map(|key| (key, "1"))).unwrap();
+    rig.write(10);
+    rig.pass(3);
+    assert_eq!(rig.uploaded(), [0]);
+    rig.try_set("", &[(LIMITS[0], "1000000")]).unwrap();
+    rig.pass(2);
+    assert_eq!(
+        (rig.uploaded(), rig.consume("t", 0, 1 << 20).1),
+        (vec![0, 3, 6], Err(ErrorCode::RequestTimedOut))
+    );
+    rig.try_set("", &[(LIMITS[1], "1000000")]).unwrap();
+    assert_eq!(rig.offsets_read(), Vec::from_iter(0..10));
+}
+
+/// Each attempt has new names, so those that fail would fill the store.
+#[test]
+fn failed_uploads_leave_no_objects_and_keep_their_cause() {
+    for failing in [".0000", ".description"] {
+        let rig = Rig::with(&[("fencepost.remote.log.delete.delay.ms", "2000")], &[]);
+        let fault = if failing == ".0000" { StoreFault::LostResponse } else { StoreFault::Error };
+        rig.world
+            .store
+            .fail(move |call, name| (call == StoreCall::Create && name.ends_with(failing)).then_some(fault));
+        rig.write(4);
+        rig.pass(12);
+        assert!(rig.report().stalled[0].sentence.contains("has failed a call"), "{:?}", rig.report().stalled);
+        assert!(failing == ".description" || rig.objects().is_empty());
+        rig.delete_records("t", 4);
+        rig.pass(20);
+        assert_eq!(rig.objects(), [""; 0], "{failing}");
+    }
 }

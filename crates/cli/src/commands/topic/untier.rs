@@ -46,7 +46,9 @@ impl Command for Untier {
 
     async fn run(&self, session: &Session) -> Result<(), Failure> {
         let (cluster, inspector, topic) = (session.cluster().await?, session.inspector().await?, &self.topic);
-        let TopicDescription { partitions, .. } = inspector.topic_description(topic).await?;
+        let TopicDescription { summary, partitions, .. } = inspector.topic_description(topic).await?;
+        // After an interruption, a name would also stop the uploads of a later topic of that name.
+        let id = &summary.topic_id;
         let partitions =
             Vec::from_iter(partitions.iter().map(|it| TopicPartition::new(topic.as_str(), it.partition)));
         let Some(recalled) = recalled_topics(&inspector).await? else {
@@ -57,10 +59,10 @@ impl Command for Untier {
         let is_tiered =
             value_of(&inspector, ConfigResource::Topic(topic.clone()), TIERED_KEY).await?.as_deref()
                 == Some("true");
-        if !is_tiered && !recalled.contains(topic) {
+        if !is_tiered && !recalled.contains(id) {
             return change::report(session, vec![Outcome::new(topic, "is not tiered", 0, None)]);
         }
-        let recall = |operation| alter(ResourceType::BROKER, "", &[(RECALL_KEY, operation, topic)]);
+        let recall = |operation| alter(ResourceType::BROKER, "", &[(RECALL_KEY, operation, id)]);
         let turn_off =
             alter(ResourceType::TOPIC, topic, &[(TIERED_KEY, SET, "false"), (CONSENT_KEY, SET, "true")]);
         // If it stayed, turning the topic's tiering on and off again would give up its records without a refusal.
@@ -93,7 +95,7 @@ impl Command for Untier {
         }
         send(&cluster, &withdraw).await?;
         // An empty value would make Kafka and earlier releases warn of an unknown key.
-        let is_last = recalled_topics(&inspector).await?.is_some_and(|all| all == [topic.as_str()]);
+        let is_last = recalled_topics(&inspector).await?.is_some_and(|all| all == [id.as_str()]);
         send(&cluster, &recall(if is_last { DELETE } else { SUBTRACT })).await?;
         change::report(session, vec![Outcome::new(topic, "is on the disk", 0, None)])
     }

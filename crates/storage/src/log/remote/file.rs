@@ -2,7 +2,8 @@
 //!
 //! The file only grows, by records of one size with a checksum each. A torn or damaged record therefore costs only itself.
 
-use fencepost_types::{Millis, Offset};
+use fencepost_partition::AbortedTxn;
+use fencepost_types::{Millis, Offset, ProducerId};
 
 use super::{RemoteSegment, Sweep};
 use crate::file_name::OFFSET_MAX;
@@ -13,13 +14,14 @@ pub(super) const FILE_BYTES_MAX: u64 = 1 << 30;
 const NUMBERS: usize = 6;
 const CHECKSUM_AT: usize = RECORD_BYTES - 4;
 
-/// One record. A later one of its kind replaces it; for a segment, a later one with its offsets.
+/// One record. A later one of its kind replaces it; for a segment, a later one with its offsets. Late aborts add up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Record {
     Origin(Offset),
     Start(Offset),
     Segment(RemoteSegment),
     Sweep(Sweep),
+    LateAbort(AbortedTxn),
 }
 
 impl Record {
@@ -39,6 +41,9 @@ impl Record {
                 ],
             ),
             Self::Sweep(it) => (4, &[it.log_start_offset.0, it.at.0]),
+            Self::LateAbort(it) => {
+                (5, &[it.first_offset.0, it.last_offset.0, it.producer_id.0, it.last_stable_offset.0])
+            }
         };
         let mut bytes = [0; RECORD_BYTES];
         bytes[..4].copy_from_slice(&kind.to_be_bytes());
@@ -56,18 +61,24 @@ impl Record {
             return None;
         }
         let fields = bytes[4..CHECKSUM_AT].as_chunks::<8>().0;
-        let [first, second, size, timestamp, uploaded_at, id]: [i64; NUMBERS] =
+        let [first, second, third, fourth, uploaded_at, id]: [i64; NUMBERS] =
             std::array::from_fn(|at| i64::from_be_bytes(fields[at]));
         let offset = (0..=OFFSET_MAX).contains(&first).then_some(Offset(first))?;
         match u32::from_be_bytes(*bytes.first_chunk()?) {
             1 => Some(Self::Origin(offset)),
             2 => Some(Self::Start(offset)),
             3 => {
-                let (offsets, times) = (offset..Offset(second), (Millis(timestamp), Millis(uploaded_at)));
-                RemoteSegment::new(offsets, size.cast_unsigned(), times, id.cast_unsigned())
+                let (offsets, times) = (offset..Offset(second), (Millis(fourth), Millis(uploaded_at)));
+                RemoteSegment::new(offsets, third.cast_unsigned(), times, id.cast_unsigned())
                     .map(Self::Segment)
             }
             4 => Some(Self::Sweep(Sweep { log_start_offset: offset, at: Millis(second) })),
+            5 => Some(Self::LateAbort(AbortedTxn {
+                producer_id: ProducerId(third),
+                first_offset: offset,
+                last_offset: Offset(second),
+                last_stable_offset: Offset(fourth),
+            })),
             _ => None,
         }
     }
@@ -87,6 +98,12 @@ mod tests {
             Record::Start(Offset(2)),
             Record::Segment(segment),
             Record::Sweep(sweep),
+            Record::LateAbort(AbortedTxn {
+                producer_id: ProducerId(6),
+                first_offset: Offset(7),
+                last_offset: Offset(8),
+                last_stable_offset: Offset(9),
+            }),
         ] {
             assert_eq!(Record::decode(&record.encode()), Some(record));
             for bit in 0..RECORD_BYTES * 8 {

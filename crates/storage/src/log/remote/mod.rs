@@ -16,11 +16,12 @@ mod retention;
 use std::collections::VecDeque;
 use std::ops::Range;
 
+use fencepost_partition::AbortedTxn;
 use fencepost_types::{Millis, Now, Offset};
 
 use super::Log;
 use super::sync::SyncStep;
-use crate::disk::{DiskResult, read_whole, remove_if_there, replace_unsynced, unless_shortage};
+use crate::disk::{Disk, DiskResult, join, read_whole, remove_if_there, replace_unsynced, unless_shortage};
 use crate::error::StorageError;
 use crate::file_name::{OFFSET_MAX, REMOTE_FILE, TIERED_FILE};
 use file::{FILE_BYTES_MAX, RECORD_BYTES, Record};
@@ -30,6 +31,8 @@ pub use recall::RecalledSegment;
 
 /// The file is written anew when it has this many records more than twice those that still count.
 const SPARE_RECORDS: u64 = 64;
+/// The loss of a segment's record leaves a hole, which is mended. Nothing would show the loss of a late abort.
+const LATE_ABORT_COPIES: usize = 2;
 
 /// One upload of a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -91,13 +94,37 @@ pub struct RemoteLog {
     /// Those that end above the start, by base offset. Where two overlap, the later one counts.
     segments: VecDeque<RemoteSegment>,
     sweep: Option<Sweep>,
+    /// See [`Log::add_late_abort`].
+    pub(in crate::log) late_aborts: Vec<AbortedTxn>,
     /// The number of records in the file, damaged ones included.
     records: u64,
 }
 
 impl RemoteLog {
     fn starting_at(start: Offset) -> Self {
-        Self { origin: start, start, noted_start: start, segments: VecDeque::new(), sweep: None, records: 0 }
+        let (segments, late_aborts) = Default::default();
+        Self { origin: start, start, noted_start: start, segments, sweep: None, late_aborts, records: 0 }
+    }
+
+    /// What the file says, its origin if it has one, and whether it is damaged.
+    pub(super) fn read(disk: &dyn Disk, directory: &str) -> DiskResult<(Self, Option<Offset>, bool)> {
+        let content = read_whole(disk, &join(directory, REMOTE_FILE), FILE_BYTES_MAX)?;
+        let (mut remote, mut origin) = (Self::starting_at(Offset(0)), None);
+        let (records, rest) = content.as_deref().unwrap_or_default().as_chunks::<RECORD_BYTES>();
+        let mut is_damaged = content.is_none() || !rest.is_empty();
+        for record in records {
+            match Record::decode(record) {
+                Some(Record::Origin(offset)) => origin = Some(offset),
+                Some(Record::Start(offset)) => remote.noted_start = offset,
+                Some(Record::Segment(segment)) => remote.insert(segment),
+                Some(Record::Sweep(sweep)) => remote.sweep = Some(sweep),
+                Some(Record::LateAbort(txn)) if remote.late_aborts.contains(&txn) => {}
+                Some(Record::LateAbort(txn)) => remote.late_aborts.push(txn),
+                None => is_damaged = true,
+            }
+        }
+        remote.records = records.len() as u64;
+        Ok((remote, origin, is_damaged))
     }
 
     /// The log start offset when tiering was turned on. Uploads that end at or below it are of an earlier time.
@@ -152,6 +179,7 @@ impl RemoteLog {
     pub(super) fn start_at(&mut self, offset: Offset) {
         self.start = self.start.max(offset);
         while self.segments.pop_front_if(|first| first.end_offset <= self.start).is_some() {}
+        self.late_aborts.retain(|txn| txn.last_offset >= self.start);
     }
 
     pub(super) fn start(&self) -> Offset {
@@ -204,6 +232,19 @@ impl Log {
         Ok(())
     }
 
+    /// Notes an aborted transaction that the uploads of its first records do not list, because the log has lost the marker that
+    /// they knew. Once the new marker has left the disk, only this hides those records. No segment leaves before it is durable.
+    ///
+    /// Errors: the disk fails or is full.
+    pub fn add_late_abort(&mut self, txn: AbortedTxn) -> Result<(), StorageError> {
+        self.check_online()?;
+        if self.remote().is_some_and(|remote| !remote.late_aborts.contains(&txn)) {
+            (0..LATE_ABORT_COPIES).try_for_each(|_| self.append_remote(Record::LateAbort(txn)))?;
+            self.remote.iter_mut().for_each(|remote| remote.late_aborts.push(txn));
+        }
+        Ok(())
+    }
+
     /// Notes where the log starts now. It is durable once [`Self::is_retirement_durable`]. Errors: the disk fails or is full.
     pub fn note_sweep(&mut self, now: Now) -> Result<(), StorageError> {
         self.check_online()?;
@@ -225,7 +266,10 @@ impl Log {
     }
 
     fn append_remote(&mut self, record: Record) -> DiskResult<()> {
-        if self.remote().is_some_and(|it| it.records > 2 * it.segments.len() as u64 + SPARE_RECORDS) {
+        if self.remote().is_some_and(|it| {
+            it.records
+                > 2 * (it.segments.len() + LATE_ABORT_COPIES * it.late_aborts.len()) as u64 + SPARE_RECORDS
+        }) {
             unless_shortage(self.rewrite_remote_file())?;
         }
         let path = self.path(REMOTE_FILE);
@@ -243,7 +287,11 @@ impl Log {
         let Some(remote) = &mut self.remote else { return Ok(()) };
         let head = [Record::Origin(remote.origin), Record::Start(remote.start)];
         let records = head.into_iter().chain(remote.sweep.map(Record::Sweep));
-        let records = records.chain(remote.segments.iter().copied().map(Record::Segment));
+        let late_aborts = remote.late_aborts.iter().copied().map(Record::LateAbort);
+        let records = records
+            .chain(late_aborts.clone())
+            .chain(remote.segments.iter().copied().map(Record::Segment))
+            .chain(late_aborts);
         let content: Vec<u8> = records.flat_map(Record::encode).collect();
         replace_unsynced(&*self.disk, &path, &content)?;
         (remote.records, remote.noted_start) = ((content.len() / RECORD_BYTES) as u64, remote.start);
@@ -264,19 +312,7 @@ impl Log {
     /// DeleteRecords may have left.
     pub(super) fn load_remote(&mut self, checkpointed: Offset) -> DiskResult<()> {
         let path = self.path(REMOTE_FILE);
-        let content = read_whole(&*self.disk, &path, FILE_BYTES_MAX)?;
-        let (mut remote, mut origin) = (RemoteLog::starting_at(Offset(0)), None);
-        let (records, rest) = content.as_deref().unwrap_or_default().as_chunks::<RECORD_BYTES>();
-        let mut is_damaged = content.is_none() || !rest.is_empty();
-        for record in records {
-            match Record::decode(record) {
-                Some(Record::Origin(offset)) => origin = Some(offset),
-                Some(Record::Start(offset)) => remote.noted_start = offset,
-                Some(Record::Segment(segment)) => remote.insert(segment),
-                Some(Record::Sweep(sweep)) => remote.sweep = Some(sweep),
-                None => is_damaged = true,
-            }
-        }
+        let (mut remote, origin, is_damaged) = RemoteLog::read(&*self.disk, &self.directory)?;
         // A power cut under `page-cache` can take the end of a log whose records had all expired.
         let start =
             remote.noted_start.max(origin.unwrap_or_default()).max(checkpointed).min(self.log_end_offset);
@@ -284,7 +320,6 @@ impl Log {
         remote.start_at(start);
         remote.origin = origin.unwrap_or(start).min(start);
         remote.sweep = remote.sweep.filter(|sweep| sweep.log_start_offset <= start);
-        remote.records = records.len() as u64;
         self.log_start_offset = self.log_start_offset.max(start);
         self.remote = Some(Box::new(remote));
         if is_damaged {

@@ -15,6 +15,7 @@ mod patch;
 mod run;
 mod survey;
 mod trim;
+mod uploaded;
 
 use fencepost_records::Batch;
 use fencepost_types::{LeaderEpoch, Offset, TopicPartition, Uuid};
@@ -95,6 +96,15 @@ impl Salvage {
             survey = Survey::of(rules)?;
             survey.note(&directory, format!("the log starts at {start} by its checkpoint, beyond its end"));
         }
+        let recovery = rules.table.recovery;
+        if let Some(end) = uploaded::end_of_uploaded_damage(disk, rules, &survey)? {
+            // Only the local start moves, so the checkpoint keeps its value.
+            let problem = survey.holes.swap_remove(0).problem;
+            rules.table.recovery.log_start_offset = end;
+            survey = Survey::of(rules)?;
+            survey.problem =
+                Some(format!("{problem}; the offsets below {end} will be read from the remote store"));
+        }
         let mut prefix = Prefix::before_first_hole(rules, &survey);
         let had_data = recovery.recovery_point.max(recovery.high_watermark) > Offset(0);
         let topic_id = expected.topic_id;
@@ -137,7 +147,6 @@ impl Salvage {
                 (Remedy::Patch(Vec::new()), Losses::of_ranges(Vec::new(), Vec::new(), survey.end_offset))
             }
         };
-        let recovery = rules.table.recovery;
         Ok(Some(Self { expected, problem, losses, recovery, files, survey, remedy }))
     }
 }

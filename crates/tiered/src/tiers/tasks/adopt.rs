@@ -7,6 +7,7 @@ use fencepost_engine::{Cx, Replica};
 use fencepost_storage::Log;
 use fencepost_types::{LeaderEpoch, Offset};
 
+use super::release::note_late_aborts;
 use super::{Job, Look, Step};
 use crate::format::description::Description;
 use crate::format::names::{Folder, Role, Stem};
@@ -55,8 +56,12 @@ impl Job for Adopt {
                 }
             }
         }
-        let lacks =
-            |why: &str| Fault::Local(format!("its list of remote segments lacks offset {offset}, and {why}"));
+        let lacks = |why: &str| {
+            Fault::Local(format!(
+                "its list of remote segments lacks offset {offset}, and {why}; no later record expires by time until \
+             `fencepost topic delete-records` gives those offsets up"
+            ))
+        };
         let newest = fitting
             .iter()
             .max_by_key(|it| it.upload.uploaded_at)
@@ -65,6 +70,7 @@ impl Job for Adopt {
         if fitting.iter().any(|other| other.blocks != newest.blocks) {
             return Err(lacks("the store has different segments for it"));
         }
+        note_late_aborts(cx, tiers, &self.replica, newest)?;
         self.replica.change_tiers(cx, |log| {
             if hole(log) == Some(offset) { log.add_remote_segment(newest.upload) } else { Ok(()) }
         })??;

@@ -8,7 +8,8 @@ use fencepost_engine::{Cx, Lane, Replica};
 use fencepost_types::Offset;
 
 use crate::format::names::{Folder, Place};
-use crate::store::{Fault, ms_for};
+use crate::pace::Pace;
+use crate::store::Fault;
 use crate::tiers::Tiers;
 
 /// The blocks of one step.
@@ -22,15 +23,23 @@ pub(crate) struct Check {
     /// Where each goes on.
     offsets: BTreeMap<Folder, Offset>,
     steps: usize,
+    pace: Pace,
 }
 
 impl Check {
     pub(crate) fn schedule(mut self, cx: &Cx, tiers: &Arc<Tiers>, bytes: u64) {
-        let settings = tiers.host.settings();
-        let rate = settings.check_bytes_per_second.unsigned_abs();
-        let pause_ms = if rate > 0 && bytes >= LARGE_STEP_BYTES { 0 } else { settings.task_interval_ms };
-        let tiers = Arc::clone(tiers);
-        cx.after(Lane::Chores, pause_ms.max(if rate > 0 { ms_for(bytes, rate) } else { 0 }), move |cx| {
+        self.pace.begin(cx.now.mono, bytes);
+        let pause_ms = if bytes >= LARGE_STEP_BYTES { 0 } else { tiers.host.settings().task_interval_ms };
+        self.step_after(cx, Arc::clone(tiers), pause_ms);
+    }
+
+    fn step_after(mut self, cx: &Cx, tiers: Arc<Tiers>, pause_ms: i64) {
+        cx.after(Lane::Chores, pause_ms, move |cx| {
+            let rate = tiers.host.settings().check_bytes_per_second.unsigned_abs();
+            let wait_ms = self.pace.wait_ms(cx.now.mono, rate);
+            if rate > 0 && wait_ms > 0 {
+                return self.step_after(cx, tiers, wait_ms);
+            }
             let ending = Arc::clone(&tiers);
             let step = move |cx: &mut Cx| (self.step(cx, &tiers, rate > 0), self);
             Arc::clone(&ending.store)

@@ -68,7 +68,9 @@ impl Look<'_> {
     }
 
     fn is_recalled(&self) -> bool {
-        self.settings.recalled_topics.iter().any(|name| **name == *self.replica.name.topic)
+        let is_own =
+            |it: &String| **it == *self.replica.name.topic || *it == self.replica.topic_id.to_string();
+        self.settings.recalled_topics.iter().any(is_own)
     }
 }
 
@@ -77,3 +79,4 @@ type Due = fn(&Look<'_>, &mut Log) -> Option<Box<dyn Job>>;
 
 /// The kinds of job, by priority. Those that make room come before an upload, which fails while the store is full.
 pub(crate) const KINDS: [Due; 5] = [adopt::due, recall::due, release::due, sweep::due, upload::due];
+pub(crate) const UPLOAD_KIND: usize = KINDS.len() - 1;

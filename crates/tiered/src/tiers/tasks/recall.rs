@@ -1,6 +1,8 @@
 //! Brings the remote segments of a topic in `fencepost.remote.log.recall.topics` back to the disk, the newest first.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::SeqCst;
 
 use fencepost_engine::{Cx, Replica};
 use fencepost_storage::{Log, ProducerFiles, RecalledSegment, RemoteSegment};
@@ -8,7 +10,8 @@ use fencepost_storage::{Log, ProducerFiles, RecalledSegment, RemoteSegment};
 use super::{Job, Look, Step};
 use crate::format::description::Description;
 use crate::format::names::Place;
-use crate::store::{Fault, ms_for};
+use crate::pace::Pace;
+use crate::store::Fault;
 use crate::tiers::Tiers;
 
 /// The blocks of one step.
@@ -23,6 +26,15 @@ struct Recall {
     previous: Option<RemoteSegment>,
     /// The files, and how many blocks they have.
     begun: Option<(Description, RecalledSegment, usize)>,
+    pace: Pace,
+    /// The bytes that all recalls have yet to write, and this one's part of them.
+    unwritten: (Arc<AtomicU64>, u64),
+}
+
+impl Drop for Recall {
+    fn drop(&mut self) {
+        self.set_unwritten(0);
+    }
 }
 
 pub(super) fn due(look: &Look<'_>, log: &mut Log) -> Option<Box<dyn Job>> {
@@ -33,17 +45,26 @@ pub(super) fn due(look: &Look<'_>, log: &mut Log) -> Option<Box<dyn Job>> {
         .segment_at(upload.base_offset.plus(-1))
         .filter(|it| it.end_offset == upload.base_offset)
         .copied();
-    Some(Box::new(Recall { replica: Arc::clone(look.replica), upload, previous, begun: None }))
+    let (replica, unwritten) = (Arc::clone(look.replica), (Arc::clone(&look.tiers.recalling_bytes), 0));
+    Some(Box::new(Recall { replica, upload, previous, begun: None, pace: Pace::default(), unwritten }))
 }
 
 impl Job for Recall {
     fn step(&mut self, cx: &mut Cx, tiers: &Tiers) -> Result<Step, Fault> {
         let place = Place::new(&self.replica, self.upload);
+        let wait_ms =
+            self.pace.wait_ms(cx.now.mono, tiers.host.settings().fetch_bytes_per_second.unsigned_abs());
+        if wait_ms > 0 {
+            return Ok(Step::Again(wait_ms));
+        }
         let Some((description, mut files, done)) = self.begun.take() else {
             return self.begin(cx, tiers, &place);
         };
         let (blocks, mut bytes) =
             (&description.blocks[done..description.blocks.len().min(done + BLOCKS_MAX)], 0);
+        if !blocks.is_empty() {
+            self.check_space()?;
+        }
         for block in blocks {
             let content = tiers.store.block(&place, block);
             tiers.notes.note_read(cx, &place, Some(&block.offsets), &content);
@@ -53,10 +74,9 @@ impl Job for Recall {
         if !blocks.is_empty() {
             let done = done + blocks.len();
             self.begun = Some((description, files, done));
-            return Ok(Step::Again(ms_for(
-                bytes,
-                tiers.host.settings().fetch_bytes_per_second.unsigned_abs(),
-            )));
+            self.set_unwritten(self.unwritten.1.saturating_sub(bytes));
+            self.pace.begin(cx.now.mono, bytes);
+            return Ok(Step::Again(0));
         }
         files.finish(&description.aborted)?;
         // A damaged description stops the recall at its own segment. The snapshot only shortens a replay.
@@ -69,13 +89,28 @@ impl Job for Recall {
 }
 
 impl Recall {
-    fn begin(&mut self, cx: &Cx, tiers: &Tiers, place: &Place) -> Result<Step, Fault> {
+    fn set_unwritten(&mut self, bytes: u64) {
+        self.unwritten.0.fetch_add(bytes, SeqCst);
+        self.unwritten.0.fetch_sub(std::mem::replace(&mut self.unwritten.1, bytes), SeqCst);
+    }
+
+    /// Other partitions come back at the same time, and producers go on writing.
+    fn check_space(&mut self) -> Result<(), Fault> {
         let space = self.replica.directory().map(|it| it.log_dir.disk().space()).transpose()?.flatten();
-        if space.is_some_and(|it| it.usable_bytes < self.upload.bytes + it.total_bytes / FREE_SHARE) {
+        if space
+            .is_some_and(|it| it.usable_bytes < self.unwritten.0.load(SeqCst) + it.total_bytes / FREE_SHARE)
+        {
+            self.set_unwritten(0);
             return Err(Fault::Local(
                 "the disk has no room for the remote segments; a twentieth of it stays free".into(),
             ));
         }
+        Ok(())
+    }
+
+    fn begin(&mut self, cx: &Cx, tiers: &Tiers, place: &Place) -> Result<Step, Fault> {
+        self.set_unwritten(self.upload.bytes);
+        self.check_space()?;
         let description = tiers.store.description(place);
         tiers.notes.note_read(cx, place, None, &description);
         let description = description?;

@@ -1,11 +1,12 @@
-//! Deletes the objects of one partition that [`verdict`] lets go. A log is swept once in each delay: a sweep ends by noting the log
-//! start, and the next one deletes what lies below that.
+//! Deletes the objects of one partition that [`verdict`] lets go. Each sweep ends by noting the log start. The next one follows after
+//! `fencepost.remote.log.delete.delay.ms`, and deletes the segments below that offset.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use fencepost_engine::{Cx, Replica};
 use fencepost_storage::Log;
+use fencepost_types::Millis;
 
 use super::{Job, Look, Step};
 use crate::deletion::{Evidence, Order, Verdict, verdict};
@@ -33,9 +34,13 @@ pub(crate) struct Sweep {
 
 pub(super) fn due(look: &Look<'_>, log: &mut Log) -> Option<Box<dyn Job>> {
     let evidence = evidence(look, log);
-    let has_none = log.remote().is_some_and(|remote| remote.sweep().is_none());
-    let is_due = has_none || evidence.is_order_due() || evidence.due_sweep().is_some();
+    let is_due = lacks_note(log, evidence.now) || evidence.is_order_due() || evidence.due_sweep().is_some();
     is_due.then(|| Box::new(Sweep::new(look.folder(), Some(Arc::clone(look.replica)))) as _)
+}
+
+/// A note from a clock that was ahead would stop all deletions until that time.
+fn lacks_note(log: &Log, now: Millis) -> bool {
+    log.remote().is_some_and(|remote| remote.sweep().is_none_or(|sweep| sweep.at > now))
 }
 
 fn evidence(look: &Look<'_>, log: &Log) -> Evidence {
@@ -48,6 +53,7 @@ fn evidence(look: &Look<'_>, log: &Log) -> Evidence {
         sweep: sweep.map(|it| (it.log_start_offset.min(start), it.at)),
         origin: remote.map_or(start, |remote| remote.origin()),
         is_listed: false,
+        is_abandoned: false,
         has_hole: remote
             .is_some_and(|remote| remote.first_hole(start..log.local_log_start_offset()).is_some()),
     }
@@ -166,10 +172,9 @@ impl Sweep {
             tiers.files.end_order(self.folder, order);
         }
         let now = cx.now;
-        replica.change_tiers(cx, |log| match log.remote().map(|remote| remote.sweep()) {
-            Some(Some(_)) if listed_with.due_sweep().is_none() => Ok(()),
-            Some(_) => log.note_sweep(now),
-            None => Ok(()),
+        replica.change_tiers(cx, |log| {
+            let has_swept = log.remote().is_some() && listed_with.due_sweep().is_some();
+            if has_swept || lacks_note(log, now.wall) { log.note_sweep(now) } else { Ok(()) }
         })??;
         Ok(Step::Nothing)
     }

@@ -3,16 +3,18 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 
+use bytes::Bytes;
 use fencepost_config::{TRANSACTION_STATE_TOPIC, TieredTopicConfig};
 use fencepost_engine::{Cx, Replica, ReplicaState};
 use fencepost_storage::{ClosedSegment, FilePart, Log, RemoteSegment};
 use fencepost_types::{Millis, Offset};
 
 use super::{Job, Look, Step};
+use crate::deletion::{Evidence, Verdict, verdict};
 use crate::format::OBJECT_BYTES;
 use crate::format::blocks::BlockBuilder;
 use crate::format::description::Description;
-use crate::format::names::{Folder, Place};
+use crate::format::names::{Folder, Place, Role, Stem};
 use crate::report::HeldUpload;
 use crate::store::Fault;
 use crate::tiers::Tiers;
@@ -30,6 +32,7 @@ struct Begun {
     records: FilePart,
     blocks: BlockBuilder,
     objects: u64,
+    last_content: Option<Bytes>,
 }
 
 /// The closed segments on the disk that the log lists no upload of, or only one that `is_damaged`.
@@ -79,16 +82,20 @@ impl Job for Upload {
         let stepped = match self.begun.take() {
             None => self.begin(cx, tiers),
             // The log start has passed the segment.
-            Some(_)
+            Some(begun)
                 if self.replica.as_leader(|state| state.log.log_start_offset())?
                     >= self.closed.end_offset =>
             {
+                abandon(tiers, &begun.place, begun.objects);
                 Ok(Step::Done)
             }
             Some(begun) if begun.objects * OBJECT_BYTES < self.closed.bytes => self.copy(cx, tiers, begun),
             Some(begun) => self.end(cx, tiers, begun),
         };
-        stepped.inspect_err(|_| tiers.notes.count(&self.replica.name.topic, |it| it.failed_copies += 1))
+        stepped.inspect_err(|fault| {
+            tiers.attempts.note_failure(Folder::of(&self.replica), fault);
+            tiers.notes.count(&self.replica.name.topic, |it| it.failed_copies += 1);
+        })
     }
 }
 
@@ -96,9 +103,12 @@ impl Upload {
     fn begin(&mut self, cx: &mut Cx, tiers: &Tiers) -> Result<Step, Fault> {
         let (replica, closed) = (&self.replica, self.closed);
         tiers.store.confirm()?;
-        tiers.begin_attempt(cx, Folder::of(replica), closed.base_offset)?;
+        let interval_ms = tiers.host.settings().task_interval_ms;
+        tiers.attempts.begin(cx.now.mono, interval_ms, Folder::of(replica), closed.base_offset)?;
         tiers.notes.count(&replica.name.topic, |it| it.copies += 1);
         tiers.files.mark_tiered(tiers.store.is_initialized.load(SeqCst))?;
+        // Only a tiered log is swept, and an upload that fails can leave objects.
+        replica.change_tiers(cx, Log::begin_remote)??;
         let Some(mut export) = replica.as_leader(|state| state.log.export(&closed))?? else {
             return Ok(Step::Nothing);
         };
@@ -128,6 +138,7 @@ impl Upload {
             records: export.records,
             blocks: BlockBuilder::new(offsets),
             objects: 0,
+            last_content: None,
         });
         Ok(Step::Again(0))
     }
@@ -135,14 +146,29 @@ impl Upload {
     fn copy(&mut self, cx: &Cx, tiers: &Tiers, mut begun: Begun) -> Result<Step, Fault> {
         let position = begun.objects * OBJECT_BYTES;
         let bytes = OBJECT_BYTES.min(self.closed.bytes - position);
-        let mut content = vec![0; bytes as usize];
+        let (rate, mut pace) =
+            (tiers.host.settings().copy_bytes_per_second.unsigned_abs(), tiers.copy_pace.lock());
+        let wait_ms = pace.wait_ms(cx.now.mono, rate);
+        if wait_ms == 0 {
+            pace.begin(cx.now.mono, bytes);
+            drop(pace);
+            let written = self.write(tiers, &mut begun, position, bytes);
+            begun.objects += 1;
+            written.inspect_err(|_| abandon(tiers, &begun.place, begun.objects))?;
+            tiers.notes.count(&self.replica.name.topic, |it| it.copied_bytes += bytes);
+        }
+        self.begun = Some(begun);
+        Ok(Step::Again(wait_ms))
+    }
+
+    fn write(&self, tiers: &Tiers, begun: &mut Begun, position: u64, bytes: u64) -> Result<(), Fault> {
+        // New memory for each object would cost more than its checksums.
+        let mut content = begun.last_content.take().filter(Bytes::is_unique).map_or_else(Vec::new, Vec::from);
+        content.resize(bytes as usize, 0);
         begun.records.read_exact(position as usize, &mut content)?;
         begun.blocks.push(&content).map_err(|why| damaged(self.closed.base_offset, &why))?;
-        tiers.store.create(&begun.place.records(begun.objects), content.into())?;
-        tiers.notes.count(&self.replica.name.topic, |it| it.copied_bytes += bytes);
-        begun.objects += 1;
-        self.begun = Some(begun);
-        Ok(Step::Again(tiers.pace_copies(cx, bytes)))
+        let content = begun.last_content.insert(content.into()).clone();
+        tiers.store.create(&begun.place.records(begun.objects), content)
     }
 
     fn end(
@@ -169,6 +195,15 @@ impl Upload {
             Ok(is_there)
         })??;
         Ok(if is_added { Step::Done } else { Step::Nothing })
+    }
+}
+
+/// Deletes the objects of an upload that will write no description. Each attempt would otherwise fill the store further. A sweep
+/// takes what this leaves.
+fn abandon(tiers: &Tiers, place: &Place, objects: u64) {
+    let evidence = Evidence { is_abandoned: true, ..Evidence::default() };
+    if verdict(Stem::of(&place.upload), Role::Records, &evidence) == Verdict::Delete {
+        let _left = (0..objects).try_for_each(|index| tiers.store.objects.delete(&place.records(index)));
     }
 }
 
