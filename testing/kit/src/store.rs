@@ -34,6 +34,8 @@ pub enum StoreFault {
     LostResponse,
     /// It succeeds as if the store were empty, and has no effect.
     Blank,
+    /// A listing leaves out every other name. It does nothing to another call.
+    Short,
 }
 
 type Faults = Box<dyn FnMut(StoreCall, &str) -> Option<StoreFault> + Send>;
@@ -131,7 +133,14 @@ impl TestStore {
         state.calls.push((call, name.to_owned()));
         let failure = || StoreError::new(format!("the store has failed a call on {name}"));
         match state.faults.as_mut().and_then(|faults| faults(call, name)) {
-            None => Ok(act(&mut state.objects)),
+            Some(StoreFault::Short) if call == StoreCall::List => {
+                let of_folder = state.objects.iter().filter(|(object, _)| object.starts_with(name));
+                Ok(act(&mut of_folder
+                    .step_by(2)
+                    .map(|(name, content)| (name.clone(), content.clone()))
+                    .collect()))
+            }
+            None | Some(StoreFault::Short) => Ok(act(&mut state.objects)),
             Some(StoreFault::Blank) => Ok(act(&mut BTreeMap::new())),
             Some(StoreFault::Error) => Err(failure()),
             Some(StoreFault::LostResponse) => {

@@ -157,6 +157,19 @@ fn tiered_accounts_stay_exact() {
     assert!(missing.is_empty(), "{missing:?} were not reached");
 }
 
+/// Losses on the broker's disk never make the store serve or delete what it should not.
+#[test]
+fn tiered_topics_outlast_losses() {
+    let mut missing = vec!["a deleted topic's object", "the rest of an upload", "an expired object"];
+    for seed in 0..8 * SEEDS {
+        let trace = Trace::new(false);
+        let notebook = trace.notebook();
+        Scenario::TieredLosses.run(seed, trace);
+        missing.retain(|what| notebook.count(&format!("store: {what} goes")) == 0);
+    }
+    assert!(missing.is_empty(), "{missing:?} were not reached");
+}
+
 /// Every saved seed can be read.
 #[test]
 fn saved_seeds_can_be_read() {

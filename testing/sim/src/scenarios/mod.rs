@@ -14,6 +14,7 @@ mod sick;
 mod strained;
 pub mod swarm;
 mod tiered;
+mod tiered_losses;
 
 pub use crate::trace::Summary;
 use crate::trace::Trace;
@@ -68,11 +69,13 @@ pub enum Scenario {
     BackupStore,
     /// The bank with a tiered topic, on a store that fails, hangs, denies objects and loses uploads.
     Tiered,
+    /// A tiered topic whose broker loses unsynced writes, the end of the log or its list of uploads. Each deletion is judged.
+    TieredLosses,
 }
 
 impl Scenario {
     /// All scenarios that must pass.
-    pub const ALL: [Self; 22] = [
+    pub const ALL: [Self; 23] = [
         Self::Bank,
         Self::Hanging,
         Self::Replication,
@@ -95,6 +98,7 @@ impl Scenario {
         Self::ClusterLostEnds,
         Self::BackupStore,
         Self::Tiered,
+        Self::TieredLosses,
     ];
 
     /// Its name on the command line.
@@ -123,6 +127,7 @@ impl Scenario {
             Self::ClusterLostEnds => "cluster-lost-ends",
             Self::BackupStore => "backup-store",
             Self::Tiered => "tiered",
+            Self::TieredLosses => "tiered-losses",
         }
     }
 
@@ -143,7 +148,12 @@ impl Scenario {
             | Self::ClusterShareResets
             | Self::ClusterShareLosses
             | Self::ClusterShare => 100,
-            Self::Remedies | Self::Share | Self::ShareResets | Self::Backup | Self::Tiered => 10,
+            Self::Remedies
+            | Self::Share
+            | Self::ShareResets
+            | Self::Backup
+            | Self::Tiered
+            | Self::TieredLosses => 10,
             Self::BackupStore => 25,
         }
     }
@@ -179,6 +189,7 @@ impl Scenario {
             Self::ClusterLostEnds => lost_ends::run(seed, trace),
             Self::BackupStore => backup_store::run(seed, trace),
             Self::Tiered => tiered::run(seed, trace),
+            Self::TieredLosses => tiered_losses::run(seed, trace),
         }
     }
 }
