@@ -8,6 +8,9 @@ import pytest
 
 HERE = pathlib.Path(__file__).resolve().parent
 
+# The releases of the test jars. A class runs on the older one if its row says so. The newer one's jars lack most of those.
+NEWER, OLDER = '4.4.0', '4.3.1'
+
 Test = collections.namedtuple('Test', 'type method case')
 Outcome = collections.namedtuple('Outcome', 'verdict reason')
 
@@ -31,17 +34,22 @@ STREAMS = Shape('streams', HERE / 'expected-streams.tsv', 'StreamsPatches', ('Ex
 SHAPES = {shape.name: shape for shape in (STANDALONE, CLUSTER, STREAMS)}
 
 
-def classes(shape):
-    """Reads each class name and whether it is in the quick set."""
+def classes(shape: Shape) -> dict[str, list[str]]:
+    """Reads each class name and its tags: `quick`, and the older release."""
     rows = [line.split('\t') for line in shape.classes.read_text().splitlines()]
-    return {row[0]: row[1:] == ['quick'] for row in rows}
+    return {row[0]: row[1:] for row in rows}
+
+
+def release(shape: Shape, name: str) -> str:
+    """The release whose jars a class runs on."""
+    return OLDER if OLDER in classes(shape)[name] else NEWER
 
 
 def chosen(shape, names, quick):
     """Selects the classes to run by name or name suffix."""
     known = classes(shape)
     if not names:
-        return [name for name, is_quick in known.items() if is_quick or not quick]
+        return [name for name, tags in known.items() if 'quick' in tags or not quick]
     found = []
     for name in names:
         some = [one for one in known if one == name or one.endswith('.' + name)]

@@ -51,9 +51,9 @@ class Runs:
     def start(self, runner):
         lists = {shape: expectations.expected(shape) for shape in {job.shape for job in self.jobs}}
         with locked('kafka-tests'):
-            adapter.prepare()
-            for shape in lists:
-                runner.assemble(shape)
+            for shape, release in dict.fromkeys((job.shape, expectations.release(job.shape, job.name)) for job in self.jobs):
+                adapter.prepare(release)
+                runner.assemble(shape, release)
         self.futures = {job: self.pool.submit(runner.examine, *job, lists[job.shape]) for job in self.jobs}
 
 

@@ -18,7 +18,6 @@ import org.apache.kafka.common.requests.SaslAuthenticateResponse;
 import org.apache.kafka.common.requests.SaslHandshakeRequest;
 import org.apache.kafka.common.security.auth.KafkaPrincipalBuilder;
 import org.apache.kafka.common.security.auth.PlaintextAuthenticationContext;
-import org.apache.kafka.common.utils.KafkaThread;
 import org.apache.kafka.server.IntegrationTestUtils;
 
 /**
@@ -48,7 +47,8 @@ final class LoginProxy implements AutoCloseable {
     }
 
     private void spawn(Runnable work) {
-        Thread thread = KafkaThread.daemon("login-proxy", work);
+        Thread thread = new Thread(work, "login-proxy");
+        thread.setDaemon(true);
         thread.start();
         threads.add(thread);
     }

@@ -12,6 +12,7 @@ import kafka.server.SharedServer;
 import net.bytebuddy.asm.Advice;
 import net.bytebuddy.asm.AsmVisitorWrapper;
 import net.bytebuddy.asm.MemberSubstitution;
+import org.apache.kafka.server.common.MetadataVersion;
 
 /** Patches Kafka's two test kits so that they get a {@link Member} for each broker. They still format the directories and run the controllers. */
 public final class ClusterPatches {
@@ -27,6 +28,8 @@ public final class ClusterPatches {
         patch(out, "kafka.server.KRaftQuorumImplementation", members.on(named("createBroker")));
         patch(out, KIT + "$Builder", members.on(named("build")));
         patch(out, "kafka.integration.KafkaServerTestHarness", Advice.to(End.class).on(named("tearDown")));
+        patch(out, "kafka.server.QuorumTestHarness", Advice.to(Released.class).on(named("metadataVersion")));
+        patch(out, "org.apache.kafka.common.test.api.ClusterConfig", Advice.to(Released.class).on(named("metadataVersion")));
         patch(out, KIT, Advice.to(End.class).on(named("close")));
         patch(out, "org.apache.kafka.common.test.junit.RaftClusterInvocationContext$RaftClusterInstance", Advice.to(Isolate.class).on(isConstructor()));
         patch(out, "org.apache.kafka.server.ServerSocketFactory$KafkaServerSocketFactory", Advice.to(Loopback.class).on(named("openServerSocket")));
@@ -49,6 +52,17 @@ public final class ClusterPatches {
         @Advice.OnMethodEnter
         public static void enter(@Advice.Argument(value = 1, readOnly = false) boolean combined) {
             combined = false;
+        }
+    }
+
+    /** The kits of 4.4.0 would format with 4.5-IV0, which no release of Kafka calls stable and Fencepost refuses. */
+    public static final class Released {
+        /** 4.4-IV2. */
+        private static final short LEVEL_MAX = 33;
+
+        @Advice.OnMethodExit
+        public static void exit(@Advice.Return(readOnly = false) MetadataVersion version) {
+            if (version.featureLevel() > LEVEL_MAX) version = MetadataVersion.fromFeatureLevel(LEVEL_MAX);
         }
     }
 

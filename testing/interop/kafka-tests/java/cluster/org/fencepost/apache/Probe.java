@@ -15,12 +15,15 @@ import java.util.Map;
 import java.util.Optional;
 import java.util.OptionalLong;
 import java.util.concurrent.ConcurrentHashMap;
+import org.apache.kafka.common.IsolationLevel;
 import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.config.ConfigResource;
 import org.apache.kafka.common.message.DescribeConfigsRequestData;
 import org.apache.kafka.common.message.DescribeConfigsRequestData.DescribeConfigsResource;
 import org.apache.kafka.common.message.DescribeLogDirsRequestData;
 import org.apache.kafka.common.message.DescribeProducersRequestData;
+import org.apache.kafka.common.message.ListOffsetsRequestData.ListOffsetsPartition;
+import org.apache.kafka.common.message.ListOffsetsRequestData.ListOffsetsTopic;
 import org.apache.kafka.common.message.SaslAuthenticateRequestData;
 import org.apache.kafka.common.message.SaslHandshakeRequestData;
 import org.apache.kafka.common.protocol.Errors;
@@ -33,6 +36,8 @@ import org.apache.kafka.common.requests.DescribeLogDirsRequest;
 import org.apache.kafka.common.requests.DescribeLogDirsResponse;
 import org.apache.kafka.common.requests.DescribeProducersRequest;
 import org.apache.kafka.common.requests.DescribeProducersResponse;
+import org.apache.kafka.common.requests.ListOffsetsRequest;
+import org.apache.kafka.common.requests.ListOffsetsResponse;
 import org.apache.kafka.common.requests.MetadataRequest;
 import org.apache.kafka.common.requests.MetadataResponse;
 import org.apache.kafka.common.requests.SaslAuthenticateRequest;
@@ -68,7 +73,7 @@ final class Probe {
     }
 
     MetadataResponse metadata() {
-        return kept(MetadataResponse.class, () -> send(MetadataRequest.Builder.allTopics()));
+        return kept(MetadataResponse.class, () -> send(peer, MetadataRequest.Builder.allTopics()));
     }
 
     /** The log directory of this broker's replica, if it has one. */
@@ -93,8 +98,9 @@ final class Probe {
 
     Map<Long, ProducerStateEntry> producers(TopicPartition tp) {
         var topic = new DescribeProducersRequestData.TopicRequest().setName(tp.topic()).setPartitionIndexes(List.of(tp.partition()));
-        DescribeProducersResponse response = Peer.get(() ->
-            send(new DescribeProducersRequest.Builder(new DescribeProducersRequestData().setTopics(List.of(topic)))));
+        var request = new DescribeProducersRequestData();
+        request.topics().add(topic);
+        DescribeProducersResponse response = Peer.get(() -> send(peer, new DescribeProducersRequest.Builder(request)));
         var partition = response.data().topics().get(0).partitions().get(0);
         Errors.forCode(partition.errorCode()).maybeThrow();
         Map<Long, ProducerStateEntry> all = new HashMap<>();
@@ -106,6 +112,16 @@ final class Probe {
         return all;
     }
 
+    /** What ListOffsets answers for `timestamp`. An error is thrown. */
+    static long offset(Peer peer, TopicPartition tp, long timestamp) throws IOException {
+        var asked = new ListOffsetsPartition().setPartitionIndex(tp.partition()).setTimestamp(timestamp);
+        ListOffsetsResponse response = send(peer, ListOffsetsRequest.Builder.forConsumer(true, IsolationLevel.READ_UNCOMMITTED)
+            .setTargetTimes(List.of(new ListOffsetsTopic().setName(tp.topic()).setPartitions(List.of(asked)))));
+        var partition = response.topics().get(0).partitions().get(0);
+        Errors.forCode(partition.errorCode()).maybeThrow();
+        return partition.offset();
+    }
+
     Map<String, String> dynamicSettings() {
         return settings(new ConfigResource(ConfigResource.Type.BROKER, Integer.toString(peer.id)),
             List.of(ConfigSource.DYNAMIC_BROKER_CONFIG, ConfigSource.DYNAMIC_DEFAULT_BROKER_CONFIG));
@@ -115,7 +131,7 @@ final class Probe {
     Map<String, String> settings(ConfigResource resource, List<ConfigSource> sources) {
         var asked = new DescribeConfigsResource().setResourceType(resource.type().id()).setResourceName(resource.name()).setConfigurationKeys(null);
         DescribeConfigsResponse response = Peer.get(() ->
-            send(new DescribeConfigsRequest.Builder(new DescribeConfigsRequestData().setResources(List.of(asked)))));
+            send(peer, new DescribeConfigsRequest.Builder(new DescribeConfigsRequestData().setResources(List.of(asked)))));
         Map<String, String> found = new HashMap<>();
         for (var entry : response.data().results().get(0).configs()) {
             if (entry.value() != null && sources.contains(ConfigSource.forId(entry.configSource()))) found.put(entry.name(), entry.value());
@@ -124,7 +140,7 @@ final class Probe {
     }
 
     private DescribeLogDirsResponse logDirs() {
-        return kept(DescribeLogDirsResponse.class, () -> send(new DescribeLogDirsRequest.Builder(new DescribeLogDirsRequestData().setTopics(null))));
+        return kept(DescribeLogDirsResponse.class, () -> send(peer, new DescribeLogDirsRequest.Builder(new DescribeLogDirsRequestData().setTopics(null))));
     }
 
     private String metrics() {
@@ -148,7 +164,7 @@ final class Probe {
         return kind.cast(last.get(kind));
     }
 
-    private <T extends AbstractResponse> T send(AbstractRequest.Builder<?> request) throws IOException {
+    private static <T extends AbstractResponse> T send(Peer peer, AbstractRequest.Builder<?> request) throws IOException {
         try (Socket socket = new Socket(InetAddress.getLoopbackAddress(), peer.listeners.adapterPort())) {
             socket.setSoTimeout(TIMEOUT_MS);
             socket.setTcpNoDelay(true);

@@ -1,9 +1,9 @@
 package org.fencepost.apache;
 
 import java.io.File;
+import java.util.List;
 import java.util.Optional;
 import kafka.cluster.Partition;
-import kafka.log.LogManager;
 import kafka.server.KafkaConfig;
 import kafka.server.ReplicaManager;
 import org.apache.kafka.common.TopicPartition;
@@ -11,16 +11,15 @@ import org.apache.kafka.common.requests.MetadataResponse.PartitionMetadata;
 import org.apache.kafka.storage.internals.log.ProducerStateManager;
 import org.apache.kafka.storage.internals.log.UnifiedLog;
 import scala.Option;
-import scala.jdk.javaapi.CollectionConverters;
 import scala.jdk.javaapi.OptionConverters;
 
 /** The logs and partitions of one broker of a cluster. It has a replica if DescribeLogDirs lists it, and the offsets are its metrics. */
 record Replicas(int brokerId, KafkaConfig config, Probe probe, Inside.Life life) {
-    LogManager logManager() {
-        return Inside.substitute(LogManager.class, (name, args) -> switch (name) {
-            case "getLog" -> (Boolean) args[1] ? null : log((TopicPartition) args[0]);
-            case "getLog$default$2" -> false;
-            case "liveLogDirs" -> CollectionConverters.asScala(config.logDirs().stream().map(path -> new File(path).getAbsoluteFile()).toList());
+    Object logManager() {
+        List<File> directories = config.logDirs().stream().map(path -> new File(path).getAbsoluteFile()).toList();
+        return Release.logManager((name, args) -> switch (name) {
+            case "getLog" -> args.length > 1 && (Boolean) args[1] ? null : log((TopicPartition) args[0]);
+            case "liveLogDirs" -> directories;
             default -> null;
         });
     }
