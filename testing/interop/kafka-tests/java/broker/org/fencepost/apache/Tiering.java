@@ -5,7 +5,9 @@ import java.nio.file.Path;
 import java.util.Map;
 import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.requests.ListOffsetsRequest;
+import org.apache.kafka.server.log.remote.storage.LocalTieredStorage;
 import org.apache.kafka.storage.internals.log.UnifiedLog;
+import org.apache.kafka.test.TestUtils;
 import scala.Option;
 
 /** Replaces the Java plugins of tiered storage with Fencepost's own store, in a directory. */
@@ -45,10 +47,13 @@ final class Tiering {
 
     /** Apache Kafka loads the plugins from this JVM's jars, and has one broker for their topic. */
     private static void keepPlugins(Map<String, String> properties) {
-        Path jar = Peer.get(() -> Path.of(org.apache.kafka.test.TestUtils.class.getProtectionDomain().getCodeSource().getLocation().toURI()));
-        properties.put("remote.log.storage.manager.class.path", jar.getParent() + "/*");
+        properties.put("remote.log.storage.manager.class.path", jar(LocalTieredStorage.class) + ":" + jar(TestUtils.class));
         String prefix = properties.getOrDefault("remote.log.metadata.manager.impl.prefix", "rlmm.config.") + "remote.log.metadata.topic.";
         properties.put(prefix + "replication.factor", "1");
         properties.put(prefix + "min.isr", "1");
+    }
+
+    private static Path jar(Class<?> type) {
+        return Peer.get(() -> Path.of(type.getProtectionDomain().getCodeSource().getLocation().toURI()));
     }
 }
