@@ -74,7 +74,10 @@ final class Security {
             String module = MODULES.get(mechanism);
             if (module == null) throw new Unsupported(Unsupported.SECURITY, mechanism);
             properties.computeIfAbsent(listener.saslMechanismConfigPrefix(mechanism) + "sasl.jaas.config", key -> {
-                for (AppConfigurationEntry entry : Configuration.getConfiguration().getAppConfigurationEntry("KafkaServer")) {
+                AppConfigurationEntry[] entries = Configuration.getConfiguration().getAppConfigurationEntry("KafkaServer");
+                // A standalone node in place of Kafka's kit has no JAAS file. SCRAM takes no options from it.
+                if (entries == null) return module.equals(SCRAM) ? jaas(module, Map.of()) : null;
+                for (AppConfigurationEntry entry : entries) {
                     if (entry.getLoginModuleName().equals(module)) return jaas(module, entry.getOptions());
                 }
                 return null;
