@@ -2,7 +2,7 @@
 //!
 //! Source: Kafka LogConfig.validate, DynamicBrokerConfig.validate, GroupConfig.validate, ClientMetricsConfigs.validate.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
@@ -170,7 +170,23 @@ pub fn check_group_config(
     for (key, text) in keys_of(Scope::Group, values, unknown)? {
         let value = key.parse(text).map_err(|invalid| ConfigFault::invalid(code, key, &invalid))?;
         if key.name == "streams.assignor.name" && value.as_text() != Some(STREAMS_ASSIGNOR) {
-            return Err(ConfigFault::new(code, format!("{} must be {STREAMS_ASSIGNOR}.", key.name)));
+            let why =
+                format!("is not a registered task assignor. Registered assignors are: [{STREAMS_ASSIGNOR}].");
+            return Err(ConfigFault::new(code, format!("{} '{}' {why}", key.name, text.trim())));
+        }
+        if let ("streams.rack.aware.assignment.tags", Value::List(tags)) = (key.name, &value) {
+            if tags.iter().any(String::is_empty) {
+                return Err(ConfigFault::new(
+                    code,
+                    format!("Configuration '{}' values must not be empty.", key.name),
+                ));
+            }
+            if BTreeSet::from_iter(tags).len() < tags.len() {
+                return Err(ConfigFault::new(
+                    code,
+                    format!("{} must not contain duplicate tag keys.", key.name),
+                ));
+            }
         }
         let is_reserved = value.as_text().is_some_and(|name| name.starts_with("__"));
         if key.name == "errors.deadletterqueue.topic.name" && is_reserved {

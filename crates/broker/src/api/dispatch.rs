@@ -357,7 +357,7 @@ apis! {
     WriteShareGroupState: All, Light, needs [Cluster(ClusterAction)] => share_state::write;
     DeleteShareGroupState: All, Light, needs [Cluster(ClusterAction)] => share_state::delete;
     ReadShareGroupStateSummary: All, Light, needs [Cluster(ClusterAction)] => share_state::read_summary;
-    StreamsGroupTopologyDescriptionUpdate: All, Light, public => switched_off::reject;
+    StreamsGroupTopologyDescriptionUpdate: All, Light, needs [Group(Read) on group_id] => switched_off::reject;
 
     // What a broker sends to a controller. No listener of this process serves it.
     AlterPartition: Hidden, Light, public => not_served;

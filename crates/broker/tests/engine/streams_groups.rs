@@ -187,6 +187,10 @@ fn a_groups_own_settings_apply() {
         assert_eq!(set_text_of_group(&world, key.trim_start_matches("group:"), value), 0, "{key}");
     }
     assert_eq!(set_text_of_group(&world, "streams.assignor.name", "other"), ErrorCode::InvalidConfig.code());
+    for tags in ["zone,,cluster", "zone, zone"] {
+        let code = set_text_of_group(&world, "streams.rack.aware.assignment.tags", tags);
+        assert_eq!(code, ErrorCode::InvalidConfig.code(), "{tags}");
+    }
     assert_settings_apply(&world);
 }
 

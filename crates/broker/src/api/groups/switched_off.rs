@@ -11,7 +11,6 @@ use crate::api::Node;
 use crate::api::request::exchange::Exchange;
 use crate::api::response::error_response::refuse;
 
-/// Rejects the request. As in Kafka, no right is checked first.
 pub(crate) fn reject(_: &Node, _: &mut Cx, exchange: Exchange, request: impl Into<RequestBody>) {
     refuse(exchange, request, ErrorCode::UnsupportedVersion);
 }

@@ -156,6 +156,7 @@ impl Scene {
             ConsumerGroupHeartbeat => list![ConsumerGroupHeartbeatRequest { member_id: "new".into(), ..join() }],
             ConsumerGroupDescribe => list![some!(ConsumerGroupDescribeRequest { group_ids: vec![name()] })],
             StreamsGroupHeartbeat => list![join_streams_group()],
+            StreamsGroupTopologyDescriptionUpdate => list![some!(StreamsGroupTopologyDescriptionUpdateRequest { group_id: name() })],
             StreamsGroupDescribe => list![some!(StreamsGroupDescribeRequest { group_ids: vec![join_streams_group().group_id] })],
             DescribeGroups => list![DescribeGroupsRequest { groups: vec![name()], include_authorized_operations: true }],
             ListGroups => list![ListGroupsRequest::default()],
@@ -259,7 +260,7 @@ impl Scene {
             DeleteShareGroupState => share_state!(DeleteShareGroupStateRequest, delete_share_group_state_request),
             ReadShareGroupStateSummary => share_state!(ReadShareGroupStateSummaryRequest, read_share_group_state_summary_request),
             ApiVersions | GetTelemetrySubscriptions | SaslHandshake | SaslAuthenticate | RenewDelegationToken
-            | ExpireDelegationToken | StreamsGroupTopologyDescriptionUpdate | AlterPartition | Envelope | FetchSnapshot
+            | ExpireDelegationToken | AlterPartition | Envelope | FetchSnapshot
             | BrokerRegistration | BrokerHeartbeat | AllocateProducerIds | AssignReplicasToDirs => Vec::new(),
         }
     }
