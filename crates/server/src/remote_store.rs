@@ -83,7 +83,9 @@ impl Store {
         let runtime = Builder::new_multi_thread()
             // Only on Linux does each thread have its own priority.
             .on_thread_start(move || {
-                _ = cfg!(target_os = "linux").then(|| setpriority_process(None, niceness))
+                if cfg!(target_os = "linux") {
+                    let _refused = setpriority_process(None, niceness);
+                }
             })
             .worker_threads(NETWORK_THREADS)
             .thread_name("remote")

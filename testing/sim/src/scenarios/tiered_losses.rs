@@ -13,7 +13,9 @@ mod watch;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
+use std::sync::Arc;
 
+use fencepost_engine::Lock;
 use fencepost_kit::{Producer, Rng, StoreCall, StoreFault, World, plain_batch, requests};
 use fencepost_protocol::messages::{DeleteRecordsRequest, DeleteTopicsRequest, delete_records_request};
 use fencepost_storage::Disk;
@@ -52,8 +54,8 @@ struct Run {
     /// The log start that DeleteRecords has asked for, or that a lost list has left.
     start_max: i64,
     doomed_id: Option<Uuid>,
-    /// The names that a call has missed. Two misses in a row would be evidence.
-    missed: BTreeSet<String>,
+    /// The names that a call of this process has missed. A second miss would be evidence.
+    missed: Arc<Lock<BTreeSet<String>>>,
     accidents: u64,
 }
 
@@ -115,7 +117,7 @@ impl Run {
             outcomes: BTreeMap::new(),
             start_max: 0,
             doomed_id: None,
-            missed: BTreeSet::new(),
+            missed: Arc::default(),
             accidents: 0,
         }
     }
@@ -145,20 +147,24 @@ impl Run {
     fn look_at_store(&mut self) {
         let marks = self.trace.notebook();
         self.watch.look(self.world.now().wall, &self.world.store, &|what| marks.mark(what));
-        let missed = self.world.store.take_calls().into_iter().map(|(_, name)| name);
-        self.missed.extend(missed);
+        self.world.store.take_calls();
         let is_uploaded = |txn: &Producer| {
             self.records.range(..self.watch.uploaded_end).any(|(_, id)| *id == txn.transactional_id)
         };
         assert!(!self.open.iter().any(is_uploaded), "an open transaction was uploaded");
     }
 
+    /// Runs all syncs, and all else that is due now.
+    fn work(&self) {
+        while self.world.sync_one() | self.world.tick_if_due() | self.world.broker().has_dirty() {}
+    }
+
     /// Without `syncs`, the store's work goes on while the disk stands still.
     fn pass(&mut self, intervals: u64, syncs: bool) {
         for _ in 0..intervals {
             self.world.advance_ms(INTERVAL_MS);
-            while syncs && (self.world.broker().has_dirty() || self.world.works() > 0) {
-                self.world.settle();
+            if syncs {
+                self.work();
             }
             self.look();
         }
@@ -207,18 +213,19 @@ impl Run {
     fn disturb_store(&mut self) {
         let (mut rng, permille) = (self.rng.fork(), self.rng.pick(&[100, 400, 900]));
         self.note(&format!("fault: {permille} of 1000 calls to the store go wrong"));
-        let (mut missed, fails) = (self.missed.clone(), self.rng.one_in(2));
+        let (missed, fails) = (Arc::clone(&self.missed), self.rng.one_in(2));
         self.world.store.fail(move |call, name| {
-            let is_first = missed.insert(name.to_owned());
-            let fault = match call {
-                StoreCall::List if is_first => StoreFault::Blank,
-                StoreCall::List => StoreFault::Short,
-                StoreCall::Read if is_first => StoreFault::Blank,
-                StoreCall::Create if name.ends_with(".description") => StoreFault::Error,
-                _ if fails => rng.pick(&[StoreFault::Error, StoreFault::LostResponse]),
-                _ => return None,
-            };
-            (name != watch::IDENTITY && rng.permille(permille)).then_some(fault)
+            if name == watch::IDENTITY || !rng.permille(permille) {
+                return None;
+            }
+            match call {
+                StoreCall::List | StoreCall::Read if missed.lock().insert(name.to_owned()) => {
+                    Some(StoreFault::Blank)
+                }
+                StoreCall::List => Some(StoreFault::Short),
+                StoreCall::Create if name.ends_with(".description") => Some(StoreFault::Error),
+                _ => fails.then(|| rng.pick(&[StoreFault::Error, StoreFault::LostResponse])),
+            }
         });
     }
 
@@ -245,6 +252,8 @@ impl Run {
         self.note("the second topic is deleted");
         self.watch.deleted_topics.insert(topic_id);
         if self.rng.one_in(2) {
+            self.missed.lock().remove(&format!("{:032x}-0", u128::from_be_bytes(topic_id.0)));
+            self.disturb_store();
             self.world.delete_topic(DOOMED);
             self.look();
         } else {
@@ -261,7 +270,7 @@ impl Run {
         }
     }
 
-    /// The power fails at once, or in the middle of `deletion` or of the next interval's work.
+    /// The power fails at once, after some intervals without a sync, or in the middle of `deletion` or of the next interval's work.
     fn cut_power(&mut self, deletion: Option<DeleteTopicsRequest>) {
         let calls = self.rng.below(if deletion.is_some() { 6 } else { 60 });
         self.note(&format!("fault: the power fails within {calls} calls to the disk"));
@@ -275,6 +284,12 @@ impl Run {
             self.world.advance_ms(INTERVAL_MS);
             (0..40).for_each(|_| _ = self.world.sync_one());
             self.look_at_store();
+        } else if self.rng.one_in(2) {
+            // One sync lets retention move the log start, and no other follows.
+            (0..6).for_each(|_| self.write());
+            self.pass(1, false);
+            self.world.sync_one();
+            self.pass(3, false);
         }
         self.world.kill();
         self.world.disk.crash(self.rng.bits());
@@ -334,6 +349,9 @@ impl Run {
         self.watch.note_lost_list(start..local_start);
         self.start_max = self.start_max.max(local_start);
         self.recover();
+        // Only their descriptions keep those uploads now.
+        self.disturb_store();
+        self.pass((2 * self.watch.delay_ms / INTERVAL_MS + 8) as u64, true);
     }
 
     /// Makes damage durable. A log has no directory before its first write.
@@ -349,6 +367,7 @@ impl Run {
     fn recover(&mut self) {
         self.accidents += 1;
         self.open.clear();
+        self.missed.lock().clear();
         self.world.store.repair();
         self.world.start();
         self.look();

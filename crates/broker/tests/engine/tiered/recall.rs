@@ -157,3 +157,48 @@ fn a_recall_stops_when_producers_take_its_room() {
     rig.pass(2);
     assert!(rig.report().stalled[0].sentence.contains("no room"));
 }
+
+/// `topic untier` withdraws its consent as soon as the log has no remote part.
+#[test]
+fn an_upload_that_outlasts_the_tiering_of_its_topic_does_not_begin_it_again() {
+    for steps in 0..8 {
+        let rig = Rig::with(&[], &[("local.retention.bytes", "-2")]);
+        rig.world.store.hang();
+        rig.write(4);
+        rig.pass(1);
+        for _ in 0..steps {
+            rig.world.store.release_one(rig.world.store.held() - 1);
+            rig.settle();
+        }
+        rig.set(&[("remote.storage.enable", "false"), ("remote.log.delete.on.disable", "true")]);
+        rig.pass(1);
+        rig.set(&[("remote.log.delete.on.disable", "false")]);
+        rig.world.store.repair();
+        rig.pass(3);
+        assert!(rig.world.disk.list(TIERED_DIRECTORY).is_err(), "after {steps} steps");
+    }
+}
+
+/// An index is rebuilt from the snapshot before its segment, which must know the transactions that began in the store.
+#[test]
+fn an_index_that_is_rebuilt_during_a_recall_exposes_no_aborted_record() {
+    for loses_snapshots in [false, true] {
+        let rig = Rig::new();
+        let orders = rig.orders();
+        let failing = format!("/{:020}-", if loses_snapshots { 9 } else { 12 });
+        rig.world.store.fail(move |_, name| name.contains(&failing).then_some(StoreFault::Error));
+        rig.try_set("", &RECALL).unwrap();
+        rig.pass(2);
+        rig.world.kill();
+        for path in rig.world.disk.files().into_iter().filter(|path| path.starts_with("t-0/")) {
+            if path.ends_with(".txnindex") || (loses_snapshots && path.ends_with(".snapshot")) {
+                rig.world.disk.remove(&path).unwrap();
+            }
+        }
+        rig.world.store.repair();
+        rig.world.start();
+        rig.pass(3);
+        assert_eq!(rig.read(), orders);
+        assert_eq!(rig.offset(EARLIEST_LOCAL) > 0, loses_snapshots);
+    }
+}

@@ -5,6 +5,7 @@ use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::SeqCst;
 
 use fencepost_engine::{Cx, Replica};
+use fencepost_partition::AbortedTxn;
 use fencepost_storage::{Log, ProducerFiles, RecalledSegment, RemoteSegment};
 
 use super::{Job, Look, Step};
@@ -22,8 +23,8 @@ const FREE_SHARE: u64 = 20;
 struct Recall {
     replica: Arc<Replica>,
     upload: RemoteSegment,
-    /// The upload before it, whose description has the producer state at its base.
-    previous: Option<RemoteSegment>,
+    /// The producer state at its base. Without it, a rebuilt index would lack the aborts that begin in earlier segments.
+    producers: ProducerFiles,
     /// The files, and how many blocks they have.
     begun: Option<(Description, RecalledSegment, usize)>,
     pace: Pace,
@@ -40,13 +41,9 @@ impl Drop for Recall {
 pub(super) fn due(look: &Look<'_>, log: &mut Log) -> Option<Box<dyn Job>> {
     let offset = look.is_recalled().then(|| log.offset_to_recall())??;
     let upload = *log.remote()?.segment_at(offset)?;
-    let previous = log
-        .remote()?
-        .segment_at(upload.base_offset.plus(-1))
-        .filter(|it| it.end_offset == upload.base_offset)
-        .copied();
+    let producers = ProducerFiles::default();
     let (replica, unwritten) = (Arc::clone(look.replica), (Arc::clone(&look.tiers.recalling_bytes), 0));
-    Some(Box::new(Recall { replica, upload, previous, begun: None, pace: Pace::default(), unwritten }))
+    Some(Box::new(Recall { replica, upload, producers, begun: None, pace: Pace::default(), unwritten }))
 }
 
 impl Job for Recall {
@@ -79,10 +76,8 @@ impl Job for Recall {
             return Ok(Step::Again(0));
         }
         files.finish(&description.aborted)?;
-        // A damaged description stops the recall at its own segment. The snapshot only shortens a replay.
-        let previous =
-            self.previous.and_then(|upload| tiers.store.description(&Place::new(&self.replica, upload)).ok());
-        let producers = previous.map_or_else(ProducerFiles::default, |it| it.producers);
+        self.check_later_aborts(&description)?;
+        let producers = std::mem::take(&mut self.producers);
         let is_back = self.replica.change_tiers(cx, |log| log.end_recall(files, &producers))??;
         Ok(if is_back { Step::Done } else { Step::Nothing })
     }
@@ -92,6 +87,34 @@ impl Recall {
     fn set_unwritten(&mut self, bytes: u64) {
         self.unwritten.0.fetch_add(bytes, SeqCst);
         self.unwritten.0.fetch_sub(std::mem::replace(&mut self.unwritten.1, bytes), SeqCst);
+    }
+
+    /// On the disk, only the indexes of later segments will hide the aborted records whose markers lie there.
+    fn check_later_aborts(&self, description: &Description) -> Result<(), Fault> {
+        let RemoteSegment { base_offset, end_offset, .. } = self.upload;
+        let (start, local) = self.replica.as_leader(|state| {
+            (
+                state.log.log_start_offset().max(base_offset),
+                state.log.try_aborted_transactions_in(base_offset, end_offset),
+            )
+        })?;
+        let local = local?;
+        let is_indexed = |txn: &&AbortedTxn| {
+            local
+                .iter()
+                .any(|it| it.producer_id == txn.producer_id && it.first_offset <= txn.first_offset.max(start))
+        };
+        match description
+            .aborted
+            .iter()
+            .filter(|txn| txn.last_offset >= end_offset)
+            .find(|txn| !is_indexed(txn))
+        {
+            None => Ok(()),
+            Some(AbortedTxn { first_offset, .. }) => Err(Fault::Local(format!(
+                "no local index lists the aborted transaction at offset {first_offset}, so its records stay in the remote store"
+            ))),
+        }
     }
 
     /// Other partitions come back at the same time, and producers go on writing.
@@ -111,6 +134,20 @@ impl Recall {
     fn begin(&mut self, cx: &Cx, tiers: &Tiers, place: &Place) -> Result<Step, Fault> {
         self.set_unwritten(self.upload.bytes);
         self.check_space()?;
+        let last = self.upload.base_offset.plus(-1);
+        let (is_first, previous) = self.replica.as_leader(|state| {
+            (
+                last < state.log.log_start_offset(),
+                state.log.remote().and_then(|remote| remote.segment_at(last)).copied(),
+            )
+        })?;
+        if !is_first {
+            let lacks = || Fault::Local(format!("its list of remote segments lacks offset {last}"));
+            let place = Place::new(&self.replica, previous.ok_or_else(lacks)?);
+            let description = tiers.store.description(&place);
+            tiers.notes.note_read(cx, &place, None, &description);
+            self.producers = description?.producers;
+        }
         let description = tiers.store.description(place);
         tiers.notes.note_read(cx, place, None, &description);
         let description = description?;

@@ -108,7 +108,10 @@ impl Upload {
         tiers.notes.count(&replica.name.topic, |it| it.copies += 1);
         tiers.files.mark_tiered(tiers.store.is_initialized.load(SeqCst))?;
         // Only a tiered log is swept, and an upload that fails can leave objects.
-        replica.change_tiers(cx, Log::begin_remote)??;
+        let begin = |log: &mut Log| tiers.is_tiered(replica.topic_id).then(|| log.begin_remote()).transpose();
+        if replica.change_tiers(cx, begin)??.is_none() {
+            return Ok(Step::Nothing);
+        }
         let Some(mut export) = replica.as_leader(|state| state.log.export(&closed))?? else {
             return Ok(Step::Nothing);
         };
@@ -184,12 +187,13 @@ impl Upload {
         description.upload = place.upload;
         tiers.store.create(&place.description(), description.encode())?;
         let is_added = self.replica.change_tiers(cx, |log| {
-            let is_there = log
-                .closed_segments_from(self.closed.base_offset)
-                .next()
-                .is_some_and(|it| it.is(&place.upload));
+            // Tiering may have been turned off meanwhile.
+            let is_there = log.remote().is_some()
+                && log
+                    .closed_segments_from(self.closed.base_offset)
+                    .next()
+                    .is_some_and(|it| it.is(&place.upload));
             if is_there {
-                log.begin_remote()?;
                 log.add_remote_segment(place.upload)?;
             }
             Ok(is_there)

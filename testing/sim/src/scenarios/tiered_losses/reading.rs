@@ -100,7 +100,10 @@ impl Run {
         loop {
             let mut request = requests::fetch(TOPIC, 0, offset, isolation);
             request.topics[0].partitions[0].partition_max_bytes = bytes_max;
-            let row = self.world.client().call(12, &request).responses.remove(0).partitions.remove(0);
+            // A call of the kit replays all logs afterwards, which would take most of a run's time here.
+            let call = self.world.client().send(12, &request);
+            self.work();
+            let row = call.response().responses.remove(0).partitions.remove(0);
             assert_eq!(row.error_code, 0, "a Fetch at offset {offset} fails, although the store works");
             let (aborted, count) = (row.aborted_transactions.unwrap_or_default(), entries.len());
             for batch in Batches::new(row.records.unwrap_or_default().into_bytes()) {
@@ -155,7 +158,7 @@ impl Run {
         for _ in 0..log.len() / 2 + 3 {
             let call = member.client.send(2, &ShareFetchRequest { max_wait_ms: 1, ..member.request() });
             while !call.is_done() {
-                self.world.settle();
+                self.work();
                 self.world.advance_ms(1);
             }
             acquired.extend(
