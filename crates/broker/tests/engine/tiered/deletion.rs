@@ -242,3 +242,16 @@ fn a_default_of_compaction_leaves_a_log_with_remote_records_alone() {
     rig.pass(40);
     assert_eq!(rig.offsets_read(), Vec::from_iter(0..13));
 }
+
+#[test]
+fn no_object_expires_before_the_list_is_durable() {
+    let rig = Rig::with(&[("fencepost.remote.log.delete.delay.ms", "0")], &[]);
+    rig.write(7);
+    rig.pass(2);
+    rig.delete_records("t", 3);
+    // This runs no sync.
+    rig.world.advance_ms(4_000);
+    assert_eq!(rig.uploaded(), [0, 3]);
+    rig.pass(3);
+    assert_eq!(rig.uploaded(), [3]);
+}
