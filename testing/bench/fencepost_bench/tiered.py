@@ -31,17 +31,17 @@ SEGMENTS_PER_TOPIC = 50
 REQUEST_MS = 30
 PACED_MB_S = 50
 UPLOAD_S = 1800
+MEMORY = '/dev/shm'
 
 # Each row has its label, Fencepost's figure and Kafka's.
 Rows = list[tuple[str, float, float | None]]
 
 
 @contextlib.contextmanager
-def serving(options: argparse.Namespace, name: str, *settings: str, store: pathlib.Path | None = None) -> Iterator[Node]:
+def serving(options: argparse.Namespace, folder: pathlib.Path, *settings: str, store: pathlib.Path | None = None) -> Iterator[Node]:
     """A broker with a directory as its store. Its files go when it ends, because a row writes gigabytes."""
-    folder = options.scratch / name
     store = store or folder / 'store'
-    if name == 'kafka':
+    if folder.name == 'kafka':
         node = Node(paths.KAFKA, folder / 'data', *tiering.kafkas_settings(store))
     else:
         node = Node(options.executable, folder / 'data', *tiering.settings(store), *settings)
@@ -95,7 +95,7 @@ def read_s(node: Node, records: int) -> float:
 
 
 def replay(options: argparse.Namespace) -> Rows:
-    with serving(options, 'kafka') as kafka, serving(options, 'fencepost', PAGE_CACHE) as fencepost:
+    with serving(options, options.scratch / 'kafka') as kafka, serving(options, options.scratch / 'fencepost', PAGE_CACHE) as fencepost:
         records, _ = fill(options, kafka), fill(options, fencepost)
         # The first round warms both brokers up.
         rounds = [[read_s(node, records) for node in (fencepost, kafka)] for _ in range(options.rounds + 1)][1:]
@@ -158,7 +158,8 @@ def producer(options: argparse.Namespace) -> Rows:
     figures = []
     for name, settings in ('kafka', ()), ('cached', (PAGE_CACHE,)), ('synced', ()):
         # A real store does not share the disk of the log.
-        with tempfile.TemporaryDirectory(dir='/dev/shm') as memory, serving(options, name, *settings, store=pathlib.Path(memory, 'store')) as node:
+        folder = options.scratch / name
+        with tempfile.TemporaryDirectory(dir=MEMORY) as memory, serving(options, folder, *settings, store=pathlib.Path(memory, 'store')) as node:
             figures.append(producer_figures(options, node))
     theirs, cached, synced = figures
     return [*((f'Producer: {label}', cached[label], theirs[label]) for label in cached), *((f'With `fsync`: {label}', synced[label], None) for label in synced)]
@@ -175,7 +176,8 @@ def restart(options: argparse.Namespace, node: Node) -> tuple[float, float]:
 
 
 def segments(options: argparse.Namespace) -> Rows:
-    with serving(options, 'segments', PAGE_CACHE) as node:
+    # On a disk, the syncs of so many uploads take an hour.
+    with tempfile.TemporaryDirectory(dir=MEMORY) as memory, serving(options, pathlib.Path(memory, 'segments'), PAGE_CACHE) as node:
         # A segment takes one batch.
         create(node, 'many', *TIERED, 'internal.segment.bytes=200')
         without = restart(options, node)
@@ -196,7 +198,7 @@ def text(options: argparse.Namespace, rows: Rows) -> str:
         paragraph(f'A replay reads one partition of {options.mb / 1000:g} GB with `read_committed`. Its transactions have 1 MB, and one in ten is '
                   'aborted. The directory is in the page cache. The producer waits for each record of 100 kB, '
                   'and its store is in memory, as if on another device. '
-                  'Neither broker syncs its log, except where a row says so. Only Fencepost syncs its uploads.'),
+                  'The starts read from memory too. Neither broker syncs its log, except where a row says so. Only Fencepost syncs its uploads.'),
     ])
 
 
