@@ -1,16 +1,21 @@
-//! Connects tiered storage to the metadata: its settings, and the topics that are deleted.
+//! Connects tiered storage to the metadata: its settings, the other replicas, and the topics that are deleted.
 
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use fencepost_config::{ResourceType, TieredConfig, TieredTopicConfig};
-use fencepost_engine::{Cx, Replicas};
+use fencepost_engine::{Cx, Replica, Replicas};
+use fencepost_peers::{Channel, error_code};
 use fencepost_storage::StorageError;
-use fencepost_tiered::{Host, RemoteReads, RemoteStore, Tiers, has_tiered_topics};
-use fencepost_types::{TopicPartition, Uuid};
+use fencepost_tiered::{Host, OnAnswer, Peers, RemoteReads, RemoteStore, Tiers, has_tiered_topics};
+use fencepost_types::{BrokerId, Nanos, TopicPartition, Uuid};
 
 use crate::cluster::appliers::{Applier, Change, ChangedConfigs};
+use crate::cluster::batches::{Link, Question, success};
+use crate::cluster::incarnation::has_store;
+use crate::cluster::session::Lease;
 use crate::cluster::view::ClusterView;
+use crate::remedies::inquiry::{Inquiry, TIERS};
 
 /// The most troubles of one kind that `doctor` gets.
 const PROBLEMS_MAX: usize = 20;
@@ -23,7 +28,7 @@ pub(crate) struct Tiering {
 }
 
 struct Settings {
-    cluster: Arc<ClusterView>,
+    link: Link,
     broker: ArcSwap<TieredConfig>,
 }
 
@@ -32,8 +37,8 @@ pub(crate) fn check_has_store(cluster: &ClusterView, replicas: &Replicas) -> Res
     if cluster.statics().has_tiered_storage() || !has_tiered_topics(replicas) {
         return Ok(());
     }
-    Err("the log directory has tiered topics, which need a standalone node with remote.log.storage.system.enable=true and \
-         fencepost.remote.log.store. No record was deleted. To do without them, first run `fencepost topic untier` for each on that node"
+    Err("the log directory has tiered topics, which need remote.log.storage.system.enable=true and \
+         fencepost.remote.log.store. No record was deleted. To do without them, first run `fencepost topic untier` for each"
         .to_owned())
 }
 
@@ -42,13 +47,11 @@ impl Tiering {
     pub(crate) fn open(
         cx: &Cx,
         store: Arc<dyn RemoteStore>,
-        cluster: &Arc<ClusterView>,
+        link: Link,
         replicas: &Arc<Replicas>,
     ) -> Result<Arc<Self>, String> {
-        let settings = Arc::new(Settings {
-            broker: ArcSwap::from_pointee(resolve(cluster)),
-            cluster: Arc::clone(cluster),
-        });
+        let cluster = &Arc::clone(&link.cluster);
+        let settings = Arc::new(Settings { broker: ArcSwap::from_pointee(resolve(cluster)), link });
         let statics = cluster.statics();
         let store = (statics.remote_store().unwrap_or_default(), store);
         let tiers = Tiers::open(cx, store, &cluster.cluster_id, replicas, settings.clone())?;
@@ -77,7 +80,7 @@ impl Tiering {
     }
 
     fn read_settings(&self) {
-        self.settings.broker.store(Arc::new(resolve(&self.settings.cluster)));
+        self.settings.broker.store(Arc::new(resolve(&self.settings.link.cluster)));
         self.tiers.configure();
     }
 }
@@ -85,7 +88,12 @@ impl Tiering {
 /// It precedes the applier that closes the deleted replicas.
 impl Applier for Tiering {
     fn apply(&self, cx: &mut Cx, change: &Change) -> Result<(), StorageError> {
-        let deleted = change.local.deleted.iter().filter(|(topic, _)| change.image.topic(topic.id).is_none());
+        // A snapshot gives no reason for what it lacks.
+        let cluster = &self.settings.link.cluster;
+        let is_deleted = |id| {
+            change.image.topic(id).is_none() && (cluster.is_standalone() || cluster.deletions.has_seen(id))
+        };
+        let deleted = change.local.deleted.iter().filter(|(topic, _)| is_deleted(topic.id));
         self.tiers.note_deleted(deleted.filter_map(|(topic, index)| {
             let name = TopicPartition { topic: topic.name.clone(), partition: *index };
             self.replicas.get(&name).filter(|replica| replica.topic_id == topic.id)
@@ -123,11 +131,50 @@ impl Host for Settings {
     }
 
     fn topic(&self, id: Uuid) -> Option<TieredTopicConfig> {
-        let (statics, image) = (self.cluster.statics(), self.cluster.image());
+        let cluster = &self.link.cluster;
+        let (statics, image) = (cluster.statics(), cluster.image());
         let name = &image.topic(id)?.name;
         // A coordinator loads its state from the disk.
         let is_internal = fencepost_config::is_internal(name);
-        (!is_internal).then(|| TieredTopicConfig::resolve(self.cluster.config_view(&statics, &image), name))
+        (!is_internal).then(|| TieredTopicConfig::resolve(cluster.config_view(&statics, &image), name))
+    }
+
+    fn id_in_cluster(&self) -> Option<BrokerId> {
+        Some(self.link.cluster.node_id).filter(|_| !self.link.cluster.is_standalone())
+    }
+
+    fn brokers_with_store(&self) -> Vec<BrokerId> {
+        self.link.cluster.image().brokers().values().filter(|it| has_store(it)).map(|it| it.id).collect()
+    }
+
+    fn peers(&self, now: Nanos, replica: &Replica) -> Peers {
+        let (cluster, image) = (&self.link.cluster, self.link.cluster.image());
+        let partition =
+            image.topic(replica.topic_id).and_then(|it| it.partitions.get(&replica.name.partition));
+        let Some(partition) = partition.filter(|it| it.replicas.contains(&cluster.node_id)) else {
+            return Peers::default();
+        };
+        let others = Vec::from_iter(partition.replicas.iter().copied().filter(|id| *id != cluster.node_id));
+        let can_read = |id: &BrokerId| image.broker(*id).is_some_and(|it| has_store(it));
+        let is_alive = cluster.is_standalone() || cluster.session.lease(now, 1) == Lease::Valid;
+        Peers {
+            without_store: others.iter().copied().find(|id| !can_read(id)),
+            leader: Some(partition.leader)
+                .filter(|id| others.contains(id) && can_read(id) && image.is_alive(*id)),
+            are_all_alive: is_alive && others.iter().all(|id| image.is_alive(*id)),
+            others,
+        }
+    }
+
+    fn ask(&self, cx: &mut Cx, broker: BrokerId, question: String, then: OnAnswer) {
+        let request = Inquiry(TIERS).request(&[question]);
+        self.link.call(cx, broker, Channel::TIERS, request, Inquiry::VERSIONS, |cx, response| {
+            let rows = response.and_then(|response| {
+                success(error_code(response.error_code))?;
+                Ok(response.event_log.into_iter().flat_map(|log| log.events).map(|it| it.message).collect())
+            });
+            then(cx, rows);
+        });
     }
 }
 

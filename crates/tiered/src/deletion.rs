@@ -54,6 +54,14 @@ impl Evidence {
         }
     }
 
+    /// R8: what is left of it beside other replicas, with their lowest durable log start and the time of the oldest upload that one
+    /// of them lists. Kafka waits only for the ISR, but an unclean election can make any replica the leader.
+    pub(crate) fn with_replicas(self, log_start_offset: Offset, first_uploaded_at: Option<Millis>) -> Self {
+        let is_unlisted = |order: &Order| !matches!(order, Order::TurnedOff(at) if first_uploaded_at.is_some_and(|it| it <= *at));
+        let sweep = self.sweep.map(|(own, at)| (own.min(log_start_offset), at));
+        Self { order: self.order.filter(is_unlisted), sweep, ..self }
+    }
+
     /// Its sweep, once the delay has passed.
     pub(crate) fn due_sweep(&self) -> Option<(Offset, Millis)> {
         self.sweep.filter(|(_, at)| self.is_old(*at))
@@ -123,6 +131,22 @@ mod tests {
         assert_eq!(
             verdicts(|it| (it.sweep, it.origin) = (sweep(50, 500), Offset(20)))[..2],
             [Keep, DeleteUnlessDescribed]
+        );
+    }
+
+    #[test]
+    fn what_another_replica_may_read_stays() {
+        let beside = |start, uploaded_at: Option<i64>, order| {
+            verdicts(|it| {
+                (it.sweep, it.order) = (sweep(20, 500), order);
+                *it = it.with_replicas(Offset(start), uploaded_at.map(Millis));
+            })[0]
+        };
+        assert_eq!([beside(20, None, None), beside(19, None, None)], [Delete, Keep]);
+        let off = Some(Order::TurnedOff(Millis(200)));
+        assert_eq!(
+            [beside(0, None, off), beside(0, Some(201), off), beside(0, Some(200), off)],
+            [Delete, Delete, Keep]
         );
     }
 

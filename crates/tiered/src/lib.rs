@@ -3,7 +3,8 @@
 //!
 //! ```text
 //! tiers.rs    gives each partition with work a turn, in which it runs its jobs
-//! tiers/tasks upload, release, sweep, recall, adoption; the background check
+//! tiers/tasks upload, release, sweep, recall, adoption; a follower's copy of the list and its restart; the background check
+//! standing.rs what one replica tells another about its tiers
 //! reads/      the cache of verified blocks that fetches read from; the search by time
 //! deletion.rs the one rule for what may leave the store
 //! store.rs    checked reads and writes of the objects, over the RemoteStore of the edge
@@ -19,20 +20,25 @@
 //! - R4: a local segment is released only after its description and its objects were found in this cluster's store.
 //! - R5: nothing that the store has or lacks moves a log start offset.
 //! - R6: an object is deleted only if [`deletion::verdict`] says so.
+//! - R7: a replica lists only uploads of its own history.
+//! - R8: a sweep deletes nothing that any replica may still read.
 #![doc(hidden)]
 #![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm))]
 
 mod deletion;
 mod format;
+mod host;
 mod node_files;
 mod pace;
 mod reads;
 mod report;
+mod standing;
 mod store;
 mod tiers;
 
+pub use host::{Host, OnAnswer, Peers};
 pub use node_files::has_tiered_topics;
 pub use reads::{Block, Demand, Found, RemoteReads, RemoteWait, Slice, TimeQuery};
 pub use report::{Counters, HeldUpload, Report, TopicReport, Trouble};
 pub use store::{RemoteStore, StoreError};
-pub use tiers::{Host, Tiers};
+pub use tiers::{Restart, Tiers};

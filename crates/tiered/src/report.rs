@@ -1,6 +1,6 @@
 //! What an operator sees of tiering: counters, troubles and their events.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Display};
 use std::ops::Range;
 use std::sync::Arc;
@@ -231,12 +231,13 @@ impl Notes {
         self.state.lock().stalled.insert(name.clone(), failure);
     }
 
-    /// Takes the uploads that are held now, and forgets the topics that are no longer `tiered`. A transaction counts from the second
+    /// Takes the uploads that are held now, and forgets the partitions that are no longer `tiered`. A transaction counts from the second
     /// look on, since one is open at nearly every roll of a busy partition.
-    pub(crate) fn note_look(&self, cx: &Cx, held: Vec<HeldUpload>, is_tiered: impl Fn(&TopicName) -> bool) {
+    pub(crate) fn note_look(&self, cx: &Cx, held: Vec<HeldUpload>, tiered: &BTreeSet<TopicPartition>) {
         let mut state = self.state.lock();
-        state.counters.retain(|topic, _| is_tiered(topic));
-        state.stalled.retain(|name, _| is_tiered(&name.topic));
+        let topics = BTreeSet::from_iter(tiered.iter().map(|name| &name.topic));
+        state.counters.retain(|topic, _| topics.contains(topic));
+        state.stalled.retain(|name, _| tiered.contains(name));
         let before = std::mem::take(&mut state.held);
         let mut lasting = None;
         for held in held {

@@ -1,19 +1,21 @@
 //! The remote store as the edge gives it, and the checked reads and writes on top of it.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::SeqCst;
 
 use bytes::Bytes;
-use fencepost_engine::{ConnectionId, Cx, Span, Work};
+use fencepost_engine::{ConnectionId, Cx, Lock, Span, Work};
 use fencepost_storage::{DiskError, StorageError};
-use fencepost_types::ErrorCode;
+use fencepost_types::{BrokerId, ErrorCode, LeaderEpoch, Offset};
 
 use crate::format::blocks::BlockEntry;
 use crate::format::description::{DESCRIPTION_BYTES_MAX, Description};
-use crate::format::names::{Folder, IDENTITY, Place, Role, Stem};
+use crate::format::names::{Folder, IDENTITY, Place, Role, Stem, sign_of};
 use crate::format::{OBJECT_BYTES, sealed, unsealed};
+use crate::host::Host;
 
 const IDENTITY_BYTES_MAX: u64 = 1_024;
 const IDENTITY_PREFIX: &str = "fencepost-tiered-storage version=1 cluster.id=";
@@ -114,11 +116,19 @@ pub(crate) struct Store {
     cluster_id: String,
     /// Whether it has ever named this cluster. From then on an empty store is an outage, such as a disk that is not mounted.
     pub(crate) is_initialized: AtomicBool,
+    host: Arc<dyn Host>,
+    /// The brokers whose signs were found in it since then. The lock is a leaf.
+    signed: Lock<BTreeSet<BrokerId>>,
 }
 
 impl Store {
-    pub(crate) fn new(objects: Arc<dyn RemoteStore>, cluster_id: String, is_initialized: bool) -> Self {
-        Self { objects, cluster_id, is_initialized: is_initialized.into() }
+    pub(crate) fn new(
+        objects: Arc<dyn RemoteStore>,
+        cluster_id: String,
+        is_initialized: bool,
+        host: Arc<dyn Host>,
+    ) -> Self {
+        Self { objects, cluster_id, is_initialized: is_initialized.into(), host, signed: Lock::default() }
     }
 
     /// Runs `call` on a thread of the store, and then `then` with the time at which it has returned.
@@ -140,7 +150,8 @@ impl Store {
     pub(crate) fn claim(&self) -> Result<Result<(), String>, Fault> {
         let mut identity = self.identity()?;
         if identity == Identity::Absent && !self.is_initialized.load(SeqCst) {
-            let content = Bytes::from(sealed(&format!("{IDENTITY_PREFIX}{}", self.cluster_id)));
+            self.check_all_have_signed()?;
+            let content = self.identity_content();
             if self.objects.create(IDENTITY, content.clone())? && self.objects.create(IDENTITY, content)? {
                 self.objects.delete(IDENTITY)?;
                 return Ok(Err(
@@ -152,6 +163,12 @@ impl Store {
         match identity {
             Identity::Ours => {
                 self.is_initialized.store(true, SeqCst);
+                if let Some(id) = self.host.id_in_cluster()
+                    && self.first_unsigned(&[id])?.is_some()
+                {
+                    // A full store can still be read. The leaders report a missing sign.
+                    let _tried_again = self.create(&sign_of(id), self.identity_content());
+                }
                 Ok(Ok(()))
             }
             Identity::Other(other) => Ok(Err(format!(
@@ -168,6 +185,37 @@ impl Store {
     /// [`Self::claim`] for a running broker.
     pub(crate) fn confirm(&self) -> Result<(), Fault> {
         self.claim()?.map_err(Fault::Outage)
+    }
+
+    /// The first of `brokers` that has not shown that it uses this store, by writing its sign there.
+    pub(crate) fn first_unsigned(&self, brokers: &[BrokerId]) -> Result<Option<BrokerId>, Fault> {
+        for id in brokers.iter().filter(|id| !self.signed.lock().contains(id)) {
+            if self.objects.read(&sign_of(*id), 0..IDENTITY_BYTES_MAX)?.is_none() {
+                return Ok(Some(*id));
+            }
+            self.signed.lock().extend(self.is_initialized.load(SeqCst).then_some(*id));
+        }
+        Ok(None)
+    }
+
+    /// A cluster initializes a store only when all of its brokers have signed it. A broker with a new disk would otherwise take
+    /// a mount point, or a directory that only it has, for a new store.
+    fn check_all_have_signed(&self) -> Result<(), Fault> {
+        let Some(own) = self.host.id_in_cluster() else { return Ok(()) };
+        self.create(&sign_of(own), self.identity_content())?;
+        let brokers = self.host.brokers_with_store();
+        let why = match self.first_unsigned(&brokers)? {
+            None if brokers.contains(&own) => return Ok(()),
+            None => "this broker has not registered yet".to_owned(),
+            Some(id) => format!(
+                "broker {id} has not written to it; check that all brokers have the same store, and that it is mounted"
+            ),
+        };
+        Err(Fault::Outage(format!("the remote store lacks {IDENTITY}, and {why}")))
+    }
+
+    fn identity_content(&self) -> Bytes {
+        sealed(&format!("{IDENTITY_PREFIX}{}", self.cluster_id)).into()
     }
 
     fn identity(&self) -> Result<Identity, Fault> {
@@ -252,6 +300,19 @@ impl Store {
             }
         }
         self.confirm().map(|()| description)
+    }
+
+    /// R7: [`Self::find_whole`], for a log that has this leader epoch at this offset.
+    pub(crate) fn find_own(
+        &self,
+        place: &Place,
+        (offset, epoch): (Offset, Option<LeaderEpoch>),
+    ) -> Result<Description, Fault> {
+        let description = self.find_whole(place)?;
+        if epoch.is_none_or(|epoch| description.epoch_at(offset) == Some(epoch)) {
+            return Ok(description);
+        }
+        Err(Fault::Damage(format!("{} has the records of another leader epoch", place.description())))
     }
 
     fn read(&self, name: &str, range: Range<u64>) -> Result<Bytes, Fault> {

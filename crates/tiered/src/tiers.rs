@@ -4,6 +4,7 @@
 //! of the queue after each, so that a large partition does not hold up the rest.
 
 mod attempts;
+mod following;
 mod tasks;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -11,31 +12,23 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::SeqCst;
 
-use fencepost_config::{TieredConfig, TieredTopicConfig};
 use fencepost_engine::{Cx, Lane, Lock, Replica, ReplicaState, Replicas};
 use fencepost_events::ClusterEvent;
-use fencepost_storage::Log;
-use fencepost_types::Uuid;
+use fencepost_storage::{DiskResult, Log};
+use fencepost_types::{BrokerId, LeaderEpoch, Nanos, Uuid};
 
 use crate::deletion::Order;
 use crate::format::names::Folder;
+use crate::host::Host;
 use crate::node_files::NodeFiles;
 use crate::pace::Pace;
 use crate::reads::RemoteReads;
 use crate::report::{Notes, Report};
 use crate::store::{Fault, RemoteStore, Store};
 use attempts::Attempts;
+pub use tasks::Restart;
 use tasks::check::Check;
 use tasks::{Job, KINDS, Look, Step, Sweep, UPLOAD_KIND, upload};
-
-/// The settings, as the broker's metadata has them now. It is asked under a replica's lock.
-pub trait Host: Send + Sync {
-    /// The broker's.
-    fn settings(&self) -> Arc<TieredConfig>;
-
-    /// A topic's; `None` if the metadata lacks it.
-    fn topic(&self, id: Uuid) -> Option<TieredTopicConfig>;
-}
 
 /// Tiered storage on one node.
 pub struct Tiers {
@@ -53,6 +46,10 @@ pub struct Tiers {
     pub(crate) recalling_bytes: Arc<AtomicU64>,
     /// Its lock is a leaf.
     schedule: Lock<Schedule>,
+    /// The followers whose topic's tiering is off, and whose leader of that epoch has no remote part any more. The lock is a leaf.
+    left_behind: Lock<BTreeMap<Folder, LeaderEpoch>>,
+    /// Until when a broker is not asked, because it has let a question wait. The lock is a leaf.
+    silent_until: Lock<BTreeMap<BrokerId, Nanos>>,
 }
 
 #[derive(Default)]
@@ -104,11 +101,13 @@ impl Tiers {
         let (files, is_initialized) =
             NodeFiles::open(replicas, location).map_err(|error| error.to_string())?;
         let (store, notes) = (
-            Arc::new(Store::new(objects, cluster_id.to_owned(), is_initialized)),
+            Arc::new(Store::new(objects, cluster_id.to_owned(), is_initialized, Arc::clone(&host))),
             Arc::new(Notes::default()),
         );
         match store.claim() {
             Ok(claimed) => claimed?,
+            // A cluster initializes a new store only once its brokers have registered.
+            Err(_) if !is_initialized && host.id_in_cluster().is_some() => {}
             Err(fault) => notes.note_store(cx, Err(fault)),
         }
         let reads = RemoteReads::new(Arc::clone(&store), Arc::clone(&notes));
@@ -123,6 +122,8 @@ impl Tiers {
             copy_pace: Lock::default(),
             recalling_bytes: Arc::default(),
             schedule: Lock::default(),
+            left_behind: Lock::default(),
+            silent_until: Lock::default(),
         }))
     }
 
@@ -131,7 +132,7 @@ impl Tiers {
         let tiers = Arc::clone(self);
         cx.every(self.host.settings().task_interval_ms, move |cx| tiers.look_at_all(cx));
         self.look_soon(cx);
-        Check::default().schedule(cx, self, 0);
+        Check::default().start(cx, self);
     }
 
     /// Takes the broker's new settings.
@@ -153,9 +154,13 @@ impl Tiers {
     /// Keeps Kafka and earlier releases out of the log directories, because a topic is tiered. A failure is logged, and no segment
     /// is uploaded until a later attempt has succeeded.
     pub fn mark_tiered(&self) {
-        if let Err(error) = self.files.mark_tiered(self.store.is_initialized.load(SeqCst)) {
+        if let Err(error) = self.mark_durably() {
             tracing::warn!(%error, "the log directories cannot be marked as tiered");
         }
+    }
+
+    pub(crate) fn mark_durably(&self) -> DiskResult<()> {
+        self.files.mark_tiered(self.store.is_initialized.load(SeqCst))
     }
 
     /// Takes the replicas whose topics a record of the metadata deletes, before they are closed.
@@ -174,14 +179,15 @@ impl Tiers {
         self.add_orders(orders);
     }
 
-    /// Takes the topics that durable records of the metadata delete. One that still has directories was deleted in the moment of a crash.
-    pub fn note_deleted_at_start(&self, topic_ids: &BTreeSet<Uuid>) {
-        if topic_ids.is_empty() || !self.files.is_tiered() {
+    /// Takes the topics that durable records of the metadata delete. One that still has directories was deleted in the moment of a
+    /// crash, or while this broker was away.
+    pub fn note_deleted_at_start(&self, is_deleted: impl Fn(Uuid) -> bool) {
+        if !self.files.is_tiered() {
             return;
         }
         let online = self.replicas.directories.iter().filter(|it| it.is_online());
         let orders = online.flat_map(|it| it.log_dir.partitions().unwrap_or_default()).filter_map(|it| {
-            let topic_id = it.topic_id.filter(|id| topic_ids.contains(id))?;
+            let topic_id = it.topic_id.filter(|id| is_deleted(*id))?;
             Some((Folder { topic_id, partition: it.partition.partition }, Order::TopicDeleted))
         });
         self.add_orders(orders.collect());
@@ -206,7 +212,7 @@ impl Tiers {
             }
             let topic = report.topics.entry(of_topic[0].name.topic.clone()).or_default();
             for replica in of_topic {
-                let _offline = replica.with(|ReplicaState { log, .. }| {
+                let _follows = replica.as_leader(|ReplicaState { log, .. }| {
                     for upload in log
                         .remote()
                         .into_iter()
@@ -232,16 +238,18 @@ impl Tiers {
         self.reads.clear();
     }
 
-    /// Runs `act` under the lock of a leader, with the settings of that moment. `None` if it does not lead.
+    /// Runs `act` under the lock of a replica, with the metadata of that moment. `None` if it is offline or deleted.
     pub(crate) fn look<T>(
         &self,
         cx: &Cx,
         replica: &Arc<Replica>,
         act: impl FnOnce(&Look<'_>, &mut ReplicaState) -> T,
     ) -> Option<T> {
-        let looked = replica.as_leader(|state| {
-            let (settings, topic) = (self.host.settings(), self.host.topic(replica.topic_id)?);
-            Some(act(&Look { cx, tiers: self, replica, settings: &settings, topic: &topic }, state))
+        let looked = replica.with(|state| {
+            let (settings, topic) = (&*self.host.settings(), &self.host.topic(replica.topic_id)?);
+            let (peers, leader_epoch, leads) =
+                (&self.host.peers(cx.now.mono, replica), state.leader_epoch, state.tenure().is_ok());
+            Some(act(&Look { cx, tiers: self, replica, settings, topic, peers, leader_epoch, leads }, state))
         });
         looked.ok()?
     }
@@ -258,7 +266,7 @@ impl Tiers {
 
     fn look_at_all(self: &Arc<Self>, cx: &mut Cx) {
         let (orders, mut replicas) = (self.files.orders(), self.replicas.all());
-        let (mut topics, mut has_offline) = (BTreeSet::new(), self.replicas.offline_directory_count() > 0);
+        let (mut tiered, mut has_offline) = (BTreeSet::new(), self.replicas.offline_directory_count() > 0);
         let mut last: Option<(Uuid, bool)> = None;
         replicas.retain(|replica| {
             let known = last.filter(|(id, _)| *id == replica.topic_id);
@@ -267,18 +275,18 @@ impl Tiers {
             let has_remote = replica.with(|state| state.log.remote().is_some());
             has_offline |= has_remote.is_err();
             let is_tiered = is_enabled || has_remote == Ok(true);
-            topics.extend(is_tiered.then(|| replica.name.topic.clone()));
+            tiered.extend(is_tiered.then(|| replica.name.clone()));
             is_tiered || orders.contains_key(&Folder::of(replica))
         });
-        if !topics.is_empty() {
+        if !tiered.is_empty() {
             self.mark_tiered();
         } else if self.files.is_tiered() && !has_offline {
             self.unmark();
         }
-        topics.iter().for_each(|topic| self.notes.count(topic, |_| {}));
+        tiered.iter().for_each(|name| self.notes.count(&name.topic, |_| {}));
         self.turn_off(cx, &replicas);
         let held = replicas.iter().filter_map(|replica| self.look_at(cx, replica)).collect();
-        self.notes.note_look(cx, held, |topic| topics.contains(topic));
+        self.notes.note_look(cx, held, &tiered);
         // A metadata log that was put back from a copy can have the topic again.
         let is_deleted = |folder: &Folder, order| {
             order == Order::TopicDeleted && self.host.topic(folder.topic_id).is_none()
@@ -304,7 +312,7 @@ impl Tiers {
     /// Ends the remote parts of the topics whose settings give them up. The order to delete their objects is durable first.
     fn turn_off(self: &Arc<Self>, cx: &mut Cx, replicas: &[Arc<Replica>]) {
         let is_given_up = |look: &Look<'_>, log: &Log| {
-            !look.topic.is_enabled && look.topic.deletes_on_disable && log.remote().is_some()
+            look.leads && !look.topic.is_enabled && look.topic.deletes_on_disable && log.remote().is_some()
         };
         let given_up: Vec<_> = replicas
             .iter()
@@ -321,6 +329,7 @@ impl Tiers {
                 self.look_soon(cx);
             }
         }
+        self.follow_turning_off(cx, replicas);
     }
 
     /// Rolls a quiet partition that is past its local retention, and queues its turn if it has work.
@@ -328,15 +337,9 @@ impl Tiers {
         let (must_roll, held, hindrance) = self.look(cx, replica, |look, state| {
             let (ms, bytes) = look.topic.local_retention();
             let end = state.log.end_past_local_retention(look.cx.now, ms, bytes).ok().flatten();
-            let must_roll = end > Some(state.log.active_segment_base());
-            if look.moves_segments() {
-                return (must_roll, upload::held(replica, state), None);
-            }
-            (
-                false,
-                None,
-                look.hindrance().filter(|_| upload::pending(&state.log, |_| false).next().is_some()),
-            )
+            let must_roll = look.moves_segments() && end > Some(state.log.active_segment_base());
+            let held = (look.leads && look.moves_segments()).then(|| upload::held(replica, state));
+            (must_roll, held.flatten(), look.leads.then(|| look.hindrance(&state.log)).flatten())
         })?;
         if must_roll {
             let now = cx.now;
@@ -344,7 +347,7 @@ impl Tiers {
         }
         match self.next_job(cx, replica, [false; KINDS.len()]) {
             Some(job) => self.enqueue(Folder::of(replica), Some(Arc::clone(replica)), job),
-            None => self.notes.note_turn(cx, &replica.name, hindrance.map(str::to_owned)),
+            None => self.notes.note_turn(cx, &replica.name, hindrance),
         }
         held
     }
@@ -352,6 +355,9 @@ impl Tiers {
     fn forget_outdated(&self, cx: &Cx, replicas: &[Arc<Replica>]) {
         let folders: BTreeSet<_> = replicas.iter().map(|it| Folder::of(it)).collect();
         self.attempts.retain(&folders);
+        self.left_behind
+            .lock()
+            .retain(|folder, _| folders.contains(folder) && !self.is_tiered(folder.topic_id));
         for place in self.notes.damaged().into_iter().map(|it| it.place) {
             let replica = self.replicas.get(&place.name).filter(|it| it.topic_id == place.folder.topic_id);
             let is_listed = |state: &mut ReplicaState| {
@@ -412,14 +418,32 @@ impl Tiers {
         self.store.call(
             cx,
             move |cx| (turn.job.1.step(cx, &stepping), turn),
-            move |cx, (stepped, turn)| match stepped {
-                Ok(Step::Again(0)) => ending.step(cx, turn),
-                Ok(Step::Again(ms)) => drop(cx.after(Lane::Prompt, ms, move |cx| ending.step(cx, turn))),
-                Ok(Step::Done) => ending.end_job(cx, turn, Ok(true)),
-                Ok(Step::Nothing) => ending.end_job(cx, turn, Ok(false)),
-                Err(fault) => ending.end_job(cx, turn, Err(fault)),
-            },
+            move |cx, (stepped, turn)| ending.go_on(cx, turn, stepped),
         );
+    }
+
+    fn go_on(self: Arc<Self>, cx: &mut Cx, mut turn: Turn, stepped: Result<Step, Fault>) {
+        match stepped {
+            Ok(Step::Again(0)) => self.step(cx, turn),
+            Ok(Step::Again(ms)) => drop(cx.after(Lane::Prompt, ms, move |cx| self.step(cx, turn))),
+            Ok(Step::AsChore) => drop(cx.after(Lane::Chores, 0, move |cx| {
+                let stepped = turn.job.1.step(cx, &self);
+                self.go_on(cx, turn, stepped);
+            })),
+            Ok(Step::Ask(brokers, question)) => {
+                Arc::clone(&self).ask(cx, &brokers, &question, move |cx, answers| {
+                    let stepped = answers.map(|answers| {
+                        let Some(answers) = answers else { return Step::Nothing };
+                        turn.job.1.hear(answers);
+                        Step::Again(0)
+                    });
+                    self.go_on(cx, turn, stepped);
+                })
+            }
+            Ok(Step::Done) => self.end_job(cx, turn, Ok(true)),
+            Ok(Step::Nothing) => self.end_job(cx, turn, Ok(false)),
+            Err(fault) => self.end_job(cx, turn, Err(fault)),
+        }
     }
 
     /// `result` says whether the job has changed anything.

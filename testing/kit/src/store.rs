@@ -51,8 +51,9 @@ struct State {
     objects: BTreeMap<String, Bytes>,
     faults: Option<Faults>,
     /// Set while the store hangs.
-    held: Option<VecDeque<Work>>,
+    held: Option<VecDeque<(Arc<TestEdge>, Work)>>,
     calls: Vec<(StoreCall, String)>,
+    deleted: Vec<String>,
 }
 
 impl TestStore {
@@ -64,6 +65,11 @@ impl TestStore {
     /// The same store for a new process. The work of the last one is dropped.
     pub fn reopened(&self, edge: Arc<TestEdge>) -> Self {
         self.drop_works();
+        Self { edge, state: Arc::clone(&self.state) }
+    }
+
+    /// The same objects and faults for another broker.
+    pub fn shared_with(&self, edge: Arc<TestEdge>) -> Self {
         Self { edge, state: Arc::clone(&self.state) }
     }
 
@@ -102,14 +108,14 @@ impl TestStore {
     /// Passes the waiting work at this index on to the edge.
     pub fn release_one(&self, index: usize) {
         let work = self.state().held.as_mut().and_then(|held| held.remove(index));
-        work.into_iter().for_each(|work| self.edge.work(work));
+        work.into_iter().for_each(|(edge, work)| edge.work(work));
     }
 
     /// Ends all faults, and the hang.
     pub fn repair(&self) {
         let held = self.state().held.take();
         self.state().faults = None;
-        held.into_iter().flatten().for_each(|work| self.edge.work(work));
+        held.into_iter().flatten().for_each(|(edge, work)| edge.work(work));
     }
 
     /// The calls since the last time, each with its name.
@@ -117,10 +123,18 @@ impl TestStore {
         std::mem::take(&mut self.state().calls)
     }
 
-    /// Drops the waiting work, which would keep a killed broker's replicas alive.
+    /// What brokers have tried to delete since the last time.
+    pub fn take_deleted(&self) -> Vec<String> {
+        std::mem::take(&mut self.state().deleted)
+    }
+
+    /// Drops the waiting work of this broker, which would keep a killed broker's replicas alive.
     pub fn drop_works(&self) {
-        let held = self.state().held.as_mut().map(std::mem::take);
-        drop(held);
+        let held = self.state().held.as_mut().map(std::mem::take).unwrap_or_default();
+        let others = held.into_iter().filter(|(edge, _)| !Arc::ptr_eq(edge, &self.edge)).collect();
+        if let Some(held) = &mut self.state().held {
+            *held = others;
+        }
     }
 
     fn call<T>(
@@ -177,13 +191,14 @@ impl RemoteStore for TestStore {
     }
 
     fn delete(&self, name: &str) -> Result<(), StoreError> {
+        self.state().deleted.push(name.to_owned());
         self.call(StoreCall::Delete, name, |objects| drop(objects.remove(name)))
     }
 
     fn run(&self, work: Work) {
         let mut state = self.state();
         match &mut state.held {
-            Some(held) => held.push_back(work),
+            Some(held) => held.push_back((Arc::clone(&self.edge), work)),
             None => self.edge.work(work),
         }
     }

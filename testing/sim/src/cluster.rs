@@ -6,6 +6,7 @@ mod rewinds;
 mod sickness;
 mod stalls;
 mod strains;
+pub(crate) mod twins;
 mod watch;
 
 use std::cell::{Cell, RefCell};

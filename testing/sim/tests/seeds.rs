@@ -170,6 +170,14 @@ fn tiered_topics_outlast_losses() {
     assert!(missing.is_empty(), "{missing:?} were not reached");
 }
 
+/// In a cluster, each tiered replica keeps and serves what its twin without tiering has.
+#[test]
+fn tiered_replicas_agree_with_their_twins() {
+    for seed in 0..SEEDS {
+        Scenario::ClusterTiered.run(seed, Trace::new(false));
+    }
+}
+
 /// Every saved seed can be read.
 #[test]
 fn saved_seeds_can_be_read() {

@@ -10,6 +10,9 @@ const ID_PREFIX: [u8; 7] = *b"fencep\x80";
 /// the metadata tells them apart.
 pub(crate) const RESTARTS_FEATURE: &str = "fencepost.restarts";
 
+/// A feature that is never finalized. A broker claims it if its settings name a remote store.
+pub(crate) const STORE_FEATURE: &str = "fencepost.remote.store";
+
 /// The id of a new process.
 pub(crate) fn new_id(random: u128) -> Uuid {
     let mut id = Uuid::from_random(random);
@@ -24,4 +27,9 @@ pub(crate) fn is_fencepost(broker: &Broker) -> bool {
 /// See [`RESTARTS_FEATURE`].
 pub(crate) fn restarts(broker: &Broker) -> i16 {
     broker.features.get(RESTARTS_FEATURE).map_or(0, |range| range.max)
+}
+
+/// See [`STORE_FEATURE`].
+pub(crate) fn has_store(broker: &Broker) -> bool {
+    broker.features.contains_key(STORE_FEATURE)
 }

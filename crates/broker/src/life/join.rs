@@ -71,6 +71,11 @@ impl Broker {
     ) -> Result<Option<TopicPartition>, StartError> {
         let Node { cluster, replicas, .. } = &*self.node;
         startup::take_over(cx, replicas)?;
+        if let Some(tiering) = &self.node.tiering {
+            tiering
+                .tiers
+                .note_deleted_at_start(|id| image.topic(id).is_none() && cluster.deletions.has_seen(id));
+        }
         startup::set_aside_strays(cx, cluster, replicas, &image, false)?;
         let journal_bytes = cluster.config().journal_bytes.unsigned_abs();
         if self.membership.syncs && journal_bytes > 0 {

@@ -17,6 +17,7 @@ use crate::api::request::rights::configured_authorizer;
 use crate::api::request::versions::ServedVersions;
 use crate::broker::{Broker, ControllerSite};
 use crate::cluster::appliers::Publisher;
+use crate::cluster::batches::Link;
 use crate::cluster::metadata_log::{CheckedLog, FORMAT_ADVICE, MetadataLog, format};
 use crate::cluster::observer::RemoteQuorum;
 use crate::cluster::tiered::{inherited_topics, refuse_tiered};
@@ -134,9 +135,10 @@ impl Broker {
             tiering: None,
             decorate,
         };
+        let store = store.filter(|_| is_tiered);
         match own_log {
-            Some(checked) => Self::start_alone(&kernel, parts, store.filter(|_| is_tiered), checked, clock),
-            None => kernel.enter(clock(), |cx| Self::start_in_cluster(cx, parts)),
+            Some(checked) => Self::start_alone(&kernel, parts, store, checked, clock),
+            None => kernel.enter(clock(), |cx| Self::start_in_cluster(cx, parts, store)),
         }
     }
 
@@ -155,9 +157,7 @@ impl Broker {
         let first_image = checked.first_image(&settings.statics, &|| kernel.edge.random())?;
         kernel.enter(clock(), |cx| startup::take_over(cx, replicas))?;
         // Only now is the cluster id durable, which a new store is about to get.
-        let tiering =
-            store.map(|store| kernel.enter(clock(), |cx| Tiering::open(cx, store, cluster, replicas)));
-        let tiering = tiering.transpose().map_err(StartError::Setting)?;
+        let tiering = kernel.enter(clock(), |cx| open_tiering(cx, &parts, store))?;
         let (is_suspect, is_broker) = (checked.is_suspect(), !settings.is_controller_only);
         let journal_bytes = cluster.config().journal_bytes.unsigned_abs();
         if is_broker && settings.durability == Durability::Fsync && journal_bytes > 0 {
@@ -177,13 +177,17 @@ impl Broker {
                 .node
                 .tiering
                 .iter()
-                .for_each(|tiering| tiering.tiers.note_deleted_at_start(&removed_topics));
+                .for_each(|tiering| tiering.tiers.note_deleted_at_start(|id| removed_topics.contains(&id)));
             broker.serve_alone(is_suspect, clock)?;
         }
         Ok(broker)
     }
 
-    fn start_in_cluster(cx: &mut Cx, parts: Parts) -> Result<Arc<Self>, StartError> {
+    fn start_in_cluster(
+        cx: &mut Cx,
+        parts: Parts,
+        store: Option<Arc<dyn RemoteStore>>,
+    ) -> Result<Arc<Self>, StartError> {
         let Parts { settings, cluster, replicas, publisher, network, .. } = &parts;
         if replicas.log_dir.is_new() {
             // The cluster id is never learned from a controller (cluster §3.1). Kafka's images format with CLUSTER_ID.
@@ -192,13 +196,26 @@ impl Broker {
             }
             startup::take_over(cx, replicas)?;
         }
+        let tiering = open_tiering(cx, &parts, store)?;
         let controller = RemoteController::new(Arc::clone(network));
         let source =
             RemoteQuorum::open(cluster, publisher, network, &controller, replicas, cx.now, cx.random())?;
-        let broker = Self::wire(cx, parts, ControllerSite::Remote(controller), source);
+        let broker = Self::wire(cx, Parts { tiering, ..parts }, ControllerSite::Remote(controller), source);
         broker.join(cx);
         Ok(broker)
     }
+}
+
+fn open_tiering(
+    cx: &Cx,
+    parts: &Parts,
+    store: Option<Arc<dyn RemoteStore>>,
+) -> Result<Option<Arc<Tiering>>, StartError> {
+    let link = Link { cluster: Arc::clone(&parts.cluster), network: Arc::clone(&parts.network) };
+    store
+        .map(|store| Tiering::open(cx, store, link, &parts.replicas))
+        .transpose()
+        .map_err(StartError::Setting)
 }
 
 fn producer_budget(config: &BrokerConfig) -> ProducerBudget {

@@ -171,7 +171,9 @@ fn node(
     let presence: Arc<Presence> = Arc::default();
     let audit: Arc<Audit> = Arc::default();
     let mender = Mender::new(cluster.clone(), network.clone());
-    let fetchers = Fetchers::new(cluster.clone(), replicas.clone(), network.clone(), log_starts.clone());
+    let tiers = tiering.as_ref().map(|it| it.tiers.clone());
+    let fetchers =
+        Fetchers::new(cluster.clone(), replicas.clone(), network.clone(), log_starts.clone(), tiers);
     Arc::new(Node {
         // Markers need the group shards.
         coordinators: vec![groups.clone(), transactions.clone(), share_state.clone()],

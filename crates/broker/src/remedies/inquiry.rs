@@ -25,10 +25,12 @@ pub(crate) const SKIPPED: &str = "?skipped";
 /// The subjects of [`super::partial_commits`]: a leader's report, and a coordinator's check.
 pub(crate) const REFUSED: &str = "?refused";
 pub(crate) const REACHED: &str = "?reached";
+/// Asks a replica of a tiered partition for its uploads. It has one question, and each event is a row of the answer.
+pub(crate) const TIERS: &str = "?tiers";
 const NANOS_PER_MS: u64 = 1_000_000;
 
 /// The questions of one subject.
-pub(super) struct Inquiry(pub(super) &'static str);
+pub(crate) struct Inquiry(pub(crate) &'static str);
 
 impl Question for Inquiry {
     type Key = String;

@@ -35,5 +35,6 @@ mod sickness;
 mod strays;
 mod streams_groups;
 mod succession;
+mod tiered;
 mod transactions;
 mod visibility;

@@ -75,5 +75,5 @@ pub(super) const KEYS: &[Key] = &[
     key("remote.log.storage.manager.impl.prefix", String, Some("rsm.config."), NonEmpty, ReadOnly,
         "Prefix of the settings handed to the storage class."),
     key("remote.log.storage.system.enable", Boolean, Some("false"), Any, ReadOnly,
-        "Whether tiered storage is on. It needs fencepost.remote.log.store, and a standalone node.").used(),
+        "Whether tiered storage is on. It needs fencepost.remote.log.store.").used(),
 ];

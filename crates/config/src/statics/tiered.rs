@@ -29,12 +29,6 @@ pub(super) fn check(config: &StaticConfig) -> Result<(), ConfigError> {
     match (config.has_tiered_storage(), config.remote_store()) {
         (false, None) => Ok(()),
         (false, Some(_)) => refuse(STORE_KEY, &format!("{STORE_KEY} needs {SYSTEM_KEY}=true.")),
-        (true, _) if !config.is_standalone() => refuse(
-            SYSTEM_KEY,
-            &format!(
-                "{SYSTEM_KEY}=true is not supported: only a standalone node has tiered storage. {MOVE}, and then leave the key out."
-            ),
-        ),
         (true, _) if config.get(CLASS_KEY).is_some() => refuse(
             CLASS_KEY,
             &format!("{CLASS_KEY} is not supported. {MOVE}, and then set {STORE_KEY} instead."),

@@ -101,7 +101,7 @@ pub(super) struct Following {
     /// The fetcher that waits for a sync.
     after_sync: Option<Task>,
     /// After [`TruncationTarget::BatchStart`]: the log start of the leader in this epoch, who serves no lower offset.
-    leader_start: Option<(LeaderEpoch, Offset)>,
+    pub(super) leader_start: Option<(LeaderEpoch, Offset)>,
 }
 
 impl Following {
@@ -196,6 +196,13 @@ impl Replica {
         let lag = high_watermark.0.saturating_sub(end.0).max(0);
         self.note_caught_up(cx, lag == 0);
         setback.map_or(Ok(Followed { lag, new_log_start: (start > start_before).then_some(start) }), Err)
+    }
+
+    pub(super) fn after_truncation(&self, cx: &mut Cx, state: &mut ReplicaState) {
+        state.checkpointed_log_start = state.checkpointed_log_start.min(state.log.log_start_offset());
+        state.writers.clear();
+        state.fetches.wake_all(cx);
+        self.set.producer_budget.recount(state);
     }
 
     fn after_growth(self: &Arc<Self>, cx: &Cx, state: &mut ReplicaState) {
@@ -342,7 +349,18 @@ impl Truncation {
         state.is_at(self.position).then(|| state.log.limit_checkpoints(kept_end)).transpose()
     }
 
+    /// Where the log must end, if the truncation can only begin that, because the rest is in the remote store. Ask before it runs.
+    #[doc(hidden)]
+    pub fn end_in_store(&self) -> Option<Offset> {
+        let state = self.replica.state.lock();
+        Some(self.wanted_end(&state)).filter(|end| *end < self.kept_end(&state) && state.is_at(self.position))
+    }
+
     fn kept_end(&self, state: &ReplicaState) -> Offset {
+        state.log.local_truncation_end(self.wanted_end(state))
+    }
+
+    fn wanted_end(&self, state: &ReplicaState) -> Offset {
         match self.target {
             TruncationTarget::Divergence(epoch, end_offset) => state.log.divergence_point(epoch, end_offset),
             TruncationTarget::LeaderEnd(end_offset) => end_offset,
@@ -379,10 +397,7 @@ impl Truncation {
         let starts_inside = matches!(target, TruncationTarget::BatchStart(_));
         state.following.leader_start =
             starts_inside.then_some((position.leader_epoch, position.fetch_offset));
-        state.checkpointed_log_start = state.checkpointed_log_start.min(state.log.log_start_offset());
-        state.writers.clear();
-        state.fetches.wake_all(cx);
-        replica.set.producer_budget.recount(&mut state);
+        replica.after_truncation(cx, &mut state);
         drop(state);
         if !retired.files.is_empty() {
             replica.unlink_later(cx, retired.files);

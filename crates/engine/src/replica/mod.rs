@@ -18,6 +18,7 @@ mod deleting;
 pub(crate) mod directory;
 pub(crate) mod fetch_wait;
 pub(crate) mod following;
+mod from_store;
 mod gathering;
 mod handover;
 mod healing;

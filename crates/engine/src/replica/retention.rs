@@ -7,6 +7,7 @@ use fencepost_storage::{Log, StorageError};
 use fencepost_types::{ErrorCode, Offset};
 
 use super::Replica;
+use super::role::Tenure;
 use super::set::Replicas;
 use crate::kernel::Cx;
 
@@ -55,22 +56,34 @@ impl Replica {
         self.end_chore(cx, applied);
     }
 
-    /// Runs `change` on the log of a leader, to move segments between its tiers. It then syncs what that has written, and removes
+    /// Runs `change` on the log, to move segments between its tiers. It then syncs what that has written, and removes
     /// the segments that it has released.
     ///
-    /// Errors: this replica does not lead, or `change` has failed, which counts like the failure of a chore.
+    /// Errors: this replica is offline, or `change` has failed, which counts like the failure of a chore.
     #[doc(hidden)]
     pub fn change_tiers<T>(
         self: &Arc<Self>,
         cx: &mut Cx,
         change: impl FnOnce(&mut Log) -> Result<T, StorageError>,
     ) -> Result<Result<T, StorageError>, ErrorCode> {
-        let changed = self.as_leader(|state| {
+        self.change_tiers_in(cx, None, change)
+    }
+
+    /// [`Self::change_tiers`], but only while `tenure` lasts.
+    #[doc(hidden)]
+    pub fn change_tiers_in<T>(
+        self: &Arc<Self>,
+        cx: &mut Cx,
+        tenure: Option<Tenure>,
+        change: impl FnOnce(&mut Log) -> Result<T, StorageError>,
+    ) -> Result<Result<T, StorageError>, ErrorCode> {
+        let changed = self.with(|state| {
+            tenure.map_or(Ok(()), |tenure| state.role.check(tenure))?;
             let changed = change(&mut state.log);
             state.wake_satisfied_fetches(cx);
             self.queue(cx, state);
-            changed
-        })?;
+            Ok::<_, ErrorCode>(changed)
+        })??;
         match &changed {
             Ok(_) => self.run_retention(cx, self.log_end_offset()),
             Err(error) => self.end_chore(cx, Err(error.clone())),

@@ -73,7 +73,8 @@ pub use patch::Patch;
 pub use position::LogPosition;
 pub use recovery::{Cut, Recovery, RecoveryReport};
 pub use remote::{
-    ClosedSegment, ProducerFiles, RecalledSegment, RemoteLog, RemoteSegment, SegmentExport, Sweep,
+    ClosedSegment, ProducerFiles, RecalledSegment, RemoteLog, RemoteSegment, RemoteStart, SegmentExport,
+    SnapshotPlace, Sweep,
 };
 pub use retire::{RetentionReason, Retired};
 pub use rewind::{Rewind, Rewound};

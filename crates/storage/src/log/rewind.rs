@@ -182,6 +182,13 @@ impl Log {
     }
 }
 
+impl Rewound {
+    /// The offset and the producer state there, unless `log` was truncated since the plan.
+    pub(super) fn state_for(&self, log: &Log) -> Option<(Offset, &ProducerStates)> {
+        self.lease.is_same(&log.lease).then_some((self.offsets.end, &self.producers))
+    }
+}
+
 impl Rewinding {
     /// Drops the snapshots at `offset` and above.
     pub(super) fn forget_from(&mut self, offset: Offset) {

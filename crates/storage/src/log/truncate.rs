@@ -55,7 +55,8 @@ impl Log {
     /// Durably removes every batch that has an offset at or above `end`, and rebuilds producer state. A log that would end
     /// below its start begins anew at `end`. Must not run during a [`crate::Cleaning::step`] of this log.
     ///
-    /// Errors: a disk error or damage. Once anything was changed, it takes the log offline. A full disk is no error.
+    /// Errors: a disk error or damage. Once anything was changed, it takes the log offline. A full disk only stops a tiered log
+    /// that lists uploads beyond `end`.
     ///
     /// Differs from Kafka, where the log ends at `end` even if its last batch ends earlier (storage-formats trap 23).
     ///
@@ -68,6 +69,7 @@ impl Log {
             return Ok(Retired::default());
         }
         let Some(new) = self.find_new_end(end)? else { return self.truncate_fully_and_start_at(end, now) };
+        self.forget_remote_beyond(new.offset)?;
         self.or_fail("a truncation", |log| {
             let retired = log.retire_segments_from(new.segment + 1, new.offset.next())?;
             log.shorten(&new, now).map(|()| retired)
@@ -82,20 +84,32 @@ impl Log {
         self.check_online()?;
         let offset = Offset(offset.0.clamp(0, OFFSET_MAX));
         self.or_fail("a truncation", |log| {
-            let retired = log.retire_segments_from(0, Offset(0))?;
-            (log.log_start_offset, log.high_watermark, log.log_end_offset) = (offset, offset, offset);
-            log.note_end();
-            log.cleaner_checkpoint = None;
-            log.producers.clear(offset);
-            log.replayed_from = offset;
-            log.epochs_changed |= log.epochs.truncate_from_end(Offset(0));
-            log.sync.truncate(offset);
-            log.sync.settle(offset);
+            let retired = log.empty_at(offset)?;
             // On a full disk, the next append does this.
             unless_shortage(log.create_directory(now.wall).and_then(|()| log.write_epochs()))?;
             log.sync_now()?;
             Ok(retired)
         })
+    }
+
+    /// Durably removes all segments and the remote part, and leaves the log without a segment.
+    pub(super) fn empty_at(&mut self, offset: Offset) -> Result<Retired, StorageError> {
+        let mut retired = Retired::default();
+        if self.remote.is_some() {
+            // A segment that outlived its snapshot would begin without the producers of the remote offsets.
+            retired = self.retire_segments_from(0, Offset(i64::MAX))?;
+        }
+        retired.files.extend(self.retire_segments_from(0, Offset(0))?.files);
+        self.remove_remote()?;
+        (self.log_start_offset, self.high_watermark, self.log_end_offset) = (offset, offset, offset);
+        self.note_end();
+        self.cleaner_checkpoint = None;
+        self.producers.clear(offset);
+        self.replayed_from = offset;
+        self.epochs_changed |= self.epochs.truncate_from_end(Offset(0));
+        self.sync.truncate(offset);
+        self.sync.settle(offset);
+        Ok(retired)
     }
 
     /// The end of the last batch below `end`; `None` if that is below the log start.

@@ -3,6 +3,7 @@
 
 use std::ops::Range;
 
+use bytes::Bytes;
 use fencepost_records::{BatchHeader, HEADER_BYTES};
 use fencepost_storage::{OLD_HEAD_BYTES, old_message_header};
 use fencepost_types::{Millis, Offset};
@@ -16,6 +17,21 @@ const OLD_CHECKSUMMED_FROM: usize = 16;
 /// The header of the batch with which `bytes` begin. A message of format 0 or 1 counts as a batch, as it does in a log.
 pub(crate) fn header_at(bytes: &[u8]) -> Option<BatchHeader> {
     BatchHeader::parse(bytes).ok().or_else(|| old_message_header(bytes))
+}
+
+/// The batches of a verified block that end within `offsets`.
+pub(crate) fn batches_within(content: &Bytes, offsets: &Range<Offset>) -> Bytes {
+    let (mut start, mut end) = (0, 0);
+    while let Some(header) = header_at(&content[end..])
+        && header.last_offset() < offsets.end
+        && end + header.total_bytes() <= content.len()
+    {
+        end += header.total_bytes();
+        if header.last_offset() < offsets.start {
+            start = end;
+        }
+    }
+    content.slice(start..end)
 }
 
 /// The checksum of a batch so far.

@@ -39,6 +39,10 @@ impl Description {
         &self.blocks[self.blocks.partition_point(|block| block.offsets.end <= offset)..]
     }
 
+    pub(crate) fn epoch_at(&self, offset: Offset) -> Option<LeaderEpoch> {
+        self.leader_epochs.iter().rfind(|(_, start)| *start <= offset).map(|(epoch, _)| *epoch)
+    }
+
     /// The aborted transactions that overlap `offsets`.
     pub(crate) fn aborted_in(&self, offsets: &Range<Offset>) -> Vec<AbortedTxn> {
         let later = &self.aborted[self.aborted.partition_point(|txn| txn.last_offset < offsets.start)..];

@@ -4,10 +4,15 @@ use std::fmt;
 
 use fencepost_engine::Replica;
 use fencepost_storage::RemoteSegment;
-use fencepost_types::{Millis, Offset, PartitionIndex, TopicPartition, Uuid};
+use fencepost_types::{BrokerId, Millis, Offset, PartitionIndex, TopicPartition, Uuid};
 
 pub(crate) const IDENTITY: &str = "cluster/id";
 const DESCRIPTION: &str = "description";
+
+/// The object with which a broker of a cluster shows that it uses the store.
+pub(crate) fn sign_of(broker: BrokerId) -> String {
+    format!("cluster/broker-{broker}")
+}
 
 /// Where the objects of one partition lie. Its name is in hexadecimal, because some file systems ignore case.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

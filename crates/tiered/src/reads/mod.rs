@@ -29,7 +29,7 @@ pub use block::{Block, Slice};
 pub use times::TimeQuery;
 
 /// How many blocks are read ahead of a reader that goes from one to the next. They hide the time that each request takes.
-const AHEAD_BLOCKS: usize = 8;
+const AHEAD_BLOCKS: usize = 16;
 /// How soon loads look for room again. A connection frees a block without entering the engine.
 const ROOM_RETRY_MS: i64 = 5;
 

@@ -19,11 +19,12 @@ mod wires;
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
+use std::sync::Arc;
 
 use fencepost_types::Millis;
 
 use super::{Client, START, World};
-use crate::Rng;
+use crate::{Rng, TestEdge, TestStore};
 use nodes::{Chore, Node};
 use quorum::Quorum;
 use script::Script;
@@ -103,8 +104,9 @@ impl Cluster {
 
     /// [`Self::stopped`] with the levels of `fencepost format`, except for those given as `NAME=LEVEL`.
     pub fn at_levels(brokers: i32, settings: &[(&str, &str)], levels: &[&str]) -> Rc<Self> {
+        let store = TestStore::new(Arc::new(TestEdge::new(Rng::new(0))));
         let cluster = Rc::new_cyclic(|cluster| Self {
-            nodes: (1..=brokers).map(|id| Node::new(cluster, id, brokers, settings)).collect(),
+            nodes: (1..=brokers).map(|id| Node::new(cluster, id, brokers, settings, &store)).collect(),
             quorum: RefCell::new(Quorum::new(settings, levels)),
             wires: RefCell::default(),
             script: RefCell::default(),

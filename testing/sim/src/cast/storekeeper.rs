@@ -10,7 +10,7 @@ use fencepost_types::TopicPartition;
 
 use super::operator::delete_records;
 use super::stage::{PARTITIONS, Stage};
-use crate::actors::Actor;
+use crate::actors::{Actor, Handle};
 use crate::client::SimClient;
 
 const NAME: &str = "storekeeper";
@@ -24,12 +24,21 @@ pub(crate) struct Storekeeper {
     topic: &'static str,
     rng: Rng,
     client: SimClient,
+    deletes: bool,
 }
 
 impl Storekeeper {
     pub(crate) fn cast(stage: &Rc<Stage>, topic: &'static str) -> Option<Actor> {
+        Self::cast_with(stage, topic, true)
+    }
+
+    pub(crate) fn cast_without_deletions(stage: &Rc<Stage>, topic: &'static str) -> Option<Actor> {
+        Self::cast_with(stage, topic, false)
+    }
+
+    fn cast_with(stage: &Rc<Stage>, topic: &'static str, deletes: bool) -> Option<Actor> {
         let (rng, client) = (stage.handle.fork_rng(), stage.client(NAME, false).without_copies());
-        stage.cast(NAME, Self { stage: Rc::clone(stage), topic, rng, client }.work())
+        stage.cast(NAME, Self { stage: Rc::clone(stage), topic, rng, client, deletes }.work())
     }
 
     async fn work(mut self) {
@@ -39,7 +48,7 @@ impl Storekeeper {
                 0..=3 => self.fail().await,
                 4..=5 => self.hang().await,
                 6..=7 => self.damage().await,
-                8 => self.delete_records().await,
+                8 if self.deletes => self.delete_records().await,
                 _ => {
                     let topics = self.rng.pick(&[self.topic, ""]);
                     self.recall(topics).await;
@@ -52,7 +61,10 @@ impl Storekeeper {
 
     /// Each process of the broker has its own handle.
     fn store(&self) -> Arc<TestStore> {
-        self.stage.handle.with_world(|world| Arc::clone(&world.store))
+        match &self.stage.handle {
+            Handle::Alone(world) => Arc::clone(&world.borrow().store),
+            Handle::Cluster(world) => world.cluster.store(),
+        }
     }
 
     async fn pause(&mut self, ms_max: u64) {
@@ -114,7 +126,9 @@ impl Storekeeper {
     }
 
     fn mark_calls(&self) {
-        for (call, _) in self.store().take_calls().into_iter().filter(|(_, name)| name != IDENTITY) {
+        for (call, _) in
+            self.store().take_calls().into_iter().filter(|(_, name)| !name.starts_with("cluster/"))
+        {
             self.stage.handle.mark(NAME, &format!("sees a call to {call:?}"));
         }
     }

@@ -9,6 +9,7 @@ use fencepost_records::Batch;
 use fencepost_types::{LeaderEpoch, Offset, TopicPartition};
 
 use super::Promise;
+use super::twins::Twins;
 
 /// What has been seen of each partition.
 #[derive(Default)]
@@ -16,6 +17,8 @@ pub(crate) struct Watch {
     partitions: BTreeMap<TopicPartition, History>,
     /// Whether transactions can hang, so that a report of one is no false alarm.
     pub(crate) expects_hanging: bool,
+    /// Of the tiered partitions.
+    pub(crate) twins: Twins,
 }
 
 #[derive(Default)]
@@ -84,6 +87,7 @@ impl Watch {
     }
 
     pub(super) fn look(&mut self, cluster: &Cluster, promise: Promise, note: &dyn Fn(&str)) {
+        self.twins.look(cluster);
         for id in cluster.ids().into_iter().filter(|id| cluster.is_running(*id)) {
             let broker = cluster.node(id).broker();
             assert!(
@@ -236,7 +240,7 @@ fn sight(replica: Arc<Replica>) -> Option<(Arc<Replica>, Sight)> {
     let leads = replica.tenure().is_ok();
     let sight = replica.with(|state| Sight {
         leads_in: leads.then_some(state.leader_epoch),
-        start: state.log.log_start_offset(),
+        start: state.log.local_log_start_offset(),
         high_watermark: state.log.high_watermark(),
         end: state.log.log_end_offset(),
         synced: state.log.durable_end(),

@@ -14,6 +14,7 @@ mod sick;
 mod strained;
 pub mod swarm;
 mod tiered;
+mod tiered_cluster;
 mod tiered_losses;
 
 pub use crate::trace::Summary;
@@ -71,11 +72,13 @@ pub enum Scenario {
     Tiered,
     /// A tiered topic whose broker loses unsynced writes, the end of the log or its list of uploads. Each deletion is judged.
     TieredLosses,
+    /// A tiered topic on three brokers, with and without unclean elections. Each replica is compared with a twin without tiering.
+    ClusterTiered,
 }
 
 impl Scenario {
     /// All scenarios that must pass.
-    pub const ALL: [Self; 23] = [
+    pub const ALL: [Self; 24] = [
         Self::Bank,
         Self::Hanging,
         Self::Replication,
@@ -99,6 +102,7 @@ impl Scenario {
         Self::BackupStore,
         Self::Tiered,
         Self::TieredLosses,
+        Self::ClusterTiered,
     ];
 
     /// Its name on the command line.
@@ -128,6 +132,7 @@ impl Scenario {
             Self::BackupStore => "backup-store",
             Self::Tiered => "tiered",
             Self::TieredLosses => "tiered-losses",
+            Self::ClusterTiered => "cluster-tiered",
         }
     }
 
@@ -147,6 +152,7 @@ impl Scenario {
             | Self::ClusterRemedies
             | Self::ClusterShareResets
             | Self::ClusterShareLosses
+            | Self::ClusterTiered
             | Self::ClusterShare => 100,
             Self::Remedies
             | Self::Share
@@ -190,6 +196,7 @@ impl Scenario {
             Self::BackupStore => backup_store::run(seed, trace),
             Self::Tiered => tiered::run(seed, trace),
             Self::TieredLosses => tiered_losses::run(seed, trace),
+            Self::ClusterTiered => tiered_cluster::run(seed, trace),
         }
     }
 }

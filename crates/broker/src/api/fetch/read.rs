@@ -425,6 +425,9 @@ pub(crate) fn check_params(
     if reading.follower.is_some_and(|follower| follower.is_replaced()) {
         return Err(refused(ErrorCode::NotLeaderOrFollower));
     }
+    if reading.follower.is_some() && params.offset < log.local_log_start_offset() {
+        return Err(refused(ErrorCode::OffsetMovedToTieredStorage));
+    }
     Ok(at)
 }
 

@@ -12,18 +12,19 @@ use crate::api::request::exchange::Exchange;
 use crate::api::request::rights::{CLUSTER, Operation, Right};
 use crate::cluster::batches::KEYS_MAX;
 use crate::health::report::HEALTH;
-use crate::remedies::inquiry::{self, CONNECTIONS, MARKERS, METADATA, REACHED, REFUSED, SKIPPED};
+use crate::remedies::inquiry::{self, CONNECTIONS, MARKERS, METADATA, REACHED, REFUSED, SKIPPED, TIERS};
 use crate::remedies::trailing_markers::SkipBudget;
 
 /// The response, if `request` is an inquiry.
 pub(super) fn response(
     node: &Node,
-    cx: &Cx,
+    cx: &mut Cx,
     exchange: &Exchange,
     request: &ListTransactionsRequest,
 ) -> Option<ListTransactionsResponse> {
     let (subject, questions) = request.event_filter.as_ref()?.names.split_first()?;
-    if ![CONNECTIONS, MARKERS, METADATA, HEALTH, REACHED, REFUSED, SKIPPED].contains(&subject.as_str()) {
+    if ![CONNECTIONS, MARKERS, METADATA, HEALTH, REACHED, REFUSED, SKIPPED, TIERS].contains(&subject.as_str())
+    {
         return None;
     }
     let (rights, of_brokers) = (node.rights(cx, exchange), Right::Cluster(Operation::ClusterAction));
@@ -45,6 +46,13 @@ pub(super) fn response(
         let limit = node.cluster.listeners.edge.as_ref().and_then(|edge| edge.reached_limit());
         report.problems.extend(limit.map(|sentence| ("connection_limit", sentence)));
         return Some(report.into_wire());
+    }
+    if subject == TIERS {
+        let rows = rights.require(of_brokers, CLUSTER).and_then(|()| match (&node.tiering, questions) {
+            (Some(tiering), [question]) => tiering.tiers.answer(cx, question),
+            _ => Err(ErrorCode::InvalidRequest),
+        });
+        return Some(with_messages(rows));
     }
     let (mut ids, budget) = (BTreeSet::new(), SkipBudget::default());
     let replies = questions.iter().map(|question| {
@@ -77,12 +85,19 @@ pub(super) fn response(
         }
         Ok(inquiry::reply(cx.now, &node.presence.sightings(id, producer)))
     });
-    let events = replies.map(|reply| reply.map(|message| Events { message, ..Default::default() }));
-    Some(match events.collect::<Result<_, ErrorCode>>() {
-        Ok(events) => ListTransactionsResponse {
-            event_log: Some(EventLog { events, ..Default::default() }),
-            ..Default::default()
-        },
+    Some(with_messages(replies.collect()))
+}
+
+fn with_messages(messages: Result<Vec<String>, ErrorCode>) -> ListTransactionsResponse {
+    match messages {
+        Ok(messages) => {
+            let events =
+                messages.into_iter().map(|message| Events { message, ..Default::default() }).collect();
+            ListTransactionsResponse {
+                event_log: Some(EventLog { events, ..Default::default() }),
+                ..Default::default()
+            }
+        }
         Err(code) => ListTransactionsResponse { error_code: code.code(), ..Default::default() },
-    })
+    }
 }

@@ -13,7 +13,7 @@ use fencepost_protocol::messages::broker_registration_request::{Features, Listen
 use fencepost_protocol::messages::{BrokerHeartbeatRequest, BrokerRegistrationRequest};
 use fencepost_types::{ErrorCode, Offset, Uuid};
 
-use crate::cluster::incarnation::RESTARTS_FEATURE;
+use crate::cluster::incarnation::{RESTARTS_FEATURE, STORE_FEATURE};
 use crate::cluster::view::ClusterView;
 
 /// The least time that a request gets, however short the heartbeat interval. It may have to connect and log in first.
@@ -56,6 +56,9 @@ impl Requests {
             if cluster.is_standalone() { features::claimed() } else { features::claimed_in_cluster() };
         if restarts > 0 {
             claimed.insert(RESTARTS_FEATURE.to_owned(), features::LevelRange { min: 0, max: restarts });
+        }
+        if !cluster.is_standalone() && cluster.statics().has_tiered_storage() {
+            claimed.insert(STORE_FEATURE.to_owned(), features::LevelRange { min: 0, max: 1 });
         }
         let features = claimed.into_iter().map(|(name, range)| Features {
             name,

@@ -26,6 +26,7 @@ use fencepost_engine::{Cx, Digest, Lock, LogLimit, LogStarts, Outage, Replica, R
 use fencepost_metadata::Image;
 use fencepost_peers::{Network, Peer};
 use fencepost_storage::StorageError;
+use fencepost_tiered::Tiers;
 use fencepost_types::{LeaderEpoch, TopicPartition};
 
 use crate::cluster::appliers::{Applier, Change};
@@ -48,6 +49,7 @@ struct Shared {
     cluster: Arc<ClusterView>,
     network: Arc<dyn Network>,
     log_starts: Arc<LogStarts>,
+    tiers: Option<Arc<Tiers>>,
     partition_errors: LogLimit,
     setbacks: Outage,
     recoveries: Arc<Digest>,
@@ -87,11 +89,13 @@ impl Fetchers {
         replicas: Arc<Replicas>,
         network: Arc<dyn Network>,
         log_starts: Arc<LogStarts>,
+        tiers: Option<Arc<Tiers>>,
     ) -> Arc<Self> {
         let shared = Arc::new(Shared {
             cluster,
             network,
             log_starts,
+            tiers,
             partition_errors: LogLimit::default(),
             setbacks: Outage::default(),
             recoveries: Digest::new("a follower appends again"),

@@ -10,12 +10,14 @@ use fencepost_engine::{Cx, FetchPosition, Lane, Replica, Setback, Truncation, Tr
 use fencepost_peers::PeerError;
 use fencepost_protocol::messages::{FetchResponse, fetch_response};
 use fencepost_storage::FetchedBatches;
+use fencepost_tiered::Restart;
 use fencepost_types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex};
 
 use super::class::large_bytes;
 use super::epochs::EpochSearch;
 use super::roster::{Entry, Key, Line, Pause, Phase, Roster};
 use super::round::{Fetcher, State};
+use crate::cluster::incarnation::has_store;
 
 /// Setbacks in a row that are not logged. With the back-off, they cover about a second.
 pub(super) const QUIET_SETBACKS: u32 = 9;
@@ -140,10 +142,21 @@ impl Fetcher {
             return aftermath.out_of_range.push((roster.pause(key), position));
         }
         if code == ErrorCode::OffsetMovedToTieredStorage {
+            let is_shared =
+                self.shared.cluster.image().broker(self.leader.id).is_some_and(|it| has_store(it));
+            if let Some(tiers) = self.shared.tiers.as_ref().filter(|_| is_shared) {
+                tiers.restart(
+                    cx,
+                    Arc::clone(&entry.replica),
+                    position.leader_epoch,
+                    Restart::AtLeadersLocalStart,
+                );
+                return self.back_off(cx, roster, key, &code);
+            }
             self.mark_failed(
                 cx,
                 entry,
-                &"its next records are in tiered storage, which Fencepost cannot read",
+                &"its next records are in a remote store that this broker cannot read",
             );
         }
         if matches!(code, ErrorCode::FencedLeaderEpoch | ErrorCode::OffsetMovedToTieredStorage) {
@@ -218,13 +231,18 @@ impl Fetcher {
         position: FetchPosition,
         target: TruncationTarget,
     ) -> Option<Truncation> {
-        let then = self.then(move |fetcher, cx, state, ()| {
-            if state.roster.paused(pause).is_some() {
-                fetcher.back_off(cx, &mut state.roster, pause.key, &"its log does not match the leader's");
-            }
-        });
         let replica = Arc::clone(&roster.paused(pause)?.replica);
-        Some(Truncation { replica, position, target, then: Box::new(move |cx| then(cx, ())) })
+        let truncation = Truncation { replica, position, target, then: Box::new(|_| {}) };
+        let end_in_store =
+            self.shared.tiers.clone().and_then(|tiers| Some((tiers, truncation.end_in_store()?)));
+        let then = self.then(move |fetcher, cx, state, ()| {
+            let Some(entry) = state.roster.paused(pause) else { return };
+            if let Some((tiers, end)) = end_in_store {
+                tiers.restart(cx, Arc::clone(&entry.replica), position.leader_epoch, Restart::EndingAt(end));
+            }
+            fetcher.back_off(cx, &mut state.roster, pause.key, &"its log does not match the leader's");
+        });
+        Some(Truncation { then: Box::new(move |cx| then(cx, ())), ..truncation })
     }
 
     /// Leaves one partition out for a while. The others go on.

@@ -3,14 +3,15 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use fencepost_types::{LeaderEpoch, Millis, Offset};
+use fencepost_partition::ProducerSnapshot;
+use fencepost_types::{LeaderEpoch, Millis, Now, Offset};
 
 use super::{Log, RemoteSegment};
-use crate::disk::{Disk, DiskResult, FilePart, join, read_whole};
+use crate::disk::{Disk, DiskResult, FilePart, join, read_whole, replace_unsynced};
 use crate::error::StorageError;
 use crate::file_name::{FileKind, offset_file};
-use crate::log::AbortSearch;
 use crate::log::snapshots::{SNAPSHOT_BYTES_MAX, WINDOW_BYTES_MAX};
+use crate::log::{AbortSearch, Rewind, Rewound};
 
 /// A local segment that is no longer the active one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,6 +45,21 @@ pub struct ProducerFiles {
     pub windows: Bytes,
 }
 
+impl ProducerFiles {
+    /// Whether producer state can be loaded from them.
+    pub fn is_usable(&self) -> bool {
+        ProducerSnapshot::decode(&self.snapshot).is_ok()
+    }
+
+    /// Makes them the files for `offset`. They are durable after a sync of the directory.
+    pub(super) fn write(&self, disk: &dyn Disk, directory: &str, offset: Offset) -> DiskResult<()> {
+        let files = [(FileKind::Window, &self.windows), (FileKind::Snapshot, &self.snapshot)];
+        files.into_iter().filter(|(_, content)| !content.is_empty()).try_for_each(|(kind, content)| {
+            replace_unsynced(disk, &join(directory, &offset_file(offset, kind)), content)
+        })
+    }
+}
+
 /// A segment on its way to the store. It stays readable if retention removes the segment.
 #[derive(Debug)]
 #[non_exhaustive]
@@ -54,16 +70,21 @@ pub struct SegmentExport {
     pub leader_epochs: Vec<(LeaderEpoch, Offset)>,
     /// Finds every aborted transaction that overlaps it, wherever the marker lies.
     pub aborts: AbortSearch,
-    disk: Arc<dyn Disk>,
-    directory: String,
-    end_offset: Offset,
 }
 
-impl SegmentExport {
-    /// Reads the producer state at its end. Errors: the disk fails.
-    pub fn producer_files(&self) -> DiskResult<ProducerFiles> {
+/// Where the producer state at the end of a segment lies.
+#[derive(Debug)]
+pub struct SnapshotPlace {
+    disk: Arc<dyn Disk>,
+    directory: String,
+    offset: Offset,
+}
+
+impl SnapshotPlace {
+    /// Errors: the disk fails.
+    pub fn read(&self) -> DiskResult<ProducerFiles> {
         let read = |kind, bytes_max| {
-            let path = join(&self.directory, &offset_file(self.end_offset, kind));
+            let path = join(&self.directory, &offset_file(self.offset, kind));
             read_whole(&*self.disk, &path, bytes_max).map(Option::unwrap_or_default)
         };
         Ok(ProducerFiles {
@@ -88,6 +109,40 @@ impl Log {
         self.closed_segments_from(offset).next().filter(|it| it.base_offset <= offset)
     }
 
+    /// The snapshot at `offset`, which is read without the log's lock.
+    pub fn snapshot_place(&self, offset: Offset) -> SnapshotPlace {
+        SnapshotPlace { disk: Arc::clone(&self.disk), directory: self.directory.clone(), offset }
+    }
+
+    /// Plans the replay that gives the producer state at `end`, for [`Self::restore_snapshot`]. `None` unless a closed segment ends there.
+    ///
+    /// Errors: a disk error or damage.
+    pub fn replay_to(&mut self, end: Offset, now: Now) -> Result<Option<Rewind>, StorageError> {
+        self.check_online()?;
+        let closed = self.closed_segment_at(end.plus(-1)).filter(|it| it.end_offset == end);
+        let at = closed.and_then(|closed| Some((self.floor_index(closed.base_offset)?, closed.bytes)));
+        at.map(|(at, bytes)| self.plan_replay(end, at, bytes, now)).transpose()
+    }
+
+    /// Durably writes a snapshot that was missing or damaged, and returns it. It is empty if it would be too large to load, and
+    /// `None` if the log was truncated meanwhile.
+    ///
+    /// Errors: the disk fails or is full.
+    pub fn restore_snapshot(&mut self, rewound: &Rewound) -> Result<Option<ProducerFiles>, StorageError> {
+        self.check_online()?;
+        let Some((offset, producers)) = rewound.state_for(self) else { return Ok(None) };
+        let snapshot = producers.encode_snapshot();
+        if snapshot.len() as u64 > SNAPSHOT_BYTES_MAX {
+            return Ok(Some(ProducerFiles::default()));
+        }
+        let windows = producers.encode_windows(&snapshot).filter(|it| it.len() as u64 <= WINDOW_BYTES_MAX);
+        let files = ProducerFiles { snapshot: snapshot.into(), windows: windows.unwrap_or_default().into() };
+        files.write(&*self.disk, &self.directory, offset)?;
+        self.disk.sync_dir(&self.directory)?;
+        self.snapshots.insert(offset);
+        Ok(Some(files))
+    }
+
     /// Begins the upload of `closed`. `None` if the log no longer has it, or if a transaction in it is undecided: its list of aborted
     /// transactions could then still grow.
     ///
@@ -105,9 +160,6 @@ impl Log {
             records: FilePart::new(file, 0, closed.bytes as usize, self.lease.clone(), false),
             leader_epochs: epochs.copied().collect(),
             aborts: AbortSearch::of_offsets(self, closed.base_offset, closed.end_offset),
-            disk: Arc::clone(&self.disk),
-            directory: self.directory.clone(),
-            end_offset: closed.end_offset,
         }))
     }
 }

@@ -11,6 +11,7 @@
 mod export;
 mod file;
 mod recall;
+mod restart;
 mod retention;
 
 use std::collections::VecDeque;
@@ -26,8 +27,9 @@ use crate::error::StorageError;
 use crate::file_name::{OFFSET_MAX, REMOTE_FILE, TIERED_FILE};
 use file::{FILE_BYTES_MAX, RECORD_BYTES, Record};
 
-pub use export::{ClosedSegment, ProducerFiles, SegmentExport};
+pub use export::{ClosedSegment, ProducerFiles, SegmentExport, SnapshotPlace};
 pub use recall::RecalledSegment;
+pub use restart::RemoteStart;
 
 /// The file is written anew when it has this many records more than twice those that still count.
 const SPARE_RECORDS: u64 = 64;
@@ -98,12 +100,23 @@ pub struct RemoteLog {
     pub(in crate::log) late_aborts: Vec<AbortedTxn>,
     /// The number of records in the file, damaged ones included.
     records: u64,
+    /// Whether the file may differ from the list.
+    must_rewrite: bool,
 }
 
 impl RemoteLog {
     fn starting_at(start: Offset) -> Self {
         let (segments, late_aborts) = Default::default();
-        Self { origin: start, start, noted_start: start, segments, sweep: None, late_aborts, records: 0 }
+        Self {
+            origin: start,
+            start,
+            noted_start: start,
+            segments,
+            sweep: None,
+            late_aborts,
+            records: 0,
+            must_rewrite: false,
+        }
     }
 
     /// What the file says, its origin if it has one, and whether it is damaged.
@@ -147,6 +160,26 @@ impl RemoteLog {
     /// The segment that holds `offset`.
     pub fn segment_at(&self, offset: Offset) -> Option<&RemoteSegment> {
         self.segments_from(offset).next().filter(|it| it.base_offset <= offset)
+    }
+
+    /// The segments from which `offsets` are read.
+    pub fn segments_in(&self, offsets: Range<Offset>) -> impl Iterator<Item = &RemoteSegment> {
+        self.segments_from(offsets.start)
+            .take_while(move |it| it.base_offset.max(offsets.start) < offsets.end)
+    }
+
+    /// The earliest segment that holds `offset`, and the one before it if no hole lies between them. Uploads of successive leaders can
+    /// overlap, and only the end of one has a producer snapshot.
+    pub fn earliest_at(&self, offset: Offset) -> Option<(RemoteSegment, Option<RemoteSegment>)> {
+        let at = self.segments.partition_point(|it| it.end_offset <= offset);
+        let holder = *self.segments.get(at).filter(|it| it.base_offset <= offset)?;
+        let before = at.checked_sub(1).map(|at| self.segments[at]);
+        Some((holder, before.filter(|it| it.end_offset >= holder.base_offset)))
+    }
+
+    /// See [`Log::add_late_abort`].
+    pub fn late_aborts(&self) -> &[AbortedTxn] {
+        &self.late_aborts
     }
 
     /// The offset after the last upload.
@@ -200,9 +233,16 @@ impl Log {
 
     /// Makes the log tiered, durably. It must have a directory. Errors: the disk fails or is full.
     pub fn begin_remote(&mut self) -> Result<(), StorageError> {
+        self.begin_remote_from(self.log_start_offset)
+    }
+
+    /// [`Self::begin_remote`] for a follower, whose leader has this [`RemoteLog::origin`].
+    pub fn begin_remote_from(&mut self, origin: Offset) -> Result<(), StorageError> {
         self.check_online()?;
         if self.remote.is_none() {
-            self.remote = Some(Box::new(RemoteLog::starting_at(self.log_start_offset)));
+            let start = self.log_start_offset;
+            self.remote =
+                Some(Box::new(RemoteLog { origin: origin.min(start), ..RemoteLog::starting_at(start) }));
             self.rewrite_remote_file().inspect_err(|_| self.remote = None)?;
         }
         Ok(())
@@ -211,13 +251,54 @@ impl Log {
     /// Gives up the remote part, durably: the log then starts at its local start. Errors: the disk fails.
     pub fn end_remote(&mut self) -> Result<(), StorageError> {
         self.check_online()?;
-        for name in [TIERED_FILE, REMOTE_FILE] {
+        self.remove_remote()?;
+        self.start_at(self.log_start_offset);
+        Ok(())
+    }
+
+    pub(super) fn remove_remote(&mut self) -> DiskResult<()> {
+        for name in [TIERED_FILE, REMOTE_FILE].into_iter().filter(|_| self.remote.is_some()) {
             remove_if_there(&*self.disk, &self.path(name))?;
             self.disk.sync_dir(&self.directory)?;
         }
         self.remote = None;
-        self.start_at(self.log_start_offset);
         Ok(())
+    }
+
+    /// Durably takes an upload off the list, so that others can hold its offsets. Errors: the disk fails or is full.
+    pub fn forget_remote_segment(&mut self, id: u64) -> Result<(), StorageError> {
+        self.check_online()?;
+        Ok(self.forget(|upload| upload.id == id, Offset(i64::MAX))?)
+    }
+
+    /// Forgets what the list says about a history that a truncation to `end` gives up.
+    pub(super) fn forget_remote_beyond(&mut self, end: Offset) -> DiskResult<()> {
+        self.forget(|upload| upload.end_offset > end, end)
+    }
+
+    fn forget(&mut self, is_gone: impl Fn(&RemoteSegment) -> bool, markers_end: Offset) -> DiskResult<()> {
+        let is_kept = |txn: &AbortedTxn| txn.last_offset < markers_end;
+        let changes =
+            |it: &&mut RemoteLog| it.segments.iter().any(&is_gone) || !it.late_aborts.iter().all(is_kept);
+        let Some(remote) = self.remote.as_deref_mut().filter(changes) else { return Ok(()) };
+        let before = remote.clone();
+        remote.segments.retain(|upload| !is_gone(upload));
+        remote.late_aborts.retain(is_kept);
+        self.rewrite_remote_file().inspect_err(|_| {
+            // The new file may be in place, so the next record must write all of them again.
+            self.remote = Some(Box::new(RemoteLog { must_rewrite: true, ..before }));
+        })
+    }
+
+    /// A log start offset below which this replica never reads from the store again, even after a crash.
+    ///
+    /// Errors: the disk fails or is full.
+    pub fn settle_remote_start(&mut self) -> Result<Offset, StorageError> {
+        self.check_online()?;
+        if self.remote.is_some() && (self.note_remote_start()? || !self.is_retirement_durable()) {
+            self.disk.open(&self.path(REMOTE_FILE))?.sync()?;
+        }
+        Ok(self.log_start_offset())
     }
 
     /// Notes a finished upload. No segment leaves the disk before a sync has made that durable.
@@ -266,6 +347,9 @@ impl Log {
     }
 
     fn append_remote(&mut self, record: Record) -> DiskResult<()> {
+        if self.remote().is_some_and(|it| it.must_rewrite) {
+            self.rewrite_remote_file()?;
+        }
         if self.remote().is_some_and(|it| {
             it.records
                 > 2 * (it.segments.len() + LATE_ABORT_COPIES * it.late_aborts.len()) as u64 + SPARE_RECORDS
@@ -295,6 +379,7 @@ impl Log {
         let content: Vec<u8> = records.flat_map(Record::encode).collect();
         replace_unsynced(&*self.disk, &path, &content)?;
         (remote.records, remote.noted_start) = ((content.len() / RECORD_BYTES) as u64, remote.start);
+        remote.must_rewrite = false;
         self.disk.sync_dir(&self.directory)?;
         if !self.has_tiered_file() {
             // On a full disk, the next start creates it.
@@ -334,13 +419,15 @@ impl Log {
     }
 
     /// Forgets the uploads that begin on this disk but are of no segment here, as after a repair has cut the log. They could otherwise
-    /// stand in for the records that get their offsets next. Returns whether there were any.
+    /// stand in for the records that get their offsets next. In a cluster, other replicas have rolled at other offsets. Returns
+    /// whether there were any.
     fn forget_foreign_uploads(&mut self) -> bool {
         let first_base = self.first_segment_base();
         let Some(mut remote) = self.remote.take() else { return false };
         let before = remote.segments.len();
         remote.segments.retain(|it| {
             it.base_offset < first_base
+                || (self.config.is_replicated && it.end_offset <= self.log_end_offset)
                 || self.closed_segment_at(it.base_offset).is_some_and(|own| own.is(it))
         });
         let has_changed = remote.segments.len() < before;

@@ -1,12 +1,13 @@
 //! Puts a remote segment back in front of the first local one. Its files grow under temporary names, without the log's lock.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use fencepost_partition::AbortedTxn;
 use fencepost_types::{Now, Offset};
 
 use super::{Log, ProducerFiles, RemoteSegment};
-use crate::disk::{Disk, DiskResult, join, remove_if_there, replace_unsynced};
+use crate::disk::{Disk, DiskResult, join, remove_if_there};
 use crate::error::StorageError;
 use crate::file_name::{FileKind, offset_file};
 use crate::log::segment_files;
@@ -20,10 +21,12 @@ const SUFFIX: &str = ".tmp";
 /// A segment on its way back from the store. Dropping it removes its files.
 #[derive(Debug)]
 pub struct RecalledSegment {
-    disk: Arc<dyn Disk>,
+    pub(super) disk: Arc<dyn Disk>,
     directory: String,
     index_interval_bytes: u64,
     upload: RemoteSegment,
+    /// Fewer than those of the upload, if another replica has rolled it.
+    pub(super) offsets: Range<Offset>,
     /// `None` once the log has it.
     segment: Option<Segment>,
 }
@@ -46,7 +49,7 @@ impl RecalledSegment {
     /// Errors: the disk fails or is full.
     pub fn finish(&mut self, aborted: &[AbortedTxn]) -> DiskResult<()> {
         let Some(segment) = &mut self.segment else { return Ok(()) };
-        let offsets = self.upload.base_offset..self.upload.end_offset;
+        let offsets = &self.offsets;
         let mut own: Vec<_> =
             aborted.iter().filter(|txn| offsets.contains(&txn.last_offset)).copied().collect();
         own.sort_unstable_by_key(|txn| txn.last_offset);
@@ -75,15 +78,21 @@ impl Log {
         (self.log_start_offset() < self.log_start_offset).then(|| self.log_start_offset.plus(-1))
     }
 
-    /// Creates empty files for `upload`. Errors: the disk fails or is full.
-    pub fn begin_recall(&self, upload: RemoteSegment, now: Now) -> Result<RecalledSegment, StorageError> {
+    /// Creates empty files for these offsets of `upload`. Errors: the disk fails or is full.
+    pub fn begin_recall(
+        &self,
+        upload: RemoteSegment,
+        offsets: Range<Offset>,
+        now: Now,
+    ) -> Result<RecalledSegment, StorageError> {
         self.check_online()?;
-        let segment = Segment::create(&*self.disk, &self.directory, upload.base_offset, SUFFIX, now.wall)?;
+        let segment = Segment::create(&*self.disk, &self.directory, offsets.start, SUFFIX, now.wall)?;
         Ok(RecalledSegment {
             disk: Arc::clone(&self.disk),
             directory: self.directory.clone(),
             index_interval_bytes: self.config.index_interval_bytes,
             upload,
+            offsets,
             segment: Some(segment),
         })
     }
@@ -94,27 +103,37 @@ impl Log {
     /// Errors: the disk fails or is full.
     pub fn end_recall(
         &mut self,
-        mut recalled: RecalledSegment,
+        recalled: RecalledSegment,
         producers: &ProducerFiles,
     ) -> Result<bool, StorageError> {
         self.check_online()?;
-        let RemoteSegment { base_offset, end_offset, bytes, .. } = recalled.upload;
-        let fits = self.offset_to_recall() == Some(end_offset.plus(-1))
+        let last = recalled.offsets.end.plus(-1);
+        let fits = self.offset_to_recall() == Some(last)
+            && self.remote().and_then(|it| it.earliest_at(last)).is_some_and(|(it, _)| it == recalled.upload)
             && self.replacing.is_none()
             && Arc::ptr_eq(&self.disk, &recalled.disk);
-        let Some(segment) = recalled.segment.as_mut().filter(|it| fits && it.bytes == bytes) else {
+        if !fits {
             return Ok(false);
-        };
-        let (disk, directory) = (&*recalled.disk, &recalled.directory);
+        }
+        self.put_first(recalled, producers)?;
+        self.keep_released();
+        self.sync.owe_retirement(self.directory.clone());
+        self.disk.sync_dir(&self.directory)?;
+        self.write_abort_counts()?;
+        Ok(true)
+    }
+
+    /// Gives a finished segment its names, which a sync of the directory makes durable.
+    pub(super) fn put_first(
+        &mut self,
+        mut recalled: RecalledSegment,
+        producers: &ProducerFiles,
+    ) -> DiskResult<()> {
+        let Some(segment) = &mut recalled.segment else { return Ok(()) };
+        let (disk, directory, base_offset) = (&*recalled.disk, &recalled.directory, recalled.offsets.start);
         let path = |kind| join(directory, &offset_file(base_offset, kind));
         // Recovery removes these files without their `.log`, but would take a `.log` without its `.txnindex` for one without aborts.
-        for (kind, content) in
-            [(FileKind::Window, &producers.windows), (FileKind::Snapshot, &producers.snapshot)]
-        {
-            if !content.is_empty() {
-                replace_unsynced(disk, &path(kind), content)?;
-            }
-        }
+        producers.write(disk, directory, base_offset)?;
         segment.offset_index.rename(disk, path(FileKind::OffsetIndex))?;
         segment.time_index.rename(disk, path(FileKind::TimeIndex))?;
         segment.txn_index.rename(disk, path(FileKind::TxnIndex))?;
@@ -123,10 +142,6 @@ impl Log {
         segment.close_indexes();
         self.segments.splice(..0, recalled.segment.take());
         self.snapshots.extend((!producers.snapshot.is_empty()).then_some(base_offset));
-        self.keep_released();
-        self.sync.owe_retirement(self.directory.clone());
-        self.disk.sync_dir(&self.directory)?;
-        self.write_abort_counts()?;
-        Ok(true)
+        Ok(())
     }
 }

@@ -14,10 +14,10 @@ impl Log {
             return;
         }
         let (retention_ms, retention_bytes) = (self.config.retention_ms, self.config.retention_bytes);
-        let total: u64 = self.remote_only().map(|(_, bytes)| bytes).sum::<u64>() + self.size_bytes();
+        let total: u64 = self.remote_only().map(|(.., bytes)| bytes).sum::<u64>() + self.size_bytes();
         let mut excess = u64::try_from(retention_bytes).ok().and_then(|limit| total.checked_sub(limit));
         let mut start = self.log_start_offset();
-        for (segment, bytes) in self.remote_only() {
+        for (segment, end, bytes) in self.remote_only() {
             excess = excess.and_then(|excess| excess.checked_sub(bytes));
             let written_at = if segment.largest_timestamp.0 >= 0 {
                 segment.largest_timestamp
@@ -26,13 +26,12 @@ impl Log {
             };
             // Nothing is known about the age of the records in a hole.
             let is_old = segment.base_offset <= start && (0..now.since(written_at)).contains(&retention_ms);
-            if is_old || (excess.is_some() && bytes == segment.bytes) {
-                start = segment.end_offset;
-            } else if excess.is_none() {
+            if !is_old && excess.is_none() {
                 break;
             }
+            start = end;
         }
-        self.start_at(start.min(self.first_segment_base()));
+        self.start_at(start);
     }
 
     /// Whether uploads hold records before the first segment. They expire first.
@@ -40,14 +39,17 @@ impl Log {
         self.log_start_offset() < self.first_segment_base() && self.remote_only().next().is_some()
     }
 
-    /// Each with the bytes that it adds to the log. One that overlaps the next adds none, since a sum that is too high would delete
-    /// records too early (KAFKA-17062).
-    fn remote_only(&self) -> impl Iterator<Item = (&RemoteSegment, u64)> {
+    /// Each with the end of what is read from it, and the bytes that it adds to the log. One that overlaps the next adds none, since
+    /// a sum that is too high would delete records too early (KAFKA-17062).
+    fn remote_only(&self) -> impl Iterator<Item = (&RemoteSegment, Offset, u64)> {
         let first_base = self.first_segment_base();
         let all = self.remote().into_iter().flat_map(|remote| &remote.segments);
         let next_bases = all.clone().skip(1).map(|next| next.base_offset).chain([first_base]);
         let pairs = all.zip(next_bases).take_while(move |(it, _)| it.base_offset < first_base);
-        pairs.map(move |(it, next)| (it, if it.end_offset <= next.min(first_base) { it.bytes } else { 0 }))
+        pairs.map(move |(it, next)| {
+            let end = it.end_offset.min(next).min(first_base);
+            (it, end, if end == it.end_offset { it.bytes } else { 0 })
+        })
     }
 
     /// The end of the first local segment, if it is past one of these limits. A negative limit is none. The end is the log end if
@@ -74,15 +76,21 @@ impl Log {
         Ok((self.log_start_offset < end && (is_large || is_old()?)).then_some(end))
     }
 
-    /// Reads the offsets of `upload` from the store from now on, if it holds the first local segment. The next
-    /// [`Log::apply_retention`] removes that segment. Returns whether it does.
-    pub fn release(&mut self, upload: &RemoteSegment) -> bool {
-        let is_listed =
-            self.remote().is_some_and(|remote| remote.segment_at(upload.base_offset) == Some(upload));
-        let is_first = self.closed_segment_at(self.log_start_offset).is_some_and(|first| first.is(upload));
-        if is_listed && is_first {
-            self.log_start_offset = upload.end_offset;
+    /// The uploads that hold the first local segment, if it ends at `end` and they hold all of it.
+    pub fn uploads_up_to(&self, end: Offset) -> Option<Vec<RemoteSegment>> {
+        let (remote, offsets) = (self.remote()?, self.log_start_offset..end);
+        let is_first = self.closed_segment_at(offsets.start).is_some_and(|first| first.end_offset == end);
+        (is_first && end <= self.high_watermark && remote.first_hole(offsets.clone()).is_none())
+            .then(|| remote.segments_in(offsets).copied().collect())
+    }
+
+    /// Reads the first local segment from the store from now on, if it ends at `end` and is uploaded. The next
+    /// [`Log::apply_retention`] removes it. Returns whether it does.
+    pub fn release(&mut self, end: Offset) -> bool {
+        let is_uploaded = self.uploads_up_to(end).is_some();
+        if is_uploaded {
+            self.log_start_offset = end;
         }
-        is_listed && is_first
+        is_uploaded
     }
 }

@@ -31,9 +31,15 @@ fn hole(log: &Log) -> Option<Offset> {
 impl Job for Adopt {
     fn step(&mut self, cx: &mut Cx, tiers: &Tiers) -> Result<Step, Fault> {
         let folder = Folder::of(&self.replica);
-        let (offset, epochs, readable) = self.replica.as_leader(|state| {
+        let (offset, epochs, end_max) = self.replica.with(|state| {
             let log = &state.log;
-            (hole(log), log.leader_epochs().to_vec(), log.log_start_offset()..log.local_log_start_offset())
+            // An upload of another replica need not end where a local segment begins.
+            let end = if log.config().is_replicated {
+                log.high_watermark().min(log.durable_end())
+            } else {
+                Offset(0)
+            };
+            (hole(log), log.leader_epochs().to_vec(), end.max(log.local_log_start_offset()))
         })?;
         let Some(offset) = offset else { return Ok(Step::Nothing) };
         let Some(stems) = &self.stems else {
@@ -47,7 +53,7 @@ impl Job for Adopt {
         let mut fitting = Vec::new();
         for stem in stems
             .iter()
-            .filter(|it| (it.base_offset..it.end_offset).contains(&offset) && it.end_offset <= readable.end)
+            .filter(|it| (it.base_offset..it.end_offset).contains(&offset) && it.end_offset <= end_max)
         {
             match tiers.store.description_of(folder, *stem) {
                 Err(Fault::Damage(_)) => {}
@@ -67,12 +73,17 @@ impl Job for Adopt {
             .max_by_key(|it| it.upload.uploaded_at)
             .ok_or_else(|| lacks("the store shows no segment for it"))?;
         // A disk that was restored from a copy can use a leader epoch twice.
-        if fitting.iter().any(|other| other.blocks != newest.blocks) {
+        let offsets = |it: &Description| it.upload.base_offset..it.upload.end_offset;
+        let is_standalone = tiers.host.id_in_cluster().is_none();
+        if fitting.iter().any(|other| {
+            other.blocks != newest.blocks && (is_standalone || offsets(other) == offsets(newest))
+        }) {
             return Err(lacks("the store has different segments for it"));
         }
         note_late_aborts(cx, tiers, &self.replica, newest)?;
         self.replica.change_tiers(cx, |log| {
-            if hole(log) == Some(offset) { log.add_remote_segment(newest.upload) } else { Ok(()) }
+            let is_unchanged = hole(log) == Some(offset) && log.leader_epochs() == epochs;
+            if is_unchanged { log.add_remote_segment(newest.upload) } else { Ok(()) }
         })??;
         Ok(Step::Again(0))
     }

@@ -27,7 +27,15 @@ pub(crate) struct Check {
 }
 
 impl Check {
-    pub(crate) fn schedule(mut self, cx: &Cx, tiers: &Arc<Tiers>, bytes: u64) {
+    pub(crate) fn start(self, cx: &Cx, tiers: &Arc<Tiers>) {
+        if tiers.host.id_in_cluster().is_some() {
+            // The first step initializes a new store, or reports why it cannot.
+            return self.step_after(cx, Arc::clone(tiers), 0);
+        }
+        self.schedule(cx, tiers, 0);
+    }
+
+    fn schedule(mut self, cx: &Cx, tiers: &Arc<Tiers>, bytes: u64) {
         self.pace.begin(cx.now.mono, bytes);
         let pause_ms = if bytes >= LARGE_STEP_BYTES { 0 } else { tiers.host.settings().task_interval_ms };
         self.step_after(cx, Arc::clone(tiers), pause_ms);

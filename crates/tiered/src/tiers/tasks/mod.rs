@@ -3,8 +3,10 @@
 
 mod adopt;
 pub(crate) mod check;
+mod mirror;
 mod recall;
 mod release;
+pub(crate) mod restart;
 mod sweep;
 pub(crate) mod upload;
 
@@ -13,17 +15,25 @@ use std::sync::Arc;
 use fencepost_config::{TieredConfig, TieredTopicConfig};
 use fencepost_engine::{Cx, Replica};
 use fencepost_storage::Log;
+use fencepost_types::{BrokerId, LeaderEpoch};
 
 use crate::format::names::Folder;
+use crate::host::Peers;
+use crate::standing::{Question, Standing};
 use crate::store::Fault;
 use crate::tiers::Tiers;
 
+pub use restart::Restart;
 pub(crate) use sweep::Sweep;
 
 /// What one step of a job has come to.
 pub(crate) enum Step {
     /// The next step follows after this many milliseconds.
     Again(i64),
+    /// The next step runs as a chore, and must not call the store.
+    AsChore,
+    /// The next step follows when [`Job::hear`] has the answers of these brokers. The job fails if one is missing.
+    Ask(Vec<BrokerId>, Question),
     Done,
     /// It has changed nothing, so its kind is not tried again in this turn.
     Nothing,
@@ -32,6 +42,9 @@ pub(crate) enum Step {
 pub(crate) trait Job: Send {
     /// It may block for a few calls to the store.
     fn step(&mut self, cx: &mut Cx, tiers: &Tiers) -> Result<Step, Fault>;
+
+    /// See [`Step::Ask`].
+    fn hear(&mut self, _answers: Vec<Standing>) {}
 }
 
 /// What decides whether a job is due. The replica's lock is held.
@@ -41,6 +54,9 @@ pub(crate) struct Look<'a> {
     pub(crate) replica: &'a Arc<Replica>,
     pub(crate) settings: &'a TieredConfig,
     pub(crate) topic: &'a TieredTopicConfig,
+    pub(crate) peers: &'a Peers,
+    pub(crate) leader_epoch: LeaderEpoch,
+    pub(crate) leads: bool,
 }
 
 impl Look<'_> {
@@ -54,16 +70,28 @@ impl Look<'_> {
             && !self.topic.is_copy_disabled
             && !self.topic.is_compacted()
             && !self.is_recalled()
+            && self.peers.without_store.is_none()
     }
 
-    /// What stops the uploads of a topic whose own settings ask for them.
-    pub(crate) fn hindrance(&self) -> Option<&'static str> {
-        if !self.topic.is_enabled || self.topic.is_copy_disabled {
-            None
-        } else if self.topic.is_compacted() {
-            Some("its cleanup.policy has become compact")
-        } else {
-            self.is_recalled().then_some("fencepost.remote.log.recall.topics names it; run `fencepost topic untier` again, or remove it there")
+    /// What stops the uploads of a topic whose own settings ask for them, or keeps a replica from its remote offsets.
+    pub(crate) fn hindrance(&self, log: &Log) -> Option<String> {
+        let (start, local_start) = (log.log_start_offset(), log.local_log_start_offset());
+        let has_pending = || upload::pending(log, |_| false).next().is_some();
+        match self.peers.without_store {
+            Some(id) if start < local_start => Some(format!(
+                "broker {id} cannot read the remote store, so it cannot copy the offsets below {local_start}, and nothing is uploaded \
+                 or deleted; cancel the move to it, or give it Fencepost with this store"
+            )),
+            _ if !self.topic.is_enabled || self.topic.is_copy_disabled => None,
+            Some(id) => Some(format!(
+                "nothing is uploaded or deleted while broker {id} is a replica: it runs Apache Kafka, an older Fencepost, or \
+                 Fencepost without fencepost.remote.log.store"
+            )),
+            None if !has_pending() => None,
+            None if self.topic.is_compacted() => Some("its cleanup.policy has become compact".into()),
+            None => self.is_recalled().then(|| {
+                "fencepost.remote.log.recall.topics names it; run `fencepost topic untier` again, or remove it there".into()
+            }),
         }
     }
 
@@ -78,5 +106,6 @@ impl Look<'_> {
 type Due = fn(&Look<'_>, &mut Log) -> Option<Box<dyn Job>>;
 
 /// The kinds of job, by priority. Those that make room come before an upload, which fails while the store is full.
-pub(crate) const KINDS: [Due; 5] = [adopt::due, recall::due, release::due, sweep::due, upload::due];
+pub(crate) const KINDS: [Due; 7] =
+    [adopt::due, mirror::due_for_damage, mirror::due, recall::due, release::due, sweep::due, upload::due];
 pub(crate) const UPLOAD_KIND: usize = KINDS.len() - 1;

@@ -1,5 +1,7 @@
-//! Brings the remote segments of a topic in `fencepost.remote.log.recall.topics` back to the disk, the newest first.
+//! Brings the remote segments of a topic in `fencepost.remote.log.recall.topics` back to the disk, the newest first. So does
+//! a follower whose leader has turned tiering off.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::SeqCst;
@@ -7,8 +9,10 @@ use std::sync::atomic::Ordering::SeqCst;
 use fencepost_engine::{Cx, Replica};
 use fencepost_partition::AbortedTxn;
 use fencepost_storage::{Log, ProducerFiles, RecalledSegment, RemoteSegment};
+use fencepost_types::Offset;
 
 use super::{Job, Look, Step};
+use crate::format::blocks::batches_within;
 use crate::format::description::Description;
 use crate::format::names::Place;
 use crate::pace::Pace;
@@ -23,7 +27,10 @@ const FREE_SHARE: u64 = 20;
 struct Recall {
     replica: Arc<Replica>,
     upload: RemoteSegment,
-    /// The producer state at its base. Without it, a rebuilt index would lack the aborts that begin in earlier segments.
+    /// Those of its offsets that lie between the upload before it and the first local segment.
+    offsets: Range<Offset>,
+    before: Option<RemoteSegment>,
+    /// The producer state at their start. Without it, a rebuilt index would lack the aborts that begin in earlier segments.
     producers: ProducerFiles,
     /// The files, and how many blocks they have.
     begun: Option<(Description, RecalledSegment, usize)>,
@@ -39,11 +46,22 @@ impl Drop for Recall {
 }
 
 pub(super) fn due(look: &Look<'_>, log: &mut Log) -> Option<Box<dyn Job>> {
-    let offset = look.is_recalled().then(|| log.offset_to_recall())??;
-    let upload = *log.remote()?.segment_at(offset)?;
+    let offset =
+        (look.is_recalled() || look.tiers.is_left_behind(look)).then(|| log.offset_to_recall())??;
+    let (upload, before) = log.remote()?.earliest_at(offset)?;
+    let offsets = before.map_or(upload.base_offset, |it| it.end_offset)..offset.next();
     let producers = ProducerFiles::default();
     let (replica, unwritten) = (Arc::clone(look.replica), (Arc::clone(&look.tiers.recalling_bytes), 0));
-    Some(Box::new(Recall { replica, upload, producers, begun: None, pace: Pace::default(), unwritten }))
+    Some(Box::new(Recall {
+        replica,
+        upload,
+        offsets,
+        before,
+        producers,
+        begun: None,
+        pace: Pace::default(),
+        unwritten,
+    }))
 }
 
 impl Job for Recall {
@@ -57,15 +75,16 @@ impl Job for Recall {
         let Some((description, mut files, done)) = self.begun.take() else {
             return self.begin(cx, tiers, &place);
         };
-        let (blocks, mut bytes) =
-            (&description.blocks[done..description.blocks.len().min(done + BLOCKS_MAX)], 0);
+        let all = description.blocks_from(self.offsets.start);
+        let all = &all[..all.partition_point(|block| block.offsets.start < self.offsets.end)];
+        let (blocks, mut bytes) = (&all[done..all.len().min(done + BLOCKS_MAX)], 0);
         if !blocks.is_empty() {
             self.check_space()?;
         }
         for block in blocks {
             let content = tiers.store.block(&place, block);
             tiers.notes.note_read(cx, &place, Some(&block.offsets), &content);
-            files.append(&content?)?;
+            files.append(&batches_within(&content?, &self.offsets))?;
             bytes += block.len();
         }
         if !blocks.is_empty() {
@@ -91,8 +110,8 @@ impl Recall {
 
     /// On the disk, only the indexes of later segments will hide the aborted records whose markers lie there.
     fn check_later_aborts(&self, description: &Description) -> Result<(), Fault> {
-        let RemoteSegment { base_offset, end_offset, .. } = self.upload;
-        let (start, local) = self.replica.as_leader(|state| {
+        let Range { start: base_offset, end: end_offset } = self.offsets;
+        let (start, local) = self.replica.with(|state| {
             (
                 state.log.log_start_offset().max(base_offset),
                 state.log.try_aborted_transactions_in(base_offset, end_offset),
@@ -107,7 +126,7 @@ impl Recall {
         match description
             .aborted
             .iter()
-            .filter(|txn| txn.last_offset >= end_offset)
+            .filter(|txn| txn.first_offset < end_offset && txn.last_offset >= end_offset)
             .find(|txn| !is_indexed(txn))
         {
             None => Ok(()),
@@ -134,16 +153,10 @@ impl Recall {
     fn begin(&mut self, cx: &Cx, tiers: &Tiers, place: &Place) -> Result<Step, Fault> {
         self.set_unwritten(self.upload.bytes);
         self.check_space()?;
-        let last = self.upload.base_offset.plus(-1);
-        let (is_first, previous) = self.replica.as_leader(|state| {
-            (
-                last < state.log.log_start_offset(),
-                state.log.remote().and_then(|remote| remote.segment_at(last)).copied(),
-            )
-        })?;
-        if !is_first {
+        let last = self.offsets.start.plus(-1);
+        if last >= self.replica.with(|state| state.log.log_start_offset())? {
             let lacks = || Fault::Local(format!("its list of remote segments lacks offset {last}"));
-            let place = Place::new(&self.replica, previous.ok_or_else(lacks)?);
+            let place = Place::new(&self.replica, self.before.ok_or_else(lacks)?);
             let description = tiers.store.description(&place);
             tiers.notes.note_read(cx, &place, None, &description);
             self.producers = description?.producers;
@@ -151,7 +164,9 @@ impl Recall {
         let description = tiers.store.description(place);
         tiers.notes.note_read(cx, place, None, &description);
         let description = description?;
-        let files = self.replica.as_leader(|state| state.log.begin_recall(self.upload, cx.now))??;
+        let files = self
+            .replica
+            .with(|state| state.log.begin_recall(self.upload, self.offsets.clone(), cx.now))??;
         self.begun = Some((description, files, 0));
         Ok(Step::Again(0))
     }

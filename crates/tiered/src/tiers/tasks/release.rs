@@ -1,11 +1,13 @@
 //! Lets a segment that is past its local retention leave the disk, after a fresh look at the store (R4). The upload may be days
-//! old, and the store may have been emptied since.
+//! old, and the store may have been emptied since. Each replica looks for itself.
 
 use std::sync::Arc;
 
 use fencepost_engine::{Cx, Replica};
 use fencepost_storage::{Log, RemoteSegment};
+use fencepost_types::Offset;
 
+use super::upload::producers_at;
 use super::{Job, Look, Step};
 use crate::format::description::Description;
 use crate::format::names::Place;
@@ -14,42 +16,57 @@ use crate::tiers::Tiers;
 
 struct Release {
     replica: Arc<Replica>,
-    upload: RemoteSegment,
+    /// The end of the segment, and the uploads that hold it. Other replicas have rolled at other offsets, so there can be several.
+    segment: (Offset, Vec<RemoteSegment>),
+    /// How many of them were found.
+    found: usize,
 }
 
 pub(super) fn due(look: &Look<'_>, log: &mut Log) -> Option<Box<dyn Job>> {
-    Some(Box::new(Release { replica: Arc::clone(look.replica), upload: due_upload(look, log)? }))
+    Some(Box::new(Release { replica: Arc::clone(look.replica), segment: due_segment(look, log)?, found: 0 }))
 }
 
-/// The upload of the first local segment, if that segment may go.
-fn due_upload(look: &Look<'_>, log: &Log) -> Option<RemoteSegment> {
+/// The first local segment, if it may go.
+fn due_segment(look: &Look<'_>, log: &Log) -> Option<(Offset, Vec<RemoteSegment>)> {
     let (ms, bytes) = look.topic.local_retention();
-    let upload = *log.remote()?.segment_at(log.local_log_start_offset())?;
     let end = log.end_past_local_retention(look.cx.now, ms, bytes).ok()??;
-    (look.moves_segments() && end == upload.end_offset && !look.tiers.notes.is_damaged(upload.id))
-        .then_some(upload)
+    let uploads = log.uploads_up_to(end)?;
+    (look.moves_segments() && !uploads.iter().any(|it| look.tiers.notes.is_damaged(it.id)))
+        .then_some((end, uploads))
 }
 
 impl Job for Release {
     fn step(&mut self, cx: &mut Cx, tiers: &Tiers) -> Result<Step, Fault> {
-        let place = Place::new(&self.replica, self.upload);
-        let found = tiers.store.find_whole(&place);
+        let (end, uploads) = &self.segment;
+        let place = Place::new(&self.replica, uploads[self.found]);
+        let last = place.upload.end_offset.min(*end).plus(-1);
+        let epoch = self
+            .replica
+            .with(|state| state.log.leader_epoch_for(last).filter(|_| state.log.config().is_replicated))?;
+        let found = tiers.store.find_own(&place, (last, epoch));
         tiers.notes.note_read(cx, &place, None, &found);
         match found {
             // The segment is uploaded again.
             Err(Fault::Damage(_)) => return Ok(Step::Nothing),
             found => note_late_aborts(cx, tiers, &self.replica, &found?)?,
         }
+        self.found += 1;
+        if self.found < uploads.len() {
+            return Ok(Step::Again(0));
+        }
+        if producers_at(cx, &self.replica, *end)?.is_none() {
+            return Ok(Step::Nothing);
+        }
         // The settings are read under the lock, so no segment leaves after a client has seen that its topic is being brought back.
         let is_released = tiers.look(cx, &self.replica, |look, state| {
-            due_upload(look, &state.log) == Some(self.upload) && state.log.release(&self.upload)
+            due_segment(look, &state.log).as_ref() == Some(&self.segment) && state.log.release(*end)
         });
         self.replica.change_tiers(cx, |_| Ok(()))??;
         Ok(if is_released == Some(true) { Step::Done } else { Step::Nothing })
     }
 }
 
-/// R2: gives the log the aborts of this segment's markers that an earlier description lacks. That happens if the log had lost its
+/// R2: gives the log the aborts of this upload's markers that an earlier description lacks. That happens if the log had lost its
 /// end, and with it another marker of such a transaction.
 pub(super) fn note_late_aborts(
     cx: &mut Cx,
@@ -58,29 +75,44 @@ pub(super) fn note_late_aborts(
     description: &Description,
 ) -> Result<(), Fault> {
     let RemoteSegment { base_offset, end_offset, .. } = description.upload;
-    let mut earlier: Option<Description> = None;
     let mut spanning = description.aborted.clone();
     spanning.retain(|txn| txn.first_offset < base_offset && txn.last_offset < end_offset);
-    spanning.sort_unstable_by_key(|txn| txn.first_offset);
-    for txn in spanning {
-        let (first, upload) = replica.as_leader(|state| {
-            let first = txn.first_offset.max(state.log.log_start_offset());
-            (first, state.log.remote().and_then(|remote| remote.segment_at(first)).copied())
-        })?;
-        if first >= base_offset {
-            break;
-        }
-        if earlier.as_ref().map(|it| it.upload) != upload {
-            earlier = match upload.map(|upload| tiers.store.description(&Place::new(replica, upload))) {
-                // To note an abort that is listed already does no harm.
-                None | Some(Err(Fault::Damage(_))) => None,
-                Some(read) => Some(read?),
+    let Some(first) = spanning.iter().map(|txn| txn.first_offset).min() else { return Ok(()) };
+    let (start, earlier) = replica.with(|state| {
+        let (start, remote) = (state.log.log_start_offset(), state.log.remote());
+        (
+            start,
+            Vec::from_iter(
+                remote.into_iter().flat_map(|it| it.segments_in(first.max(start)..base_offset)).copied(),
+            ),
+        )
+    })?;
+    // To note an abort that is listed already does no harm. So one counts as unlisted wherever a description cannot be read.
+    let (mut unlisted, mut next) = (Vec::new(), start);
+    for upload in earlier {
+        let listed = match tiers.store.description(&Place::new(replica, upload)) {
+            Err(Fault::Damage(_)) => Vec::new(),
+            read => read?.aborted,
+        };
+        unlisted.extend(spanning.extract_if(.., |txn| {
+            let is_listed = listed
+                .iter()
+                .any(|it| (it.producer_id, it.first_offset) == (txn.producer_id, txn.first_offset));
+            txn.first_offset.max(next) < upload.base_offset
+                || (txn.first_offset < upload.end_offset && !is_listed)
+        }));
+        next = upload.end_offset;
+    }
+    unlisted.extend(spanning.into_iter().filter(|_| next < base_offset));
+    if !unlisted.is_empty() {
+        replica.change_tiers(cx, |log| {
+            // A truncation may have taken the upload off the list meanwhile, and its markers with it.
+            let is_own = |offset| {
+                !log.config().is_replicated || log.leader_epoch_for(offset) == description.epoch_at(offset)
             };
-        }
-        let mut listed = earlier.iter().flat_map(|it| &it.aborted);
-        if !listed.any(|it| (it.producer_id, it.first_offset) == (txn.producer_id, txn.first_offset)) {
-            replica.change_tiers(cx, |log| log.add_late_abort(txn))??;
-        }
+            unlisted.retain(|txn| txn.last_offset < log.log_end_offset() && is_own(txn.last_offset));
+            unlisted.into_iter().try_for_each(|txn| log.add_late_abort(txn))
+        })??;
     }
     Ok(())
 }

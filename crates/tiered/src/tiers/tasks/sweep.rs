@@ -1,16 +1,20 @@
 //! Deletes the objects of one partition that [`verdict`] lets go. Each sweep ends by noting the log start. The next one follows after
 //! `fencepost.remote.log.delete.delay.ms`, and deletes the segments below that offset.
+//!
+//! In a cluster, all other replicas must agree after the listing (R8). That they follow this leader epoch then shows that no
+//! successor has written a listed object, however long this broker has been frozen.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use fencepost_engine::{Cx, Replica};
 use fencepost_storage::Log;
-use fencepost_types::Millis;
+use fencepost_types::{BrokerId, LeaderEpoch, Millis, Offset};
 
 use super::{Job, Look, Step};
 use crate::deletion::{Evidence, Order, Verdict, verdict};
 use crate::format::names::{Folder, Role, Stem};
+use crate::standing::{Question, Standing};
 use crate::store::Fault;
 use crate::tiers::Tiers;
 
@@ -30,12 +34,42 @@ pub(crate) struct Sweep {
     /// The upload whose description reads have missed, and how many.
     missed: Option<(Stem, u8)>,
     empty_listings: u8,
+    /// `None` without other replicas.
+    others: Option<Others>,
+}
+
+/// What the other replicas of the partition allow.
+struct Others {
+    brokers: Vec<BrokerId>,
+    leader_epoch: LeaderEpoch,
+    /// The first answers only save a listing that could delete nothing. Those after the listing are the evidence.
+    answers: Option<Vec<Standing>>,
+}
+
+impl Others {
+    /// `None` unless all have answered in this broker's leader epoch.
+    fn limit(&self, look: &Look<'_>, evidence: Evidence) -> Option<Evidence> {
+        let answers = self.answers.as_ref()?;
+        let is_current = look.leader_epoch == self.leader_epoch && look.peers.others == self.brokers;
+        let start = answers.iter().map(|it| it.log_start_offset).min().unwrap_or(Offset(0));
+        let oldest = answers.iter().filter_map(|it| it.first_uploaded_at).min();
+        (is_current && answers.iter().all(|it| it.leader_epoch == self.leader_epoch))
+            .then(|| evidence.with_replicas(start, oldest))
+    }
 }
 
 pub(super) fn due(look: &Look<'_>, log: &mut Log) -> Option<Box<dyn Job>> {
     let evidence = evidence(look, log);
-    let is_due = lacks_note(log, evidence.now) || evidence.is_order_due() || evidence.due_sweep().is_some();
-    is_due.then(|| Box::new(Sweep::new(look.folder(), Some(Arc::clone(look.replica)))) as _)
+    let may_delete = evidence.is_order_due() || evidence.due_sweep().is_some();
+    let is_due = may_delete
+        || (look.leads
+            && look.peers.are_all_alive
+            && look.peers.without_store.is_none()
+            && lacks_note(log, evidence.now));
+    let (brokers, leader_epoch) = (look.peers.others.clone(), look.leader_epoch);
+    let others = (!brokers.is_empty()).then_some(Others { brokers, leader_epoch, answers: None });
+    is_due
+        .then(|| Box::new(Sweep { others, ..Sweep::new(look.folder(), Some(Arc::clone(look.replica))) }) as _)
 }
 
 /// A note from a clock that was ahead would stop all deletions until that time.
@@ -45,12 +79,16 @@ fn lacks_note(log: &Log, now: Millis) -> bool {
 
 fn evidence(look: &Look<'_>, log: &Log) -> Evidence {
     let (remote, start) = (log.remote(), log.log_start_offset());
-    let sweep = remote.and_then(|remote| remote.sweep()).filter(|_| log.is_retirement_durable());
+    let sweep =
+        remote.and_then(|remote| remote.sweep()).filter(|_| look.leads && log.is_retirement_durable());
+    // A leader's order stands when it has stopped leading, since no other broker knows of it.
+    let order = look.tiers.files.order(look.folder()).filter(|order| *order != Order::TopicDeleted);
+    let may_delete = look.peers.are_all_alive && look.peers.without_store.is_none();
     Evidence {
         now: look.cx.now.wall,
         delay_ms: look.settings.delete_delay_ms,
-        order: look.tiers.files.order(look.folder()).filter(|order| *order != Order::TopicDeleted),
-        sweep: sweep.map(|it| (it.log_start_offset.min(start), it.at)),
+        order: order.filter(|_| may_delete),
+        sweep: sweep.filter(|_| may_delete).map(|it| (it.log_start_offset.min(start), it.at)),
         origin: remote.map_or(start, |remote| remote.origin()),
         is_listed: false,
         is_abandoned: false,
@@ -69,10 +107,12 @@ impl Sweep {
             described: BTreeSet::new(),
             missed: None,
             empty_listings: 0,
+            others: None,
         }
     }
 
-    /// Runs `judge` with what is known now, and a test of whether the log lists an upload. `None` if the replica is offline.
+    /// Runs `judge` with what is known now, and a test of whether the log lists an upload. `None` if the replica is offline, or
+    /// another may lead.
     fn with_evidence<T>(
         &self,
         cx: &Cx,
@@ -86,8 +126,12 @@ impl Sweep {
         tiers.look(cx, replica, |look, state| {
             let listed =
                 |stem: Stem| state.log.remote().and_then(|remote| remote.segment_at(stem.base_offset));
-            judge(evidence(look, &state.log), &|stem| listed(stem).is_some_and(|upload| upload.id == stem.id))
-        })
+            let evidence = match &self.others {
+                Some(others) => others.limit(look, evidence(look, &state.log))?,
+                None => Some(evidence(look, &state.log)).filter(|_| look.peers.others.is_empty())?,
+            };
+            Some(judge(evidence, &|stem| listed(stem).is_some_and(|upload| upload.id == stem.id)))
+        })?
     }
 
     fn list(&mut self, cx: &Cx, tiers: &Tiers) -> Result<Step, Fault> {
@@ -98,6 +142,7 @@ impl Sweep {
         if evidence.is_order_due() || evidence.due_sweep().is_some() {
             tiers.store.confirm()?;
             self.objects = tiers.store.list(self.folder)?.into();
+            self.others.iter_mut().for_each(|others| others.answers = None);
         }
         self.empty_listings = if self.objects.is_empty() { self.empty_listings + 1 } else { 0 };
         let descriptions = self.objects.iter().filter(|(_, role, _)| *role == Role::Description);
@@ -172,6 +217,9 @@ impl Sweep {
             tiers.files.end_order(self.folder, order);
         }
         let now = cx.now;
+        if replica.tenure().is_err() {
+            return Ok(Step::Nothing);
+        }
         replica.change_tiers(cx, |log| {
             let has_swept = log.remote().is_some() && listed_with.due_sweep().is_some();
             if has_swept || lacks_note(log, now.wall) { log.note_sweep(now) } else { Ok(()) }
@@ -182,10 +230,19 @@ impl Sweep {
 
 impl Job for Sweep {
     fn step(&mut self, cx: &mut Cx, tiers: &Tiers) -> Result<Step, Fault> {
+        if let (Some(replica), Some(Others { brokers, answers: None, .. })) = (&self.replica, &self.others) {
+            return Ok(Step::Ask(brokers.clone(), Question::new(replica, None)));
+        }
         match self.listed_with {
             None => self.list(cx, tiers),
             Some(_) if !self.objects.is_empty() => self.delete_some(cx, tiers),
             Some(listed_with) => self.end(cx, tiers, listed_with),
+        }
+    }
+
+    fn hear(&mut self, answers: Vec<Standing>) {
+        if let Some(others) = &mut self.others {
+            others.answers = Some(answers);
         }
     }
 }

@@ -1,13 +1,12 @@
 //! Uploads one closed segment: its objects, then its description, and then the log's note of it.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering::SeqCst;
 
 use bytes::Bytes;
 use fencepost_config::{TRANSACTION_STATE_TOPIC, TieredTopicConfig};
-use fencepost_engine::{Cx, Replica, ReplicaState};
-use fencepost_storage::{ClosedSegment, FilePart, Log, RemoteSegment};
-use fencepost_types::{Millis, Offset};
+use fencepost_engine::{Cx, Replica, ReplicaState, Tenure};
+use fencepost_storage::{ClosedSegment, FilePart, Log, ProducerFiles, RemoteSegment};
+use fencepost_types::{BrokerId, Millis, Offset};
 
 use super::{Job, Look, Step};
 use crate::deletion::{Evidence, Verdict, verdict};
@@ -22,10 +21,14 @@ use crate::tiers::Tiers;
 struct Upload {
     replica: Arc<Replica>,
     closed: ClosedSegment,
+    /// The brokers of the other replicas.
+    others: Vec<BrokerId>,
     begun: Option<Begun>,
 }
 
 struct Begun {
+    /// Only within it is the segment sure to keep its batches.
+    tenure: Tenure,
     place: Place,
     /// It lacks its blocks.
     description: Description,
@@ -35,15 +38,19 @@ struct Begun {
     last_content: Option<Bytes>,
 }
 
-/// The closed segments on the disk that the log lists no upload of, or only one that `is_damaged`.
+/// The closed segments on the disk whose offsets the listed uploads do not all hold, or hold in one that `is_damaged`.
 pub(crate) fn pending<'a>(
     log: &'a Log,
     is_damaged: impl Fn(u64) -> bool + 'a,
 ) -> impl Iterator<Item = ClosedSegment> + 'a {
     let start = log.local_log_start_offset();
     log.closed_segments_from(start).filter(move |closed| {
-        let upload = log.remote().and_then(|remote| remote.segment_at(closed.base_offset));
-        closed.end_offset > start && !upload.is_some_and(|upload| closed.is(upload) && !is_damaged(upload.id))
+        let offsets = closed.base_offset.max(start)..closed.end_offset;
+        !offsets.is_empty()
+            && log.remote().is_none_or(|remote| {
+                remote.first_hole(offsets.clone()).is_some()
+                    || remote.segments_in(offsets).any(|it| is_damaged(it.id))
+            })
     })
 }
 
@@ -61,13 +68,21 @@ pub(crate) fn held(replica: &Replica, state: &ReplicaState) -> Option<HeldUpload
 }
 
 pub(super) fn due(look: &Look<'_>, log: &mut Log) -> Option<Box<dyn Job>> {
-    let closed =
-        pending(log, |id| look.tiers.notes.is_damaged(id)).next().filter(|_| look.moves_segments())?;
+    let closed = pending(log, |id| look.tiers.notes.is_damaged(id))
+        .next()
+        .filter(|_| look.leads && look.moves_segments())?;
     let later_bytes = log.closed_segments_from(closed.end_offset).map(|it| it.bytes).sum::<u64>()
         + log.active_segment_bytes();
     let is_due = closed.end_offset <= log.last_stable_offset()
         && has_waited(look.topic, &closed, later_bytes, look.cx.now.wall);
-    is_due.then(|| Box::new(Upload { replica: Arc::clone(look.replica), closed, begun: None }) as _)
+    is_due.then(|| {
+        Box::new(Upload {
+            replica: Arc::clone(look.replica),
+            closed,
+            others: look.peers.others.clone(),
+            begun: None,
+        }) as _
+    })
 }
 
 /// Whether `remote.copy.lag.ms` or `remote.copy.lag.bytes` has passed. A segment without a timestamp does not wait.
@@ -81,11 +96,7 @@ impl Job for Upload {
     fn step(&mut self, cx: &mut Cx, tiers: &Tiers) -> Result<Step, Fault> {
         let stepped = match self.begun.take() {
             None => self.begin(cx, tiers),
-            // The log start has passed the segment.
-            Some(begun)
-                if self.replica.as_leader(|state| state.log.log_start_offset())?
-                    >= self.closed.end_offset =>
-            {
+            Some(begun) if self.replica.with(|state| self.is_wanted(state, begun.tenure)) != Ok(true) => {
                 abandon(tiers, &begun.place, begun.objects);
                 Ok(Step::Done)
             }
@@ -100,30 +111,44 @@ impl Job for Upload {
 }
 
 impl Upload {
+    /// It is not once the log start has passed the segment.
+    fn is_wanted(&self, state: &ReplicaState, tenure: Tenure) -> bool {
+        state.tenure() == Ok(tenure) && state.log.log_start_offset() < self.closed.end_offset
+    }
+
     fn begin(&mut self, cx: &mut Cx, tiers: &Tiers) -> Result<Step, Fault> {
         let (replica, closed) = (&self.replica, self.closed);
+        let Ok(tenure) = replica.tenure() else { return Ok(Step::Nothing) };
         tiers.store.confirm()?;
+        if let Some(id) = tiers.store.first_unsigned(&self.others)? {
+            return Err(Fault::Local(format!(
+                "nothing is uploaded, because broker {id} has not written to this remote store; check that all brokers have the same one"
+            )));
+        }
         let interval_ms = tiers.host.settings().task_interval_ms;
         tiers.attempts.begin(cx.now.mono, interval_ms, Folder::of(replica), closed.base_offset)?;
         tiers.notes.count(&replica.name.topic, |it| it.copies += 1);
-        tiers.files.mark_tiered(tiers.store.is_initialized.load(SeqCst))?;
+        tiers.mark_durably()?;
         // Only a tiered log is swept, and an upload that fails can leave objects.
         let begin = |log: &mut Log| tiers.is_tiered(replica.topic_id).then(|| log.begin_remote()).transpose();
         if replica.change_tiers(cx, begin)??.is_none() {
             return Ok(Step::Nothing);
         }
-        let Some(mut export) = replica.as_leader(|state| state.log.export(&closed))?? else {
+        let Some(mut export) = replica.with(|state| state.log.export(&closed))?? else {
             return Ok(Step::Nothing);
         };
         export.aborts.read();
-        let producers = export.producer_files()?;
-        let Some(mut aborted) = replica.as_leader(|state| export.aborts.finish(&state.log))?? else {
+        let Some(producers) = producers_at(cx, replica, closed.end_offset)? else { return Ok(Step::Nothing) };
+        let Some(mut aborted) = replica.with(|state| export.aborts.finish(&state.log))?? else {
             return Ok(Step::Nothing);
         };
         aborted.sort_unstable_by_key(|txn| txn.last_offset);
         // R1: under `page-cache` a power cut could otherwise undo a decision that the description records.
-        for coordinator in tiers.replicas.of_topic(&TRANSACTION_STATE_TOPIC.into()) {
-            coordinator.sync_acknowledged(cx)?;
+        // In a cluster, other replicas have the coordinator's decision.
+        if tiers.host.id_in_cluster().is_none() {
+            for coordinator in tiers.replicas.of_topic(&TRANSACTION_STATE_TOPIC.into()) {
+                coordinator.sync_acknowledged(cx)?;
+            }
         }
         replica.sync_acknowledged(cx)?;
 
@@ -136,6 +161,7 @@ impl Upload {
         let description =
             Description { folder, upload, leader_epochs, blocks: Vec::new(), aborted, producers };
         self.begun = Some(Begun {
+            tenure,
             place,
             description,
             records: export.records,
@@ -178,7 +204,7 @@ impl Upload {
         &self,
         cx: &mut Cx,
         tiers: &Tiers,
-        Begun { mut place, mut description, blocks, .. }: Begun,
+        Begun { tenure, mut place, mut description, blocks, .. }: Begun,
     ) -> Result<Step, Fault> {
         description.blocks = blocks.finish().map_err(|why| damaged(self.closed.base_offset, &why))?;
         // The log has its value from the time index, which has no checksum, and retention will rely on this one.
@@ -186,20 +212,44 @@ impl Upload {
             description.blocks.iter().map(|it| it.largest_timestamp).fold(Millis::NONE, Millis::max);
         description.upload = place.upload;
         tiers.store.create(&place.description(), description.encode())?;
-        let is_added = self.replica.change_tiers(cx, |log| {
+        let is_added = self.replica.change_tiers_in(cx, Some(tenure), |log| {
+            let mut there = log.closed_segments_from(self.closed.base_offset);
+            let is_there = there.next().is_some_and(|it| it.is(&place.upload));
+            drop(there);
             // Tiering may have been turned off meanwhile.
-            let is_there = log.remote().is_some()
-                && log
-                    .closed_segments_from(self.closed.base_offset)
-                    .next()
-                    .is_some_and(|it| it.is(&place.upload));
-            if is_there {
-                log.add_remote_segment(place.upload)?;
-            }
-            Ok(is_there)
-        })??;
+            let Some(remote) = log.remote().filter(|_| is_there) else { return Ok(false) };
+            // Where uploads overlap, the one that begins later counts.
+            let later = remote
+                .segments_in(self.closed.base_offset..self.closed.end_offset)
+                .filter(|it| it.base_offset > self.closed.base_offset);
+            let damaged = Vec::from_iter(later.map(|it| it.id).filter(|id| tiers.notes.is_damaged(*id)));
+            damaged.into_iter().try_for_each(|id| log.forget_remote_segment(id))?;
+            log.add_remote_segment(place.upload).map(|()| true)
+        });
+        let is_added = is_added.unwrap_or(Ok(false))?;
         Ok(if is_added { Step::Done } else { Step::Nothing })
     }
+}
+
+/// The producer state at the `end` of a closed segment; `None` if that is gone. A missing or damaged snapshot is rebuilt while the
+/// batches are still here. Neither a new follower (KAFKA-15195) nor this log's next start could do without it.
+pub(super) fn producers_at(
+    cx: &mut Cx,
+    replica: &Arc<Replica>,
+    end: Offset,
+) -> Result<Option<ProducerFiles>, Fault> {
+    let files = replica.with(|state| state.log.snapshot_place(end))?.read()?;
+    if files.is_usable() {
+        return Ok(Some(files));
+    }
+    let Some(replay) = replica.with(|state| state.log.replay_to(end, cx.now))?? else { return Ok(None) };
+    let unreadable = || {
+        Fault::Local(format!(
+            "the snapshot at offset {end} is missing, and the batches before it cannot be read"
+        ))
+    };
+    let replayed = replay.run().ok_or_else(unreadable)?;
+    Ok(replica.change_tiers(cx, |log| log.restore_snapshot(&replayed))??)
 }
 
 /// Deletes the objects of an upload that will write no description. Each attempt would otherwise fill the store further. A sweep

@@ -15,7 +15,7 @@ use fencepost_types::{Nanos, Now, Uuid};
 use super::wires::Outbox;
 use super::{CLUSTER_ID, CONTROLLERS, Cluster, Step};
 use crate::world::{START, TEST_SETTINGS, World};
-use crate::{Rng, TestDisk, TestEdge};
+use crate::{Rng, TestDisk, TestEdge, TestStore};
 
 pub(super) const NS_PER_MS: u64 = 1_000_000;
 
@@ -27,6 +27,8 @@ pub(super) struct Node {
     pub(super) is_paused: Cell<bool>,
     settings: RefCell<BTreeMap<String, String>>,
     disks: RefCell<Vec<TestDisk>>,
+    /// Set if it does not share the cluster's.
+    store: RefCell<Option<Arc<TestStore>>>,
     holds_syncs: Cell<bool>,
     /// What each sync takes beyond the jitter.
     sync_delay_ms: Cell<i64>,
@@ -63,7 +65,13 @@ pub(super) fn listener(id: i32) -> Listener {
 }
 
 impl Node {
-    pub(super) fn new(cluster: &Weak<Cluster>, id: i32, brokers: i32, settings: &[(&str, &str)]) -> Self {
+    pub(super) fn new(
+        cluster: &Weak<Cluster>,
+        id: i32,
+        brokers: i32,
+        settings: &[(&str, &str)],
+        store: &TestStore,
+    ) -> Self {
         let (node_id, listeners) = (id.to_string(), format!("PLAINTEXT://broker-{id}:9092"));
         let servers = CONTROLLERS.map(|id| format!("controller-{id}:9093")).join(",");
         let (replicas, min_isr) = (brokers.min(3).to_string(), brokers.min(2).to_string());
@@ -82,10 +90,12 @@ impl Node {
         let mut world = World::bare(formatted(id, 0), &[], START.wall);
         world.edge = Arc::new(TestEdge::new(Rng::new(id as u64)));
         (world.faults, world.cluster) = (world.disk.faults.clone(), Weak::clone(cluster));
+        world.store = Arc::new(store.shared_with(Arc::clone(&world.edge)));
         world.hold_works();
         Self {
             id,
             disks: RefCell::new(vec![world.disk.clone()]),
+            store: RefCell::default(),
             world: Rc::new(world),
             outbox: Arc::default(),
             is_paused: Cell::new(false),
@@ -128,6 +138,18 @@ impl Cluster {
         self.at(id).settings.borrow_mut().insert(key.to_owned(), value.to_owned());
     }
 
+    /// The remote store that the brokers share.
+    pub fn store(&self) -> Arc<TestStore> {
+        Arc::clone(&self.nodes[0].world.store)
+    }
+
+    /// From its next startup on, a broker has an empty store of its own, or else the shared one again.
+    pub fn separate_store(&self, id: i32, is_separate: bool) -> Option<Arc<TestStore>> {
+        let store = is_separate.then(|| Arc::new(TestStore::new(Arc::clone(&self.at(id).world.edge))));
+        self.at(id).store.replace(store.clone());
+        store
+    }
+
     /// The disk of a broker's log directory, by its position in `log.dirs`.
     pub fn disk(&self, id: i32, number: usize) -> TestDisk {
         let mut disks = self.at(id).disks.borrow_mut();
@@ -162,8 +184,17 @@ impl Cluster {
         let mut disks = Disks::from(disk(0));
         disks.log_dirs.extend((1..paths.len()).map(|at| LogDisk::Own(paths[at].clone(), Ok(disk(at)))));
         let (edge, network, clock) = (world.edge.clone(), outbox.clone(), &|| world.now());
-        let broker =
-            Broker::start_with(disks, edge, settings, listener(id).into(), network, clock, &|it| it)?;
+        let store = self.at(id).store.borrow().clone().unwrap_or_else(|| world.store.clone());
+        let broker = Broker::start_with_store(
+            disks,
+            Some(store),
+            edge,
+            settings,
+            listener(id).into(),
+            network,
+            clock,
+            &|it| it,
+        )?;
         world.broker.replace(Some(broker));
         Ok(())
     }

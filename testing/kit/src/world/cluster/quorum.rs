@@ -36,14 +36,16 @@ const PORT: u16 = 9093;
 /// `metadata.max.idle.interval.ms`.
 const NO_OP_INTERVAL_MS: i64 = 500;
 /// The prefixes of the cluster's settings that the controller gets too.
-const SHARED_SETTINGS: [&str; 9] = [
+const SHARED_SETTINGS: [&str; 11] = [
     "allow.everyone.",
     "authorizer.",
     "broker.session.",
     "delegation.token.",
     "delete.topic.",
+    "fencepost.remote.log.store",
     "group.share.",
     "num.partitions",
+    "remote.log.storage.",
     "super.users",
     "unclean.",
 ];

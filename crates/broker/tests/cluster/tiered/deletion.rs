@@ -1,0 +1,75 @@
+//! What leaves the store, and how tiering is turned off.
+
+use super::*;
+
+/// Any replica may be elected, and would then need the objects above its own log start.
+#[test]
+fn expired_segments_stay_until_every_replica_has_let_them_go() {
+    let rig = Rig::new();
+    rig.write(10, "a");
+    rig.pass(2);
+    rig.kill(3);
+    rig.delete_records(6);
+    rig.pass(5);
+    assert_eq!(rig.uploads().len(), 3);
+    // It is alive, but has not heard of the new start.
+    rig.cluster.block(3, 1);
+    rig.cluster.start(3);
+    rig.pass(5);
+    assert_eq!((rig.uploads().len(), rig.offsets(3)[0], rig.read(3).len() >= 9), (3, 0, true));
+    rig.cluster.heal();
+    rig.pass(40);
+    assert_eq!(rig.uploads(), [(6, 9)]);
+    rig.cluster.power_cut(3, 0);
+    rig.elect_unclean(3);
+    assert_eq!(rig.read(3).len(), 4);
+}
+
+#[test]
+fn a_deleted_topic_leaves_the_store_even_if_its_only_broker_is_away() {
+    let rig = Rig::on(Cluster::with(3, &BROKER), &[1]);
+    rig.write(10, "a");
+    rig.pass(2);
+    rig.kill(1);
+    rig.cluster.delete_topic("t");
+    rig.pass(5);
+    assert_eq!(rig.uploads().len(), 3);
+    rig.cluster.start(1);
+    rig.pass(5);
+    assert_eq!(rig.uploads(), []);
+}
+
+/// A snapshot of the metadata gives no reason for what it lacks.
+#[test]
+fn a_topic_that_is_merely_missing_keeps_its_objects() {
+    let rig = Rig::on(Cluster::with(3, &BROKER), &[1]);
+    rig.write(10, "a");
+    rig.pass(2);
+    rig.cluster.isolate(1);
+    rig.cluster.delete_topic("t");
+    rig.cluster.snapshot_metadata();
+    rig.cluster.heal();
+    rig.cluster.run_until(|| rig.cluster.node(1).broker().image().topic_by_name("t").is_none());
+    rig.pass(5);
+    assert_eq!(rig.uploads().len(), 3);
+}
+
+#[test]
+fn a_follower_that_has_missed_the_return_to_the_disk_makes_up_for_it() {
+    let rig = Rig::new();
+    rig.write(10, "a");
+    rig.pass(2);
+    rig.kill(3);
+    rig.cluster.set_config(4, "", "fencepost.remote.log.recall.topics", "t");
+    rig.pass(2);
+    rig.set(&[("remote.storage.enable", "false"), ("remote.log.delete.on.disable", "true")]);
+    rig.cluster.set_config(4, "", "fencepost.remote.log.recall.topics", "");
+    rig.pass(5);
+    assert_eq!(rig.uploads().len(), 3, "broker 3 still needs them");
+    rig.cluster.start(3);
+    rig.pass(5);
+    assert_eq!([1, 2, 3].map(|id| rig.offsets(id)), [[0, 0, 10]; 3]);
+    assert_eq!(rig.uploads(), []);
+    rig.cluster.assert_replicas_equal("t", 0);
+    assert!(rig.cluster.disk(3, 0).files().iter().all(|it| !it.contains("tiered")));
+}

@@ -1,0 +1,157 @@
+//! Unclean elections, and leaders that wake up late.
+
+use fencepost_config::TRANSACTION_STATE_TOPIC;
+use fencepost_kit::{Producer, QUORUM, Verdict};
+
+use fencepost_storage::Disk;
+use fencepost_types::Now;
+
+use super::*;
+
+/// Lets a stopped broker take a shorter log for whole.
+fn forget_checkpoints(rig: &Rig, id: i32) {
+    let disk = rig.cluster.disk(id, 0);
+    let vouches =
+        |path: &String| !path.contains('/') && (path.contains("-checkpoint") || path == "fencepost.log-ends");
+    disk.files().into_iter().filter(vouches).for_each(|path| Disk::remove(&disk, &path).unwrap());
+}
+
+#[test]
+fn nobody_reads_the_uploads_of_a_lost_branch() {
+    // The branches part inside an upload, at the end of one, and inside the first.
+    for common in [7, 6, 2] {
+        let (rig, till) = (Rig::new(), Writer::new(IDEMPOTENT));
+        rig.write_as(&till, 2, "kept");
+        rig.write(common - 2, "kept");
+        rig.kill(3);
+        rig.write(10, "lost");
+        rig.pass(2);
+        assert!(rig.offsets(2)[1] > common as i64);
+        rig.elect_unclean(3);
+        // Broker 2 must keep the common records even if it cannot fetch them again.
+        rig.cluster.intercept::<FetchRequest>(|it| {
+            let is_empty =
+                it.request.topics.iter().flat_map(|it| &it.partitions).all(|it| it.fetch_offset > 9);
+            if it.to == 3 && !is_empty { Verdict::Lose } else { Verdict::Pass }
+        });
+        rig.cluster.start(2);
+        rig.cluster.run_until(|| rig.offsets(2)[2] < 10);
+        assert_eq!(rig.offsets(2)[2], common as i64);
+        rig.cluster.heal();
+        rig.write(12, "new");
+        rig.pass(2);
+        rig.cluster.start(1);
+        rig.await_isr(&[1, 2, 3]);
+        rig.pass(2);
+        for id in 1..=3 {
+            assert_eq!(
+                rig.read(id),
+                repeated(&[(common, "kept"), (12, "new")]),
+                "broker {id}, after {common}"
+            );
+            assert!(rig.offsets(id)[1] > common as i64 + 6);
+        }
+        rig.cluster.move_leader("t", 0, 2);
+        rig.pass(1);
+        assert_eq!(rig.send(till.0, 0, "kept"), (ErrorCode::None, 0));
+    }
+}
+
+/// Returns a cluster whose leader 3 has the records of a transaction only in the store, which shows them as committed, and lacks
+/// its marker.
+fn reopened(settings: &[(&str, &str)], write: impl FnOnce(&Rig) -> Box<dyn FnOnce(&Rig)>) -> Rig {
+    let settings = [settings, &[("fencepost.durability", "page-cache")]].concat();
+    let rig = Rig::on(Cluster::with(3, &settings), &[1, 3]);
+    rig.write(1, "a");
+    let commit = write(&rig);
+    rig.write(3, "b");
+    commit(&rig);
+    rig.pass(2);
+    assert_eq!(rig.offsets(3), [0, 6, 7]);
+    rig.kill(3);
+    rig.kill(1);
+    rig.cluster.disk(3, 0).put(&format!("t-0/{:020}.log", 6), &[]);
+    forget_checkpoints(&rig, 3);
+    rig.cluster.start(3);
+    rig.cluster.elect_unclean("t", 0);
+    rig.cluster.run_until(|| rig.leader() == 3);
+    rig
+}
+
+#[test]
+fn a_reopened_transaction_holds_readers_back_and_its_abort_reaches_a_new_follower() {
+    // The new marker is on the leader's disk, or has left it too.
+    for later in [0, 6] {
+        let rig = reopened(&BROKER, |rig| {
+            let till = Writer::new(1);
+            rig.write_as(&till, 2, "doubtful");
+            Box::new(move |rig| rig.end(&till, true))
+        });
+        rig.pass(1);
+        assert_eq!((rig.offsets(3), rig.read(3)), ([0, 6, 6], repeated(&[(1, "a")])));
+        rig.end(&Writer::new(1), false);
+        rig.write(later, "c");
+        rig.pass(2);
+        rig.cluster.replace_disks(1);
+        rig.cluster.start(1);
+        rig.await_isr(&[1, 3]);
+        rig.write(6, "d");
+        rig.pass(2);
+        assert_eq!(
+            [1, 3].map(|id| rig.read(id)),
+            [(); 2].map(|()| repeated(&[(1, "a"), (3, "b"), (later, "c"), (6, "d")]))
+        );
+    }
+}
+
+#[test]
+fn a_lost_marker_is_written_again_although_the_first_offset_is_remote() {
+    let settings = [&BROKER[..7], &[("fencepost.hanging.transactions", "heal")]].concat();
+    let rig = reopened(&settings, |rig| {
+        rig.cluster.create_topic(TRANSACTION_STATE_TOPIC, &[&[2]], &[("min.insync.replicas", "1")]);
+        let till = Producer::start(rig.cluster.client(2), "till");
+        (0..2).for_each(|_| {
+            assert_eq!(crate::coordinators::write(&rig.cluster, &till, 12, "paid"), ErrorCode::None)
+        });
+        Box::new(move |_| till.end(5, true))
+    });
+    assert_eq!(rig.offsets(3), [0, 6, 6]);
+    rig.pass(120);
+    assert_eq!(rig.read(3), repeated(&[(1, "a"), (2, "paid"), (3, "b")]));
+}
+
+/// It has begun to delete below offset 12, where its successor has new records by now.
+#[test]
+fn a_frozen_leader_deletes_nothing_of_its_successor() {
+    let rig = Rig::on(Cluster::with(3, &BROKER), &[1, 2]);
+    rig.write(13, "a");
+    rig.pass(1);
+    // The other replica agrees to a sweep, but the leader freezes before it hears that, and lists the store only afterwards.
+    rig.delete_records(12);
+    let replica = rig.cluster.node(1).broker().replica(&TopicPartition::new("t", 0)).unwrap();
+    let long_ago = Now { wall: rig.cluster.wall().plus(-60_000), ..rig.cluster.node(1).now() };
+    replica.with(|it| it.log.note_sweep(long_ago).unwrap()).unwrap();
+    rig.cluster.intercept::<ListTransactionsRequest>(|it| {
+        if it.from == 1 { Verdict::HoldResponse } else { Verdict::Pass }
+    });
+    rig.pass(1);
+    rig.cluster.pause(1);
+    rig.cluster.heal();
+    rig.cluster.power_cut(2, 0);
+    Disk::remove_all(&rig.cluster.disk(2, 0), "t-0").unwrap();
+    forget_checkpoints(&rig, 2);
+    rig.cluster.run_until(|| rig.cluster.is_fenced(1) && rig.cluster.is_fenced(2));
+    rig.cluster.start(2);
+    rig.cluster.elect_unclean("t", 0);
+    assert_eq!(rig.leader(), 2);
+    rig.pass(1);
+    rig.write(10, "new");
+    rig.pass(2);
+    assert_eq!(rig.offsets(2), [0, 9, 10]);
+    rig.cluster.block(1, QUORUM);
+    rig.cluster.store().take_deleted();
+    rig.cluster.resume(1);
+    rig.pass(5);
+    assert_eq!(rig.cluster.store().take_deleted(), [""; 0]);
+    assert_eq!(rig.read(2), repeated(&[(10, "new")]));
+}

@@ -1,0 +1,44 @@
+//! What tiering needs from the broker.
+
+use std::sync::Arc;
+
+use fencepost_config::{TieredConfig, TieredTopicConfig};
+use fencepost_engine::{Cx, Replica};
+use fencepost_types::{BrokerId, ErrorCode, Nanos, Uuid};
+
+/// Takes the rows of another broker's [`Tiers::answer`](crate::Tiers::answer).
+pub type OnAnswer = Box<dyn FnOnce(&mut Cx, Result<Vec<String>, ErrorCode>) + Send>;
+
+/// The metadata as the broker has it now, and the way to other brokers. All but [`Host::ask`] is called under a replica's lock.
+pub trait Host: Send + Sync {
+    /// The broker's.
+    fn settings(&self) -> Arc<TieredConfig>;
+
+    /// A topic's settings; `None` if the metadata lacks it.
+    fn topic(&self, id: Uuid) -> Option<TieredTopicConfig>;
+
+    /// This broker's id in a cluster; `None` on a standalone node.
+    fn id_in_cluster(&self) -> Option<BrokerId>;
+
+    /// The registered brokers that have a store in their settings.
+    fn brokers_with_store(&self) -> Vec<BrokerId>;
+
+    /// The other replicas of a partition.
+    fn peers(&self, now: Nanos, replica: &Replica) -> Peers;
+
+    /// Sends a question once.
+    fn ask(&self, cx: &mut Cx, broker: BrokerId, question: String, then: OnAnswer);
+}
+
+/// The other replicas of a partition.
+#[derive(Clone, Debug, Default)]
+pub struct Peers {
+    /// Their brokers, also those that a reassignment adds or removes.
+    pub others: Vec<BrokerId>,
+    /// One of them that cannot read the store.
+    pub without_store: Option<BrokerId>,
+    /// The one that leads, if it is alive and can read the store.
+    pub leader: Option<BrokerId>,
+    /// Whether all are alive, and a controller has lately taken this broker for alive too.
+    pub are_all_alive: bool,
+}

@@ -1,0 +1,111 @@
+//! Copies the leader's uploads into a follower's list. The follower needs them to release its own segments, and to go on where the
+//! leader has stopped if it is elected.
+
+use std::sync::Arc;
+
+use fencepost_engine::{Cx, Replica};
+use fencepost_storage::{Log, RemoteSegment, StorageError};
+use fencepost_types::{BrokerId, LeaderEpoch, Offset};
+
+use super::{Job, Look, Step};
+use crate::format::names::Folder;
+use crate::standing::{Question, Standing};
+use crate::store::Fault;
+use crate::tiers::Tiers;
+
+struct Mirror {
+    replica: Arc<Replica>,
+    leader: BrokerId,
+    from: Offset,
+    /// A listed upload, which the leader may have replaced.
+    damaged: Option<RemoteSegment>,
+    answer: Option<Standing>,
+}
+
+pub(super) fn due(look: &Look<'_>, log: &mut Log) -> Option<Box<dyn Job>> {
+    due_for(look, log, None)
+}
+
+/// A job of its own, so that damage which stays does not keep the list from growing.
+pub(super) fn due_for_damage(look: &Look<'_>, log: &mut Log) -> Option<Box<dyn Job>> {
+    let mut damaged = look.tiers.notes.damaged().into_iter().map(|it| it.place);
+    let first = damaged.find(|it| it.folder == look.folder())?;
+    due_for(look, log, Some(first.upload))
+}
+
+fn due_for(look: &Look<'_>, log: &Log, damaged: Option<RemoteSegment>) -> Option<Box<dyn Job>> {
+    let leader = look.peers.leader.filter(|_| !look.leads)?;
+    let closed = log.local_log_start_offset()..log.active_segment_base();
+    let from = match (damaged, log.remote()) {
+        (Some(damaged), _) => damaged.base_offset,
+        (None, Some(remote)) if look.topic.is_enabled => remote.first_hole(closed)?,
+        (None, None) if look.topic.is_enabled && !closed.is_empty() => closed.start,
+        // It asks whether the leader has turned tiering off.
+        (None, Some(_)) if !look.tiers.is_left_behind(look) => log.log_end_offset(),
+        (None, Some(_) | None) => return None,
+    };
+    Some(Box::new(Mirror { replica: Arc::clone(look.replica), leader, from, damaged, answer: None }))
+}
+
+impl Job for Mirror {
+    fn step(&mut self, cx: &mut Cx, tiers: &Tiers) -> Result<Step, Fault> {
+        let Some(answer) = self.answer.take() else {
+            return Ok(Step::Ask(vec![self.leader], Question::new(&self.replica, Some(self.from))));
+        };
+        let Some(origin) = answer.origin else {
+            if !tiers.is_tiered(self.replica.topic_id) {
+                tiers.note_left_behind(Folder::of(&self.replica), answer.leader_epoch);
+            }
+            return Ok(Step::Nothing);
+        };
+        if answer.uploads.is_empty() {
+            return Ok(Step::Nothing);
+        }
+        tiers.mark_durably()?;
+        // A power cut must not leave the list beyond the end of the log.
+        self.replica.sync_acknowledged(cx)?;
+        let has_added = self.replica.change_tiers(cx, |log| self.add(log, origin, &answer.uploads))??;
+        Ok(if has_added { Step::Done } else { Step::Nothing })
+    }
+
+    fn hear(&mut self, mut answers: Vec<Standing>) {
+        self.answer = answers.pop();
+    }
+}
+
+impl Mirror {
+    fn add(
+        &self,
+        log: &mut Log,
+        origin: Offset,
+        uploads: &[(RemoteSegment, LeaderEpoch)],
+    ) -> Result<bool, StorageError> {
+        // R7: this log may still have the end that an unclean election has lost.
+        let end = log.high_watermark().min(log.durable_end());
+        let is_own = |(it, epoch): &&(RemoteSegment, LeaderEpoch)| {
+            it.end_offset <= end && log.leader_epoch_for(it.end_offset.plus(-1)) == Some(*epoch)
+        };
+        let own = Vec::from_iter(uploads.iter().filter(is_own).map(|(upload, _)| *upload));
+        let mut from = log.local_log_start_offset();
+        if let Some(damaged) = self.damaged {
+            from = damaged.base_offset.max(log.log_start_offset());
+            let others = own.iter().filter(|it| it.id != damaged.id);
+            let held_to = others
+                .fold(from, |next, it| if it.base_offset <= next { next.max(it.end_offset) } else { next });
+            if held_to < damaged.end_offset {
+                return Ok(false);
+            }
+            log.forget_remote_segment(damaged.id)?;
+        }
+        let mut has_added = false;
+        for upload in own.into_iter().filter(|it| self.damaged.is_none_or(|damaged| damaged.id != it.id)) {
+            let offsets = upload.base_offset.max(from)..upload.end_offset;
+            if log.remote().map_or(!offsets.is_empty(), |remote| remote.first_hole(offsets).is_some()) {
+                log.begin_remote_from(origin)?;
+                log.add_remote_segment(upload)?;
+                has_added = true;
+            }
+        }
+        Ok(has_added)
+    }
+}

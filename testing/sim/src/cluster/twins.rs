@@ -1,0 +1,168 @@
+//! The twin of a tiered replica: the log that it would have without tiering. A leader epoch and an offset name one batch and all
+//! before it, so the twin follows from the replica's last batch. A second topic would not do, because its elections would differ.
+//!
+//! After every step, no replica may have given up a batch that its twin keeps, or need an object that a broker has deleted.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Weak};
+
+use fencepost_engine::{Replica, ReplicaState};
+use fencepost_kit::Cluster;
+use fencepost_records::{Batch, EndTxnMarker};
+use fencepost_types::{LeaderEpoch, Offset, TopicPartition, TransactionResult};
+
+/// The end of a log, and the leader epoch of its last batch.
+type Tip = (Offset, Option<LeaderEpoch>);
+
+#[derive(Default)]
+pub(crate) struct Twins {
+    partitions: BTreeMap<TopicPartition, Tree>,
+    /// The ids of the uploads of which an object was deleted.
+    deleted: BTreeSet<u64>,
+}
+
+/// All branches of one partition.
+#[derive(Default)]
+pub(crate) struct Tree {
+    /// Each batch, and the tip before it.
+    batches: BTreeMap<Tip, (Batch, Tip)>,
+    /// The last tip of the leader of each epoch.
+    leaders: BTreeMap<LeaderEpoch, Tip>,
+    replicas: BTreeMap<i32, (Weak<Replica>, Sight)>,
+    /// The highest offset below which a client has asked to delete; `None` if that is not known.
+    pub(crate) deleted_below: Option<Offset>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Sight {
+    start: Offset,
+    local_start: Offset,
+    tip: Tip,
+    leader_epoch: LeaderEpoch,
+    leads: bool,
+}
+
+impl Twins {
+    pub(crate) fn of(&mut self, name: &TopicPartition) -> &mut Tree {
+        self.partitions.entry(name.clone()).or_default()
+    }
+
+    pub(super) fn look(&mut self, cluster: &Cluster) {
+        let deleted = if self.partitions.is_empty() { Vec::new() } else { cluster.store().take_deleted() };
+        let id_of = |name: &String| u64::from_str_radix(name.rsplit_once('-')?.1.split_once('.')?.0, 16).ok();
+        self.deleted.extend(deleted.iter().filter_map(id_of));
+        for (name, tree) in &mut self.partitions {
+            for id in cluster.ids().into_iter().filter(|id| cluster.is_running(*id)) {
+                let Some(replica) = cluster.node(id).broker().replica(name) else { continue };
+                let Ok(now) = replica.with(|state| sight(state)) else { continue };
+                let before = tree.replicas.insert(id, (Arc::downgrade(&replica), now));
+                let before =
+                    before.filter(|(old, _)| old.as_ptr() == Arc::as_ptr(&replica)).map(|(_, sight)| sight);
+                if before == Some(now) && deleted.is_empty() {
+                    continue;
+                }
+                let place = format!("{name} on broker {id}: {now:?} after {before:?}");
+                tree.follow(&replica, before, now, &place);
+                if cluster.partition(&name.topic, name.partition.0).replicas.iter().any(|it| it.0 == id) {
+                    check_uploads(&replica, now, &self.deleted, &place);
+                }
+            }
+        }
+    }
+}
+
+fn sight(state: &ReplicaState) -> Sight {
+    let (log, end) = (&state.log, state.log.log_end_offset());
+    Sight {
+        start: log.log_start_offset(),
+        local_start: log.local_log_start_offset(),
+        tip: (end, log.leader_epoch_for(end.plus(-1))),
+        leader_epoch: state.leader_epoch,
+        leads: state.tenure().is_ok(),
+    }
+}
+
+fn check_uploads(replica: &Replica, now: Sight, deleted: &BTreeSet<u64>, place: &str) {
+    let _offline = replica.with(|ReplicaState { log, .. }| {
+        let Some(remote) = log.remote() else { return };
+        assert_eq!(
+            remote.first_hole(now.start..now.local_start),
+            None,
+            "the list of uploads has a hole: {place}"
+        );
+        for upload in remote.segments_in(now.start..now.local_start) {
+            assert!(!deleted.contains(&upload.id), "R8: {upload:?} was deleted: {place}");
+        }
+    });
+}
+
+impl Tree {
+    fn follow(&mut self, replica: &Replica, before: Option<Sight>, now: Sight, place: &str) {
+        let from = before.map(|it| it.tip).filter(|tip| tip.0 <= now.tip.0).map_or(Offset(0), |tip| tip.0);
+        let epochs = replica.with(|state| state.log.leader_epochs().to_vec()).unwrap_or_default();
+        let _unreadable = replica.for_each_batch(from, |batch| {
+            let earlier =
+                epochs.iter().rfind(|(_, start)| *start < batch.base_offset()).map(|(epoch, _)| *epoch);
+            let tip = (batch.last_offset().next(), Some(batch.header().leader_epoch));
+            let (known, _) =
+                self.batches.entry(tip).or_insert_with(|| (batch.clone(), (batch.base_offset(), earlier)));
+            assert_eq!(known.bytes(), batch.bytes(), "two batches end at {tip:?}: {place}");
+            Ok(())
+        });
+        if now.leads {
+            self.leaders.insert(now.leader_epoch, now.tip);
+        }
+        assert!(
+            self.deleted_below.is_none_or(|below| now.start <= below),
+            "the log start has jumped: {place}"
+        );
+        if let Some(before) = before.filter(|it| now.tip.0 < it.tip.0)
+            && let Some(leader) = self.leaders.get(&now.leader_epoch)
+        {
+            let common = self.common_end(before.tip, *leader);
+            // Where records were deleted, a follower starts over without tiering too.
+            let may_start_over = now.start == now.tip.0 && self.deleted_below != Some(Offset(0));
+            assert!(
+                common <= now.tip.0 || may_start_over,
+                "its twin keeps the offsets below {common}: {place}"
+            );
+        }
+    }
+
+    fn chain(&self, tip: Tip) -> impl Iterator<Item = (Tip, &Batch)> {
+        let link = |tip| self.batches.get(&tip).map(|(batch, earlier)| (tip, batch, *earlier));
+        std::iter::successors(link(tip), move |(.., earlier)| link(*earlier))
+            .map(|(tip, batch, _)| (tip, batch))
+    }
+
+    fn common_end(&self, one: Tip, other: Tip) -> Offset {
+        let others = BTreeSet::from_iter(self.chain(other).map(|(tip, _)| tip));
+        self.chain(one).find(|(tip, _)| others.contains(tip)).map_or(Offset(0), |(tip, _)| tip.0)
+    }
+
+    /// The twin of the replica on a broker, oldest batch first.
+    pub(crate) fn twin(&self, id: i32) -> Vec<Batch> {
+        let mut batches =
+            Vec::from_iter(self.chain(self.replicas[&id].1.tip).map(|(_, batch)| batch.clone()));
+        batches.reverse();
+        batches
+    }
+
+    /// Whether the transaction of `batch` was aborted on any branch. An upload keeps that outcome if its marker is lost.
+    pub(crate) fn was_ever_aborted(&self, batch: &Batch) -> bool {
+        let is_own = |it: &Batch| it.header().producer_id == batch.header().producer_id;
+        let aborts = self
+            .batches
+            .iter()
+            .filter(|(_, (it, _))| is_own(it) && outcome(it) == Some(TransactionResult::Abort));
+        aborts.into_iter().any(|(_, (_, earlier))| {
+            let own = self.chain(*earlier).map(|(_, it)| it).filter(|it| is_own(it));
+            own.take_while(|it| outcome(it).is_none()).any(|it| it.bytes() == batch.bytes())
+        })
+    }
+}
+
+/// What a marker says; `None` for another batch.
+pub(crate) fn outcome(batch: &Batch) -> Option<TransactionResult> {
+    batch.header().is_control().then(|| EndTxnMarker::from_batch(batch).unwrap().unwrap().result)
+}
