@@ -312,7 +312,10 @@ impl Tiers {
     /// Ends the remote parts of the topics whose settings give them up. The order to delete their objects is durable first.
     fn turn_off(self: &Arc<Self>, cx: &mut Cx, replicas: &[Arc<Replica>]) {
         let is_given_up = |look: &Look<'_>, log: &Log| {
-            look.leads && !look.topic.is_enabled && look.topic.deletes_on_disable && log.remote().is_some()
+            // `topic untier` cannot know that no segment has left this disk since it has looked.
+            let is_returning = look.is_recalled() && log.log_start_offset() < log.local_log_start_offset();
+            let is_off = !look.topic.is_enabled && look.topic.deletes_on_disable;
+            look.leads && is_off && !is_returning && log.remote().is_some()
         };
         let given_up: Vec<_> = replicas
             .iter()

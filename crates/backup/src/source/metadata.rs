@@ -53,9 +53,9 @@ impl Brokers {
                 connection.require_describe(topics.into_values()).await?;
                 return Err(Error::Unsettled("a topic was created or deleted".into()));
             }
-            // In a cluster, only Kafka's brokers have tiered topics.
+            // Only a cluster can have Java brokers.
             if self.layout.brokers.len() > 1 {
-                refuse_tiered(&image)?;
+                refuse_tiered(&image, &Vec::from_iter(named(&events, "own_tiers")))?;
             }
             return Metadata::new(
                 image,
@@ -67,21 +67,22 @@ impl Brokers {
         let all = described::describe(self).await?;
         let supplement = Supplement { replicas: self.layout.replicas.clone(), ..all.supplement };
         let image = fold(all.records)?;
-        refuse_tiered(&image)?;
+        refuse_tiered(&image, &[])?;
         Metadata::new(image, supplement, all.withheld, Vec::new())
     }
 }
 
-/// A backup relies on its source to serve remote offsets without a gap, or else to fail. Only Fencepost promises that.
-fn refuse_tiered(image: &Image) -> Result<()> {
+/// A backup relies on its source to serve remote offsets without a gap, or else to fail. Only Fencepost promises that,
+/// for the `own` topics, whose replicas all share its store.
+fn refuse_tiered(image: &Image, own: &[&str]) -> Result<()> {
     let is_tiered = |topic: &str| {
         let value = image.configs().value(&ConfigResource::topic(topic), TIERED_KEY);
         value.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
     };
-    match image.topics().iter().find(|topic| is_tiered(&topic.name)) {
+    match image.topics().iter().find(|topic| is_tiered(&topic.name) && !own.contains(&&*topic.name)) {
         None => Ok(()),
         Some(topic) => Err(Error::Unusable(format!(
-            "the topic {} has Apache Kafka's tiered storage, which a backup cannot copy{}",
+            "the topic {} has Apache Kafka's tiered storage, or a replica without Fencepost's, which a backup cannot copy{}",
             topic.name,
             way_around(&topic.name)
         ))),

@@ -67,6 +67,9 @@ pub struct Dev {
     /// Keep the data in this directory, with fsync [default: in memory].
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
+    /// Allow tiered topics, with a remote store in DIR-store, or in a temporary directory without --data.
+    #[arg(long)]
+    tiered: bool,
     /// Create a topic.
     #[arg(long, value_name = "NAME[:PARTITIONS]", value_delimiter = ',', value_parser = topic)]
     topic: Vec<(String, i32)>,
@@ -99,6 +102,9 @@ pub struct Dev {
     log_format: LogFormat,
     #[command(flatten)]
     source: KafkaSource,
+    /// The directory for --tiered.
+    #[arg(skip)]
+    store: Option<PathBuf>,
 }
 
 impl Program for Dev {
@@ -116,8 +122,15 @@ impl Program for Dev {
             .prints::<Ready>(&[Table::new("", "bootstrap port admin in_memory")])
             .offline();
 
-    fn run(self, session: &Session) -> Result<(), Failure> {
+    fn run(mut self, session: &Session) -> Result<(), Failure> {
         let _logging = start_logging(self.log_format);
+        let temporary = (self.tiered && self.data.is_none()).then(cluster::throwaway).transpose()?;
+        self.store = match self.data.as_deref().filter(|_| self.tiered) {
+            Some(data) => {
+                Some(format!("{}-store", std::path::absolute(data)?.components().as_path().display()).into())
+            }
+            None => temporary.as_ref().map(|(folder, _)| folder.path().join("store")),
+        };
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let result = match self.nodes {
             1 => runtime.block_on(self.serve(session)),
@@ -258,6 +271,12 @@ impl Dev {
             let now_ms = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis();
             builder =
                 builder.set("fencepost.test.initial.producer.id", (now_ms % FIRST_PRODUCER_IDS).to_string());
+        }
+        if let Some(store) = &self.store {
+            builder = builder
+                .set("remote.log.storage.system.enable", "true")
+                .set("fencepost.remote.log.store", store.display().to_string())
+                .set("remote.log.manager.task.interval.ms", "1000");
         }
         if let Some(path) = &self.seed {
             let unreadable = |error| Failure::usage(format!("cannot read {}: {error}", path.display()));

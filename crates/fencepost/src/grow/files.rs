@@ -20,6 +20,7 @@ use crate::controller::settings::{
 use crate::properties::Properties;
 
 const AUTHORIZER: &str = "authorizer.class.name";
+const REMOTE_STORE: &str = "fencepost.remote.log.store";
 const INTER_BROKER: &str = "inter.broker.listener.name";
 const BROKER_MECHANISM: &str = "sasl.mechanism.inter.broker.protocol";
 const SECURITY_HINT: &str = "add the keys with -X; `fencepost help clusters` has an example with TLS";
@@ -126,6 +127,9 @@ impl Shape<'_> {
         }
         all.retain(|key| !DROPPED.contains(&key));
         all.set(CLUSTER_ID, &meta.cluster_id);
+        if let Some(store) = node.remote_store().filter(|store| is_directory(store)) {
+            all.set(REMOTE_STORE, absolute(store.as_ref()));
+        }
         all.set(LISTENER_NAMES, listener);
         all.set(BOOTSTRAP_SERVERS, joined(self.controllers));
         for topic in ["default", "offsets.topic", "transaction.state.log", "share.coordinator.state.topic"] {
@@ -290,6 +294,11 @@ pub fn warnings(members: &[Member]) -> BTreeSet<String> {
             warnings
                 .insert("each host needs a key store with its own name, at the path in its files".to_owned());
         }
+        if let Some(store) = properties.get(REMOTE_STORE).filter(|store| is_directory(store))
+            && !member.address.is_beside(&members[0].address)
+        {
+            warnings.insert(format!("each broker's host must mount the same remote store at {store}"));
+        }
         if properties.get("broker.rack").is_some() {
             warnings.insert("the node has a broker.rack; give each new broker one in its file".to_owned());
         }
@@ -313,6 +322,10 @@ pub fn unmatched_logins<'a>(dynamic: &'a ConfigValues, file: &Properties) -> Vec
         .iter()
         .filter(|(key, value)| is_of_logins(key) && file.get(key).unwrap_or_default() != value.trim());
     unmatched.map(|(key, _)| key.as_str()).collect()
+}
+
+fn is_directory(store: &str) -> bool {
+    !store.contains("://")
 }
 
 fn is_secured(node: &StaticConfig) -> bool {
@@ -378,6 +391,17 @@ mod tests {
                     config.providers.env.class=org.apache.kafka.common.config.provider.EnvVarConfigProvider";
         let all = members(file, "a:1,b:1,c:1").unwrap();
         assert!(all.iter().all(|member| member.properties.get("config.providers") == Some("env")));
+    }
+
+    /// The brokers may be started from other directories than the node was.
+    #[test]
+    fn all_brokers_get_the_remote_store_and_the_controllers_allow_tiered_topics() {
+        let file = format!("remote.log.storage.system.enable=true\n{REMOTE_STORE}=store");
+        let all = members(&file, "a:1,b:1,c:1").unwrap();
+        let store = absolute("store".as_ref());
+        assert!(all.iter().all(|it| it.properties.get(REMOTE_STORE) == it.is_broker.then_some(&*store)));
+        assert!(all.iter().all(|it| it.properties.get("remote.log.storage.system.enable") == Some("true")));
+        assert!(warnings(&all).iter().any(|it| it.contains("must mount the same remote store")));
     }
 
     /// Each host has a key store of its own.

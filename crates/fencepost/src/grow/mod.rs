@@ -104,10 +104,6 @@ impl Command for Grow {
         };
         let meta = read_meta(directory)
             .map_err(|it| it.hint("give --config, --data and -X as for `fencepost serve`"))?;
-        if directory.join(fencepost_storage::TIERED_DIRECTORY).exists() {
-            return Err(Failure::local("this node has tiered topics, which a cluster cannot serve")
-                .hint("first run `fencepost topic untier` for each"));
-        }
         let shape = Shape {
             controllers: &self.controllers,
             brokers: &self.members,

@@ -11,11 +11,12 @@ use fencepost_engine::Cx;
 use fencepost_metadata::{Image, SnapshotWriter};
 use fencepost_protocol::messages::list_transactions_response::{EventLog, Events};
 use fencepost_protocol::messages::{ListTransactionsRequest, ListTransactionsResponse};
-use fencepost_types::{ErrorCode, Millis};
+use fencepost_types::{BrokerId, ErrorCode, Millis};
 
 use crate::api::Node;
 use crate::api::request::exchange::Exchange;
 use crate::api::request::rights::{CLUSTER, Operation, Right};
+use crate::cluster::incarnation::has_store;
 use crate::transactions::hold::{HOLD, RELEASE};
 use conductor::Conductor;
 use plan::Plan;
@@ -107,6 +108,17 @@ fn export(node: &Node) -> Result<Vec<Events>, ErrorCode> {
             && matches!(value.source, ConfigSource::DynamicBroker | ConfigSource::StaticBroker)
         {
             events.push(event("inherited", format!("{}={}", key.name, value.text_for(key))));
+        }
+    }
+    // A Java broker may serve a tiered topic from a plug-in, which can leave gaps.
+    let reads_store = |id: &BrokerId| image.broker(*id).is_some_and(|it| has_store(it));
+    for topic in image
+        .topics()
+        .iter()
+        .filter(|topic| node.tiering.as_ref().is_some_and(|it| it.tiers.is_tiered(topic.id)))
+    {
+        if topic.partitions.values().all(|partition| partition.replicas.iter().all(reads_store)) {
+            events.push(event("own_tiers", topic.name.to_string()));
         }
     }
     let remedies = node.cluster.remedies();

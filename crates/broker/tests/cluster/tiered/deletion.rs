@@ -73,3 +73,18 @@ fn a_follower_that_has_missed_the_return_to_the_disk_makes_up_for_it() {
     rig.cluster.assert_replicas_equal("t", 0);
     assert!(rig.cluster.disk(3, 0).files().iter().all(|it| !it.contains("tiered")));
 }
+
+/// The command may have looked at a leader that had not yet heard of it, or at its predecessor.
+#[test]
+fn a_leader_gives_up_nothing_of_a_topic_that_is_being_brought_back() {
+    let rig = Rig::new();
+    rig.write(10, "a");
+    rig.pass(2);
+    rig.cluster.store().hang();
+    rig.cluster.set_config(4, "", "fencepost.remote.log.recall.topics", "t");
+    rig.set(&[("remote.storage.enable", "false"), ("remote.log.delete.on.disable", "true")]);
+    rig.pass(2);
+    rig.cluster.store().repair();
+    rig.pass(5);
+    assert_eq!(([1, 2, 3].map(|id| rig.offsets(id)), rig.uploads()), ([[0, 0, 10]; 3], vec![]));
+}

@@ -66,6 +66,7 @@ impl<'a> Job<'a> {
         placement: Placement,
         mut targets: Targets,
     ) -> Result<Self, Failure> {
+        let mut arrivals = BTreeMap::new();
         for (partition, wanted) in &targets {
             let current = placement.replicas_of(partition)?;
             if placement.ongoing.contains_key(partition) && *current != wanted.replicas {
@@ -82,7 +83,11 @@ impl<'a> Job<'a> {
             let mut receivers =
                 without(&wanted.replicas, current).into_iter().chain(wanted.log_dirs.keys().copied());
             receivers.try_for_each(|id| placement.check_live(id))?;
+            let (leader, new) = (placement.leaders.get(partition), without(&wanted.replicas, current));
+            arrivals
+                .extend(leader.filter(|_| !new.is_empty()).map(|leader| (partition.clone(), (*leader, new))));
         }
+        super::tiers::check(&session.inspector().await?, &arrivals).await?;
         let partitions: Vec<_> = targets.keys().cloned().collect();
         let stored = Stored::read(session).await?;
         if targets.values().any(|wanted| !wanted.log_dirs.is_empty()) {

@@ -18,6 +18,7 @@ mod replicate;
 mod requests;
 mod stored;
 mod throttle;
+mod tiers;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;

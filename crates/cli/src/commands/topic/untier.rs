@@ -1,12 +1,12 @@
-//! `fencepost topic untier`: has the broker copy a topic's remote segments back, and turns tiering off once the disk has them all.
+//! `fencepost topic untier`: has the brokers copy a topic's remote segments back, and turns tiering off once every replica has them all.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clap::Args;
 use fencepost_client::protocol::messages::IncrementalAlterConfigsRequest;
 use fencepost_client::protocol::messages::incremental_alter_configs_request::{Configs, Resources};
-use fencepost_client::requests::{self, Isolation};
-use fencepost_client::types::TopicPartition;
+use fencepost_client::requests;
 use fencepost_client::{Cluster, Target};
 use fencepost_config::ResourceType;
 use fencepost_inspect::view::{ConfigResource, TopicDescription};
@@ -25,7 +25,6 @@ const SET: i8 = 0;
 const DELETE: i8 = 1;
 const APPEND: i8 = 2;
 const SUBTRACT: i8 = 3;
-const EARLIEST: i64 = -2;
 const PAUSE: Duration = Duration::from_millis(200);
 /// How often a copy that stands still is explained, and a line shows the progress if there is no terminal.
 const NOTE_INTERVAL: Duration = Duration::from_secs(10);
@@ -46,11 +45,9 @@ impl Command for Untier {
 
     async fn run(&self, session: &Session) -> Result<(), Failure> {
         let (cluster, inspector, topic) = (session.cluster().await?, session.inspector().await?, &self.topic);
-        let TopicDescription { summary, partitions, .. } = inspector.topic_description(topic).await?;
+        let TopicDescription { summary, .. } = inspector.topic_description(topic).await?;
         // After an interruption, a name would also stop the uploads of a later topic of that name.
         let id = &summary.topic_id;
-        let partitions =
-            Vec::from_iter(partitions.iter().map(|it| TopicPartition::new(topic.as_str(), it.partition)));
         let Some(recalled) = recalled_topics(&inspector).await? else {
             return Err(Failure::found(
                 "this cluster cannot bring remote segments back; only Fencepost's own tiered storage can",
@@ -79,18 +76,11 @@ impl Command for Untier {
         // A user who may not change the topic must learn that before the copy.
         send(&cluster, &IncrementalAlterConfigsRequest { validate_only: true, ..turn_off.clone() }).await?;
         send(&cluster, &recall(APPEND)).await?;
-        await_copy(session, &inspector, &partitions)
+        await_copy(session, &inspector, topic)
             .await
-            .map_err(|failure| failure.hint("the broker goes on copying; run the command again to finish"))?;
+            .map_err(|failure| failure.hint("the copy goes on; run the command again to finish"))?;
         send(&cluster, &turn_off).await?;
-        while inspector
-            .tier_offsets(&partitions, TierBound::FirstPending)
-            .await
-            .into_values()
-            .collect::<Result<Vec<_>, _>>()?
-            .iter()
-            .any(Option::is_some)
-        {
+        while of_replicas(&inspector, topic, TierBound::FirstPending).await?.values().any(Option::is_some) {
             sleep(PAUSE).await;
         }
         send(&cluster, &withdraw).await?;
@@ -102,17 +92,13 @@ impl Command for Untier {
 }
 
 /// Returns once no offset is only in the store.
-async fn await_copy(
-    session: &Session,
-    inspector: &Inspector,
-    partitions: &[TopicPartition],
-) -> Result<(), Failure> {
-    let total = remote_offsets(inspector, partitions).await?;
+async fn await_copy(session: &Session, inspector: &Inspector, topic: &str) -> Result<(), Failure> {
+    let total = remote_offsets(inspector, topic).await?;
     let (progress, mut left, mut noted) =
         (session.progress("Copying", Some(total)), total, (Instant::now(), total));
     while left > 0 {
         sleep(PAUSE).await;
-        left = remote_offsets(inspector, partitions).await?;
+        left = remote_offsets(inspector, topic).await?;
         progress.set_position(total.saturating_sub(left));
         if noted.0.elapsed() >= NOTE_INTERVAL {
             if progress.is_hidden() {
@@ -130,16 +116,41 @@ async fn await_copy(
     Ok(())
 }
 
-/// How many offsets lie between the log starts and the local ones.
-async fn remote_offsets(inspector: &Inspector, partitions: &[TopicPartition]) -> Result<u64, Failure> {
-    let mut starts = inspector.cluster().list_offsets(partitions, EARLIEST, Isolation::ReadUncommitted).await;
-    let mut count = 0;
-    for (partition, local_start) in inspector.tier_offsets(partitions, TierBound::LocalStart).await {
-        let (start, local_start) = (starts.remove(&partition).transpose()?, local_start?);
-        let unknown = || Failure::found(format!("the start of {partition} is unknown"));
-        count += local_start.zip(start).map(|(local, start)| local.abs_diff(start.0)).ok_or_else(unknown)?;
+/// How many offsets lie between the log starts and the local ones, in all replicas.
+async fn remote_offsets(inspector: &Inspector, topic: &str) -> Result<u64, Failure> {
+    let (starts, mut count) = (of_replicas(inspector, topic, TierBound::LogStart).await?, 0);
+    for (key @ (_, index), local_start) in of_replicas(inspector, topic, TierBound::LocalStart).await? {
+        let unknown = || Failure::found(format!("the start of {topic}/{index} is unknown"));
+        let start = starts.get(&key).copied().unwrap_or(Some(0));
+        count += local_start.zip(start).map(|(local, start)| local.abs_diff(start)).ok_or_else(unknown)?;
     }
     Ok(count)
+}
+
+/// By broker and partition. A move can add a replica at any time.
+async fn of_replicas(
+    inspector: &Inspector,
+    topic: &str,
+    bound: TierBound,
+) -> Result<BTreeMap<(i32, i32), Option<i64>>, Failure> {
+    let (mut hosted, mut offsets) = (BTreeMap::<i32, Vec<i32>>::new(), BTreeMap::new());
+    let metadata = inspector.cluster().metadata(Some(&[topic.to_owned()])).await?;
+    for partition in metadata.topics.iter().flat_map(|it| &it.partitions) {
+        partition
+            .replica_nodes
+            .iter()
+            .for_each(|id| hosted.entry(*id).or_default().push(partition.partition_index));
+    }
+    for (id, indexes) in hosted {
+        if !metadata.brokers.iter().any(|it| it.node_id == id) {
+            return Err(Failure::unreachable(format!(
+                "broker {id} has a replica of {topic}, and is not running"
+            )));
+        }
+        let found = inspector.tier_offsets_on(id, (topic, &indexes), bound).await?;
+        offsets.extend(found.into_iter().map(|(index, offset)| ((id, index), offset)));
+    }
+    Ok(offsets)
 }
 
 /// `None` if the broker does not know the key.

@@ -66,6 +66,15 @@ pub fn is_of_cluster(path: &Path) -> bool {
     path.join(CLUSTER_ID).exists()
 }
 
+/// A temporary folder and its lock. If this process is killed, a later one removes it.
+pub fn throwaway() -> io::Result<(TempDir, File)> {
+    let folder = new_temporary()?;
+    let lock = File::open(folder.path())?;
+    lock.try_lock()?;
+    File::create(folder.path().join(THROWAWAY))?;
+    Ok((folder, lock))
+}
+
 /// Also removes this user's folders that a killed `fencepost dev` has left.
 fn new_temporary() -> io::Result<TempDir> {
     for entry in fs::read_dir(std::env::temp_dir()).into_iter().flatten().flatten() {

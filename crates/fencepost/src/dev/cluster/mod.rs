@@ -22,7 +22,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::address::joined;
 use folder::Folder;
-pub use folder::is_of_cluster;
+pub use folder::{is_of_cluster, throwaway};
 pub use layout::{Layout, reachable};
 pub use nodes::Launcher;
 use nodes::{Nodes, POLL_INTERVAL};

@@ -95,7 +95,7 @@ impl Look<'_> {
         }
     }
 
-    fn is_recalled(&self) -> bool {
+    pub(crate) fn is_recalled(&self) -> bool {
         let is_own =
             |it: &String| **it == *self.replica.name.topic || *it == self.replica.topic_id.to_string();
         self.settings.recalled_topics.iter().any(is_own)
