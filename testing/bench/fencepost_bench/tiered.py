@@ -15,9 +15,10 @@ from confluent_kafka import Consumer, Producer, TopicPartition
 from fencepost_harness import pages, paths, seaweedfs, tiering
 from fencepost_harness.bucket import environment
 from fencepost_harness.process import Node, new_port
-from fencepost_harness.release import NEWEST
+from fencepost_harness.release import NEWEST, Release
 from fencepost_harness.waiting import WAIT_S, until
 
+from . import replacement
 from .markdown import SECTIONS_PAGE, number, paragraph, table
 from .slow_http import SlowHttp
 
@@ -189,6 +190,16 @@ def segments(options: argparse.Namespace) -> Rows:
             for at, (what, unit) in enumerate([('Start', 's'), ('Peak memory after a start', 'MiB')]) for count in figures]
 
 
+def replaced(options: argparse.Namespace) -> Rows:
+    options.scratch.mkdir(parents=True, exist_ok=True)
+    with contextlib.closing(Release(NEWEST, options.scratch / 'java.log')) as kafka:
+        ours, theirs = (replacement.measure(kafka, executable, options.scratch / f'{name}-cluster', options.replaced_mb)
+                        for name, executable in (('fencepost', options.executable), ('kafka', paths.KAFKA)))
+    label = f'Full ISRs after a disk with {options.replaced_mb / 1000:g} GB is replaced'
+    return [(f'{label}, tiered with {replacement.local_mb(options.replaced_mb)} MB local, s', ours.tiered, theirs.tiered),
+            (f'{label}, without tiering, s', ours.plain, theirs.plain)]
+
+
 def text(options: argparse.Namespace, rows: Rows) -> str:
     return '\n\n'.join([
         '## Tiered storage',
@@ -199,11 +210,15 @@ def text(options: argparse.Namespace, rows: Rows) -> str:
                   'aborted. The directory is in the page cache. The producer waits for each record of 100 kB, '
                   'and its store is in memory, as if on another device. '
                   'The starts read from memory too. Neither broker syncs its log, except where a row says so. Only Fencepost syncs its uploads.'),
+        paragraph('A disk is replaced once for each row, in an idle cluster of three brokers that share a directory as their store. That broker follows all '
+                  f'{len(replacement.PLACES)} partitions, which have two replicas so that they fit on the machine, and segments of '
+                  f'{replacement.segment_mb(options.replaced_mb)} MB. The clock starts with the new process, after the session of the old one is over, so it '
+                  'includes the start of Kafka\'s JVM. The topics are first measured without tiering, and then tiered.'),
     ])
 
 
 def main() -> None:
-    parts: dict[str, Callable[[argparse.Namespace], Rows]] = {part.__name__: part for part in (replay, distant, producer, segments)}
+    parts: dict[str, Callable[[argparse.Namespace], Rows]] = {part.__name__: part for part in (replay, distant, producer, segments, replaced)}
     parser = argparse.ArgumentParser(description=__doc__)
     for path in ('--executable', '--scratch'):
         parser.add_argument(path, type=lambda given: pathlib.Path(given).resolve(), required=True)
@@ -213,9 +228,10 @@ def main() -> None:
     parser.add_argument('--only', action='append', choices=parts, help='only prints')
     parser.add_argument('--mb', type=int, default=5000, help='the size of a replay')
     parser.add_argument('--segments', type=int, default=100_000)
+    parser.add_argument('--replaced-mb', type=int, default=20_000, help='the size of the replaced broker, in whole thousands')
     options = parser.parse_args()
     if options.quick:
-        options.mb, options.segments, options.rounds = 200, 2000, 1
+        options.mb, options.segments, options.replaced_mb, options.rounds = 200, 2000, 400, 1
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     rows: Rows = []
     for name in options.only or parts:
