@@ -271,7 +271,13 @@ async fn list_bucket(
     count: usize,
 ) -> object_store::Result<Names> {
     let list = || async {
-        let found = store.list_with_offset(Some(folder), after).take(count);
+        // An empty offset would be sent as the store's prefix, after which SeaweedFS lists nothing.
+        let found = if after.is_root() {
+            store.list(Some(folder))
+        } else {
+            store.list_with_offset(Some(folder), after)
+        };
+        let found = found.take(count);
         match found.map_ok(|object| (object.location.into(), object.size)).try_collect().await {
             // `object_store` has repeated the request, unless only the body of its response was at fault.
             Err(error) if error.to_string().contains("list response") => Err(error),

@@ -1,13 +1,12 @@
 //! Looks at all partitions in each `remote.log.manager.task.interval.ms`, and gives those with work a turn.
-//!
-//! What needs no store happens in that look, so an outage does not delay it. A turn runs one job after the other, and goes to the end
-//! of the queue after each, so that a large partition does not hold up the rest.
+//! What needs no store happens in that look, so an outage does not delay it.
 
 mod attempts;
 mod following;
 mod tasks;
+mod turns;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::SeqCst;
@@ -24,11 +23,12 @@ use crate::node_files::NodeFiles;
 use crate::pace::Pace;
 use crate::reads::RemoteReads;
 use crate::report::{Notes, Report};
-use crate::store::{Fault, RemoteStore, Store};
+use crate::store::{RemoteStore, Store};
 use attempts::Attempts;
 pub use tasks::Restart;
 use tasks::check::Check;
-use tasks::{Job, KINDS, Look, Step, Sweep, UPLOAD_KIND, upload};
+use tasks::{KINDS, Look, Sweep, upload};
+use turns::Schedule;
 
 /// Tiered storage on one node.
 pub struct Tiers {
@@ -50,41 +50,6 @@ pub struct Tiers {
     left_behind: Lock<BTreeMap<Folder, LeaderEpoch>>,
     /// Until when a broker is not asked, because it has let a question wait. The lock is a leaf.
     silent_until: Lock<BTreeMap<BrokerId, Nanos>>,
-}
-
-#[derive(Default)]
-struct Schedule {
-    /// Uploads have a queue of their own, because those that wait for their rate must not hold up the jobs that make room.
-    queues: [Queue; 2],
-    /// The partitions whose turn waits or runs, each with whether an interval has passed in it. Such a turn tries all kinds of job
-    /// again, since one that always has an upload to do would never end.
-    busy: BTreeMap<Folder, bool>,
-    has_early_look: bool,
-    /// Whether only running turns have kept the last look from letting other brokers into the log directories.
-    wants_unmark: bool,
-}
-
-#[derive(Default)]
-struct Queue {
-    waiting: VecDeque<Turn>,
-    running: usize,
-}
-
-impl Schedule {
-    fn queue(&mut self, kind: usize) -> &mut Queue {
-        &mut self.queues[usize::from(kind == UPLOAD_KIND)]
-    }
-}
-
-struct Turn {
-    folder: Folder,
-    /// `None` for a deleted topic.
-    replica: Option<Arc<Replica>>,
-    /// The index of its kind, and the job.
-    job: (usize, Box<dyn Job>),
-    /// The kinds that have failed or found nothing to do.
-    skipped: [bool; KINDS.len()],
-    failure: Option<String>,
 }
 
 impl Tiers {
@@ -374,103 +339,5 @@ impl Tiers {
             }
         }
         self.reads.trim(cx.now.mono);
-    }
-
-    fn next_job(
-        &self,
-        cx: &Cx,
-        replica: &Arc<Replica>,
-        skipped: [bool; KINDS.len()],
-    ) -> Option<(usize, Box<dyn Job>)> {
-        self.look(cx, replica, |look, state| {
-            let mut kinds = KINDS.iter().enumerate().filter(|(kind, _)| !skipped[*kind]);
-            kinds.find_map(|(kind, due)| Some((kind, due(look, &mut state.log)?)))
-        })?
-    }
-
-    fn enqueue(&self, folder: Folder, replica: Option<Arc<Replica>>, job: (usize, Box<dyn Job>)) {
-        let mut schedule = self.schedule.lock();
-        if schedule.busy.insert(folder, true).is_none() {
-            schedule.busy.insert(folder, false);
-            schedule.queue(job.0).waiting.push_back(Turn {
-                folder,
-                replica,
-                job,
-                skipped: [false; KINDS.len()],
-                failure: None,
-            });
-        }
-    }
-
-    /// Begins as many turns of each queue as `remote.log.manager.copier.thread.pool.size` allows.
-    fn pump(self: &Arc<Self>, cx: &Cx) {
-        let (threads, mut schedule) =
-            (self.host.settings().copier_threads.max(1) as usize, self.schedule.lock());
-        let mut turns = Vec::new();
-        for Queue { waiting, running } in &mut schedule.queues {
-            let count = threads.saturating_sub(*running).min(waiting.len());
-            turns.extend(waiting.drain(..count));
-            *running += count;
-        }
-        drop(schedule);
-        turns.into_iter().for_each(|turn| self.step(cx, turn));
-    }
-
-    fn step(self: &Arc<Self>, cx: &Cx, mut turn: Turn) {
-        let (stepping, ending) = (Arc::clone(self), Arc::clone(self));
-        self.store.call(
-            cx,
-            move |cx| (turn.job.1.step(cx, &stepping), turn),
-            move |cx, (stepped, turn)| ending.go_on(cx, turn, stepped),
-        );
-    }
-
-    fn go_on(self: Arc<Self>, cx: &mut Cx, mut turn: Turn, stepped: Result<Step, Fault>) {
-        match stepped {
-            Ok(Step::Again(0)) => self.step(cx, turn),
-            Ok(Step::Again(ms)) => drop(cx.after(Lane::Prompt, ms, move |cx| self.step(cx, turn))),
-            Ok(Step::AsChore) => drop(cx.after(Lane::Chores, 0, move |cx| {
-                let stepped = turn.job.1.step(cx, &self);
-                self.go_on(cx, turn, stepped);
-            })),
-            Ok(Step::Ask(brokers, question)) => {
-                Arc::clone(&self).ask(cx, &brokers, &question, move |cx, answers| {
-                    let stepped = answers.map(|answers| {
-                        let Some(answers) = answers else { return Step::Nothing };
-                        turn.job.1.hear(answers);
-                        Step::Again(0)
-                    });
-                    self.go_on(cx, turn, stepped);
-                })
-            }
-            Ok(Step::Done) => self.end_job(cx, turn, Ok(true)),
-            Ok(Step::Nothing) => self.end_job(cx, turn, Ok(false)),
-            Err(fault) => self.end_job(cx, turn, Err(fault)),
-        }
-    }
-
-    /// `result` says whether the job has changed anything.
-    fn end_job(self: &Arc<Self>, cx: &Cx, mut turn: Turn, result: Result<bool, Fault>) {
-        if self.schedule.lock().busy.get_mut(&turn.folder).is_some_and(std::mem::take) {
-            (turn.skipped, turn.failure) = Default::default();
-        }
-        turn.skipped[turn.job.0] = result != Ok(true);
-        turn.failure = turn.failure.or(result.err().map(|fault| fault.to_string()));
-        let next = turn.replica.as_ref().and_then(|replica| self.next_job(cx, replica, turn.skipped));
-        if let Some(replica) = turn.replica.as_ref().filter(|it| !it.is_offline()) {
-            self.notes.note_turn(cx, &replica.name, turn.failure.clone());
-        }
-        let mut schedule = self.schedule.lock();
-        schedule.queue(turn.job.0).running -= 1;
-        match next {
-            Some(job) => schedule.queue(job.0).waiting.push_back(Turn { job, ..turn }),
-            None => drop(schedule.busy.remove(&turn.folder)),
-        }
-        let wants_unmark = std::mem::take(&mut schedule.wants_unmark);
-        drop(schedule);
-        if wants_unmark {
-            self.look_soon(cx);
-        }
-        self.pump(cx);
     }
 }

@@ -69,3 +69,18 @@ def test_kills_of_the_broker_and_of_the_store_during_uploads(lab, server, node):
         node.restart()
     orders.await_release(node)
     assert orders.read(node) == committed
+
+
+def test_the_bucket_is_listed_to_mend_the_list_and_to_delete(node):
+    def deletions():
+        return metric(brokers.metrics_of(node), 'kafka_server_brokertopicmetrics_remotedeleterequests_total')
+
+    orders.fill(node)
+    node.kill()
+    (node.data / f'{TOPIC}-0' / 'fencepost.remote-segments').unlink()
+    node.start()
+    assert orders.read(node) == COMMITTED
+    assert not deletions()
+    with node.connect() as client:
+        client.delete_records(TOPIC, 0, orders.local_start(node))
+    until('expired segments to leave the bucket', deletions)

@@ -74,7 +74,7 @@ const TOUCHED: &[(&str, &str)] = &[
     ("crates/security/ crates/keystore/ crates/broker/src/access/", "secure authorizer"),
     ("crates/backup/ crates/fencepost/src/backup/", "backup-full"),
     ("crates/bucket/", "backup-full tiered-full"),
-    ("crates/tiered/ crates/storage/src/log/remote/", "tiered-full"),
+    ("crates/tiered/ crates/storage/src/log/remote/", "sim tiered-full machines"),
     ("crates/verify/ crates/fencepost/src/verify/", "verify-full"),
     ("crates/cli/ crates/client/ crates/inspect/", "admin-commands txn-commands"),
     ("crates/console/ crates/top/", "console"),

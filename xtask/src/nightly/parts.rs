@@ -136,7 +136,7 @@ const LISTED: &[Part] = &[
     .within("cluster-full"),
     interop("exactly-once-measured", 45).alone(),
     interop("exactly-once-full", 120).scaled("--seconds", 600).alone(),
-    interop("machines", 135).scaled("--seconds", 1_800),
+    interop("machines", 175).scaled("--seconds", 1_800),
     interop("machines-2ms", 105).scaled("--seconds", 600),
     interop("machines-20ms", 105).scaled("--seconds", 600),
     interop("systemd", 45).scaled("--percent", 100),

@@ -48,11 +48,7 @@ impl Replica {
         }
         let Some(retired) = state.log.restart_from_store(start, cx.now)? else { return Ok(false) };
         let new_end = state.log.log_end_offset();
-        self.set.restarts.add(
-            cx,
-            &self.name,
-            format_args!("from {end} to {new_end}, out of the remote store"),
-        );
+        self.set.restarts_from_store.add(cx, &self.name, format_args!("from {end} to {new_end}"));
         state.following.leader_start = None;
         self.after_truncation(cx, &mut state);
         drop(state);

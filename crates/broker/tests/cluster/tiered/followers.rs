@@ -185,3 +185,21 @@ fn replicas_need_not_roll_at_the_same_offsets() {
     assert_eq!([1, 2, 3].map(|id| (rig.offsets(id)[1], rig.read(id))), [(); 3].map(|()| (0, all.clone())));
     rig.cluster.assert_replicas_equal("t", 0);
 }
+
+/// Its first segment comes back shorter than the one whose batches the journal has.
+#[test]
+fn the_journal_writes_nothing_into_a_segment_that_has_come_back() {
+    let rig =
+        Rig::on(Cluster::with(3, &[&BROKER[..], &[("fencepost.durability", "fsync")]].concat()), &[1, 3]);
+    rig.write(1, "a");
+    let replica = rig.cluster.node(1).broker().replica(&TopicPartition::new("t", 0)).unwrap();
+    replica.with(|it| it.log.begin_segment(rig.cluster.node(1).now()).unwrap()).unwrap();
+    rig.write(7, "a");
+    rig.pass(1);
+    assert_eq!(rig.offsets(3), [0, 6, 8]);
+    rig.cluster.set_config(4, "", "fencepost.remote.log.recall.topics", "t");
+    rig.pass(1);
+    rig.cluster.power_cut(3, 0);
+    rig.cluster.start(3);
+    rig.cluster.assert_replicas_equal("t", 0);
+}

@@ -23,8 +23,6 @@ const CONSENT_KEY: &str = "remote.log.delete.on.disable";
 /// The operations of IncrementalAlterConfigs.
 const SET: i8 = 0;
 const DELETE: i8 = 1;
-const APPEND: i8 = 2;
-const SUBTRACT: i8 = 3;
 const PAUSE: Duration = Duration::from_millis(200);
 /// How often a copy that stands still is explained, and a line shows the progress if there is no terminal.
 const NOTE_INTERVAL: Duration = Duration::from_secs(10);
@@ -59,7 +57,6 @@ impl Command for Untier {
         if !is_tiered && !recalled.contains(id) {
             return change::report(session, vec![Outcome::new(topic, "is not tiered", 0, None)]);
         }
-        let recall = |operation| alter(ResourceType::BROKER, "", &[(RECALL_KEY, operation, id)]);
         let turn_off =
             alter(ResourceType::TOPIC, topic, &[(TIERED_KEY, SET, "false"), (CONSENT_KEY, SET, "true")]);
         // If it stayed, turning the topic's tiering on and off again would give up its records without a refusal.
@@ -67,7 +64,7 @@ impl Command for Untier {
         let mut plan = Plan::new(format!(
             "Copy the remote records of {topic} to the disk, and then turn its tiering off."
         ));
-        for request in [&recall(APPEND), &turn_off, &withdraw, &recall(SUBTRACT)] {
+        for request in [&recall(&recalled, id, true), &turn_off, &withdraw, &recall(&recalled, id, false)] {
             plan.add(&cluster, &Target::Controller, request).await?;
         }
         if !session.approve(&plan)? {
@@ -75,29 +72,50 @@ impl Command for Untier {
         }
         // A user who may not change the topic must learn that before the copy.
         send(&cluster, &IncrementalAlterConfigsRequest { validate_only: true, ..turn_off.clone() }).await?;
-        send(&cluster, &recall(APPEND)).await?;
-        await_copy(session, &inspector, topic)
+        keep_recalled(&inspector, id).await?;
+        await_copy(session, &inspector, (topic, id))
             .await
             .map_err(|failure| failure.hint("the copy goes on; run the command again to finish"))?;
         send(&cluster, &turn_off).await?;
         while of_replicas(&inspector, topic, TierBound::FirstPending).await?.values().any(Option::is_some) {
             sleep(PAUSE).await;
+            keep_recalled(&inspector, id).await?;
         }
         send(&cluster, &withdraw).await?;
-        // An empty value would make Kafka and earlier releases warn of an unknown key.
-        let is_last = recalled_topics(&inspector).await?.is_some_and(|all| all == [id.as_str()]);
-        send(&cluster, &recall(if is_last { DELETE } else { SUBTRACT })).await?;
+        send(&cluster, &recall(&recalled_topics(&inspector).await?.unwrap_or_default(), id, false)).await?;
         change::report(session, vec![Outcome::new(topic, "is on the disk", 0, None)])
     }
 }
 
+/// Sets the whole list, because Kafka's controllers append only to keys that they know.
+fn recall(recalled: &[String], id: &str, is_recalled: bool) -> IncrementalAlterConfigsRequest {
+    let others = recalled.iter().map(String::as_str).filter(|it| !it.is_empty() && *it != id);
+    let list = Vec::from_iter(others.chain(is_recalled.then_some(id))).join(",");
+    // An empty value would make Kafka and earlier releases warn of an unknown key.
+    alter(ResourceType::BROKER, "", &[(RECALL_KEY, if list.is_empty() { DELETE } else { SET }, &list)])
+}
+
+/// The same command for another topic may have overwritten the list.
+async fn keep_recalled(inspector: &Inspector, id: &str) -> Result<(), Failure> {
+    let recalled = recalled_topics(inspector).await?.unwrap_or_default();
+    if !recalled.iter().any(|it| it == id) {
+        send(inspector.cluster(), &recall(&recalled, id, true)).await?;
+    }
+    Ok(())
+}
+
 /// Returns once no offset is only in the store.
-async fn await_copy(session: &Session, inspector: &Inspector, topic: &str) -> Result<(), Failure> {
+async fn await_copy(
+    session: &Session,
+    inspector: &Inspector,
+    (topic, id): (&str, &str),
+) -> Result<(), Failure> {
     let total = remote_offsets(inspector, topic).await?;
     let (progress, mut left, mut noted) =
         (session.progress("Copying", Some(total)), total, (Instant::now(), total));
     while left > 0 {
         sleep(PAUSE).await;
+        keep_recalled(inspector, id).await?;
         left = remote_offsets(inspector, topic).await?;
         progress.set_position(total.saturating_sub(left));
         if noted.0.elapsed() >= NOTE_INTERVAL {

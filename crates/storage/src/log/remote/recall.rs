@@ -10,6 +10,7 @@ use super::{Log, ProducerFiles, RemoteSegment};
 use crate::disk::{Disk, DiskResult, join, remove_if_there};
 use crate::error::StorageError;
 use crate::file_name::{FileKind, offset_file};
+use crate::log::journaling::BeforeReplacement;
 use crate::log::segment_files;
 use crate::log::sync::SyncStep;
 use crate::scan::Scan;
@@ -27,6 +28,8 @@ pub struct RecalledSegment {
     upload: RemoteSegment,
     /// Fewer than those of the upload, if another replica has rolled it.
     pub(super) offsets: Range<Offset>,
+    /// The journal may have batches of a released segment with this name and other offsets, which a replay would write into it.
+    journal: Option<BeforeReplacement>,
     /// `None` once the log has it.
     segment: Option<Segment>,
 }
@@ -56,6 +59,7 @@ impl RecalledSegment {
         own.into_iter().for_each(|txn| segment.txn_index.push(txn));
         segment.end_offset = offsets.end;
         segment.finish(&*self.disk)?;
+        self.journal.iter().try_for_each(BeforeReplacement::run)?;
         segment_files(segment, &*self.disk)?
             .iter()
             .filter_map(SyncStep::file)
@@ -93,6 +97,7 @@ impl Log {
             index_interval_bytes: self.config.index_interval_bytes,
             upload,
             offsets,
+            journal: self.before_replacement(),
             segment: Some(segment),
         })
     }

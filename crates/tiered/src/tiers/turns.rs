@@ -1,0 +1,147 @@
+//! A turn runs one job of a partition after the other. It goes to the end of the queue after each, so that a large partition does not
+//! hold up the rest.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use fencepost_engine::{Cx, Lane, Replica};
+
+use super::Tiers;
+use super::tasks::{Job, KINDS, Step, UPLOAD_KIND};
+use crate::format::names::Folder;
+use crate::store::Fault;
+
+#[derive(Default)]
+pub(super) struct Schedule {
+    /// Uploads have a queue of their own, because those that wait for their rate must not hold up the jobs that make room.
+    queues: [Queue; 2],
+    /// The partitions whose turn waits or runs, each with whether an interval has passed in it. Such a turn tries all kinds of job
+    /// again, since one that always has an upload to do would never end.
+    pub(super) busy: BTreeMap<Folder, bool>,
+    pub(super) has_early_look: bool,
+    /// Whether only running turns have kept the last look from letting other brokers into the log directories.
+    pub(super) wants_unmark: bool,
+}
+
+#[derive(Default)]
+struct Queue {
+    waiting: VecDeque<Turn>,
+    running: usize,
+}
+
+impl Schedule {
+    fn queue(&mut self, kind: usize) -> &mut Queue {
+        &mut self.queues[usize::from(kind == UPLOAD_KIND)]
+    }
+}
+
+struct Turn {
+    folder: Folder,
+    /// `None` for a deleted topic.
+    replica: Option<Arc<Replica>>,
+    /// The index of its kind, and the job.
+    job: (usize, Box<dyn Job>),
+    /// The kinds that have failed or found nothing to do.
+    skipped: [bool; KINDS.len()],
+    failure: Option<String>,
+}
+
+impl Tiers {
+    pub(super) fn next_job(
+        &self,
+        cx: &Cx,
+        replica: &Arc<Replica>,
+        skipped: [bool; KINDS.len()],
+    ) -> Option<(usize, Box<dyn Job>)> {
+        self.look(cx, replica, |look, state| {
+            let mut kinds = KINDS.iter().enumerate().filter(|(kind, _)| !skipped[*kind]);
+            kinds.find_map(|(kind, due)| Some((kind, due(look, &mut state.log)?)))
+        })?
+    }
+
+    pub(super) fn enqueue(&self, folder: Folder, replica: Option<Arc<Replica>>, job: (usize, Box<dyn Job>)) {
+        let mut schedule = self.schedule.lock();
+        if schedule.busy.insert(folder, true).is_none() {
+            schedule.busy.insert(folder, false);
+            schedule.queue(job.0).waiting.push_back(Turn {
+                folder,
+                replica,
+                job,
+                skipped: [false; KINDS.len()],
+                failure: None,
+            });
+        }
+    }
+
+    /// Begins as many turns of each queue as `remote.log.manager.copier.thread.pool.size` allows.
+    pub(super) fn pump(self: &Arc<Self>, cx: &Cx) {
+        let (threads, mut schedule) =
+            (self.host.settings().copier_threads.max(1) as usize, self.schedule.lock());
+        let mut turns = Vec::new();
+        for Queue { waiting, running } in &mut schedule.queues {
+            let count = threads.saturating_sub(*running).min(waiting.len());
+            turns.extend(waiting.drain(..count));
+            *running += count;
+        }
+        drop(schedule);
+        turns.into_iter().for_each(|turn| self.step(cx, turn));
+    }
+
+    fn step(self: &Arc<Self>, cx: &Cx, mut turn: Turn) {
+        let (stepping, ending) = (Arc::clone(self), Arc::clone(self));
+        self.store.call(
+            cx,
+            move |cx| (turn.job.1.step(cx, &stepping), turn),
+            move |cx, (stepped, turn)| ending.go_on(cx, turn, stepped),
+        );
+    }
+
+    fn go_on(self: Arc<Self>, cx: &mut Cx, mut turn: Turn, stepped: Result<Step, Fault>) {
+        match stepped {
+            Ok(Step::Again(0)) => self.step(cx, turn),
+            Ok(Step::Again(ms)) => drop(cx.after(Lane::Prompt, ms, move |cx| self.step(cx, turn))),
+            Ok(Step::AsChore) => drop(cx.after(Lane::Chores, 0, move |cx| {
+                let stepped = turn.job.1.step(cx, &self);
+                self.go_on(cx, turn, stepped);
+            })),
+            Ok(Step::Ask(brokers, question)) => {
+                Arc::clone(&self).ask(cx, &brokers, &question, move |cx, answers| {
+                    let stepped = answers.map(|answers| {
+                        let Some(answers) = answers else { return Step::Nothing };
+                        turn.job.1.hear(answers);
+                        Step::Again(0)
+                    });
+                    self.go_on(cx, turn, stepped);
+                })
+            }
+            Ok(Step::Done) => self.end_job(cx, turn, Ok(true)),
+            Ok(Step::Nothing) => self.end_job(cx, turn, Ok(false)),
+            Err(fault) => self.end_job(cx, turn, Err(fault)),
+        }
+    }
+
+    /// `result` says whether the job has changed anything.
+    fn end_job(self: &Arc<Self>, cx: &Cx, mut turn: Turn, result: Result<bool, Fault>) {
+        if self.schedule.lock().busy.get_mut(&turn.folder).is_some_and(std::mem::take) {
+            (turn.skipped, turn.failure) = Default::default();
+        }
+        turn.skipped[turn.job.0] = result != Ok(true);
+        turn.failure = turn.failure.or(result.err().map(|fault| fault.to_string()));
+        let next = turn.replica.as_ref().and_then(|replica| self.next_job(cx, replica, turn.skipped));
+        if let Some(replica) = turn.replica.as_ref().filter(|it| !it.is_offline()) {
+            self.notes.note_turn(cx, &replica.name, turn.failure.clone());
+        }
+        let mut schedule = self.schedule.lock();
+        schedule.queue(turn.job.0).running -= 1;
+        match next {
+            Some(job) => schedule.queue(job.0).waiting.push_back(Turn { job, ..turn }),
+            None => drop(schedule.busy.remove(&turn.folder)),
+        }
+        let wants_unmark = std::mem::take(&mut schedule.wants_unmark);
+        drop(schedule);
+        if wants_unmark {
+            self.look_soon(cx);
+        }
+        self.pump(cx);
+    }
+}
