@@ -105,6 +105,15 @@ metrics:
   operator: false
   labels: {}
 
+tiering:
+  # Turns tiered storage on, with the store s3://BUCKET/PREFIX, pvc://CLAIM/FOLDER or a directory on one of `extraVolumeMounts`.
+  # All brokers mount that claim or volume, so a cluster needs ReadWriteMany. A restored release needs a new prefix or folder.
+  # Before you change or remove the store, run `fencepost topic untier` for each tiered topic.
+  store: ""
+  # A Secret with AWS_ variables, or a service account with a role, for the brokers. They read the Secret only when they start.
+  secret: ""
+  serviceAccount: ""
+
 backup:
   # Keeps a backup running to s3://BUCKET/PREFIX, or to pvc://CLAIM/FOLDER on a claim of yours, which is mounted at /store.
   store: ""

@@ -15,6 +15,8 @@ GENERATOR = runpy.run_path(str(CHART.parent / 'generate.py'))
 EXAMPLE = yaml.safe_load(re.search(r'(?s)```yaml\n(.*?)```', PAGE.read_text())[1])
 EVERYTHING = EXAMPLE | {'metrics': {'enabled': True, 'operator': True}, 'networkPolicy': {'enabled': True},
                         'env': [{'name': 'KAFKA_HEAP_OPTS', 'value': '-Xmx1g'}], 'nodeSelector': {'a': 'b'}, 'podAnnotations': {'a': 'b'}}
+TIERING = {'tiering': {'store': 's3://bucket/tiers', 'secret': 'keys', 'serviceAccount': 'role'}}
+SWITCH, STORE = 'KAFKA_REMOTE_LOG_STORAGE_SYSTEM_ENABLE', 'KAFKA_FENCEPOST_REMOTE_LOG_STORE'
 
 
 def helm(*arguments, values=None, chart=CHART):
@@ -44,6 +46,10 @@ def rules(values):
     return {rule['alert']: rule for group in render(values)['PrometheusRule', 'shop-fencepost']['spec']['groups'] for rule in group['rules']}
 
 
+def tiers_on(volume, store='/mnt/tiers', **mount):
+    return {'tiering': {'store': store}, 'extraVolumes': [{'name': 'a'} | volume], 'extraVolumeMounts': [{'name': 'a', 'mountPath': '/mnt/'} | mount]}
+
+
 def test_the_generated_files_are_current():
     outdated = [str(path) for path, text in GENERATOR['files']() if path.read_text() != text]
     assert not outdated, 'run target/xtask/python/bin/python deploy/helm/generate.py'
@@ -55,7 +61,7 @@ def test_the_chart_knows_each_documented_setting():
     assert documented and documented <= set(yaml.safe_load((CHART / 'files/keys.yaml').read_text()))
 
 
-@pytest.mark.parametrize('values', [{}, EVERYTHING, EXAMPLE | {'restore': {'store': 'pvc://backups/old'}}], ids=['default', 'everything', 'restore'])
+@pytest.mark.parametrize('values', [{}, EVERYTHING | TIERING, EXAMPLE | {'restore': {'store': 'pvc://backups/old'}}], ids=['default', 'everything', 'restore'])
 def test_the_chart_passes_the_lint_and_renders_alike_twice(values):
     done = helm('lint', '--strict', values=values)
     assert done.returncode == 0, done.stdout
@@ -148,7 +154,7 @@ def test_a_key_with_only_comments_counts_as_empty(tmp_path):
     assert 'resources' not in pods({'resources': None})['broker']['spec']['containers'][0]
 
 
-@pytest.mark.parametrize(('section', 'key'), [('tls', 'secret'), ('auth', 'enabled'), ('backup', 'store'), ('restore', 'store')])
+@pytest.mark.parametrize(('section', 'key'), [('tls', 'secret'), ('auth', 'enabled'), ('backup', 'store'), ('restore', 'store'), ('tiering', 'store')])
 def test_a_value_that_an_unset_variable_has_left_out_turns_no_protection_off(section, key):
     done = helm('template', 'shop', values={section: {key: None}})
     assert done.returncode and key in done.stderr
@@ -228,6 +234,44 @@ def test_settings_reach_the_nodes_that_apply_them():
         assert variables(objects, role).get('KAFKA_LISTENER_NAME_CLIENT_SCRAM___SHA___512_CONNECTIONS_MAX_REAUTH_MS') == own
 
 
+@pytest.mark.parametrize('values', [{}, EXAMPLE], ids=['node', 'cluster'])
+def test_only_the_brokers_can_reach_the_remote_store(values):
+    both = {SWITCH: 'true', STORE: 's3://bucket/tiers'}
+    expected = {'broker': both, 'setup': both, 'restore': both, 'controller': {SWITCH: 'true'}}
+    for name, pod in pods(values | TIERING).items():
+        [container] = pod['spec']['containers']
+        assert {entry['name']: entry['value'] for entry in container['env'] if entry['name'] in both} == expected.get(name, {})
+        assert ({'secretRef': {'name': 'keys'}} in container.get('envFrom', [])) == (pod['spec'].get('serviceAccountName') == 'role') == (name == 'broker')
+    assert 'REMOTE' not in json.dumps([pod['spec'] for pod in pods(values).values()])
+
+
+@pytest.mark.parametrize('values', [EXAMPLE, {'cluster': {'enabled': True, 'id': 'a'}, 'setup': False}], ids=['addresses', 'without setup'])
+def test_the_stores_secret_joins_the_other_sources_of_variables(values):
+    before, after = (render(values | more)['StatefulSet', 'shop-fencepost-broker']['spec']['template']['spec']['containers'][0] for more in ({}, TIERING))
+    assert after['envFrom'] == [*before['envFrom'], {'secretRef': {'name': 'keys'}}]
+
+
+def test_the_stores_service_account_may_read_the_zone():
+    objects = render(EXAMPLE | TIERING)
+    assert [subject['name'] for subject in objects['ClusterRoleBinding', 'default:shop-fencepost-broker']['subjects']] == ['role']
+    assert ('ServiceAccount', 'shop-fencepost-broker') not in objects
+
+
+@pytest.mark.parametrize(('values', 'source'), [
+    ({'tiering': {'store': 'pvc://shared/tiers'}}, {'persistentVolumeClaim': {'claimName': 'shared'}}),
+    (tiers_on({'nfs': {'server': 'files', 'path': '/'}}), {'nfs': {'server': 'files', 'path': '/'}})], ids=['claim', 'extra volume'])
+def test_a_remote_store_can_be_a_folder_of_a_shared_volume(values, source):
+    objects = render(EXAMPLE | values)
+    spec = objects['StatefulSet', 'shop-fencepost-broker']['spec']['template']['spec']
+    store = variables(objects, 'broker')[STORE]
+    [name] = [mount['name'] for mount in spec['containers'][0]['volumeMounts'] if store == mount['mountPath'].rstrip('/') + '/tiers']
+    assert {'name': name} | source in spec['volumes']
+
+
+def test_stores_whose_names_begin_alike_do_not_overlap():
+    render(EXAMPLE | {'tiering': {'store': EXAMPLE['backup']['store'] + '-tiers'}})
+
+
 @pytest.mark.parametrize(('values', 'named'), [
     ({'tls': {'secretName': 'a'}}, 'secretName'),
     ({'auth': {'enabled': 'false'}}, 'auth/enabled'),
@@ -256,6 +300,18 @@ def test_settings_reach_the_nodes_that_apply_them():
     ({'external': {'addresses': ['a:1']}}, 'auth.enabled'),
     (EXAMPLE | {'external': {'addresses': ['a:1']}}, 'external.addresses'),
     (EXAMPLE | {'restore': {'store': EXAMPLE['backup']['store'] + '/'}}, 'backup.store'),
+    ({'tiering': {'store': 'tiers'}}, 'tiering/store'),
+    ({'tiering': {'secret': 'keys'}}, 'tiering.store'),
+    *((EXAMPLE | {'tiering': {'store': store}}, 'overlaps backup.store') for store in ('s3://bucket/first/', 's3://bucket/first/tiers', 's3://bucket')),
+    (TIERING | {'restore': {'store': 's3://bucket/tiers'}}, 'overlaps restore.store'),
+    ({'tiering': {'store': '/var/lib/kafka/data/tiers'}}, 'tiering.store'),
+    *((tiers_on(volume), 'tiering.store') for volume in ({}, {'emptyDir': {}}, {'ephemeral': {'volumeClaimTemplate': {}}})),
+    *((tiers_on({'nfs': {'server': 'files'}}, **change), 'tiering.store')
+      for change in ({'store': '/mnt2/tiers'}, {'store': '/mnt/../tiers'}, {'readOnly': True}, {'subPathExpr': '$(POD_NAME)'})),
+    (tiers_on({}, 'pvc://shared/tiers', mountPath='/tiering'), 'extraVolumeMounts'),
+    ({'tiering': {'store': 'pvc://shared/tiers'}, 'extraVolumes': [{'name': 'tiering'}]}, 'extraVolumes'),
+    ({'settings': {'fencepost.remote.log.store': '/tiers'}}, 'tiering.store'),
+    (TIERING | {'settings': {'remote.log.storage.system.enable': False}}, 'remote.log.storage.system.enable'),
     ({'env': [{'name': 'KAFKA_LISTENERS', 'value': ''}]}, 'KAFKA_LISTENERS'),
     ({'settings': {'sasl.enabled.mechanisms': 'PLAIN'}}, 'auth.enabled'),
     ({'settings': {'listener.name.client.ssl.client.auth': 'required'}}, 'tls.secret'),

@@ -62,6 +62,10 @@ metrics:
   enabled: false
   operator: false
   labels: {}
+tiering:
+  store: ""
+  secret: ""
+  serviceAccount: ""
 backup:
   store: ""
   keep: 7d

@@ -72,17 +72,18 @@ securityContext:
       key: {{ ternary "cluster-id" "standalone" .Values.cluster.enabled }}
 {{- end }}
 
-{{/* The start of a node's variables. */}}
+{{/* Takes the context, and then further entries of `envFrom`, of which empty ones are skipped. Gives the start of a node's variables. */}}
 {{- define "fencepost.nodeEnvironment" -}}
-{{ if and .Values.cluster.enabled (not .Values.setup) -}}
+{{- $root := first . }}
+{{- $cluster := and $root.Values.cluster.enabled (not $root.Values.setup) (dict "configMapRef" (dict "name" (print (include "fencepost.name" $root) "-cluster"))) }}
+{{- with prepend (rest .) $cluster | compact -}}
 envFrom:
-  - configMapRef:
-      name: {{ include "fencepost.name" . }}-cluster
+  {{- toYaml . | nindent 2 }}
 {{ end -}}
 env:
-  {{- include "fencepost.podVariables" . | nindent 2 }}
-  {{- if .Values.setup }}
-  {{- include "fencepost.identityVariable" . | nindent 2 }}
+  {{- include "fencepost.podVariables" $root | nindent 2 }}
+  {{- if $root.Values.setup }}
+  {{- include "fencepost.identityVariable" $root | nindent 2 }}
   {{- end }}
 {{- end }}
 
@@ -99,7 +100,7 @@ env:
 
 {{/* Takes the context, and then the names of volumes, of which empty ones are skipped. */}}
 {{- define "fencepost.mounts" -}}
-{{- $paths := dict "data" "/var/lib/kafka/data" "tmp" "/tmp" "store" "/store" "controller" "/controller" }}
+{{- $paths := dict "data" "/var/lib/kafka/data" "tmp" "/tmp" "store" "/store" "tiering" "/tiering" "controller" "/controller" }}
 {{- $_ := set $paths "account" "/var/run/secrets/kubernetes.io/serviceaccount" -}}
 volumeMounts:
   {{- range compact (rest .) }}
@@ -153,6 +154,9 @@ volumes:
     {{- else if eq . "store" }}
     persistentVolumeClaim:
       claimName: {{ (urlParse (or $root.Values.restore.store $root.Values.backup.store)).host | quote }}
+    {{- else if eq . "tiering" }}
+    persistentVolumeClaim:
+      claimName: {{ include "fencepost.tieringClaim" $root | quote }}
     {{- else }}
     emptyDir: {}
     {{- end }}

@@ -62,6 +62,12 @@ config.providers.env.class: org.apache.kafka.common.config.provider.EnvVarConfig
 {{- end }}
 {{- end }}
 
+{{/* A restore never reaches the remote store, but without these settings it turns the topics' tiering off. */}}
+{{- define "fencepost.restoreSettings" }}
+{{- include "fencepost.nodeSettings" . }}
+{{- include "fencepost.tieringSettings" . }}
+{{- end }}
+
 {{/* The settings on which brokers and controllers must agree. */}}
 {{- define "fencepost.sharedSettings" }}
 {{- include "fencepost.nodeSettings" . }}
@@ -78,6 +84,7 @@ controller.listener.names: CONTROLLER
 {{/* A node advertises its name, which survives a restart as its address does not. */}}
 {{- define "fencepost.controllerSettings" }}
 {{- include "fencepost.sharedSettings" . }}
+{{- include "fencepost.tieringSwitch" . }}
 listeners: CONTROLLER://:9093
 advertised.listeners: CONTROLLER://$(POD_NAME).{{ include "fencepost.name" . }}-controller.$(POD_NAMESPACE).svc:9093
 {{- if .Values.setup }}
@@ -92,6 +99,7 @@ listener.security.protocol.map: CONTROLLER:SSL
 
 {{- define "fencepost.brokerSettings" }}
 {{- include "fencepost.sharedSettings" . }}
+{{- include "fencepost.tieringSettings" . }}
 {{- $host := printf "$(POD_NAME).%s.$(POD_NAMESPACE).svc" (include "fencepost.brokers" .) }}
 {{- $protocol := include "fencepost.protocol" . }}
 {{- $externalProtocol := empty .Values.tls.externalSecret | ternary $protocol (replace "PLAINTEXT" "SSL" $protocol) }}

@@ -3,6 +3,7 @@
 {{- $cluster := .Values.cluster.enabled }}
 {{- $zones := .Values.cluster.zones }}
 {{- $files := list (and (include "fencepost.hasInternal" .) "identity") (and .Values.tls.secret "tls") (and .Values.tls.externalSecret "external-tls") (and $zones "zone") }}
+{{- $files = append $files (and (include "fencepost.tieringClaim" .) "tiering") }}
 {{- $initFiles := concat $files (list "hold" (and $zones "account")) }}
 {{- $scheme := and (include "fencepost.hasHttps" .) (nindent 14 "scheme: HTTPS") }}
 {{- $annotations := dict }}
@@ -11,14 +12,10 @@
 {{- end }}
 
 {{- define "fencepost.brokerEnvironment" -}}
-{{ if and .Values.cluster.enabled .Values.external.addresses -}}
-envFrom:
-  - configMapRef:
-      name: {{ include "fencepost.brokers" . }}-addresses
-      # When `external` is removed, this goes before the rollout has reached every pod.
-      optional: true
-{{ end -}}
-{{ include "fencepost.nodeEnvironment" . }}
+{{- /* When `external` is removed, this goes before the rollout has reached every pod. */}}
+{{- $addresses := dict "configMapRef" (dict "name" (print (include "fencepost.brokers" .) "-addresses") "optional" true) }}
+{{- $credentials := and .Values.tiering.secret (dict "secretRef" (dict "name" .Values.tiering.secret)) -}}
+{{ include "fencepost.nodeEnvironment" (list . (and .Values.cluster.enabled .Values.external.addresses $addresses) $credentials) }}
   {{- if .Values.cluster.enabled }}
   - name: KAFKA_NODE_ID
     valueFrom:
@@ -73,8 +70,8 @@ spec:
       # A clean shutdown may take {{ div $shutdownMs 1000 }} s.
       terminationGracePeriodSeconds: {{ div $shutdownMs 1000 | add 5 }}
       {{- include "fencepost.pod" (dict "root" . "spread" $name) | nindent 6 }}
-      {{- if $zones }}
-      serviceAccountName: {{ $name }}
+      {{- with or .Values.tiering.serviceAccount (and $zones $name) }}
+      serviceAccountName: {{ quote . }}
       {{- end }}
       containers:
         - name: broker

@@ -54,7 +54,7 @@ spec:
               exec /usr/bin/fencepost "$@"
             - fencepost
           args: [controller]
-          {{- include "fencepost.nodeEnvironment" . | nindent 10 }}
+          {{- include "fencepost.nodeEnvironment" (list .) | nindent 10 }}
             {{- include "fencepost.settingVariables" (dict "root" . "fixed" "fencepost.controllerSettings" "without" $ofBrokers) | nindent 12 }}
           ports:
             - name: controller

@@ -73,12 +73,12 @@ spec:
             - secretRef:
                 name: {{ quote . }}
           {{- end }}
-          {{- include "fencepost.nodeEnvironment" . | nindent 10 }}
+          {{- include "fencepost.nodeEnvironment" (list .) | nindent 10 }}
             {{- if .Values.cluster.enabled }}
             - name: KAFKA_NODE_ID
               value: "0"
             {{- end }}
-            {{- include "fencepost.settingVariables" (dict "root" . "fixed" "fencepost.nodeSettings" "without" $unused) | nindent 12 }}
+            {{- include "fencepost.settingVariables" (dict "root" . "fixed" "fencepost.restoreSettings" "without" $unused) | nindent 12 }}
           {{- include "fencepost.mounts" (concat (list . $store) (keys $claims | sortAlpha)) | nindent 10 }}
       {{- include "fencepost.volumes" (list . $store) | nindent 6 }}
         {{- range $volume, $claim := $claims }}

@@ -31,6 +31,8 @@
     "external.type LoadBalancer needs auth.enabled" (and .external.addresses (eq .external.type "LoadBalancer") (not .auth.enabled))
     "backup.store must differ from restore.store, which belongs to the old cluster"
       (and .restore.store (eq (clean .restore.store) (clean .backup.store)))
+    "tiering.secret and tiering.serviceAccount need a tiering.store in S3"
+      (and (or .tiering.secret .tiering.serviceAccount) (not (hasPrefix "s3:" .tiering.store)))
     "tls.secret, auth.enabled, cluster.zones, external.addresses and restore.store need setup"
       (and (not .setup) (or .tls.secret .auth.enabled .cluster.zones .external.addresses .restore.store))
     "a cluster without setup needs cluster.id" (and .cluster.enabled (not .setup) (not .cluster.id)) }}
@@ -64,6 +66,9 @@
     {{- fail (printf "extraVolumeMounts: the chart mounts %s itself" .mountPath) }}
   {{- end }}
 {{- end }}
+{{- if .Values.tiering.store }}
+  {{- include "fencepost.checkTiering" . }}
+{{- end }}
 
 {{- $ports := list }}
 {{- range .Values.external.addresses }}
@@ -94,6 +99,8 @@
     {{- if not (and $.Values.tls.secret (regexMatch `^https://(0\.0\.0\.0|\[::\])?:9644$` $value)) }}
       {{- fail "settings: fencepost.admin.listener can only be https://:9644, which needs tls.secret" }}
     {{- end }}
+  {{- else if eq $key "fencepost.remote.log.store" }}
+    {{- fail (printf "settings: set tiering.store in place of %s" $key) }}
   {{- else if or (hasKey $fixed $key) (regexMatch (printf "^(%s)" (join "|" $owned)) $key) }}
     {{- fail (printf "settings: the chart sets %s itself" $key) }}
   {{- else if not $kind }}

@@ -3,11 +3,13 @@
 {{- $name := include "fencepost.brokers" . }}
 {{- $role := printf "%s:%s" .Release.Namespace $name }}
 # A pod cannot see the labels of its node. Only the init container gets this account's token, to read the zone.
+{{- if not .Values.tiering.serviceAccount }}
 apiVersion: v1
 kind: ServiceAccount
 metadata:
   {{- include "fencepost.metadata" (list . $name) | nindent 2 }}
 ---
+{{- end }}
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -27,6 +29,6 @@ roleRef:
   name: {{ $role }}
 subjects:
   - kind: ServiceAccount
-    name: {{ $name }}
+    name: {{ .Values.tiering.serviceAccount | default $name | quote }}
     namespace: {{ quote .Release.Namespace }}
 {{- end }}
