@@ -92,12 +92,12 @@ def log_start(node: Node) -> int:
         return until('the log start', lambda: [client.list_offset(TOPIC, which=-2)])[0]
 
 
-def read(node: Node, offset: int = 0, isolation: str = 'read_committed', topic: str = TOPIC) -> list[str]:
+def read(node: Node, offset: int = 0, isolation: str = 'read_committed', topic: str = TOPIC, rack: str = '') -> list[str]:
     """The keys from this offset to the end. Any error that reaches the application fails the test."""
     settings = {'bootstrap.servers': node.bootstrap, 'group.id': 'reader', 'enable.auto.commit': False, 'enable.partition.eof': True, 'check.crcs': True,
                 'auto.offset.reset': 'error', 'isolation.level': isolation, 'fetch.wait.max.ms': 100, 'reconnect.backoff.max.ms': 500, 'log_level': 0}
     seen: list[str] = []
-    with contextlib.closing(Consumer(settings)) as consumer:
+    with contextlib.closing(Consumer(settings | {'client.rack': rack})) as consumer:
         consumer.assign([TopicPartition(topic, 0, offset)])
         while True:
             record = consumer.poll(WAIT_S)

@@ -1,11 +1,7 @@
 """Kafka and the last release without tiered storage refuse a directory with a tiered topic, and open it after `topic untier`."""
-import shutil
-
 import pytest
-from fencepost_harness import programs, tiering
-from fencepost_harness.paths import ROOT
+from fencepost_harness import tiering
 from fencepost_harness.process import START_S, NotStarted
-from fencepost_harness.shell import sh
 
 from swap.node import Node
 
@@ -14,18 +10,9 @@ from .orders import COMMITTED, PAID, SENT, TOPIC, VOID
 
 pytestmark = pytest.mark.only_ours
 
-RELEASE = '0.10.0'
 MARK = 'tiered.topics.need.a.newer.fencepost'
 # That release replays its journal and notes its start before it finds the mark. The next start then recovers as after a kill.
 CHANGED_BY_A_START = {'.kafka_cleanshutdown', '.fencepost_journaled', 'fencepost.journal'}
-
-
-def build_release(directory):
-    commit, tree = (ROOT / 'testing/releases' / RELEASE / 'commit').read_text().strip(), directory / 'tree'
-    sh(f'mkdir {tree}; git -C {ROOT} archive {commit} | tar -x -C {tree}')
-    programs.cargo('build', '--locked', '--bin=fencepost', f'--manifest-path={tree}/Cargo.toml', f'--target-dir={tree}/target')
-    shutil.move(tree / 'target/debug/fencepost', directory)
-    shutil.rmtree(tree)
 
 
 def files(folder):
@@ -44,7 +31,7 @@ def check_all_records(node):
 
 @pytest.mark.parametrize('ending', ['stop', 'kill'])
 def test_the_release_before_tiered_storage(lab, ending):
-    released = programs.installed('fencepost', RELEASE, build_release) / 'fencepost'
+    released = brokers.release_without_tiering()
     node = brokers.fencepost(lab)
     old = lab.broker(*tiering.PROMPT_RETENTION, name='old', start=False)
     old.configure(released, node.data, *tiering.PROMPT_RETENTION, log=old.log)
