@@ -33,6 +33,7 @@ public final class ClusterPatches {
         patch(out, KIT, Advice.to(End.class).on(named("close")));
         patch(out, "org.apache.kafka.common.test.junit.RaftClusterInvocationContext$RaftClusterInstance", Advice.to(Isolate.class).on(isConstructor()));
         patch(out, "org.apache.kafka.server.ServerSocketFactory$KafkaServerSocketFactory", Advice.to(Loopback.class).on(named("openServerSocket")));
+        TieringPatches.write(out);
     }
 
     private static void patch(File out, String name, AsmVisitorWrapper change) throws Exception {

@@ -14,6 +14,7 @@ import org.apache.kafka.common.metrics.Gauge;
 import org.apache.kafka.common.metrics.Metrics;
 import org.apache.kafka.image.loader.MetadataLoader;
 import org.apache.kafka.metadata.BrokerState;
+import scala.Option;
 
 /** A Fencepost process in the place of one broker of a test's cluster. It joins the controllers that run in this JVM. */
 public final class Member implements Inside.Life {
@@ -59,6 +60,7 @@ public final class Member implements Inside.Life {
     /** Ends the brokers of the current test. */
     public static void killAll() {
         for (Member member = ALL.poll(); member != null; member = ALL.poll()) member.kill();
+        Store.end();
     }
 
     /** The setting that names the controllers. A Java broker cannot find those of a static quorum from bootstrap servers. */
@@ -77,7 +79,7 @@ public final class Member implements Inside.Life {
     /** What differs between the brokers of a cluster comes from this one's probe. The rest is as on a standalone node. */
     private BrokerServer broker() {
         Inside.Answers standalone = Inside.brokerAnswers(peer, config, this);
-        Replicas replicas = new Replicas(peer.id, config, probe, this);
+        Replicas replicas = new Replicas(peer, config, probe, this);
         return Inside.substitute(BrokerServer.class, (name, args) -> switch (name) {
             case "brokerState" -> state;
             case "clusterId" -> shared.clusterId();
@@ -87,6 +89,7 @@ public final class Member implements Inside.Life {
             case "dataPlaneRequestProcessor" -> apis();
             case "logManager" -> replicas.logManager();
             case "replicaManager" -> replicas.replicaManager();
+            case "remoteLogManagerOpt" -> Option.apply(peer.isTiered() ? Store.current().manager(peer, probe) : null);
             default -> standalone.answer(name, args);
         });
     }

@@ -15,7 +15,6 @@ import java.util.Map;
 import java.util.Optional;
 import java.util.OptionalLong;
 import java.util.concurrent.ConcurrentHashMap;
-import org.apache.kafka.common.IsolationLevel;
 import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.config.ConfigResource;
 import org.apache.kafka.common.message.DescribeConfigsRequestData;
@@ -26,6 +25,7 @@ import org.apache.kafka.common.message.ListOffsetsRequestData.ListOffsetsPartiti
 import org.apache.kafka.common.message.ListOffsetsRequestData.ListOffsetsTopic;
 import org.apache.kafka.common.message.SaslAuthenticateRequestData;
 import org.apache.kafka.common.message.SaslHandshakeRequestData;
+import org.apache.kafka.common.protocol.ApiKeys;
 import org.apache.kafka.common.protocol.Errors;
 import org.apache.kafka.common.requests.AbstractRequest;
 import org.apache.kafka.common.requests.AbstractResponse;
@@ -112,11 +112,11 @@ final class Probe {
         return all;
     }
 
-    /** What ListOffsets answers for `timestamp`. An error is thrown. */
+    /** What ListOffsets answers for `timestamp`, with the replica id that a follower answers too. An error is thrown. */
     static long offset(Peer peer, TopicPartition tp, long timestamp) throws IOException {
         var asked = new ListOffsetsPartition().setPartitionIndex(tp.partition()).setTimestamp(timestamp);
-        ListOffsetsResponse response = send(peer, ListOffsetsRequest.Builder.forConsumer(true, IsolationLevel.READ_UNCOMMITTED)
-            .setTargetTimes(List.of(new ListOffsetsTopic().setName(tp.topic()).setPartitions(List.of(asked)))));
+        var request = ListOffsetsRequest.Builder.forReplica(ApiKeys.LIST_OFFSETS.latestVersion(false), ListOffsetsRequest.DEBUGGING_REPLICA_ID);
+        ListOffsetsResponse response = send(peer, request.setTargetTimes(List.of(new ListOffsetsTopic().setName(tp.topic()).setPartitions(List.of(asked)))));
         var partition = response.topics().get(0).partitions().get(0);
         Errors.forCode(partition.errorCode()).maybeThrow();
         return partition.offset();
