@@ -207,11 +207,13 @@ impl Store {
         let why = match self.first_unsigned(&brokers)? {
             None if brokers.contains(&own) => return Ok(()),
             None => "this broker has not registered yet".to_owned(),
-            Some(id) => format!(
-                "broker {id} has not written to it; check that all brokers have the same store, and that it is mounted"
-            ),
+            Some(id) => format!("broker {id} has not written to it"),
         };
-        Err(Fault::Outage(format!("the remote store lacks {IDENTITY}, and {why}")))
+        let location = self.host.settings().store.clone().unwrap_or_default();
+        Err(Fault::Outage(format!(
+            "the remote store {location} lacks {IDENTITY}; check that it is mounted, and is the store of the other brokers. It is not \
+             taken for a new one, because {why}"
+        )))
     }
 
     fn identity_content(&self) -> Bytes {

@@ -41,7 +41,8 @@ pub(crate) fn refuse_tiered(topics: &BTreeSet<Arc<str>>, image: &Image) -> Resul
     Err(format!(
         "the log directory has topics with Apache Kafka's tiered storage, whose remote records would be lost: {}{more}. Nothing was changed. \
          Start Kafka on it again, and move each topic: reassign it to Java brokers, or copy it to a topic without tiered storage and delete it. \
-         To give up the remote records instead, set remote.storage.enable=false,remote.log.delete.on.disable=true on the topic",
+         To give up the remote records instead, set remote.storage.enable=false,remote.log.delete.on.disable=true on the topic. \
+         If it is tiered by Fencepost's brokers in this cluster, do not do that, but only reassign its replicas on this broker to them",
         tiered[..tiered.len().min(NAMED_MAX)].join(", ")
     ))
 }
