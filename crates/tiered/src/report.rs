@@ -5,11 +5,12 @@ use std::fmt::{self, Display};
 use std::ops::Range;
 use std::sync::Arc;
 
-use fencepost_engine::{Cx, Lock, Outage};
+use fencepost_engine::{Cx, Lock, Outage, Replicas};
 use fencepost_events::ClusterEvent;
 use fencepost_types::{Offset, ProducerId, TopicName, TopicPartition};
 
 use crate::format::names::Place;
+use crate::host::Host;
 use crate::store::Fault;
 
 /// The most damaged uploads that are remembered.
@@ -111,8 +112,9 @@ impl Display for HeldUpload {
 }
 
 /// Where all parts of this crate note what they meet. Its lock is a leaf.
-#[derive(Default)]
 pub(crate) struct Notes {
+    host: Arc<dyn Host>,
+    replicas: Arc<Replicas>,
     state: Lock<State>,
     outage_lines: Outage,
     damage_lines: Outage,
@@ -142,6 +144,18 @@ pub(crate) struct Damaged {
 }
 
 impl Notes {
+    pub(crate) fn new(host: Arc<dyn Host>, replicas: Arc<Replicas>) -> Self {
+        let (state, outage_lines, damage_lines, stall_lines, held_lines) = Default::default();
+        Self { host, replicas, state, outage_lines, damage_lines, stall_lines, held_lines }
+    }
+
+    /// Whether a sweep may have taken the upload while it was read.
+    fn is_deleted(&self, place: &Place) -> bool {
+        let start =
+            self.replicas.get(&place.name).and_then(|it| it.with(|state| state.log.log_start_offset()).ok());
+        self.host.topic(place.folder.topic_id).is_none() || start >= Some(place.upload.end_offset)
+    }
+
     pub(crate) fn count(&self, topic: &TopicName, count: impl FnOnce(&mut Counters)) {
         count(self.state.lock().counters.entry(topic.clone()).or_default());
     }
@@ -162,7 +176,7 @@ impl Notes {
         }
     }
 
-    /// Takes the result of reading the block with these offsets, or else the description or the sizes.
+    /// Takes the result of reading the block with these offsets, or else the description or the sizes. No replica may be locked.
     pub(crate) fn note_read<T>(
         &self,
         cx: &Cx,
@@ -170,6 +184,9 @@ impl Notes {
         block: Option<&Range<Offset>>,
         result: &Result<T, Fault>,
     ) {
+        if matches!(result, Err(Fault::Damage(_))) && self.is_deleted(place) {
+            return;
+        }
         let (mut state, id) = (self.state.lock(), place.upload.id);
         match result {
             Ok(_) => {

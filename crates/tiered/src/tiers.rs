@@ -67,7 +67,7 @@ impl Tiers {
             NodeFiles::open(replicas, location).map_err(|error| error.to_string())?;
         let (store, notes) = (
             Arc::new(Store::new(objects, cluster_id.to_owned(), is_initialized, Arc::clone(&host))),
-            Arc::new(Notes::default()),
+            Arc::new(Notes::new(Arc::clone(&host), Arc::clone(replicas))),
         );
         match store.claim() {
             Ok(claimed) => claimed?,

@@ -251,7 +251,7 @@ fn find(
         };
         FoundTimestamp { timestamp: Millis::NONE, offset, leader_epoch: epoch.unwrap_or(LeaderEpoch::NONE) }
     };
-    let remote_end = || log.remote().and_then(|remote| remote.end_offset());
+    let remote_end = || log.remote().and_then(|remote| remote.highest_end_offset());
     match timestamp {
         LATEST => Ok(Lookup::Known(at(end))),
         EARLIEST => Ok(Lookup::Known(at(log.log_start_offset()))),

@@ -255,3 +255,30 @@ fn no_object_expires_before_the_list_is_durable() {
     rig.pass(3);
     assert_eq!(rig.uploaded(), [3]);
 }
+
+/// Kafka's ListOffsetsTest expects this.
+#[test]
+fn the_last_tiered_offset_outlasts_the_uploads() {
+    let rig = Rig::new();
+    rig.write(7);
+    rig.pass(2);
+    rig.delete_records("t", 6);
+    rig.pass(2);
+    assert_eq!([LATEST_TIERED, EARLIEST_PENDING].map(|it| rig.offset(it)), [5, 6]);
+}
+
+#[test]
+fn a_read_that_a_deletion_overtakes_reports_no_damage() {
+    let rig = Rig::new();
+    rig.write(7);
+    rig.pass(2);
+    rig.world.store.hang();
+    let _parked = rig.world.client().send(12, &requests::fetch("t", 0, 0, READ_COMMITTED));
+    rig.delete_records("t", 6);
+    rig.objects().iter().for_each(|name| rig.world.store.put(name, None));
+    rig.world.store.take_calls();
+    rig.world.store.repair();
+    rig.settle();
+    assert!(rig.calls(StoreCall::Read) > 0);
+    assert!(rig.report().damaged.is_empty());
+}

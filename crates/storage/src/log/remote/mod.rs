@@ -95,6 +95,8 @@ pub struct RemoteLog {
     noted_start: Offset,
     /// Those that end above the start, by base offset. Where two overlap, the later one counts.
     segments: VecDeque<RemoteSegment>,
+    /// The end of the last one that the start has passed.
+    expired_end: Option<Offset>,
     sweep: Option<Sweep>,
     /// See [`Log::add_late_abort`].
     pub(in crate::log) late_aborts: Vec<AbortedTxn>,
@@ -112,6 +114,7 @@ impl RemoteLog {
             start,
             noted_start: start,
             segments,
+            expired_end: None,
             sweep: None,
             late_aborts,
             records: 0,
@@ -187,6 +190,11 @@ impl RemoteLog {
         self.segments.back().map(|last| last.end_offset)
     }
 
+    /// [`Self::end_offset`], which like Kafka's stays for a while when all uploads have expired.
+    pub fn highest_end_offset(&self) -> Option<Offset> {
+        self.end_offset().or(self.expired_end)
+    }
+
     /// The first offset in `offsets` that no segment holds. Below the local start, only damage to the file leaves one.
     pub fn first_hole(&self, offsets: Range<Offset>) -> Option<Offset> {
         let mut next = offsets.start;
@@ -211,7 +219,9 @@ impl RemoteLog {
 
     pub(super) fn start_at(&mut self, offset: Offset) {
         self.start = self.start.max(offset);
-        while self.segments.pop_front_if(|first| first.end_offset <= self.start).is_some() {}
+        while let Some(expired) = self.segments.pop_front_if(|first| first.end_offset <= self.start) {
+            self.expired_end = Some(expired.end_offset);
+        }
         self.late_aborts.retain(|txn| txn.last_offset >= self.start);
     }
 

@@ -34,6 +34,7 @@ pub(crate) struct Sweep {
     /// The upload whose description reads have missed, and how many.
     missed: Option<(Stem, u8)>,
     empty_listings: u8,
+    has_begun: bool,
     /// `None` without other replicas.
     others: Option<Others>,
 }
@@ -107,6 +108,7 @@ impl Sweep {
             described: BTreeSet::new(),
             missed: None,
             empty_listings: 0,
+            has_begun: false,
             others: None,
         }
     }
@@ -230,6 +232,13 @@ impl Sweep {
 
 impl Job for Sweep {
     fn step(&mut self, cx: &mut Cx, tiers: &Tiers) -> Result<Step, Fault> {
+        // A broker that has not yet read the topic's deletion would report its objects as damaged.
+        if !std::mem::replace(&mut self.has_begun, true)
+            && self.replica.is_none()
+            && tiers.host.id_in_cluster().is_some()
+        {
+            return Ok(Step::Again(PAUSE_MS));
+        }
         if let (Some(replica), Some(Others { brokers, answers: None, .. })) = (&self.replica, &self.others) {
             return Ok(Step::Ask(brokers.clone(), Question::new(replica, None)));
         }
