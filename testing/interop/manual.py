@@ -1,4 +1,4 @@
-"""Runs the shell blocks of a manual, and compares their output with the page. docs/contributing.md describes the markup."""
+"""Runs the shell blocks of a manual, and compares their output with the page. The README.md here describes the markup."""
 import concurrent.futures
 import contextlib
 import dataclasses

@@ -1,4 +1,4 @@
-"""Runs the shell blocks of the manual, and finds those that would escape. docs/contributing.md describes the markup."""
+"""Runs the shell blocks of the manual, and finds those that would escape. The README.md here describes the markup."""
 import re
 
 import pytest

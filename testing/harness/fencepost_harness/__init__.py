@@ -1,1 +1,1 @@
-"""Runs Fencepost and Apache Kafka for the outside tests. `docs/contributing.md` describes the modules."""
+"""Runs Fencepost and Apache Kafka for the outside tests. `testing/harness/README.md` describes the modules."""

@@ -1,4 +1,4 @@
-"""Exactly-once across brokers. `docs/contributing.md` says how to run these tests."""
+"""Exactly-once across brokers. `testing/interop/exactly_once/README.md` says how to run these tests."""
 import pytest
 
 from rig import Rig

@@ -1,4 +1,4 @@
-"""Each test gets a namespace in a real Kubernetes. docs/contributing.md describes the fixtures and the options."""
+"""Each test gets a namespace in a real Kubernetes. The README.md here describes the fixtures and the options."""
 import os
 import pathlib
 import shutil
