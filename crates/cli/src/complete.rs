@@ -94,7 +94,8 @@ fn complete(catalog: &[Declaration], words: &[String], current: &str) -> Vec<Com
     // With `--help`, a noun alone does not stand for its default verb.
     let arguments = ["--help".into()].into_iter().chain(words.iter().map(OsString::from));
     let mut selection = Selection::new(catalog, arguments.collect());
-    let mut parser = selection.parser(catalog);
+    // The program's help hides the commands that it lists in groups.
+    let mut parser = selection.parser(catalog).mut_subcommands(|command| command.hide(false));
     selection.rest[0] = "fencepost".into();
     if selection.command.is_none_or(|index| catalog[index].spec.connects) {
         parser = parser.mut_arg("context", |option| option.add(contexts()));

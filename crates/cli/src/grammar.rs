@@ -70,6 +70,18 @@ pub(crate) const ROOT: Spec = Spec::new(
 
 const TEMPLATE: &str = "{about}\n\n{before-help}{usage-heading} {usage}\n\n{all-args}{after-help}";
 
+/// The headings of the program's help, each with its commands.
+const GROUPS: &[(&str, &str)] = &[
+    ("Run a broker", "serve dev controller format"),
+    ("Records, topics and groups", "produce consume topic group config"),
+    ("Transactions", "txn top console verify fault"),
+    ("Security", "user acl quota"),
+    ("The cluster", "cluster reassign leader health doctor wait"),
+    ("Disks and backups", "backup log-dir dump-log repair"),
+    ("Other tools", "bench raw context completion"),
+    ("Help", "help cheat explain version"),
+];
+
 /// What the arguments name.
 #[derive(Default)]
 pub(crate) struct Selection {
@@ -159,7 +171,7 @@ impl Selection {
         match (self.command, self.noun) {
             (Some(index), _) => leaf(&catalog[index]),
             (None, Some(noun)) => branch(catalog, noun),
-            (None, None) => tree(catalog),
+            (None, None) => with_groups(tree(catalog)),
         }
     }
 
@@ -204,6 +216,28 @@ fn tree(catalog: &[Declaration]) -> Command {
         };
     }
     root
+}
+
+/// clap lists all commands under one heading, so they are hidden from it, and listed in the template instead.
+fn with_groups(root: Command) -> Command {
+    let styles = clap::builder::Styles::styled();
+    let (header, literal) = (styles.get_header(), styles.get_literal());
+    let mut list = String::new();
+    for (heading, names) in GROUPS {
+        list += &format!("{header}{heading}:{header:#}\n");
+        for command in names.split(' ').filter_map(|name| root.find_subcommand(name)) {
+            let about = command.get_about().map(ToString::to_string).unwrap_or_default();
+            list += &format!("  {literal}{:<10}{literal:#}  {about}\n", command.get_name());
+        }
+        list.push('\n');
+    }
+    let is_grouped = |name: &str| GROUPS.iter().any(|(_, names)| names.split(' ').any(|it| it == name));
+    root.help_template(TEMPLATE.replace("{all-args}", &(list + "{all-args}")))
+        .override_usage("fencepost [OPTIONS] [COMMAND]")
+        .mut_subcommands(|command| {
+            let is_listed = is_grouped(command.get_name());
+            command.hide(is_listed)
+        })
 }
 
 fn branch(catalog: &[Declaration], noun: &Noun) -> Command {

@@ -17,7 +17,7 @@ pub fn render(markdown: &str, has_color: bool) -> String {
     render_for(markdown, has_color, None, &[])
 }
 
-/// As [`render`], within the width of a terminal. A link to one of `guides` says how to open it.
+/// As [`render`], within the width of a terminal. A link to one of `guides` says how to open it, and one to a design page gives its path.
 pub(crate) fn render_for(markdown: &str, has_color: bool, screen: Option<usize>, guides: &[&str]) -> String {
     let mut page = Page { has_color, screen, guides, ..Page::default() };
     for event in Parser::new_ext(markdown, Options::ENABLE_TABLES) {
@@ -201,7 +201,8 @@ impl Page<'_> {
             return Some(escape(url).into_owned());
         }
         let (page, _) = url.split_once(".md")?;
-        self.guides.contains(&page).then(|| format!("help {page}"))
+        let path = || page.starts_with("design/").then(|| format!("docs/{page}.md"));
+        self.guides.contains(&page).then(|| format!("help {page}")).or_else(path)
     }
 
     fn styled(&self, text: &str, style: Style) -> String {
@@ -225,6 +226,14 @@ mod tests {
     const PAGE: &str = "# Title\n\n<!-- hidden\ntoo -->\n\n**Fix:** set `a b`, and see\n[the guide](security.md#tls) or [this](events.md).\n\n\
         1. One item that is too long for a line.\n   - inner\n2. Two\n\n```sh\nls  *.md | wc\n```\n\n\
         | Key | Meaning |\n|---|---|\n| `k` | One \\| two, in more words than fit. |\n";
+
+    #[test]
+    fn a_link_to_a_design_page_shows_its_path() {
+        assert_eq!(
+            render("See [why](design/backup.md#distance).", false),
+            "See why (docs/design/backup.md).\n"
+        );
+    }
 
     #[test]
     fn markup_becomes_layout() {

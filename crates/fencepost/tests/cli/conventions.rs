@@ -85,6 +85,17 @@ fn every_command_is_described() {
     assert_eq!(run("version").ok(), run("--version").ok());
 }
 
+/// A command that is in no group would stand under clap's own heading.
+#[test]
+fn the_help_lists_each_command_once_in_a_group() {
+    let help = run("--help").ok();
+    assert!(help.contains("\nTransactions:\n  txn ") && !help.contains("Commands:"), "{help}");
+    for it in HELP["commands"].as_array().unwrap() {
+        let word = it["command"].as_str().unwrap().split(' ').next().unwrap();
+        assert_eq!(help.matches(&format!("\n  {word} ")).count(), 1, "{word}");
+    }
+}
+
 /// Each kind of failure has its exit code and a hint, and prints nothing on stdout.
 ///
 /// Covers: operator/checklist-8
