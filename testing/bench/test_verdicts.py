@@ -28,12 +28,16 @@ def found():
     return {'machine': 'a machine', 'cores': 2, 'kafka_version': '4.4.0', 'method': {'rounds': 3, 'seconds': 2, 'kafka_warm_up_s': 60}, 'parts': parts}
 
 
+def pages(found):
+    return page.summary(found) + page.all_rows(found)
+
+
 def test_the_page_has_medians_ratios_and_losses_but_not_the_earlier_build(found):
     found['parts']['fetch']['samples']['kafka'] = rounds(4000)
-    text = page.text(found)
+    text = pages(found)
     assert '| 2,000 ±50% | 500 | 4.0 | 4% |' in text
     assert '| 200 MB/s ±50% | 400 MB/s | 0.50 |' in text
-    assert 'Kafka is faster in `fetch`.' in ' '.join(text.split())
+    assert 'Kafka is faster in these cases: - 2 consumers, 1 MiB in each Fetch (`fetch`).' in ' '.join(text.split())
     assert '777' not in text and '777' in terminal.table(found)
     assert 'verdict' not in text and 'incomplete' not in text
 
@@ -46,7 +50,7 @@ def test_a_busy_machine_and_a_failed_row_are_not_hidden(found):
     del found['parts']['start']
     assert results.disturbed(found) == ['small']
     assert results.incomplete(found) == ['start', 'fetch']
-    text = page.text(found)
+    text = pages(found)
     assert 'no verdict:** `small`' in text and 'incomplete:** `start`, `fetch`' in text
 
 
@@ -59,16 +63,16 @@ def test_a_process_that_ends_counts_only_with_its_new_work():
 def test_the_everyday_rows_come_first_with_both_durabilities_and_the_library(found):
     sides = {'kafka': (1000, 2), 'fencepost': (1250, 0.5), 'fencepost-fsync': (900, 0.7), 'earlier-fsync': (1000, 1)}
     found['parts']['gzip'] = part(**{side: [{'records_per_second': rate, 'record_cpu_us': us, 'library_us': 0.3}] for side, (rate, us) in sides.items()})
-    text = ' '.join(page.text(found).split())
+    text = ' '.join(pages(found).split())
     assert text.index('| 1,000 | 1,250 | 1.25 | 900 | 0.90 |') < text.index('| 2.0 | 0.50 | 0.25 | 0.30 | 0.70 |') < text.index('`txn-1`')
-    assert 'slower than a Kafka that does not in these everyday loads: `gzip`.' in text
+    assert 'faster than a Fencepost that syncs each write, in these everyday loads: `gzip`.' in text
     assert terminal.slower(found) == ['gzip-fsync (0.90)']
 
 
 def test_the_page_explains_a_faster_rate_with_syncs_only_if_there_is_one(found):
-    assert 'ahead of `txn-64`' not in page.text(found)
+    assert 'ahead of `txn-64`' not in pages(found)
     found['parts']['fsync-txn-64']['samples']['fencepost'] = rounds(2100)
-    assert 'ahead of `txn-64`' in page.text(found)
+    assert 'ahead of `txn-64`' in pages(found)
 
 
 def test_the_readme_has_the_rate_of_the_default_durability(found):
@@ -90,9 +94,9 @@ def test_the_readme_has_ranges_and_no_kafka_that_is_still_warming(found):
 def test_the_page_has_the_cost_of_a_visible_commit_and_the_losses_at_a_distance(found):
     found['parts']['rtt20-visible'] = part(fencepost=[{'p50_us': 167e3, 'commit_us': 83e3}], kafka=[{'p50_us': 185e3, 'commit_us': 43e3}])
     found['parts']['rtt20-txn-12'] = part(fencepost=[{'p50_us': 233e3, 'round_trips': 11.6}], kafka=[{'p50_us': 200e3, 'round_trips': 10}])
-    text = ' '.join(page.text(found).split())
-    assert '| `rtt20-visible` | 40 ms later | 18 ms sooner |' in text and 'returns sooner in `rtt20-visible`.' in text
-    assert '| 233 | 200 | 0.86 | 11.6 / 10.0 |' in text and 'Kafka is faster in `rtt20-txn-12`.' in text
+    text = ' '.join(pages(found).split())
+    assert '| `rtt20-visible` | 40 ms later | 18 ms sooner |' in text and 'its commit call returns sooner' in text
+    assert '| 233 | 200 | 0.86 | 11.6 / 10.0 |' in text and '- 12 producers, with round trips of 20 ms (`rtt20-txn-12`).' in text
 
 
 def test_a_row_that_can_have_no_delay_says_why_and_starts_nothing():
@@ -142,7 +146,7 @@ def test_each_side_goes_first_once(name):
 
 def test_a_stall_in_one_round_shows_in_the_tails(found):
     found['parts']['latency'] = part(fencepost=[{'p50_us': 1000 * ms, 'p99_us': 2000 * ms, 'p999_us': 3000 * ms} for ms in (1, 20, 2)])
-    assert '| 2.0 / – | 4.0 / – | 40 / – | 6.0 / – | 60 / – |' in page.text(found)
+    assert '| 2.0 / – | 4.0 / – | 40 / – | 6.0 / – | 60 / – |' in pages(found)
 
 
 @pytest.mark.parametrize(('controller', 'limit', 'usage', 'unlimited'), [
@@ -160,9 +164,9 @@ def test_the_limit_of_an_outer_cgroup_caps_the_touched_memory(tmp_path, controll
 
 
 def test_the_page_says_where_the_warm_up_hit_its_bound(found):
-    assert 'No row hit the bound' in ' '.join(page.text(found).split())
+    assert 'No row hit the bound' in ' '.join(pages(found).split())
     found['parts']['small']['warm_up'] = {'seconds': 9, 'is_steady': False}
-    assert '| `small` † |' in page.text(found) and '† Kafka was still' in page.text(found)
+    assert '| `small` † |' in pages(found) and '† Kafka was still' in pages(found)
 
 
 def test_a_higher_latency_and_a_lower_rate_are_both_slower(found):
@@ -170,7 +174,7 @@ def test_a_higher_latency_and_a_lower_rate_are_both_slower(found):
     found['parts']['latency'] = part(fencepost=[{'p50_us': 2000}], kafka=[{'p50_us': 1000}], earlier=[{'p50_us': 500}])
     found['parts']['small']['samples']['earlier'] = rounds(2500)
     assert terminal.slower(found) == ['small (0.80, but the rounds overlap)', 'latency (0.25)']
-    assert 'Kafka is faster in `latency`.' in ' '.join(page.text(found).split())
+    assert 'Kafka is faster in these cases: - One node (`latency`).' in ' '.join(pages(found).split())
 
 
 def test_the_consumer_skips_a_partial_batch_and_notices_a_gap():

@@ -260,8 +260,9 @@ def main() -> int:
         for what, goal, figure, is_met in verdicts:
             print(f'{"OK" if is_met else "MISSED"} {what}: {figure}; the goal is {goal}')
         if not options.quick:
-            pages.write_section(paths.ROOT / SECTIONS_PAGE, name, section)
-            print(f'bench: {SECTIONS_PAGE} is written')
+            page = 'docs/design/backup.md' if name == 'old-store' else SECTIONS_PAGE
+            pages.write_section(paths.ROOT / page, name, section)
+            print(f'bench: {page} is written')
             has_missed |= not all(is_met for *_, is_met in verdicts)
     return int(has_missed)
 

@@ -1,4 +1,4 @@
-"""The sections of docs/performance.md about a link with a delay and a network disk."""
+"""The sections of docs/performance.md and docs/benchmarks.md about a link with a delay and a network disk."""
 from . import distance, network_disk, results, wide
 from .markdown import MISSING, label, number, paragraph, rate_cell, table
 from .results import FENCEPOST, KAFKA, Results
@@ -18,7 +18,6 @@ def sections(found: Results) -> list[str]:
                   "would stay within a zone. *Link* is the shortest round trip that was measured between the rounds. A ratio above 1 means that "
                   'Fencepost is faster, and a cell with two figures is Fencepost / Kafka.'),
         *_transactions(found),
-        *_visible_commits(found),
         *_rates(found),
         *_network_disk(found),
     ]
@@ -39,17 +38,18 @@ def _transactions(found: Results) -> list[str]:
     ]
 
 
-def _visible_commits(found: Results) -> list[str]:
+def visible_commits(found: Results) -> list[str]:
     def excess(row: Row, figure: str) -> str:
         ours, theirs = (results.median(found, row.name, side, figure) for side in SIDES)
         if ours is None or theirs is None:
             return MISSING
         return f'{number(abs(ours - theirs) / US_PER_MS)} ms {"later" if ours > theirs else "sooner"}'
     return [
-        '### What a visible commit costs',
+        '## What a visible commit costs',
         paragraph("Fencepost's commit call waits until the markers are replicated, so a consumer can read the transaction when the call returns. "
                   "Kafka's call returns once the decision is replicated, and its markers follow. The wait adds a round trip to the partition's leader and "
-                  'one to its followers. A consumer needs the markers on either broker, and so does the next transaction of the same producer.'),
+                  'one to its followers. A consumer needs the markers on either broker, and so does the next transaction of the same producer. '
+                  'The rows have three replicas, and [round trips](benchmarks.md#over-a-network) of as many milliseconds as their names say.'),
         table(['Compared with Kafka', "Fencepost's commit call returns", 'From the start of the transaction, the consumer has the record'],
               [[f'`{row.name}`', excess(row, 'commit_us'), excess(row, 'p50_us')] for row in DISTANT if row.mode == 'visible']),
     ]

@@ -47,7 +47,7 @@ def with_figures(readme: str, found: Results) -> str:
         paragraph('A figure is the median of the rounds, with their range in parentheses. Neither broker syncs in the first two rows. '
                   'With large transactions the clients limit the rate, so the processor time says more. '
                   f'With its default of syncing every write, Fencepost reaches {syncing} records a second in the first row. '
-                  f'[Performance]({PAGE}) has all rows, and how Kafka was tuned and warmed up.')])
+                  f'[Performance]({PAGE}) says where Kafka is faster, and how it was tuned and warmed up.')])
     changed, count = README_FIGURES.subn(lambda _: f'\n{figures}\n\n', readme)
     assert count == 1, 'README.md needs the lines <!-- figures: begin --> and <!-- figures: end --> once'
     return changed

@@ -68,7 +68,7 @@ def text(found: Measured) -> str:
                   f'and the reader misses {_cell(found, FENCEPOST, "off-missed")} of {COMMITS} commits.'),
         table(['One-record transactions', 'Rate with visible commits, divided by the rate without', 'The rounds overlap'],
               [_cost(found, name) for name in COST_ROWS]),
-        paragraph(f'The loads are those of [the performance page](performance.md#throughput). '
+        paragraph(f'The loads are those of [the benchmarks](benchmarks.md#throughput). '
                   f'The same brokers ran {found["rounds"]} rounds of {ROUND_S:g} s with each setting, '
                   "in turns. These producers begin their next transaction at once, and that waits for the previous one's markers with either setting."),
     ])

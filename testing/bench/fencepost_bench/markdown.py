@@ -7,6 +7,7 @@ from .results import FENCEPOST, SAME_FOR_FENCEPOST, Results
 from .rows import Row
 
 PAGE = 'docs/performance.md'
+ROWS_PAGE = 'docs/benchmarks.md'
 # Each of its sections has a command of its own.
 SECTIONS_PAGE = 'docs/measurements.md'
 LINE_CHARS = 150

@@ -193,7 +193,7 @@ def goals(found: Sample, sizes: Sizes) -> Iterator[tuple[str, str, str, bool]]:
 def text(found: Sample, sizes: Sizes, description: str) -> str:
     return '\n\n'.join([
         '## A backup after a week',
-        paragraph(f'`cargo xtask bench backup` measures this section too. The store has {sizes.points:,} points, and is in a mock of S3 that delays each '
+        paragraph(f'`cargo xtask bench backup` measures this section. The store has {sizes.points:,} points, and is in a mock of S3 that delays each '
                   f'request by {1000 * LATENCY_S:.0f} ms. No real S3 server takes part. A node, the mock and the backup share one machine: {description}.'),
         table(['', 'Measured'], [[what, figure] for what, _, figure, _ in goals(found, sizes)]),
         paragraph(f'The points are copies of one real point, dated {EVERY_MS // 1000} s apart. They share {BALLAST_MIB} MiB of records in one partition, and '

@@ -1,11 +1,11 @@
-"""Writes docs/performance.md, its plot, and the README's figures."""
+"""Writes docs/performance.md, docs/benchmarks.md with its plot, and the README's figures."""
 import pathlib
 
 from fencepost_harness import delay
 
 from . import distance_page, everyday_page, limits, link, memory, plot, results, sustained, syncs, warming
 from .lab import FIRST_LOADS, FLUSH, FULL_WARM_UP_FACTOR, ROW_WARM_UP_SHARE, SHORT_BACK_OFF, SLOW_ROW_SHARES, SOCKET_BUFFERS, WARM_UP_FACTORS
-from .markdown import MISSING, PAGE, SECTIONS_PAGE, STILL_WARMING, label, number, paragraph, rate_cell, table
+from .markdown import MISSING, PAGE, ROWS_PAGE, SECTIONS_PAGE, STILL_WARMING, label, number, paragraph, rate_cell, table
 from .results import FENCEPOST, KAFKA, LIMITS, START, SYNCING, Results
 from .rows import AT_FIXED_RATE, AT_FULL_LOAD, BY_NAME, EVERYDAY, LATENCY_ROUNDS, RECORDS_PER_S, ROWS, WRITTEN_BYTES_MAX, Row, Setup
 
@@ -28,6 +28,7 @@ OTHER_COMMANDS = {
     '`cargo xtask bench metadata`': 'The cost of a million metadata changes',
     '`cargo xtask interop cluster-measured`': 'Latency with three replicas, and 3,000 partitions',
     '`testing/bench/recovery.py`': 'Recovery of a large log after a crash',
+    '`testing/bench/idle.py`': 'The start after a crash with 10,000 partitions and slow syncs, and the memory of an idle client',
     '`testing/bench/aborted_fetch.py`': 'Reading past 100,000 aborted transactions',
     '`testing/bench/transactional_ids.py`': 'Memory and start time with a million transactional ids',
     '`testing/bench/timeouts.py`': 'How late a transaction times out',
@@ -38,7 +39,8 @@ OTHER_COMMANDS = {
 
 def write(found: Results, root: pathlib.Path) -> None:
     plot.draw(found, root / PLOT)
-    (root / PAGE).write_text(text(found))
+    (root / PAGE).write_text(summary(found))
+    (root / ROWS_PAGE).write_text(all_rows(found))
     readme = root / 'README.md'
     readme.write_text(everyday_page.with_figures(readme.read_text(), found))
 
@@ -51,15 +53,31 @@ def share_of_limit(found: Results, row: Row) -> str:
     return f'{reached / limits.operations_per_second(row, best, found["cores"]):.0%}' if reached and best else MISSING
 
 
-def text(found: Results) -> str:
+def summary(found: Results) -> str:
     blocks = [
         '# Performance',
         paragraph(f'Fencepost and Apache Kafka {found["kafka_version"]} took turns on one machine, which also ran the clients: {found["machine"]}. '
-                   '`cargo xtask bench` has written this whole page, for one build of Fencepost. '
-                   'Absolute figures differ between machines, so compare the ratios. '
-                   f'± is half the range of the rounds. {_losses(found)}'),
+                   'Fencepost was the shipped build, which `cargo xtask dist` makes. Absolute figures differ between machines, so compare the ratios. '
+                   '± is half the range of the rounds. `cargo xtask bench` has written this page, and '
+                   f'[another]({pathlib.Path(ROWS_PAGE).name}) with all further loads and the method.'),
         *_warnings(found),
+        *_losses(found),
         *everyday_page.section(found),
+        *distance_page.visible_commits(found),
+        '## Start',
+        paragraph("Each broker starts on a new directory with its default settings, which for Fencepost include `fsync`. "
+                   "Formatting Kafka's directory is not counted."),
+        table(['', 'Fencepost', 'Kafka'],
+               [[about, *(number(results.median(found, START, side, name)) for side in SIDES)] for name, about in START_NAMES.items()]),
+        *_still_warming(found),
+    ]
+    return '\n\n'.join(blocks) + '\n'
+
+
+def all_rows(found: Results) -> str:
+    blocks = [
+        '# Benchmarks',
+        paragraph(f'These loads belong to the run of [the performance page]({pathlib.Path(PAGE).name}), which names the machine and the build.'),
         *distance_page.sections(found),
         '## Throughput',
         paragraph('These loads use small transactions or clients that cost little, so they show the limits of the broker itself. A rate is in transactions '
@@ -77,11 +95,6 @@ def text(found: Results) -> str:
         *_latency(found),
         *_disk(found),
         *_syncs(found),
-        '## Start',
-        paragraph("Each broker starts on a new directory with its default settings, which for Fencepost include `fsync`. "
-                   "Formatting Kafka's directory is not counted."),
-        table(['', 'Fencepost', 'Kafka'],
-               [[about, *(number(results.median(found, START, side, name)) for side in SIDES)] for name, about in START_NAMES.items()]),
         "## The machine's limits",
         table(['On one core, without a broker', 'Best round'], [[about, number(_best_limits(found).get(name))] for name, about in LIMIT_NAMES.items()]),
         paragraph("A row's limit is the rate of a client and a broker that do nothing else: a round trip for each request and each follower, a copy through "
@@ -90,7 +103,7 @@ def text(found: Results) -> str:
         '## Method',
         _method(found),
         '## Other measurements',
-        paragraph(f'[Another page]({pathlib.Path(SECTIONS_PAGE).name}) has the figures for failures of brokers, backups and streams groups. These commands '
+        paragraph(f'[Another page]({pathlib.Path(SECTIONS_PAGE).name}) has the figures for failures of brokers, backups and tiered storage. These commands '
                   'print their own. Each script starts with its usage, and `cargo xtask bench scripts` gives each a short run.'),
         table(['Command', 'Measures'], [[command, about] for command, about in OTHER_COMMANDS.items()], text_columns=2),
     ]
@@ -108,16 +121,25 @@ def _warnings(found: Results) -> list[str]:
     return [paragraph(f'**{warning}:** {_listed(names)}.') for warning, names in warnings.items() if names]
 
 
-def _losses(found: Results) -> str:
-    lost = [row.name for row in ROWS if (results.lead(found, row) or 1) < 1]
-    sentences = [f'Kafka is faster in {_listed(lost)}.'] if lost else []
-    if lost := [name for name in distance_page.NEIGHBORS if (results.ratio(found, name, 'megabytes_per_second') or 1) < 1]:
-        sentences.append(f'Kafka moves more data beside the transactions of {_listed(lost)}.')
-    if lost := [row.name for row in ROWS if row.mode == 'visible' and (results.ratio(found, row.name, 'commit_us') or 1) > 1]:
-        sentences.append(f"Kafka's [commit call](#what-a-visible-commit-costs) returns sooner in {_listed(lost)}.")
+def _losses(found: Results) -> list[str]:
+    cases = [_in_words(row) for row in ROWS if (results.lead(found, row) or 1) < 1]
+    cases += [f'The load beside the transactions of `{name}` moves more data.' for name in distance_page.NEIGHBORS
+              if (results.ratio(found, name, 'megabytes_per_second') or 1) < 1]
+    if any(row.mode == 'visible' and (results.ratio(found, row.name, 'commit_us') or 1) > 1 for row in ROWS):
+        cases.append('Over a network, its commit call returns sooner, because it [does not wait for the markers](#what-a-visible-commit-costs).')
     if lost := [row.name for row in EVERYDAY if (results.ratio(found, row.name, results.rate(row), of=FENCEPOST + SYNCING) or 1) < 1]:
-        sentences.append(f'A Fencepost that syncs is slower than a Kafka that does not in these everyday loads: {_listed(lost)}.')
-    return ' '.join(sentences)
+        cases.append(f'Without syncing, it is faster than a Fencepost that syncs each write, in these everyday loads: {_listed(lost)}.')
+    return ['Kafka is faster in these cases:', '\n'.join(paragraph(case, '- ') for case in cases)] if cases else []
+
+
+def _in_words(row: Row) -> str:
+    link = f', with round trips of {row.round_trip_ms} ms' if row.round_trip_ms else ''
+    return f'{row.about}{link} (`{row.name}`).'
+
+
+def _still_warming(found: Results) -> list[str]:
+    note = f'{STILL_WARMING} Kafka was still getting faster at the end of its warm-up for this row, so its best may be higher.'
+    return [paragraph(note)] if results.still_warming(found) else []
 
 
 def _notes(found: Results) -> list[str]:
@@ -132,9 +154,7 @@ def _notes(found: Results) -> list[str]:
     syncing, plain = (results.median(found, row, FENCEPOST, 'operations_per_second') for row in ('fsync-txn-64', 'txn-64'))
     if syncing and plain and syncing > plain:
         notes.append('With many producers, several transactions share each sync, so on a fast disk that drift can put `fsync-txn-64` ahead of `txn-64`.')
-    if results.still_warming(found):
-        notes.append(f'{STILL_WARMING} Kafka was still getting faster at the end of its warm-up for this row, so its best may be higher.')
-    return list(map(paragraph, notes))
+    return [*map(paragraph, notes), *_still_warming(found)]
 
 
 def _throughput(found: Results, row: Row) -> list[str]:

@@ -1,4 +1,4 @@
-"""The steps of "Move from Apache Kafka through a backup" in docs/install.md."""
+"""The steps of "Move from Apache Kafka through a backup" in docs/upgrade.md."""
 import contextlib
 import itertools
 import json

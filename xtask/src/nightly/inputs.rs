@@ -24,15 +24,15 @@ const READERS: &[(&str, &str, &str)] = &[
     ("xtask/src/codegen.rs", "docs/protocol.md", "ci"),
     (
         "crates/cli/src/commands/guides.rs",
-        "docs/(advice|backup|cli|clients|cluster|console|decoding|design/glossary|design/hanging|exactly-once|first-steps\
-         |guarantees|install|kubernetes|limits|measurements|monitoring|operations|performance|remedies|rights|runbook\
-         |security|share-groups|testing-with-fencepost|tiered-storage|verify).md",
+        "docs/(advice|backup|benchmarks|cli|client-properties|clients|cluster|console|decoding|design/glossary|design/hanging\
+         |exactly-once|faults|first-steps|guarantees|install|kubernetes|limits|measurements|monitoring|operations|performance\
+         |remedies|rights|runbook|security|share-groups|testing-with-fencepost|tiered-storage|upgrade|verify).md",
         OF_THE_EXECUTABLE,
     ),
     ("crates/events/src/reference.rs", "docs/(errors|events).md", OF_THE_EXECUTABLE),
     ("crates/broker/src/api/dispatch/tests.rs", "docs/rights.md", "page-tests"),
     ("crates/broker/tests/operator/hanging/events.rs", "docs/design/hanging.md", "page-tests"),
-    ("crates/client/tests/client/config.rs", "docs/cli.md", "page-tests"),
+    ("crates/client/tests/client/config.rs", "docs/client-properties.md", "page-tests"),
     ("crates/fencepost/tests/cli/txn/verdicts.rs", "docs/runbook.md", "page-tests"),
     ("crates/broker/tests/engine/amplification/mod.rs", ".*/amplification/README.md", "table-tests"),
     ("crates/broker/tests/engine/crash_points/mod.rs", ".*/crash_points/README.md", "table-tests"),
@@ -101,6 +101,8 @@ pub fn reads(part: &str, page: &str) -> bool {
 
 /// Whether the author of a change to the file at `path` should run `part`.
 pub fn touches(path: &str, part: &Part) -> bool {
+    // A README beside a part's tests is no reason to run them.
+    let is_code = !path.ends_with(".md");
     let is_listed = TOUCHED.iter().any(|(paths, parts)| {
         paths.split(' ').any(|start| path.starts_with(start))
             && parts.split(' ').any(|name| name == part.name)
@@ -109,7 +111,7 @@ pub fn touches(path: &str, part: &Part) -> bool {
     let is_candidate = part.is_nightly() && !part.name.ends_with("-measured");
     // `released-docs` sees today's manual only through the executable, whose build is too much to ask for a corrected sentence.
     let is_read = part.name != "released-docs" && reads(part.name, path);
-    is_listed || (is_candidate && (is_read || is_test_of(path, part)))
+    (is_code && is_listed) || (is_candidate && (is_read || (is_code && is_test_of(path, part))))
 }
 
 fn is_test_of(path: &str, part: &Part) -> bool {

@@ -10,11 +10,11 @@ macro_rules! page {
 pub(super) static ADVICE: &str = page!("advice");
 static BACKUP: &str = page!("backup");
 static CLI: &str = page!("cli");
+static CLIENT_PROPERTIES: &str = page!("client-properties");
 static CONSOLE: &str = page!("console");
 static EXACTLY_ONCE: &str = page!("exactly-once");
 static GUARANTEES: &str = page!("guarantees");
 static HANGING: &str = page!("design/hanging");
-static INSTALL: &str = page!("install");
 static MONITORING: &str = page!("monitoring");
 static OPERATIONS: &str = page!("operations");
 static RUNBOOK: &str = page!("runbook");
@@ -22,7 +22,8 @@ static SECURITY: &str = page!("security");
 
 /// The topics that are a whole page.
 static PAGES: &[(&str, &str)] = &[
-    ("install", INSTALL),
+    ("install", page!("install")),
+    ("upgrade", page!("upgrade")),
     ("kubernetes", page!("kubernetes")),
     ("first-steps", page!("first-steps")),
     ("exactly-once", EXACTLY_ONCE),
@@ -46,6 +47,10 @@ static PAGES: &[(&str, &str)] = &[
     ("clients", page!("clients")),
     ("performance", page!("performance")),
     ("measurements", page!("measurements")),
+    ("benchmarks", page!("benchmarks")),
+    ("client-properties", CLIENT_PROPERTIES),
+    // `help faults` is the help of that command.
+    ("fault-list", page!("faults")),
     ("limits", page!("limits")),
     ("rights", page!("rights")),
     ("glossary", page!("design/glossary")),
@@ -56,8 +61,11 @@ type Section = (&'static str, &'static str);
 
 /// The topics that are made of sections: name, title and parts.
 static EXCERPTS: &[(&str, &str, &[Section])] = &[
-    ("upgrade", "Upgrade", &[(INSTALL, "Upgrade")]),
-    ("connecting", "Connect to a secured cluster", &[(CLI, "Connect to a secured cluster")]),
+    (
+        "connecting",
+        "Connect to a secured cluster",
+        &[(CLI, "Connect to a secured cluster"), (CLIENT_PROPERTIES, "Errors of a connection")],
+    ),
     ("produce-consume", "Write and read records", &[(CLI, "Write and read records")]),
     ("txn", "The txn commands", &[(CLI, "Transactions")]),
     ("raw", "Send a raw request", &[(CLI, "Send a raw request")]),

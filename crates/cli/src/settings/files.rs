@@ -132,5 +132,5 @@ pub(crate) fn read(path: &Path, bytes_max: u64) -> Result<String, Failure> {
 
 fn invalid(path: &Path, why: &dyn std::fmt::Display) -> Failure {
     Failure::usage(format!("cannot read {}: {why}", path.display()))
-        .hint("`fencepost help cli` describes the files")
+        .hint("`fencepost help client-properties` describes the files")
 }

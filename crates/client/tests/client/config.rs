@@ -70,7 +70,7 @@ fn mistakes_are_refused() {
 
 #[test]
 fn every_property_is_documented() {
-    let page = include_str!("../../../../docs/cli.md");
+    let page = include_str!("../../../../docs/client-properties.md");
     for key in keys() {
         let row = page
             .lines()
