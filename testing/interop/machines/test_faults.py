@@ -42,16 +42,17 @@ class Trial(Application):
 
     topics = tuple(SEGMENT_MS)
     feeding_pause_s = 0.15
+    cluster_class = Machines
 
     def __init__(self, lab, *settings, java=(), handles_max=None):
-        self.cluster = cluster = Machines(lab, *CHORES, 'fencepost.cluster.handover=true', *settings, java=java, handles_max=handles_max)
+        self.cluster = cluster = self.cluster_class(lab, *CHORES, 'fencepost.cluster.handover=true', *settings, java=java, handles_max=handles_max)
         self.longest_waits_s = {}
         self.seen = collections.Counter()
         create_internal_topics(cluster)
         orders = itertools.cycle(itertools.permutations(cluster.brokers))
-        for topic, segment_ms in SEGMENT_MS.items():
+        for topic in self.topics:
             configs = [config for config in TOPICS.get(topic, ()) if not config.startswith('segment.ms')]
-            cluster.create(topic, [next(orders)[::-1] for _ in PARTITIONS], *configs, f'segment.ms={segment_ms}')
+            cluster.create(topic, [next(orders)[::-1] for _ in PARTITIONS], *configs, *self.segment_configs(topic))
         # With their default timeouts, the clients would spend most of the run waiting for silent machines.
         timeout_ms = REQUEST_S * 1000
         (lab.folder / 'java.properties').write_text('\n'.join(['security.protocol=SSL', *cluster.trust, f'request.timeout.ms={timeout_ms}']))
@@ -63,6 +64,9 @@ class Trial(Application):
         self.prober = Prober(cluster, lab.folder)
         lab.defer(self.prober.close)
         super().__init__(lab, {GROUP: 'librdkafka', 'java-copiers': 'java'}, cluster.brokers, self.find_leader)
+
+    def segment_configs(self, topic):
+        return [f'segment.ms={SEGMENT_MS[topic]}']
 
     def find_leader(self, topic, index):
         leader = self.cluster.entry().partitions(topic)[index].leader
@@ -136,6 +140,10 @@ class Trial(Application):
             for what, seconds in self.longest_waits_s.items():
                 self.lab.note(f'two commits of each pipeline took at most {seconds:.1f} s during a {what}')
 
+    def compare(self):
+        """Returns the bytes in which the replicas are equal."""
+        return self.cluster.compare(INPUT, OUTPUT, PROBED)
+
     def check(self):
         self.prober.finish()
         assert self.prober.probed
@@ -146,7 +154,7 @@ class Trial(Application):
         cluster.await_stable()
         cluster.fencepost(f'txn hanging --command-config {self.lab.folder}/java.properties')
         assert not [line for node in self.nodes for line in node.events('txn.hanging_detected')]
-        size = cluster.compare(INPUT, OUTPUT, PROBED)
+        size = self.compare()
         # Each replica cleans at its own time, so only the ends of these must be equal.
         for topic in (COMPACTED, EXPIRING, STATE, OFFSETS):
             for index in range(len(cluster.entry().partitions(topic))):
