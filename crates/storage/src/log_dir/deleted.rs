@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::{Checkpoint, LogDir, LogOffsets};
-use crate::disk::DiskError;
+use crate::disk::{DiskError, DiskResult};
 use crate::error::StorageError;
 use crate::file_name::{PartitionDirKind, retired_dir};
 use crate::unlink::{own_files, remove_partition_dir};
@@ -12,12 +12,27 @@ impl LogDir {
     /// Unlinks a directory that [`crate::Log::delete`] has renamed, with all that is in it. If it is a symbolic link, only the link
     /// and the log's own files go.
     pub fn remove_retired(&self, name: &str) -> Result<(), StorageError> {
-        Ok(remove_partition_dir(&*self.disk, name)?)
+        Ok(self.unlink_retired(name)?)
     }
 
     /// The paths of the log's own files in such a directory, for a caller that unlinks a few at a time.
     pub fn retired_files(&self, name: &str) -> Result<Vec<String>, StorageError> {
-        Ok(own_files(&*self.disk, name)?)
+        Ok(self.files_to_unlink(name)?)
+    }
+
+    fn unlink_retired(&self, name: &str) -> DiskResult<()> {
+        self.files_to_unlink(name)?;
+        remove_partition_dir(&*self.disk, name)
+    }
+
+    /// First makes the rename durable. A power cut could otherwise bring the directory back without its oldest segments, which a
+    /// broker that has become a replica again would take for retention.
+    fn files_to_unlink(&self, name: &str) -> DiskResult<Vec<String>> {
+        let files = own_files(&*self.disk, name)?;
+        if !files.is_empty() {
+            self.disk.sync_dir("")?;
+        }
+        Ok(files)
     }
 
     /// Why [`Self::take_over`] has left directories of deleted partitions. They deserve a warning.
@@ -34,8 +49,7 @@ impl LogDir {
         if !deleted.is_empty() {
             self.forget_deleted(&deleted, &others)?;
         }
-        let failures =
-            deleted.iter().filter_map(|name| remove_partition_dir(&*self.disk, name).err()).collect();
+        let failures = deleted.iter().filter_map(|name| self.unlink_retired(name).err()).collect();
         *self.unremoved.lock() = failures;
         Ok(())
     }

@@ -919,6 +919,27 @@ fn the_checkpoint_is_remembered() {
     assert_eq!(next.cleaner_checkpoint(), None);
 }
 
+/// The rename and the unlinks change different directories, so a power cut can keep either.
+#[test]
+fn a_deleted_partition_never_returns_in_part() {
+    use fencepost_storage::{LogDir, MetaProperties};
+    use fencepost_types::{BrokerId, TopicPartition, Uuid};
+    for seed in 0..40 {
+        let disk = fencepost_kit::TestDisk::new();
+        let identity = MetaProperties::new("c", BrokerId(1), Uuid::from_u128(5));
+        let log_dir = LogDir::open(std::sync::Arc::new(disk.clone()), identity).unwrap();
+        let log = log_dir.open_log(TopicPartition::new("t", 0), ID, compacted(), at(T)).unwrap();
+        let mut writer = Writer::over(disk.clone(), log);
+        writer.plain(&[("a", Some("1"))]);
+        writer.roll();
+        writer.sync();
+        let gone = writer.log.delete(9).unwrap().unwrap();
+        log_dir.retired_files(&gone).unwrap().iter().for_each(|path| disk.remove(path).unwrap());
+        disk.crash(seed);
+        assert!(disk.list("t-0").is_err(), "seed {seed}");
+    }
+}
+
 /// The broker is killed before it has written the cleaner checkpoint.
 #[test]
 fn gaps_are_no_damage_after_compaction_is_turned_off() {
