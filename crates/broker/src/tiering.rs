@@ -5,10 +5,11 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use fencepost_config::{ResourceType, TieredConfig, TieredTopicConfig};
 use fencepost_engine::{Cx, Replica, Replicas};
+use fencepost_metadata::Image;
 use fencepost_peers::{Channel, error_code};
 use fencepost_storage::StorageError;
 use fencepost_tiered::{Host, OnAnswer, Peers, RemoteReads, RemoteStore, Tiers, has_tiered_topics};
-use fencepost_types::{BrokerId, Nanos, TopicPartition, Uuid};
+use fencepost_types::{BrokerId, Nanos, PartitionIndex, TopicName, TopicPartition, Uuid};
 
 use crate::cluster::appliers::{Applier, Change, ChangedConfigs};
 use crate::cluster::batches::{Link, Question, success};
@@ -25,6 +26,8 @@ pub(crate) struct Tiering {
     pub(crate) tiers: Arc<Tiers>,
     settings: Arc<Settings>,
     replicas: Arc<Replicas>,
+    /// It still has the settings of the topics that the next change deletes.
+    last_image: ArcSwap<Image>,
 }
 
 struct Settings {
@@ -56,7 +59,8 @@ impl Tiering {
         let store = (statics.remote_store().unwrap_or_default(), store);
         let tiers = Tiers::open(cx, store, &cluster.cluster_id, replicas, settings.clone())?;
         tiers.configure();
-        Ok(Arc::new(Self { tiers, settings, replicas: Arc::clone(replicas) }))
+        let last_image = ArcSwap::new(cluster.image());
+        Ok(Arc::new(Self { tiers, settings, replicas: Arc::clone(replicas), last_image }))
     }
 
     pub(crate) fn reads(&self) -> Arc<RemoteReads> {
@@ -94,10 +98,18 @@ impl Applier for Tiering {
             change.image.topic(id).is_none() && (cluster.is_standalone() || cluster.deletions.has_seen(id))
         };
         let deleted = change.local.deleted.iter().filter(|(topic, _)| is_deleted(topic.id));
-        self.tiers.note_deleted(deleted.filter_map(|(topic, index)| {
+        let before = self.last_image.swap(Arc::clone(&change.image));
+        let was_tiered = |name: &str| {
+            TieredTopicConfig::resolve(cluster.config_view(&cluster.statics(), &before), name).is_enabled
+        };
+        let deleted = deleted.filter_map(|(topic, index)| {
             let name = TopicPartition { topic: topic.name.clone(), partition: *index };
             self.replicas.get(&name).filter(|replica| replica.topic_id == topic.id)
-        }));
+        });
+        self.tiers.note_deleted(deleted, was_tiered);
+        if !change.delta.topics_deleted.is_empty() {
+            self.tiers.hasten_orders(is_deleted);
+        }
         let is_broker_changed =
             change.is_first || ChangedConfigs::Of(&change.delta).touches(ResourceType::BROKER);
         if is_broker_changed {
@@ -158,12 +170,23 @@ impl Host for Settings {
         let can_read = |id: &BrokerId| image.broker(*id).is_some_and(|it| has_store(it));
         let is_alive = cluster.is_standalone() || cluster.session.lease(now, 1) == Lease::Valid;
         Peers {
-            without_store: others.iter().copied().find(|id| !can_read(id)),
+            without_store: others.iter().copied().find(|id| lacks_store(&image, *id)),
             leader: Some(partition.leader)
                 .filter(|id| others.contains(id) && can_read(id) && image.is_alive(*id)),
             are_all_alive: is_alive && others.iter().all(|id| image.is_alive(*id)),
             others,
         }
+    }
+
+    fn replicas_elsewhere(
+        &self,
+        topic_id: Uuid,
+        index: PartitionIndex,
+    ) -> Option<(TopicName, Vec<BrokerId>)> {
+        let (own, image) = (self.link.cluster.node_id, self.link.cluster.image());
+        let topic = image.topic(topic_id)?;
+        let replicas = &topic.partitions.get(&index).filter(|it| !it.replicas.contains(&own))?.replicas;
+        Some((topic.name.clone(), replicas.iter().copied().filter(|id| !lacks_store(&image, *id)).collect()))
     }
 
     fn ask(&self, cx: &mut Cx, broker: BrokerId, question: String, then: OnAnswer) {
@@ -176,6 +199,11 @@ impl Host for Settings {
             then(cx, rows);
         });
     }
+}
+
+/// Nothing is known of a broker that was unregistered. To take it for one without a store would stop the uploads until it is replaced.
+fn lacks_store(image: &Image, id: BrokerId) -> bool {
+    image.broker(id).is_some_and(|it| !has_store(it))
 }
 
 fn resolve(cluster: &ClusterView) -> TieredConfig {

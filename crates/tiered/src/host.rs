@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use fencepost_config::{TieredConfig, TieredTopicConfig};
 use fencepost_engine::{Cx, Replica};
-use fencepost_types::{BrokerId, ErrorCode, Nanos, Uuid};
+use fencepost_types::{BrokerId, ErrorCode, Nanos, PartitionIndex, TopicName, Uuid};
 
 /// Takes the rows of another broker's [`Tiers::answer`](crate::Tiers::answer).
 pub type OnAnswer = Box<dyn FnOnce(&mut Cx, Result<Vec<String>, ErrorCode>) + Send>;
@@ -25,6 +25,10 @@ pub trait Host: Send + Sync {
 
     /// The other replicas of a partition.
     fn peers(&self, now: Nanos, replica: &Replica) -> Peers;
+
+    /// The topic of a partition that has no replica on this broker, and the brokers of those replicas that may have a store.
+    fn replicas_elsewhere(&self, topic_id: Uuid, index: PartitionIndex)
+    -> Option<(TopicName, Vec<BrokerId>)>;
 
     /// Sends a question once.
     fn ask(&self, cx: &mut Cx, broker: BrokerId, question: String, then: OnAnswer);

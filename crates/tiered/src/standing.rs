@@ -21,7 +21,6 @@ const NONE: i64 = -1;
 pub(crate) struct Question {
     topic: TopicName,
     folder: Folder,
-    /// Asks for the uploads from this offset on. Without one, it asks for a durable log start instead.
     from: Option<Offset>,
 }
 
@@ -41,8 +40,14 @@ pub(crate) struct Standing {
 }
 
 impl Question {
-    pub(crate) fn new(replica: &Replica, from: Option<Offset>) -> Self {
-        Self { topic: replica.name.topic.clone(), folder: Folder::of(replica), from }
+    /// Asks for the uploads from this offset on.
+    pub(crate) fn new(replica: &Replica, from: Offset) -> Self {
+        Self { topic: replica.name.topic.clone(), folder: Folder::of(replica), from: Some(from) }
+    }
+
+    /// Asks for a durable log start.
+    pub(crate) fn about(topic: TopicName, folder: Folder) -> Self {
+        Self { topic, folder, from: None }
     }
 
     pub(crate) fn parse(text: &str) -> Option<Self> {

@@ -207,7 +207,9 @@ impl Store {
         let why = match self.first_unsigned(&brokers)? {
             None if brokers.contains(&own) => return Ok(()),
             None => "this broker has not registered yet".to_owned(),
-            Some(id) => format!("broker {id} has not written to it"),
+            Some(id) => format!(
+                "broker {id} has not written to it. If that broker is down, start it or unregister it"
+            ),
         };
         let location = self.host.settings().store.clone().unwrap_or_default();
         Err(Fault::Outage(format!(
@@ -310,11 +312,14 @@ impl Store {
         place: &Place,
         (offset, epoch): (Offset, Option<LeaderEpoch>),
     ) -> Result<Description, Fault> {
-        let description = self.find_whole(place)?;
-        if epoch.is_none_or(|epoch| description.epoch_at(offset) == Some(epoch)) {
-            return Ok(description);
-        }
-        Err(Fault::Damage(format!("{} has the records of another leader epoch", place.description())))
+        in_epoch(self.find_whole(place)?, place, offset, epoch)
+    }
+
+    /// [`Self::find_own`] without the records, which a follower that begins after them does not need.
+    pub(crate) fn own_description(&self, place: &Place, epoch: LeaderEpoch) -> Result<Description, Fault> {
+        let description = self.description(place)?;
+        self.confirm()?;
+        in_epoch(description, place, place.upload.end_offset.plus(-1), Some(epoch))
     }
 
     fn read(&self, name: &str, range: Range<u64>) -> Result<Bytes, Fault> {
@@ -338,6 +343,18 @@ impl Store {
     fn damage(&self, name: &str, what: &str) -> Fault {
         self.confirm().err().unwrap_or_else(|| Fault::Damage(format!("{name} {what}")))
     }
+}
+
+fn in_epoch(
+    description: Description,
+    place: &Place,
+    offset: Offset,
+    epoch: Option<LeaderEpoch>,
+) -> Result<Description, Fault> {
+    if epoch.is_none_or(|epoch| description.epoch_at(offset) == Some(epoch)) {
+        return Ok(description);
+    }
+    Err(Fault::Damage(format!("{} has the records of another leader epoch", place.description())))
 }
 
 /// The work is dropped once the broker is stopping.

@@ -13,8 +13,8 @@ use std::sync::atomic::Ordering::SeqCst;
 
 use fencepost_engine::{Cx, Lane, Lock, Replica, ReplicaState, Replicas};
 use fencepost_events::ClusterEvent;
-use fencepost_storage::{DiskResult, Log};
-use fencepost_types::{BrokerId, LeaderEpoch, Nanos, Uuid};
+use fencepost_storage::{DiskResult, Log, StorageError};
+use fencepost_types::{BrokerId, LeaderEpoch, Nanos, Offset, Uuid};
 
 use crate::deletion::Order;
 use crate::format::names::Folder;
@@ -48,6 +48,8 @@ pub struct Tiers {
     schedule: Lock<Schedule>,
     /// The followers whose topic's tiering is off, and whose leader of that epoch has no remote part any more. The lock is a leaf.
     left_behind: Lock<BTreeMap<Folder, LeaderEpoch>>,
+    /// The log starts of the replicas that had no remote part when the broker started. The lock is a leaf.
+    first_starts: Lock<BTreeMap<Folder, Offset>>,
     /// Until when a broker is not asked, because it has let a question wait. The lock is a leaf.
     silent_until: Lock<BTreeMap<BrokerId, Nanos>>,
 }
@@ -88,12 +90,18 @@ impl Tiers {
             recalling_bytes: Arc::default(),
             schedule: Lock::default(),
             left_behind: Lock::default(),
+            first_starts: Lock::default(),
             silent_until: Lock::default(),
         }))
     }
 
     /// Begins the recurring work, once all replicas are open.
     pub fn start(self: &Arc<Self>, cx: &Cx) {
+        for replica in self.replicas.all().into_iter().filter(|_| self.host.id_in_cluster().is_some()) {
+            let start = replica.with(|it| it.log.remote().is_none().then(|| it.log.log_start_offset()));
+            let start = start.ok().flatten().filter(|start| start.0 > 0);
+            self.first_starts.lock().extend(start.map(|start| (Folder::of(&replica), start)));
+        }
         let tiers = Arc::clone(self);
         cx.every(self.host.settings().task_interval_ms, move |cx| tiers.look_at_all(cx));
         self.look_soon(cx);
@@ -128,14 +136,30 @@ impl Tiers {
         self.files.mark_tiered(self.store.is_initialized.load(SeqCst))
     }
 
-    /// Takes the replicas whose topics a record of the metadata deletes, before they are closed.
-    pub fn note_deleted(&self, replicas: impl Iterator<Item = Arc<Replica>>) {
+    /// Gives a log its remote part. In a cluster, earlier leaders may have left expired uploads below the start of a new replica.
+    /// So the origin spares only what lay below the start when the log was opened, which may be so because it has lost its list.
+    pub(crate) fn begin_remote(&self, replica: &Replica, log: &mut Log) -> Result<(), StorageError> {
+        if self.host.id_in_cluster().is_none() {
+            return log.begin_remote();
+        }
+        let origin = self.first_starts.lock().get(&Folder::of(replica)).copied();
+        log.begin_remote_from(origin.unwrap_or_default())
+    }
+
+    /// Takes the replicas whose topics a record of the metadata deletes, before they are closed. In a cluster, a new replica may
+    /// know nothing of the uploads that earlier leaders have left.
+    pub fn note_deleted(
+        &self,
+        replicas: impl Iterator<Item = Arc<Replica>>,
+        was_tiered: impl Fn(&str) -> bool,
+    ) {
         let may_have_objects = |replica: &Arc<Replica>| {
             let (folder, has_remote) =
                 (Folder::of(replica), replica.with(|state| state.log.remote().is_some()));
             has_remote.unwrap_or_else(|_| self.files.is_tiered())
                 || self.files.order(folder).is_some()
                 || self.attempts.has(folder)
+                || (self.host.id_in_cluster().is_some() && was_tiered(&replica.name.topic))
         };
         let orders: Vec<_> = replicas
             .filter(may_have_objects)
@@ -144,9 +168,17 @@ impl Tiers {
         self.add_orders(orders);
     }
 
+    /// Takes the topics that records of the metadata delete. Their objects need no longer wait for the replicas that they had.
+    pub fn hasten_orders(&self, is_deleted: impl Fn(Uuid) -> bool) {
+        let waiting = self.files.orders().into_iter().filter(|(_, order)| *order != Order::TopicDeleted);
+        let deleted = waiting.filter(|(folder, _)| is_deleted(folder.topic_id));
+        self.add_orders(deleted.map(|(folder, _)| (folder, Order::TopicDeleted)).collect());
+    }
+
     /// Takes the topics that durable records of the metadata delete. One that still has directories was deleted in the moment of a
     /// crash, or while this broker was away.
     pub fn note_deleted_at_start(&self, is_deleted: impl Fn(Uuid) -> bool) {
+        self.hasten_orders(&is_deleted);
         if !self.files.is_tiered() {
             return;
         }
@@ -252,12 +284,10 @@ impl Tiers {
         self.turn_off(cx, &replicas);
         let held = replicas.iter().filter_map(|replica| self.look_at(cx, replica)).collect();
         self.notes.note_look(cx, held, &tiered);
-        // A metadata log that was put back from a copy can have the topic again.
-        let is_deleted = |folder: &Folder, order| {
-            order == Order::TopicDeleted && self.host.topic(folder.topic_id).is_none()
-        };
-        for (folder, _) in orders.into_iter().filter(|(folder, order)| is_deleted(folder, *order)) {
-            self.enqueue(folder, None, (0, Box::new(Sweep::new(folder, None))));
+        for (folder, order) in orders {
+            if let Some(sweep) = Sweep::without_replica(cx, self, folder, order) {
+                self.enqueue(folder, None, (0, Box::new(sweep)));
+            }
         }
         self.forget_outdated(cx, &replicas);
         self.pump(cx);
@@ -302,6 +332,7 @@ impl Tiers {
 
     /// Rolls a quiet partition that is past its local retention, and queues its turn if it has work.
     fn look_at(&self, cx: &mut Cx, replica: &Arc<Replica>) -> Option<crate::HeldUpload> {
+        self.inherit(cx, replica);
         let (must_roll, held, hindrance) = self.look(cx, replica, |look, state| {
             let (ms, bytes) = look.topic.local_retention();
             let end = state.log.end_past_local_retention(look.cx.now, ms, bytes).ok().flatten();

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use fencepost_engine::{Cx, Gather, Replica};
+use fencepost_storage::Log;
 use fencepost_types::{BrokerId, ErrorCode, LeaderEpoch};
 
 use super::Tiers;
@@ -45,6 +46,19 @@ impl Tiers {
                 tiers.pump(cx);
             }
         });
+    }
+
+    /// Gives a remote part to a replica that has begun above offset 0. Only a log with one is swept, and it may never upload.
+    pub(super) fn inherit(&self, cx: &mut Cx, replica: &Arc<Replica>) {
+        let lacks_list = |log: &Log| log.remote().is_none() && log.log_start_offset().0 > 0;
+        let is_due = |log: &Log| lacks_list(log) && self.is_tiered(replica.topic_id);
+        if self.host.id_in_cluster().is_some()
+            && replica.with(|state| is_due(&state.log)) == Ok(true)
+            && self.mark_durably().is_ok()
+        {
+            let begin = |log: &mut Log| is_due(log).then(|| self.begin_remote(replica, log)).transpose();
+            let _reported = replica.change_tiers(cx, begin);
+        }
     }
 
     pub(crate) fn note_left_behind(&self, folder: Folder, leader_epoch: LeaderEpoch) {

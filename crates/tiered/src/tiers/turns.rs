@@ -37,7 +37,7 @@ impl Schedule {
 
 struct Turn {
     folder: Folder,
-    /// `None` for a deleted topic.
+    /// `None` for a partition that is deleted, or has moved away.
     replica: Option<Arc<Replica>>,
     /// The index of its kind, and the job.
     job: (usize, Box<dyn Job>),

@@ -88,3 +88,88 @@ fn a_leader_gives_up_nothing_of_a_topic_that_is_being_brought_back() {
     rig.pass(5);
     assert_eq!(([1, 2, 3].map(|id| rig.offsets(id)), rig.uploads()), ([[0, 0, 10]; 3], vec![]));
 }
+
+/// Broker 3 begins above the expired uploads, and has never listed one.
+#[test]
+fn a_new_replica_deletes_what_had_expired_before_it_came() {
+    for is_deleted in [false, true] {
+        let rig = Rig::on(Cluster::with(3, &BROKER), &[1]);
+        rig.write(10, "a");
+        rig.pass(2);
+        rig.cluster.store().fail(|call, _| (call == StoreCall::Delete).then_some(StoreFault::Error));
+        rig.delete_records(10);
+        rig.cluster.reassign("t", 0, &[3]);
+        rig.await_isr(&[3]);
+        is_deleted.then(|| rig.cluster.delete_topic("t"));
+        rig.pass(1);
+        assert_eq!(rig.uploads().len(), 3);
+        rig.cluster.store().repair();
+        rig.pass(5);
+        assert_eq!(rig.uploads(), []);
+    }
+}
+
+#[test]
+fn a_replica_that_has_started_over_deletes_what_had_expired_meanwhile() {
+    let rig = Rig::new();
+    rig.kill(3);
+    rig.write(10, "a");
+    rig.pass(2);
+    rig.cluster.store().fail(|call, _| (call == StoreCall::Delete).then_some(StoreFault::Error));
+    rig.delete_records(10);
+    rig.cluster.start(3);
+    rig.await_isr(&[1, 2, 3]);
+    // What lies below its start at a restart could be the uploads of a lost list.
+    rig.cluster.stop(3);
+    rig.cluster.start(3);
+    rig.await_isr(&[1, 2, 3]);
+    rig.cluster.move_leader("t", 0, 3);
+    rig.cluster.store().repair();
+    rig.pass(5);
+    assert_eq!(rig.uploads(), []);
+}
+
+/// Only the leader of that time has the order.
+#[test]
+fn the_objects_of_a_topic_that_is_no_longer_tiered_go_after_a_move() {
+    for is_deleted in [false, true] {
+        let rig = Rig::on(Cluster::with(3, &BROKER), &[1, 2]);
+        rig.write(10, "a");
+        rig.pass(2);
+        rig.cluster.store().fail(|call, _| (call == StoreCall::Delete).then_some(StoreFault::Error));
+        rig.set(&[("remote.storage.enable", "false"), ("remote.log.delete.on.disable", "true")]);
+        rig.pass(1);
+        rig.cluster.reassign("t", 0, &[2, 3]);
+        rig.await_isr(&[2, 3]);
+        rig.kill(2);
+        rig.cluster.store().repair();
+        rig.pass(5);
+        assert_eq!(rig.uploads().len(), 3, "broker 2 may still list them");
+        if is_deleted {
+            rig.cluster.delete_topic("t")
+        } else {
+            rig.cluster.start(2)
+        }
+        rig.pass(15);
+        assert_eq!(rig.uploads(), []);
+    }
+}
+
+#[test]
+fn a_follower_that_needs_a_lost_store_says_how_to_go_on() {
+    let rig = Rig::new();
+    rig.write(10, "a");
+    rig.pass(2);
+    rig.kill(2);
+    rig.cluster.set_config(4, "", "fencepost.remote.log.recall.topics", "t");
+    rig.pass(2);
+    rig.cluster.store().restore(Default::default());
+    rig.set(&[("remote.storage.enable", "false"), ("remote.log.delete.on.disable", "true")]);
+    rig.cluster.set_config(4, "", "fencepost.remote.log.recall.topics", "");
+    rig.cluster.start(2);
+    rig.pass(3);
+    assert!(rig.troubles(2).contains("delete-records --before 9"), "{}", rig.troubles(2));
+    rig.delete_records(9);
+    rig.pass(3);
+    assert!(rig.cluster.disk(2, 0).files().iter().all(|it| !it.contains("tiered")));
+}

@@ -31,6 +31,7 @@ fn a_follower_keeps_what_it_has_not_found_in_the_store_itself() {
     rig.pass(20);
     assert_eq!(rig.offsets(2)[1], 0);
     assert!(rig.troubles(2).contains("is missing"), "{}", rig.troubles(2));
+    assert!(rig.troubles(2).contains("make broker 2 the leader"), "{}", rig.troubles(2));
     // As the leader it uploads its copy again, which the others then read too.
     rig.cluster.move_leader("t", 0, 2);
     let _noticed = rig.cluster.client(1).call(12, &requests::fetch("t", 0, 0, READ_COMMITTED));
@@ -202,4 +203,40 @@ fn the_journal_writes_nothing_into_a_segment_that_has_come_back() {
     rig.cluster.power_cut(3, 0);
     rig.cluster.start(3);
     rig.cluster.assert_replicas_equal("t", 0);
+}
+
+/// Broker 1 has released the segment, and hears of the damage only when it leads again.
+#[test]
+fn a_leader_finds_the_second_upload_of_a_damaged_segment() {
+    let rig = Rig::on(Cluster::with(3, &BROKER), &[1, 2]);
+    rig.cluster.intercept::<ListTransactionsRequest>(|_| Verdict::Lose);
+    rig.write(7, "a");
+    rig.pass(7);
+    let name = rig.cluster.store().objects().into_keys().find(|it| it.ends_with(".0000")).unwrap();
+    rig.cluster.store().put(&name, None);
+    rig.cluster.heal();
+    rig.pass(20);
+    rig.cluster.move_leader("t", 0, 2);
+    rig.pass(3);
+    rig.kill(2);
+    let _noticed = rig.cluster.client(1).call(12, &requests::fetch("t", 0, 0, READ_COMMITTED));
+    rig.pass(3);
+    assert_eq!((rig.read(1), rig.troubles(1)), (repeated(&[(7, "a")]), String::new()));
+}
+
+/// It needs only a description, and can wait for the next one.
+#[test]
+fn a_lost_object_keeps_no_new_follower_out() {
+    for lost in [".0000", ".description"] {
+        let rig = Rig::on(Cluster::with(3, &BROKER), &[1, 2]);
+        rig.write(10, "a");
+        rig.pass(2);
+        let name = rig.cluster.store().objects().into_keys().rfind(|it| it.ends_with(lost)).unwrap();
+        rig.cluster.store().put(&name, None);
+        rig.set(&[("local.retention.bytes", "-1")]);
+        rig.write(if lost == ".0000" { 0 } else { 3 }, "b");
+        rig.cluster.reassign("t", 0, &[1, 2, 3]);
+        rig.pass(5);
+        assert_eq!(rig.cluster.isr("t", 0), [1, 2, 3], "{}", rig.troubles(3));
+    }
 }

@@ -88,3 +88,16 @@ fn another_clusters_store_is_refused() {
     cluster.store().restore(alone.store.objects());
     assert!(cluster.launch(1).unwrap_err().to_string().contains("belongs to cluster"));
 }
+
+#[test]
+fn a_broker_that_was_unregistered_stops_no_upload() {
+    let rig = Rig::new();
+    rig.write(4, "a");
+    rig.pass(2);
+    rig.kill(3);
+    let request = UnregisterBrokerRequest { broker_id: 3, ..Default::default() };
+    assert_eq!(rig.cluster.ask_controller(0, &request).error_code, 0);
+    rig.write(6, "b");
+    rig.pass(3);
+    assert_eq!((rig.offsets(1)[1], rig.offsets(2)[1], rig.troubles(1)), (9, 9, String::new()));
+}

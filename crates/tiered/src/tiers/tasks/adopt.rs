@@ -28,26 +28,30 @@ fn hole(log: &Log) -> Option<Offset> {
     log.remote()?.first_hole(log.log_start_offset()..log.local_log_start_offset())
 }
 
+/// Where an upload that this log lists may end at most. One of another replica need not end where a local segment begins.
+pub(super) fn end_max(log: &Log) -> Offset {
+    let end =
+        if log.config().is_replicated { log.high_watermark().min(log.durable_end()) } else { Offset(0) };
+    end.max(log.local_log_start_offset())
+}
+
+/// The uploads whose descriptions a listing finds.
+pub(super) fn descriptions(tiers: &Tiers, folder: Folder) -> Result<Vec<Stem>, Fault> {
+    tiers.store.confirm()?;
+    let listed = tiers.store.list(folder)?.into_iter();
+    Ok(listed.filter(|(_, role, _)| *role == Role::Description).map(|(stem, ..)| stem).collect())
+}
+
 impl Job for Adopt {
     fn step(&mut self, cx: &mut Cx, tiers: &Tiers) -> Result<Step, Fault> {
         let folder = Folder::of(&self.replica);
         let (offset, epochs, end_max) = self.replica.with(|state| {
             let log = &state.log;
-            // An upload of another replica need not end where a local segment begins.
-            let end = if log.config().is_replicated {
-                log.high_watermark().min(log.durable_end())
-            } else {
-                Offset(0)
-            };
-            (hole(log), log.leader_epochs().to_vec(), end.max(log.local_log_start_offset()))
+            (hole(log), log.leader_epochs().to_vec(), end_max(log))
         })?;
         let Some(offset) = offset else { return Ok(Step::Nothing) };
         let Some(stems) = &self.stems else {
-            tiers.store.confirm()?;
-            let listed = tiers.store.list(folder)?.into_iter();
-            self.stems = Some(
-                listed.filter(|(_, role, _)| *role == Role::Description).map(|(stem, ..)| stem).collect(),
-            );
+            self.stems = Some(descriptions(tiers, folder)?);
             return Ok(Step::Again(0));
         };
         let mut fitting = Vec::new();
@@ -90,7 +94,11 @@ impl Job for Adopt {
 }
 
 /// Whether the log has given `offsets` the same leader epochs as `description`. An upload of a history that was lost has others.
-fn has_epochs(description: &Description, own: &[(LeaderEpoch, Offset)], offsets: Range<Offset>) -> bool {
+pub(super) fn has_epochs(
+    description: &Description,
+    own: &[(LeaderEpoch, Offset)],
+    offsets: Range<Offset>,
+) -> bool {
     let epoch_at = |epochs: &[(LeaderEpoch, Offset)], offset: Offset| {
         epochs.iter().rfind(|(_, start)| *start <= offset).map(|(epoch, _)| *epoch)
     };

@@ -50,7 +50,7 @@ fn due_for(look: &Look<'_>, log: &Log, damaged: Option<RemoteSegment>) -> Option
 impl Job for Mirror {
     fn step(&mut self, cx: &mut Cx, tiers: &Tiers) -> Result<Step, Fault> {
         let Some(answer) = self.answer.take() else {
-            return Ok(Step::Ask(vec![self.leader], Question::new(&self.replica, Some(self.from))));
+            return Ok(Step::Ask(vec![self.leader], Question::new(&self.replica, self.from)));
         };
         let Some(origin) = answer.origin else {
             if !tiers.is_tiered(self.replica.topic_id) {
@@ -65,7 +65,10 @@ impl Job for Mirror {
         // A power cut must not leave the list beyond the end of the log.
         self.replica.sync_acknowledged(cx)?;
         let has_added = self.replica.change_tiers(cx, |log| self.add(log, origin, &answer.uploads))??;
-        Ok(if has_added { Step::Done } else { Step::Nothing })
+        if has_added {
+            return Ok(Step::Done);
+        }
+        self.check_last_copy(tiers, answer.local_start).map(|()| Step::Nothing)
     }
 
     fn hear(&mut self, mut answers: Vec<Standing>) {
@@ -74,6 +77,20 @@ impl Job for Mirror {
 }
 
 impl Mirror {
+    /// Only a leader uploads, so a follower can only report that it has what the store and the leader have lost.
+    fn check_last_copy(&self, tiers: &Tiers, leaders_local_start: Offset) -> Result<(), Fault> {
+        let (Some(damaged), Some(id)) = (self.damaged, tiers.host.id_in_cluster()) else { return Ok(()) };
+        let first = self.replica.with(|state| state.log.local_log_start_offset())?.max(damaged.base_offset);
+        let last = damaged.end_offset.min(leaders_local_start).plus(-1);
+        if first > last {
+            return Ok(());
+        }
+        Err(Fault::Local(format!(
+            "the offsets {first} to {last} are damaged in the store, and the leader no longer has them, but broker {id} has; \
+             make broker {id} the leader, which then uploads them again. Until then it keeps all later segments too"
+        )))
+    }
+
     fn add(
         &self,
         log: &mut Log,

@@ -6,6 +6,7 @@ pub(crate) mod check;
 mod mirror;
 mod recall;
 mod release;
+mod replace;
 pub(crate) mod restart;
 mod sweep;
 pub(crate) mod upload;
@@ -106,6 +107,14 @@ impl Look<'_> {
 type Due = fn(&Look<'_>, &mut Log) -> Option<Box<dyn Job>>;
 
 /// The kinds of job, by priority. Those that make room come before an upload, which fails while the store is full.
-pub(crate) const KINDS: [Due; 7] =
-    [adopt::due, mirror::due_for_damage, mirror::due, recall::due, release::due, sweep::due, upload::due];
+pub(crate) const KINDS: [Due; 8] = [
+    adopt::due,
+    mirror::due_for_damage,
+    replace::due,
+    mirror::due,
+    recall::due,
+    release::due,
+    sweep::due,
+    upload::due,
+];
 pub(crate) const UPLOAD_KIND: usize = KINDS.len() - 1;

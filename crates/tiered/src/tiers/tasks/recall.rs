@@ -35,6 +35,8 @@ struct Recall {
     /// The files, and how many blocks they have.
     begun: Option<(Description, RecalledSegment, usize)>,
     pace: Pace,
+    /// Whether no command has asked for it.
+    is_left_behind: bool,
     /// The bytes that all recalls have yet to write, and this one's part of them.
     unwritten: (Arc<AtomicU64>, u64),
 }
@@ -60,12 +62,28 @@ pub(super) fn due(look: &Look<'_>, log: &mut Log) -> Option<Box<dyn Job>> {
         producers,
         begun: None,
         pace: Pace::default(),
+        is_left_behind: !look.is_recalled(),
         unwritten,
     }))
 }
 
 impl Job for Recall {
     fn step(&mut self, cx: &mut Cx, tiers: &Tiers) -> Result<Step, Fault> {
+        self.go_on(cx, tiers).map_err(|fault| {
+            if !self.is_left_behind {
+                return fault;
+            }
+            Fault::Local(format!(
+                "tiering is off, and this follower lacks the offsets below {0}: {fault}. If the store has lost them, reassign this \
+                 replica to another broker, or give them up with `fencepost topic delete-records --before {0}`",
+                self.offsets.end
+            ))
+        })
+    }
+}
+
+impl Recall {
+    fn go_on(&mut self, cx: &mut Cx, tiers: &Tiers) -> Result<Step, Fault> {
         let place = Place::new(&self.replica, self.upload);
         let wait_ms =
             self.pace.wait_ms(cx.now.mono, tiers.host.settings().fetch_bytes_per_second.unsigned_abs());
@@ -100,9 +118,7 @@ impl Job for Recall {
         let is_back = self.replica.change_tiers(cx, |log| log.end_recall(files, &producers))??;
         Ok(if is_back { Step::Done } else { Step::Nothing })
     }
-}
 
-impl Recall {
     fn set_unwritten(&mut self, bytes: u64) {
         self.unwritten.0.fetch_add(bytes, SeqCst);
         self.unwritten.0.fetch_sub(std::mem::replace(&mut self.unwritten.1, bytes), SeqCst);

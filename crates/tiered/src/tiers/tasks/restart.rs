@@ -78,7 +78,7 @@ impl Job for Restarting {
                 uploads.extend(page.iter().flat_map(|it| &it.uploads));
                 let Some(last) = page.filter(|it| it.uploads.len() < UPLOADS_MAX) else {
                     let from = uploads.last().map_or(Offset(0), |(it, _)| it.end_offset);
-                    return Ok(Step::Ask(vec![*leader], Question::new(&self.replica, Some(from))));
+                    return Ok(Step::Ask(vec![*leader], Question::new(&self.replica, from)));
                 };
                 let uploads = std::mem::take(uploads);
                 self.plan_after(cx, tiers, Standing { uploads, ..last })
@@ -132,10 +132,17 @@ impl Restarting {
         let reaching = leader.uploads.iter().filter(|(it, _)| it.end_offset >= leader.local_start);
         for (upload, epoch) in reaching.take(CANDIDATES_MAX) {
             let place = Place::new(&self.replica, *upload);
-            let found = tiers.store.find_own(&place, (upload.end_offset.plus(-1), Some(*epoch)));
+            let found = tiers.store.own_description(&place, *epoch);
             tiers.notes.note_read(cx, &place, None, &found);
             // R2: the leader has not yet compared the markers on its disk with earlier uploads, and this log will never have them.
-            let description = found?;
+            // So only an upload that has left the leader's disk can be passed over.
+            let description = match found {
+                Err(fault @ Fault::Damage(_)) if upload.end_offset == leader.local_start => {
+                    failure = fault;
+                    continue;
+                }
+                found => found?,
+            };
             let is_unseen =
                 |it: &&AbortedTxn| it.first_offset < upload.base_offset && it.last_offset < upload.end_offset;
             late_aborts.extend(description.aborted.iter().filter(is_unseen));

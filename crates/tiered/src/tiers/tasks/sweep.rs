@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use fencepost_engine::{Cx, Replica};
 use fencepost_storage::Log;
-use fencepost_types::{BrokerId, LeaderEpoch, Millis, Offset};
+use fencepost_types::{BrokerId, LeaderEpoch, Millis, Offset, TopicName};
 
 use super::{Job, Look, Step};
 use crate::deletion::{Evidence, Order, Verdict, verdict};
@@ -25,7 +25,7 @@ const PAUSE_MS: i64 = 1_000;
 
 pub(crate) struct Sweep {
     folder: Folder,
-    /// `None` if the topic is deleted.
+    /// `None` if the topic is deleted, or the partition has moved away.
     replica: Option<Arc<Replica>>,
     /// What was known at the listing. Later evidence may concern objects that it has not found.
     listed_with: Option<Evidence>,
@@ -41,6 +41,7 @@ pub(crate) struct Sweep {
 
 /// What the other replicas of the partition allow.
 struct Others {
+    topic: TopicName,
     brokers: Vec<BrokerId>,
     leader_epoch: LeaderEpoch,
     /// The first answers only save a listing that could delete nothing. Those after the listing are the evidence.
@@ -50,12 +51,18 @@ struct Others {
 impl Others {
     /// `None` unless all have answered in this broker's leader epoch.
     fn limit(&self, look: &Look<'_>, evidence: Evidence) -> Option<Evidence> {
-        let answers = self.answers.as_ref()?;
         let is_current = look.leader_epoch == self.leader_epoch && look.peers.others == self.brokers;
+        let is_same_epoch = self.answers.iter().flatten().all(|it| it.leader_epoch == self.leader_epoch);
+        self.beside_answers(evidence).filter(|_| is_current && is_same_epoch)
+    }
+
+    fn beside_answers(&self, evidence: Evidence) -> Option<Evidence> {
+        let answers = self.answers.as_ref()?;
         let start = answers.iter().map(|it| it.log_start_offset).min().unwrap_or(Offset(0));
         let oldest = answers.iter().filter_map(|it| it.first_uploaded_at).min();
-        (is_current && answers.iter().all(|it| it.leader_epoch == self.leader_epoch))
-            .then(|| evidence.with_replicas(start, oldest))
+        // A replica with a lower origin has seen its log start pass those uploads.
+        let origin = answers.iter().filter_map(|it| it.origin).fold(evidence.origin, Offset::min);
+        Some(Evidence { origin, ..evidence }.with_replicas(start, oldest))
     }
 }
 
@@ -68,7 +75,8 @@ pub(super) fn due(look: &Look<'_>, log: &mut Log) -> Option<Box<dyn Job>> {
             && look.peers.without_store.is_none()
             && lacks_note(log, evidence.now));
     let (brokers, leader_epoch) = (look.peers.others.clone(), look.leader_epoch);
-    let others = (!brokers.is_empty()).then_some(Others { brokers, leader_epoch, answers: None });
+    let topic = look.replica.name.topic.clone();
+    let others = (!brokers.is_empty()).then_some(Others { topic, brokers, leader_epoch, answers: None });
     is_due
         .then(|| Box::new(Sweep { others, ..Sweep::new(look.folder(), Some(Arc::clone(look.replica))) }) as _)
 }
@@ -98,8 +106,28 @@ fn evidence(look: &Look<'_>, log: &Log) -> Evidence {
     }
 }
 
+fn of_order(cx: &Cx, tiers: &Tiers, order: Option<Order>) -> Evidence {
+    Evidence {
+        now: cx.now.wall,
+        delay_ms: tiers.host.settings().delete_delay_ms,
+        order,
+        ..Evidence::default()
+    }
+}
+
 impl Sweep {
-    pub(crate) fn new(folder: Folder, replica: Option<Arc<Replica>>) -> Self {
+    /// The sweep for an order of a partition that this broker no longer has, if it is due. No other broker knows of that order.
+    pub(crate) fn without_replica(cx: &Cx, tiers: &Tiers, folder: Folder, order: Order) -> Option<Self> {
+        if order == Order::TopicDeleted {
+            // A metadata log that was put back from a copy can have the topic again.
+            return tiers.host.topic(folder.topic_id).is_none().then(|| Self::new(folder, None));
+        }
+        let (topic, brokers) = tiers.host.replicas_elsewhere(folder.topic_id, folder.partition)?;
+        let others = Some(Others { topic, brokers, leader_epoch: LeaderEpoch::NONE, answers: None });
+        of_order(cx, tiers, Some(order)).is_order_due().then(|| Self { others, ..Self::new(folder, None) })
+    }
+
+    fn new(folder: Folder, replica: Option<Arc<Replica>>) -> Self {
         Self {
             folder,
             replica,
@@ -122,8 +150,16 @@ impl Sweep {
         judge: impl FnOnce(Evidence, &dyn Fn(Stem) -> bool) -> T,
     ) -> Option<T> {
         let Some(replica) = &self.replica else {
-            let order = tiers.files.order(self.folder).filter(|order| *order == Order::TopicDeleted);
-            return Some(judge(Evidence { order, ..Evidence::default() }, &|_| false));
+            let order = tiers.files.order(self.folder);
+            let evidence = match &self.others {
+                None => of_order(cx, tiers, order.filter(|order| *order == Order::TopicDeleted)),
+                Some(others) => {
+                    let now = tiers.host.replicas_elsewhere(self.folder.topic_id, self.folder.partition);
+                    now.filter(|(_, brokers)| *brokers == others.brokers)?;
+                    others.beside_answers(of_order(cx, tiers, order))?
+                }
+            };
+            return Some(judge(evidence, &|_| false));
         };
         tiers.look(cx, replica, |look, state| {
             let listed =
@@ -206,18 +242,15 @@ impl Sweep {
     }
 
     fn end(&mut self, cx: &mut Cx, tiers: &Tiers, listed_with: Evidence) -> Result<Step, Fault> {
-        let Some(replica) = &self.replica else {
-            // Nothing will look at this folder again, so one empty listing is not enough.
-            if self.empty_listings >= 2 || !listed_with.is_order_due() {
-                tiers.files.end_order(self.folder, Order::TopicDeleted);
-                return Ok(Step::Nothing);
-            }
-            self.listed_with = None;
-            return Ok(Step::Again(PAUSE_MS));
-        };
         if let Some(order) = listed_with.order.filter(|_| listed_with.is_order_due()) {
+            // Nothing will look at a deleted topic's folder again, so one empty listing is not enough.
+            if order == Order::TopicDeleted && self.empty_listings < 2 {
+                self.listed_with = None;
+                return Ok(Step::Again(PAUSE_MS));
+            }
             tiers.files.end_order(self.folder, order);
         }
+        let Some(replica) = &self.replica else { return Ok(Step::Nothing) };
         let now = cx.now;
         if replica.tenure().is_err() {
             return Ok(Step::Nothing);
@@ -239,8 +272,8 @@ impl Job for Sweep {
         {
             return Ok(Step::Again(PAUSE_MS));
         }
-        if let (Some(replica), Some(Others { brokers, answers: None, .. })) = (&self.replica, &self.others) {
-            return Ok(Step::Ask(brokers.clone(), Question::new(replica, None)));
+        if let Some(Others { topic, brokers, answers: None, .. }) = &self.others {
+            return Ok(Step::Ask(brokers.clone(), Question::about(topic.clone(), self.folder)));
         }
         match self.listed_with {
             None => self.list(cx, tiers),

@@ -130,7 +130,9 @@ impl Upload {
         tiers.notes.count(&replica.name.topic, |it| it.copies += 1);
         tiers.mark_durably()?;
         // Only a tiered log is swept, and an upload that fails can leave objects.
-        let begin = |log: &mut Log| tiers.is_tiered(replica.topic_id).then(|| log.begin_remote()).transpose();
+        let begin = |log: &mut Log| {
+            tiers.is_tiered(replica.topic_id).then(|| tiers.begin_remote(replica, log)).transpose()
+        };
         if replica.change_tiers(cx, begin)??.is_none() {
             return Ok(Step::Nothing);
         }
