@@ -88,6 +88,9 @@ pub(super) fn run(seed: u64, trace: Trace) -> Summary {
         stage.run(all);
         finish(&stage, &bench, &[], 0);
     }
+    // A deposed broker can be in sync again, and still close its clients' connections until its next metadata arrives.
+    let serves = |id| world.cluster.node(id).broker().has_session(world.cluster.node(id).now());
+    world.cluster.run_until(|| world.cluster.ids().into_iter().all(serves));
     for name in &partitions {
         let replicas = world.cluster.partition(&name.topic, name.partition.0).replicas;
         replicas.iter().for_each(|id| compare(&world, name, id.0));
