@@ -36,6 +36,18 @@ impl LeaderEpochs {
         true
     }
 
+    /// Puts those of `earlier` that begin below `end` in front, as far as they fit there. Returns whether anything changed.
+    pub(crate) fn prepend(&mut self, earlier: &[(LeaderEpoch, Offset)], end: Offset) -> bool {
+        let fits = |(epoch, start): &&(LeaderEpoch, Offset)| {
+            *start < end && self.entries.first().is_none_or(|first| *epoch <= first.0 && *start < first.1)
+        };
+        let mut all = Self::default();
+        for &(epoch, start) in earlier.iter().filter(fits).chain(&self.entries) {
+            all.assign(epoch, start);
+        }
+        std::mem::replace(self, all).entries != self.entries
+    }
+
     /// Removes entries that start at or after `end`. Returns whether anything changed.
     pub(crate) fn truncate_from_end(&mut self, end: Offset) -> bool {
         let before = self.entries.len();

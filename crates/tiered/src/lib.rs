@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! tiers.rs    gives each partition with work a turn, in which it runs its jobs
-//! tiers/tasks upload, release, sweep, recall, adoption, replacement; a follower's copy of the list and its restart; the background check
+//! tiers/tasks upload, release, sweep, recall; mending the list and the epochs; a follower's copy of the list and its restart; the check
 //! standing.rs what one replica tells another about its tiers
 //! reads/      the cache of verified blocks that fetches read from; the search by time
 //! deletion.rs the one rule for what may leave the store

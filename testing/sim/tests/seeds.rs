@@ -173,7 +173,7 @@ fn tiered_topics_outlast_losses() {
 /// In a cluster, each tiered replica keeps and serves what its twin without tiering has.
 #[test]
 fn tiered_replicas_agree_with_their_twins() {
-    for seed in 0..SEEDS {
+    for seed in 0..3 * SEEDS {
         Scenario::ClusterTiered.run(seed, Trace::new(false));
     }
 }

@@ -14,10 +14,12 @@ use crate::error::StorageError;
 use crate::leader_epochs::LeaderEpochs;
 
 impl Log {
-    /// Whether the batches may be unable to rebuild the epoch file, so that a power loss must not tear it.
+    /// Whether the batches may be unable to rebuild the epoch file, so that a power loss must not tear it. Those of a tiered
+    /// log may be only in the store.
     pub(super) fn may_have_epochs_in_gaps(&self) -> bool {
         let may_have_gaps = self.config.cleanup_policy.compact || self.cleaner_checkpoint.is_some();
-        self.config.is_replicated && may_have_gaps && self.epochs.entries().len() > 1
+        self.remote.is_some()
+            || (self.config.is_replicated && may_have_gaps && self.epochs.entries().len() > 1)
     }
 
     /// Takes those of the leader's epochs that begin between the log end and the `next` batch.

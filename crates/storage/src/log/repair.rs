@@ -190,7 +190,7 @@ impl Log {
     }
 
     /// Rebuilds the leader epochs from the batches. Kafka does so only for the segments it recovers, and loses the
-    /// rest.
+    /// rest. A tiered log keeps those of its remote offsets.
     pub(super) fn rebuild_epochs(&mut self) -> Result<(), StorageError> {
         let mut epochs = LeaderEpochs::default();
         for segment in &self.segments {
@@ -208,6 +208,9 @@ impl Log {
             if walk.position() < segment.bytes {
                 return Err(damaged(segment, walk.position()));
             }
+        }
+        if self.has_tiered_file() {
+            epochs.prepend(self.epochs.entries(), self.first_segment_base());
         }
         self.epochs_changed = !epochs.entries().is_empty();
         self.epochs = epochs;

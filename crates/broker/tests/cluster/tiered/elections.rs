@@ -135,6 +135,8 @@ fn a_frozen_leader_deletes_nothing_of_its_successor() {
         if it.from == 1 { Verdict::HoldResponse } else { Verdict::Pass }
     });
     rig.pass(1);
+    // With its clock, so that it takes its session for valid when it wakes.
+    rig.cluster.set_clock_speed(1, 0);
     rig.cluster.pause(1);
     rig.cluster.heal();
     rig.cluster.power_cut(2, 0);
@@ -150,8 +152,69 @@ fn a_frozen_leader_deletes_nothing_of_its_successor() {
     assert_eq!(rig.offsets(2), [0, 9, 10]);
     rig.cluster.block(1, QUORUM);
     rig.cluster.store().take_deleted();
+    rig.cluster.set_clock_speed(1, 100);
     rig.cluster.resume(1);
     rig.pass(5);
     assert_eq!(rig.cluster.store().take_deleted(), [""; 0]);
     assert_eq!(rig.read(2), repeated(&[(10, "new")]));
+}
+
+/// Two leaders have written, and all that is now only in the store. Returns the epoch of each offset on broker 1.
+fn two_epochs(rig: &Rig) -> impl Fn() -> Vec<Option<i32>> {
+    rig.write(3, "a");
+    rig.cluster.move_leader("t", 0, 2);
+    rig.write(7, "b");
+    rig.pass(2);
+    assert_eq!(rig.offsets(1), [0, 9, 10]);
+    || {
+        let replica = rig.cluster.node(1).broker().replica(&TopicPartition::new("t", 0)).unwrap();
+        let epoch = |at| replica.with(|it| it.log.leader_epoch_for(fencepost_types::Offset(at))).unwrap();
+        (0..9).map(|at| epoch(at).map(|it| it.0)).collect()
+    }
+}
+
+/// No local batch could rebuild them, and a follower needs them to find where it diverges.
+#[test]
+fn the_leader_epochs_of_remote_offsets_outlast_a_power_cut() {
+    for seed in 0..8 {
+        let rig = Rig::new();
+        let epochs = two_epochs(&rig);
+        let before = epochs();
+        rig.cluster.move_leader("t", 0, 3);
+        rig.write(1, "c");
+        rig.cluster.power_cut(1, seed);
+        rig.cluster.store().fail(|_, _| Some(StoreFault::Error));
+        rig.cluster.start(1);
+        assert_eq!(epochs(), before, "seed {seed}");
+    }
+}
+
+#[test]
+fn a_lost_epoch_file_is_mended_from_the_store() {
+    let rig = Rig::new();
+    let epochs = two_epochs(&rig);
+    let before = epochs();
+    assert!(before[0].is_some() && before[0] < before[8]);
+    rig.cluster.stop(1);
+    Disk::remove(&rig.cluster.disk(1, 0), "t-0/leader-epoch-checkpoint").unwrap();
+    rig.cluster.start(1);
+    rig.pass(1);
+    assert_eq!(epochs(), before);
+}
+
+/// Its next release would otherwise take the lost branch's upload for a copy of the new records.
+#[test]
+fn a_truncation_takes_the_uploads_beyond_it_off_the_list() {
+    let rig = Rig::on(Cluster::with(3, &BROKER), &[1, 2]);
+    rig.set(&[("local.retention.bytes", "-1")]);
+    rig.write(4, "a");
+    rig.kill(2);
+    rig.write(6, "lost");
+    rig.pass(2);
+    rig.elect_unclean(2);
+    rig.cluster.start(1);
+    rig.cluster.run_until(|| rig.cluster.isr("t", 0).len() == 2);
+    let replica = rig.cluster.node(1).broker().replica(&TopicPartition::new("t", 0)).unwrap();
+    let uploaded = replica.with(|it| it.log.remote().and_then(|remote| remote.end_offset())).unwrap();
+    assert_eq!((rig.offsets(1)[2], uploaded.map(|it| it.0)), (4, Some(3)));
 }

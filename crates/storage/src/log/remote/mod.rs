@@ -18,7 +18,7 @@ use std::collections::VecDeque;
 use std::ops::Range;
 
 use fencepost_partition::AbortedTxn;
-use fencepost_types::{Millis, Now, Offset};
+use fencepost_types::{LeaderEpoch, Millis, Now, Offset};
 
 use super::Log;
 use super::sync::SyncStep;
@@ -253,9 +253,26 @@ impl Log {
             let start = self.log_start_offset;
             self.remote =
                 Some(Box::new(RemoteLog { origin: origin.min(start), ..RemoteLog::starting_at(start) }));
-            self.rewrite_remote_file().inspect_err(|_| self.remote = None)?;
+            // From now on, the epoch file is synced before it replaces the last.
+            self.epochs_changed = true;
+            self.write_epochs()
+                .and_then(|()| self.rewrite_remote_file())
+                .inspect_err(|_| self.remote = None)?;
         }
         Ok(())
+    }
+
+    /// Takes the leader epochs of the remote offsets from a description, after the epoch file has lost them. Returns whether it
+    /// lacked any.
+    ///
+    /// Errors: the disk fails or is full.
+    pub fn restore_remote_epochs(&mut self, epochs: &[(LeaderEpoch, Offset)]) -> Result<bool, StorageError> {
+        self.check_online()?;
+        let has_changed = self.epochs.prepend(epochs, self.log_start_offset);
+        self.epochs.truncate_from_start(self.log_start_offset());
+        self.epochs_changed |= has_changed;
+        self.write_epochs()?;
+        Ok(has_changed)
     }
 
     /// Gives up the remote part, durably: the log then starts at its local start. Errors: the disk fails.
@@ -399,7 +416,7 @@ impl Log {
         Ok(())
     }
 
-    fn has_tiered_file(&self) -> bool {
+    pub(super) fn has_tiered_file(&self) -> bool {
         self.disk.open(&self.path(TIERED_FILE)).is_ok()
     }
 

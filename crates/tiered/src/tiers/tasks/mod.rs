@@ -3,6 +3,7 @@
 
 mod adopt;
 pub(crate) mod check;
+mod epochs;
 mod mirror;
 mod recall;
 mod release;
@@ -107,7 +108,8 @@ impl Look<'_> {
 type Due = fn(&Look<'_>, &mut Log) -> Option<Box<dyn Job>>;
 
 /// The kinds of job, by priority. Those that make room come before an upload, which fails while the store is full.
-pub(crate) const KINDS: [Due; 8] = [
+pub(crate) const KINDS: [Due; 9] = [
+    epochs::due,
     adopt::due,
     mirror::due_for_damage,
     replace::due,
