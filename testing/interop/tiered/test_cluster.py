@@ -253,7 +253,7 @@ def test_a_broker_with_another_directory_is_named_and_stops_the_uploads(lab, clu
     await_finding(cluster, f'broker {stray.id} has not written to this remote store')
     cluster.place(TOPIC, 0, stray, a, b)
     history.extend()
-    await_finding(cluster, f'broker {stray.id}: the remote store lacks cluster/id.*check that all brokers have the same store')
+    await_finding(cluster, f'broker {stray.id}: the remote store .* lacks cluster/id.*is the store of the other brokers')
     assert uploads(cluster) <= stored and not list(brokers.store_of(lab).glob('*-0/*')) and cluster.compare(TOPIC)
 
     stray.stop()

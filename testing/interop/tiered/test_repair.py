@@ -6,6 +6,7 @@ from . import brokers, orders
 from .orders import COMMITTED, TOPIC
 
 pytestmark = pytest.mark.only_ours
+LATEST_TIERED = -5
 
 
 @pytest.mark.parametrize('harm', [pytest.param('flipped', marks=pytest.mark.quick), 'deleted', 'all-deleted'])
@@ -19,7 +20,10 @@ def test_a_damaged_segment_is_read_from_the_store(lab, harm, ending):
     till.commit(last)
 
     def uploaded_end():
-        return max(int(path.name.split('-')[1]) for path in brokers.store_of(lab).glob('*/*.description'))
+        # The store has an upload a moment before the broker lists it.
+        wanted = {'name': TOPIC, 'partitions': [{'partition_index': 0, 'timestamp': LATEST_TIERED}]}
+        with node.connect() as client:
+            return client.call('ListOffsets', 9, replica_id=-1, topics=[wanted]).topics[0].partitions[0].offset + 1
     until('the uploads', lambda: uploaded_end() == int(orders.segments(node)[-1].stem))
     getattr(node, ending)()
     segments = orders.segments(node)

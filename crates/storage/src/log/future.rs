@@ -9,7 +9,7 @@ use bytes::Bytes;
 use fencepost_types::{LeaderEpoch, Now, Offset, TopicPartition};
 
 use super::first_copy::FIRST_COPY_FILE;
-use super::{Log, RemoteLog};
+use super::{Log, ProducerFiles, RemoteLog};
 use crate::disk::Disk;
 use crate::error::{FollowError, StorageError};
 use crate::fetched::FetchedBatches;
@@ -33,6 +33,8 @@ pub struct FuturePiece {
     log_start_offset: Offset,
     /// The start of a tiered log. `log_start_offset` is then the local one.
     remote_start: Option<Offset>,
+    /// The producer state at `base_offset`, with the first piece of a tiered log.
+    producers: Option<ProducerFiles>,
     high_watermark: Offset,
     /// Whether they reached its end.
     pub is_last: bool,
@@ -86,9 +88,16 @@ impl FutureLog {
         if slice.records.is_empty() && from < end && !is_rest_compacted {
             return Err(self.unreadable(&format!("no batch follows offset {from}")));
         }
+        let base_offset = slice.base_offset.unwrap_or(from).min(from);
+        // The copy's snapshots go to the store, so they must know the producers whose batches are only there.
+        let needs_producers = !self.log.has_directory() && source.remote().is_some();
+        let producers = (needs_producers && source.snapshots.contains(&base_offset))
+            .then(|| source.snapshot_place(base_offset).read().map_err(|error| self.unreadable(&error)))
+            .transpose()?;
         Ok(Some(FuturePiece {
             is_last: slice.records.is_empty() || slice.next_offset >= end,
-            base_offset: slice.base_offset.unwrap_or(from).min(from),
+            base_offset,
+            producers: producers.filter(ProducerFiles::is_usable),
             records: slice.records,
             log_start_offset: source.log_start_offset,
             remote_start: source.remote().map(RemoteLog::start),
@@ -102,6 +111,12 @@ impl FutureLog {
             // The log start may lie inside the first batch.
             self.log.truncate_fully_and_start_at(piece.base_offset, now)?;
             self.log.ensure_directory(now)?;
+            if let Some(producers) = &piece.producers {
+                producers.write(&*self.log.disk, &self.log.directory, piece.base_offset)?;
+                self.log.disk.sync_dir(&self.log.directory)?;
+                self.log.snapshots.insert(piece.base_offset);
+                self.log.rebuild_producers(now.wall)?;
+            }
         }
         let batches = FetchedBatches::check(piece.records.clone(), LeaderEpoch(i32::MAX));
         if let Some(fault) = batches.fault() {

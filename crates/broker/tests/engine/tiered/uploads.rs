@@ -1,5 +1,7 @@
 //! When a segment goes to the store, and when it leaves the disk.
 
+use fencepost_partition::ProducerSnapshot;
+
 use super::*;
 
 /// R1. In Kafka the open transaction also stops `retention.bytes`, so the disk fills up.
@@ -271,26 +273,49 @@ fn a_disk_that_is_restored_from_a_copy_never_reads_the_history_that_it_has_lost(
     assert!(rig.report().stalled[0].sentence.contains("different segments"));
 }
 
-#[test]
-fn a_move_to_another_log_directory_keeps_the_remote_part() {
+fn move_to(world: &Rc<World>, path: &str) -> i16 {
+    let topics = vec![alter_replica_log_dirs_request::Topics { name: "t".to_owned(), partitions: vec![0] }];
+    let dirs = vec![alter_replica_log_dirs_request::Dirs { path: path.to_owned(), topics }];
+    world.client().call(2, &AlterReplicaLogDirsRequest { dirs }).results[0].partitions[0].error_code
+}
+
+/// The topic is in `/test`, and `/other` is empty.
+fn rig_with_two_directories() -> Rig {
     let settings = merged(&BROKER, &[("log.dirs", "/test,/other")]);
     let world = Rc::new(World::bare(fencepost_kit::TestDisk::new(), &settings, Millis(1_700_000_000_000)));
     world.other_disks.borrow_mut().push(("/other", fencepost_kit::TestDisk::new()));
     world.start();
-    let client = world.client();
-    let move_to = |path: &str| {
-        let topics =
-            vec![alter_replica_log_dirs_request::Topics { name: "t".to_owned(), partitions: vec![0] }];
-        let dirs = vec![alter_replica_log_dirs_request::Dirs { path: path.to_owned(), topics }];
-        client.call(2, &AlterReplicaLogDirsRequest { dirs }).results[0].partitions[0].error_code
-    };
-    move_to("/test");
-    let rig = Rig { topic_id: world.create_topic_with("t", 1, &TOPIC), world };
+    move_to(&world, "/test");
+    Rig { topic_id: world.create_topic_with("t", 1, &TOPIC), world }
+}
+
+#[test]
+fn a_move_to_another_log_directory_keeps_the_producers_of_the_remote_part() {
+    let rig = rig_with_two_directories();
+    rig.orders();
+    rig.write(6);
+    rig.pass(2);
+    rig.set(&[("local.retention.bytes", "5000")]);
+    rig.write(9);
+    assert_eq!(move_to(&rig.world, "/other"), 0);
+    rig.pass(3);
+    let disk = &rig.world.other_disks.borrow()[0].1;
+    let snapshots = disk.files().into_iter().filter(|it| it.starts_with("t-0/") && it.ends_with(".snapshot"));
+    let known: Vec<_> = snapshots
+        .map(|path| ProducerSnapshot::decode(&disk.content(&path)).unwrap())
+        .map(|snapshot| snapshot.entries.len())
+        .collect();
+    assert!(known.len() > 2 && known.iter().all(|it| *it == 1), "{known:?}");
+}
+
+#[test]
+fn a_move_to_another_log_directory_keeps_the_remote_part() {
+    let rig = rig_with_two_directories();
     let orders = rig.orders();
     rig.set(&[("local.retention.bytes", "500")]);
     rig.write(8);
     rig.pass(1);
-    assert_eq!(move_to("/other"), 0);
+    assert_eq!(move_to(&rig.world, "/other"), 0);
     rig.pass(3);
     assert!(
         rig.world.other_disks.borrow()[0].1.files().contains(&LIST_FILE.to_owned())

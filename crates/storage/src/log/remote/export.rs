@@ -52,7 +52,7 @@ impl ProducerFiles {
     }
 
     /// Makes them the files for `offset`. They are durable after a sync of the directory.
-    pub(super) fn write(&self, disk: &dyn Disk, directory: &str, offset: Offset) -> DiskResult<()> {
+    pub(in crate::log) fn write(&self, disk: &dyn Disk, directory: &str, offset: Offset) -> DiskResult<()> {
         let files = [(FileKind::Window, &self.windows), (FileKind::Snapshot, &self.snapshot)];
         files.into_iter().filter(|(_, content)| !content.is_empty()).try_for_each(|(kind, content)| {
             replace_unsynced(disk, &join(directory, &offset_file(offset, kind)), content)
