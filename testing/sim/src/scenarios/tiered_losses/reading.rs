@@ -11,6 +11,8 @@ use super::{DIRECTORY, Run, SEGMENT_BYTES, TOPIC};
 
 const READ_UNCOMMITTED: i8 = 0;
 const EARLIEST_LOCAL: i64 = -4;
+/// How many segments in a row a power cut may have emptied.
+const EMPTY_UPLOADS_MAX: usize = 16;
 
 /// A batch of the log, which has one record.
 pub(super) struct Entry {
@@ -96,7 +98,7 @@ impl Run {
 
     /// All batches from `offset` on, each with the producers that its response names as aborted from there on.
     fn fetch(&self, mut offset: i64, isolation: i8, bytes_max: i32) -> Vec<(Entry, Vec<i64>)> {
-        let mut entries = Vec::new();
+        let (mut entries, mut empty_responses) = (Vec::new(), 0);
         loop {
             let mut request = requests::fetch(TOPIC, 0, offset, isolation);
             request.topics[0].partitions[0].partition_max_bytes = bytes_max;
@@ -117,7 +119,10 @@ impl Run {
                 let begun = aborted.iter().filter(|txn| txn.first_offset < offset);
                 entries.push((entry, begun.map(|txn| txn.producer_id).collect()));
             }
-            if entries.len() == count {
+            // An upload without batches costs a reader one empty response, so only the end offset tells that all was read.
+            let end = if isolation == READ_COMMITTED { row.last_stable_offset } else { row.high_watermark };
+            empty_responses = if entries.len() == count { empty_responses + 1 } else { 0 };
+            if empty_responses > if offset < end { EMPTY_UPLOADS_MAX } else { 0 } {
                 return entries;
             }
         }
