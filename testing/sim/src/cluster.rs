@@ -216,8 +216,15 @@ impl ClusterWorld {
     /// Invariant 13: waits until all replicas are in sync, and compares their files.
     pub(crate) async fn converge(self: Rc<Self>) {
         let end_ms = self.cluster.elapsed_ms() + CONVERGENCE_MS_MAX;
+        let mut unclean_ms =
+            (self.promise == Promise::Convergence).then_some(end_ms - CONVERGENCE_MS_MAX / 3);
         loop {
             let Err(why) = self.watch.borrow().converged(&self.cluster) else { break };
+            // Kafka's controller does this every `unclean.leader.election.interval.ms`, and the simulator's has no such timer.
+            if unclean_ms.take_if(|at_ms| *at_ms <= self.cluster.elapsed_ms()).is_some() {
+                let names = self.watch.borrow().partitions();
+                names.iter().for_each(|it| _ = self.cluster.elect_unclean(&it.topic, it.partition.0));
+            }
             assert!(self.cluster.elapsed_ms() < end_ms, "no convergence: {why}");
             self.sleep(50).await;
         }

@@ -36,7 +36,8 @@ const READERS: &[(&str, &str, &str)] = &[
     ("crates/fencepost/tests/cli/txn/verdicts.rs", "docs/runbook.md", "page-tests"),
     ("crates/broker/tests/engine/amplification/mod.rs", ".*/amplification/README.md", "table-tests"),
     ("crates/broker/tests/engine/crash_points/mod.rs", ".*/crash_points/README.md", "table-tests"),
-    ("testing/interop/manual.py", "README.md|docs/[^/]*.md", "docs"),
+    // It reads the root's README, but the test cannot tell that name from the README beside it.
+    ("testing/interop/manual.py", "(testing/interop/)?README.md|docs/[^/]*.md", "docs"),
     ("testing/interop/dev/test_page.py", "docs/testing-with-fencepost.md", "docs"),
     ("testing/interop/test_monitoring.py", "docs/runbook.md", "monitoring"),
     ("testing/interop/test_tool_options.py", "docs/cli.md", "tools"),

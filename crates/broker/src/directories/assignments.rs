@@ -57,8 +57,13 @@ impl Assignments {
         let image = self.cluster.image();
         // The leader that has added it to the ISR may be gone already. Then this replica is the one to elect.
         let id = self.cluster.node_id;
-        if partition_of(&image, &replica).is_some_and(|it| it.leader != id && it.isr.contains(&id)) {
-            replica.seen_in_sync();
+        if let Some(partition) = partition_of(&image, &replica) {
+            let candidates = [&partition.isr, &partition.eligible_leader_replicas, &partition.last_known_elr];
+            if partition.leader != id && partition.isr.contains(&id) {
+                replica.seen_in_sync();
+            } else if !partition.has_leader() && !candidates.iter().any(|it| it.contains(&id)) {
+                replica.seen_without_leader();
+            }
         }
         if self.correction(&image, &replica).is_some() {
             let mut state = self.state.lock();

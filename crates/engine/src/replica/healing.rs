@@ -103,6 +103,16 @@ impl Replica {
         }
     }
 
+    /// Notes that the partition has no leader, and that only an unclean election could choose this replica. If it began on a new
+    /// disk, it is then a follower that lags like any other: the Fetches from before the loss went to an earlier leader epoch.
+    /// The copy of a damaged log stays incomplete, because the records that Kafka would serve are in its stray.
+    pub fn seen_without_leader(&self) {
+        let healing = &self.home.healing;
+        if healing.recopies.load(SeqCst) == 0 && healing.is_incomplete.swap(false, SeqCst) {
+            tracing::warn!(partition = %self.name, "the leader went before a replica was copied; an unclean election can choose it");
+        }
+    }
+
     /// Takes the result of a leader's response.
     pub(super) fn note_caught_up(&self, cx: &mut Cx, has_caught_up: bool) {
         if self.is_incomplete()

@@ -142,6 +142,27 @@ fn the_last_leader_waits_for_another() {
     assert_eq!(cluster.values("t", 0), ["one"]);
 }
 
+/// The other replica loses its disk too, before the copy is complete. Kafka would go on after an unclean election.
+#[test]
+fn a_half_copied_replica_can_be_elected_uncleanly() {
+    let cluster = cluster();
+    cluster.stop(2);
+    cluster.stop(1);
+    remove_disk(&cluster);
+    cluster.cut(1, 2);
+    cluster.start_all(&[1, 2]);
+    assert_eq!(cluster.elect_unclean("t", 0), 0);
+    cluster.settle();
+    assert_eq!(cluster.partition("t", 0).directory(BrokerId(1)), Some(LOST));
+    cluster.replace_disks(2);
+    cluster.heal();
+    cluster.start(2);
+    cluster.advance_ms(1_000);
+    assert_eq!((cluster.leader("t", 0), cluster.elect_unclean("t", 0)), (-1, 0));
+    assert_eq!((cluster.leader("t", 0), cluster.produce("t", 0, 1, &["new"])), (1, 0));
+    rejoins(&cluster);
+}
+
 /// A damaged replica is copied again into the directory that held it.
 #[test]
 fn a_damaged_replica_is_copied_again() {

@@ -95,7 +95,7 @@ fn a_broker_that_was_unregistered_stops_no_upload() {
     rig.write(4, "a");
     rig.pass(2);
     rig.kill(3);
-    let request = UnregisterBrokerRequest { broker_id: 3, ..Default::default() };
+    let request = UnregisterBrokerRequest { broker_id: 3 };
     assert_eq!(rig.cluster.ask_controller(0, &request).error_code, 0);
     rig.write(6, "b");
     rig.pass(3);
