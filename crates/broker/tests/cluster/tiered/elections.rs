@@ -159,6 +159,29 @@ fn a_frozen_leader_deletes_nothing_of_its_successor() {
     assert_eq!(rig.read(2), repeated(&[(10, "new")]));
 }
 
+/// R8. The leader may have been frozen between an earlier answer and the listing.
+#[test]
+fn a_sweep_needs_answers_from_after_its_listing() {
+    let rig = Rig::on(Cluster::with(3, &BROKER), &[1, 2]);
+    rig.write(13, "a");
+    rig.pass(1);
+    rig.delete_records(12);
+    let replica = rig.cluster.node(1).broker().replica(&TopicPartition::new("t", 0)).unwrap();
+    let long_ago = Now { wall: rig.cluster.wall().plus(-60_000), ..rig.cluster.node(1).now() };
+    replica.with(|it| it.log.note_sweep(long_ago).unwrap()).unwrap();
+    let (store, mut has_listed) = (rig.cluster.store(), false);
+    store.take_calls();
+    store.take_deleted();
+    rig.cluster.intercept::<ListTransactionsRequest>(move |it| {
+        has_listed |= store.take_calls().iter().any(|(call, _)| *call == fencepost_kit::StoreCall::List);
+        if it.from == 1 && has_listed { Verdict::Lose } else { Verdict::Pass }
+    });
+    rig.pass(5);
+    assert_eq!(rig.cluster.store().take_deleted(), [""; 0]);
+    rig.cluster.heal();
+    rig.cluster.run_until(|| !rig.cluster.store().take_deleted().is_empty());
+}
+
 /// Two leaders have written, and all that is now only in the store. Returns the epoch of each offset on broker 1.
 fn two_epochs(rig: &Rig) -> impl Fn() -> Vec<Option<i32>> {
     rig.write(3, "a");
@@ -180,9 +203,12 @@ fn the_leader_epochs_of_remote_offsets_outlast_a_power_cut() {
         let rig = Rig::new();
         let epochs = two_epochs(&rig);
         let before = epochs();
+        rig.cluster.hold_syncs(1, true);
         rig.cluster.move_leader("t", 0, 3);
-        rig.write(1, "c");
+        assert_eq!(rig.cluster.produce("t", 0, 1, &["c"]), 0);
+        rig.cluster.advance_ms(100);
         rig.cluster.power_cut(1, seed);
+        rig.cluster.hold_syncs(1, false);
         rig.cluster.store().fail(|_, _| Some(StoreFault::Error));
         rig.cluster.start(1);
         assert_eq!(epochs(), before, "seed {seed}");
