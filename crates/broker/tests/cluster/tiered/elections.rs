@@ -202,11 +202,14 @@ fn the_leader_epochs_of_remote_offsets_outlast_a_power_cut() {
     for seed in 0..8 {
         let rig = Rig::new();
         let epochs = two_epochs(&rig);
-        let before = epochs();
+        let epoch_file = |rig: &Rig| rig.cluster.disk(1, 0).content("t-0/leader-epoch-checkpoint");
+        let (before, written) = (epochs(), epoch_file(&rig));
         rig.cluster.hold_syncs(1, true);
         rig.cluster.move_leader("t", 0, 3);
         assert_eq!(rig.cluster.produce("t", 0, 1, &["c"]), 0);
-        rig.cluster.advance_ms(100);
+        rig.cluster.run_until(|| epoch_file(&rig) != written);
+        // The rename reaches the disk, whatever becomes of the content.
+        Disk::sync_dir(&rig.cluster.disk(1, 0), "t-0").unwrap();
         rig.cluster.power_cut(1, seed);
         rig.cluster.hold_syncs(1, false);
         rig.cluster.store().fail(|_, _| Some(StoreFault::Error));
