@@ -187,6 +187,29 @@ fn replicas_need_not_roll_at_the_same_offsets() {
     rig.cluster.assert_replicas_equal("t", 0);
 }
 
+/// The store drops the description of the new leader's first upload, which overlaps what broker 1 has released.
+#[test]
+fn a_lost_upload_does_not_take_over_released_offsets() {
+    let rig = Rig::new();
+    rig.write(1, "a");
+    let replica = |id| rig.cluster.node(id).broker().replica(&TopicPartition::new("t", 0)).unwrap();
+    replica(3).with(|it| it.log.begin_segment(rig.cluster.node(3).now()).unwrap()).unwrap();
+    rig.write(9, "a");
+    rig.pass(2);
+    let is_dropped = |name: &str| name.contains("/00000000000000000007-") && name.ends_with(".description");
+    rig.cluster.store().fail(move |_, name| is_dropped(name).then_some(fencepost_kit::StoreFault::Blank));
+    rig.cluster.move_leader("t", 0, 3);
+    rig.write(5, "b");
+    for _ in 0..60 {
+        rig.cluster.advance_ms(50);
+        let upload = replica(1).with(|it| it.log.remote()?.segment_at(fencepost_types::Offset(7)).copied());
+        assert_eq!(upload.unwrap().map(|it| it.base_offset.0), Some(6));
+    }
+    rig.cluster.store().repair();
+    rig.pass(20);
+    assert_eq!((rig.offsets(1)[1], rig.read(1)), (12, repeated(&[(10, "a"), (5, "b")])));
+}
+
 /// Its first segment comes back shorter than the one whose batches the journal has.
 #[test]
 fn the_journal_writes_nothing_into_a_segment_that_has_come_back() {

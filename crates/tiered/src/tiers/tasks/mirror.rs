@@ -8,7 +8,7 @@ use fencepost_storage::{Log, RemoteSegment, StorageError};
 use fencepost_types::{BrokerId, LeaderEpoch, Offset};
 
 use super::{Job, Look, Step};
-use crate::format::names::Folder;
+use crate::format::names::{Folder, Place};
 use crate::standing::{Question, Standing};
 use crate::store::Fault;
 use crate::tiers::Tiers;
@@ -49,7 +49,7 @@ fn due_for(look: &Look<'_>, log: &Log, damaged: Option<RemoteSegment>) -> Option
 
 impl Job for Mirror {
     fn step(&mut self, cx: &mut Cx, tiers: &Tiers) -> Result<Step, Fault> {
-        let Some(answer) = self.answer.take() else {
+        let Some(mut answer) = self.answer.take() else {
             return Ok(Step::Ask(vec![self.leader], Question::new(&self.replica, self.from)));
         };
         let Some(origin) = answer.origin else {
@@ -61,6 +61,7 @@ impl Job for Mirror {
         if answer.uploads.is_empty() {
             return Ok(Step::Nothing);
         }
+        let damage = self.drop_unproven(tiers, &mut answer.uploads)?;
         tiers.mark_durably()?;
         // A power cut must not leave the list beyond the end of the log.
         self.replica.sync_acknowledged(cx)?;
@@ -68,7 +69,8 @@ impl Job for Mirror {
         if has_added {
             return Ok(Step::Done);
         }
-        self.check_last_copy(tiers, answer.local_start).map(|()| Step::Nothing)
+        self.check_last_copy(tiers, answer.local_start)?;
+        damage.map_or(Ok(Step::Nothing), Err)
     }
 
     fn hear(&mut self, mut answers: Vec<Standing>) {
@@ -77,6 +79,31 @@ impl Job for Mirror {
 }
 
 impl Mirror {
+    /// An upload that begins below the local start takes over offsets that this replica has released on the evidence of another.
+    /// So the store must show it first. Returns why one was dropped.
+    fn drop_unproven(
+        &self,
+        tiers: &Tiers,
+        uploads: &mut Vec<(RemoteSegment, LeaderEpoch)>,
+    ) -> Result<Option<Fault>, Fault> {
+        let straddling = self.replica.with(|state| {
+            let (log, start) = (&state.log, state.log.local_log_start_offset());
+            let is_lacking = log.remote().is_some_and(|remote| remote.segment_at(start).is_none());
+            let takes_over = |it: &RemoteSegment| it.base_offset < start && start < it.end_offset;
+            uploads.iter().position(|(it, _)| is_lacking && takes_over(it))
+        })?;
+        let Some(at) = straddling else { return Ok(None) };
+        tiers.store.confirm()?;
+        match tiers.store.find_whole(&Place::new(&self.replica, uploads[at].0)) {
+            Ok(_) => Ok(None),
+            Err(damage @ Fault::Damage(_)) => {
+                uploads.remove(at);
+                Ok(Some(damage))
+            }
+            Err(fault @ (Fault::Outage(_) | Fault::Local(_))) => Err(fault),
+        }
+    }
+
     /// Only a leader uploads, so a follower can only report that it has what the store and the leader have lost.
     fn check_last_copy(&self, tiers: &Tiers, leaders_local_start: Offset) -> Result<(), Fault> {
         let (Some(damaged), Some(id)) = (self.damaged, tiers.host.id_in_cluster()) else { return Ok(()) };
