@@ -70,6 +70,14 @@ pub struct SegmentExport {
     pub leader_epochs: Vec<(LeaderEpoch, Offset)>,
     /// Finds every aborted transaction that overlaps it, wherever the marker lies.
     pub aborts: AbortSearch,
+    snapshot: SnapshotPlace,
+}
+
+impl SegmentExport {
+    /// Reads the producer state at its end. Errors: the disk fails.
+    pub fn producer_files(&self) -> DiskResult<ProducerFiles> {
+        self.snapshot.read()
+    }
 }
 
 /// Where the producer state at the end of a segment lies.
@@ -160,6 +168,7 @@ impl Log {
             records: FilePart::new(file, 0, closed.bytes as usize, self.lease.clone(), false),
             leader_epochs: epochs.copied().collect(),
             aborts: AbortSearch::of_offsets(self, closed.base_offset, closed.end_offset),
+            snapshot: self.snapshot_place(closed.end_offset),
         }))
     }
 }
