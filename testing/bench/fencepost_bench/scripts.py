@@ -10,10 +10,7 @@ from fencepost_harness.process import Node
 
 # The arguments of each script. One that names {broker} gets a running one.
 SHORT = {
-    'recovery': '--fencepost={executable} --directory={folder} --gib=0.05',
     'idle': '{executable} {folder} --partitions=200 --clients=200',
-    'aborted_fetch': '--fencepost={executable} --directory={folder} --aborted=200 --rounds=1 --readings=2',
-    'transactional_ids': '{executable} {folder}/data --ids=5000 --commits=1',
     'timeouts': '{broker} --transactions=20 --load=1 --longest=3000',
     'rebalance': '{broker} {pid} --members=20 --groups=20',
     'streams_groups': '--fencepost={executable} --members=20 --rounds=1',
