@@ -220,7 +220,8 @@ rows! {
         mixed: i64,
         /// Its plain commits that differed from the one before.
         advances: i64,
-        /// The most offsets that it can have read since the first of them. Until the second, those up to the first.
+        /// An upper bound on the offsets that the member has read since its first plain commit. Until its
+        /// second commit, it is the bound for the offsets up to the first.
         offsets_max: i64,
         /// When the first of them arrived.
         first_at_ms: i64,

@@ -158,7 +158,8 @@ impl Store {
         self.read_named(&object.name(), Some(range)).await
     }
 
-    /// A refusal is damage if it concerns only this name, as when that is archived or lies on a bad sector.
+    /// Reads an object, with retries. If the store refuses only this name, as when the object is archived or
+    /// is on a bad sector, that counts as damage.
     async fn read_named(&self, name: &str, range: Option<Range<u64>>) -> Result<Bytes> {
         let mut pauses_ms = REPEAT_PAUSES_MS.into_iter();
         loop {
@@ -176,8 +177,9 @@ impl Store {
         }
     }
 
-    /// A store that refuses the credentials also refuses to say that there is no entry 0. One that hides which names exist refuses
-    /// that too, but still gives what it gave before.
+    /// Whether the store serves any read, which tells a damaged object from bad credentials. We read entry 0,
+    /// which never exists. A store that hides which names exist refuses that too, so we also try the name
+    /// that was last read with success.
     async fn serves_other_reads(&self) -> Result<bool> {
         let last_read = self.last_read.borrow().clone();
         for name in [name_in(POINTS, 0), last_read].into_iter().filter(|name| !name.is_empty()) {
@@ -231,8 +233,9 @@ impl Store {
             .await
     }
 
-    /// The refusal to create an entry twice is the only lock between writers, and some servers accept the condition and ignore it.
-    /// This also proves that new objects can be read. Returns why they cannot be deleted, if so.
+    /// Checks that the store refuses to create an object twice. That refusal is the only lock between
+    /// writers, and some servers accept the condition but ignore it. The probe also proves that new objects
+    /// can be read. If they cannot be deleted, it returns the reason.
     pub(crate) async fn probe(&self) -> Result<Option<Error>> {
         let name = Object::of(PROBE_NUMBER, self.host.random(), &[]).name();
         self.bucket.create(&name, Bytes::from_static(b"first")).await?;

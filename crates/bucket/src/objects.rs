@@ -28,7 +28,8 @@ use crate::http::{Connector, is_true};
 const WRITER_RETRIES: Duration = Duration::from_secs(10);
 const READER_RETRIES: Duration = Duration::from_secs(60);
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
-/// `object_store` repeats no call to a directory, and no download or listing that breaks late. These get so many attempts here.
+/// The attempts that we make where `object_store` makes no retry: for calls to a directory, and for downloads
+/// and listings that break off after the response has begun.
 const ATTEMPTS_MAX: usize = 3;
 const ATTEMPT_PAUSE: Duration = Duration::from_millis(100);
 /// How many names S3 gives in one response.
@@ -143,7 +144,8 @@ fn check_variables(
 }
 
 impl Objects {
-    /// `location` is the path of an existing directory, or `s3://BUCKET/PREFIX`. One who `writes` gets an error sooner.
+    /// `location` is the path of an existing directory, or `s3://BUCKET/PREFIX`. With `writes`, a failing
+    /// call is retried for a shorter time.
     pub fn open(location: &str, writes: bool) -> Result<Self, String> {
         let opened = match location.split_once("://") {
             Some(("s3", rest)) => s3(rest, writes),
@@ -199,14 +201,16 @@ impl Objects {
     }
 }
 
-/// `object_store` has a variant for that only with some kinds of call.
+/// Whether the store has denied access. `object_store` has an error variant for a denial only with some kinds
+/// of call, so the text is searched too.
 fn is_denial(error: &Failure) -> bool {
     let text = error.to_string();
     let is_denied = text.contains("AccessDenied") || text.contains("403 Forbidden");
     (is_denied || matches!(error, Failure::PermissionDenied { .. })) && !text.contains("InvalidObjectState")
 }
 
-/// A full quota, a wrong key and a wrong clock have the status 403 too, but a code of their own. No right would help there.
+/// The hint to check `rights`, for a denial's message. It is empty for a full quota, a wrong key or a wrong
+/// clock, which have the status 403 too but a code of their own.
 fn advice(denial: &str, rights: &str) -> String {
     let has_other_cause = denial.contains("<Code>") && !denial.contains("AccessDenied");
     if has_other_cause { String::new() } else { format!("; check that the bucket gives {rights}") }

@@ -78,7 +78,8 @@ impl Channel {
     pub const INQUIRIES: Self = Self::SideFetcher(u16::MAX - 1);
     /// Those about refused writes. A producer waits for them, so they must not queue behind reads of the disk.
     pub const REFUSALS: Self = Self::SideFetcher(u16::MAX - 3);
-    /// Those about the uploads of tiered partitions, whose answers can be long.
+    /// Inquiries about the uploads of tiered partitions. They have their own channel, because the responses
+    /// can be long.
     #[doc(hidden)]
     pub const TIERS: Self = Self::SideFetcher(u16::MAX - 20);
     /// A share partition's dead letters.

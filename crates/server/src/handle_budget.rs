@@ -19,7 +19,8 @@ const OPEN_FILES_MIN: u64 = 32;
 /// Handles that are neither files of the log directory nor connections: listeners, directories being listed or synced,
 /// checkpoints being written, the runtime's own.
 const HANDLES_RESERVED: u64 = 64;
-/// Bounds on the connections beyond a limit that may wait to show that they are a broker's.
+/// Bounds on the size of the reserve, in which connections beyond a limit wait to show that they are a
+/// broker's.
 const RESERVE_MIN: u64 = 4;
 const RESERVE_MAX: u64 = 1_024;
 /// The connections of both HTTP listeners.
@@ -97,7 +98,8 @@ pub(crate) fn sure_share(open_files_max: usize) -> usize {
 pub(crate) struct Taken(usize);
 
 impl Taken {
-    /// This always succeeds. A caller that can do without asks [`has_room`] first.
+    /// Takes `count` handles even if that overdraws the budget. A caller that can do without them checks
+    /// [`has_room`] first.
     pub(crate) fn new(count: usize) -> Self {
         take(count);
         Self(count)

@@ -25,16 +25,17 @@ const CALL_MAX: Duration = Duration::from_mins(2);
 const LISTING_MAX: Duration = Duration::from_mins(15);
 /// How long a call may delay the start.
 const STARTING_MAX: Duration = Duration::from_secs(3);
-/// They encrypt and sign the requests to S3.
+/// The threads that encrypt and sign the requests to S3.
 const NETWORK_THREADS: usize = 2;
 /// The store's threads give way to the others, so that an upload or a replay takes no core from a producer.
 const NICENESS: i32 = 10;
-/// So many calls may go on after their time. A call to a file server cannot be cancelled, and each keeps its threads and its buffer.
+/// The most calls that may still run after their timeout. A call to a file server cannot be cancelled, and
+/// each keeps its threads and its buffer.
 const OVERDUE_MAX: usize = 64;
 
 pub(crate) struct Store {
     location: Arc<Location>,
-    /// Taken when it is dropped.
+    /// `None` only while the store is dropped.
     runtime: Option<Runtime>,
     handle: Handle,
     clock: Clock,
@@ -144,7 +145,8 @@ impl RemoteStore for Store {
     fn create(&self, name: &str, content: Bytes) -> Result<bool, StoreError> {
         let name = name.to_owned();
         self.wait(CALL_MAX, move |location| {
-            // The first write claims a new store. Every later one follows a read that has found the store.
+            // Only the first write, which claims a new store, can find the directory absent. Every later
+            // write follows a read that has found the store.
             if location.is_absent() {
                 create_private(location.text.as_ref())
                     .map_err(|error| format!("cannot create {}: {error}", location.text))?;

@@ -36,7 +36,8 @@ impl LeaderEpochs {
         true
     }
 
-    /// Puts those of `earlier` that begin below `end` in front, as far as they fit there. Returns whether anything changed.
+    /// Prepends the entries of `earlier` that begin below `end` and before the first present entry. Returns
+    /// whether anything changed.
     pub(crate) fn prepend(&mut self, earlier: &[(LeaderEpoch, Offset)], end: Offset) -> bool {
         let fits = |(epoch, start): &&(LeaderEpoch, Offset)| {
             *start < end && self.entries.first().is_none_or(|first| *epoch <= first.0 && *start < first.1)

@@ -9,7 +9,7 @@
 use fencepost_records::{Attributes, BatchHeader, LOG_OVERHEAD_BYTES};
 use fencepost_types::{LeaderEpoch, Millis, Offset, ProducerEpoch, ProducerId, Sequence};
 
-/// The size of the smallest message. This many bytes hold all that stands for its header.
+/// The size of the smallest message of format 0 or 1. [`header`] needs no more bytes than this.
 pub const OLD_HEAD_BYTES: usize = 26;
 /// Where the magic byte is, and the checksummed bytes begin.
 pub(crate) const MAGIC_AT: usize = 16;

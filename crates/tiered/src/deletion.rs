@@ -1,4 +1,5 @@
-//! The one rule for what may leave the store (R6). A listing only brings objects before it.
+//! The one rule for which objects may be deleted from the remote store (R6). A listing only supplies the
+//! candidates, and is never evidence itself.
 
 use fencepost_types::{Millis, Offset};
 
@@ -35,7 +36,8 @@ pub(crate) struct Evidence {
 pub(crate) enum Verdict {
     Keep,
     Delete,
-    /// It is left from an unfinished upload, if two reads with a pause between them find no description.
+    /// The object is left from an unfinished upload, and is deleted if two reads with a pause between them
+    /// find no description.
     DeleteUnlessDescribed,
 }
 
@@ -45,7 +47,7 @@ impl Evidence {
         self.now.since(at) >= self.delay_ms
     }
 
-    /// Whether its order may be carried out now.
+    /// Whether the order to delete the partition's objects may be carried out now.
     pub(crate) fn is_order_due(&self) -> bool {
         match self.order {
             Some(Order::TopicDeleted) => true,
@@ -54,21 +56,22 @@ impl Evidence {
         }
     }
 
-    /// R8: what is left of it beside other replicas, with their lowest durable log start and the time of the oldest upload that one
-    /// of them lists. Kafka waits only for the ISR, but an unclean election can make any replica the leader.
+    /// R8: narrows the evidence to what the other replicas allow too. The arguments are their lowest durable
+    /// log start, and the time of the oldest upload that one of them lists. Kafka waits only for the ISR, but
+    /// an unclean election can make any replica the leader.
     pub(crate) fn with_replicas(self, log_start_offset: Offset, first_uploaded_at: Option<Millis>) -> Self {
         let is_unlisted = |order: &Order| !matches!(order, Order::TurnedOff(at) if first_uploaded_at.is_some_and(|it| it <= *at));
         let sweep = self.sweep.map(|(own, at)| (own.min(log_start_offset), at));
         Self { order: self.order.filter(is_unlisted), sweep, ..self }
     }
 
-    /// Its sweep, once the delay has passed.
+    /// The noted log start offset and its time, once the deletion delay has passed.
     pub(crate) fn due_sweep(&self) -> Option<(Offset, Millis)> {
         self.sweep.filter(|(_, at)| self.is_old(*at))
     }
 }
 
-/// The caller must not upload to this partition meanwhile.
+/// Decides whether one object is deleted. The caller must not upload to this partition meanwhile.
 pub(crate) fn verdict(stem: Stem, role: Role, evidence: &Evidence) -> Verdict {
     assert!(!evidence.is_listed || evidence.order != Some(Order::TopicDeleted), "a deleted topic has no log");
     if evidence.is_listed {
@@ -83,7 +86,8 @@ pub(crate) fn verdict(stem: Stem, role: Role, evidence: &Evidence) -> Verdict {
         return Verdict::Delete;
     }
     let Some((log_start_offset, swept_at)) = evidence.due_sweep() else { return Verdict::Keep };
-    // What lies below the origin has not expired. It is there if the log has lost its list of uploads.
+    // An upload below the origin is kept, because retention has not expired it: the log may have lost its
+    // list of uploads, and begun a new one at its local start.
     if evidence.origin < stem.end_offset && stem.end_offset <= log_start_offset {
         return Verdict::Delete;
     }

@@ -12,12 +12,13 @@ use crate::deletion::Order;
 use crate::format::names::Folder;
 use crate::format::{sealed, unsealed};
 
-/// In that subdirectory, once the store has named this cluster.
+/// Created in [`TIERED_DIRECTORY`] once the store has named this cluster.
 const INITIALIZED_FILE: &str = "store-is-initialized";
-/// Beside the metadata log. Kafka and earlier releases ignore it.
+/// The file with the orders to delete objects, beside the metadata log. Kafka and earlier releases ignore it.
 const ORDERS_FILE: &str = "fencepost.remote-deletions";
-/// Beside it too, with the location of the last store that has had a tiered topic. It stays when the last such topic goes, so that
-/// a mount point without its disk is not taken for a new store then either.
+/// The file with the location of the last store that has had a tiered topic, also beside the metadata log. It
+/// stays when the last such topic goes, so that a mount point without its disk is never taken for a new
+/// store.
 const USED_STORE_FILE: &str = "fencepost.remote-store";
 const ORDERS_BYTES_MAX: u64 = 256 << 20;
 const DELETED: &str = "deleted";
@@ -41,9 +42,10 @@ pub(crate) struct NodeFiles {
 
 #[derive(Default)]
 struct State {
-    /// Whether a subdirectory may exist.
+    /// Whether [`TIERED_DIRECTORY`] may exist in some log directory.
     is_tiered: bool,
-    /// Set once all are durable, to whether they have [`INITIALIZED_FILE`].
+    /// `Some` once that subdirectory is durable in all log directories, with whether it has
+    /// [`INITIALIZED_FILE`].
     written: Option<bool>,
     orders: BTreeMap<Folder, Order>,
     has_unwritten_orders: bool,
@@ -105,7 +107,7 @@ impl NodeFiles {
         Ok(())
     }
 
-    /// Lets them in again. No log may be tiered.
+    /// Lets Kafka and earlier releases open the log directories again. No log may be tiered.
     pub(crate) fn unmark(&self) -> DiskResult<()> {
         let mut state = self.state.lock();
         state.written = None;

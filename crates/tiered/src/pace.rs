@@ -5,7 +5,8 @@ use fencepost_types::Nanos;
 /// The longest wait. A limit that is lifted takes effect after it.
 const WAIT_MS_MAX: i64 = 1_000;
 
-/// It counts bytes and not time, because a time that a tiny limit has set would outlast that limit.
+/// A rate limiter. It remembers the bytes of the last transfer and not a deadline, because a deadline from a
+/// tiny limit would still block transfers after the limit was raised.
 #[derive(Default)]
 pub(crate) struct Pace {
     /// The bytes that the rate had yet to allow at that time.

@@ -129,7 +129,7 @@ struct State {
     stalled: BTreeMap<TopicPartition, String>,
     /// By the id of the upload.
     damaged: BTreeMap<u64, Damaged>,
-    /// Each with whether the previous look has found the same transaction.
+    /// The held uploads, each with whether the previous check found the same transaction.
     held: BTreeMap<TopicPartition, (HeldUpload, bool)>,
     events: [u64; ClusterEvent::ALL.len()],
 }
@@ -269,7 +269,7 @@ impl Notes {
         }
     }
 
-    /// It lacks the sizes of the topics.
+    /// The report without the sizes of the topics, which the caller adds.
     pub(crate) fn report(&self) -> Report {
         let state = self.state.lock();
         let topic = |counters: &Counters| TopicReport { counters: *counters, ..TopicReport::default() };

@@ -34,7 +34,8 @@ pub(crate) struct Standing {
     pub(crate) origin: Option<Offset>,
     /// When the oldest of all its uploads began.
     pub(crate) first_uploaded_at: Option<Millis>,
-    /// Each with the leader epoch of its last offset. Two logs with that epoch there are equal up to it.
+    /// The uploads, each with the leader epoch of its last offset. Two logs that have the same epoch at that
+    /// offset are equal up to it.
     pub(crate) uploads: Vec<(RemoteSegment, LeaderEpoch)>,
     pub(crate) late_aborts: Vec<AbortedTxn>,
 }

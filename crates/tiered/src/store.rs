@@ -114,7 +114,8 @@ enum Identity {
 pub(crate) struct Store {
     pub(crate) objects: Arc<dyn RemoteStore>,
     cluster_id: String,
-    /// Whether it has ever named this cluster. From then on an empty store is an outage, such as a disk that is not mounted.
+    /// Whether the store has ever named this cluster. From then on an empty store is an outage, such as a
+    /// disk that is not mounted.
     pub(crate) is_initialized: AtomicBool,
     host: Arc<dyn Host>,
     /// The brokers whose signs were found in it since then. The lock is a leaf.
@@ -166,7 +167,8 @@ impl Store {
                 if let Some(id) = self.host.id_in_cluster()
                     && self.first_unsigned(&[id])?.is_some()
                 {
-                    // A full store can still be read. The leaders report a missing sign.
+                    // A failure to write our sign is ignored, because a full store can still be read. The
+                    // leaders report a missing sign.
                     let _tried_again = self.create(&sign_of(id), self.identity_content());
                 }
                 Ok(Ok(()))

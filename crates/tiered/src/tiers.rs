@@ -40,7 +40,7 @@ pub struct Tiers {
     pub(crate) notes: Arc<Notes>,
     pub(crate) files: NodeFiles,
     pub(crate) attempts: Attempts,
-    /// Of all uploads. Its lock is a leaf.
+    /// The rate limit that all uploads share. Its lock is a leaf.
     pub(crate) copy_pace: Lock<Pace>,
     /// The bytes that the running recalls have yet to write.
     pub(crate) recalling_bytes: Arc<AtomicU64>,
@@ -136,8 +136,9 @@ impl Tiers {
         self.files.mark_tiered(self.store.is_initialized.load(SeqCst))
     }
 
-    /// Gives a log its remote part. In a cluster, earlier leaders may have left expired uploads below the start of a new replica.
-    /// So the origin spares only what lay below the start when the log was opened, which may be so because it has lost its list.
+    /// Makes a log tiered, and chooses its origin, below which sweeps delete no upload. In a cluster, that is
+    /// the log start when the broker started, or 0 for a newer replica. So expired uploads of earlier leaders
+    /// are deleted, but not those of a log that has only lost its list of uploads.
     pub(crate) fn begin_remote(&self, replica: &Replica, log: &mut Log) -> Result<(), StorageError> {
         if self.host.id_in_cluster().is_none() {
             return log.begin_remote();
@@ -168,7 +169,8 @@ impl Tiers {
         self.add_orders(orders);
     }
 
-    /// Takes the topics that records of the metadata delete. Their objects need no longer wait for the replicas that they had.
+    /// Turns the waiting orders of deleted topics into orders that are due at once, because no replica can
+    /// read those objects any more.
     pub fn hasten_orders(&self, is_deleted: impl Fn(Uuid) -> bool) {
         let waiting = self.files.orders().into_iter().filter(|(_, order)| *order != Order::TopicDeleted);
         let deleted = waiting.filter(|(folder, _)| is_deleted(folder.topic_id));
@@ -293,7 +295,8 @@ impl Tiers {
         self.pump(cx);
     }
 
-    /// A turn that runs could still make a log tiered.
+    /// Lets Kafka and earlier releases open the log directories again. This waits while a partition's turn is
+    /// under way, because the turn could still make a log tiered.
     fn unmark(&self) {
         let mut schedule = self.schedule.lock();
         let is_busy = schedule.busy.keys().any(|folder| self.host.topic(folder.topic_id).is_some());
@@ -307,7 +310,8 @@ impl Tiers {
     /// Ends the remote parts of the topics whose settings give them up. The order to delete their objects is durable first.
     fn turn_off(self: &Arc<Self>, cx: &mut Cx, replicas: &[Arc<Replica>]) {
         let is_given_up = |look: &Look<'_>, log: &Log| {
-            // `topic untier` cannot know that no segment has left this disk since it has looked.
+            // Wait while `topic untier` still has offsets to copy back. A segment may have left this disk
+            // after that command's last check.
             let is_returning = look.is_recalled() && log.log_start_offset() < log.local_log_start_offset();
             let is_off = !look.topic.is_enabled && look.topic.deletes_on_disable;
             look.leads && is_off && !is_returning && log.remote().is_some()

@@ -35,14 +35,15 @@ pub(super) struct CommitterNote {
     staged_high: Vec<Block>,
     /// Of the offsets of the last plain commit.
     sum: i64,
-    /// A hash of its partitions, in any order.
+    /// A hash of the partitions in the last plain commit, independent of their order.
     partitions_hash: u64,
     heard_at_ms: i64,
     unfenced: Vec<Unfenced>,
 }
 
 impl CommitterNote {
-    /// A consumer that commits plainly after each batch is silent for as long as a batch takes.
+    /// Whether this note is recent enough to report. A consumer that commits plainly after each batch is
+    /// silent for as long as a batch takes, so its commit interval is added to the window.
     fn is_current(&self, now_ms: i64) -> bool {
         let batch_ms = if self.fact.id.is_empty() { self.fact.interval_ms() } else { 0 };
         now_ms - self.heard_at_ms < WINDOW_MS + batch_ms

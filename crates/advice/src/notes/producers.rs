@@ -86,7 +86,8 @@ impl Notes {
     pub fn add_producers(&self, now_ms: i64, facts: &mut Facts) {
         let is_recent = |at_ms: i64| now_ms - at_ms < WINDOW_MS;
         for (names, note) in self.producers.iter() {
-            // The turns of slow instances lie far apart, so a recent one brings the older ones along.
+            // Slow instances take the id from each other only rarely, so one recent takeover or refusal makes
+            // us report the older ones too.
             let was_taken = note.takeovers.last().is_some_and(|it| is_recent(it.at_ms));
             let mut refusals = note.refusals.iter().filter(|it| is_recent(it.at_ms));
             if was_taken || refusals.clone().next().is_some() {
@@ -96,7 +97,8 @@ impl Notes {
             if was_taken {
                 facts.takeovers.extend_from_slice(&note.takeovers);
             }
-            // A slow producer learns of its timeout long afterwards.
+            // A slow producer learns of its timeout long afterwards, so a recent refusal of that epoch keeps
+            // an old timeout in the report.
             let has_returned = refusals.any(|it| it.epoch == note.fact.timed_out_epoch);
             facts.producers.push(Producer {
                 id: names[0].into(),
@@ -184,7 +186,8 @@ impl ProducerNote {
         if now_ms - duration_ms < self.known_since_ms {
             return;
         }
-        // A job that runs once a day would otherwise never be measured.
+        // Start the measurement over only once it has enough samples. A job that runs once a day would
+        // otherwise never collect them.
         if now_ms - self.slowest_at_ms > SLOWEST_AGE_MS_MAX && fact.transactions >= SAMPLES_SURE {
             (fact.transactions, fact.slowest_ms) = (0, 0);
         }

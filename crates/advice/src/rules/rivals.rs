@@ -1,4 +1,5 @@
-//! The `shared-id` of instances that take turns slowly, and the one that looks like too short a timeout.
+//! Finds `shared-id` in two hidden forms: instances that take a transactional id from each other slowly, and
+//! instances whose conflict looks like too short a transaction timeout.
 //!
 //! A fenced instance exits without leaving its group, so the rebalance waits for its session to end. franz-go cannot commit
 //! meanwhile, and its timeout is the shorter one. So the other instance times out and exits too, and the first takes the id
@@ -30,7 +31,8 @@ pub(super) fn current_takeovers<'a>(case: &Case<'a>) -> Vec<&'a Takeover> {
     grouped(&case.facts.takeovers, |it| &it.id).into_values().flat_map(of_id).collect()
 }
 
-/// When the instance that has lost the id showed that it was alive.
+/// When the instance that lost the transactional id in this takeover had a request refused, which shows that
+/// it was still alive.
 fn refused_at_ms(case: &Case, it: &Takeover) -> Option<i64> {
     case.refused.get(&(it.id.as_str(), it.epoch - i64::from(it.follows_timeout))).copied()
 }

@@ -6,13 +6,15 @@ use crate::facts::{Committer, Producer};
 
 /// How far a commit may be from its transaction at any pace: a little more than the default `auto.commit.interval.ms`.
 const STEP_MS_MAX: i64 = 6_000;
-/// Above this, the transactions seem to have another cause than the consumer's records.
+/// With more transactions than this for each record that the consumer has read, we assume that the consumer
+/// does not drive the producer.
 const TRANSACTIONS_PER_RECORD_MAX: i64 = 4;
 /// With fewer commits, an equal pace may be chance.
 const PACE_SAMPLES_MIN: i64 = 100;
 
-/// `None` unless the commits and the transactions began together and were last seen together. One client id or one pace
-/// makes up for the beginning, which a coordinator that has taken over has not seen.
+/// How far apart in time the consumer's commits and the producer's transactions began and were last seen;
+/// `None` if they are too far apart for one application. An equal client id or an equal pace counts as an
+/// equal beginning, because a coordinator that has taken over has not seen the real one.
 ///
 /// `assigned_at_ms` is when the consumer first fetched its group's offsets.
 pub(super) fn distance_ms(it: &Committer, assigned_at_ms: Option<i64>, producer: &Producer) -> Option<i64> {
@@ -50,7 +52,8 @@ pub(super) fn distance_ms(it: &Committer, assigned_at_ms: Option<i64>, producer:
     (-STEP_MS_MAX - batch_ms..=STEP_MS_MAX + commit_ms).contains(&last_ms).then_some(first_ms + last_ms.abs())
 }
 
-/// A consumer that gets a record now and then does not drive a busy producer, although it too commits seldom.
+/// Whether the consumer has read enough records to cause the producer's transactions. One that gets a record
+/// now and then commits as seldom as a slow application, but does not drive a busy producer.
 fn has_read_enough(it: &Committer, producer: &Producer, transaction_ms: i64) -> bool {
     let from_ms = producer.first_end_at_ms.max(if it.advances < 2 { 0 } else { it.first_at_ms });
     let transactions = (it.last_at_ms.min(producer.last_end_at_ms) - from_ms) / transaction_ms.max(1);

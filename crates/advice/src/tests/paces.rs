@@ -47,7 +47,8 @@ fn a_commit_after_each_batch_is_found_at_any_pace() {
     }
 }
 
-/// A consumer that is opened anew for each batch has such a late assignment too.
+/// Here the assignment follows the first transaction, as it does for a consumer that is opened anew for each
+/// batch.
 #[test]
 fn a_slow_application_that_writes_before_it_subscribes_is_found() {
     for pace_ms in &PACES_MS[1..] {
@@ -89,7 +90,7 @@ fn a_consumer_that_reads_too_little_does_not_drive_the_producer() {
     }
 }
 
-/// That is what librdkafka's automatic commit does to a slow application.
+/// In a slow application, librdkafka's automatic commit comes before the records have been processed.
 #[test]
 fn a_commit_before_the_work_is_found_at_any_pace() {
     for pace_ms in PACES_MS {

@@ -117,7 +117,7 @@ impl Contents {
         self.next_id - 1
     }
 
-    /// Those that a restore reads.
+    /// The objects that a restore reads: the metadata, and all packs that are not lost.
     pub(crate) fn objects(&self) -> impl Iterator<Item = Object> {
         let metadata = self.metadata.iter().flat_map(StoredMetadata::objects);
         metadata.chain(self.packs.values().filter(|pack| !pack.is_lost()).map(|pack| pack.object))

@@ -38,13 +38,13 @@ pub struct Head {
     /// Whether an unclean election could not be ruled out, so that it may lack records.
     #[serde(default)]
     pub is_doubtful: bool,
-    /// Whether its writer knew of damage to it.
+    /// Whether the writer knew, when it wrote this point, that the point was damaged.
     #[serde(default)]
     pub is_damaged: bool,
     /// For how long the store keeps its points; `None` if no writer was ever told.
     #[serde(default)]
     pub(crate) keep_ms: Option<i64>,
-    /// Whether its own writer was told that time; `None` if the writer is of an earlier release.
+    /// Whether this entry's own writer was given `--keep`; `None` if the writer is of an earlier release.
     #[serde(default)]
     pub(crate) was_told_keep: Option<bool>,
     /// `None` if the store has had no running backup, or if the writer is of an earlier release.
@@ -60,7 +60,7 @@ pub struct Head {
     pub(crate) checksum: u128,
 }
 
-/// The running backup that writes the points. The entries of other processes pass it on.
+/// The running backup that writes the points. Other processes copy this field into their own entries.
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, Serialize)]
 pub(crate) struct Owner {
     pub(crate) id: u64,
@@ -68,7 +68,7 @@ pub(crate) struct Owner {
     pub(crate) time_ms: i64,
     /// Whether it writes a point in every round, also while nothing changes.
     pub(crate) never_idles: bool,
-    /// Whether it is to wait for the point of a `take`.
+    /// Whether a `backup take` has asked the owner to wait until its point is written.
     pub(crate) is_lent: bool,
 }
 

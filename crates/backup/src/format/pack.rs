@@ -136,8 +136,8 @@ impl OpenPack {
 }
 
 impl Pack {
-    /// What an entry has in place of this pack, from its loss until no chain lacks records for that. No object fits it, so an
-    /// earlier release takes it for a damaged pack.
+    /// The placeholder that an entry lists for this pack once it is lost, until all of its records have been
+    /// copied again. No object matches the placeholder's checksum, so an earlier release sees a damaged pack.
     pub(crate) fn lost(&self) -> Self {
         Self { object: Object { checksum: 0, ..self.object }, pieces: 0, samples: self.samples }
     }
@@ -254,7 +254,8 @@ fn proven_rows(index: &[u8]) -> Option<Vec<u8>> {
 }
 
 impl Unpacked {
-    /// Each piece comes with whether it is intact. One that is not may end with batches that are.
+    /// `read` has each piece with whether it is intact. Of a damaged piece, the last batches are saved if
+    /// they can be proven intact.
     pub(crate) fn of(read: Vec<(Piece, bool, Bytes)>, fault: Option<String>, is_proven: bool) -> Self {
         let mut pieces = Vec::with_capacity(read.len());
         for (piece, is_intact, batches) in read {

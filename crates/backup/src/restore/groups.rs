@@ -13,11 +13,11 @@ use super::logs::{Logs, Restoring};
 use crate::error::{Error, Result};
 use crate::format::contents::LogId;
 
-/// Longer than any timeout of a member.
+/// How far each step advances the coordinator's clock: further than any timeout of a member.
 const STEP_MS: i64 = 1 << 32;
-/// One timeout can start another, as when a session ends and a rebalance begins.
+/// The number of steps. One timeout can start another, as when a session ends and a rebalance begins.
 const STEPS: i64 = 16;
-/// Only the records of offsets depend on theirs.
+/// A dummy log position for the replay. Only offset commits depend on their position, and they are skipped.
 const POSITION: LogPosition = LogPosition {
     offset: Offset(0),
     producer_id: ProducerId::NONE,
@@ -30,7 +30,8 @@ const POSITION: LogPosition = LogPosition {
 pub(super) struct Groups(BTreeMap<LogId, FullShard>);
 
 impl Groups {
-    /// It skips a record that cannot be read, as the restored node will.
+    /// Replays the group records in `batches`. An unreadable record is skipped, as the restored node will
+    /// skip it.
     pub(super) fn replay(&mut self, log: LogId, batches: Bytes) {
         let shard = self.0.entry(log).or_insert_with(|| {
             let config = GroupConfig {
@@ -39,7 +40,7 @@ impl Groups {
             };
             FullShard::new(Arc::new(config), Arc::default())
         });
-        // A transaction has only offsets.
+        // Transactional batches have only offset commits, which do not affect the members.
         let batches = Batches::new(batches).flatten().filter(|batch| !batch.header().is_transactional());
         let records =
             batches.filter_map(|batch| batch.records().ok()).flat_map(|all| all.map_while(|it| it.ok()));

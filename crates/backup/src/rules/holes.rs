@@ -68,7 +68,8 @@ impl Progress {
             return;
         }
         let offsets = offset.min(self.reached)..offset.max(self.reached);
-        // Only a pack in the place of a lost one keeps the pieces in order (BK6).
+        // The missing records must go into a pack at the position of a lost one, or the chain's pieces would
+        // be out of order (BK6).
         let place = lost[self.lost_before..].last().copied().filter(|_| offset > self.reached);
         let is_full = self.holes.len() == HOLES_MAX;
         match self.holes.last_mut().filter(|_| is_full) {
@@ -79,8 +80,9 @@ impl Progress {
 }
 
 impl Hole {
-    /// Takes the first of `batches`, which were fetched from the hole's beginning. If the source no longer has each of its records
-    /// as it was written, the hole loses its place.
+    /// Returns the piece that the leading `batches` give, which were fetched from the hole's first offset. If
+    /// the source no longer has each record as it was written, `place` is cleared, so that the whole log is
+    /// copied anew.
     pub(crate) fn fill(
         &mut self,
         chain: &Chain,

@@ -1,6 +1,6 @@
 //! Limits the rate at which a repair reads from the source, and how often it is tried in vain.
 
-/// The pause after a failure doubles from the first of these to the second.
+/// The shortest and the longest pause after a failure. The pause doubles with each failure.
 const PAUSE_MS: (i64, i64) = (10_000, 3_600_000);
 
 /// Spaces out the attempts at something that may never succeed.
@@ -23,7 +23,7 @@ impl Backoff {
 
 pub(crate) struct Pace {
     bytes_per_second: i64,
-    /// What may be read at `at_ms`. Time alone raises it to no more than one second's worth.
+    /// The bytes that may be read at `at_ms`. Waiting raises this to at most one second's worth.
     allowance: i64,
     at_ms: i64,
 }
@@ -46,7 +46,8 @@ impl Pace {
         self.allowance = self.allowance.saturating_sub(signed(bytes)).max(-i64::MAX);
     }
 
-    /// What the source adds to a log during its renewal does not count, or a busy log would never be caught up with.
+    /// Allows `bytes` beyond the rate, for what producers append to a log during its renewal. If those bytes
+    /// counted, the copy of a busy log would never catch up.
     pub(crate) fn excuse(&mut self, bytes: u64) {
         self.allowance = self.allowance.saturating_add(signed(bytes));
     }

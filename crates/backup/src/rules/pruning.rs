@@ -11,7 +11,7 @@ use crate::format::{OBJECTS, number_of};
 pub(crate) struct Evidence {
     pub(crate) now_ms: i64,
     pub(crate) keep_ms: i64,
-    /// The number with which the list begins.
+    /// The number of the first entry on the store's list of points.
     pub(crate) oldest: u64,
     /// The entries that were read, from there on and in order.
     pub(crate) heads: Vec<Head>,
@@ -54,14 +54,16 @@ impl Evidence {
         self.now_ms.saturating_sub(head.time_ms)
     }
 
-    /// Whether it has damage that an earlier point on the list may lack.
+    /// Whether this point has damage that an earlier point on the list may lack. The earlier one must then
+    /// stay.
     fn is_damaged_anew(&self, head: &Head) -> bool {
         self.damaged_from.iter().any(|first| self.oldest < *first && *first <= head.number)
     }
 }
 
-/// Nothing is deleted until the first point on the list has expired. A writer that has found no entries begins a list of its own,
-/// to which all objects of the hidden points are garbage. This gives them the time of `--keep` to be found again.
+/// Whether objects may be deleted, which is only once the first listed point is older than `--keep`. A writer
+/// from which the store has hidden all entries begins a new list, and would take the objects of the hidden
+/// points for garbage. The delay leaves time to find those points again.
 pub(crate) fn may_delete(kept: &Head, keep_ms: i64, now_ms: i64) -> bool {
     now_ms.saturating_sub(kept.time_ms) >= keep_ms
 }

@@ -1,10 +1,11 @@
-//! Who writes, if several processes have one store. This only saves work: creating an entry is the lock.
+//! Decides which process writes if several use one store. This only avoids wasted uploads: the real lock is
+//! that each entry can be created only once.
 
 use crate::format::entry::Owner;
 
-/// For how long the other writers leave the store to a `take`. Its saved progress renews that.
+/// For how long the other writers pause for a `backup take`. Each entry with its progress restarts this time.
 pub(crate) const LENT_MS: i64 = 30_000;
-/// An owner that has written nothing for this time is not worth a `take`'s claim.
+/// If the owner has written nothing for this time, `backup take` writes without asking it to wait.
 const ABSENT_MS: i64 = 90_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -13,9 +14,11 @@ pub(crate) enum Role {
     /// Writes, because the owner has been silent.
     TakeOver,
     StandBy,
-    /// Stands by, and asks the owner to write also while nothing changes. Until then its silence says nothing.
+    /// Stands by, and asks the owner to write a point in every round. Until it does, an idle owner cannot be
+    /// told from a dead one.
     Watch,
-    /// Writes one point, and first asks the owner to wait. Otherwise a long round would always lose.
+    /// Asks the owner to wait, and then writes one point. Otherwise the owner would always create the next
+    /// entry first, and a long round would never be published.
     Borrow,
 }
 

@@ -11,7 +11,8 @@ use crate::error::{Error, Result};
 use crate::format::entry::{FULL_EVERY, Head};
 use crate::format::{NUMBER_MAX, Object, POINTS, name_in, number_of};
 
-/// Beyond this many entries, a stray name has probably made a gap, so they are listed.
+/// If the entry numbers span more than this, a foreign name has probably made a gap. We then list the entries
+/// instead of trying each number.
 const UNLISTED_MAX: u64 = 8 << 20;
 
 /// The heads of a range of entries, in order. It warns of those that cannot be read, and leaves them out.
@@ -19,7 +20,8 @@ pub(crate) struct ReadableHeads<'a> {
     store: &'a Store,
     unread: RangeInclusive<u64>,
     ready: VecDeque<Head>,
-    /// It doubles with each step, because most callers need only the first few.
+    /// How many heads the next step reads. This doubles each time, because most callers need only the first
+    /// few.
     step: u64,
 }
 
@@ -36,7 +38,8 @@ impl ReadableHeads<'_> {
                     head => self.ready.push_back(head?),
                 }
             }
-            // Someone may have removed a great many.
+            // No entry of this step was readable. Someone may have removed a great many, so a listing finds
+            // where they continue.
             if self.ready.is_empty() {
                 let (page, _) = self.store.bucket.list_page(POINTS, &name_in(POINTS, reached)).await?;
                 reached = page
@@ -67,7 +70,8 @@ impl Store {
     /// The highest entry above `number` that can be found.
     pub(crate) async fn newest_after(&self, number: u64) -> Result<Option<u64>> {
         let mut newest = self.highest_listed(number).await?;
-        // No read can find the entries of a pruned store, and a writer that takes it for an empty one copies everything.
+        // Repeat an empty listing. Only a listing can find the entries of a pruned store, and a writer that
+        // took the store for empty would copy everything again.
         for pause_ms in REPEAT_PAUSES_MS {
             if newest.is_none() && number == 0 {
                 self.host.sleep(pause_ms).await;
@@ -89,13 +93,14 @@ impl Store {
         Ok(Some(found).filter(|found| *found > number))
     }
 
-    /// For a writer that has found no entry, and would copy everything. The listing of the objects counts only if it shows one that
-    /// was just written behind all others. Their numbers then say where to read.
+    /// Finds the newest entry from the numbers in the names of the objects. A writer that has found no entry
+    /// tries this before it copies everything again. The listing is trusted only if it shows a probe object
+    /// that was just written and sorts after all others.
     pub(crate) async fn newest_by_objects(&self) -> Result<Option<u64>> {
         let probe = Object::of(PROBE_NUMBER, self.host.random(), &[]).name();
         self.bucket.create(&probe, Bytes::from_static(b"first")).await?;
         let objects = self.objects().await;
-        // A writer without `--keep` need not have that right.
+        // A writer without `--keep` need not have the right to delete, so a failure is ignored.
         let _ = self.bucket.delete(&probe).await;
         let objects = objects?;
         if !objects.contains_key(&probe) {
@@ -173,7 +178,8 @@ impl Store {
         Ok(numbers)
     }
 
-    /// A gap in `numbers` stays only if reads miss both of its ends too.
+    /// Adds the entries that a listing has left out. A gap in `numbers` is filled if a read finds its first
+    /// or its last entry.
     async fn with_unlisted(&self, mut numbers: Vec<u64>) -> Result<Vec<u64>> {
         let gaps = numbers.windows(2).map(|pair| pair[0] + 1..pair[1]);
         for gap in Vec::from_iter(gaps.filter(|gap| (1..UNLISTED_MAX).contains(&(gap.end - gap.start)))) {
@@ -185,7 +191,8 @@ impl Store {
         Ok(numbers)
     }
 
-    /// It skips ahead in growing steps, and in shrinking ones once it has passed the end.
+    /// The highest entry above `number` that listings show. To avoid listing all entries, the search skips
+    /// ahead in growing steps, and in shrinking ones once it has passed the end.
     async fn highest_listed(&self, number: u64) -> Result<Option<u64>> {
         let (mut newest, mut after) = (None, name_in(POINTS, number));
         let (mut step, mut page_names, mut has_passed) = (0, 0, false);

@@ -71,7 +71,8 @@ impl Store {
                 }
             }
         }
-        // A writer may have pruned meanwhile, which takes a new entry.
+        // A writer may have pruned points during our reads. It publishes a new entry first, so we look for
+        // one.
         let oldest = if self.newest_after(newest).await?.is_some() { self.oldest().await? } else { 0 };
         points.retain(|head| head.number >= oldest);
         points.reverse();

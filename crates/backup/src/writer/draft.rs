@@ -20,7 +20,7 @@ use crate::store::{Entry, LARGE_CALLS_MAX, REPEAT_PAUSES_MS, Store};
 use crate::world::Pending;
 use mending::last_readable;
 
-/// Room for the packs of a repair, between two that were neighbours.
+/// How far later packs are renumbered, to make room for the packs of a repair between two neighbours.
 const PLACES_GAP: u64 = 1 << 20;
 /// However short `--keep` is, erased records are looked for no more often.
 const ERASURE_EVERY_MS_MIN: i64 = 1_000;
@@ -39,14 +39,14 @@ pub(super) struct Draft {
     pub(super) owner: Option<Owner>,
     pub(super) is_doubtful: bool,
     excluded_topics: u64,
-    /// Whether its last entry is this process's own.
+    /// Whether this process wrote the last entry.
     pub(super) has_published: bool,
     /// Whether it leaves out merges and renewals, because they would probably be uploaded in vain.
     pub(super) skips_chores: bool,
     /// The objects that a read has found missing or damaged.
     pub(super) suspects: BTreeSet<Object>,
     open: OpenPack,
-    /// The lost pack before which the open one belongs. Without one, it follows all others.
+    /// The lost pack before which the open pack belongs. With `None`, the open pack follows all others.
     open_before: Option<Object>,
     uploads: VecDeque<Pending<Bytes>>,
     /// The objects that no entry can name yet.
@@ -131,7 +131,7 @@ impl Draft {
         self.base = Entry::default();
     }
 
-    /// Whether nothing is known against its last entry.
+    /// Whether the last entry is free of known or suspected damage.
     pub(super) fn is_whole(&self) -> bool {
         let contents = &self.last.contents;
         contents.damage.suspects.is_empty()
@@ -139,7 +139,7 @@ impl Draft {
             && !self.has_new_suspicion()
     }
 
-    /// Whether something is known against its last entry that the entry does not say.
+    /// Whether we suspect damage to the last entry that the entry itself does not record.
     pub(super) fn has_new_suspicion(&self) -> bool {
         let contents = &self.last.contents;
         let is_new =
@@ -368,7 +368,8 @@ impl Draft {
             let later = packs.split_off(&taken);
             packs.extend(later.into_iter().map(|(place, pack)| (place + PLACES_GAP, pack)));
             *next_id += PLACES_GAP;
-            // Each further entry would list all those packs as changes.
+            // Make the next entry a full one. Otherwise each further entry would list all renumbered packs as
+            // changes.
             self.base.head.number = 0;
         }
         Some(place)

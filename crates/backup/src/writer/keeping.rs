@@ -6,7 +6,8 @@ use crate::error::Result;
 use crate::rules::keeping::much_longer;
 
 impl Writer {
-    /// Gives a draft that was read from the store this writer's time, unless that needs a confirmation.
+    /// Applies this writer's `--keep` to a draft that was read from the store, unless it is so much shorter
+    /// than the store's that it needs a confirmation.
     pub(super) async fn apply_keep(&mut self) -> Result<()> {
         if self.has_applied_keep {
             return Ok(());
@@ -28,7 +29,8 @@ impl Writer {
         let (mut skipped, now_ms) = match (draft.keep_ms, draft.was_told_keep) {
             (None, _) | (_, Some(false)) => (0..0, store.host.wall().0),
             (Some(_), Some(true)) => return Ok(0),
-            // An earlier release does not say. If it has pruned, only the first point had expired when it wrote the last.
+            // An earlier release does not record whether it has pruned. If it has, only its first point was
+            // older than `--keep` when it wrote the last, so we measure from the second.
             (Some(_), None) => (0..1, draft.last.head.time_ms),
         };
         let mut heads = store.readable_heads(draft.listed());

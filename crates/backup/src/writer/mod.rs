@@ -31,12 +31,14 @@ use upkeep::Upkeep;
 const PAUSE_MS: (i64, i64) = (20, 1_000);
 /// How often one call for a point reads the store anew after it has met a damaged entry.
 const RELOADS_MAX: usize = 2;
-/// Uploads that a full store has made useless are repeated at no more than this rate, after a pause of at most that time.
+/// After a full store has refused a round, the writer pauses so that it repeats the wasted uploads at no more
+/// than this rate. The next constant is the longest such pause.
 const WASTED_BYTES_PER_MS: u64 = 256;
 const WASTE_PAUSE_MS_MAX: i64 = 300_000;
 /// How often a writer looks at the store while it waits for its predecessor.
 const STANDBY_LOOKS: i64 = 12;
-/// While a `take` has borrowed the store, the running backup writes no point. So it leaves the chores to that one.
+/// The time for merges and renewals in a `backup take` that has asked a running backup to wait. It is short,
+/// because that backup writes no point meanwhile, and can do this work later.
 const BORROWED_CHORES_MS: i64 = 500;
 
 type StandbyCallback = Box<dyn FnOnce(&str)>;
@@ -52,7 +54,7 @@ pub struct Writer {
     upkeep: Upkeep,
     repair: Repair,
     standby: Standby,
-    /// Those of an abandoned draft.
+    /// The suspect objects of an abandoned draft, which the next draft inherits.
     suspects: BTreeSet<Object>,
     /// The number of the newest entry that it has seen; `None` until the store has passed its test.
     newest: Option<u64>,
@@ -66,11 +68,12 @@ pub struct Writer {
     has_applied_keep: bool,
     was_empty: bool,
     may_be_full: bool,
-    /// Merges and renewals wait until this time. After a refusal it is `None` until the next point, which may fit without them.
+    /// Merges and renewals wait until this time. After the store has refused a write, it is `None` until the
+    /// next point, because a full store may still have room for a point without them.
     chores_from_ms: Option<i64>,
     /// How long the next call for a point waits, and the most that this may be after a further refusal.
     waste_pause_ms: (i64, i64),
-    /// The patterns of excluded topics that stand for none, of which it has warned.
+    /// The `--exclude` patterns that match no topic, so that each gets only one warning.
     unmatched: BTreeSet<String>,
     on_standby: Option<StandbyCallback>,
 }
@@ -120,7 +123,8 @@ impl Writer {
         self.standby.has_borrowed = false;
         let (began_ms, mut pause_ms) = (host.elapsed_ms(), PAUSE_MS.0);
         let (mut may_make_room, mut reloads) = (self.options.keep_ms.is_some(), 0..RELOADS_MAX);
-        // A long round may use up the patience before it learns of another writer.
+        // Retry once after another writer has published first, even if a long round has used up
+        // `patience_ms`.
         let mut may_follow = true;
         loop {
             let error = match Box::pin(self.attempt(idle_ms)).await {
@@ -160,7 +164,8 @@ impl Writer {
     pub async fn close(&mut self) {
         if let Some(draft) = self.draft.take() {
             (self.newest, self.newest_ms) = (Some(draft.newest), draft.last.head.time_ms);
-            // Those that an entry names are for its successor to judge.
+            // The next draft reads the suspects that the last entry records, so only the others are kept
+            // here.
             self.suspects.extend(draft.suspects.difference(&draft.last.contents.damage.suspects));
             draft.abandon().await;
         }
@@ -177,7 +182,8 @@ impl Writer {
         self.draft.as_ref().is_some_and(Draft::is_whole) && !self.upkeep.has_failed
     }
 
-    /// Whether that point lacks records which the next ones will copy, and nothing has held that up.
+    /// Whether the last point lacks lost records that the next points will copy again, and the repair is not
+    /// stuck.
     pub fn is_repairing(&self) -> bool {
         let holes = self.draft.as_ref().and_then(|draft| draft.contents.damage.holes.as_ref());
         holes.is_some() && !self.repair.is_stuck
@@ -198,7 +204,8 @@ impl Writer {
         self.unconfirmed_ms
     }
 
-    /// `None` while it waits to see whether another writer runs.
+    /// Tries to write one point. Returns `None` while this writer waits to see whether another one is
+    /// running.
     async fn attempt(&mut self, idle_ms: i64) -> Result<Option<(Head, i64)>> {
         self.follow_store().await?;
         let role = self.role(idle_ms);
@@ -218,7 +225,8 @@ impl Writer {
         if role == Role::Borrow
             && let Err(error) = self.borrow().await
         {
-            // The next try must be quick, to come between two of the owner's points.
+            // Keep the connections, because the retry must be quick enough to come between two of the owner's
+            // points.
             self.brokers = Some(brokers);
             return Err(error);
         }
@@ -229,8 +237,9 @@ impl Writer {
         if std::mem::take(&mut self.may_be_full) {
             self.make_room().await?;
         }
-        // The first rounds after another writer's entry are the likeliest to be lost, with all that they have uploaded: that writer
-        // may only be slow, or send a note, and a process that keeps crashing gets no further.
+        // Put off merges and renewals in the first rounds after another writer's entry. These rounds are the
+        // likeliest to be lost with all their uploads: the other writer may only be slow or may publish a
+        // note, and a process that keeps crashing never gets further.
         let now_ms = self.store.host.elapsed_ms();
         if role == Role::TakeOver || !self.draft().has_published {
             self.chores_from_ms = self.chores_from_ms.map(|ms| ms.max(now_ms + self.options.standby_ms));
@@ -297,7 +306,8 @@ impl Writer {
         }
     }
 
-    /// The brokers come back only if no call has failed.
+    /// Reuses or opens the connections to the source. The caller puts them back into `self.brokers` only if
+    /// no call has failed.
     async fn connect(&mut self) -> Result<Brokers> {
         let brokers = match self.brokers.take() {
             Some(brokers) if brokers.confirm().await.is_ok() => brokers,

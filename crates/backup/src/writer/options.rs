@@ -21,7 +21,7 @@ pub struct Options {
     /// How fast what the store has lost is read from the source again, and for how long a point waits for that.
     pub repair_bytes_per_second: u64,
     pub repair_ms: i64,
-    /// An object counts as lost only if it still is after this time.
+    /// An object counts as lost only if a second read after this pause fails too.
     pub loss_pause_ms: i64,
     /// A running writer stands by until another has been silent for this time. It is 0 for one that takes single points.
     pub standby_ms: i64,

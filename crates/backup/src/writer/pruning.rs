@@ -25,8 +25,9 @@ pub(super) struct Expiry {
 }
 
 impl Expiry {
-    /// `new_ms` is the time of the point that the draft will publish, if any. It stops at `deadline_ms` if it has found something
-    /// to delete by then. The objects that it misses become suspects of the draft.
+    /// Finds the point with which the list may begin. `new_ms` is the time of the point that the draft will
+    /// publish, if any. The search stops at `deadline_ms` if it has found something to delete by then.
+    /// Objects that turn out to be missing become suspects of the draft.
     pub(super) async fn find(
         store: &Store,
         draft: &mut Draft,
@@ -56,7 +57,8 @@ impl Expiry {
         }
         let Some(first) = evidence.first_kept() else { return Ok(Self::default()) };
 
-        // If one of these is gone, only the points that are about to leave may be whole.
+        // Check the objects that the draft still needs from the entries that are about to be pruned. If one
+        // is gone, those old points may be the only whole ones, and must stay.
         let leaving = evidence.oldest + 1..=first.number;
         let objects =
             draft.contents.objects().filter(|it| leaving.contains(&it.number) && it.number <= draft.newest);
@@ -97,12 +99,14 @@ pub(super) async fn prune(
     if !may_delete(kept, keep_ms, store.host.wall().0) {
         return Ok(0);
     }
-    // A writer that was far behind may have published in a pruned place. The newest entry then begins its list elsewhere.
+    // A writer that was far behind may have published under a number that was already pruned. The true newest
+    // entry then begins its list at another point, and we delete nothing.
     let newest = store.head(store.newest_after(kept.number).await?.unwrap_or(kept.number)).await?;
     if newest.oldest != kept.number {
         return Ok(0);
     }
-    // If the listings hide those, a read finds one: such a writer has continued from the full entry of the true list's first point.
+    // If the listings hide the true newest entries, reading by number finds one of them after a gap: a writer
+    // that far behind has continued from the full entry on which the true list's first point builds.
     if newest.number - kept.number < FULL_EVERY {
         let later = stream::iter(newest.number + 1..=kept.number + FULL_EVERY);
         let found = later.map(|number| store.has_entry(number)).buffered(SMALL_CALLS_MAX);
@@ -111,7 +115,8 @@ pub(super) async fn prune(
             return Ok(0);
         }
     }
-    // A listing that lacks this entry may lack later ones too, and one with a gap behind it shows the true list.
+    // Delete nothing if the listing lacks the newest entry, since it may lack later ones too, or if it has a
+    // gap after that entry, since the entries after the gap are then the true list.
     let listed = store.numbers_after(newest.number - 1).await?;
     if listed.is_empty() || listed.iter().zip(newest.number..).any(|(found, next)| *found != next) {
         return Ok(0);

@@ -14,7 +14,8 @@ use crate::store::{Entry, SMALL_CALLS_MAX, Store};
 const COUNTED_BYTES_MIN: u64 = 64 << 10;
 /// How many names S3 gives in one listing.
 const PAGE_NAMES: usize = 1_000;
-/// The reads end after so many findings, because each that misses is repeated. The mending finds all other lost packs.
+/// A scrub stops reading after this many damaged objects, because each failed read is retried. The search for
+/// holes finds all other lost packs.
 const FOUND_MAX: usize = 16;
 
 pub(super) struct Scrub {

@@ -1,4 +1,5 @@
-//! What a writer does while another process owns the store. They speak through entries that have no new records.
+//! What a writer does while another process owns the store. The two communicate through notes, which are
+//! entries without new records.
 
 use std::collections::BTreeSet;
 
@@ -9,9 +10,10 @@ use crate::format::entry::{Head, Owner};
 use crate::rules::roles::{LENT_MS, Role, Runner, role};
 use crate::store::Choice;
 
-/// Each takeover that the owner outruns doubles the patience with it, up to this.
+/// The longest wait for a silent owner. The wait doubles whenever the owner publishes during our attempt to
+/// take over, because it was only slow.
 const PATIENCE_MS_MAX: i64 = 60_000;
-/// A warning names so many topics.
+/// The most topics that a warning names.
 const NAMED_TOPICS_MAX: usize = 10;
 
 pub(super) struct Standby {
@@ -27,7 +29,8 @@ pub(super) struct Standby {
     pub(super) has_borrowed: bool,
     /// The newest point that it has seen.
     point: Option<Head>,
-    /// Each is reported only once, because every report costs the owner a round.
+    /// The suspect objects that were reported to the owner. Each is reported only once, because every report
+    /// costs the owner a round.
     reported: BTreeSet<Object>,
     /// The metadata of the last point whose topics were compared, and how they differ from this writer's.
     difference: Option<(Object, String)>,
@@ -51,14 +54,15 @@ impl Standby {
 }
 
 impl Writer {
-    /// The draft must follow the store.
+    /// Decides what this writer does in the next round. The draft must continue the store's newest entry.
     pub(super) fn role(&mut self, idle_ms: i64) -> Role {
         let (host, standby) = (&self.store.host, &mut self.standby);
         let draft = self.draft.as_ref().expect("the store was followed");
         let (last, now_ms) = (&draft.last.head, host.elapsed_ms());
         let (seen, looked_ms) = standby.seen.replace((draft.newest, now_ms)).unzip();
         if seen != Some(draft.newest) {
-            // The clocks of two writers can differ, so the entry's own time only says where between two looks it came.
+            // The clocks of two writers can differ, so the entry's timestamp is clamped to the time between
+            // our last two reads of the store.
             let age_ms = host.wall().0.saturating_sub(last.time_ms);
             standby.heard_ms =
                 now_ms.saturating_sub(age_ms.clamp(0, looked_ms.map_or(i64::MAX, |ms| now_ms - ms)));
@@ -74,7 +78,8 @@ impl Writer {
         let runner = Runner { id: standby.id, patience_ms: standby.patience_ms, idle_ms };
         let runner = (self.options.standby_ms > 0).then_some(runner);
         let mut owner = last.owner;
-        // A writer of an earlier release names no owner. It cannot lend the store, but it follows a confirmed `--keep`.
+        // A writer of an earlier release records no owner, so we make one up. That writer cannot pause for a
+        // `backup take`, but it does follow a confirmed `--keep`.
         let confirms =
             self.options.confirms_keep && self.options.keep_ms.is_some_and(|ms| Some(ms) != last.keep_ms);
         if owner.is_none() && standby.has_company && !draft.has_published && (runner.is_some() || confirms) {
@@ -113,7 +118,8 @@ impl Writer {
         Ok(())
     }
 
-    /// Tells the owner what it must know. Returns the newest point, once the owner has shown that it runs.
+    /// Publishes a note if the owner must learn of new damage, or must write in every round. Returns the
+    /// newest point, once the owner has shown that it runs.
     pub(super) async fn stand_by(&mut self, role: Role) -> Result<Option<Head>> {
         let (standby, Some(draft)) = (&mut self.standby, &mut self.draft) else {
             unreachable!("the store was followed")
@@ -169,7 +175,7 @@ impl Writer {
         let Some(stored) = self.draft().contents.metadata.clone() else { return Ok(String::new()) };
         let object = stored.supplement.unwrap_or(stored.snapshot);
         if self.standby.difference.as_ref().is_none_or(|(compared, _)| *compared != object) {
-            // The scrub reports damage.
+            // Damaged metadata is ignored here, because the scrub reports it.
             let topics = match self.store.read_metadata(&stored).await {
                 Err(Error::Damage(_)) => String::new(),
                 described => {

@@ -157,7 +157,7 @@ impl<E: Entry> Outbox<E> {
         let mut queues = self.queues.lock();
         let further_max = E::FURTHER_CHANNELS.len().min(FURTHER_LINES_MAX / queues.len().max(1));
         let queue = queues.iter_mut().find(|queue| queue.route == *route)?;
-        // Looking the setting up costs more than the rest, so a request that would leave alone does without.
+        // Looking the setting up costs more than the rest, so it is skipped if no other request is in flight.
         let overlaps = further_max > 0
             && !queue.waiting.is_empty()
             && queue.lines.has_request()

@@ -17,7 +17,8 @@ use crate::transactions::log_search::STEP_BYTES;
 const OFFSETS_MAX: i64 = 100_000;
 /// A search gives up once it has read this much.
 const BYTES_MAX: usize = 256 << 20;
-/// How often, and with what pause, it looks for a block of the remote store. After that it goes on with what the disk has.
+/// How often, and with what pause, the search asks for a block of the remote store. After that it goes on
+/// with the local segments.
 const REMOTE_WAITS_MAX: u32 = 500;
 const REMOTE_PAUSE_MS: i64 = 20;
 

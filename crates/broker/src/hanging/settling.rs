@@ -313,13 +313,15 @@ impl Proof {
         detector.witness.search(cx, transactional_id.as_deref(), search, Box::new(then));
     }
 
-    /// Whether the coordinator's log alone decides. Unverified records may be a late write, which it cannot show.
+    /// Whether the coordinator's log alone proves the outcome. It never does for unverified records, which
+    /// may be a late write that belongs to no transaction.
     fn is_proven_by(&self, history: History) -> bool {
         self.subject.is_verified()
             && self.detector.upgrade().is_some_and(|it| it.outcome(&self.subject, history).is_some())
     }
 
-    /// The pause after a missing right outlasts the wait, so that ends the search.
+    /// Searches again after a pause. After an authorization error we back off for longer than the producer
+    /// waits, so we give up at once.
     fn retry(self, cx: &mut Cx, code: ErrorCode) {
         match self.detector.upgrade().map(|detector| detector.schedule.pause_ms(cx, code)) {
             Some(pause_ms @ ..PROOF_WAIT_MS) => {

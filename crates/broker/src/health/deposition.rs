@@ -30,7 +30,7 @@ pub(crate) struct Deposition {
     clients: Arc<Clients>,
     /// The offset of the image that a peer has shown to be outdated. Any later image ends the deposition.
     outdated_offset: AtomicI64,
-    /// The same, if the setting lets it act on that.
+    /// Like `outdated_offset`, but set only if `fencepost.cluster.dismiss.clients` is on.
     dismissing_offset: AtomicI64,
     disconnected_at: Lock<Nanos>,
 }

@@ -150,7 +150,8 @@ impl Broker {
         clock: &dyn Fn() -> Now,
     ) -> Result<Arc<Self>, StartError> {
         let Parts { settings, cluster, replicas, publisher, .. } = &parts;
-        // Kafka does not start in a directory with our tiered topics, even if a crash has left its checkpoints without their copies.
+        // A directory that is marked as having our tiered topics cannot be Kafka's, because Kafka refuses to
+        // start there. So it skips this check, even if a crash has left checkpoints that look like Kafka's.
         if !has_tiered_topics(replicas) {
             refuse_tiered(&inherited_topics(replicas), checked.image()).map_err(StartError::Setting)?;
         }
@@ -172,7 +173,8 @@ impl Broker {
             kernel.enter(clock(), |cx| Self::wire(cx, Parts { tiering, ..parts }, controller, log.clone()));
         broker.lead_metadata(&log, first_image, clock)?;
         if is_broker {
-            // Those records are durable now, and the directories of their topics are about to be set aside.
+            // Note the deleted tiered topics now: their metadata records are durable, and their directories
+            // are about to be set aside.
             broker
                 .node
                 .tiering

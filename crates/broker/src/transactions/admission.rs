@@ -9,20 +9,22 @@ use fencepost_types::{ErrorCode, Offset, Sequence};
 /// Batches of one producer and partition that one connection has had refused since its last success.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Run {
-    /// These base sequences got retriable errors in rising order. This broker's replica ended at `log_end` for the last.
+    /// The batches from sequence `first` to `last` got retriable errors, in rising order. `log_end` is the
+    /// log end offset at the last of those errors.
     Awaited { first: Sequence, last: Sequence, log_end: Offset },
-    /// This one had the sequence of an aborted batch.
+    /// The batch with this base sequence was refused because it reused the sequence of an aborted batch.
     Reused(Sequence),
 }
 
 /// What the partition knows of a batch's producer.
 #[derive(Clone, Copy)]
 pub(crate) enum Past<'a> {
-    /// Nothing that needs a rule here.
+    /// The ordinary checks of the producer state are enough.
     Plain,
-    /// It is transactional. For a sequence that is in an aborted batch, this gives an offset at or before the abort's marker.
+    /// The batch is transactional. For a sequence that is in an aborted batch, the function gives an offset
+    /// at or before the abort marker.
     Transactional(&'a dyn Fn(Sequence) -> Option<Offset>),
-    /// Nothing, and the batch begins above sequence 0.
+    /// The partition has no state for the producer, and the batch begins above sequence 0.
     Unknown(Stranger),
 }
 
@@ -35,28 +37,30 @@ pub(crate) struct Stranger {
     pub(crate) has_outlived_nothing: bool,
     /// Whether the batch continues the producer's sequence in the deleted topic.
     pub(crate) continues: bool,
-    /// Whether it got a retriable error on some connection, and no earlier batch has since.
+    /// Whether this batch got a retriable error on some connection, and no earlier batch has got one since.
     pub(crate) is_retry: bool,
-    /// Whether an earlier batch got one.
+    /// Whether a batch with an earlier sequence got a retriable error.
     pub(crate) is_behind: bool,
 }
 
 /// What becomes of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Admission {
-    /// The log judges it. If that finds a gap in the sequence, the batch gets this error.
+    /// The batch goes on to the log's own checks. If they find a gap in the sequence, it gets this error.
     Append(ErrorCode),
-    /// The reason for its event, and the error.
+    /// The batch is refused, with this reason in its event and this error in the response.
     Refuse(&'static str, ErrorCode),
 }
 
 pub(crate) const ABORTED_SEQUENCE: &str = "aborted_sequence";
 pub(crate) const APPEND: Admission = Admission::Append(ErrorCode::OutOfOrderSequenceNumber);
-/// On this error most clients abort and take a new epoch.
+/// For a batch that reuses the sequence of an aborted one. On this error most clients abort and take a new
+/// epoch.
 pub(crate) const REUSED: Admission = Admission::Refuse(ABORTED_SEQUENCE, ErrorCode::UnknownProducerId);
-/// librdkafka would wait for a retry of a gap until its transaction times out.
+/// For a batch that follows one which got [`REUSED`]. With the usual error for a gap, librdkafka would wait
+/// for a retry of the missing batch until its transaction times out.
 const BEHIND_REUSED: Admission = Admission::Append(ErrorCode::UnknownProducerId);
-/// Every client retries this error.
+/// For a batch that must wait until an earlier one has been retried. Every client retries this error.
 const AFTER_RETRY: Admission = Admission::Refuse(ABORTED_SEQUENCE, ErrorCode::NotEnoughReplicas);
 const IN_DOUBT: Admission = Admission::Refuse("unknown_producer", ErrorCode::NotEnoughReplicas);
 const GAP: Admission = Admission::Refuse("sequence_gap", ErrorCode::OutOfOrderSequenceNumber);
@@ -65,7 +69,8 @@ const GAP: Admission = Admission::Refuse("sequence_gap", ErrorCode::OutOfOrderSe
 pub(crate) fn admit(sequence: Sequence, run: Option<Run>, past: Past) -> Admission {
     match (past, run.filter(|run| run.is_before(sequence))) {
         (Past::Transactional(aborted_at), _) if aborted_at(sequence).is_some() => REUSED,
-        // librdkafka would take its success for that of all earlier batches. One that was refused before the abort is not retried.
+        // An earlier batch with an aborted sequence awaits its retry, and librdkafka would take this batch's
+        // success for that of both. If the earlier one was refused before the abort, no retry will come.
         (Past::Transactional(aborted_at), Some(Run::Awaited { first, log_end, .. }))
             if aborted_at(first).is_some_and(|marker| marker < log_end) =>
         {
@@ -74,10 +79,12 @@ pub(crate) fn admit(sequence: Sequence, run: Option<Run>, past: Past) -> Admissi
         (Past::Transactional(_), Some(Run::Reused(_))) => BEHIND_REUSED,
         (Past::Unknown(it), _) if it.is_new && it.has_outlived_nothing => GAP,
         (Past::Unknown(it), _) if it.continues => APPEND,
-        // The requests of a connection that a client has given up can arrive between their own retries.
+        // The batch has returned before any earlier one, so it is the producer's first. That must also hold
+        // on its own connection, because requests from an abandoned connection can arrive between the
+        // retries.
         (Past::Unknown(it), _) if it.is_retry && run.is_none_or(|run| run.awaits(sequence)) => APPEND,
         (Past::Unknown(it), _) if it.is_new || it.is_behind => IN_DOUBT,
-        // An unknown producer has expired here (KIP-360).
+        // Any other unknown producer is taken for one whose state has expired (KIP-360).
         (Past::Plain | Past::Transactional(_) | Past::Unknown(_), _) => APPEND,
     }
 }

@@ -102,7 +102,8 @@ fn operations() -> impl TypedValueParser<Value = Operation> {
 }
 
 impl Parts {
-    /// These parts, and the same for the denied principals if there are any.
+    /// Splits a line of kafka-acls that both allows and denies: these parts, and a copy for the denied
+    /// principals if there are any.
     fn by_permission(&self) -> Vec<Self> {
         let denied = (!self.deny_principal.is_empty()).then(|| Self {
             principal: self.deny_principal.clone(),

@@ -88,7 +88,8 @@ impl DevBroker {
         self.call_for::<DevState>(session, method, call, parameters, session.timeout()).await
     }
 
-    /// The status and the JSON of a page that only a warning needs.
+    /// The HTTP status and the JSON of a page of the admin listener. Only warnings need it, so any failure
+    /// gives `None`.
     async fn look_up(&self, session: &Session, path: &str) -> Option<(u16, Value)> {
         let listener = AdminListener::new(session, &self.admin, false).ok()?;
         look_up(listener.call("GET", path, session.timeout())).await
@@ -103,7 +104,8 @@ impl DevBroker {
 
     /// The number of a topic's partitions, or 0 if it does not exist. A console that needs a login does not tell.
     async fn partition_count(&self, session: &Session, topic: &str) -> Option<i64> {
-        // The console's requests could use up that fault.
+        // Skip the lookup while `drop-response` is set, because the console's own requests could use up that
+        // fault.
         if self.has_fault(session, "drop-response").await? {
             return None;
         }

@@ -530,7 +530,7 @@ impl Command for Delete {
             return change::report(session, Vec::new());
         }
         let request = |id: &String| DeleteGroupsRequest { groups_names: vec![id.clone()] };
-        // Otherwise the coordinators' responses say so.
+        // Only a dry run needs this warning. In a real run, the coordinators report an unknown group.
         if session.is_dry_run() {
             let absent = Name::Group.absent(&session.inspector().await?, &groups).await;
             session.warn_unmatched("the id", absent, "group that the brokers list");
@@ -650,7 +650,7 @@ impl DeleteOffsets {
         };
         let mut committed = Vec::new();
         for topic in &response.topics {
-            // A partition that is refused may have an offset.
+            // A partition with an error may have an offset, so it gets no warning.
             let own = topic.partitions.iter().filter(|it| it.committed_offset >= 0 || it.error_code != 0);
             committed.extend(own.map(|it| TopicPartition::new(topic.name.as_str(), it.partition_index)));
         }

@@ -227,7 +227,8 @@ impl Command for List {
     async fn run(&self, session: &Session) -> Result<(), Failure> {
         let mut rows = quotas(session, self.whose.entity(), false).await?;
         rows.retain(|row| self.of_type.is_empty() || row.has_exactly(&self.of_type));
-        // kafka-configs shows both for a user. In the other formats, every row is a quota.
+        // For a user, kafka-configs shows the SCRAM credentials beside the quotas. We do so only in a table,
+        // because scripts expect every row of the other formats to be a quota.
         if self.of_type == [USER]
             && !self.whose.default_user
             && matches!(session.format(), Format::Table | Format::Wide)

@@ -309,7 +309,7 @@ impl Command for Delete {
                 "{name} is internal; without it, its coordinators would lose their state"
             )));
         }
-        // Otherwise the controller's response says so.
+        // Only a dry run needs this warning. In a real run, the controller reports an unknown topic.
         if session.is_dry_run() && !self.if_exists {
             let absent = Name::Topic.absent(&session.inspector().await?, &topics).await;
             session.warn_unmatched("the name", absent, "topic");

@@ -157,7 +157,8 @@ fn options(path: &'static str, line: &mut Line) -> Result<&'static str, Failure>
 
 fn described_groups(line: &mut Line) -> &'static str {
     line.replace("--verbose", "--output=wide");
-    // For one group, all three are always shown.
+    // `group describe` always shows offsets, members and state, so these options matter only for several
+    // groups.
     let [offsets, members, state] = ["--offsets", "--members", "--state"].map(|part| line.take(part));
     if line.count("--group") <= 1 && !line.take("--all-groups") {
         line.operand("--group");
@@ -223,7 +224,8 @@ fn destination(line: &mut Line) {
 
 fn permissions(line: &mut Line) -> Result<(), Failure> {
     line.replace("--force", "--yes");
-    // The commands take the denied principals apart if there are allowed ones too.
+    // If the line has both allowed and denied principals, `--deny-principal` stays, and the command splits
+    // them.
     let has_both =
         line.has(&["--allow-principal"]) && line.has(&["--deny-principal"]) && !line.has(&["--host"]);
     for permission in ["allow"].into_iter().chain((!has_both).then_some("deny")) {

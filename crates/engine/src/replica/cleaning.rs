@@ -42,7 +42,7 @@ pub struct Cleaner {
     current: Lock<Option<Box<Pass>>>,
     /// The logs that were due at the last search, the dirtiest last.
     due: Lock<Vec<Weak<Replica>>>,
-    /// When the first pass ended that the checkpoint lacks.
+    /// When the oldest pass ended whose progress is not yet in the cleaner's checkpoint.
     unsaved_since: Lock<Option<Nanos>>,
     /// Logs with an unreadable batch. As in Kafka, they are skipped until the next restart.
     uncleanable: Lock<BTreeSet<(TopicPartition, Uuid)>>,

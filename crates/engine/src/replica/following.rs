@@ -349,7 +349,8 @@ impl Truncation {
         state.is_at(self.position).then(|| state.log.limit_checkpoints(kept_end)).transpose()
     }
 
-    /// Where the log must end, if the truncation can only begin that, because the rest is in the remote store. Ask before it runs.
+    /// The offset at which the log must end, if this truncation cannot reach it because it is among the
+    /// remote offsets. Call this before the truncation runs.
     #[doc(hidden)]
     pub fn end_in_store(&self) -> Option<Offset> {
         let state = self.replica.state.lock();

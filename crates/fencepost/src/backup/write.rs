@@ -18,9 +18,10 @@ use super::store::{Location, POINT_TABLE, Point, failure, millis};
 const IDLE_MS: i64 = 60_000;
 /// `take` runs seldom, and so has more to merge and to renew.
 const TAKE_CHORES_MS: i64 = 60_000;
-/// `take` tries so many points, if it finds damage in each that it cannot go on to repair.
+/// The most points that `take` writes while each shows damage that it cannot go on to repair.
 const TAKES_MAX: usize = 3;
-/// Another backup counts as silent once its point is late by a whole interval, but at most the second of these, plus the first.
+/// Another backup counts as silent once its point is late by a fixed margin (the first value) plus one
+/// interval. The second value caps that interval.
 const STANDBY_LAG_MS: (i64, i64) = (2_000, 30_000);
 /// A round is not called slow below this time, and a failed one is not repeated sooner.
 const SECOND_MS: i64 = 1_000;

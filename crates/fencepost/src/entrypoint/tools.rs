@@ -87,7 +87,8 @@ enum Cluster {
 }
 
 pub(super) fn topics(command: &[&str], session: &Session) -> Result<Step, Failure> {
-    // The command has the other options of `--describe`, and reports the failure of a health filter on stdout.
+    // Options of `--describe` that are unknown here go to `fencepost topics`, which has them all, and which
+    // reports the failure of a health filter on stdout.
     if command.contains(&"--describe") && Topics::try_parse_from(command).is_err() {
         let words = ["topics", "--output=kafka"].iter().chain(&command[1..]);
         return Ok(Step::Fencepost(words.map(|it| (*it).to_owned()).collect()));

@@ -48,7 +48,8 @@ pub(crate) struct Held {
     bytes: AtomicUsize,
     bytes_max: usize,
     is_over: watch::Sender<bool>,
-    /// For clients, and for other brokers. A client's request may hold its place until a follower's Fetch has been served.
+    /// One queue for clients and one for other brokers. With only one, a follower's Fetch could wait behind a
+    /// client's request that itself waits for that Fetch.
     queues: [Queue; 2],
     pub(crate) buffers: Arc<FrameBuffers>,
     clock: Clock,

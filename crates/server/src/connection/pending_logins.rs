@@ -17,10 +17,10 @@ use tokio::time::Instant;
 const PENDING_LOGINS_MAX: usize = 4_096;
 /// The most bytes that they may have sent, together. A login takes a few KiB.
 const PENDING_BYTES_MAX: usize = 16 << 20;
-/// A login counts as stalled after this time, or after the shorter one if its client has sent nothing.
+/// A login counts as stalled after this time, or after [`SILENT_FOR_MAX`] if its client has sent nothing.
 const STALLED_AFTER: Duration = Duration::from_secs(2);
 pub(crate) const SILENT_FOR_MAX: Duration = Duration::from_millis(100);
-/// No broker has this many logins under way to one peer.
+/// This many pending logins from one source count as a flood. No broker has so many under way to one peer.
 const FLOOD_FROM: usize = 64;
 
 /// The most threads that compute TLS handshakes at once: half of the cores.
@@ -96,8 +96,8 @@ impl PendingLogins {
         Entered { login: PendingLogin { all: Arc::clone(self), source, id }, threads, evicted }
     }
 
-    /// Evicts a login that has stalled or is part of a flood, and returns false if there is none. If any other had to give way,
-    /// then none would finish while many clients retry.
+    /// Evicts a login that has stalled or is part of a flood, and returns false if there is none. Other
+    /// logins are never evicted, because none would then finish while many clients retry.
     pub(crate) fn evict_stalled(&self, now: Instant, silent_for_max: Duration) -> bool {
         let mut table = self.table();
         if table.sources.values().any(|own| own.logins.len() >= FLOOD_FROM) {

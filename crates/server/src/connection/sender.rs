@@ -12,7 +12,7 @@ use super::Service;
 
 /// The frame's length, the API, its version and the correlation id come before the client id.
 const CLIENT_ID_AT: usize = 12;
-/// No broker's client id ends later.
+/// How much of the first request is read. The client id of every broker ends within this many bytes.
 const HEAD_BYTES: usize = 128;
 
 /// Who has opened a connection.

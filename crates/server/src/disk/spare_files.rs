@@ -26,7 +26,7 @@ pub(super) fn register(cache: &Arc<Handles>) {
 #[derive(Default)]
 pub(crate) struct SpareFiles {
     job: Option<JoinHandle<()>>,
-    /// Since when a file has been wanted in vain.
+    /// Since when we have waited for a cached file to close, without one closing.
     wanted_since: Arc<Lock<Option<Instant>>>,
 }
 

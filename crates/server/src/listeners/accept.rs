@@ -53,7 +53,8 @@ pub(crate) struct Acceptor {
     open: BTreeMap<task::Id, Open>,
     by_address: BTreeMap<IpAddr, usize>,
     broker_rate: Rate,
-    /// Each connection sends at most one message.
+    /// Reports the connections for which a client may have to be closed. The channel is unbounded, but each
+    /// connection sends at most one message.
     admitted: (mpsc::UnboundedSender<task::Id>, mpsc::UnboundedReceiver<task::Id>),
     last_id: u64,
     failures: LogLimit,
@@ -198,7 +199,9 @@ impl Acceptor {
             }
         }
         if reached.is_none() {
-            // A broker would queue behind the clients, at one sync for each. It gets a place in the reserve instead.
+            // A client waits until a cached file has been closed, which can take a sync. A broker must not
+            // wait behind such clients, so on the inter-broker listener the connection goes to the reserve
+            // instead.
             if self.spare_files.give_way() && !handle_budget::has_room() && !listener.is_inter_broker {
                 return self.keep_waiting(at, stream, peer);
             }
@@ -265,7 +268,8 @@ impl Acceptor {
         *self.by_address.entry(open.peer.ip()).or_default() += 1;
     }
 
-    /// A client that waits to be accepted is never seen, so the warning comes with the last one that fits.
+    /// Warns when the last connection that fits was accepted. Later clients wait in the kernel's backlog,
+    /// where we never see them.
     fn warn_if_full(&self, at: usize, limits: &Limits) {
         let listener = &self.sockets[at].listener;
         let Some(Reached { text, .. }) = self.configured_limit(at, limits) else { return };
@@ -276,7 +280,8 @@ impl Acceptor {
         }
     }
 
-    /// Without a free file handle, a stalled login gives up its own. Returns the limit if that has not helped.
+    /// If no file handle is free, evicts a stalled login to get one. Returns the limit that was reached if
+    /// there is still none.
     async fn take_room(&mut self) -> Option<Reached> {
         if !handle_budget::has_room() {
             self.evict_from(&Arc::clone(&self.listeners.pending), SILENT_FOR_MAX).await;

@@ -61,7 +61,8 @@ impl Drop for Connected<'_> {
 }
 
 impl Accepted {
-    /// Serves the connection until it ends. `pending` is `None` within the limits of a listener without TLS and SASL.
+    /// Serves the connection until it ends. `pending` is `None` if there is no login to wait for: the
+    /// listener has neither TLS nor SASL, and the connection is within the limits.
     pub(super) async fn run(self, stream: TcpStream, pending: Option<Entered>, activity: Arc<Activity>) {
         // Responses are written whole, so Nagle's algorithm would only delay them.
         let _ = stream.set_nodelay(true);
@@ -119,7 +120,8 @@ impl Accepted {
         connected
     }
 
-    /// Beyond a limit, that limit is the reason for whatever closes the connection.
+    /// Counts a dropped connection. If it was beyond a limit, that limit is given as the reason instead of
+    /// `why`.
     fn note(&self, why: Dropped) {
         match &self.reached {
             Some(reached) => self.listener.note_refusal(reached, self.peer),

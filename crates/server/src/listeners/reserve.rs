@@ -1,7 +1,9 @@
-//! The places in which connections beyond a limit may show that they are a broker's. They count toward no limit.
+//! The reserve: a few places in which connections beyond a limit wait to show that they come from a broker.
+//! They count toward no limit.
 //!
-//! Clients that keep retrying would fill all places. So some are kept from the addresses that have just turned out to be clients'.
-//! A queue would not do: the clients in it can take longer than a broker waits for its login.
+//! Clients that keep retrying would fill all places. So some places are closed to addresses that have just
+//! turned out to be a client's. A queue would not do, because the clients in it can take longer than a broker
+//! waits for its login.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -12,14 +14,15 @@ use tokio::time::Instant;
 
 use crate::connection::pending_logins::{PendingLogins, SILENT_FOR_MAX};
 
-/// How long an address counts as a client's. A restarted broker may get it next.
+/// How long an address counts as a client's. It is short, because a restarted broker may get that address
+/// next.
 const REMEMBERED_FOR: Duration = Duration::from_secs(60);
 /// Beyond this many addresses, all are forgotten.
 const REMEMBERED_MAX: usize = 65_536;
 
 pub(super) struct Reserve {
-    /// For the inter-broker listener: the kept places, and those for any address. Then those for the other listeners, where only
-    /// `doctor` has a use for one.
+    /// The first two parts are for the inter-broker listener: one is closed to known clients, and one is open
+    /// to any address. The third is for the other listeners, where only `doctor` can use a place.
     parts: [Part; 3],
     /// The addresses whose last connection in the reserve was no broker's, and when it ended.
     clients: BTreeMap<IpAddr, Instant>,
@@ -36,7 +39,8 @@ pub(super) struct Part {
 impl Reserve {
     pub(super) fn new(places: usize) -> Self {
         let part = |places, silent_for_max| Part { logins: PendingLogins::new(), silent_for_max, places };
-        // A broker sends at once. Where it shares its address with idle clients, only that tells them apart.
+        // Here a connection that has sent nothing can be evicted at once. A broker sends immediately, and
+        // only that tells it from idle clients with the same address.
         let for_any = part(places / 2, Duration::ZERO);
         let parts = [part(places / 4, SILENT_FOR_MAX), for_any, part(places / 4, SILENT_FOR_MAX)];
         Self { parts, clients: BTreeMap::new() }
@@ -61,8 +65,9 @@ impl Reserve {
 }
 
 impl Part {
-    /// From when the end of a connection that enters `now` says something about its address. Where it is not sure of its place,
-    /// a broker can be evicted before its request is read. If that made it a client, each retry would keep it from the kept places.
+    /// From when the end of a connection that enters `now` marks its address as a client's. Before that, a
+    /// broker can be evicted with its request unread. If that marked it, each of its retries would renew the
+    /// mark, and keep it out of the part that is closed to clients.
     pub(super) fn tried_from(&self, now: Instant) -> Instant {
         now + SILENT_FOR_MAX.saturating_sub(self.silent_for_max)
     }

@@ -17,7 +17,8 @@ use crate::response_turns::{AFTER_FRAME, with_response_turns};
 
 /// A connection without calls is closed after this time, as in Kafka, and its thread ends.
 const IDLE_MAX: Duration = Duration::from_secs(600);
-/// Until then it gets a request this often, so that no firewall forgets it. An optional one is closed instead.
+/// An idle connection gets a request this often, so that no firewall forgets it. The connection of an
+/// optional channel is closed instead.
 const IDLE_INTERVAL: Duration = Duration::from_secs(120);
 /// For how long after the end of a watched connection a refusal counts. A dying process still accepts a few connections.
 const DYING_MAX: Duration = Duration::from_secs(2);

@@ -8,7 +8,8 @@ use crate::clock::Clock;
 
 /// The most reads at a time. Each has a buffer of 256 KiB.
 const THREADS_MAX: usize = 32;
-/// The most connections that a process can have, so that clients cannot take the place of a follower's read.
+/// The queue has a place for as many connections as a process can have, so that clients cannot fill it and
+/// keep a follower's read out.
 const QUEUE_MAX: usize = 1 << 20;
 
 static THREADS: Semaphore = Semaphore::const_new(THREADS_MAX);

@@ -18,7 +18,8 @@ use crate::segment::Segment;
 #[derive(Debug, Default)]
 pub(super) struct AbortCounts {
     text: String,
-    /// The size from which it is written anew. It is 0 while a line may be outdated or torn.
+    /// The size at which the file is rewritten instead of appended to. It is 0 while a line may be outdated
+    /// or torn.
     rewrite_at: usize,
 }
 

@@ -14,8 +14,8 @@ use crate::error::StorageError;
 use crate::leader_epochs::LeaderEpochs;
 
 impl Log {
-    /// Whether the batches may be unable to rebuild the epoch file, so that a power loss must not tear it. Those of a tiered
-    /// log may be only in the store.
+    /// Whether the local batches may be unable to rebuild the epoch file, so that a power loss must not tear
+    /// it. In a tiered log, the batches of an epoch may be only in the remote store.
     pub(super) fn may_have_epochs_in_gaps(&self) -> bool {
         let may_have_gaps = self.config.cleanup_policy.compact || self.cleaner_checkpoint.is_some();
         self.remote.is_some()

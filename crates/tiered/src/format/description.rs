@@ -23,11 +23,11 @@ pub(crate) const DESCRIPTION_BYTES_MAX: u64 = 1 << 30;
 pub(crate) struct Description {
     pub(crate) folder: Folder,
     pub(crate) upload: RemoteSegment,
-    /// Those of the log up to the segment's end.
+    /// The leader epochs of the log up to the segment's end.
     pub(crate) leader_epochs: Vec<(LeaderEpoch, Offset)>,
-    /// They follow each other from the segment's first byte to its last.
+    /// The blocks, which cover the segment from its first byte to its last.
     pub(crate) blocks: Vec<BlockEntry>,
-    /// R2, in the order of the markers.
+    /// Every aborted transaction that overlaps the segment (R2), in the order of the markers.
     pub(crate) aborted: Vec<AbortedTxn>,
     /// The producer state at the segment's end.
     pub(crate) producers: ProducerFiles,

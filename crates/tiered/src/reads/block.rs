@@ -93,8 +93,9 @@ impl Block {
         indexes.map_while(|at| header_at(content.get(self.position(at)..)?)).collect()
     }
 
-    /// The aborted transactions that overlap `offsets`. `local` are those that the log's own indexes have for them: a marker there
-    /// can end a transaction that a lost end of the log has opened again.
+    /// The aborted transactions that overlap `offsets`. `local` has those from the log's own indexes, which
+    /// the description can lack: if the log lost a marker after the upload, a later abort marker has ended
+    /// that transaction.
     pub fn aborted(&self, offsets: Range<Offset>, mut local: Vec<AbortedTxn>) -> Vec<AbortedTxn> {
         let overlaps = |txn: &&AbortedTxn| txn.first_offset < offsets.end && txn.last_offset >= offsets.start;
         local.extend(self.aborted.iter().filter(overlaps));

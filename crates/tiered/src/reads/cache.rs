@@ -69,7 +69,7 @@ pub(super) enum Loaded {
     Block(Arc<Block>),
 }
 
-/// How far readers have come with a block. The first gives way first.
+/// How far readers have come with a block. Blocks are evicted in the order of these variants.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Use {
     Finished,
@@ -85,7 +85,7 @@ struct Entry {
 }
 
 struct Wanted {
-    /// `None` while it runs.
+    /// `None` while the load runs.
     load: Option<Load>,
     is_demanded: bool,
     waiters: Vec<Waiter>,
@@ -95,12 +95,12 @@ struct Wanted {
 pub(super) struct Cache {
     entries: BTreeMap<Key, Entry>,
     wanted: BTreeMap<Key, Wanted>,
-    /// When the last load of each has failed. One that succeeds removes it.
+    /// When the last load of each key failed. A successful load removes the entry.
     failed: BTreeMap<Key, Nanos>,
     demanded: VecDeque<Key>,
     ahead: VecDeque<Key>,
     pub(super) running: usize,
-    /// Those of the running loads count too.
+    /// The memory of all blocks, including those that are being loaded.
     block_bytes: u64,
     description_bytes: u64,
     spares: Vec<Vec<u8>>,

@@ -55,9 +55,9 @@ pub enum Demand {
 pub enum Found {
     /// The next batch is in this block. Of its batches, only those that end at or below the offset count.
     Block(Arc<Block>, Offset),
-    /// It is not in memory yet.
+    /// The block is not in memory yet.
     Loading,
-    /// It cannot be read now.
+    /// The block cannot be read now.
     Failed,
     /// No batch: the next one is on the disk, from this offset on.
     Local(Offset),

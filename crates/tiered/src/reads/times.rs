@@ -17,7 +17,8 @@ use crate::store::Fault;
 
 /// The most searches that wait.
 const WAITING_MAX: usize = 20_000;
-/// Only the upload with the log start can lack what its largest timestamp promises, so the next one has the record.
+/// The most uploads that one search reads. Only in the upload with the log start can the matching record have
+/// been deleted, and then the next candidate has one.
 const UPLOADS_MAX: usize = 2;
 
 type Then = Box<dyn FnOnce(&mut Cx, Result<Option<FoundTimestamp>, ErrorCode>) + Send>;
@@ -96,7 +97,8 @@ impl TimeQuery {
             reads.notes.note_read(cx, &place, None, &description);
             let description = description?;
             let blocks = description.blocks_from(self.offsets.start);
-            // Without this, rising timestamps would make it read every block.
+            // A search for the largest timestamp begins with the largest that any block has. With rising
+            // timestamps, it would otherwise read every block.
             let whole =
                 blocks.iter().filter(|it| self.wants_largest && it.offsets.start >= self.offsets.start);
             self.at_least = whole.map(|it| it.largest_timestamp).fold(self.at_least, Millis::max);

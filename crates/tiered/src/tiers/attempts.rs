@@ -8,7 +8,8 @@ use fencepost_types::{Nanos, Offset};
 use crate::format::names::Folder;
 use crate::store::Fault;
 
-/// So many follow each other at once. Further ones wait twice as long each time.
+/// This many uploads of one segment follow each other without a pause. Further ones wait twice as long each
+/// time.
 const PROMPT_ATTEMPTS: u32 = 3;
 /// The longest wait is 2 to this power in task intervals.
 const DOUBLINGS_MAX: u32 = 6;

@@ -36,7 +36,7 @@ impl Tiers {
     ) {
         let tiers = Arc::clone(self);
         cx.push(move |cx| {
-            // The leader has just responded to a Fetch.
+            // The leader has just responded to a Fetch, so it no longer counts as silent.
             let (folder, leader) = (Folder::of(&replica), tiers.host.peers(cx.now.mono, &replica).leader);
             tiers.silent_until.lock().retain(|id, _| Some(*id) != leader);
             let job =
@@ -48,7 +48,8 @@ impl Tiers {
         });
     }
 
-    /// Gives a remote part to a replica that has begun above offset 0. Only a log with one is swept, and it may never upload.
+    /// Makes a replica tiered that has begun above offset 0. It may never upload, but only a tiered log is
+    /// swept, so the expired uploads of earlier leaders would otherwise stay.
     pub(super) fn inherit(&self, cx: &mut Cx, replica: &Arc<Replica>) {
         let lacks_list = |log: &Log| log.remote().is_none() && log.log_start_offset().0 > 0;
         let is_due = |log: &Log| lacks_list(log) && self.is_tiered(replica.topic_id);
@@ -65,13 +66,15 @@ impl Tiers {
         self.left_behind.lock().insert(folder, leader_epoch);
     }
 
-    /// Whether this follower must bring its remote offsets back. To give them up would move the log start when it is elected.
+    /// Whether the leader has turned tiering off, so that this follower must copy its remote offsets back to
+    /// the disk. If it dropped them, the log start would jump forward when it is elected.
     pub(crate) fn is_left_behind(&self, look: &Look<'_>) -> bool {
         !look.topic.is_enabled
             && self.left_behind.lock().get(&Folder::of(look.replica)) == Some(&look.leader_epoch)
     }
 
-    /// In a cluster, ends the remote parts that hold no offset alone, of the topics whose tiering is off.
+    /// In a cluster, ends the remote part of each replica whose topic has tiering off, once all of its
+    /// offsets are on the disk.
     pub(super) fn follow_turning_off(self: &Arc<Self>, cx: &mut Cx, replicas: &[Arc<Replica>]) {
         let is_off = |it: &&Arc<Replica>| self.host.topic(it.topic_id).is_some_and(|topic| !topic.is_enabled);
         for replica in replicas.iter().filter(|_| self.host.id_in_cluster().is_some()).filter(is_off) {

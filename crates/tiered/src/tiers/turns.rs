@@ -15,11 +15,13 @@ use crate::store::Fault;
 pub(super) struct Schedule {
     /// Uploads have a queue of their own, because those that wait for their rate must not hold up the jobs that make room.
     queues: [Queue; 2],
-    /// The partitions whose turn waits or runs, each with whether an interval has passed in it. Such a turn tries all kinds of job
-    /// again, since one that always has an upload to do would never end.
+    /// The partitions whose turn waits or runs, each with whether a task interval has passed during that
+    /// turn. If so, the turn tries the skipped kinds of job again, because a turn that always has an upload
+    /// to do never ends.
     pub(super) busy: BTreeMap<Folder, bool>,
     pub(super) has_early_look: bool,
-    /// Whether only running turns have kept the last look from letting other brokers into the log directories.
+    /// Whether the log directories are still marked as tiered only because turns were running at the last
+    /// check.
     pub(super) wants_unmark: bool,
 }
 

@@ -18,7 +18,7 @@ pub struct History {
     pub(super) is_whole: bool,
     /// Set by a [`super::MarkerSearch`].
     pub(super) marker: CommitMarker,
-    /// Whether one of these epochs has a commit that did not hold the partition.
+    /// Whether one of these epochs has a committed transaction that did not include the partition.
     pub(super) has_other_commit: bool,
     /// Whether the partition lacks the marker of one of the aborts. Had it come, the records would not be open.
     pub(super) lacks_abort_marker: bool,
@@ -38,7 +38,8 @@ impl History {
         Self { are_verified, ..self }
     }
 
-    /// Whether a transaction has held the records, and no decision in the log can be shown to be its own.
+    /// Whether the open records were verified as part of a transaction, but no decision in the coordinator's
+    /// log can be shown to be that transaction's.
     pub(super) fn lacks_their_decision(&self) -> bool {
         self.are_verified && self.commits == 0 && !self.lacks_abort_marker
     }

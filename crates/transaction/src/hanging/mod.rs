@@ -78,7 +78,8 @@ pub fn is_later_marker(open_epoch: ProducerEpoch, marker_epoch: ProducerEpoch) -
 /// Differs from Kafka, which gives them the outcome of the producer's next transaction.
 pub fn proven_outcome(open: &OpenRecords, are_verified: bool) -> Option<TransactionResult> {
     assert!(!open.epochs.is_empty(), "the epochs {:?} go backwards", open.epochs);
-    // Records of an earlier epoch are still open because they had no proof, and a decision about the later ones is none.
+    // If the open records span several epochs, the earlier ones are still open because their outcome had no
+    // proof. A decision about the later ones proves nothing about them.
     if are_verified && open.epochs.start() != open.epochs.end() {
         return None;
     }
@@ -128,7 +129,8 @@ fn by_past(open: &OpenRecords, view: Option<&CoordinatorView>) -> Option<Remedy>
         if !history.is_whole && !is_unused {
             return Some(Remedy::LogCompacted);
         }
-        // The log has lost the adding of the partition, and the producer may have gone on to commit the rest.
+        // The coordinator's log has lost the record that added this partition, and the producer may have gone
+        // on to commit the rest of that transaction.
         return (history.lacks_their_decision() && history.has_other_commit)
             .then_some(Remedy::MayBeCommitted);
     }

@@ -11,11 +11,11 @@ use crate::format::Object;
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq, Serialize)]
 #[serde(default)]
 pub(crate) struct Damage {
-    /// The objects that a read has found missing or damaged. That is no proof yet.
+    /// The objects that a read has found missing or damaged. They count as lost only after a second read.
     pub(crate) suspects: BTreeSet<Object>,
     /// What the chains lack for the [lost packs](crate::format::pack::Pack::lost). It is `None` until all indexes have been read.
     pub(crate) holes: Option<Vec<Hole>>,
-    /// The first entry that has had one of those packs.
+    /// The number of the first entry that has had one of the lost packs.
     pub(crate) since: u64,
     /// The listed entries that a writer could not read, and has passed over.
     pub(crate) skipped: Vec<Range<u64>>,

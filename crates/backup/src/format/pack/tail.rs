@@ -7,7 +7,8 @@ use fencepost_types::LeaderEpoch;
 
 use super::Piece;
 
-/// Records can look like batches, and each of those costs a checksum.
+/// Limits the search for the start of a batch. Record data can look like a batch header, and each such
+/// candidate costs a checksum.
 const TRIES_MAX: usize = 1_000;
 const LEADER_EPOCH_BYTES: std::ops::Range<usize> = 12..16;
 
@@ -26,8 +27,9 @@ pub(super) fn split(piece: Piece, batches: &Bytes) -> Vec<(Piece, Option<Bytes>)
     }
 }
 
-/// Its position and its base offset. A batch's own checksum covers neither its base offset nor its leader epoch. So the offsets must
-/// reach the end of the piece without a gap, and all batches must have one epoch, which at least two batches of the piece show.
+/// The position and the base offset of the last batches of `piece` that are provably intact. A batch's own
+/// checksum covers neither its base offset nor its leader epoch. So the offsets must reach the end of the
+/// piece without a gap, and all batches must have one epoch, which at least two batches of the piece show.
 fn proven_tail(piece: Piece, batches: &Bytes) -> Option<(usize, i64)> {
     let headers = valid_to_the_end(piece, batches)?;
     let epoch = headers.last()?.leader_epoch;

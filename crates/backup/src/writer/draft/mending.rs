@@ -17,7 +17,8 @@ use crate::writer::options::Options;
 const SEARCHES_MAX: usize = 3;
 
 impl Draft {
-    /// Afterwards the holes are known, unless the store keeps showing new damage.
+    /// Decides which suspect packs are lost, and finds the holes that they leave. The holes stay unknown if
+    /// the store keeps showing new damage.
     pub(in crate::writer) async fn mend(&mut self, options: &Options) -> Result<()> {
         for _ in 0..SEARCHES_MAX {
             self.judge_suspects(options).await?;
@@ -64,7 +65,8 @@ impl Draft {
         self.store.newest_after(self.newest).await?.map_or(Ok(()), |_| Err(Error::Overtaken))
     }
 
-    /// Its intact pieces are written anew, except those behind a damaged one of their chain. So its holes follow all that it keeps.
+    /// Replaces a damaged pack with a placeholder, and writes its intact pieces anew. A piece after a damaged
+    /// one of the same chain is dropped too, so that each hole comes after all that is kept of this pack.
     async fn replace_lost(&mut self, pack: &Pack, unpacked: Unpacked, starts: &Starts) -> Result<()> {
         if self.contents.lost_packs().next().is_none() {
             self.contents.damage.since = self.number();
@@ -121,7 +123,8 @@ impl Draft {
         Ok(())
     }
 
-    /// Those that are still open: not filled, not below their log's start, and not in a chain that has ended.
+    /// The holes that are still open: not filled, not below their log's start, and not in a chain that has
+    /// ended.
     pub(in crate::writer) fn holes(&mut self) -> &mut [Hole] {
         let chains = &self.contents.chains;
         let Some(holes) = &mut self.contents.damage.holes else { return &mut [] };
@@ -135,12 +138,14 @@ impl Draft {
         holes
     }
 
-    /// Whether it has passed over entries, and continues none that a point has come before.
+    /// Whether the draft has skipped unreadable entries and found no earlier point, so that all logs must be
+    /// copied again.
     pub(in crate::writer) fn has_lost_all_entries(&self) -> bool {
         self.contents.metadata.is_none() && !self.contents.damage.skipped.is_empty()
     }
 
-    /// This must wait for a point. Until that is published, the lost packs keep the last whole one from being pruned.
+    /// Drops the placeholders of the lost packs once all holes are filled. Call it only when a point is about
+    /// to be published: until then, the placeholders keep the last whole point from being pruned.
     pub(in crate::writer) fn forget_mended(&mut self) {
         if self.holes().is_empty() && self.contents.damage.holes.take().is_some() {
             self.contents.packs.retain(|_, pack| !pack.is_lost());
@@ -187,7 +192,8 @@ pub(super) async fn last_readable(
         }
     }
     store.probe().await?;
-    // Another writer may have pruned all those meanwhile. Only a listing that shows this entry counts against that.
+    // The earlier entries may be missing because another writer has pruned them. Go on only if `newest` is
+    // still found as the newest entry.
     for pause_ms in REPEAT_PAUSES_MS {
         store.host.sleep(pause_ms).await;
         if store.newest_after(newest - 1).await? != Some(newest) {

@@ -11,8 +11,8 @@ use crate::store::{SMALL_CALLS_MAX, Wanted};
 use crate::writer::options::Options;
 
 impl Draft {
-    /// Replaces small, mostly dead and partly erased packs until `deadline_ms`. The samples only choose them; their indexes say
-    /// what stays.
+    /// Replaces small, mostly dead and partly erased packs until `deadline_ms`. A pack's samples only select
+    /// it for a rewrite; its index decides which pieces are kept.
     pub(in crate::writer) async fn merge(&mut self, options: &Options, deadline_ms: i64) -> Result<()> {
         self.flush().await?;
         if self.skips_chores {

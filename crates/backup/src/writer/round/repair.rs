@@ -1,4 +1,5 @@
-//! Copies again what the store has lost. A point waits for that only for a while, and then has the other logs.
+//! Copies again the records that the store has lost. A point waits for the repair only for a limited time,
+//! and is then published with the logs that are whole.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,20 +13,22 @@ use crate::rules::chain::Break;
 use crate::rules::pace::{Backoff, Pace};
 use crate::source::fetch::{Position, Reads};
 
-/// A Fetch cannot say where to stop, so each hole gets a share of the response, but at least this.
+/// A Fetch cannot name an end offset, so each hole gets an equal share of the response, of at least this
+/// size.
 const SHARE_BYTES_MIN: u64 = 64 << 10;
 
 /// What a writer keeps of its repairs from one round to the next.
 pub(in crate::writer) struct Repair {
     pub(in crate::writer) pace: Pace,
-    /// For the whole repair, after the store has refused a round with it, and for each log whose own has failed.
+    /// The back-off of the whole repair, after the store has refused a round that included it. `broken` has
+    /// the back-off of each log whose own repair has failed.
     refused: Backoff,
     broken: BTreeMap<LogId, Backoff>,
-    /// Whether it has done anything for the next point.
+    /// Whether the repair has done any work for the next point.
     pub(in crate::writer) has_worked: bool,
-    /// Until when the next point waits, from the first round for it on.
+    /// Until when the next point waits for the repair. The first round for that point sets it.
     pub(in crate::writer) deadline_ms: Option<i64>,
-    /// Whether something other than time and the rate has held it up since the last point.
+    /// Whether something other than the deadline and the rate has held the repair up since the last point.
     pub(in crate::writer) is_stuck: bool,
     /// For how long repairs have held points up.
     pub(in crate::writer) spent_ms: i64,
@@ -48,7 +51,8 @@ impl Repair {
         (self.deadline_ms, self.is_stuck, self.has_worked) = (None, false, false);
     }
 
-    /// A store that has no room for the repair may have room for points. Returns whether the repair had a part in the round.
+    /// Notes that the store has refused a round. If the repair had a part in that round, it backs off and
+    /// this returns true, because a store without room for the repair may still have room for points.
     pub(in crate::writer) fn note_refusal(&mut self, now_ms: i64) -> bool {
         let has_worked = std::mem::take(&mut self.has_worked);
         if has_worked {
@@ -66,14 +70,15 @@ impl Repair {
         self.broken.get(&log).is_some_and(|backoff| backoff.waits(now_ms))
     }
 
-    /// The store is whole.
+    /// Resets the back-offs once the store is whole again.
     pub(in crate::writer) fn end(&mut self) {
         (self.refused, self.broken) = Default::default();
     }
 }
 
 impl Round<'_> {
-    /// The chains must have caught up, which shows that the source still has their logs.
+    /// Copies lost records until the deadline. Call it only after the chains have caught up, which shows that
+    /// the source still has their logs.
     pub(super) async fn repair(&mut self) -> Result<()> {
         let began_ms = self.host.elapsed_ms();
         let deadline_ms = *self.repair.deadline_ms.get_or_insert(began_ms + self.options.repair_ms);
@@ -88,7 +93,8 @@ impl Round<'_> {
         repaired
     }
 
-    /// No topic has a point until this has ended. What the source adds meanwhile is left to the passes that catch up.
+    /// Copies all logs at the repair's rate, after the store has lost all entries. No topic has a point until
+    /// this has ended. Records that arrive meanwhile are left to the catch-up passes.
     pub(super) async fn recopy(&mut self) -> Result<()> {
         let logs = Vec::from_iter(self.brokers.layout.logs.keys().copied());
         let ends = self.survey(Phase::Recopy, &logs).await?;
@@ -152,7 +158,8 @@ impl Round<'_> {
             .min()
     }
 
-    /// One Fetch for the holes that belong before the lost pack `place`. Returns whether the next would be a different one.
+    /// Sends one Fetch for the holes that belong before the lost pack `place`. Returns false if that has
+    /// changed nothing, so that the next Fetch would be the same.
     async fn fill(&mut self, place: Object) -> Result<bool> {
         let (skipped, holes) = (&self.unfillable() | &self.put_off(), self.draft.holes().iter().enumerate());
         let wanted = holes.filter(|(_, hole)| hole.place == Some(place) && !skipped.contains(&hole.log));
@@ -212,7 +219,8 @@ impl Round<'_> {
 
     /// The renewal of a chain with holes has broken.
     pub(super) fn fail_repair(&mut self, log: LogId, why: Break) {
-        // One break gets no pause, because the renewal may be from before an election or a long stop.
+        // The first failure gets no back-off, because the renewal may only have begun before an election or a
+        // long stop of the backup.
         let now_ms = self.host.elapsed_ms();
         self.repair.broken.entry(log).and_modify(|backoff| backoff.fail(now_ms)).or_default();
         self.repair.is_stuck = true;

@@ -168,7 +168,7 @@ fn row(version: i16, partition_index: i32, found: FoundTimestamp) -> Partitions 
 const NOTHING: FoundTimestamp =
     FoundTimestamp { timestamp: Millis::NONE, offset: Offset::NONE, leader_epoch: LeaderEpoch::NONE };
 
-/// What the disk has, and the search that the remote store still needs.
+/// The result from the local log, and the search that must still run in the remote store, if any.
 fn look_up(
     node: &Node,
     version: i16,

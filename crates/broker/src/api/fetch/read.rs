@@ -85,7 +85,8 @@ pub(super) struct Reader {
 
 struct Current {
     search: LogSearch,
-    /// Where it begins. After a gap at the end of the remote store, that is above the offset of the request.
+    /// The offset at which the read begins. After a gap at the end of the remote store, it is above the
+    /// requested offset.
     from: Offset,
     /// The block that `found` is in, if it is of the remote store.
     block: Option<Arc<Block>>,

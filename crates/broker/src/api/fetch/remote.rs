@@ -41,7 +41,8 @@ impl RemoteFetch {
         Self { reads, loads: 0 }
     }
 
-    /// Gives a Fetch that asks for no wait the time for a load. Its client would take an empty response for the end of the log.
+    /// Makes a Fetch for remote offsets wait for the store even if it asks for no wait. Its client would
+    /// otherwise take the empty response for the end of the log.
     pub(super) fn allow_wait(reads: &RemoteReads, reading: &mut Reading, wanted: &[Wanted]) {
         let has_remote = |one: &Wanted| {
             let check = |replica: &Arc<Replica>| {

@@ -1,4 +1,5 @@
-//! What tells whether a producer that a partition does not know may begin above sequence 0.
+//! Collects the facts that decide whether a producer that a partition does not know may begin above sequence
+//! 0.
 //!
 //! Such a batch may have overtaken the first one, which would then be refused for good (KAFKA-15591). Or its producer has outlived a
 //! topic of the same name, and OUT_OF_ORDER_SEQUENCE_NUMBER is fatal to it. The batch does not tell which, but its producer does:
@@ -81,7 +82,8 @@ impl FirstBatches {
         refused.insert(sent.key(), std::array::from_fn(|_| sequences.next()));
     }
 
-    /// What speaks for and against a batch for `partition`, which `is_new` if it has never held a record.
+    /// What this broker knows about the unknown producer of `sent`. `is_new` says that `partition` has never
+    /// held a record.
     pub(super) fn stranger(
         &self,
         sent: Sent,

@@ -51,7 +51,7 @@ impl ProduceJob {
         self.await_retry(sent, log_end);
     }
 
-    /// [`Self::note_retriable`] for its connection alone.
+    /// Like [`Self::note_retriable`], but notes the batch only in its connection's table.
     pub(super) fn await_retry(&self, sent: Option<Sent>, log_end: Offset) {
         let Some(sent) = sent else { return };
         let rows = &self.exchange.connection.refused_batches;

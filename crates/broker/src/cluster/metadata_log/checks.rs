@@ -57,7 +57,8 @@ pub(crate) struct CheckedLog {
     pub(super) bytes_since_snapshot: u64,
     /// The torn tail to truncate.
     pub(super) torn: Option<LogFault>,
-    /// The topics that its records delete, on a node with tiered storage. A crash may have come before it acted on them.
+    /// The topics that this log's records delete, on a node with tiered storage. The broker may have crashed
+    /// before it noted that their remote objects must be deleted.
     pub(crate) removed_topics: BTreeSet<Uuid>,
     /// Whether a newer snapshot was skipped because it is unreadable.
     has_unreadable_snapshots: bool,

@@ -440,7 +440,8 @@ impl State {
             return Ok(());
         }
         let image = self.observer.log().image();
-        // A Fencepost broker that is killed early leaves no checkpoint.
+        // A Fencepost broker that is killed early leaves no checkpoint, so its directory looks like Kafka's.
+        // Its registration shows that the directory is ours.
         if !image.broker(node_id).is_some_and(|it| is_fencepost(it)) {
             refuse_tiered(&self.inherited, image).inspect_err(|_| self.contact.trusted = None)?;
         }

@@ -9,7 +9,7 @@ use fencepost_types::Nanos;
 use super::roster::Line;
 use crate::cluster::probes::{PROBE_BACKOFF_MS, PROVEN_FOR_MS};
 
-/// By line.
+/// A fetcher's two connections, indexed by [`Line`].
 pub(super) struct Connections(pub(super) [Connection; 2]);
 
 pub(super) struct Connection {
@@ -38,7 +38,8 @@ impl Connections {
         self.0[line as usize].has_responded == Some(false)
     }
 
-    /// Notes how a request has ended. The lines may have changed places since it was sent.
+    /// Notes whether a request got a response. It goes by the channel, because the main and the side
+    /// connection may have been swapped since the request was sent.
     pub(super) fn note_ending(&mut self, now: Nanos, channel: Channel, has_responded: bool) {
         for connection in self.0.iter_mut().filter(|it| it.channel == channel) {
             connection.has_responded = Some(has_responded);

@@ -8,7 +8,8 @@ use super::round::Fetcher;
 use crate::cluster::probes::probe;
 
 impl Fetcher {
-    /// Whether the connection of `line` has responded lately. If not, it finds that out for a later call.
+    /// Whether the connection of `line` has responded lately. If not, this sends a probe, whose result a
+    /// later call sees.
     pub(super) fn is_proven(&self, cx: &mut Cx, line: Line) -> bool {
         let (now, mut connections) = (cx.now.mono, self.connections.lock());
         let connection = &mut connections.0[line as usize];
@@ -26,7 +27,8 @@ impl Fetcher {
         false
     }
 
-    /// Whether one of its connections still works. That one is then the main one. This opens none that has failed or was never used.
+    /// Whether one of the fetcher's connections still works. If only the side connection does, it becomes the
+    /// main one. A connection that has failed or was never used is not opened.
     pub(super) fn find_working_connection(&self, cx: &mut Cx) -> bool {
         let working = [Line::Main, Line::Side].into_iter().find(|line| {
             let has_responded = self.connections.lock().0[*line as usize].has_responded;

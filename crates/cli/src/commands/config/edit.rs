@@ -29,7 +29,7 @@ impl Edit {
         matches!(self.operation, Operation::Append | Operation::Subtract)
     }
 
-    /// The items that it names, and that the list `old` lacks.
+    /// The items that this edit names and the list `old` lacks.
     pub(super) fn items_not_in<'a>(&'a self, old: &'a str) -> impl Iterator<Item = &'a str> {
         items(self.value.as_deref().unwrap_or_default()).filter(move |item| items(old).all(|it| it != *item))
     }

@@ -19,7 +19,7 @@ pub(super) async fn warn_of_edits(
     layers: Option<&Layers>,
 ) -> Result<(), Failure> {
     let inspector = session.inspector().await?;
-    // Without `--dry-run`, the broker refuses such a topic.
+    // Only a dry run needs this warning. In a real run, the broker refuses a topic that does not exist.
     if let ConfigResource::Topic(name) = resource
         && session.is_dry_run()
     {

@@ -11,8 +11,8 @@ use crate::prelude::*;
 
 const STORE_KEY: &str = "fencepost.remote.log.store";
 
-/// `arrivals` has the leader of each partition that gets new replicas, and their brokers. What the user may not describe passes,
-/// because the leader reports such a move too.
+/// `arrivals` has, for each partition that gets new replicas, its leader and the receiving brokers. A move
+/// passes if the user may not describe those brokers, because the leader also reports a move that cannot end.
 pub(super) async fn check(
     inspector: &Inspector,
     arrivals: &BTreeMap<TopicPartition, (i32, Vec<i32>)>,

@@ -23,7 +23,7 @@ use crate::commands::change;
 use crate::commands::reassign::ids;
 use crate::prelude::*;
 
-/// A response of DescribeConfigs can have every key of each.
+/// Limits the size of a DescribeConfigs response, which can have every key of each topic.
 const TOPICS_PER_REQUEST_MAX: usize = 1_000;
 const MIN_ISR: &str = "min.insync.replicas";
 /// To Kafka's tool, this id means that none is given.
@@ -237,8 +237,9 @@ impl Partition {
     }
 }
 
-/// Without the right to list them, a moving partition counts as under-replicated, which is the safe side. A controller
-/// that does not respond is a failure, because the brokers then show ISRs that nobody updates.
+/// The running reassignments. Without the right to list them there are none, so a moving partition counts as
+/// under-replicated, which is the safe side. If the controller does not respond, the command fails, because
+/// the brokers then show ISRs that nobody updates.
 async fn reassignments(session: &Session) -> Result<BTreeMap<TopicPartition, Reassignment>, Failure> {
     let request = ListPartitionReassignmentsRequest { timeout_ms: session.timeout_ms(), topics: None };
     let cluster = session.cluster().await?;

@@ -44,7 +44,8 @@ impl Command for Untier {
     async fn run(&self, session: &Session) -> Result<(), Failure> {
         let (cluster, inspector, topic) = (session.cluster().await?, session.inspector().await?, &self.topic);
         let TopicDescription { summary, .. } = inspector.topic_description(topic).await?;
-        // After an interruption, a name would also stop the uploads of a later topic of that name.
+        // The list of topics to copy back has ids. If this command is interrupted, a name left in it would
+        // also stop the uploads of a later topic of that name.
         let id = &summary.topic_id;
         let Some(recalled) = recalled_topics(&inspector).await? else {
             return Err(Failure::found(
@@ -59,7 +60,8 @@ impl Command for Untier {
         }
         let turn_off =
             alter(ResourceType::TOPIC, topic, &[(TIERED_KEY, SET, "false"), (CONSENT_KEY, SET, "true")]);
-        // If it stayed, turning the topic's tiering on and off again would give up its records without a refusal.
+        // Remove `remote.log.delete.on.disable` again. If it stayed, turning the topic's tiering on and off
+        // later would give up its remote records without a refusal.
         let withdraw = alter(ResourceType::TOPIC, topic, &[(CONSENT_KEY, DELETE, "")]);
         let mut plan = Plan::new(format!(
             "Copy the remote records of {topic} to the disk, and then turn its tiering off."
@@ -95,7 +97,8 @@ fn recall(recalled: &[String], id: &str, is_recalled: bool) -> IncrementalAlterC
     alter(ResourceType::BROKER, "", &[(RECALL_KEY, if list.is_empty() { DELETE } else { SET }, &list)])
 }
 
-/// The same command for another topic may have overwritten the list.
+/// Puts the topic back on the list of topics to copy back, which a concurrent `topic untier` for another
+/// topic may have overwritten.
 async fn keep_recalled(inspector: &Inspector, id: &str) -> Result<(), Failure> {
     let recalled = recalled_topics(inspector).await?.unwrap_or_default();
     if !recalled.iter().any(|it| it == id) {
@@ -145,7 +148,8 @@ async fn remote_offsets(inspector: &Inspector, topic: &str) -> Result<u64, Failu
     Ok(count)
 }
 
-/// By broker and partition. A move can add a replica at any time.
+/// The offset `bound` of each replica, by broker and partition. The replicas are looked up each time, because
+/// a reassignment can add one.
 async fn of_replicas(
     inspector: &Inspector,
     topic: &str,

@@ -183,7 +183,7 @@ impl CommandLine {
         Ok(())
     }
 
-    /// They come first, so that each `--property` overrides the file.
+    /// Adds the properties of a file before all other options, so that each `--property` overrides the file.
     fn add_properties_of(&mut self, path: &Path) -> Result<(), Failure> {
         let earlier = std::mem::take(&mut self.options);
         for line in files::properties(path)? {

@@ -427,7 +427,9 @@ impl Cleaning {
                 self.plan.journal.as_ref().map_or(Ok(()), |journal| journal.run())?;
                 // One that an earlier pass has left would make recovery take this pass's `.swap` files for unfinished.
                 self.remove_cleaned_files()?;
-                // If compaction is turned off and a crash precedes the checkpoint, only this tells the gaps from damage.
+                // Record that the log has gaps before we make them. If compaction is turned off and the
+                // broker crashes before the cleaner's checkpoint, recovery would otherwise take them for
+                // damage.
                 note_gaps(&*self.plan.disk, &self.plan.directory, self.keys.covered_end())?;
                 self.plan.disk.sync_dir(&self.plan.directory)?;
                 self.stage = Stage::Rewriting;

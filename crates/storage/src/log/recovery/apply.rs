@@ -64,7 +64,7 @@ impl Log {
             self.owe_unsynced_names();
         }
         self.sync_recovered(first_recovered, recovery)?;
-        // A kill may have left the file unsynced, so the next append writes it again.
+        // A kill may have left the epoch file unsynced, so the next append writes it again.
         self.epochs_changed |= is_unchanged;
         if files.outdated_from.is_some() {
             self.disk.remove(&self.path(REBUILD_FILE))?;
@@ -124,7 +124,8 @@ impl Log {
         self.disk.sync_dir(&self.directory)
     }
 
-    /// Segments whose removal a kill has left unsynced could return after a power cut.
+    /// Queues a sync of the directory. If a kill has left the removal of old segments unsynced, they could
+    /// otherwise return after a power cut.
     fn owe_unsynced_names(&mut self) {
         if self.first_segment_base() > Offset(0) {
             self.sync.owe([SyncStep::Directory(self.directory.clone())]);
@@ -222,7 +223,8 @@ impl Log {
         Ok(())
     }
 
-    /// This precedes the snapshot at the log end, and the syncs of those that recovery has queued (storage-formats trap 30).
+    /// Syncs the recovered segments. This must come before the snapshot at the log end is written, and before
+    /// the snapshots that recovery has queued are synced (storage-formats trap 30).
     fn sync_segments(&mut self, first_recovered: usize) -> Result<(), StorageError> {
         for segment in self.segments.iter_mut().skip(first_recovered) {
             let files = segment_files(segment, &*self.disk)?;

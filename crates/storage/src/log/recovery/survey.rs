@@ -19,7 +19,8 @@ pub(super) struct Survey {
     pub(super) files: Files,
     /// The index of the first segment whose indexes and snapshot are not trusted.
     pub(super) first_recovered: usize,
-    /// Whether all are trusted after a crash.
+    /// Whether the log has not changed since it was last opened or closed, so that all segments are trusted
+    /// even after a crash.
     pub(super) is_unchanged: bool,
     /// One for each segment, up to the first that is [broken](SegmentEnd::Broken).
     pub(super) ends: Vec<SegmentEnd>,
@@ -85,8 +86,9 @@ impl Survey {
 
 /// Whether the last segment is as the log's last opening or closing has left it, and so is durable with its indexes.
 ///
-/// Only those two move the recovery point to the log end. They leave a snapshot there, which vouches for the indexes: whoever
-/// rebuilds or cuts them writes it only after they are synced.
+/// Only opening and closing move the recovery point to the log end. Both leave a producer snapshot there,
+/// which proves that the indexes are durable: code that rebuilds or truncates them writes the snapshot only
+/// after it has synced them.
 fn is_unchanged(
     disk: &dyn Disk,
     directory: &str,
@@ -99,7 +101,8 @@ fn is_unchanged(
     };
     let is_settled = end.offset == table.recovery.recovery_point
         && files.snapshots().last() == Some(&end.offset)
-        // A roll also leaves a snapshot, and the metadata log has no checkpoint of this kind.
+        // The snapshot proves nothing before an empty last segment, because a roll leaves one too. The
+        // metadata log has no such recovery point.
         && (last.bytes > 0 || files.segments.len() == 1)
         && files.topic_id != Some(Uuid::METADATA_TOPIC);
     let is_tidy = files.temporary.is_empty()

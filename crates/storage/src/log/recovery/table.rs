@@ -118,8 +118,8 @@ impl Table {
         }
     }
 
-    /// Whether the log ends before a gap of [`Seam::Lost`] after all, because all that followed it is cut. No reader could reach
-    /// an `end` behind that gap.
+    /// Whether the log must end before a gap of [`Seam::Lost`], because all batches after the gap were
+    /// truncated. If it ended after the gap, no consumer could ever reach the log end.
     pub(crate) fn ends_log(self, lost: Range<Offset>, end: Offset) -> bool {
         lost.end == end && lost.start >= self.recovery.log_start_offset
     }

@@ -31,9 +31,10 @@ pub use export::{ClosedSegment, ProducerFiles, SegmentExport, SnapshotPlace};
 pub use recall::RecalledSegment;
 pub use restart::RemoteStart;
 
-/// The file is written anew when it has this many records more than twice those that still count.
+/// The file is rewritten when its records exceed twice the live ones by this number.
 const SPARE_RECORDS: u64 = 64;
-/// The loss of a segment's record leaves a hole, which is mended. Nothing would show the loss of a late abort.
+/// How often each late abort is written. A damaged record of an upload leaves a hole, which is noticed and
+/// filled, but nothing would show the loss of a late abort.
 const LATE_ABORT_COPIES: usize = 2;
 
 /// One upload of a segment.
@@ -93,9 +94,9 @@ pub struct RemoteLog {
     start: Offset,
     /// The start that the file has.
     noted_start: Offset,
-    /// Those that end above the start, by base offset. Where two overlap, the later one counts.
+    /// The uploads that end above the log start, by base offset. Where two overlap, the later one counts.
     segments: VecDeque<RemoteSegment>,
-    /// The end of the last one that the start has passed.
+    /// The end offset of the last upload that has expired.
     expired_end: Option<Offset>,
     sweep: Option<Sweep>,
     /// See [`Log::add_late_abort`].
@@ -340,8 +341,9 @@ impl Log {
         Ok(())
     }
 
-    /// Notes an aborted transaction that the uploads of its first records do not list, because the log has lost the marker that
-    /// they knew. Once the new marker has left the disk, only this hides those records. No segment leaves before it is durable.
+    /// Notes a late abort: an aborted transaction that the uploads of its first records do not list, because
+    /// the log lost its first marker after they were made. Once the new abort marker has left the disk, only
+    /// this note hides those records. No segment leaves the disk before the note is durable.
     ///
     /// Errors: the disk fails or is full.
     pub fn add_late_abort(&mut self, txn: AbortedTxn) -> Result<(), StorageError> {
@@ -445,9 +447,10 @@ impl Log {
         Ok(())
     }
 
-    /// Forgets the uploads that begin on this disk but are of no segment here, as after a repair has cut the log. They could otherwise
-    /// stand in for the records that get their offsets next. In a cluster, other replicas have rolled at other offsets. Returns
-    /// whether there were any.
+    /// Forgets the uploads that begin among the local offsets but match no local segment, as after a repair
+    /// has truncated the log. They could otherwise be served in place of the records that get those offsets
+    /// next. A replicated log keeps those within its end, because other replicas roll at other offsets.
+    /// Returns whether any was forgotten.
     fn forget_foreign_uploads(&mut self) -> bool {
         let first_base = self.first_segment_base();
         let Some(mut remote) = self.remote.take() else { return false };
@@ -475,7 +478,8 @@ impl Log {
         self.forget_foreign_uploads();
     }
 
-    /// Reads the segments from the disk again that were released and have not been removed.
+    /// Undoes the release of segments whose files have not been removed yet, so that they are read from the
+    /// disk again.
     fn keep_released(&mut self) {
         if let Some(start) = self.remote().map(RemoteLog::start) {
             self.log_start_offset = start.max(self.first_segment_base());

@@ -26,11 +26,13 @@ pub struct RecalledSegment {
     directory: String,
     index_interval_bytes: u64,
     upload: RemoteSegment,
-    /// Fewer than those of the upload, if another replica has rolled it.
+    /// The offsets of this segment. They can be fewer than the upload's, if another replica rolled that
+    /// segment.
     pub(super) offsets: Range<Offset>,
-    /// The journal may have batches of a released segment with this name and other offsets, which a replay would write into it.
+    /// Checkpoints the journal before the segment is put in place. The journal may have batches of a released
+    /// segment with this name but other offsets, which a replay would write into this one.
     journal: Option<BeforeReplacement>,
-    /// `None` once the log has it.
+    /// `None` once the segment has been added to the log.
     segment: Option<Segment>,
 }
 

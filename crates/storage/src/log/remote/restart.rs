@@ -25,11 +25,11 @@ pub struct RemoteStart {
     pub log_start_offset: Offset,
     /// See [`RemoteLog::origin`].
     pub origin: Offset,
-    /// Those that end above `offset` are left out.
+    /// The uploads for its list. Those that end above `offset` are left out.
     pub uploads: Vec<RemoteSegment>,
     /// See [`Log::add_late_abort`]. Those whose markers will be on the disk are left out.
     pub late_aborts: Vec<AbortedTxn>,
-    /// Those beyond its end are left out.
+    /// Its leader epochs. Those beyond the end of the new log are left out.
     pub leader_epochs: Vec<(LeaderEpoch, Offset)>,
     /// The producer state at `offset`.
     pub producers: ProducerFiles,
@@ -38,8 +38,8 @@ pub struct RemoteStart {
 }
 
 impl Log {
-    /// As far as a truncation to `end` can go on this disk. Further down, it would leave remote offsets without an upload of this
-    /// log's history, or the log without its producer state.
+    /// The offset to which a truncation to `end` can go on this disk. A lower one would leave remote offsets
+    /// without an upload of this log's history, or the log without its producer state.
     pub fn local_truncation_end(&self, end: Offset) -> Offset {
         let (start, local_start) = (self.log_start_offset(), self.log_start_offset);
         let Some(remote) = self.remote().filter(|_| start < end.min(local_start)) else { return end };

@@ -39,8 +39,9 @@ impl Log {
         self.log_start_offset() < self.first_segment_base() && self.remote_only().next().is_some()
     }
 
-    /// Each with the end of what is read from it, and the bytes that it adds to the log. One that overlaps the next adds none, since
-    /// a sum that is too high would delete records too early (KAFKA-17062).
+    /// The uploads that begin before the first local segment, each with the end of what is read from it and
+    /// the bytes that it adds to the log's size. One that overlaps the next adds none, since a sum that is
+    /// too high would delete records too early (KAFKA-17062).
     fn remote_only(&self) -> impl Iterator<Item = (&RemoteSegment, Offset, u64)> {
         let first_base = self.first_segment_base();
         let all = self.remote().into_iter().flat_map(|remote| &remote.segments);
@@ -84,8 +85,9 @@ impl Log {
             .then(|| remote.segments_in(offsets).copied().collect())
     }
 
-    /// Reads the first local segment from the store from now on, if it ends at `end` and is uploaded. The next
-    /// [`Log::apply_retention`] removes it. Returns whether it does.
+    /// If the first local segment ends at `end` and is uploaded, moves the local log start past it and
+    /// returns true. Its offsets are then read from the store, and the next [`Log::apply_retention`] removes
+    /// its files.
     pub fn release(&mut self, end: Offset) -> bool {
         let is_uploaded = self.uploads_up_to(end).is_some();
         if is_uploaded {

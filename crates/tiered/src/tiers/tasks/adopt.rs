@@ -76,7 +76,8 @@ impl Job for Adopt {
             .iter()
             .max_by_key(|it| it.upload.uploaded_at)
             .ok_or_else(|| lacks("the store shows no segment for it"))?;
-        // A disk that was restored from a copy can use a leader epoch twice.
+        // Matching leader epochs are not enough if the uploads differ, because a disk that was restored from
+        // a copy can use a leader epoch twice.
         let offsets = |it: &Description| it.upload.base_offset..it.upload.end_offset;
         let is_standalone = tiers.host.id_in_cluster().is_none();
         if fitting.iter().any(|other| {

@@ -20,7 +20,7 @@ const LARGE_STEP_BYTES: u64 = 4 << 20;
 /// Takes the partitions in turn.
 #[derive(Default)]
 pub(crate) struct Check {
-    /// Where each goes on.
+    /// The offset at which the check of each partition continues.
     offsets: BTreeMap<Folder, Offset>,
     steps: usize,
     pace: Pace,
@@ -79,8 +79,9 @@ impl Check {
         bytes
     }
 
-    /// A partition's first step reads its oldest segment, which a bucket's rule for expiry takes first. It goes on at a random
-    /// offset, so that a broker that restarts often still reaches all.
+    /// Checks the next blocks of a partition. The first step reads the oldest segment, which a bucket's
+    /// lifecycle rule would delete first. The check then continues at a random offset, so that a broker that
+    /// restarts often still reaches all segments.
     fn go_on(&mut self, cx: &Cx, tiers: &Tiers, replica: &Replica, bytes: &mut u64) {
         let (folder, before) = (Folder::of(replica), self.offsets.get(&Folder::of(replica)).copied());
         let next = replica.as_leader(|state| {

@@ -40,7 +40,7 @@ fn due_for(look: &Look<'_>, log: &Log, damaged: Option<RemoteSegment>) -> Option
         (Some(damaged), _) => damaged.base_offset,
         (None, Some(remote)) if look.topic.is_enabled => remote.first_hole(closed)?,
         (None, None) if look.topic.is_enabled && !closed.is_empty() => closed.start,
-        // It asks whether the leader has turned tiering off.
+        // The topic's tiering is off, so ask whether the leader has already ended its remote part.
         (None, Some(_)) if !look.tiers.is_left_behind(look) => log.log_end_offset(),
         (None, Some(_) | None) => return None,
     };
@@ -79,8 +79,8 @@ impl Job for Mirror {
 }
 
 impl Mirror {
-    /// An upload that begins below the local start takes over offsets that this replica has released on the evidence of another.
-    /// So the store must show it first. Returns why one was dropped.
+    /// Drops a leader's upload that spans our local log start, unless the store has it whole. Once listed, it
+    /// would serve offsets that we deleted locally after checking another upload. Returns why it was dropped.
     fn drop_unproven(
         &self,
         tiers: &Tiers,
@@ -104,7 +104,8 @@ impl Mirror {
         }
     }
 
-    /// Only a leader uploads, so a follower can only report that it has what the store and the leader have lost.
+    /// Fails if this follower has the last copy of offsets that are damaged in the store and gone from the
+    /// leader. Only a leader uploads, so the follower can only report that.
     fn check_last_copy(&self, tiers: &Tiers, leaders_local_start: Offset) -> Result<(), Fault> {
         let (Some(damaged), Some(id)) = (self.damaged, tiers.host.id_in_cluster()) else { return Ok(()) };
         let first = self.replica.with(|state| state.log.local_log_start_offset())?.max(damaged.base_offset);

@@ -27,7 +27,7 @@ const FREE_SHARE: u64 = 20;
 struct Recall {
     replica: Arc<Replica>,
     upload: RemoteSegment,
-    /// Those of its offsets that lie between the upload before it and the first local segment.
+    /// The offsets to copy back: those of `upload` between the previous upload and the first local segment.
     offsets: Range<Offset>,
     before: Option<RemoteSegment>,
     /// The producer state at their start. Without it, a rebuilt index would lack the aborts that begin in earlier segments.
@@ -35,7 +35,8 @@ struct Recall {
     /// The files, and how many blocks they have.
     begun: Option<(Description, RecalledSegment, usize)>,
     pace: Pace,
-    /// Whether no command has asked for it.
+    /// Whether the recall is that of a follower whose leader has turned tiering off, and not one of
+    /// `topic untier`.
     is_left_behind: bool,
     /// The bytes that all recalls have yet to write, and this one's part of them.
     unwritten: (Arc<AtomicU64>, u64),
@@ -124,7 +125,8 @@ impl Recall {
         self.unwritten.0.fetch_sub(std::mem::replace(&mut self.unwritten.1, bytes), SeqCst);
     }
 
-    /// On the disk, only the indexes of later segments will hide the aborted records whose markers lie there.
+    /// Fails unless the local indexes have each abort that overlaps this segment and whose marker is in a
+    /// later one. Once the segment is back on the disk, only those indexes hide the aborted records.
     fn check_later_aborts(&self, description: &Description) -> Result<(), Fault> {
         let Range { start: base_offset, end: end_offset } = self.offsets;
         let (start, local) = self.replica.with(|state| {
@@ -152,7 +154,7 @@ impl Recall {
         }
     }
 
-    /// Other partitions come back at the same time, and producers go on writing.
+    /// Fails unless the disk has room for all running recalls, and keeps a share free for the producers.
     fn check_space(&mut self) -> Result<(), Fault> {
         let space = self.replica.directory().map(|it| it.log_dir.disk().space()).transpose()?.flatten();
         if space

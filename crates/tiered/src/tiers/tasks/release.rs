@@ -46,7 +46,7 @@ impl Job for Release {
         let found = tiers.store.find_own(&place, (last, epoch));
         tiers.notes.note_read(cx, &place, None, &found);
         match found {
-            // The segment is uploaded again.
+            // The upload is damaged, so the local segment stays and will be uploaded again.
             Err(Fault::Damage(_)) => return Ok(Step::Nothing),
             found => note_late_aborts(cx, tiers, &self.replica, &found?)?,
         }
@@ -66,8 +66,9 @@ impl Job for Release {
     }
 }
 
-/// R2: gives the log the aborts of this upload's markers that an earlier description lacks. That happens if the log had lost its
-/// end, and with it another marker of such a transaction.
+/// R2: notes as late aborts the transactions whose abort markers are in this upload, and which the
+/// description of an earlier upload lacks. That happens if the log lost its end, and with it the first marker
+/// of such a transaction.
 pub(super) fn note_late_aborts(
     cx: &mut Cx,
     tiers: &Tiers,

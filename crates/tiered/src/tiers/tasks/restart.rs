@@ -34,14 +34,15 @@ pub enum Restart {
 
 struct Restarting {
     replica: Arc<Replica>,
-    /// The epoch in which it follows, and its log end. The job ends if another changes either.
+    /// The leader epoch in which the replica follows, and its log end. The job ends if something else changes
+    /// either.
     at: (LeaderEpoch, Offset),
     start: RemoteStart,
     stage: Stage,
 }
 
 enum Stage {
-    /// It has a part of the leader's list, and perhaps the next.
+    /// Fetching the leader's list of uploads: the leader, the part received so far, and its latest response.
     Asking(BrokerId, Vec<(RemoteSegment, LeaderEpoch)>, Option<Standing>),
     Cutting(Offset),
     /// The new log still lacks these offsets of this upload.
@@ -134,8 +135,9 @@ impl Restarting {
             let place = Place::new(&self.replica, *upload);
             let found = tiers.store.own_description(&place, *epoch);
             tiers.notes.note_read(cx, &place, None, &found);
-            // R2: the leader has not yet compared the markers on its disk with earlier uploads, and this log will never have them.
-            // So only an upload that has left the leader's disk can be passed over.
+            // R2: the leader has not yet looked for late aborts among the markers on its disk, and this log
+            // will never have the markers of an upload that it skips. So a damaged upload can be skipped only
+            // if it has left the leader's disk.
             let description = match found {
                 Err(fault @ Fault::Damage(_)) if upload.end_offset == leader.local_start => {
                     failure = fault;

@@ -27,7 +27,8 @@ pub(crate) struct Sweep {
     folder: Folder,
     /// `None` if the topic is deleted, or the partition has moved away.
     replica: Option<Arc<Replica>>,
-    /// What was known at the listing. Later evidence may concern objects that it has not found.
+    /// The evidence at the time of the listing. Later evidence may concern objects that the listing did not
+    /// find.
     listed_with: Option<Evidence>,
     objects: VecDeque<(Stem, Role, String)>,
     described: BTreeSet<Stem>,
@@ -44,7 +45,8 @@ struct Others {
     topic: TopicName,
     brokers: Vec<BrokerId>,
     leader_epoch: LeaderEpoch,
-    /// The first answers only save a listing that could delete nothing. Those after the listing are the evidence.
+    /// The other replicas are asked twice. The responses before the listing only avoid a listing that could
+    /// delete nothing. Those after it are the evidence.
     answers: Option<Vec<Standing>>,
 }
 
@@ -81,7 +83,8 @@ pub(super) fn due(look: &Look<'_>, log: &mut Log) -> Option<Box<dyn Job>> {
         .then(|| Box::new(Sweep { others, ..Sweep::new(look.folder(), Some(Arc::clone(look.replica))) }) as _)
 }
 
-/// A note from a clock that was ahead would stop all deletions until that time.
+/// Whether the log needs a new note of its log start for the next sweep: it has none, or one from a clock
+/// that was ahead, which would stop all deletions until that time.
 fn lacks_note(log: &Log, now: Millis) -> bool {
     log.remote().is_some_and(|remote| remote.sweep().is_none_or(|sweep| sweep.at > now))
 }
@@ -90,7 +93,8 @@ fn evidence(look: &Look<'_>, log: &Log) -> Evidence {
     let (remote, start) = (log.remote(), log.log_start_offset());
     let sweep =
         remote.and_then(|remote| remote.sweep()).filter(|_| look.leads && log.is_retirement_durable());
-    // A leader's order stands when it has stopped leading, since no other broker knows of it.
+    // An order to delete objects still counts after this broker has stopped leading, since no other broker
+    // knows of it.
     let order = look.tiers.files.order(look.folder()).filter(|order| *order != Order::TopicDeleted);
     let may_delete = look.peers.are_all_alive && look.peers.without_store.is_none();
     Evidence {

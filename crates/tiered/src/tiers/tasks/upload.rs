@@ -27,10 +27,10 @@ struct Upload {
 }
 
 struct Begun {
-    /// Only within it is the segment sure to keep its batches.
+    /// The leadership in which the upload began. After it, a truncation could change the segment's batches.
     tenure: Tenure,
     place: Place,
-    /// It lacks its blocks.
+    /// The description, still without its blocks.
     description: Description,
     records: FilePart,
     blocks: BlockBuilder,
@@ -111,7 +111,8 @@ impl Job for Upload {
 }
 
 impl Upload {
-    /// It is not once the log start has passed the segment.
+    /// Whether the upload should go on: this broker still leads in `tenure`, and the log start has not passed
+    /// the segment.
     fn is_wanted(&self, state: &ReplicaState, tenure: Tenure) -> bool {
         state.tenure() == Ok(tenure) && state.log.log_start_offset() < self.closed.end_offset
     }

@@ -197,7 +197,8 @@ impl HostedPartition {
         }
     }
 
-    /// Where its batches are: the replica, and perhaps the remote store, with what to do if that must be asked.
+    /// Where this partition's batches are read from: the replica, and on a tiered node the remote store.
+    /// `demand` says what to do about a remote block that is not in memory.
     pub(super) fn source(
         &self,
         demand: RemoteDemand,
