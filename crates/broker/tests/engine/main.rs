@@ -24,6 +24,7 @@ mod full_disk;
 mod group_offsets;
 mod groups;
 mod heavy_work;
+mod inquiries;
 mod journal;
 mod key_effects;
 mod lag;
