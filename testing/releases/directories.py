@@ -1,19 +1,22 @@
 """The data directories of a release: what is written to them, and what a later release must find there.
 
 Nothing that is compared depends on the date. The records are kept for ever, and the open transaction has the timeout that means "never".
+An archive has the folder `data`, and beside it the remote store if the directory has tiered topics.
 """
 
 import base64
-import json
 import struct
-import tarfile
 import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from running import Broken, Broker, run, started, until
+import archives
+import tiered_topics
+from raw_transactions import NEVER_MS, begin, end, write
+from running import Broken, Broker, compare, only, run, started, until
 
-NEVER_MS = 2**31 - 1
 CODECS = ["none", "gzip", "snappy", "lz4", "zstd"]
 SETTINGS = {
     "offsets.topic.num.partitions": "1",
@@ -29,6 +32,7 @@ SETTINGS = {
     "group.consumer.max.session.timeout.ms": "600000",
 }
 SECURITY = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users": "User:ANONYMOUS"}
+SERVE = ["serve", "--data", "data"]
 
 
 def fill(broker: Broker, has_security: bool) -> None:
@@ -41,8 +45,8 @@ def fill(broker: Broker, has_security: bool) -> None:
     broker.call("produce trimmed a b c d")
     broker.call("topic delete-records trimmed --before 2 -y")
     for version in "12":
-        for end in ["commit", "abort"]:
-            broker.call(f"produce orders/0 {end}-{version} --transactional-id done-{version} --transaction-version {version} --end {end}")
+        for result in ["commit", "abort"]:
+            broker.call(f"produce orders/0 {result}-{version} --transactional-id done-{version} --transaction-version {version} --end {result}")
     fill_compacted(broker)
     fill_groups(broker)
     fill_share_group(broker)
@@ -51,13 +55,12 @@ def fill(broker: Broker, has_security: bool) -> None:
         broker.call("acl create --principal till --operation read --topic orders -y")
     broker.call("produce orders/1 before")
     for transactional_id, group, offset in [("committed", "billing", 3), ("open", "shipping", 5)]:
-        producer = broker.raw("InitProducerId@5", f"txn:{transactional_id}", transactional_id=transactional_id, transaction_timeout_ms=NEVER_MS)
-        identity = {"transactional_id": transactional_id, "producer_id": producer["producer_id"], "producer_epoch": producer["producer_epoch"]}
-        write(broker, identity, 0, transactional_id)
+        identity = begin(broker, transactional_id)
+        write(broker, identity, "orders/1", 0, transactional_id)
         topics = [{"name": "orders", "partitions": [{"partition_index": 0, "committed_offset": offset}]}]
         broker.raw("TxnOffsetCommit@5", f"group:{group}", group_id=group, topics=topics, **identity)
         if transactional_id == "committed":
-            commit(broker, identity)
+            end(broker, identity, is_commit=True)
     broker.call("produce orders/1 behind")
 
 
@@ -96,23 +99,6 @@ def fill_share_group(broker: Broker) -> None:
     broker.call("consume jobs --share-group workers -c 1 --release")
 
 
-def write(broker: Broker, identity: dict[str, Any], sequence: int, value: str) -> int:
-    """Writes one record to orders/1 in a transaction, and returns its offset."""
-    batch = {key: identity[key] for key in ["producer_id", "producer_epoch"]} | {"base_sequence": sequence, "transactional": True, "records": [value]}
-    topics = [{"name": "orders", "partition_data": [{"index": 1, "records": batch}]}]
-    response = broker.raw("Produce@12", "leader:orders/1", transactional_id=identity["transactional_id"], acks=-1, timeout_ms=30_000, topic_data=topics)
-    return int(response["responses"][0]["partition_responses"][0]["base_offset"])
-
-
-def commit(broker: Broker, identity: dict[str, Any]) -> None:
-    broker.raw("EndTxn@5", f"txn:{identity['transactional_id']}", committed=True, **identity)
-    until("the commit is complete", lambda: broker.call("txn describe", identity["transactional_id"])["state"] == "CompleteCommit")
-
-
-def only(row: dict[str, Any], fields: str) -> dict[str, Any]:
-    return {field: row[field] for field in fields.split()}
-
-
 def contents(broker: Broker, has_security: bool) -> dict[str, Any]:
     """What clients see."""
     found: dict[str, Any] = {"topics": sorted(it["name"] for it in broker.call("topic list")["topics"])}
@@ -141,61 +127,72 @@ def contents(broker: Broker, has_security: bool) -> dict[str, Any]:
     if has_security:
         found["users"] = [only(it, "user mechanism iterations") for it in broker.call("user list")]
         found["acls"] = [only(it, "principal host permission operation resource_type pattern resource_name") for it in broker.call("acl list")]
+    if tiered_topics.TOPIC in found["topics"]:
+        found |= tiered_topics.contents(broker)
     return found
 
 
-def record(binary: Path, client: Path, has_security: bool, folder: Path) -> None:
-    settings = SETTINGS | (SECURITY if has_security else {})
+@contextmanager
+def filled(binary: Path, client: Path, has_security: bool, is_tiered: bool, root: Path) -> Iterator[Broker]:
+    """A running broker that has one of everything. Its folders are in `root`."""
+    settings = SETTINGS | (SECURITY if has_security else {}) | (tiered_topics.SETTINGS if is_tiered else {})
+    if is_tiered:
+        # A clean stop removes the journal, which has a copy of the records that must be only in the store.
+        with started(binary, client, SERVE, settings, root) as broker:
+            tiered_topics.fill_store(broker, root)
+            broker.stop()
+    with started(binary, client, SERVE, settings, root) as broker:
+        fill(broker, has_security)
+        if is_tiered:
+            tiered_topics.fill_disk(broker, root)
+        yield broker
+
+
+def record(binary: Path, client: Path, has_security: bool, is_tiered: bool, folder: Path) -> None:
     for ending in ["clean", "killed"]:
-        with tempfile.TemporaryDirectory() as data:
-            with started(binary, client, ["serve", "--data", data], settings) as broker:
-                fill(broker, has_security)
-                rows = [f"{json.dumps(name)}: {json.dumps(value)}" for name, value in contents(broker, has_security).items()]
+        with tempfile.TemporaryDirectory() as scratch:
+            with filled(binary, client, has_security, is_tiered, Path(scratch)) as broker:
+                seen = contents(broker, has_security)
                 if ending == "clean":
                     broker.stop()
                 else:
                     broker.kill()
-            (folder / f"{ending}.json").write_text("{\n" + ",\n".join(rows) + "\n}\n")
-            with tarfile.open(folder / f"{ending}.tar.xz", "w:xz") as archive:
-                archive.add(data, "data", filter=without_owner)
+            archives.save(folder, ending, Path(scratch), ["data", tiered_topics.STORE] if is_tiered else ["data"], seen)
 
 
-def without_owner(member: tarfile.TarInfo) -> tarfile.TarInfo:
-    member.uid = member.gid = 0
-    member.uname = member.gname = ""
-    return member
-
-
-def check(binary: Path, archive: Path) -> None:
-    """Opens a recorded directory, finds everything in it, goes on with its open transaction, and opens it once more."""
-    ending = archive.name.removesuffix(".tar.xz")
-    expected = json.loads(archive.with_name(f"{ending}.json").read_text())
-    with tempfile.TemporaryDirectory() as scratch:
-        with tarfile.open(archive) as files:
-            # Older releases of Python have no filters.
-            files.extraction_filter = getattr(tarfile, "data_filter", None)
-            files.extractall(scratch)
-        data = f"{scratch}/data"
-        with started(binary, binary, ["serve", "--data", data], SETTINGS | SECURITY) as broker:
+def check(binary: Path, folder: Path, ending: str, is_tiered: bool) -> None:
+    """Opens a recorded directory, finds everything in it, goes on with its open transactions, and opens it once more."""
+    settings = SETTINGS | SECURITY | (tiered_topics.SETTINGS if is_tiered else {})
+    with archives.unpacked(folder, ending) as (root, expected):
+        if is_tiered:
+            tiered_topics.check_files(root)
+        with started(binary, binary, SERVE, settings, root) as broker:
             compare(expected, contents(broker, "users" in expected))
             go_on(broker, expected)
+            if is_tiered:
+                tiered_topics.check_tiers(broker)
+                tiered_topics.go_on(broker, expected)
+                tiered_topics.await_next_upload(broker)
             after = contents(broker, True)
             broker.stop()
             summary = "last_shutdown=clean" if ending == "clean" else "last_shutdown=unclean"
             log = broker.log.read_text()
             if summary not in log or "truncated_bytes=0" not in log or " ERROR " in log:
                 raise Broken(f"expected {summary}, no truncation and no error:\n{log}")
-        run(binary, "dump-log", "--problems", data)
-        with started(binary, binary, ["serve", "--data", data], SETTINGS | SECURITY) as broker:
+        run(binary, "dump-log", "--problems", str(root / "data"))
+        with started(binary, binary, SERVE, settings, root) as broker:
             compare(after, contents(broker, True))
 
 
 def go_on(broker: Broker, expected: dict[str, Any]) -> None:
     identity = only(expected["open transaction"], "transactional_id producer_id producer_epoch")
     offsets = expected["offsets of orders"][1]
-    found = {"offset of a repeated batch": write(broker, identity, 0, "open"), "offset of the next batch": write(broker, identity, 1, "later")}
+    found = {
+        "offset of a repeated batch": write(broker, identity, "orders/1", 0, "open"),
+        "offset of the next batch": write(broker, identity, "orders/1", 1, "later"),
+    }
     compare({"offset of a repeated batch": offsets["last_stable_offset"], "offset of the next batch": offsets["high_watermark"]}, found)
-    commit(broker, identity)
+    end(broker, identity, is_commit=True)
     outcome = {
         "committed values": [it["value"] for it in broker.call("consume orders/1 -e")],
         "staged offset": broker.call("group describe shipping")["groups"][0]["offsets"][0]["committed_offset"],
@@ -206,9 +203,3 @@ def go_on(broker: Broker, expected: dict[str, Any]) -> None:
     if "jobs" in expected["topics"]:
         jobs = run(broker.client, "consume", "jobs", "--share-group=workers", "-c", "2", "-f", "%s:%c ", "-b", broker.address)
         compare({"jobs and their deliveries": ["b:2", "c:1"]}, {"jobs and their deliveries": jobs.split()})
-
-
-def compare(expected: dict[str, Any], found: dict[str, Any]) -> None:
-    wrong = [f"{name}:\n  expected {value}\n  found    {found.get(name)}" for name, value in expected.items() if found.get(name) != value]
-    if wrong:
-        raise Broken("\n".join(wrong))

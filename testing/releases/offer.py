@@ -13,7 +13,8 @@ from pathlib import Path
 from typing import Any
 
 import directories
-from running import PATIENCE_S, Broken, Broker, free_address, run, started
+import tiered_topics
+from running import PATIENCE_S, Broken, Broker, free_address, run, started, until
 
 Offer = defaultdict[str, set[str]]
 
@@ -27,6 +28,9 @@ VIEWS = [
 ]
 METRICS_ROUTES = ["/livez", "/readyz", "/startupz", "/insyncz", "/metrics", "/lag", "/lag?group=shipping"]
 ADMIN_ROUTES = ["/", "/fence?id=open", *[f"/{view}" for view in VIEWS], *[f"/v1/{view}" for view in VIEWS]]
+TIERED_PARTITION = f"topic={tiered_topics.TOPIC}&partition=0"
+TIERED_VIEWS = [f"topic?topic={tiered_topics.TOPIC}", f"records?{TIERED_PARTITION}", f"record?{TIERED_PARTITION}&offset=0"]
+TIERED_METRICS = ("fencepost_remote_", "kafka_server_brokertopicmetrics_remote")
 DEV_ROUTES = [
     *["POST faults/withhold-markers", "GET faults", "DELETE faults/withhold-markers", "DELETE faults"],
     *["POST hang?partition=orders/0", "POST advance?by=1s", "POST advertise?address=127.0.0.1:9092"],
@@ -45,6 +49,8 @@ def of(binary: Path, client: Path) -> Offer:
         add_references(offer, binary)
         add_dev_routes(offer, binary)
     add_running(offer, binary, client)
+    if "fencepost.remote.log.store" in offer["keys of broker"]:
+        add_tiered(offer, binary)
     return offer
 
 
@@ -125,12 +131,30 @@ def add_running(offer: Offer, binary: Path, client: Path) -> None:
                 add_route(offer, metrics, "GET", path)
             for path in ADMIN_ROUTES if has_admin else []:
                 add_route(offer, admin, "GET", path)
-            # Labels are compared as a whole, because a further label changes what a query returns.
-            for name, labels in re.findall(r"^(\w+)(\{.*\})? ", fetch(metrics, "GET", "/metrics") or "", re.MULTILINE):
-                names = sorted(re.findall(r'(\w+)="(?:[^"\\]|\\.)*"', labels))
-                offer["metrics"].add(f"{name}{{{','.join(names)}}}")
+            offer["metrics"].update(series(metrics))
             broker.stop()
         add_dumps(offer, binary, data)
+
+
+def add_tiered(offer: Offer, binary: Path) -> None:
+    """What only a broker with a remote store shows. It is a second broker, so that all else must still be offered without a store."""
+    metrics, admin = free_address(), free_address()
+    settings = directories.SETTINGS | tiered_topics.SETTINGS | {"fencepost.metrics.listener": metrics, "fencepost.admin.listener": admin}
+    with tempfile.TemporaryDirectory() as root, started(binary, binary, directories.SERVE, settings, Path(root)) as broker:
+        tiered_topics.fill_store(broker, Path(root))
+        tiered_topics.fill_disk(broker, Path(root))
+        for view in TIERED_VIEWS:
+            add_route(offer, admin, "GET", f"/{view}")
+            add_route(offer, admin, "GET", f"/v1/{view}")
+        until("the open transaction holds an upload", lambda: any(it.startswith("fencepost_remote_held_bytes") for it in series(metrics)))
+        offer["metrics with a remote store"].update(it for it in series(metrics) if it.startswith(TIERED_METRICS))
+
+
+def series(address: str) -> Iterator[str]:
+    """Each metric with the names of its labels. Those are compared as a whole, because a further label changes what a query returns."""
+    for name, labels in re.findall(r"^(\w+)(\{.*\})? ", fetch(address, "GET", "/metrics") or "", re.MULTILINE):
+        names = sorted(re.findall(r'(\w+)="(?:[^"\\]|\\.)*"', labels))
+        yield f"{name}{{{','.join(names)}}}"
 
 
 def add_apis(offer: Offer, broker: Broker) -> None:

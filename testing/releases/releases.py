@@ -1,15 +1,20 @@
 """Records what a release offers and the data that it writes, and holds a later binary to all recordings. See README.md."""
 
 import argparse
+import re
 import sys
+from functools import partial
 from pathlib import Path
 
+import backup_stores
 import crate_names
 import directories
 import offer
 from running import Broken
 
 HERE = Path(__file__).parent
+# The first release whose recording has tiered topics and a backup's store.
+FIRST_WITH_STORES = [0, 11, 0]
 
 
 def record(version: str, binary: Path, client: Path, source: Path) -> None:
@@ -20,7 +25,12 @@ def record(version: str, binary: Path, client: Path, source: Path) -> None:
     for subject, items in offered.items():
         items.intersection_update(*(other[subject] for other in others))
     offer.save(offered, folder / "offer.txt")
-    directories.record(binary, client, "acl/create" in offered["commands"], folder)
+    directories.record(binary, client, "acl/create" in offered["commands"], has_stores(version), folder)
+    if has_stores(version):
+        backup_stores.record(binary, folder)
+        # No test runs between the recording and its commit.
+        if broken := check_folder(binary, folder):
+            raise Broken("\n".join(broken))
     (folder / "names.rs").write_text(crate_names.imports(source, withdrawn(folder)))
 
 
@@ -33,13 +43,25 @@ def check_offers(binary: Path) -> list[str]:
 
 
 def check_data(binary: Path) -> list[str]:
+    return [broken for file in recordings("offer.txt") for broken in check_folder(binary, file.parent)]
+
+
+def check_folder(binary: Path, folder: Path) -> list[str]:
+    """The version says what the folder must have, so that a lost file cannot pass for an older recording."""
+    checks = {ending: partial(directories.check, binary, folder, ending, has_stores(folder.name)) for ending in ["clean", "killed"]}
+    if has_stores(folder.name):
+        checks[backup_stores.NAME] = partial(backup_stores.check, binary, folder)
     broken = []
-    for archive in recordings("*.tar.xz"):
+    for name, check in checks.items():
         try:
-            directories.check(binary, archive)
+            check()
         except Broken as error:
-            broken.append(f"{archive.relative_to(HERE)}: {error}")
+            broken.append(f"{folder.name}/{name}.tar.xz: {error}")
     return broken
+
+
+def has_stores(version: str) -> bool:
+    return [int(number) for number in re.findall(r"\d+", version)[:3]] >= FIRST_WITH_STORES
 
 
 def withdrawn(folder: Path) -> offer.Offer:
@@ -62,7 +84,7 @@ def main() -> int:
     recording.add_argument("binary", type=Path)
     recording.add_argument("--client", type=Path, help="the binary that sends the requests; by default the release's own")
     recording.add_argument("--source", type=Path, default=HERE.parent.parent, help="the release's source tree; by default this one")
-    for name, purpose in [("check-offers", "offers all that was recorded"), ("check-data", "opens every recorded directory")]:
+    for name, purpose in [("check-offers", "offers all that was recorded"), ("check-data", "opens every recorded directory and store")]:
         commands.add_parser(name, help=f"check that a binary {purpose}").add_argument("binary", type=Path)
     arguments = parser.parse_args()
     binary = arguments.binary.resolve()

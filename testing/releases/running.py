@@ -35,6 +35,16 @@ def until(what: str, holds: Callable[[], bool]) -> None:
         time.sleep(0.05)
 
 
+def compare(expected: dict[str, Any], found: dict[str, Any]) -> None:
+    wrong = [f"{name}:\n  expected {value}\n  found    {found.get(name)}" for name, value in expected.items() if found.get(name) != value]
+    if wrong:
+        raise Broken("\n".join(wrong))
+
+
+def only(row: dict[str, Any], fields: str) -> dict[str, Any]:
+    return {field: row[field] for field in fields.split()}
+
+
 def free_address() -> str:
     with socket.socket() as probe:
         probe.bind(("127.0.0.1", 0))
@@ -68,14 +78,14 @@ class Broker:
 
 
 @contextmanager
-def started(binary: Path, client: Path, command: Sequence[str], settings: Mapping[str, str]) -> Iterator[Broker]:
-    """Runs `serve` or `dev` until the block ends."""
+def started(binary: Path, client: Path, command: Sequence[str], settings: Mapping[str, str], cwd: Path | None = None) -> Iterator[Broker]:
+    """Runs `serve` or `dev` until the block ends. Relative paths in the command and the settings begin at `cwd`."""
     options = [word for key, value in settings.items() for word in ("-X", f"{key}={value}")]
     any_port = ["--port", "0"] if command[0] == "dev" else ["--listen", "127.0.0.1:0"]
     line = [str(binary), *command, *any_port, *options]
     with (
         tempfile.NamedTemporaryFile() as log,
-        subprocess.Popen(line, env={}, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=log.file, text=True) as process,
+        subprocess.Popen(line, cwd=cwd, env={}, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=log.file, text=True) as process,
     ):
         try:
             assert process.stdout
