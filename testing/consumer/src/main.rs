@@ -23,6 +23,7 @@ pub fn main() -> Outcome {
     let runtime = Runtime::new()?;
     embed_a_server(&runtime)?;
     test_with_faults()?;
+    test_with_a_remote_store()?;
     runtime.block_on(use_the_async_client())
 }
 
@@ -80,6 +81,30 @@ fn test_with_faults() -> Outcome {
     broker.advance(Duration::from_secs(60))?;
     assert!(broker.ahead() >= Duration::from_secs(60));
     Ok(broker.stop()?)
+}
+
+fn test_with_a_remote_store() -> Outcome {
+    let store = std::env::temp_dir().join(format!("fencepost-consumer-{}", std::process::id()));
+    let broker = TestBroker::builder()
+        .set("remote.log.storage.system.enable", "true")
+        .set("fencepost.remote.log.store", store.to_string_lossy())
+        .start()?;
+    let tiered = create_topics_request::Configs {
+        name: "remote.storage.enable".to_owned(),
+        value: Some("true".to_owned()),
+    };
+    let topic = create_topics_request::Topics {
+        name: "archive".to_owned(),
+        num_partitions: 1,
+        replication_factor: 1,
+        configs: vec![tiered],
+        ..Default::default()
+    };
+    let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 60_000, ..Default::default() };
+    let created = Connection::open(broker.address(), &Options::default())?.call(&request)?;
+    assert_eq!(created.topics[0].error_code, 0);
+    broker.stop()?;
+    Ok(std::fs::remove_dir_all(store)?)
 }
 
 async fn use_the_async_client() -> Outcome {
