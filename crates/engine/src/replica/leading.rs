@@ -96,11 +96,12 @@ impl Replica {
     ) {
         let facts = self.facts(cx, state);
         state.leading.isr.fetched(facts, id, position);
-        // A follower that has only deleted records may start over when it hears of that, and must not be elected before.
+        // A follower that has not heard of the log start must not be elected in two cases. If it has only deleted records, it
+        // may start over when it hears. If the log is tiered, it may be a former replica whose oldest uploads are gone (R8).
         let start = state.log.log_start_offset();
-        let may_start_over =
-            position.log_end_offset == start && (Offset(0)..start).contains(&position.log_start_offset);
-        if !may_start_over && state.leading.isr.expand(facts, id, state.log.high_watermark()) {
+        let must_hear = (Offset(0)..start).contains(&position.log_start_offset)
+            && (position.log_end_offset == start || state.log.remote().is_some());
+        if !must_hear && state.leading.isr.expand(facts, id, state.log.high_watermark()) {
             self.propose(cx);
         }
         self.review(cx, state);

@@ -9,7 +9,8 @@ use std::sync::{Arc, Weak};
 use fencepost_engine::{Replica, ReplicaState};
 use fencepost_kit::Cluster;
 use fencepost_records::{Batch, EndTxnMarker};
-use fencepost_types::{LeaderEpoch, Offset, TopicPartition, TransactionResult};
+use fencepost_storage::RemoteSegment;
+use fencepost_types::{BrokerId, LeaderEpoch, Offset, TopicPartition, TransactionResult};
 
 /// The end of a log, and the leader epoch of its last batch.
 type Tip = (Offset, Option<LeaderEpoch>);
@@ -29,6 +30,11 @@ pub(crate) struct Tree {
     /// The last tip of the leader of each epoch.
     leaders: BTreeMap<LeaderEpoch, Tip>,
     replicas: BTreeMap<i32, (Weak<Replica>, Sight)>,
+    /// The ids of all uploads that each broker has ever listed.
+    listed: BTreeMap<i32, BTreeSet<u64>>,
+    /// Those of them that were deleted while the partition was not assigned to that broker. No sweep asks a former replica, and
+    /// one that was down still has its copy when it is assigned again. It must have dropped them when it joins the ISR.
+    outdated: BTreeMap<i32, BTreeSet<u64>>,
     /// The highest offset below which a client has asked to delete; `None` if that is not known.
     pub(crate) deleted_below: Option<Offset>,
 }
@@ -50,8 +56,15 @@ impl Twins {
     pub(super) fn look(&mut self, cluster: &Cluster) {
         let deleted = if self.partitions.is_empty() { Vec::new() } else { cluster.store().take_deleted() };
         let id_of = |name: &String| u64::from_str_radix(name.rsplit_once('-')?.1.split_once('.')?.0, 16).ok();
-        self.deleted.extend(deleted.iter().filter_map(id_of));
+        let deleted = BTreeSet::from_iter(deleted.iter().filter_map(id_of));
+        self.deleted.extend(&deleted);
         for (name, tree) in &mut self.partitions {
+            let assigned = || cluster.partition(&name.topic, name.partition.0);
+            for (id, listed) in tree.listed.iter().filter(|_| !deleted.is_empty()) {
+                if !assigned().replicas.contains(&BrokerId(*id)) {
+                    tree.outdated.entry(*id).or_default().extend(listed.intersection(&deleted));
+                }
+            }
             for id in cluster.ids().into_iter().filter(|id| cluster.is_running(*id)) {
                 let Some(replica) = cluster.node(id).broker().replica(name) else { continue };
                 let Ok(now) = replica.with(|state| sight(state)) else { continue };
@@ -63,8 +76,17 @@ impl Twins {
                 }
                 let place = format!("{name} on broker {id}: {now:?} after {before:?}");
                 tree.follow(&replica, before, now, &place);
-                if cluster.partition(&name.topic, name.partition.0).replicas.iter().any(|it| it.0 == id) {
-                    check_uploads(&replica, now, &self.deleted, &place);
+                let (assigned, uploads) = (assigned(), uploads(&replica, now));
+                tree.listed.entry(id).or_default().extend(uploads.iter().map(|it| it.id));
+                if assigned.isr.contains(&BrokerId(id)) {
+                    tree.outdated.remove(&id);
+                }
+                if assigned.replicas.contains(&BrokerId(id)) {
+                    check_no_hole(&replica, now, &place);
+                    let is_outdated = |upload| tree.outdated.get(&id).is_some_and(|it| it.contains(upload));
+                    for upload in uploads.iter().filter(|it| !is_outdated(&it.id)) {
+                        assert!(!self.deleted.contains(&upload.id), "R8: {upload:?} was deleted: {place}");
+                    }
                 }
             }
         }
@@ -82,18 +104,17 @@ fn sight(state: &ReplicaState) -> Sight {
     }
 }
 
-fn check_uploads(replica: &Replica, now: Sight, deleted: &BTreeSet<u64>, place: &str) {
-    let _offline = replica.with(|ReplicaState { log, .. }| {
-        let Some(remote) = log.remote() else { return };
-        assert_eq!(
-            remote.first_hole(now.start..now.local_start),
-            None,
-            "the list of uploads has a hole: {place}"
-        );
-        for upload in remote.segments_in(now.start..now.local_start) {
-            assert!(!deleted.contains(&upload.id), "R8: {upload:?} was deleted: {place}");
-        }
+/// The uploads from which the replica would read.
+fn uploads(replica: &Replica, now: Sight) -> Vec<RemoteSegment> {
+    let listed = replica.with(|ReplicaState { log, .. }| {
+        log.remote().into_iter().flat_map(|it| it.segments_in(now.start..now.local_start)).copied().collect()
     });
+    listed.unwrap_or_default()
+}
+
+fn check_no_hole(replica: &Replica, now: Sight, place: &str) {
+    let hole = replica.with(|state| state.log.remote()?.first_hole(now.start..now.local_start));
+    assert_eq!(hole.ok().flatten(), None, "the list of uploads has a hole: {place}");
 }
 
 impl Tree {

@@ -173,3 +173,24 @@ fn a_follower_that_needs_a_lost_store_says_how_to_go_on() {
     rig.pass(3);
     assert!(rig.cluster.disk(2, 0).files().iter().all(|it| !it.contains("tiered")));
 }
+
+/// No sweep asks a former replica, and one that is down keeps its copy.
+#[test]
+fn a_former_replica_takes_the_log_start_before_it_is_in_sync_again() {
+    let rig = Rig::new();
+    rig.write(10, "a");
+    rig.pass(2);
+    rig.kill(3);
+    rig.cluster.reassign("t", 0, &[1, 2]);
+    rig.delete_records(6);
+    rig.pass(40);
+    assert_eq!(rig.uploads(), [(6, 9)]);
+    rig.cluster.reassign("t", 0, &[1, 2, 3]);
+    rig.cluster.block(3, 1);
+    rig.cluster.start(3);
+    rig.pass(2);
+    assert_eq!((rig.offsets(3)[0], rig.cluster.isr("t", 0)), (0, vec![1, 2]));
+    rig.cluster.heal();
+    rig.await_isr(&[1, 2, 3]);
+    assert_eq!((rig.offsets(3)[0], rig.read(3).len()), (6, 4));
+}

@@ -120,17 +120,23 @@ fn a_lost_marker_is_written_again_although_the_first_offset_is_remote() {
     assert_eq!(rig.read(3), repeated(&[(1, "a"), (2, "paid"), (3, "b")]));
 }
 
-/// It has begun to delete below offset 12, where its successor has new records by now.
-#[test]
-fn a_frozen_leader_deletes_nothing_of_its_successor() {
+/// Two replicas, whose leader is about to delete the uploads below offset 12.
+fn with_a_sweep_due() -> Rig {
     let rig = Rig::on(Cluster::with(3, &BROKER), &[1, 2]);
     rig.write(13, "a");
     rig.pass(1);
-    // The other replica agrees to a sweep, but the leader freezes before it hears that, and lists the store only afterwards.
     rig.delete_records(12);
     let replica = rig.cluster.node(1).broker().replica(&TopicPartition::new("t", 0)).unwrap();
     let long_ago = Now { wall: rig.cluster.wall().plus(-60_000), ..rig.cluster.node(1).now() };
     replica.with(|it| it.log.note_sweep(long_ago).unwrap()).unwrap();
+    rig
+}
+
+/// It has begun to delete below offset 12, where its successor has new records by now.
+#[test]
+fn a_frozen_leader_deletes_nothing_of_its_successor() {
+    let rig = with_a_sweep_due();
+    // The other replica agrees to a sweep, but the leader freezes before it hears that, and lists the store only afterwards.
     rig.cluster.intercept::<ListTransactionsRequest>(|it| {
         if it.from == 1 { Verdict::HoldResponse } else { Verdict::Pass }
     });
@@ -162,13 +168,7 @@ fn a_frozen_leader_deletes_nothing_of_its_successor() {
 /// R8. The leader may have been frozen between an earlier answer and the listing.
 #[test]
 fn a_sweep_needs_answers_from_after_its_listing() {
-    let rig = Rig::on(Cluster::with(3, &BROKER), &[1, 2]);
-    rig.write(13, "a");
-    rig.pass(1);
-    rig.delete_records(12);
-    let replica = rig.cluster.node(1).broker().replica(&TopicPartition::new("t", 0)).unwrap();
-    let long_ago = Now { wall: rig.cluster.wall().plus(-60_000), ..rig.cluster.node(1).now() };
-    replica.with(|it| it.log.note_sweep(long_ago).unwrap()).unwrap();
+    let rig = with_a_sweep_due();
     let (store, mut has_listed) = (rig.cluster.store(), false);
     store.take_calls();
     store.take_deleted();
