@@ -11,6 +11,7 @@ use std::sync::atomic::AtomicBool;
 
 use fencepost_engine::{ConnectionId, Lock};
 use fencepost_events::{Client, clip};
+use fencepost_protocol::inquiry::{ConnectionRow, ConnectionState};
 use fencepost_types::{Nanos, Now, ProducerEpoch, ProducerId};
 
 /// The most ids that are remembered of one connection. The one that it has not named for longest makes room.
@@ -21,6 +22,7 @@ const CLOSED_MAX: usize = 16_384;
 const SIGHTINGS_MAX: usize = 16;
 /// A client may have closed a connection as idle if the producer has not used it for this long.
 const IDLE_MS_MIN: i64 = 500;
+const NANOS_PER_MS: u64 = 1_000_000;
 /// franz-go closes a connection after 30 idle seconds by default, and older releases sooner.
 const REAPED_MS_MIN: i64 = 15_000;
 /// The client of a lookup that stands for several which were left out.
@@ -70,6 +72,33 @@ impl Sighting {
     pub(crate) fn idle_before_close(&self) -> Option<Nanos> {
         let idle_from = self.used_at.plus_ms(IDLE_MS_MIN);
         self.closed.filter(|(at, _)| at.mono >= idle_from).map(|_| idle_from)
+    }
+
+    /// The sighting as another broker or a tool gets it.
+    pub(crate) fn to_row(self, now: Now) -> ConnectionRow {
+        let age_ms = |at: Nanos| now.mono.0.saturating_sub(at.0) / NANOS_PER_MS;
+        let mut row = ConnectionRow::default();
+        (row.is_lookup, row.used_ms, row.client) = (self.is_lookup, age_ms(self.used_at), self.client);
+        (row.state, row.closed_ms) = match self.closed {
+            None => (ConnectionState::Open, 0),
+            Some((at, ClosedBy::Client)) => (ConnectionState::ClosedByClient, age_ms(at.mono)),
+            Some((at, ClosedBy::Broker)) => (ConnectionState::ClosedByBroker, age_ms(at.mono)),
+        };
+        row
+    }
+
+    /// Another broker's sighting, by this broker's clock. `None` if an age is out of range.
+    pub(crate) fn from_row(now: Now, row: &ConnectionRow) -> Option<Self> {
+        let ago = |ms: u64| {
+            let mono = Nanos(now.mono.0.saturating_sub(ms.saturating_mul(NANOS_PER_MS)));
+            Some(Now { wall: now.wall.plus(-i64::try_from(ms).ok()?), mono })
+        };
+        let closed = match row.state {
+            ConnectionState::Open => None,
+            ConnectionState::ClosedByClient => Some((ago(row.closed_ms)?, ClosedBy::Client)),
+            _ => Some((ago(row.closed_ms)?, ClosedBy::Broker)),
+        };
+        Some(Self { client: row.client, is_lookup: row.is_lookup, used_at: ago(row.used_ms)?.mono, closed })
     }
 
     /// Sorts open connections last.

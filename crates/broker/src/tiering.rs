@@ -7,6 +7,7 @@ use fencepost_config::{ResourceType, TieredConfig, TieredTopicConfig};
 use fencepost_engine::{Cx, Replica, Replicas};
 use fencepost_metadata::Image;
 use fencepost_peers::{Channel, error_code};
+use fencepost_protocol::inquiry::{self, Subject};
 use fencepost_storage::StorageError;
 use fencepost_tiered::{Host, OnAnswer, Peers, RemoteReads, RemoteStore, Tiers, has_tiered_topics};
 use fencepost_types::{BrokerId, Nanos, PartitionIndex, TopicName, TopicPartition, Uuid};
@@ -16,9 +17,9 @@ use crate::cluster::batches::{Link, Question, success};
 use crate::cluster::incarnation::has_store;
 use crate::cluster::session::Lease;
 use crate::cluster::view::ClusterView;
-use crate::remedies::inquiry::{Inquiry, TIERS};
+use crate::remedies::inquiry::Inquiry;
 
-/// The most troubles of one kind that `doctor` gets.
+/// The most problems of one kind that are reported to `doctor`.
 const PROBLEMS_MAX: usize = 20;
 
 /// Tiered storage, on a node that has it.
@@ -26,7 +27,7 @@ pub(crate) struct Tiering {
     pub(crate) tiers: Arc<Tiers>,
     settings: Arc<Settings>,
     replicas: Arc<Replicas>,
-    /// It still has the settings of the topics that the next change deletes.
+    /// The previous image, which still has the settings of the topics that the next change deletes.
     last_image: ArcSwap<Image>,
 }
 
@@ -35,7 +36,8 @@ struct Settings {
     broker: ArcSwap<TieredConfig>,
 }
 
-/// Errors: the log directories have tiered topics, and the settings no store. Their remote records would seem deleted.
+/// Errors: the log directories have tiered topics, but the settings name no store. Their remote records would otherwise seem
+/// deleted.
 pub(crate) fn check_has_store(cluster: &ClusterView, replicas: &Replicas) -> Result<(), String> {
     if cluster.statics().has_tiered_storage() || !has_tiered_topics(replicas) {
         return Ok(());
@@ -67,7 +69,7 @@ impl Tiering {
         Arc::clone(&self.tiers.reads)
     }
 
-    /// The names and sentences of what is wrong, for a client that `may_describe` some topics.
+    /// The name and the message of each problem, limited to the topics that the client `may_describe`.
     pub(crate) fn problems(
         &self,
         may_describe: impl Fn(&TopicPartition) -> bool,
@@ -89,10 +91,11 @@ impl Tiering {
     }
 }
 
-/// It precedes the applier that closes the deleted replicas.
+/// This applier must run before the one that closes the deleted replicas, because it reads their logs.
 impl Applier for Tiering {
     fn apply(&self, cx: &mut Cx, change: &Change) -> Result<(), StorageError> {
-        // A snapshot gives no reason for what it lacks.
+        // In a cluster, a topic's objects are deleted only if we have read its deletion record. A snapshot that lacks the
+        // topic does not say why.
         let cluster = &self.settings.link.cluster;
         let is_deleted = |id| {
             change.image.topic(id).is_none() && (cluster.is_standalone() || cluster.deletions.has_seen(id))
@@ -146,7 +149,7 @@ impl Host for Settings {
         let cluster = &self.link.cluster;
         let (statics, image) = (cluster.statics(), cluster.image());
         let name = &image.topic(id)?.name;
-        // A coordinator loads its state from the disk.
+        // Internal topics are never tiered, because a coordinator loads its state from the local disk.
         let is_internal = fencepost_config::is_internal(name);
         (!is_internal).then(|| TieredTopicConfig::resolve(cluster.config_view(&statics, &image), name))
     }
@@ -190,18 +193,19 @@ impl Host for Settings {
     }
 
     fn ask(&self, cx: &mut Cx, broker: BrokerId, question: String, then: OnAnswer) {
-        let request = Inquiry(TIERS).request(&[question]);
+        let request = Subject::TIERS.request(&[question]);
         self.link.call(cx, broker, Channel::TIERS, request, Inquiry::VERSIONS, |cx, response| {
             let rows = response.and_then(|response| {
                 success(error_code(response.error_code))?;
-                Ok(response.event_log.into_iter().flat_map(|log| log.events).map(|it| it.message).collect())
+                Ok(inquiry::events(response).into_iter().map(|it| it.message).collect())
             });
             then(cx, rows);
         });
     }
 }
 
-/// Nothing is known of a broker that was unregistered. To take it for one without a store would stop the uploads until it is replaced.
+/// Whether a registered broker has no store. An unregistered one does not count, or it would stop the uploads until it is
+/// replaced.
 fn lacks_store(image: &Image, id: BrokerId) -> bool {
     image.broker(id).is_some_and(|it| !has_store(it))
 }

@@ -64,7 +64,8 @@ impl Inspector {
             rules::advise(&facts, at_ms, silences).into_iter().partition(|it| it.is_silenced);
         let [silenced, findings] =
             [silenced, findings].map(|all: Vec<_>| all.into_iter().map(finding).collect());
-        // The silenced findings do not tell, because a summary of several names only one id.
+        // Run the rules again for each silence. The silenced findings do not show which silence matched, because a summary of
+        // several findings names only one id.
         facts.brokers.iter_mut().for_each(|broker| broker.silences.clear());
         let covers_any = |silences| rules::advise(&facts, at_ms, silences).iter().any(|it| it.is_silenced);
         let matches = silences.chunks(1).map(covers_any).collect();

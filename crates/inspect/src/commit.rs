@@ -2,9 +2,11 @@
 
 use fencepost_client::Cluster;
 use fencepost_client::Target;
-use fencepost_client::protocol::messages::list_transactions_request::EventFilter;
-use fencepost_client::protocol::messages::{EndTxnRequest, ListTransactionsRequest, WriteTxnMarkersRequest};
-use fencepost_types::{TopicPartition, TransactionResult::Commit};
+use fencepost_client::protocol::inquiry::{
+    self, ConnectionRow, ConnectionState, ConnectionsQuestion, Subject,
+};
+use fencepost_client::protocol::messages::{EndTxnRequest, WriteTxnMarkersRequest};
+use fencepost_types::{ProducerEpoch, ProducerId, TopicPartition, TransactionResult::Commit};
 
 use crate::error::{InspectError, Result};
 use crate::inspector::Inspector;
@@ -13,8 +15,6 @@ use crate::view::{AbortPlan, AbortTarget, Partition, Transaction};
 
 /// From this version on EndTxn bumps the epoch (KIP-890).
 const BUMPS_EPOCH_FROM: i16 = 5;
-/// The inquiry about a producer's connections; see `docs/protocol-extension.md`.
-const CONNECTIONS: &str = "?connections";
 
 /// What committing the open transaction of an id would do.
 #[derive(Clone, Debug)]
@@ -121,30 +121,22 @@ impl Inspector {
     /// Why the producer of an open transaction may still run.
     #[doc(hidden)]
     pub async fn sign_of_life(&self, it: &Transaction) -> Result<Option<&'static str>> {
-        let question = format!("{} {} {}", it.producer_id, it.producer_epoch, it.transactional_id);
-        let request = ListTransactionsRequest {
-            producer_id_filters: vec![it.producer_id],
-            event_filter: Some(EventFilter {
-                names: vec![CONNECTIONS.to_owned(), question],
-                ..Default::default()
-            }),
-            ..Default::default()
-        };
-        let mut sightings = String::new();
-        for (_, response) in self.list(&request).await? {
-            let reply = response?.event_log.and_then(|mut log| log.events.pop());
-            let reply = reply.ok_or(InspectError::NotFencepost("record of a producer's connections"))?;
-            sightings += &reply.message;
+        let producer = (ProducerId(it.producer_id), ProducerEpoch(it.producer_epoch));
+        let question = ConnectionsQuestion::new(&it.transactional_id, producer).to_string();
+        let mut rows = Vec::new();
+        for (_, response) in self.list(&Subject::CONNECTIONS.request_listing(producer.0, &[question])).await?
+        {
+            let reply = inquiry::events(response?).pop().and_then(|it| ConnectionRow::parse_all(&it.message));
+            rows.extend(reply.ok_or(InspectError::NotFencepost("record of a producer's connections"))?);
         }
-        let rows: Vec<Vec<&str>> = sightings.lines().map(|line| line.split(' ').collect()).collect();
-        let own = || rows.iter().filter(|row| row.starts_with(&["producer"]));
+        let own = || rows.iter().filter(|row| !row.is_lookup);
         // After a restart of the brokers, a lookup is all that they have seen of a live producer.
-        let may_be_own = |client| own().next().is_none() || own().any(|row| row.get(4) == client);
-        if rows.iter().any(|row| row.get(1) == Some(&"open") && may_be_own(row.get(4))) {
+        let may_be_own = |client| own().next().is_none() || own().any(|row| row.client == client);
+        if rows.iter().any(|row| row.state == ConnectionState::Open && may_be_own(row.client)) {
             return Ok(Some("its producer is still connected, and may write more"));
         }
-        let last = own().min_by_key(|row| row.get(2).and_then(|age_ms| age_ms.parse::<u64>().ok()));
-        let was_evicted = last.is_some_and(|row| row.get(1) != Some(&"client"));
+        let last = own().min_by_key(|row| row.closed_ms);
+        let was_evicted = last.is_some_and(|row| row.state != ConnectionState::ClosedByClient);
         Ok(was_evicted.then_some("a broker closed the last connection of its producer, or franz-go closed it as idle, so it may be alive"))
     }
 }

@@ -10,10 +10,10 @@ use fencepost_types::TopicPartition;
 
 use crate::inspector::Inspector;
 
-/// A follower answers this replica id too.
+/// With this replica id, a follower responds to ListOffsets too.
 const DEBUGGING_REPLICA: i32 = -2;
 
-/// An offset that only a tiered partition has apart from its ends.
+/// One of the offsets that bound the local and the remote part of a tiered partition.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -41,7 +41,7 @@ impl TierBound {
 }
 
 impl Inspector {
-    /// That offset in the replicas of one topic on one broker, whether they lead or follow.
+    /// The offset `bound` in the replicas of one topic on one broker, whether they lead or follow.
     #[doc(hidden)]
     pub async fn tier_offsets_on(
         &self,
@@ -64,7 +64,7 @@ impl Inspector {
         Ok(rows.map(|it| (it.partition_index, Some(it.offset).filter(|it| *it >= 0))).collect())
     }
 
-    /// That offset of each partition; `None` if it has none.
+    /// The offset `bound` of each partition; `None` if it has none.
     #[doc(hidden)]
     pub async fn tier_offsets(
         &self,

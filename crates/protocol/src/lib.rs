@@ -36,6 +36,9 @@ mod body {
     include!(concat!(env!("OUT_DIR"), "/body.rs"));
 }
 mod header;
+// Only this workspace's crates use it, and no release promises it.
+#[doc(hidden)]
+pub mod inquiry;
 mod message;
 /// One module a message.
 pub mod messages {

@@ -8,12 +8,11 @@ use std::rc::Rc;
 
 use fencepost_client::{ClientError, Encoded, requests};
 use fencepost_protocol::Request;
+use fencepost_protocol::inquiry::{self, Subject};
 use fencepost_protocol::messages::describe_topic_partitions_request::{Cursor, Topics};
-use fencepost_protocol::messages::list_transactions_request::EventFilter;
 use fencepost_protocol::messages::list_transactions_response::Events;
 use fencepost_protocol::messages::{
-    DescribeTopicPartitionsRequest, ListTransactionsRequest, MetadataRequest, MetadataResponse,
-    metadata_request,
+    DescribeTopicPartitionsRequest, MetadataRequest, MetadataResponse, metadata_request,
 };
 use fencepost_types::ErrorCode;
 use futures_util::future::try_join_all;
@@ -145,20 +144,13 @@ impl dyn Connection + '_ {
     }
 
     /// Asks through Fencepost's extension. A broker that does not know the subject gives no event.
-    pub(crate) async fn inquire(&self, subject: &str, questions: &[&str]) -> Result<Vec<Events>> {
-        let names = [subject].iter().chain(questions).map(|name| (*name).to_owned()).collect();
-        let request = ListTransactionsRequest {
-            // Kafka skips the extension, and would list all transactional ids.
-            producer_id_filters: vec![i64::MIN],
-            event_filter: Some(EventFilter { names, ..Default::default() }),
-            ..Default::default()
-        };
-        let response = self.call(&request, 0..=0).await?;
+    pub(crate) async fn inquire(&self, subject: Subject, questions: &[String]) -> Result<Vec<Events>> {
+        let response = self.call(&subject.backup_request(questions), 0..=0).await?;
         if response.error_code == ErrorCode::ClusterAuthorizationFailed.code() {
             return Err(Error::Denied("this user lacks ClusterAction on the cluster".into()));
         }
-        check(response.error_code, || format!("the inquiry {subject}"))?;
-        Ok(response.event_log.map(|log| log.events).unwrap_or_default())
+        check(response.error_code, || format!("the inquiry {}", subject.name()))?;
+        Ok(inquiry::events(response))
     }
 
     /// A request for all topics silently leaves out those that the user may not describe, and one by name does not.

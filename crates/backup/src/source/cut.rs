@@ -3,6 +3,7 @@
 mod conducted;
 
 use fencepost_config::TRANSACTION_STATE_TOPIC;
+use fencepost_protocol::inquiry::{HoldReply, Subject};
 use futures_util::future::try_join_all;
 
 use super::brokers::Brokers;
@@ -32,35 +33,14 @@ pub(crate) struct Miss {
     pub(crate) wait_ms: i64,
 }
 
-/// What a coordinator has said to a hold or its release.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Answer {
-    Done,
-    Wait(i64),
-    Expired,
-    /// It is Apache Kafka, or an earlier release.
-    Unknown,
-}
-
 /// The results of a cut. They have the same form whether the backup or a broker has sent its requests.
 struct Readings {
     /// The ends for each of the [`STAGES`].
     stages: Vec<Offsets>,
-    answers: Vec<(i32, Answer)>,
+    answers: Vec<(i32, HoldReply)>,
     took_ms: i64,
     /// All ends were read by this time.
     time_ms: i64,
-}
-
-impl Answer {
-    fn of(name: &str, message: &str) -> Self {
-        match name {
-            "held" | "released" => Self::Done,
-            "wait" => Self::Wait(message.parse().unwrap_or(0).clamp(0, WAIT_MS_MAX)),
-            "expired" => Self::Expired,
-            _ => Self::Unknown,
-        }
-    }
 }
 
 impl Brokers {
@@ -99,52 +79,56 @@ impl Brokers {
             layout.by_leader(logs().filter(|log| layout.topic(*log) == TRANSACTION_STATE_TOPIC));
 
         let began_ms = host.wall().0;
-        let mut answers = self.ask(coordinators.into_keys(), "?hold").await?;
-        let holders =
-            Vec::from_iter(answers.iter().filter(|(_, answer)| *answer == Answer::Done).map(|(id, _)| *id));
+        let mut answers = self.ask(coordinators.into_keys(), Subject::HOLD).await?;
+        let holders = Vec::from_iter(
+            answers.iter().filter(|(_, answer)| *answer == HoldReply::Held).map(|(id, _)| *id),
+        );
         let mut replies = Vec::new();
         for listing in listings {
             replies.push(listing?.send(self).await?);
         }
         let time_ms = host.wall().0;
-        answers.extend(self.ask(holders.into_iter(), "?release").await?);
+        answers.extend(self.ask(holders.into_iter(), Subject::RELEASE).await?);
 
         let stages = replies.into_iter().map(|reply| reply.decode(self)).collect::<Result<_>>()?;
         Ok(Readings { stages, answers, took_ms: time_ms - began_ms, time_ms })
     }
 
-    async fn ask(&self, brokers: impl Iterator<Item = i32>, subject: &str) -> Result<Vec<(i32, Answer)>> {
+    async fn ask(
+        &self,
+        brokers: impl Iterator<Item = i32>,
+        subject: Subject,
+    ) -> Result<Vec<(i32, HoldReply)>> {
         let calls = brokers.map(|id| async move {
-            let event = self.connections[&id].inquire(subject, &[]).await?.pop().unwrap_or_default();
-            Ok((id, Answer::of(&event.name, &event.message)))
+            Ok((id, HoldReply::read(&self.connections[&id].inquire(subject, &[]).await?)))
         });
         try_join_all(calls).await
     }
 
-    fn explain(&self, grown: LogId, answers: &[(i32, Answer)], took_ms: i64) -> Miss {
+    fn explain(&self, grown: LogId, answers: &[(i32, HoldReply)], took_ms: i64) -> Miss {
         let (topic, leader) = (self.layout.topic(grown), self.layout.logs[&grown].id);
         let why = match answers.iter().rfind(|(id, _)| *id == leader).map(|(_, answer)| answer) {
             _ if topic != TRANSACTION_STATE_TOPIC => {
                 format!("the guarded topic {topic} has no lull between its writes")
             }
-            Some(Answer::Unknown) => format!(
+            Some(HoldReply::Unknown) => format!(
                 "the transactions have no lull as long as a cut, and broker {leader} cannot hold them, because it is Apache \
                  Kafka or an earlier release"
             ),
-            Some(Answer::Expired) => format!(
+            Some(HoldReply::Expired) => format!(
                 "a cut took {took_ms} ms, which is longer than broker {leader} holds its transactions; raise \
                  fencepost.backup.hold.max.ms"
             ),
-            Some(Answer::Wait(_)) => format!("broker {leader} has spent its share of time on holds"),
-            Some(Answer::Done) | None => {
+            Some(HoldReply::Wait(_)) => format!("broker {leader} has spent its share of time on holds"),
+            _ => {
                 format!("a coordinator on broker {leader} was loading or overloaded")
             }
         };
         // Those that have held now pause too, and a cut needs all of them at once.
         let waits = answers.iter().map(|(_, answer)| match answer {
-            Answer::Wait(ms) => *ms,
-            Answer::Done | Answer::Expired => (10 * (took_ms + 1)).clamp(0, WAIT_MS_MAX),
-            Answer::Unknown => 0,
+            HoldReply::Wait(ms) => i64::try_from(*ms).unwrap_or(i64::MAX).min(WAIT_MS_MAX),
+            HoldReply::Unknown => 0,
+            _ => (10 * (took_ms + 1)).clamp(0, WAIT_MS_MAX),
         });
         Miss { why, wait_ms: waits.max().unwrap_or(0) }
     }

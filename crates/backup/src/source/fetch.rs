@@ -111,7 +111,8 @@ impl Brokers {
             row.records.unwrap_or_default().into_bytes(),
             LeaderEpoch(self.layout.logs[&log].epoch),
         );
-        // The batches before a damaged one may be all that a hole lacks. Otherwise the next Fetch begins with it.
+        // Return the intact batches before a damaged one, because they may be all that a hole lacks. The damage is reported
+        // once a Fetch begins with that batch.
         Ok(match batches.fault().filter(|_| batches.bytes().is_empty()) {
             None => Ok(Ok((batches, row.high_watermark))),
             Some(fault) => Err(format!("{} is damaged in the source: {fault}", self.layout.name(log))),

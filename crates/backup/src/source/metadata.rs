@@ -8,7 +8,7 @@ use bytes::Bytes;
 use fencepost_config::keys::{Scope, Value};
 use fencepost_config::{ConfigResource, ConfigView, ResourceType, StaticConfig};
 use fencepost_metadata::{Image, MetadataRecord, SnapshotWriter, read_snapshot};
-use fencepost_protocol::messages::list_transactions_response::Events;
+use fencepost_protocol::inquiry::{ImageReply, Subject};
 use fencepost_types::{BrokerId, LeaderEpoch, Millis, Offset, Uuid};
 
 use super::brokers::Brokers;
@@ -42,11 +42,12 @@ impl Brokers {
     /// Its topics are those of the layout.
     pub(crate) async fn metadata(&self) -> Result<Metadata> {
         for connection in self.connections.values() {
-            let events = connection.inquire("?image", &[]).await?;
+            let events = connection.inquire(Subject::IMAGE, &[]).await?;
             if events.is_empty() {
                 continue;
             }
-            let (image, supplement) = exported(&events, &self.excluded)?;
+            let reply = ImageReply::read(events);
+            let (image, supplement) = exported(&reply, &self.excluded)?;
             let topics =
                 BTreeMap::from_iter(image.topics().iter().map(|topic| (topic.id, topic.name.to_string())));
             if topics != self.layout.topics {
@@ -55,13 +56,13 @@ impl Brokers {
             }
             // Only a cluster can have Java brokers.
             if self.layout.brokers.len() > 1 {
-                refuse_tiered(&image, &Vec::from_iter(named(&events, "own_tiers")))?;
+                refuse_tiered(&image, &reply.own_tiers)?;
             }
             return Metadata::new(
                 image,
                 Supplement { replicas: self.layout.replicas.clone(), ..supplement },
                 Vec::new(),
-                named(&events, "never_expire").map(Into::into).collect(),
+                reply.never_expire,
             );
         }
         let all = described::describe(self).await?;
@@ -72,14 +73,18 @@ impl Brokers {
     }
 }
 
-/// A backup relies on its source to serve remote offsets without a gap, or else to fail. Only Fencepost promises that,
-/// for the `own` topics, whose replicas all share its store.
-fn refuse_tiered(image: &Image, own: &[&str]) -> Result<()> {
+/// Refuses tiered topics other than the `own` ones, whose replicas are all Fencepost brokers with the store. Another broker
+/// could serve remote offsets with a gap, which the backup would not notice.
+fn refuse_tiered(image: &Image, own: &[String]) -> Result<()> {
     let is_tiered = |topic: &str| {
         let value = image.configs().value(&ConfigResource::topic(topic), TIERED_KEY);
         value.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
     };
-    match image.topics().iter().find(|topic| is_tiered(&topic.name) && !own.contains(&&*topic.name)) {
+    match image
+        .topics()
+        .iter()
+        .find(|topic| is_tiered(&topic.name) && !own.iter().any(|it| **it == *topic.name))
+    {
         None => Ok(()),
         Some(topic) => Err(Error::Unusable(format!(
             "the topic {} has Apache Kafka's tiered storage, or a replica without Fencepost's, which a backup cannot copy{}",
@@ -119,10 +124,10 @@ impl Metadata {
     }
 }
 
-fn exported(events: &[Events], excluded: &Topics) -> Result<(Image, Supplement)> {
+fn exported(reply: &ImageReply, excluded: &Topics) -> Result<(Image, Supplement)> {
     let unreadable = |why: String| Error::Unusable(format!("the source's metadata cannot be read: {why}"));
     let mut snapshot = Vec::new();
-    for part in named(events, "snapshot") {
+    for part in &reply.snapshot {
         STANDARD.decode_vec(part, &mut snapshot).map_err(|error| unreadable(error.to_string()))?;
     }
     let image = read_snapshot(snapshot.into(), Offset(0), LeaderEpoch(0));
@@ -132,7 +137,7 @@ fn exported(events: &[Events], excluded: &Topics) -> Result<(Image, Supplement)>
     let names = image.topics().iter().map(|topic| topic.name.to_string());
     let (excluded, kept): (BTreeSet<_>, BTreeSet<_>) = names.partition(|name| excluded.matches(name));
     let mut supplement = Supplement { excluded, ..Supplement::default() };
-    for (key, value) in named(events, "inherited").filter_map(|pair| pair.split_once('=')) {
+    for (key, value) in &reply.inherited {
         let topics = kept.iter().map(|name| ConfigResource::topic(name));
         for heir in topics.filter(|topic| image.configs().value(topic, key).is_none()) {
             records.push(setting(&heir, key, value));
@@ -148,8 +153,4 @@ fn is_about_a_node(record: &MetadataRecord) -> bool {
     use MetadataRecord::{Config, Partition, RegisterBroker, RegisterController};
     matches!(record, Config(set) if set.resource_type == ResourceType::BROKER.0 && !set.resource_name.is_empty())
         || matches!(record, RegisterBroker(_) | RegisterController(_) | Partition(_))
-}
-
-pub(super) fn named<'a>(events: &'a [Events], name: &'a str) -> impl Iterator<Item = &'a str> {
-    events.iter().filter(move |event| event.name == name).map(|event| event.message.as_str())
 }

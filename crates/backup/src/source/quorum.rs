@@ -1,5 +1,6 @@
 //! Asks the controllers whether the brokers of a layout have missed an election.
 
+use fencepost_protocol::inquiry::Subject;
 use fencepost_protocol::messages::describe_quorum_request::{Partitions, Topics};
 use fencepost_protocol::messages::{DescribeQuorumRequest, describe_quorum_response};
 
@@ -70,7 +71,7 @@ async fn await_metadata(host: &dyn Host, id: i32, broker: &dyn Connection) -> Re
 
 /// The end of the metadata that the broker has applied. Apache Kafka does not tell, and Fencepost only with ClusterAction.
 async fn applied_end(broker: &dyn Connection) -> Result<Option<i64>> {
-    let reply = match broker.inquire("?metadata", &[""]).await {
+    let reply = match broker.inquire(Subject::METADATA, &[String::new()]).await {
         Err(Error::Denied(_)) => None,
         replies => replies?.pop(),
     };

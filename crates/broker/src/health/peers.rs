@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use fencepost_engine::{Cx, Gather};
 use fencepost_events::ClusterEvent;
 use fencepost_peers::{Channel, Network, PeerError, Route};
+use fencepost_protocol::inquiry::{self, Subject};
 use fencepost_types::BrokerId;
 
 use super::report::{Reply, Report};
@@ -39,9 +40,11 @@ impl Peers {
         then: impl FnOnce(&mut Cx, Reply) + Send + 'static,
     ) {
         let Some(route) = self.route(broker) else { return cx.push(|cx| then(cx, Reply::Closed)) };
-        self.network.call(cx, &route, Report::request(), 0..=2, timeout_ms, |cx, response| {
+        self.network.call(cx, &route, Subject::HEALTH.request(&[]), 0..=2, timeout_ms, |cx, response| {
             let reply = match response {
-                Ok(response) => Report::from_wire(response).map_or(Reply::Reached, Reply::Report),
+                Ok(response) => {
+                    Report::read(&inquiry::events(response)).map_or(Reply::Reached, Reply::Report)
+                }
                 Err(PeerError::UnsupportedVersion | PeerError::Malformed(_)) => Reply::Reached,
                 Err(PeerError::TimedOut) => Reply::Silent,
                 Err(PeerError::Unreachable(why)) if SILENCE.iter().any(|words| why.contains(words)) => {

@@ -3,13 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use fencepost_protocol::messages::list_transactions_request::EventFilter;
-use fencepost_protocol::messages::list_transactions_response::{EventLog, Events, Fields};
-use fencepost_protocol::messages::{ListTransactionsRequest, ListTransactionsResponse};
-use fencepost_types::{BrokerId, Offset, ProducerId};
-
-/// The subject of the inquiry.
-pub(crate) const HEALTH: &str = "?health";
+use fencepost_protocol::inquiry::Problem;
+use fencepost_protocol::messages::list_transactions_response::{Events, Fields};
+use fencepost_types::{BrokerId, Offset};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Report {
@@ -47,17 +43,8 @@ impl Reply {
 }
 
 impl Report {
-    pub(super) fn request() -> ListTransactionsRequest {
-        ListTransactionsRequest {
-            producer_id_filters: vec![ProducerId::NONE.0],
-            event_filter: Some(EventFilter { names: vec![HEALTH.to_owned()], ..Default::default() }),
-            ..Default::default()
-        }
-    }
-
     /// `None` if the response has no report. Rows of later releases are skipped.
-    pub(super) fn from_wire(response: ListTransactionsResponse) -> Option<Self> {
-        let rows = response.event_log?.events;
+    pub(super) fn read(rows: &[Events]) -> Option<Self> {
         let named = |name: &'static str| rows.iter().filter(move |row| row.name == name);
         let number =
             |row: &Events, name: &str| Some(row.fields.iter().find(|field| field.name == name)?.number);
@@ -75,7 +62,7 @@ impl Report {
         })
     }
 
-    pub(crate) fn into_wire(self) -> ListTransactionsResponse {
+    pub(crate) fn into_events(self) -> Vec<Events> {
         let watches = self.refused_by.is_some().into();
         let mut events =
             vec![row("broker", &[("metadata_offset", self.metadata_offset.0), ("watches", watches)])];
@@ -85,13 +72,8 @@ impl Report {
         for (id, ms) in self.unanswered_ms {
             events.push(row("leader", &[("broker", id.0.into()), ("unanswered_ms", ms)]));
         }
-        for (name, message) in self.problems {
-            events.push(Events { level: "warn".to_owned(), message, ..row(name, &[]) });
-        }
-        ListTransactionsResponse {
-            event_log: Some(EventLog { events, ..Default::default() }),
-            ..Default::default()
-        }
+        events.extend(self.problems.into_iter().map(|(name, message)| Problem::event(name, message)));
+        events
     }
 }
 

@@ -9,12 +9,14 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
 use fencepost_engine::{Cx, Gather, Kernel, Lane, Lock};
+use fencepost_events::clip;
 use fencepost_metadata::Image;
+use fencepost_protocol::inquiry::{ConnectionRow, ConnectionsQuestion, Subject};
 use fencepost_storage::StorageError;
 use fencepost_transaction::TransactionalId;
 use fencepost_types::{BrokerId, Nanos, Now, Offset};
 
-use super::inquiry::{CONNECTIONS, Inquiry, METADATA, parse_sighting, question};
+use super::inquiry::Inquiry;
 use crate::cluster::appliers::{Applier, Change, ChangedConfigs};
 use crate::cluster::batches::{Batches, Link};
 use crate::cluster::view::ClusterView;
@@ -73,8 +75,8 @@ impl Departures {
             cluster: Arc::clone(&link.cluster),
             transactions,
             presence,
-            peers: Batches::new(Inquiry(CONNECTIONS), link),
-            metadata_of_peers: Batches::new(Inquiry(METADATA), link),
+            peers: Batches::new(Inquiry(Subject::CONNECTIONS), link),
+            metadata_of_peers: Batches::new(Inquiry(Subject::METADATA), link),
             is_making_rounds: AtomicBool::new(false),
             brokers_changed_at: AtomicU64::new(0),
             applied: Lock::new(link.cluster.image()),
@@ -208,7 +210,7 @@ impl Departures {
         then: impl FnOnce(&Arc<Self>, &mut Cx, &Arc<Suspect>, Option<Evidence>) + Send + 'static,
     ) {
         let peers = self.cluster.alive_peers();
-        let question = question(&id, suspect.producer);
+        let question = ConnectionsQuestion::new(clip(&id), suspect.producer).to_string();
         let (this, judged, asked_at) = (Arc::clone(self), Arc::clone(suspect), cx.now.mono);
         let replies = Gather::new(cx, peers.len(), move |cx, replies: Vec<Option<Vec<Sighting>>>| {
             let own = this.presence.sightings(&id, judged.producer);
@@ -219,7 +221,8 @@ impl Departures {
             let (this, suspect, replies) = (Arc::clone(self), Arc::clone(suspect), Arc::clone(&replies));
             self.peers.ask(cx, peer, question.clone(), move |cx, reply| {
                 let sightings = match reply {
-                    Ok(Some(text)) => text.lines().map(|line| parse_sighting(cx.now, line)).collect(),
+                    Ok(Some(text)) => ConnectionRow::parse_all(&text)
+                        .and_then(|rows| rows.iter().map(|row| Sighting::from_row(cx.now, row)).collect()),
                     // A broker that cannot tell matters only if the producer writes to it.
                     Ok(None) if !this.leads_part_of(peer, &suspect) => Some(Vec::new()),
                     Ok(None) | Err(_) => None,

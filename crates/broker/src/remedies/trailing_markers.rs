@@ -8,12 +8,13 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use bytes::Bytes;
 use fencepost_engine::{ConnectionId, Cx, Gather, Replica, Replicas};
 use fencepost_partition::AbortedTxn;
+use fencepost_protocol::inquiry::Subject;
 use fencepost_protocol::messages::offset_fetch_response::Groups;
 use fencepost_records::{Batch, BatchHeader};
 use fencepost_storage::{AbortSearch, LogRecords, LogSearch, SearchStep};
 use fencepost_types::{BrokerId, LeaderEpoch, Offset, TopicPartition, Uuid};
 
-use super::inquiry::{Inquiry, MARKERS, SKIPPED};
+use super::inquiry::Inquiry;
 use super::isolation::{CLIENTS_MAX, Isolation};
 use crate::cluster::batches::{Batches, Link};
 use crate::cluster::view::ClusterView;
@@ -61,8 +62,9 @@ pub(crate) struct TrailingMarkers {
 
 impl TrailingMarkers {
     pub(crate) fn new(link: &Link, replicas: Arc<Replicas>) -> Arc<Self> {
-        let (cluster, leaders) = (Arc::clone(&link.cluster), Batches::new(Inquiry(MARKERS), link));
-        let (isolation, newer_leaders) = (Isolation::default(), Batches::new(Inquiry(SKIPPED), link));
+        let (cluster, leaders) = (Arc::clone(&link.cluster), Batches::new(Inquiry(Subject::MARKERS), link));
+        let (isolation, newer_leaders) =
+            (Isolation::default(), Batches::new(Inquiry(Subject::SKIPPED), link));
         Arc::new(Self { cluster, replicas, isolation, leaders, newer_leaders, lookups: AtomicUsize::new(0) })
     }
 

@@ -11,10 +11,6 @@ use fencepost_types::Nanos;
 
 use super::{TransactionCell, TransactionCoordinator};
 
-/// The subjects of the two inquiries.
-pub(crate) const HOLD: &str = "?hold";
-pub(crate) const RELEASE: &str = "?release";
-
 /// The longest hold that can be configured.
 const COUNTED_NS_MAX: u64 = 2_000_000_000;
 /// The pause after a hold is this many times as long, so all clients together hold for at most a tenth of the time.

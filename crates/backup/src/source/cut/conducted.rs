@@ -2,18 +2,14 @@
 
 use fencepost_client::ClientError;
 use fencepost_protocol::ApiKey;
-use fencepost_protocol::messages::list_transactions_response::Events;
+use fencepost_protocol::inquiry::{CutQuestion, CutReply, Subject};
 
-use super::{Answer, Readings, WAIT_MS_MAX};
+use super::{Readings, WAIT_MS_MAX};
 use crate::error::Result;
 use crate::format::contents::LogId;
 use crate::rules::layout::{Layout, Offsets, STAGES};
 use crate::source::brokers::Brokers;
-use crate::source::metadata::named;
 use crate::world::Host;
-
-/// A broker takes no more logs in one question.
-const QUESTION_LOGS_MAX: usize = 1_000;
 
 pub(super) enum Conducted {
     Read(Readings),
@@ -40,24 +36,27 @@ impl Brokers {
             return Ok(Conducted::No);
         }
         let questions = questions(&self.layout, stages);
-        let texts = Vec::from_iter(questions.iter().map(|question| question.text.as_str()));
+        let texts = Vec::from_iter(questions.iter().map(|question| question.text.clone()));
         while let Some(id) = self.next_conductor() {
-            let events = self.connections[&id].inquire("?cut", &texts).await?;
-            match events.first().map(|event| event.name.as_str()) {
-                Some("read") => {
-                    let readings = readings(&questions, &events, host.wall().0);
-                    return Ok(Conducted::Read(
-                        readings.ok_or(ClientError::Incomplete(ApiKey::ListTransactions))?,
-                    ));
+            let events = self.connections[&id].inquire(Subject::CUT, &texts).await?;
+            if events.is_empty() {
+                // The broker is Apache Kafka, or an earlier release.
+                self.conductors.borrow_mut().pop_front();
+                continue;
+            }
+            let incomplete = || ClientError::Incomplete(ApiKey::ListTransactions);
+            match CutReply::read(&events).ok_or_else(incomplete)? {
+                CutReply::Read { took_ms, holds, ends } => {
+                    let stages = ends_by_stage(&questions, &ends).ok_or_else(incomplete)?;
+                    let (took_ms, time_ms) = (took_ms.clamp(0, WAIT_MS_MAX), host.wall().0);
+                    return Ok(Conducted::Read(Readings { stages, answers: holds, took_ms, time_ms }));
                 }
-                Some("busy") => return Ok(Conducted::Busy(id)),
+                CutReply::Busy => return Ok(Conducted::Busy(id)),
                 // The backup's own requests either name the fault, or get around it.
-                Some(_) => {
+                _ => {
                     self.conductors.borrow_mut().rotate_left(1);
                     break;
                 }
-                // The broker is Apache Kafka, or an earlier release.
-                None => _ = self.conductors.borrow_mut().pop_front(),
             }
         }
         Ok(Conducted::No)
@@ -73,9 +72,9 @@ fn questions(layout: &Layout, stages: &[Vec<LogId>]) -> Vec<Question> {
     for (stage, logs) in stages.iter().enumerate() {
         for (leader, led) in layout.by_leader(logs.iter().copied()) {
             let topics = led.chunk_by(|one, next| one.topic_id == next.topic_id);
-            for logs in topics.flat_map(|logs| logs.chunks(QUESTION_LOGS_MAX)) {
-                let mut text = format!("{stage} {leader} {}", layout.topic(logs[0]));
-                text.extend(logs.iter().map(|log| format!(" {}:{}", log.partition, layout.logs[log].epoch)));
+            for logs in topics.flat_map(|logs| logs.chunks(CutQuestion::LOGS_MAX)) {
+                let epochs = logs.iter().map(|log| (log.partition, layout.logs[log].epoch)).collect();
+                let text = CutQuestion::new(stage, leader, layout.topic(logs[0]), epochs).to_string();
                 questions.push(Question { stage, logs: logs.to_vec(), text });
             }
         }
@@ -83,20 +82,15 @@ fn questions(layout: &Layout, stages: &[Vec<LogId>]) -> Vec<Question> {
     questions
 }
 
-/// `None` unless `events` have an end for each log of each question. A missing second reading must not pass for an equal one (BK1).
-fn readings(questions: &[Question], events: &[Events], time_ms: i64) -> Option<Readings> {
+/// `None` unless `ends` has one for each log of each question. A missing second reading must not pass for an equal one (BK1).
+fn ends_by_stage(questions: &[Question], ends: &[Vec<i64>]) -> Option<Vec<Offsets>> {
     let mut stages = vec![Offsets::new(); STAGES.len()];
-    let mut replies = named(events, "ends");
+    let mut replies = ends.iter();
     for question in questions {
-        let mut ends = replies.next()?.split(' ');
+        let mut ends = replies.next()?.iter();
         for log in &question.logs {
-            stages[question.stage].insert(*log, ends.next()?.parse().ok().filter(|end| *end >= 0)?);
+            stages[question.stage].insert(*log, *ends.next().filter(|end| **end >= 0)?);
         }
     }
-    let answers = named(events, "hold").map(|text| {
-        let mut words = text.split(' ');
-        Some((words.next()?.parse().ok()?, Answer::of(words.next()?, words.next().unwrap_or_default())))
-    });
-    let took_ms = named(events, "read").next()?.parse::<i64>().ok()?.clamp(0, WAIT_MS_MAX);
-    Some(Readings { stages, answers: answers.collect::<Option<_>>()?, took_ms, time_ms })
+    Some(stages)
 }

@@ -6,8 +6,7 @@ use fencepost_protocol::{ApiKey, RequestBody};
 use fencepost_records::{BatchHeader, CompressionType, ValidatedBatch};
 
 use crate::api::Node;
-use crate::remedies::inquiry;
-use crate::transactions::hold;
+use crate::api::transactions::inquiries;
 
 /// The largest frame that is decoded and handled on the thread that read it. Each name in it costs a few microseconds.
 const FRAME_BYTES_LIGHT_MAX: usize = 16 * 1024;
@@ -105,13 +104,7 @@ pub(in crate::api) fn all_offsets(_: &Node, body: &RequestBody) -> bool {
     is_old || request.groups.iter().any(|group| group.topics.is_none())
 }
 
-/// A failover waits for the report on a broker's health, and producers for the end of a hold and for questions about refused writes.
-/// These must not queue behind the listings of clients.
+/// ListTransactions is heavy unless it is an urgent inquiry.
 pub(in crate::api) fn lists_transactions(_: &Node, body: &RequestBody) -> bool {
-    let RequestBody::ListTransactions(request) = body else { return true };
-    let urgent = [crate::health::report::HEALTH, hold::HOLD, hold::RELEASE];
-    let Some(filter) = &request.event_filter else { return true };
-    let is_about_writes =
-        filter.names.first().is_some_and(|it| it == inquiry::REFUSED || it == inquiry::REACHED);
-    !is_about_writes && urgent.iter().all(|subject| filter.names != [*subject])
+    !matches!(body, RequestBody::ListTransactions(request) if inquiries::is_urgent(request))
 }

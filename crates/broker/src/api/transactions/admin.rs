@@ -225,13 +225,8 @@ pub(crate) fn list_transactions(
     exchange: Exchange,
     request: ListTransactionsRequest,
 ) {
-    if let Some(questions) = super::backup::questions_of_cut(&request) {
-        return super::backup::cut(node, cx, exchange, questions);
-    }
-    if let Some(response) = super::inquiries::response(node, cx, &exchange, &request)
-        .or_else(|| super::backup::response(node, cx, &exchange, &request))
-    {
-        return exchange.respond(response);
+    if let Some((row, questions)) = super::inquiries::find(&request) {
+        return row.handle(node, cx, exchange, questions);
     }
     if let Some(filter) = &request.event_filter {
         let event_log = Some(event_log(node, cx, &node.rights(cx, &exchange), filter));

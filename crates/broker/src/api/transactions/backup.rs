@@ -9,105 +9,72 @@ use fencepost_config::ConfigSource;
 use fencepost_config::keys::Scope;
 use fencepost_engine::Cx;
 use fencepost_metadata::{Image, SnapshotWriter};
-use fencepost_protocol::messages::list_transactions_response::{EventLog, Events};
-use fencepost_protocol::messages::{ListTransactionsRequest, ListTransactionsResponse};
+use fencepost_protocol::inquiry::{HoldReply, ImageReply};
 use fencepost_types::{BrokerId, ErrorCode, Millis};
 
+use super::inquiries::Asked;
 use crate::api::Node;
-use crate::api::request::exchange::Exchange;
-use crate::api::request::rights::{CLUSTER, Operation, Right};
+use crate::api::request::rights::{Operation, Right};
 use crate::cluster::incarnation::has_store;
-use crate::transactions::hold::{HOLD, RELEASE};
 use conductor::Conductor;
 use plan::Plan;
 
-const CUT: &str = "?cut";
-const IMAGE: &str = "?image";
-const HELD: &str = "held";
 /// A part of this size fits a string of the protocol in base64.
 const PART_BYTES: usize = 24_000;
 /// The largest snapshot that is exported: about a million partitions.
 const SNAPSHOT_BYTES_MAX: usize = 128 << 20;
 
-/// The response, if `request` is one of a backup's.
-pub(super) fn response(
-    node: &Node,
-    cx: &mut Cx,
-    exchange: &Exchange,
-    request: &ListTransactionsRequest,
-) -> Option<ListTransactionsResponse> {
-    let subject = request.event_filter.as_ref()?.names.first()?.as_str();
-    if ![HOLD, RELEASE, IMAGE].contains(&subject) {
-        return None;
-    }
-    let allowed = node.rights(cx, exchange).require(Right::Cluster(Operation::ClusterAction), CLUSTER);
-    let events = allowed.and_then(|()| match subject {
-        HOLD => Ok(vec![hold_event(node.holds.begin(cx, &node.transactions, exchange.connection.id))]),
-        RELEASE => Ok(vec![release_event(node.holds.release(cx, exchange.connection.id))]),
-        _ => export(node),
-    });
-    Some(response_of(events))
+pub(super) fn hold(node: &Node, cx: &mut Cx, asked: Asked) {
+    let reply = hold_reply(node.holds.begin(cx, &node.transactions, asked.exchange.connection.id));
+    asked.respond(Ok(vec![reply.event()]));
 }
 
-/// The questions of `request`, if it asks for a whole cut.
-pub(super) fn questions_of_cut(request: &ListTransactionsRequest) -> Option<&[String]> {
-    let (subject, questions) = request.event_filter.as_ref()?.names.split_first()?;
-    (subject == CUT).then_some(questions)
+pub(super) fn release(node: &Node, cx: &mut Cx, asked: Asked) {
+    let reply = release_reply(node.holds.release(cx, asked.exchange.connection.id));
+    asked.respond(Ok(vec![reply.event()]));
 }
 
-/// The other brokers see only this broker's principal, so the client's rights are checked here.
-pub(super) fn cut(node: &Node, cx: &mut Cx, exchange: Exchange, questions: &[String]) {
-    let rights = node.rights(cx, &exchange);
-    let plan = rights.require(Right::Cluster(Operation::ClusterAction), CLUSTER).and_then(|()| {
-        let plan = Plan::parse(questions).ok_or(ErrorCode::InvalidRequest)?;
+pub(super) fn cut(node: &Node, cx: &mut Cx, asked: Asked) {
+    let plan = Plan::parse(asked.questions).ok_or(ErrorCode::InvalidRequest).and_then(|plan| {
+        // The other brokers see only this broker's principal, so the client's right to each topic is checked here.
         for reading in &plan.readings {
-            rights.require(Right::Topic(Operation::Describe), &reading.topic)?;
+            asked.rights.require(Right::Topic(Operation::Describe), &reading.topic)?;
         }
         Ok(plan)
     });
     match plan {
-        Ok(plan) => Conductor::start(node, cx, exchange, plan),
-        Err(code) => exchange.respond(response_of(Err(code))),
+        Ok(plan) => Conductor::start(node, cx, asked.exchange, plan),
+        Err(code) => asked.respond(Err(code)),
     }
 }
 
-fn response_of(events: Result<Vec<Events>, ErrorCode>) -> ListTransactionsResponse {
-    match events {
-        Ok(events) => ListTransactionsResponse {
-            event_log: Some(EventLog { events, ..Default::default() }),
-            ..Default::default()
-        },
-        Err(code) => ListTransactionsResponse { error_code: code.code(), ..Default::default() },
-    }
+pub(super) fn image(node: &Node, _: &mut Cx, asked: Asked) {
+    asked.respond(export(node).map(ImageReply::into_events));
 }
 
-fn hold_event(begun: Result<(), u64>) -> Events {
-    match begun {
-        Ok(()) => event(HELD, String::new()),
-        Err(wait_ms) => event("wait", wait_ms.to_string()),
-    }
+fn hold_reply(begun: Result<(), u64>) -> HoldReply {
+    begun.map_or_else(HoldReply::Wait, |()| HoldReply::Held)
 }
 
-fn release_event(was_held: bool) -> Events {
-    event(if was_held { "released" } else { "expired" }, String::new())
+fn release_reply(was_held: bool) -> HoldReply {
+    if was_held { HoldReply::Released } else { HoldReply::Expired }
 }
 
-/// A snapshot of the image, and what a restored node would not get from it.
-fn export(node: &Node) -> Result<Vec<Events>, ErrorCode> {
+fn export(node: &Node) -> Result<ImageReply, ErrorCode> {
     let (image, statics) = (node.cluster.image(), node.cluster.statics());
-    let (mut events, mut bytes) = (Vec::new(), 0);
+    let (mut reply, mut bytes) = (ImageReply::default(), 0);
     for batch in SnapshotWriter::new(Image::clone(&image), Millis(0)) {
         bytes += batch.bytes().len();
         if bytes > SNAPSHOT_BYTES_MAX {
             return Err(ErrorCode::MessageTooLarge);
         }
-        events.extend(batch.bytes().chunks(PART_BYTES).map(|part| event("snapshot", STANDARD.encode(part))));
+        reply.snapshot.extend(batch.bytes().chunks(PART_BYTES).map(|part| STANDARD.encode(part)));
     }
     for key in Scope::Topic.keys() {
         if let Some(value) = node.cluster.config_view(&statics, &image).topic_chain_with(None, key).first()
             && matches!(value.source, ConfigSource::DynamicBroker | ConfigSource::StaticBroker)
         {
-            events.push(event("inherited", format!("{}={}", key.name, value.text_for(key))));
+            reply.inherited.push((key.name.to_owned(), value.text_for(key).to_string()));
         }
     }
     // A Java broker may serve a tiered topic from a plug-in, which can leave gaps.
@@ -118,15 +85,9 @@ fn export(node: &Node) -> Result<Vec<Events>, ErrorCode> {
         .filter(|topic| node.tiering.as_ref().is_some_and(|it| it.tiers.is_tiered(topic.id)))
     {
         if topic.partitions.values().all(|partition| partition.replicas.iter().all(reads_store)) {
-            events.push(event("own_tiers", topic.name.to_string()));
+            reply.own_tiers.push(topic.name.to_string());
         }
     }
-    let remedies = node.cluster.remedies();
-    events
-        .extend(remedies.never_expire.as_slice().iter().map(|prefix| event("never_expire", prefix.clone())));
-    Ok(events)
-}
-
-fn event(name: &str, message: String) -> Events {
-    Events { name: name.to_owned(), message, ..Default::default() }
+    reply.never_expire = node.cluster.remedies().never_expire.as_slice().to_vec();
+    Ok(reply)
 }

@@ -9,7 +9,7 @@ use fencepost_events::{Event, Kind, Value};
 use fencepost_protocol::messages::list_transactions_request::EventFilter;
 use fencepost_protocol::messages::list_transactions_response::{self as wire, EventLog};
 
-use super::{logged_history, stuck_letters};
+use super::logged_history;
 use crate::api::Node;
 use crate::api::facts::facts;
 use crate::api::request::rights::Operation::{Describe, Read};
@@ -29,12 +29,6 @@ pub(super) fn event_log(node: &Node, cx: &Cx, rights: &Rights, filter: &EventFil
     let sections = Section::named_in(filter);
     if !sections.is_empty() {
         return facts(node, &*cx.kernel.edge, cx.now, rights, &sections).to_wire();
-    }
-    if filter.names == [stuck_letters::SUBJECT] {
-        return stuck_letters::event_log(node, rights);
-    }
-    if filter.names == [stuck_letters::OWED_SUBJECT] {
-        return stuck_letters::owed(node, rights);
     }
     let (events, id) = (&cx.kernel.events, filter.transactional_id.as_deref());
     let recent = events.recent(id);

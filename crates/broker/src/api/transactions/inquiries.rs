@@ -1,103 +1,169 @@
-//! Replies to the questions of [`crate::remedies::inquiry`] and [`crate::health::report`].
+//! The table of inquiries: who may ask about each subject, on which thread it is handled, and by what.
+//!
+//! [`fencepost_protocol::inquiry`] says what an inquiry is, and has the words that tools share with the broker.
 
 use std::collections::BTreeSet;
 
 use fencepost_engine::Cx;
-use fencepost_protocol::messages::list_transactions_response::{EventLog, Events};
-use fencepost_protocol::messages::{ListTransactionsRequest, ListTransactionsResponse};
+use fencepost_protocol::inquiry::{self, ConnectionsQuestion, Subject};
+use fencepost_protocol::messages::ListTransactionsRequest;
+use fencepost_protocol::messages::list_transactions_response::Events;
 use fencepost_types::{ErrorCode, TopicPartition};
 
+use super::{backup, stuck_letters};
 use crate::api::Node;
 use crate::api::request::exchange::Exchange;
-use crate::api::request::rights::{CLUSTER, Operation, Right};
+use crate::api::request::rights::Operation::{ClusterAction, Describe};
+use crate::api::request::rights::{CLUSTER, Right, Rights};
 use crate::cluster::batches::KEYS_MAX;
-use crate::health::report::HEALTH;
-use crate::remedies::inquiry::{self, CONNECTIONS, MARKERS, METADATA, REACHED, REFUSED, SKIPPED, TIERS};
 use crate::remedies::trailing_markers::SkipBudget;
 
-/// The response, if `request` is an inquiry.
-pub(super) fn response(
-    node: &Node,
-    cx: &mut Cx,
-    exchange: &Exchange,
-    request: &ListTransactionsRequest,
-) -> Option<ListTransactionsResponse> {
-    let (subject, questions) = request.event_filter.as_ref()?.names.split_first()?;
-    if ![CONNECTIONS, MARKERS, METADATA, HEALTH, REACHED, REFUSED, SKIPPED, TIERS].contains(&subject.as_str())
-    {
-        return None;
-    }
-    let (rights, of_brokers) = (node.rights(cx, exchange), Right::Cluster(Operation::ClusterAction));
-    if subject == HEALTH {
-        if !rights.allows(of_brokers, CLUSTER)
-            && let Err(code) = rights.require(Right::Cluster(Operation::Describe), CLUSTER)
-        {
-            return Some(ListTransactionsResponse { error_code: code.code(), ..Default::default() });
-        }
-        let mut report = node.health.report(cx.now.mono);
-        for doubt in node.hanging.doubts.recent(cx.now.mono) {
-            if rights.allows(Right::Topic(Operation::Describe), &doubt.partition.topic) {
-                report.problems.push(("outcome_in_doubt", doubt.to_string()));
-            }
-        }
-        let may_describe =
-            |name: &TopicPartition| rights.allows(Right::Topic(Operation::Describe), &name.topic);
-        report.problems.extend(node.tiering.iter().flat_map(|tiering| tiering.problems(may_describe)));
-        let limit = node.cluster.listeners.edge.as_ref().and_then(|edge| edge.reached_limit());
-        report.problems.extend(limit.map(|sentence| ("connection_limit", sentence)));
-        return Some(report.into_wire());
-    }
-    if subject == TIERS {
-        let rows = rights.require(of_brokers, CLUSTER).and_then(|()| match (&node.tiering, questions) {
-            (Some(tiering), [question]) => tiering.tiers.answer(cx, question),
-            _ => Err(ErrorCode::InvalidRequest),
-        });
-        return Some(with_messages(rows));
-    }
-    let (mut ids, budget) = (BTreeSet::new(), SkipBudget::default());
-    let replies = questions.iter().map(|question| {
-        if questions.len() > KEYS_MAX {
-            return Err(ErrorCode::InvalidRequest);
-        }
-        if subject == METADATA {
-            return rights.require(of_brokers, CLUSTER).map(|()| node.cluster.image().offset().0.to_string());
-        }
-        if subject == REFUSED {
-            return rights
-                .require(of_brokers, CLUSTER)
-                .map(|()| node.partial_commits.reply_to_report(cx.now, question));
-        }
-        if subject == REACHED {
-            return rights
-                .require(of_brokers, CLUSTER)
-                .map(|()| node.partial_commits.reply_to_check(cx.now, question));
-        }
-        if subject == MARKERS || subject == SKIPPED {
-            return rights
-                .require(of_brokers, CLUSTER)
-                .map(|()| node.trailing_markers.reply(question, &budget));
-        }
-        let (id, producer) = inquiry::parse_question(question).ok_or(ErrorCode::InvalidRequest)?;
-        if !rights.allows(of_brokers, CLUSTER) {
-            rights.require(Right::TransactionalId(Operation::Describe), id)?;
-            // Each question reads all connections of its id.
-            ids.insert(fencepost_events::clip(id)).then_some(()).ok_or(ErrorCode::InvalidRequest)?;
-        }
-        Ok(inquiry::reply(cx.now, &node.presence.sightings(id, producer)))
-    });
-    Some(with_messages(replies.collect()))
+#[rustfmt::skip]
+static TABLE: &[Row] = &[
+    // A backup pauses the transaction coordinators, and exports the metadata with its SCRAM credentials.
+    Row(Subject::HOLD,         Needs::ClusterAction, Turn::Urgent, backup::hold),
+    Row(Subject::RELEASE,      Needs::ClusterAction, Turn::Urgent, backup::release),
+    Row(Subject::CUT,          Needs::ClusterAction, Turn::Queued, backup::cut),
+    Row(Subject::IMAGE,        Needs::ClusterAction, Turn::Queued, backup::image),
+    // Brokers ask each other.
+    Row(Subject::REFUSED,      Needs::ClusterAction, Turn::Urgent, refused),
+    Row(Subject::REACHED,      Needs::ClusterAction, Turn::Urgent, reached),
+    Row(Subject::METADATA,     Needs::ClusterAction, Turn::Queued, metadata),
+    Row(Subject::MARKERS,      Needs::ClusterAction, Turn::Queued, markers),
+    Row(Subject::SKIPPED,      Needs::ClusterAction, Turn::Queued, markers),
+    Row(Subject::TIERS,        Needs::ClusterAction, Turn::Queued, tiers),
+    // Operators' tools ask these too.
+    Row(Subject::HEALTH,       Needs::ClusterActionOrDescribe, Turn::Urgent, health),
+    Row(Subject::CONNECTIONS,  Needs::DescribeOnEach,          Turn::Queued, connections),
+    Row(Subject::DEAD_LETTERS, Needs::DescribeOnEach,          Turn::Queued, stuck_letters::failed),
+    Row(Subject::OWED_LETTERS, Needs::DescribeOnEach,          Turn::Queued, stuck_letters::owed),
+];
+
+pub(super) struct Row(Subject, Needs, Turn, fn(&Node, &mut Cx, Asked));
+
+/// The right that a client needs.
+#[derive(Clone, Copy)]
+enum Needs {
+    ClusterAction,
+    /// Either operation, on the cluster.
+    ClusterActionOrDescribe,
+    /// The handler checks Describe on each transactional id, group and topic that it tells about.
+    DescribeOnEach,
 }
 
-fn with_messages(messages: Result<Vec<String>, ErrorCode>) -> ListTransactionsResponse {
-    match messages {
-        Ok(messages) => {
-            let events =
-                messages.into_iter().map(|message| Events { message, ..Default::default() }).collect();
-            ListTransactionsResponse {
-                event_log: Some(EventLog { events, ..Default::default() }),
-                ..Default::default()
+#[derive(Clone, Copy, PartialEq)]
+enum Turn {
+    /// On the thread that read it. A failover or a producer waits for the reply, so it must not queue behind the listings of
+    /// clients.
+    Urgent,
+    /// On a worker thread, like any other listing.
+    Queued,
+}
+
+/// An inquiry whose sender has the right of its row.
+pub(super) struct Asked<'a> {
+    pub(super) exchange: Exchange,
+    pub(super) rights: Rights,
+    pub(super) questions: &'a [String],
+}
+
+/// The row of `request` and its questions, if it is an inquiry.
+pub(super) fn find(request: &ListTransactionsRequest) -> Option<(&'static Row, &[String])> {
+    TABLE.iter().find_map(|row| Some((row, row.0.questions_in(request)?)))
+}
+
+pub(in crate::api) fn is_urgent(request: &ListTransactionsRequest) -> bool {
+    find(request).is_some_and(|(Row(_, _, turn, _), _)| *turn == Turn::Urgent)
+}
+
+impl Row {
+    pub(super) fn handle(&self, node: &Node, cx: &mut Cx, exchange: Exchange, questions: &[String]) {
+        let (Self(_, needs, _, handler), rights) = (self, node.rights(cx, &exchange));
+        let allowed = match needs {
+            Needs::ClusterAction => rights.require(Right::Cluster(ClusterAction), CLUSTER),
+            Needs::ClusterActionOrDescribe if rights.allows(Right::Cluster(ClusterAction), CLUSTER) => Ok(()),
+            Needs::ClusterActionOrDescribe => rights.require(Right::Cluster(Describe), CLUSTER),
+            Needs::DescribeOnEach => Ok(()),
+        };
+        let asked = Asked { exchange, rights, questions };
+        match allowed {
+            Ok(()) => handler(node, cx, asked),
+            Err(code) => asked.respond(Err(code)),
+        }
+    }
+}
+
+impl Asked<'_> {
+    pub(super) fn respond(self, events: Result<Vec<Events>, ErrorCode>) {
+        self.exchange.respond(inquiry::response(events));
+    }
+
+    /// Responds with one event for each question. The first error fails the whole inquiry.
+    fn reply_to_each(self, mut reply: impl FnMut(&str) -> Result<String, ErrorCode>) {
+        let events = match self.questions.len() {
+            ..=KEYS_MAX => self.questions.iter().map(|question| reply(question).map(unnamed)).collect(),
+            _ => Err(ErrorCode::InvalidRequest),
+        };
+        self.respond(events);
+    }
+}
+
+fn unnamed(message: String) -> Events {
+    Events { message, ..Default::default() }
+}
+
+fn refused(node: &Node, cx: &mut Cx, asked: Asked) {
+    asked.reply_to_each(|report| Ok(node.partial_commits.reply_to_report(cx.now, report)));
+}
+
+fn reached(node: &Node, cx: &mut Cx, asked: Asked) {
+    asked.reply_to_each(|place| Ok(node.partial_commits.reply_to_check(cx.now, place)));
+}
+
+fn metadata(node: &Node, _: &mut Cx, asked: Asked) {
+    asked.reply_to_each(|_| Ok(node.cluster.image().offset().0.to_string()));
+}
+
+fn markers(node: &Node, _: &mut Cx, asked: Asked) {
+    let budget = SkipBudget::default();
+    asked.reply_to_each(|lookup| Ok(node.trailing_markers.reply(lookup, &budget)));
+}
+
+fn tiers(node: &Node, cx: &mut Cx, asked: Asked) {
+    let rows = match (&node.tiering, asked.questions) {
+        (Some(tiering), [question]) => tiering.tiers.answer(cx, question),
+        _ => Err(ErrorCode::InvalidRequest),
+    };
+    asked.respond(rows.map(|rows| rows.into_iter().map(unnamed).collect()));
+}
+
+fn health(node: &Node, cx: &mut Cx, asked: Asked) {
+    let may_describe = |name: &TopicPartition| asked.rights.allows(Right::Topic(Describe), &name.topic);
+    let mut report = node.health.report(cx.now.mono);
+    for doubt in node.hanging.doubts.recent(cx.now.mono) {
+        if may_describe(&doubt.partition) {
+            report.problems.push(("outcome_in_doubt", doubt.to_string()));
+        }
+    }
+    report.problems.extend(node.tiering.iter().flat_map(|tiering| tiering.problems(may_describe)));
+    let limit = node.cluster.listeners.edge.as_ref().and_then(|edge| edge.reached_limit());
+    report.problems.extend(limit.map(|sentence| ("connection_limit", sentence)));
+    asked.respond(Ok(report.into_events()));
+}
+
+fn connections(node: &Node, cx: &mut Cx, asked: Asked) {
+    let (rights, mut ids) = (asked.rights.clone(), BTreeSet::new());
+    asked.reply_to_each(|question| {
+        let question = ConnectionsQuestion::parse(question).ok_or(ErrorCode::InvalidRequest)?;
+        let id = question.transactional_id;
+        if !rights.allows(Right::Cluster(ClusterAction), CLUSTER) {
+            rights.require(Right::TransactionalId(Describe), id)?;
+            // Each question reads all connections of its id, so a client must not repeat one id a thousand times.
+            if !ids.insert(fencepost_events::clip(id).to_owned()) {
+                return Err(ErrorCode::InvalidRequest);
             }
         }
-        Err(code) => ListTransactionsResponse { error_code: code.code(), ..Default::default() },
-    }
+        let sightings = node.presence.sightings(id, question.producer);
+        Ok(sightings.iter().map(|sighting| sighting.to_row(cx.now).line()).collect())
+    });
 }

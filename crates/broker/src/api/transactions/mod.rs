@@ -5,7 +5,7 @@ pub(crate) mod admin;
 mod backup;
 mod details;
 mod event_log;
-mod inquiries;
+pub(super) mod inquiries;
 mod logged_history;
 pub(crate) mod offset_commit;
 mod stuck_letters;

@@ -12,10 +12,11 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use fencepost_engine::{Cx, Gather, Replicas};
 use fencepost_partition::is_before;
+use fencepost_protocol::inquiry::Subject;
 use fencepost_transaction::{EndTxn, TransactionState};
 use fencepost_types::{BrokerId, ErrorCode, Millis, Now};
 
-use super::inquiry::{Inquiry, REACHED, REFUSED};
+use super::inquiry::Inquiry;
 use crate::cluster::batches::{Batches, Link};
 use crate::cluster::session::Lease;
 use crate::cluster::view::ClusterView;
@@ -62,8 +63,8 @@ impl PartialCommits {
             cluster: Arc::clone(&link.cluster),
             replicas,
             transactions,
-            coordinators: Batches::new(Inquiry(REFUSED), link),
-            leaders: Batches::new(Inquiry(REACHED), link),
+            coordinators: Batches::new(Inquiry(Subject::REFUSED), link),
+            leaders: Batches::new(Inquiry(Subject::REACHED), link),
             waiting_bytes: AtomicUsize::new(0),
         })
     }

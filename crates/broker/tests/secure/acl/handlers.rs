@@ -258,6 +258,16 @@ fn internal_topics_are_created_with_the_members_rights() {
     assert!(join().1);
 }
 
+/// Operators' tools ask about these four subjects. Any other is refused even if it has no question.
+#[test]
+fn only_the_inquiries_of_tools_do_without_cluster_action() {
+    let (_world, alice) = stage(&[(Topic(All), "*"), (Cluster(Describe), CLUSTER)]);
+    let code = |subject| alice.call(0, &requests::inquiry(subject)).error_code;
+    assert_eq!(["?health", "?connections", "?dead-letters", "?owed-letters"].map(code), [0; 4]);
+    let of_brokers = ["?refused", "?reached", "?metadata", "?markers", "?skipped", "?tiers"];
+    assert_eq!(of_brokers.map(code), [CLUSTER_DENIED; 6]);
+}
+
 /// The image has credentials, and a hold delays every producer.
 #[test]
 fn the_inquiries_of_a_backup_need_cluster_action() {

@@ -3,10 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use fencepost_client::protocol::messages::list_transactions_request::EventFilter;
-use fencepost_client::protocol::messages::{
-    DescribeClusterRequest, ListTransactionsRequest, ListTransactionsResponse,
-};
+use fencepost_client::protocol::inquiry::{self, Problem, Subject};
+use fencepost_client::protocol::messages::{DescribeClusterRequest, ListTransactionsResponse};
 use fencepost_client::{ClientError, Cluster, Config, Encoded, Link, Target, requests};
 use futures_util::future::join_all;
 
@@ -14,7 +12,7 @@ use super::Finding;
 
 const CHECK: &str = "brokers";
 pub(super) const REMOTE_CHECK: &str = "tiering";
-/// The only client that a broker still serves if it is deposed, or has too many connections.
+/// The only client id that a broker still serves if it is deposed, or has too many connections.
 const CLIENT_ID: &str = "fencepost-health";
 /// A fenced broker is often down, and must not hold up the other checks for long.
 const TIMEOUT: Duration = Duration::from_secs(3);
@@ -75,14 +73,9 @@ async fn ask(cluster: &Cluster, address: &str) -> Result<ListTransactionsRespons
         request_timeout: timeout,
         ..cluster.config().clone()
     };
-    let request = ListTransactionsRequest {
-        producer_id_filters: vec![-1],
-        event_filter: Some(EventFilter { names: vec!["?health".to_owned()], ..Default::default() }),
-        ..Default::default()
-    };
     Link::open(&*cluster.connector(), address, &config)
         .await?
-        .exchange(Encoded::new(&request, 0))
+        .exchange(Encoded::new(&Subject::HEALTH.request(&[]), 0))
         .await?
         .decode()
 }
@@ -94,15 +87,15 @@ fn findings_of(broker: &str, response: ListTransactionsResponse) -> Option<Vec<F
             format!("{broker}: {}", requests::code(response.error_code)),
         )]);
     }
-    let rows = response.event_log.filter(|log| !log.events.is_empty())?.events;
-    let problems = rows.into_iter().filter(|row| row.level == "warn");
+    let rows = Some(inquiry::events(response)).filter(|rows| !rows.is_empty())?;
+    let problems = rows.into_iter().filter_map(Problem::read);
     Some(
         problems
             .map(|row| {
                 let check = if row.name.starts_with("remote_") { REMOTE_CHECK } else { CHECK };
                 let (finding, advice) =
                     (Finding::ok(check, format!("{broker}: {}", row.message)), advice(&row.name));
-                // A long transaction may be intended.
+                // Held uploads are only a warning, because a long transaction may be intended.
                 finding.warn_if(true, advice).fail_if(row.name != "remote_upload_held", advice)
             })
             .collect(),

@@ -7,19 +7,17 @@ use std::sync::Arc;
 
 use fencepost_engine::{ConnectionId, Cx, Gather, Lane, Replica};
 use fencepost_peers::{Channel, Network, Route};
-use fencepost_protocol::messages::ListTransactionsRequest;
-use fencepost_protocol::messages::list_transactions_request::EventFilter;
-use fencepost_protocol::messages::list_transactions_response::Events;
+use fencepost_protocol::inquiry::{self, CutReply, HoldReply, Subject};
 use fencepost_types::{BrokerId, Nanos, PartitionIndex};
 
 use super::plan::{Ends, Plan, STAGES_MAX};
-use super::{HELD, event, hold_event, release_event, response_of};
+use super::{hold_reply, release_reply};
 use crate::api::Node;
 use crate::api::fetch::check_epoch;
 use crate::api::request::exchange::Exchange;
 use crate::cluster::peer_traffic::ms_since;
 use crate::transactions::TransactionCoordinator;
-use crate::transactions::hold::{HOLD, Holds, RELEASE, Turn};
+use crate::transactions::hold::{Holds, Turn};
 
 /// No hold can be configured to last longer.
 const CALL_TIMEOUT_MS: i64 = 2_000;
@@ -44,23 +42,23 @@ struct Progress {
     turn: Turn,
     began: Nanos,
     /// What each coordinator has said last.
-    answers: BTreeMap<BrokerId, Events>,
+    answers: BTreeMap<BrokerId, HoldReply>,
     ends: BTreeMap<usize, Vec<i64>>,
 }
 
 impl Conductor {
     pub(super) fn start(node: &Node, cx: &mut Cx, exchange: Exchange, plan: Plan) {
-        let Some(turn) = node.holds.take_turn() else { return give_up(exchange, "busy") };
+        let Some(turn) = node.holds.take_turn() else { return respond(exchange, &CutReply::Busy) };
         let Some(conductor) = Self::new(node, exchange.connection.id, plan) else {
-            return give_up(exchange, "failed");
+            return respond(exchange, &CutReply::Failed);
         };
         // A release without a hold changes nothing. It opens the connections, so that no hold lasts for a login.
         let others = BTreeSet::from_iter(conductor.routes.keys().copied());
-        Arc::new(conductor).ask(cx, others, RELEASE, move |conductor, cx, answers| {
+        Arc::new(conductor).ask(cx, others, Subject::RELEASE, move |conductor, cx, answers| {
             if answers.len() == conductor.routes.len() {
                 conductor.hold(cx, exchange, turn);
             } else {
-                give_up(exchange, "failed");
+                respond(exchange, &CutReply::Failed);
             }
         });
     }
@@ -96,7 +94,7 @@ impl Conductor {
 
     fn hold(self: &Arc<Self>, cx: &mut Cx, exchange: Exchange, turn: Turn) {
         let began = cx.now.mono;
-        self.ask(cx, self.plan.coordinators(), HOLD, move |conductor, cx, answers| {
+        self.ask(cx, self.plan.coordinators(), Subject::HOLD, move |conductor, cx, answers| {
             conductor.read(cx, 0, Progress { exchange, turn, began, answers, ends: BTreeMap::new() });
         });
     }
@@ -130,8 +128,9 @@ impl Conductor {
     }
 
     fn release(self: &Arc<Self>, cx: &mut Cx, mut progress: Progress) {
-        let holders = progress.answers.iter().filter(|(_, it)| it.name == HELD).map(|(id, _)| *id).collect();
-        self.ask(cx, holders, RELEASE, move |conductor, cx, answers| {
+        let holders =
+            progress.answers.iter().filter(|(_, it)| **it == HoldReply::Held).map(|(id, _)| *id).collect();
+        self.ask(cx, holders, Subject::RELEASE, move |conductor, cx, answers| {
             progress.answers.extend(answers);
             progress.respond(cx.now.mono, &conductor.plan);
         });
@@ -142,31 +141,28 @@ impl Conductor {
         self: &Arc<Self>,
         cx: &mut Cx,
         brokers: BTreeSet<BrokerId>,
-        subject: &str,
-        then: impl FnOnce(Arc<Self>, &mut Cx, BTreeMap<BrokerId, Events>) + Send + 'static,
+        subject: Subject,
+        then: impl FnOnce(Arc<Self>, &mut Cx, BTreeMap<BrokerId, HoldReply>) + Send + 'static,
     ) {
         let conductor = Arc::clone(self);
-        let answers = Gather::new(cx, brokers.len(), move |cx, answers: Vec<Option<(BrokerId, Events)>>| {
-            then(conductor, cx, answers.into_iter().flatten().collect());
-        });
+        let answers =
+            Gather::new(cx, brokers.len(), move |cx, answers: Vec<Option<(BrokerId, HoldReply)>>| {
+                then(conductor, cx, answers.into_iter().flatten().collect());
+            });
         for (slot, id) in brokers.into_iter().enumerate() {
             let Some(route) = self.routes.get(&id) else {
                 let answer = match subject {
-                    HOLD => hold_event(self.holds.begin(cx, &self.transactions, self.owner)),
-                    _ => release_event(self.holds.release(cx, self.owner)),
+                    Subject::HOLD => hold_reply(self.holds.begin(cx, &self.transactions, self.owner)),
+                    _ => release_reply(self.holds.release(cx, self.owner)),
                 };
                 answers.put(cx, slot, Some((id, answer)));
                 continue;
             };
             let answers = Arc::clone(&answers);
-            self.network.call(cx, route, inquiry(subject), 0..=0, CALL_TIMEOUT_MS, move |cx, response| {
+            let request = subject.backup_request(&[]);
+            self.network.call(cx, route, request, 0..=0, CALL_TIMEOUT_MS, move |cx, response| {
                 let response = response.ok().filter(|it| it.error_code == 0);
-                let answer = response.map(|it| it.event_log.and_then(|mut log| log.events.pop()));
-                answers.put(
-                    cx,
-                    slot,
-                    answer.map(|it| (id, it.unwrap_or_else(|| event("unknown", String::new())))),
-                );
+                answers.put(cx, slot, response.map(|it| (id, HoldReply::read(&inquiry::events(it)))));
             });
         }
     }
@@ -186,16 +182,11 @@ impl Progress {
     fn respond(self, now: Nanos, plan: &Plan) {
         drop(self.turn);
         if self.ends.len() < plan.readings.len() {
-            return give_up(self.exchange, "failed");
+            return respond(self.exchange, &CutReply::Failed);
         }
-        let mut events = vec![event("read", ms_since(now, self.began).to_string())];
-        for (id, answer) in self.answers {
-            events.push(event("hold", format!("{} {} {}", id.0, answer.name, answer.message)));
-        }
-        for ends in self.ends.values() {
-            events.push(event("ends", Vec::from_iter(ends.iter().map(i64::to_string)).join(" ")));
-        }
-        self.exchange.respond(response_of(Ok(events)));
+        let holds = self.answers.into_iter().map(|(id, answer)| (id.0, answer)).collect();
+        let (took_ms, ends) = (ms_since(now, self.began), self.ends.into_values().collect());
+        respond(self.exchange, &CutReply::Read { took_ms, holds, ends });
     }
 }
 
@@ -208,15 +199,6 @@ fn log_end(replica: &Replica, leader_epoch: i32) -> Option<i64> {
     end.ok()?
 }
 
-fn inquiry(subject: &str) -> ListTransactionsRequest {
-    ListTransactionsRequest {
-        // Kafka skips the extension, and would list all transactional ids.
-        producer_id_filters: vec![i64::MIN],
-        event_filter: Some(EventFilter { names: vec![subject.to_owned()], ..Default::default() }),
-        ..Default::default()
-    }
-}
-
-fn give_up(exchange: Exchange, why: &str) {
-    exchange.respond(response_of(Ok(vec![event(why, String::new())])));
+fn respond(exchange: Exchange, reply: &CutReply) {
+    exchange.respond(inquiry::response(Ok(reply.events())));
 }

@@ -3,13 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use fencepost_config::TRANSACTION_STATE_TOPIC;
+use fencepost_protocol::inquiry::CutQuestion;
 use fencepost_protocol::messages::list_offsets_request::{Partitions, Topics};
 use fencepost_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 use fencepost_types::BrokerId;
 
 pub(super) const STAGES_MAX: usize = 8;
-/// The ends of this many logs fit a string of the protocol.
-const READING_LOGS_MAX: usize = 1_000;
 const LOGS_MAX: usize = 1_000_000;
 /// The timestamp with which a broker asks for a log end.
 const LATEST: i64 = -1;
@@ -79,22 +78,13 @@ impl Plan {
 }
 
 impl Reading {
-    /// Parses `STAGE LEADER TOPIC PARTITION:LEADER_EPOCH...`.
     fn parse(question: &str) -> Option<Self> {
-        let mut words = question.split(' ');
-        let stage = words.next()?.parse().ok().filter(|stage| *stage < STAGES_MAX)?;
-        let leader = BrokerId(words.next()?.parse().ok()?);
-        let topic = words.next()?.to_owned();
-        let logs: Vec<_> = words.map(parse_log).collect::<Option<_>>()?;
-        (1..=READING_LOGS_MAX).contains(&logs.len()).then_some(Self { stage, leader, topic, logs })
+        let CutQuestion { stage, leader, topic, logs, .. } = CutQuestion::parse(question)?;
+        let logs = logs.into_iter().map(|(partition_index, current_leader_epoch)| Partitions {
+            partition_index,
+            current_leader_epoch,
+            timestamp: LATEST,
+        });
+        (stage < STAGES_MAX).then(|| Self { stage, leader: BrokerId(leader), topic, logs: logs.collect() })
     }
-}
-
-fn parse_log(word: &str) -> Option<Partitions> {
-    let (partition, epoch) = word.split_once(':')?;
-    Some(Partitions {
-        partition_index: partition.parse().ok()?,
-        current_leader_epoch: epoch.parse().ok()?,
-        timestamp: LATEST,
-    })
 }
