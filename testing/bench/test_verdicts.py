@@ -37,7 +37,7 @@ def test_the_page_has_medians_ratios_and_losses_but_not_the_earlier_build(found)
     text = pages(found)
     assert '| 2,000 ±50% | 500 | 4.0 | 4% |' in text
     assert '| 200 MB/s ±50% | 400 MB/s | 0.50 |' in text
-    assert 'Kafka is faster in these cases: - 2 consumers, 1 MiB in each Fetch (`fetch`).' in ' '.join(text.split())
+    assert 'Kafka is faster in these cases: - Reading a backlog: 2 consumers, 1 MiB in each Fetch (`fetch`).' in ' '.join(text.split())
     assert '777' not in text and '777' in terminal.table(found)
     assert 'verdict' not in text and 'incomplete' not in text
 
@@ -96,7 +96,7 @@ def test_the_page_has_the_cost_of_a_visible_commit_and_the_losses_at_a_distance(
     found['parts']['rtt20-txn-12'] = part(fencepost=[{'p50_us': 233e3, 'round_trips': 11.6}], kafka=[{'p50_us': 200e3, 'round_trips': 10}])
     text = ' '.join(pages(found).split())
     assert '| `rtt20-visible` | 40 ms later | 18 ms sooner |' in text and 'its commit call returns sooner' in text
-    assert '| 233 | 200 | 0.86 | 11.6 / 10.0 |' in text and '- 12 producers, with round trips of 20 ms (`rtt20-txn-12`).' in text
+    assert '| 233 | 200 | 0.86 | 11.6 / 10.0 |' in text and '- Transactions: 12 producers, with round trips of 20 ms (`rtt20-txn-12`).' in text
 
 
 def test_a_row_that_can_have_no_delay_says_why_and_starts_nothing():
@@ -174,7 +174,11 @@ def test_a_higher_latency_and_a_lower_rate_are_both_slower(found):
     found['parts']['latency'] = part(fencepost=[{'p50_us': 2000}], kafka=[{'p50_us': 1000}], earlier=[{'p50_us': 500}])
     found['parts']['small']['samples']['earlier'] = rounds(2500)
     assert terminal.slower(found) == ['small (0.80, but the rounds overlap)', 'latency (0.25)']
-    assert 'Kafka is faster in these cases: - One node (`latency`).' in ' '.join(pages(found).split())
+    assert 'Kafka is faster in these cases: - The latency of transactions at a fixed rate: One node (`latency`).' in ' '.join(pages(found).split())
+
+
+def test_a_loss_in_any_row_can_be_said_in_words():
+    assert set(page.ACTIVITIES) == {row.mode for row in ROWS}
 
 
 def test_the_consumer_skips_a_partial_batch_and_notices_a_gap():

@@ -32,6 +32,15 @@ OTHER_COMMANDS = {
     '`testing/bench/rebalance.py`': 'Rebalances of large groups',
     '`testing/bench/streams_groups.py`': 'Streams groups, beside Kafka: the handover after a clean stop, and the processor time for 1,000 members',
 }
+# What the rows of each mode do. A row's own description relies on the table around it.
+ACTIVITIES = {mode: activity for activity, modes in {
+    "A stream processor's output": 'stream',
+    'Transactions': 'txn copy wide commit visible beside-write beside-catch-up',
+    'The latency of transactions at a fixed rate': 'latency',
+    'Writing': 'produce write sustained own-produce',
+    'Reading a backlog': 'fetch read catch-up own-consume own-backup',
+    'Share groups': 'share',
+}.items() for mode in modes.split()}
 
 
 def write(found: Results, root: pathlib.Path) -> None:
@@ -131,7 +140,7 @@ def _losses(found: Results) -> list[str]:
 
 def _in_words(row: Row) -> str:
     link = f', with round trips of {row.round_trip_ms} ms' if row.round_trip_ms else ''
-    return f'{row.about}{link} (`{row.name}`).'
+    return f'{ACTIVITIES[row.mode]}: {row.about}{link} (`{row.name}`).'
 
 
 def _still_warming(found: Results) -> list[str]:
