@@ -4,10 +4,7 @@ package main
 import (
 	"bytes"
 	"context"
-	"errors"
-	"fmt"
 	"log"
-	"net"
 	"os"
 	"os/signal"
 	"strings"
@@ -48,13 +45,13 @@ func run(brokers, instance string) error {
 
 	session, err := kgo.NewGroupTransactSession(
 		kgo.SeedBrokers(strings.Split(brokers, ",")...),
-		kgo.Dialer(dial),
 		kgo.TransactionalID("shout-"+instance),
 		kgo.ConsumerGroup("shout"),
 		kgo.ConsumeTopics("words"),
 		kgo.FetchIsolationLevel(kgo.ReadCommitted()),
 		kgo.SessionTimeout(10*time.Second),
 		// With the defaults, a write waits 20 s for a broker whose machine has fallen silent.
+		kgo.DialTimeout(2*time.Second),
 		kgo.ProduceRequestTimeout(3*time.Second),
 		kgo.RequestTimeoutOverhead(3*time.Second),
 		kgo.DefaultProduceTopic("shouts"),
@@ -86,16 +83,6 @@ func run(brokers, instance string) error {
 	}
 }
 
-// dial makes a refused connection retriable. Otherwise franz-go can give up on a transaction while a broker restarts.
-func dial(ctx context.Context, network, host string) (net.Conn, error) {
-	dialer := net.Dialer{Timeout: 2 * time.Second}
-	connection, err := dialer.DialContext(ctx, network, host)
-	if errors.Is(err, syscall.ECONNREFUSED) {
-		return nil, &net.OpError{Op: "dial", Net: network, Err: fmt.Errorf("%v: %w", err, net.ErrClosed)}
-	}
-	return connection, err
-}
-
 // process runs one transaction. The client has retried what can be retried, so a returned error is fatal.
 func process(session *kgo.GroupTransactSession, batch kgo.Fetches) error {
 	if err := session.Begin(); err != nil {
@@ -113,6 +100,8 @@ func process(session *kgo.GroupTransactSession, batch kgo.Fetches) error {
 		outcome = kgo.TryAbort
 	}
 	// End adds the consumed offsets to the transaction. It aborts after a rebalance, and any abort moves the consumer back.
+	// After an error, the commit may have happened all the same, so the client refuses to abort. The program exits instead,
+	// and its next start resumes from the offsets that the broker has committed.
 	committed, err := session.End(ctx, outcome)
 	if err == nil && !committed {
 		log.Print("aborting: the batch will be read again")

@@ -3,6 +3,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log"
 	"os"
@@ -12,6 +13,7 @@ import (
 	"time"
 
 	"github.com/IBM/sarama"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
@@ -43,6 +45,10 @@ func withFranz(bootstrap, name string) producer {
 		commit: func() error {
 			err := client.EndTransaction(ctx, kgo.TryCommit)
 			if err != nil {
+				// Only these two errors allow an abort. After others, such as a timeout, the commit may have happened.
+				if !errors.Is(err, kerr.TransactionAbortable) && !errors.Is(err, kerr.OperationNotAttempted) {
+					log.Fatal(err)
+				}
 				// The client must be able to go on after a refused commit.
 				check(client.EndTransaction(ctx, kgo.TryAbort))
 				check(client.BeginTransaction())

@@ -3,15 +3,11 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"log"
-	"net"
 	"os"
 	"strings"
-	"syscall"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 )
@@ -33,21 +29,11 @@ func main() {
 	}
 }
 
-// dial is the runbook's remedy for failed coordinator lookups: franz-go retries after a closed connection, but not always after a refusal.
-func dial(ctx context.Context, network, host string) (net.Conn, error) {
-	dialer := net.Dialer{Timeout: 10 * time.Second}
-	connection, err := dialer.DialContext(ctx, network, host)
-	if errors.Is(err, syscall.ECONNREFUSED) {
-		return nil, &net.OpError{Op: "dial", Net: network, Err: fmt.Errorf("%v: %w", err, net.ErrClosed)}
-	}
-	return connection, err
-}
-
 func run(running context.Context, bootstrap, source, name string) error {
 	session, err := kgo.NewGroupTransactSession(
 		kgo.SeedBrokers(strings.Split(bootstrap, ",")...), kgo.TransactionalID(name), kgo.ConsumerGroup(name), kgo.ConsumeTopics(source),
 		kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.RecordPartitioner(kgo.ManualPartitioner()),
-		kgo.Dialer(dial), kgo.WithLogger(kgo.BasicLogger(os.Stderr, kgo.LogLevelWarn, nil)))
+		kgo.WithLogger(kgo.BasicLogger(os.Stderr, kgo.LogLevelWarn, nil)))
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -66,6 +52,7 @@ func run(running context.Context, bootstrap, source, name string) error {
 }
 
 // copyRecords runs one transaction. If that aborts, the session goes back to the committed offsets.
+// After an error of End the outcome may be unknown, and the session refuses every further End, so main starts a new one.
 func copyRecords(session *kgo.GroupTransactSession, fetches kgo.Fetches, target string, commit bool) error {
 	if err := session.Begin(); err != nil {
 		return err
