@@ -14,7 +14,7 @@
 #
 # `serve` keeps its process id, prints `fencepost ready HOST:PORT` once the port is open, and logs to stderr. KAFKA_HEAP sets the heap
 # (default 1g, as in Kafka's start script). CARGO_TARGET_DIR moves the cache. `--config FILE` adds the settings of a file.
-# KAFKA_VERSION selects another release.
+# KAFKA_VERSION selects another release, and KAFKA_CLUSTER_ID the id of a new directory.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 version=${KAFKA_VERSION:-4.4.0}
@@ -23,7 +23,11 @@ cache=${CARGO_TARGET_DIR:-$here/../../target}/xtask/kafka
 logging=-Dlog4j2.configurationFile=$here/kafka/log4j2.properties
 
 install() {
-  [ ! -e "$cache/installed" ] || return 0
+  if [ -e "$cache/installed" ]; then
+    [ ! -e "$cache/jars/kafka-clients-$version.jar" ] || return 0
+    # The default release has changed, and these are the jars of the one before.
+    rm -rf "$cache"
+  fi
   mvn -q -B -Dstyle.color=never -f "$here/kafka/pom.xml" -Dkafka.version="$version" \
     dependency:copy-dependencies -DincludeScope=runtime -DoutputDirectory="$cache/jars" >&2
   touch "$cache/installed"
@@ -91,7 +95,7 @@ P
   port=$(port_of PLAINTEXT) controller=$(port_of CONTROLLER)
   # Use the last node.id, since a setting may override the default.
   echo "controller.quorum.voters=$(sed -n 's/^node.id=//p' "$properties" | tail -1)@$host:$controller" >> "$properties"
-  java "$logging" -cp "$cache/jars/*" kafka.tools.StorageTool format -c "$properties" -t AAAAAAAAAAAAAAAAAAAAAQ > "$data/format.log" 2>&1 ||
+  java "$logging" -cp "$cache/jars/*" kafka.tools.StorageTool format -c "$properties" -t "${KAFKA_CLUSTER_ID:-AAAAAAAAAAAAAAAAAAAAAQ}" > "$data/format.log" 2>&1 ||
     { cat "$data/format.log" >&2; exit 1; }
 }
 
