@@ -59,6 +59,7 @@ class Proxy:
         self._is_cut = False
         self._delay_s = 0.0
         self._holds: list[Hold] = []
+        self._recorded: list[tuple[int, bool, bytes]] | None = None
         self._clients: set[socket.socket] = set()
         self._lock = threading.Lock()
         self._listener = socket.create_server(('127.0.0.1', port))
@@ -92,6 +93,11 @@ class Proxy:
             return False
         self.hold(api, responses=True, when=note)
         return frames
+
+    def record(self) -> list[tuple[int, bool, bytes]]:
+        """A list that gets every frame from now on, after a number for its connection and whether it is a response."""
+        self._recorded = []
+        return self._recorded
 
     def mend(self) -> None:
         """Ends the cut and the delay, and releases every hold."""
@@ -139,6 +145,8 @@ class Proxy:
                 else:
                     _, key, _, correlation_id = REQUEST.unpack_from(frame)
                     keys[correlation_id] = key
+                if self._recorded is not None:
+                    self._recorded.append(((sink if is_response else source).fileno(), is_response, frame))
                 if self._delay_s:
                     time.sleep(self._delay_s)
                 if not all(hold.admits(key, is_response, frame) for hold in self._holds):
