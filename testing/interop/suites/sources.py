@@ -10,7 +10,7 @@ import tarfile
 from fencepost_harness import programs
 from fencepost_harness.paths import KAFKA
 
-FRANZ_GO = 'github.com/twmb/franz-go@v1.22.3'
+FRANZ_GO = 'github.com/twmb/franz-go@v1.22.5'
 SARAMA = 'github.com/IBM/sarama@v1.61.1'
 # Confluent's Node.js package contains the whole C library, including its tests.
 LIBRDKAFKA, LIBRDKAFKA_IN = '@confluentinc/kafka-javascript@1.10.1', 'package/deps/librdkafka/'
