@@ -6,6 +6,8 @@ from .formats import Json
 from .recording import KEEP, TIME_MS, Recording, ok, put_partitions
 
 CODECS = ('none', 'gzip', 'snappy', 'lz4', 'zstd')
+# Only a flush sends a batch, so that a busy machine does not split it.
+LINGER_MS = 20_000
 
 
 def record(recording: Recording) -> None:
@@ -22,7 +24,7 @@ def record(recording: Recording) -> None:
         for codec in CODECS:
             name = 'java-' + codec
             if round_ == 0:
-                drive(f'producer {name} compression.type={codec} enable.idempotence=true')
+                drive(f'producer {name} compression.type={codec} enable.idempotence=true linger.ms={LINGER_MS}')
             for topic in ('codecs', 'appendtime', 'recompressed'):
                 for i in range(5):
                     clock += 7
@@ -31,7 +33,7 @@ def record(recording: Recording) -> None:
                     drive(f'send {name} {topic} 0 {clock - (20 if i == 3 else 0)} {key} {value}{headers}')
                 drive('flush ' + name)
     for codec in CODECS:
-        producer = Producer({'bootstrap.servers': node.bootstrap, 'enable.idempotence': True, 'linger.ms': 50,
+        producer = Producer({'bootstrap.servers': node.bootstrap, 'enable.idempotence': True, 'linger.ms': LINGER_MS,
                              'compression.type': codec, 'client.id': 'librdkafka'})
         for topic in ('codecs', 'appendtime'):
             for i in range(4):
