@@ -206,6 +206,7 @@ def test_a_broker_that_was_evicted_unheard_keeps_its_places(lab):
         clients[0].shutdown(socket.SHUT_WR)
         assert clients[0].recv(1) == b''
         assert greet_as_broker(one.port, '127.0.2.1')
+    until('room for a client', one.metadata)
 
 
 def test_a_restarted_follower_that_cannot_fetch_delays_no_write(lab):
