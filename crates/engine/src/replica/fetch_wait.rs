@@ -193,6 +193,11 @@ impl FetchWatches {
         &mut self.followers[at]
     }
 
+    /// The log start in the last response to the follower `id`, if it has had one in this leader epoch.
+    pub(super) fn start_sent_to(&self, id: BrokerId) -> Option<Offset> {
+        self.followers.iter().find(|follower| follower.id == id)?.sent.map(|(_, start)| start)
+    }
+
     /// Wakes the followers that have enough after an append to `log`.
     pub(super) fn wake_followers(&mut self, cx: &mut Cx, log: &mut Log) {
         for follower in &mut self.followers {

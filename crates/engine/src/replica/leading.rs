@@ -96,12 +96,18 @@ impl Replica {
     ) {
         let facts = self.facts(cx, state);
         state.leading.isr.fetched(facts, id, position);
-        // A follower that has not heard of the log start must not be elected in two cases. If it has only deleted records, it
-        // may start over when it hears. If the log is tiered, it may be a former replica whose oldest uploads are gone (R8).
+        // A follower that has only deleted records may start over when it hears of that, and must not be elected before.
         let start = state.log.log_start_offset();
-        let must_hear = (Offset(0)..start).contains(&position.log_start_offset)
-            && (position.log_end_offset == start || state.log.remote().is_some());
-        if !must_hear && state.leading.isr.expand(facts, id, state.log.high_watermark()) {
+        let starts_below = |offset| (Offset(0)..offset).contains(&position.log_start_offset);
+        let may_start_over = position.log_end_offset == start && starts_below(start);
+        // R8: a former replica can list uploads that were deleted while no sweep asked it. Sweeps have asked it since the log
+        // start that it was last sent, so that one will do. To demand the newest would let frequent DeleteRecords keep it out.
+        let may_lack_uploads =
+            state.log.remote().is_some() && starts_below(state.fetches.start_sent_to(id).unwrap_or(start));
+        if !may_start_over
+            && !may_lack_uploads
+            && state.leading.isr.expand(facts, id, state.log.high_watermark())
+        {
             self.propose(cx);
         }
         self.review(cx, state);

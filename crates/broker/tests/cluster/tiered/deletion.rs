@@ -1,5 +1,7 @@
 //! What leaves the store, and how tiering is turned off.
 
+use fencepost_types::Offset;
+
 use super::*;
 
 /// Any replica may be elected, and would then need the objects above its own log start.
@@ -193,4 +195,24 @@ fn a_former_replica_takes_the_log_start_before_it_is_in_sync_again() {
     rig.cluster.heal();
     rig.await_isr(&[1, 2, 3]);
     assert_eq!((rig.offsets(3)[0], rig.read(3).len()), (6, 4));
+}
+
+#[test]
+fn a_log_start_that_keeps_moving_keeps_no_follower_out_of_the_isr() {
+    let rig = Rig::on(Cluster::with(3, &BROKER), &[1, 2]);
+    rig.write(40, "a");
+    rig.pass(2);
+    rig.kill(2);
+    let leader = rig.cluster.node(1).broker().replica(&TopicPartition::new("t", 0)).unwrap();
+    rig.cluster.intercept::<FetchRequest>(move |it| {
+        if it.from == 2 && it.to == 1 {
+            leader
+                .with(|it| it.log.delete_records(it.log.log_start_offset().next().min(Offset(30))).unwrap())
+                .unwrap();
+        }
+        Verdict::Pass
+    });
+    rig.cluster.start(2);
+    rig.await_isr(&[1, 2]);
+    assert!((1..30).contains(&rig.offsets(1)[0]), "{:?}", rig.offsets(1));
 }
