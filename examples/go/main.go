@@ -15,8 +15,9 @@ import (
 )
 
 const (
-	batchMax = 500
-	pause    = 500 * time.Millisecond
+	batchMax  = 500
+	pause     = 500 * time.Millisecond
+	startWait = 30 * time.Second
 )
 
 func transform(value []byte) []byte {
@@ -36,6 +37,18 @@ func main() {
 	}
 	if err := run(arguments[0], arguments[1]); err != nil {
 		log.Fatal(err)
+	}
+}
+
+// awaitBroker waits for a broker that is restarting. The client gives up at once while it has never reached one.
+func awaitBroker(running context.Context, client *kgo.Client) error {
+	deadline := time.Now().Add(startWait)
+	for {
+		err := client.Ping(running)
+		if err == nil || running.Err() != nil || time.Now().After(deadline) {
+			return err
+		}
+		time.Sleep(pause)
 	}
 }
 
@@ -60,6 +73,9 @@ func run(brokers, instance string) error {
 		return err
 	}
 	defer session.Close()
+	if err := awaitBroker(running, session.Client()); err != nil {
+		return err
+	}
 	// Fences an earlier process with this name, and ends its transaction. Its pending offsets would hold up the first poll.
 	if _, _, err := session.Client().ProducerID(running); err != nil {
 		return err

@@ -62,9 +62,14 @@ class Scene:
         self.node.spawn()
         self.node.wait_for_ready_line()
 
-    def start_application(self):
+    def create_topics(self):
+        with self.node.connect() as client:
+            for topic in (SOURCE, TARGET):
+                client.create_topic(topic, [[1] for _ in PARTITIONS])
+
+    def start_application(self, port=None):
         with self.log.open('ab') as log:
-            self.application = subprocess.Popen([*self.command, f'127.0.0.1:{self.proxy.port}', INSTANCE], stdout=log, stderr=log)
+            self.application = subprocess.Popen([*self.command, f'127.0.0.1:{port or self.proxy.port}', INSTANCE], stdout=log, stderr=log)
 
     def feed(self, step):
         with self.node.connect() as client:
@@ -144,9 +149,8 @@ def fence_the_application(scene):
 def test_every_result_is_written_once(lab, language):
     with contextlib.closing(Scene(lab, language(lab))) as scene:
         scene.start_node()
+        scene.create_topics()
         with scene.node.connect() as client:
-            for topic in (SOURCE, TARGET):
-                client.create_topic(topic, [[1] for _ in PARTITIONS])
             client.produce(SOURCE, 0, None)
             scene.expected[None] += 1
         scene.feed('first')
@@ -158,6 +162,22 @@ def test_every_result_is_written_once(lab, language):
         scene.application.terminate()
         # A JVM reports the signal even after a clean shutdown.
         assert scene.application.wait(WAIT_S) == (128 + signal.SIGTERM if language is java else 0)
+
+
+@pytest.mark.only_ours
+@pytest.mark.parametrize('language', [java, python, go])
+def test_an_application_that_starts_first_waits_for_its_broker(lab, language):
+    with contextlib.closing(Scene(lab, language(lab))) as scene:
+        scene.start_node()
+        scene.create_topics()
+        scene.feed('first')
+        scene.node.kill()
+        # The proxy would accept the connection that the node refuses.
+        scene.start_application(scene.proxy.target)
+        with pytest.raises(subprocess.TimeoutExpired):
+            scene.application.wait(3)
+        scene.start_node()
+        scene.await_exact_output()
 
 
 def test_the_examples_name_the_clients_that_are_tested():
