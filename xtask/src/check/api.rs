@@ -3,6 +3,7 @@
 //! Left to itself, cargo-semver-checks would build each crate apart, and skip those that are not published. So it is given
 //! rustdoc's JSON from one build of each tree.
 
+mod extended;
 mod signatures;
 
 use std::path::{Path, PathBuf};
@@ -29,16 +30,22 @@ pub fn against_last_release() -> Result<()> {
     ensure!(!crates.is_empty(), "the last release has no library");
     let before = document(&released, &crates, &released.join("target"))?;
     let today = document(workspace::root(), &crates, &workspace::target_dir().join("xtask/api"))?;
+    let list = last_release_folder()?.join("extended.txt");
+    let extensions = if list.exists() { fs::read_to_string(list)? } else { String::new() };
     let mut breaks = Vec::new();
     for name in &crates {
         let [before, today] =
             [&before, &today].map(|folder| folder.join(format!("fencepost_{}.json", name.replace('-', "_"))));
+        let mut rustdoc = read(&today)?;
+        extended::leave_out(&extensions, name, &mut rustdoc)?;
+        let today = today.with_extension("compared.json");
+        fs::write(&today, serde_json::to_vec(&rustdoc)?)?;
         let mut check = tools::rust("cargo-semver-checks", CARGO_SEMVER_CHECKS)?;
         // Going by the version numbers, it would allow any break between 0.6 and 0.7.
         check.args(["semver-checks", "--release-type=minor", "--color=never"]);
         check.arg("--baseline-rustdoc").arg(&before).arg("--current-rustdoc").arg(&today);
         breaks.extend(tools::run(&mut check).err().map(|error| format!("{name}: {error:#}")));
-        breaks.extend(signatures::changed(&read(&before)?, &read(&today)?)?);
+        breaks.extend(signatures::changed(&read(&before)?, &rustdoc)?);
     }
     none(&breaks)
 }
@@ -58,6 +65,11 @@ fn released_tree() -> Result<PathBuf> {
 
 /// The commit of the newest release in `testing/releases`.
 pub fn last_release() -> Result<String> {
+    let file = last_release_folder()?.join("commit");
+    Ok(fs::read_to_string(&file).with_context(|| file.display().to_string())?.trim().to_owned())
+}
+
+fn last_release_folder() -> Result<PathBuf> {
     let releases = workspace::root().join("testing/releases");
     let version = |name: &String| name.split('.').map(|part| part.parse().ok()).collect::<Option<Vec<u32>>>();
     // The recording of a release may have been interrupted.
@@ -67,8 +79,7 @@ pub fn last_release() -> Result<String> {
         .filter(is_whole)
         .max_by_key(version)
         .context("no release is recorded")?;
-    let file = releases.join(newest).join("commit");
-    Ok(fs::read_to_string(&file).with_context(|| file.display().to_string())?.trim().to_owned())
+    Ok(releases.join(newest))
 }
 
 fn libraries(tree: &Path) -> Result<Vec<String>> {
