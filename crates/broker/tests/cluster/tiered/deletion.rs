@@ -1,5 +1,6 @@
 //! What leaves the store, and how tiering is turned off.
 
+use fencepost_kit::Verdict;
 use fencepost_types::Offset;
 
 use super::*;
