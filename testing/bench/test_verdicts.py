@@ -177,8 +177,10 @@ def test_a_higher_latency_and_a_lower_rate_are_both_slower(found):
     assert 'Kafka is faster in these cases: - The latency of transactions at a fixed rate: One node (`latency`).' in ' '.join(pages(found).split())
 
 
-def test_a_loss_in_any_row_can_be_said_in_words():
+def test_a_loss_in_any_row_can_be_said_in_words(found):
     assert set(page.ACTIVITIES) == {row.mode for row in ROWS}
+    found['parts']['catch-up']['samples']['kafka'] = rounds(4000)
+    assert '(benchmarks.md#the-disk)' in page.summary(found)
 
 
 def test_the_consumer_skips_a_partial_batch_and_notices_a_gap():

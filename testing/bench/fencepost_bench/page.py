@@ -140,7 +140,8 @@ def _losses(found: Results) -> list[str]:
 
 def _in_words(row: Row) -> str:
     link = f', with round trips of {row.round_trip_ms} ms' if row.round_trip_ms else ''
-    return f'{ACTIVITIES[row.mode]}: {row.about}{link} (`{row.name}`).'
+    about = row.about.replace('](#', f']({pathlib.Path(ROWS_PAGE).name}#')
+    return f'{ACTIVITIES[row.mode]}: {about}{link} (`{row.name}`).'
 
 
 def _still_warming(found: Results) -> list[str]:
