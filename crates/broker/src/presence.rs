@@ -96,7 +96,7 @@ impl Sighting {
         let closed = match row.state {
             ConnectionState::Open => None,
             ConnectionState::ClosedByClient => Some((ago(row.closed_ms)?, ClosedBy::Client)),
-            _ => Some((ago(row.closed_ms)?, ClosedBy::Broker)),
+            ConnectionState::ClosedByBroker | _ => Some((ago(row.closed_ms)?, ClosedBy::Broker)),
         };
         Some(Self { client: row.client, is_lookup: row.is_lookup, used_at: ago(row.used_ms)?.mono, closed })
     }

@@ -266,7 +266,7 @@ apis! {
         => transactions::admin::describe_producers;
     DescribeTransactions: All, Heavy, asks [TransactionalId(Describe), Topic(Describe)]
         => transactions::admin::describe_transactions;
-    ListTransactions: All, HeavyIf(weight::lists_transactions),
+    ListTransactions: All, HeavyIf(transactions::inquiries::is_heavy),
         asks [TransactionalId(Describe), Topic(Describe), Topic(Read), Group(Describe), Cluster(ClusterAction),
             Cluster(Describe)]
         => transactions::admin::list_transactions;

@@ -6,7 +6,6 @@ use fencepost_protocol::{ApiKey, RequestBody};
 use fencepost_records::{BatchHeader, CompressionType, ValidatedBatch};
 
 use crate::api::Node;
-use crate::api::transactions::inquiries;
 
 /// The largest frame that is decoded and handled on the thread that read it. Each name in it costs a few microseconds.
 const FRAME_BYTES_LIGHT_MAX: usize = 16 * 1024;
@@ -102,9 +101,4 @@ pub(in crate::api) fn all_offsets(_: &Node, body: &RequestBody) -> bool {
     let RequestBody::OffsetFetch(request) = body else { return false };
     let is_old = request.groups.is_empty() && request.topics.is_none();
     is_old || request.groups.iter().any(|group| group.topics.is_none())
-}
-
-/// ListTransactions is heavy unless it is an urgent inquiry.
-pub(in crate::api) fn lists_transactions(_: &Node, body: &RequestBody) -> bool {
-    !matches!(body, RequestBody::ListTransactions(request) if inquiries::is_urgent(request))
 }

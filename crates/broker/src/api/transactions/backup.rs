@@ -12,7 +12,7 @@ use fencepost_metadata::{Image, SnapshotWriter};
 use fencepost_protocol::inquiry::{HoldReply, ImageReply};
 use fencepost_types::{BrokerId, ErrorCode, Millis};
 
-use super::inquiries::Asked;
+use super::asked::Asked;
 use crate::api::Node;
 use crate::api::request::rights::{Operation, Right};
 use crate::cluster::incarnation::has_store;

@@ -5,17 +5,17 @@
 use std::collections::BTreeSet;
 
 use fencepost_engine::Cx;
-use fencepost_protocol::inquiry::{self, ConnectionsQuestion, Subject};
+use fencepost_protocol::RequestBody;
+use fencepost_protocol::inquiry::{ConnectionsQuestion, Subject};
 use fencepost_protocol::messages::ListTransactionsRequest;
-use fencepost_protocol::messages::list_transactions_response::Events;
 use fencepost_types::{ErrorCode, TopicPartition};
 
+use super::asked::Asked;
 use super::{backup, stuck_letters};
 use crate::api::Node;
 use crate::api::request::exchange::Exchange;
 use crate::api::request::rights::Operation::{ClusterAction, Describe};
-use crate::api::request::rights::{CLUSTER, Right, Rights};
-use crate::cluster::batches::KEYS_MAX;
+use crate::api::request::rights::{CLUSTER, Right};
 use crate::remedies::trailing_markers::SkipBudget;
 
 #[rustfmt::skip]
@@ -60,20 +60,15 @@ enum Turn {
     Queued,
 }
 
-/// An inquiry whose sender has the right of its row.
-pub(super) struct Asked<'a> {
-    pub(super) exchange: Exchange,
-    pub(super) rights: Rights,
-    pub(super) questions: &'a [String],
-}
-
 /// The row of `request` and its questions, if it is an inquiry.
 pub(super) fn find(request: &ListTransactionsRequest) -> Option<(&'static Row, &[String])> {
     TABLE.iter().find_map(|row| Some((row, row.0.questions_in(request)?)))
 }
 
-pub(in crate::api) fn is_urgent(request: &ListTransactionsRequest) -> bool {
-    find(request).is_some_and(|(Row(_, _, turn, _), _)| *turn == Turn::Urgent)
+/// ListTransactions is heavy unless it is an urgent inquiry.
+pub(in crate::api) fn is_heavy(_: &Node, body: &RequestBody) -> bool {
+    let RequestBody::ListTransactions(request) = body else { return true };
+    find(request).is_none_or(|(Row(_, _, turn, _), _)| *turn == Turn::Queued)
 }
 
 impl Row {
@@ -91,25 +86,6 @@ impl Row {
             Err(code) => asked.respond(Err(code)),
         }
     }
-}
-
-impl Asked<'_> {
-    pub(super) fn respond(self, events: Result<Vec<Events>, ErrorCode>) {
-        self.exchange.respond(inquiry::response(events));
-    }
-
-    /// Responds with one event for each question. The first error fails the whole inquiry.
-    fn reply_to_each(self, mut reply: impl FnMut(&str) -> Result<String, ErrorCode>) {
-        let events = match self.questions.len() {
-            ..=KEYS_MAX => self.questions.iter().map(|question| reply(question).map(unnamed)).collect(),
-            _ => Err(ErrorCode::InvalidRequest),
-        };
-        self.respond(events);
-    }
-}
-
-fn unnamed(message: String) -> Events {
-    Events { message, ..Default::default() }
 }
 
 fn refused(node: &Node, cx: &mut Cx, asked: Asked) {
@@ -134,7 +110,7 @@ fn tiers(node: &Node, cx: &mut Cx, asked: Asked) {
         (Some(tiering), [question]) => tiering.tiers.answer(cx, question),
         _ => Err(ErrorCode::InvalidRequest),
     };
-    asked.respond(rows.map(|rows| rows.into_iter().map(unnamed).collect()));
+    asked.respond_with_messages(rows);
 }
 
 fn health(node: &Node, cx: &mut Cx, asked: Asked) {

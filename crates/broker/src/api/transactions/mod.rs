@@ -2,6 +2,7 @@
 
 pub(crate) mod add_partitions;
 pub(crate) mod admin;
+mod asked;
 mod backup;
 mod details;
 mod event_log;

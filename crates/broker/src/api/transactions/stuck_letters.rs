@@ -7,7 +7,7 @@ use fencepost_protocol::messages::ListTransactionsResponse;
 use fencepost_protocol::messages::list_transactions_response::EventLog;
 use fencepost_types::PartitionIndex;
 
-use super::inquiries::Asked;
+use super::asked::Asked;
 use crate::api::Node;
 use crate::api::request::rights::Operation::Describe;
 use crate::api::request::rights::{CLUSTER, Right, Rights};
