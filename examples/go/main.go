@@ -40,16 +40,23 @@ func main() {
 	}
 }
 
-// awaitBroker waits for a broker that is restarting. The client gives up at once while it has never reached one.
-func awaitBroker(running context.Context, client *kgo.Client) error {
+// start takes over the transactional id.
+func start(running context.Context, client *kgo.Client) error {
+	// The broker may be restarting, and the client gives up at once while it has never reached one.
 	deadline := time.Now().Add(startWait)
 	for {
 		err := client.Ping(running)
-		if err == nil || running.Err() != nil || time.Now().After(deadline) {
+		if err == nil {
+			break
+		}
+		if running.Err() != nil || time.Now().After(deadline) {
 			return err
 		}
 		time.Sleep(pause)
 	}
+	// Fences an earlier process with this name, and ends its transaction. Its pending offsets would hold up the first poll.
+	_, _, err := client.ProducerID(running)
+	return err
 }
 
 func run(brokers, instance string) error {
@@ -73,11 +80,7 @@ func run(brokers, instance string) error {
 		return err
 	}
 	defer session.Close()
-	if err := awaitBroker(running, session.Client()); err != nil {
-		return err
-	}
-	// Fences an earlier process with this name, and ends its transaction. Its pending offsets would hold up the first poll.
-	if _, _, err := session.Client().ProducerID(running); err != nil {
+	if err := start(running, session.Client()); err != nil && running.Err() == nil {
 		return err
 	}
 

@@ -2,6 +2,7 @@
 import collections
 import contextlib
 import signal
+import socket
 import subprocess
 import sys
 
@@ -178,6 +179,16 @@ def test_an_application_that_starts_first_waits_for_its_broker(lab, language):
             scene.application.wait(3)
         scene.start_node()
         scene.await_exact_output()
+
+
+@pytest.mark.only_ours
+def test_a_stop_before_the_first_broker_answers_is_no_failure_in_go(lab):
+    with contextlib.closing(Scene(lab, go(lab))) as scene, socket.create_server(('127.0.0.1', 0)) as silent:
+        silent.settimeout(WAIT_S)
+        scene.start_application(silent.getsockname()[1])
+        with silent.accept()[0]:
+            scene.application.send_signal(signal.SIGTERM)
+            assert scene.application.wait(WAIT_S) == 0
 
 
 def test_the_examples_name_the_clients_that_are_tested():
