@@ -86,6 +86,8 @@ def cluster(lab):
         with cluster.entry().connect() as client:
             client.delete_topics([TOPIC])
         until('the replicas to go', lambda: not any(node.replica(TOPIC) for node in cluster.serving()))
+        # The next test would take these for its own, and then miss them.
+        until('the objects to go', lambda: not uploads(cluster))
         for node in cluster.serving()[3:]:
             node.stop()
             cluster.fencepost(f'cluster unregister {node.id} --yes')
