@@ -19,7 +19,7 @@
 //! - R3: no byte of the store is served unless it has matched a checksum of its description.
 //! - R4: a local segment is released only after its description and its objects were found in this cluster's store.
 //! - R5: nothing that the store has or lacks moves a log start offset.
-//! - R6: an object is deleted only if [`deletion::verdict`] says so.
+//! - R6: an object is deleted only if `deletion::verdict` says so.
 //! - R7: a replica lists only uploads of its own history.
 //! - R8: a sweep deletes nothing that any replica may still read.
 #![doc(hidden)]
