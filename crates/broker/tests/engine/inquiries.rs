@@ -18,6 +18,20 @@ fn ask(client: &Client, subject: &str, questions: &[&str]) -> Result<Vec<String>
     Ok(events.collect())
 }
 
+/// A failover or a held producer waits for the first five, so they must not queue behind the listings of clients.
+#[test]
+fn only_an_urgent_inquiry_is_answered_while_the_workers_are_busy() {
+    let urgent = ["?hold", "?release", "?refused", "?reached", "?health"];
+    let queued =
+        "?cut ?image ?metadata ?markers ?skipped ?tiers ?connections ?dead-letters ?owed-letters ?unknown";
+    for subject in urgent.into_iter().chain(queued.split(' ')) {
+        let world = World::new();
+        world.hold_works();
+        let _call = world.client().send(0, &inquiry(subject));
+        assert_eq!(world.span_of_work().is_none(), urgent.contains(&subject), "{subject}");
+    }
+}
+
 #[test]
 fn each_subject_has_the_replies_of_earlier_releases() {
     let world = World::with(&[
