@@ -97,6 +97,10 @@ impl Assignments {
                     replica.directory_to_assign()?.id()
                 }
             }
+            // `LOST` would keep the last leader offline even if that directory comes back, and shows that it never had the replica.
+            None if !self.cluster.is_standalone() && replica.suspected_directory().is_some() => {
+                replica.suspected_directory()?
+            }
             // One that is in an offline directory already keeps the id, and a standalone node has no other replica to elect.
             Some(_) | None => {
                 let is_named = assigned == LOST || image.broker(self.cluster.node_id)?.has_online(assigned);

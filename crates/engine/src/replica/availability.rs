@@ -171,6 +171,12 @@ impl Replica {
         self.set.directories.get(self.home.index())
     }
 
+    /// If its files were not found: the id of the failed directory that has them, if they were ever written.
+    #[doc(hidden)]
+    pub fn suspected_directory(&self) -> Option<Uuid> {
+        self.home.suspected_directory
+    }
+
     pub(super) fn set_directory(&self, directory: &Directory) {
         self.home.index.store(self.set.index_of(directory), SeqCst);
     }

@@ -57,6 +57,8 @@ pub trait DirectoryWatcher: Send + Sync {
 pub(super) struct Home {
     /// An index into the set's directories, or out of range for none. It changes only under the replica's lock.
     pub(super) index: AtomicUsize,
+    /// See [`super::Replica::suspected_directory`].
+    pub(super) suspected_directory: Option<Uuid>,
     /// Its move to another directory. It changes only under the replica's lock.
     pub(super) moving: Lock<Option<Arc<Move>>>,
     /// Whether the replica is in the mover's queue.
@@ -176,6 +178,7 @@ impl Home {
     pub(super) fn nowhere(healing: Healing) -> Self {
         Self {
             index: AtomicUsize::new(usize::MAX),
+            suspected_directory: None,
             moving: Lock::default(),
             is_queued: AtomicBool::new(false),
             healing,

@@ -14,7 +14,7 @@ use fencepost_types::{ErrorCode, LeaderEpoch, TopicPartition, Uuid};
 use super::Replica;
 use super::config::ReplicaConfig;
 use super::directory::{Directory, Healing, Home};
-use super::placement::{Located, Placement};
+use super::placement::{Located, Missing, Placement};
 use super::set::Replicas;
 use crate::kernel::Cx;
 
@@ -116,7 +116,7 @@ impl Replicas {
                     (self.unopened(directory, new, error.to_string()), 0)
                 }
             },
-            Err(problem) => {
+            Err(Missing { problem, .. }) => {
                 tracing::error!(partition = %new.name, error = %problem, "a log is damaged or missing: {MISSING_REMEDY}");
                 (self.unopened(&self.directories[0], new, problem.clone()), 0)
             }
@@ -128,15 +128,9 @@ impl Replicas {
         if let Some((file, error)) = log.unusable_windows() {
             tracing::warn!(partition = %new.name, file, %error, "retries of all but each producer's newest batch will be refused");
         }
-        let replica = Replica::new(
-            self,
-            new.topic_id,
-            new.leader_epoch,
-            false,
-            log,
-            new.config,
-            Home::nowhere(healing),
-        );
+        let suspected_directory = located.as_ref().err().and_then(|missing| missing.suspected_directory);
+        let home = Home { suspected_directory, ..Home::nowhere(healing) };
+        let replica = Replica::new(self, new.topic_id, new.leader_epoch, false, log, new.config, home);
         replica.visit(|state| self.producer_budget.recount(state));
         if let Ok(directory) = located {
             replica.set_directory(directory);

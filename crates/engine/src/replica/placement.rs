@@ -30,7 +30,20 @@ pub struct Placement {
 }
 
 /// The directory of a replica, or why it has none.
-pub(super) type Located<'a> = Result<&'a Directory, String>;
+pub(super) type Located<'a> = Result<&'a Directory, Missing>;
+
+/// A replica that stays offline because it was not found.
+pub(super) struct Missing {
+    pub(super) problem: String,
+    /// See [`super::Replica::suspected_directory`].
+    pub(super) suspected_directory: Option<Uuid>,
+}
+
+impl From<String> for Missing {
+    fn from(problem: String) -> Self {
+        Self { problem, suspected_directory: None }
+    }
+}
 
 impl Replicas {
     /// Places `name` in `directory` if this broker gets a replica of it before the next restart.
@@ -78,13 +91,18 @@ impl Replicas {
         let absent = placement.directory.filter(|_| assigned.is_none());
         if let Some(id) = absent.filter(|_| self.offline_directory_count() > 0) {
             // A copy in another directory may be the outdated source of a move.
-            return Ok(Err(format!("its log directory {id} is offline")));
+            let suspected_directory = self.failed_directories().into_iter().find(|failed| *failed == id);
+            return Ok(Err(Missing {
+                problem: format!("its log directory {id} is offline"),
+                suspected_directory,
+            }));
         }
         Ok(match (&found[..], assigned.filter(|assigned| found.contains(assigned))) {
             ([], _) => self.place_missing(name, placement, absent.is_some(), &strays),
             ([only], _) => Ok(only),
             ([first, second, ..], None) => {
-                Err(format!("both {} and {} have it; remove the outdated copy", first.path, second.path))
+                Err(format!("both {} and {} have it; remove the outdated copy", first.path, second.path)
+                    .into())
             }
             (_, Some(assigned)) => {
                 for other in found.iter().filter(|other| **other != assigned) {
@@ -135,20 +153,26 @@ impl Replicas {
         let is_unwritten =
             self.data_directories().any(|it| Some(it.id()) == placement.directory && it.log_dir.was_clean());
         if self.offline_directory_count() > 0 && (is_lost || !(placement.is_dispensable || is_unwritten)) {
-            return Err("it may be in a log directory that is offline".to_owned());
+            let has_one_place = self.offline_directory_count() == 1 && !is_lost && strays.is_empty();
+            return Err(Missing {
+                problem: "it may be in a log directory that is offline".to_owned(),
+                suspected_directory: self.failed_directories().pop().filter(|_| has_one_place),
+            });
         }
         // A stray is never put back: the cleaners may have removed markers and tombstones that it still needs.
         if !strays.is_empty() && !placement.is_dispensable {
             let strays = strays.join(", ");
-            return Err(format!("{name}: the directory is missing, and its stray may be outdated: {strays}"));
+            return Err(
+                format!("{name}: the directory is missing, and its stray may be outdated: {strays}").into()
+            );
         }
         if is_remembered && !placement.is_dispensable {
-            return Err(format!("{name}: the directory is missing, although it had records"));
+            return Err(format!("{name}: the directory is missing, although it had records").into());
         }
         if is_lost && !placement.is_dispensable && !placement.accepts_loss {
             let cause =
                 if placement.is_lost { "has failed or was replaced" } else { "was removed or replaced" };
-            return Err(format!("its log directory {cause}, and no other replica has taken over"));
+            return Err(format!("its log directory {cause}, and no other replica has taken over").into());
         }
         if is_lost || !strays.is_empty() {
             let records = if placement.is_dispensable { "copied from the leader" } else { "lost" };

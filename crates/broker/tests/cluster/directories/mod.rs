@@ -102,6 +102,11 @@ fn has(disk: &TestDisk, suffix: &str) -> bool {
 }
 
 fn remove_partition(disk: &TestDisk) {
-    disk.files().iter().filter(|path| path.starts_with("t-0/")).for_each(|path| disk.remove(path).unwrap());
-    disk.remove_dir("t-0").unwrap();
+    remove_replica(disk, "t");
+}
+
+fn remove_replica(disk: &TestDisk, topic: &str) {
+    let folder = format!("{topic}-0");
+    disk.files().iter().filter(|path| path.starts_with(&folder)).for_each(|path| disk.remove(path).unwrap());
+    disk.remove_dir(&folder).unwrap();
 }

@@ -11,7 +11,7 @@ use fencepost_protocol::messages::{
 use fencepost_storage::Disk;
 use fencepost_types::{BrokerId, ErrorCode};
 
-use super::{alter, configure, has, places, remove_partition};
+use super::{alter, configure, has, places, remove_partition, remove_replica};
 
 /// Two brokers. Broker 1 has `/a` and `/b`, and leads `t` in `/b`, which has one record.
 fn cluster() -> Rc<Cluster> {
@@ -140,6 +140,58 @@ fn the_last_leader_waits_for_another() {
     assert_eq!(cluster.elect_unclean("t", 0), 0);
     rejoins(&cluster);
     assert_eq!(cluster.values("t", 0), ["one"]);
+}
+
+/// A power cut takes the new and empty replicas of `first` from `/a` and of `t` from `/b`, and `/b` fails at the next start. Once `/b`
+/// is back, the last leader sees that it holds neither, and leads. If `/b` is removed instead, it may have held their records.
+#[test]
+fn a_directory_that_comes_back_shows_that_a_replica_was_never_written() {
+    for (is_assigned, is_back) in [(true, true), (false, true), (true, false), (false, false)] {
+        let cluster = Cluster::stopped(2, &[("fencepost.durability", "fsync")]);
+        cluster.set(1, "log.dirs", "/a,/b");
+        cluster.start_all(&[1, 2]);
+        if !is_assigned {
+            cluster.intercept::<AssignReplicasToDirsRequest>(|_| Verdict::Lose);
+        }
+        let (topics, disks) = (["first", "t"], [0, 1].map(|index| cluster.disk(1, index)));
+        for topic in topics {
+            cluster.create_topic(topic, &[&[1, 2]], &[]);
+        }
+        cluster.stop(2);
+        cluster.kill(1);
+        cluster.heal();
+        topics.into_iter().zip(&disks).for_each(|(topic, disk)| remove_replica(disk, topic));
+        disks[1].faults.fail_syncs(true);
+        cluster.start(1);
+        cluster.settle();
+        assert_eq!(places(&cluster.client(1), "t"), ["/b offline"]);
+        assert_eq!(topics.map(|topic| cluster.leader(topic, 0)), [-1; 2]);
+        cluster.stop(1);
+        disks[1].faults.fail_syncs(false);
+        if !is_back {
+            remove_disk(&cluster);
+        }
+        cluster.start_all(&[1, 2]);
+        cluster.settle();
+        let leaders = topics.map(|topic| cluster.leader(topic, 0));
+        assert_eq!(leaders, [if is_back { 1 } else { -1 }; 2], "assigned: {is_assigned}");
+    }
+}
+
+/// The checkpoint that shows the records can go with `/a`, so the metadata must keep the loss.
+#[test]
+fn a_replica_that_had_records_is_lost_although_another_directory_has_failed() {
+    let cluster = cluster();
+    assert_eq!(cluster.produce("first", 0, -1, &["one"]), 0);
+    cluster.stop(2);
+    cluster.stop(1);
+    remove_replica(&cluster.disk(1, 0), "first");
+    cluster.set(1, "fencepost.durability", "fsync");
+    cluster.disk(1, 1).faults.fail_syncs(true);
+    cluster.start(1);
+    cluster.settle();
+    assert_eq!(places(&cluster.client(1), "first"), ["/b offline"]);
+    assert_eq!(cluster.partition("first", 0).directory(BrokerId(1)), Some(LOST));
 }
 
 /// The other replica loses its disk too, before the copy is complete. Kafka would go on after an unclean election.
