@@ -23,8 +23,8 @@ pub struct Serve {
 impl Serve {
     /// Listens on a free loopback port, with an empty environment.
     pub fn new() -> Self {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_fencepost"));
-        command.env_clear().arg("serve");
+        let mut command = without_environment(env!("CARGO_BIN_EXE_fencepost"));
+        command.arg("serve");
         command.args([
             "-X",
             "offsets.topic.num.partitions=2",
@@ -65,8 +65,8 @@ impl Serve {
     /// Sets the soft and hard file handle limits.
     pub fn with_soft_handles(mut self, soft: &str, hard: &str) -> Self {
         let limited = format!("ulimit -Sn {soft} && ulimit -Hn {hard} && exec \"$0\" \"$@\"");
-        let mut command = Command::new("/bin/sh");
-        command.env_clear().args(["-c", &limited]).arg(self.command.get_program());
+        let mut command = without_environment("/bin/sh");
+        command.args(["-c", &limited]).arg(self.command.get_program());
         command.args(self.command.get_args()).stdin(Stdio::null());
         command.stdout(Stdio::piped()).stderr(Stdio::piped());
         self.command = command;
@@ -246,4 +246,11 @@ pub fn create_topic(connection: &mut Connection, name: &str) -> i32 {
     let answer = connection.call(&request).unwrap();
     assert_eq!(answer.topics[0].error_code, 0, "{answer:?}");
     answer.topics[0].num_partitions
+}
+
+/// Keeps only the variable with which `cargo xtask mutate` turns on a planted bug.
+fn without_environment(program: &str) -> Command {
+    let mut command = Command::new(program);
+    command.env_clear().envs(std::env::vars_os().filter(|(name, _)| name == "FENCEPOST_MUTATION"));
+    command
 }
