@@ -53,7 +53,8 @@ mod tests {
         let far = Distance::UNKNOWN.after_round_trip(20);
         let grown = (0..5).fold(far, |distance, _| distance.after_fetch(50, true));
         assert_eq!(grown.fetch_factor, FETCH_FACTOR_MAX);
-        assert_eq!(grown.after_fetch(SLOW_FETCH_MS_MIN, true).fetch_factor, 1);
+        assert_eq!(far.after_fetch(50, true).fetch_factor, 2);
+        assert_eq!([5_999, 6_000].map(|ms| grown.after_fetch(ms, true).fetch_factor), [FETCH_FACTOR_MAX, 1]);
         assert_eq!(far.after_fetch(50, false).fetch_factor, 1);
         assert_eq!(far.after_fetch(QUICK_FETCH_MS_MAX + 1, true).fetch_factor, 1);
         assert_eq!(far.after_round_trip(0).after_fetch(50, true).fetch_factor, 1);

@@ -142,6 +142,7 @@ mod tests {
     fn a_hole_belongs_before_the_last_lost_pack_between_its_neighbours() {
         assert_eq!(holes(9, &[LOST, (0, 5), (4, 7), LOST, (7, 9)]), []);
         assert_eq!(holes(9, &[LOST, LOST, (6, 7), LOST]), [(5, 6, Some(1)), (7, 9, Some(3))]);
+        assert_eq!(holes(9, &[LOST, (0, 5), (7, 9)]), [(5, 7, Some(0))]);
         assert_eq!(holes(9, &[LOST, (5, 6), (7, 9)]), [(6, 7, None)]);
         assert_eq!(holes(9, &[(5, 8), LOST, (7, 9)]), [(7, 8, None)]);
     }
@@ -161,7 +162,9 @@ mod tests {
             *batch.build().unwrap().header()
         };
         let mut hole = Hole { log: LOG, chain: 0, offsets, place: Some(Object::default()) };
-        let bytes = hole.fill(&chain(20), bases.iter().map(header)).map_or(0, |piece| piece.bytes as usize);
+        let piece = hole.fill(&chain(20), bases.iter().map(header));
+        assert!(piece.as_ref().is_none_or(|piece| piece.bytes > 0), "a piece is never empty");
+        let bytes = piece.map_or(0, |piece| piece.bytes as usize);
         hole.place.map(|_| (hole.offsets.end - hole.offsets.start, bytes / header(&0).total_bytes()))
     }
 

@@ -141,6 +141,15 @@ mod tests {
     }
 
     #[test]
+    fn nothing_is_deleted_while_the_first_point_is_younger_than_keep() {
+        let kept = Head { time_ms: 100, ..Head::default() };
+        assert_eq!(
+            [50, 109, 110, 111].map(|now_ms| may_delete(&kept, 10, now_ms)),
+            [false, false, true, true]
+        );
+    }
+
+    #[test]
     fn garbage_is_what_no_listed_point_can_need() {
         let object = |number, random| Object { number, random, ..Object::default() };
         let packs = [(0, Pack { object: object(2, 1), pieces: 1, ..Pack::default() })].into();

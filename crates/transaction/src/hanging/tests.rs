@@ -329,6 +329,9 @@ fn the_outcome_of_records_whose_producer_has_moved_on() {
             None => "none",
         });
         assert_eq!(outcomes, cells[2..], "{row}");
+        // Only the argument says whether the records were verified.
+        let marked = OpenRecords { history: Some(history.of_records(true)), ..open.clone() };
+        assert_eq!(proven_outcome(&marked, false), proven_outcome(&open, false), "{row}");
     }
 }
 

@@ -53,3 +53,19 @@ fn an_unsupported_feature_is_refused() {
     );
     assert!(check_feature("unknown.version", 1).is_err());
 }
+
+#[test]
+fn a_topic_that_is_left_out_takes_its_settings_along() {
+    let topic = |name: &str, id| {
+        let record = TopicRecord { name: name.into(), topic_id: Uuid([id; 16]) }.into();
+        [record, setting(&ConfigResource::topic(name), "retention.ms", "2")]
+    };
+    let source = fold([topic("kept", 7), topic("other", 8)].concat()).unwrap();
+    assert_eq!(with_topics(&source, |name| name == "kept"), topic("kept", 7));
+}
+
+#[test]
+fn only_one_key_makes_a_topic_tiered() {
+    let sets_tiering = |key| is_tiering(&setting(&ConfigResource::topic("t"), key, "true"));
+    assert_eq!([TIERED_KEY, "remote.log.copy.disable"].map(sets_tiering), [true, false]);
+}

@@ -51,3 +51,13 @@ fn the_replicas_and_minimums_of_a_cluster_are_named() {
     assert_eq!(named(&[2, 2, 1]), expected);
     assert_eq!(named(&[])[1], "these topics had min.insync.replicas=3: heir, owner");
 }
+
+#[test]
+fn without_the_replicas_only_a_minimum_above_one_shows_a_cluster() {
+    let is_named = |minimum| {
+        let (records, supplement) = source("min.insync.replicas", minimum);
+        let image = fold(records).unwrap();
+        !replication(&image, (&image, &supplement)).is_empty()
+    };
+    assert_eq!(["1", "2"].map(is_named), [false, true]);
+}
