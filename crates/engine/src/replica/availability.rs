@@ -40,6 +40,15 @@ impl Replicas {
         self.ids_where(|directory| !directory.is_online())
     }
 
+    /// Learns the id of the only directory that was unusable at startup, from the ids that this broker has `registered` before.
+    #[doc(hidden)]
+    pub fn identify_unusable(&self, registered: &[Uuid]) {
+        let mut absent = registered.iter().filter(|id| self.data_directories().all(|it| it.id() != **id));
+        if let ([_], Some(id), None) = (&self.unusable_paths[..], absent.next(), absent.next()) {
+            *self.unusable_id.lock() = Some(*id);
+        }
+    }
+
     /// The sorted ids of the online directories that are cordoned.
     pub fn cordoned_directories(&self) -> Vec<Uuid> {
         self.ids_where(|directory| directory.is_online() && directory.is_cordoned())

@@ -154,9 +154,10 @@ impl Replicas {
             self.data_directories().any(|it| Some(it.id()) == placement.directory && it.log_dir.was_clean());
         if self.offline_directory_count() > 0 && (is_lost || !(placement.is_dispensable || is_unwritten)) {
             let has_one_place = self.offline_directory_count() == 1 && !is_lost && strays.is_empty();
+            let offline = self.failed_directories().pop().or_else(|| *self.unusable_id.lock());
             return Err(Missing {
                 problem: "it may be in a log directory that is offline".to_owned(),
-                suspected_directory: self.failed_directories().pop().filter(|_| has_one_place),
+                suspected_directory: offline.filter(|_| has_one_place),
             });
         }
         // A stray is never put back: the cleaners may have removed markers and tombstones that it still needs.

@@ -34,6 +34,8 @@ pub struct Replicas {
     pub directories: Vec<Directory>,
     /// The paths of the others.
     pub unusable_paths: Vec<String>,
+    /// See [`Self::identify_unusable`].
+    pub(super) unusable_id: Lock<Option<Uuid>>,
     /// The directories requested for replicas that have yet to come.
     pub(super) preferences: Lock<BTreeMap<TopicPartition, Uuid>>,
     /// The replicas from before this process that have started empty because their files were gone.
@@ -104,6 +106,7 @@ impl Replicas {
             log_dir: Arc::clone(&directories[0].log_dir),
             directories,
             unusable_paths,
+            unusable_id: Lock::default(),
             preferences: Lock::default(),
             emptied: Lock::default(),
             kept_when_deleted: Lock::default(),

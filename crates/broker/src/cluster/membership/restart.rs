@@ -38,6 +38,7 @@ impl Membership {
     pub(super) fn follow_registration(&self, state: &mut State, image: &Arc<Image>) {
         let (evidence, own) = (state.evidence.take(), image.broker(self.requests.cluster.node_id));
         let Some(own) = own else { return };
+        self.requests.replicas.identify_unusable(&own.directories);
         match evidence.map(|evidence| judge(&evidence, self.registered(image, own))) {
             Some(Ok(intact)) => {
                 tracing::info!(

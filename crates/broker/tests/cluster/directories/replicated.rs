@@ -13,6 +13,8 @@ use fencepost_types::{BrokerId, ErrorCode};
 
 use super::{alter, configure, has, places, remove_partition, remove_replica};
 
+const META: &str = "meta.properties";
+
 /// Two brokers. Broker 1 has `/a` and `/b`, and leads `t` in `/b`, which has one record.
 fn cluster() -> Rc<Cluster> {
     let cluster = Cluster::stopped(2, &[]);
@@ -142,11 +144,12 @@ fn the_last_leader_waits_for_another() {
     assert_eq!(cluster.values("t", 0), ["one"]);
 }
 
-/// A power cut takes the new and empty replicas of `first` from `/a` and of `t` from `/b`, and `/b` fails at the next start. Once `/b`
+/// A power cut takes the new and empty replicas of `first` from `/a` and of `t` from `/b`, and `/b` is offline at the next start. Once `/b`
 /// is back, the last leader sees that it holds neither, and leads. If `/b` is removed instead, it may have held their records.
 #[test]
 fn a_directory_that_comes_back_shows_that_a_replica_was_never_written() {
-    for (is_assigned, is_back) in [(true, true), (false, true), (true, false), (false, false)] {
+    for case in 0..8 {
+        let [is_assigned, is_back, is_mounted] = [1, 2, 4].map(|bit| case & bit != 0);
         let cluster = Cluster::stopped(2, &[("fencepost.durability", "fsync")]);
         cluster.set(1, "log.dirs", "/a,/b");
         cluster.start_all(&[1, 2]);
@@ -161,20 +164,52 @@ fn a_directory_that_comes_back_shows_that_a_replica_was_never_written() {
         cluster.kill(1);
         cluster.heal();
         topics.into_iter().zip(&disks).for_each(|(topic, disk)| remove_replica(disk, topic));
-        disks[1].faults.fail_syncs(true);
+        let meta = disks[1].content(META);
+        if is_mounted {
+            disks[1].faults.fail_syncs(true);
+        } else {
+            disks[1].remove(META).unwrap();
+        }
         cluster.start(1);
         cluster.settle();
         assert_eq!(places(&cluster.client(1), "t"), ["/b offline"]);
         assert_eq!(topics.map(|topic| cluster.leader(topic, 0)), [-1; 2]);
         cluster.stop(1);
         disks[1].faults.fail_syncs(false);
+        disks[1].put(META, &meta);
         if !is_back {
             remove_disk(&cluster);
         }
         cluster.start_all(&[1, 2]);
         cluster.settle();
         let leaders = topics.map(|topic| cluster.leader(topic, 0));
-        assert_eq!(leaders, [if is_back { 1 } else { -1 }; 2], "assigned: {is_assigned}");
+        assert_eq!(leaders, [if is_back { 1 } else { -1 }; 2], "case {case}");
+    }
+}
+
+/// The return of one directory would not show that the replica was never written, so the metadata must keep the loss.
+#[test]
+fn a_replica_is_lost_if_it_has_a_stray_or_two_directories_are_offline() {
+    for has_stray in [false, true] {
+        let cluster = Cluster::stopped(2, &[("fencepost.durability", "fsync")]);
+        cluster.set(1, "log.dirs", "/a,/b,/c");
+        cluster.start_all(&[1, 2]);
+        cluster.create_topic("t", &[&[1, 2]], &[]);
+        let disks = [0, 1, 2].map(|index| cluster.disk(1, index));
+        cluster.stop(2);
+        cluster.kill(1);
+        if has_stray {
+            let stray = format!("t-0.{:032}-stray", 0);
+            disks[0].rename("t-0", &stray).unwrap();
+            disks[0].put(&format!("{stray}/00000000000000000000.log"), b"records");
+        } else {
+            remove_partition(&disks[0]);
+            disks[2].remove(META).unwrap();
+        }
+        disks[1].faults.fail_syncs(true);
+        cluster.start(1);
+        cluster.settle();
+        assert_eq!(cluster.partition("t", 0).directory(BrokerId(1)), Some(LOST), "stray: {has_stray}");
     }
 }
 
