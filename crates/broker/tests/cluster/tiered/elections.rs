@@ -104,6 +104,50 @@ fn a_reopened_transaction_holds_readers_back_and_its_abort_reaches_a_new_followe
     }
 }
 
+/// R2. The store has two uploads of the same records. That of the lost branch shows them as committed, and the other is damaged.
+#[test]
+fn an_upload_of_a_lost_branch_brings_back_no_aborted_records() {
+    for lost in [".0000", ".description"] {
+        let (rig, till) = (Rig::on(Cluster::with(3, &BROKER), &[1, 2]), Writer::new(1));
+        rig.write(1, "a");
+        rig.write_as(&till, 2, "aborted");
+        rig.write(3, "b");
+        rig.kill(2);
+        rig.end(&till, true);
+        rig.pass(2);
+        let (store, committed) = (rig.cluster.store(), rig.cluster.store().objects());
+        rig.elect_unclean(2);
+        rig.end(&till, false);
+        rig.write(9, "c");
+        rig.pass(2);
+        rig.cluster.replace_disks(1);
+        rig.cluster.start(1);
+        rig.await_isr(&[1, 2]);
+        let name = store.objects().into_keys().find(|it| it.ends_with(lost) && !committed.contains_key(it));
+        store.put(&name.unwrap(), None);
+        if lost == ".description" {
+            // With a hole in its list, the leader searches the store before any consumer has met the damage.
+            rig.cluster.stop(1);
+            rig.cluster.stop(2);
+            let (disk, list) = (rig.cluster.disk(2, 0), "t-0/fencepost.remote-segments");
+            let mut records = disk.content(list);
+            let first_upload = records.chunks_mut(56).find(|record| record[3] == 3).unwrap();
+            first_upload[4] ^= 1;
+            disk.put(list, &records);
+            rig.cluster.start_all(&[2, 1]);
+            rig.await_isr(&[1, 2]);
+            rig.pass(3);
+        }
+        for id in [2, 1] {
+            let _noticed = rig.cluster.client(id).call(12, &requests::fetch("t", 0, 0, READ_COMMITTED));
+            rig.pass(5);
+            assert_eq!(rig.read(id), repeated(&[(1, "a"), (3, "b"), (9, "c")]), "{lost}, broker {id}");
+            // Without a listing, the follower takes the substitute from its leader.
+            store.fail(|call, _| (call == StoreCall::List).then_some(StoreFault::Error));
+        }
+    }
+}
+
 #[test]
 fn a_lost_marker_is_written_again_although_the_first_offset_is_remote() {
     let settings = [&BROKER[..7], &[("fencepost.hanging.transactions", "heal")]].concat();

@@ -8,6 +8,7 @@ use fencepost_storage::Log;
 use fencepost_types::{LeaderEpoch, Offset};
 
 use super::release::note_late_aborts;
+use super::substitutes::note_lacking_aborts;
 use super::{Job, Look, Step};
 use crate::format::description::Description;
 use crate::format::names::{Folder, Role, Stem};
@@ -86,6 +87,7 @@ impl Job for Adopt {
             return Err(lacks("the store has different segments for it"));
         }
         note_late_aborts(cx, tiers, &self.replica, newest)?;
+        note_lacking_aborts(cx, tiers, &self.replica, std::slice::from_ref(newest))?;
         self.replica.change_tiers(cx, |log| {
             let is_unchanged = hole(log) == Some(offset) && log.leader_epochs() == epochs;
             if is_unchanged { log.add_remote_segment(newest.upload) } else { Ok(()) }

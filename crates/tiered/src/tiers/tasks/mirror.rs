@@ -7,6 +7,7 @@ use fencepost_engine::{Cx, Replica};
 use fencepost_storage::{Log, RemoteSegment, StorageError};
 use fencepost_types::{BrokerId, LeaderEpoch, Offset};
 
+use super::substitutes::note_lacking_aborts;
 use super::{Job, Look, Step};
 use crate::format::names::{Folder, Place};
 use crate::standing::{Question, Standing};
@@ -62,6 +63,7 @@ impl Job for Mirror {
             return Ok(Step::Nothing);
         }
         let damage = self.drop_unproven(tiers, &mut answer.uploads)?;
+        self.check_substitutes(cx, tiers, &mut answer.uploads)?;
         tiers.mark_durably()?;
         // A power cut must not leave the list beyond the end of the log.
         self.replica.sync_acknowledged(cx)?;
@@ -104,6 +106,22 @@ impl Mirror {
         }
     }
 
+    /// Keeps only the uploads that stand in for the damaged one, and looks at those whose offsets have left this disk. The leader
+    /// may still have the markers of their transactions on its own.
+    fn check_substitutes(
+        &self,
+        cx: &mut Cx,
+        tiers: &Tiers,
+        uploads: &mut Vec<(RemoteSegment, LeaderEpoch)>,
+    ) -> Result<(), Fault> {
+        let Some(damaged) = self.damaged else { return Ok(()) };
+        uploads.retain(|(it, _)| it.id != damaged.id && it.base_offset < damaged.end_offset);
+        let local_start = self.replica.with(|state| state.log.local_log_start_offset())?;
+        let released = uploads.iter().filter(|(it, _)| it.base_offset < local_start);
+        let read = released.map(|(it, _)| tiers.store.description(&Place::new(&self.replica, *it)));
+        note_lacking_aborts(cx, tiers, &self.replica, &read.collect::<Result<Vec<_>, _>>()?)
+    }
+
     /// Fails if this follower has the last copy of offsets that are damaged in the store and gone from the
     /// leader. Only a leader uploads, so the follower can only report that.
     fn check_last_copy(&self, tiers: &Tiers, leaders_local_start: Offset) -> Result<(), Fault> {
@@ -134,8 +152,8 @@ impl Mirror {
         let mut from = log.local_log_start_offset();
         if let Some(damaged) = self.damaged {
             from = damaged.base_offset.max(log.log_start_offset());
-            let others = own.iter().filter(|it| it.id != damaged.id);
-            let held_to = others
+            let held_to = own
+                .iter()
                 .fold(from, |next, it| if it.base_offset <= next { next.max(it.end_offset) } else { next });
             if held_to < damaged.end_offset {
                 return Ok(false);
@@ -143,7 +161,7 @@ impl Mirror {
             log.forget_remote_segment(damaged.id)?;
         }
         let mut has_added = false;
-        for upload in own.into_iter().filter(|it| self.damaged.is_none_or(|damaged| damaged.id != it.id)) {
+        for upload in own {
             let offsets = upload.base_offset.max(from)..upload.end_offset;
             if log.remote().map_or(!offsets.is_empty(), |remote| remote.first_hole(offsets).is_some()) {
                 log.begin_remote_from(origin)?;

@@ -9,6 +9,7 @@ mod recall;
 mod release;
 mod replace;
 pub(crate) mod restart;
+mod substitutes;
 mod sweep;
 pub(crate) mod upload;
 

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use fencepost_engine::{Cx, Replica};
+use fencepost_partition::AbortedTxn;
 use fencepost_storage::{Log, RemoteSegment};
 use fencepost_types::Offset;
 
@@ -96,15 +97,26 @@ pub(super) fn note_late_aborts(
             read => read?.aborted,
         };
         unlisted.extend(spanning.extract_if(.., |txn| {
-            let is_listed = listed
-                .iter()
-                .any(|it| (it.producer_id, it.first_offset) == (txn.producer_id, txn.first_offset));
             txn.first_offset.max(next) < upload.base_offset
-                || (txn.first_offset < upload.end_offset && !is_listed)
+                || (txn.first_offset < upload.end_offset && !lists(&listed, txn))
         }));
         next = upload.end_offset;
     }
     unlisted.extend(spanning.into_iter().filter(|_| next < base_offset));
+    note_unlisted(cx, replica, description, unlisted)
+}
+
+pub(super) fn lists(aborted: &[AbortedTxn], txn: &AbortedTxn) -> bool {
+    aborted.iter().any(|it| (it.producer_id, it.first_offset) == (txn.producer_id, txn.first_offset))
+}
+
+/// Notes late aborts whose markers are in the upload of `description`.
+pub(super) fn note_unlisted(
+    cx: &mut Cx,
+    replica: &Arc<Replica>,
+    description: &Description,
+    mut unlisted: Vec<AbortedTxn>,
+) -> Result<(), Fault> {
     if !unlisted.is_empty() {
         replica.change_tiers(cx, |log| {
             // A truncation may have taken the upload off the list meanwhile, and its markers with it.

@@ -10,6 +10,7 @@ use fencepost_types::{LeaderEpoch, Offset};
 
 use super::adopt::{descriptions, end_max, has_epochs};
 use super::release::note_late_aborts;
+use super::substitutes::note_lacking_aborts;
 use super::{Job, Look, Step};
 use crate::format::description::Description;
 use crate::format::names::{Folder, Place, Stem};
@@ -50,21 +51,26 @@ impl Job for Replace {
         let (offsets, epochs, end_max) = self.replica.with(|state| {
             (only_remote(&state.log, &damaged), state.log.leader_epochs().to_vec(), end_max(&state.log))
         })?;
-        let (mut uploads, mut next) = (Vec::new(), offsets.start);
+        let (mut substitutes, mut next) = (Vec::new(), offsets.start);
         while next < offsets.end {
             let Some(found) = self.find(tiers, &damaged, &epochs, next..end_max)? else {
                 return Ok(Step::Again(0));
             };
             note_late_aborts(cx, tiers, &self.replica, &found)?;
             next = found.upload.end_offset;
-            uploads.push(found.upload);
+            substitutes.push(found);
+        }
+        match note_lacking_aborts(cx, tiers, &self.replica, &substitutes) {
+            // A later upload is damaged too, and may be the next of this job.
+            Err(Fault::Damage(_)) => return Ok(Step::Again(0)),
+            noted => noted?,
         }
         self.replica.change_tiers(cx, |log| {
             if offsets.is_empty() || only_remote(log, &damaged) != offsets || log.leader_epochs() != epochs {
                 return Ok(());
             }
             log.forget_remote_segment(damaged.place.upload.id)?;
-            for upload in uploads {
+            for Description { upload, .. } in substitutes {
                 let held = upload.base_offset.max(offsets.start)..upload.end_offset;
                 if log.remote().is_some_and(|remote| remote.first_hole(held).is_some()) {
                     log.add_remote_segment(upload)?;
