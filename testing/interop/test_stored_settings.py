@@ -34,7 +34,9 @@ def test_from_kafka_3(lab):
     run(lab, old, 'topic create orders -c cleanup.policy=delete,delete')
     for whose, values in IGNORED.items():
         run(lab, old, f'config set {whose} ' + ' '.join(map('='.join, values.items())))
-    assert 'warning' not in run(lab, old, f'config unset --cluster {NEVER}')
+    # Kafka has no exempt transactions to warn of.
+    warnings = re.findall('warning: (.*)', run(lab, old, f'config unset --cluster {NEVER}'))
+    assert warnings == [f'the key {NEVER} selects no value that is set for all brokers']
     run(lab, old, 'backup take store')
     old.stop()
     restored = run(lab, old, 'backup restore store --data restored')
