@@ -57,6 +57,7 @@ def test_a_java_producer_goes_on_or_restarts(lab, rig):
 
 @pytest.mark.parametrize('end', OPPOSITE)
 def test_a_librdkafka_producer_restarts(rig, end):
+    """Below version 2 only an abort has a proof. A commit gets the next outcome, as on Kafka, and its offsets are named."""
     name = rig.transactional_id(1)
     topic = rig.topic([rig.b])
 
@@ -75,7 +76,14 @@ def test_a_librdkafka_producer_restarts(rig, end):
         second = start()
     write(second, b'next')
     getattr(second, f'{OPPOSITE[end]}_transaction')(WAIT_S)
-    assert read(rig, topic) == COMMITTED[end]
+    if end == 'abort':
+        assert read(rig, topic) == COMMITTED[end]
+        assert rig.b.events('txn.healed', topic)
+    else:
+        assert read(rig, topic) == []
+        until('the event', lambda: rig.b.events('txn.hanging_unproven', topic, 'offsets 0 to 0 are in doubt'))
+        # The finding would outlast this test.
+        rig.b.stop()
 
 
 def test_the_next_marker_comes_without_a_batch(rig):
