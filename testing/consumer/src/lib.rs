@@ -28,3 +28,6 @@ mod release_0_9_1;
 
 #[path = "../../releases/0.10.0/names.rs"]
 mod release_0_10_0;
+
+#[path = "../../releases/0.11.0/names.rs"]
+mod release_0_11_0;
