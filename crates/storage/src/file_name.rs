@@ -29,6 +29,10 @@ pub(crate) const TIERED_FILE: &str = "fencepost.tiered";
 /// They would take the first local segment for the start of the log.
 #[doc(hidden)]
 pub const TIERED_DIRECTORY: &str = "tiered.topics.need.a.newer.fencepost.do.not.remove";
+/// In each log directory with a journal (data format 9). Kafka and earlier releases refuse to start there, because it is no partition.
+/// Kafka would serve the segments without the acknowledged records that only the journal has.
+#[doc(hidden)]
+pub const JOURNAL_DIRECTORY: &str = "journal.needs.fencepost.until.a.clean.stop.do.not.remove";
 /// Holds the offset from which a repair has outdated a partition's indexes and snapshots, until recovery has rebuilt them.
 pub(crate) const REBUILD_FILE: &str = "fencepost.rebuild";
 

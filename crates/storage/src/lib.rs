@@ -75,7 +75,7 @@ pub use disk::{
 };
 pub use error::{AppendError, FollowError, ReadError, Shortage, StorageError};
 pub use fetched::{BatchFault, FetchedBatches};
-pub use file_name::{FAILED_SYNC_FILE, PartitionDirKind, RESTORE_DIRECTORY, TIERED_DIRECTORY, is_topic_name};
+pub use file_name::{FAILED_SYNC_FILE, JOURNAL_DIRECTORY, PartitionDirKind, RESTORE_DIRECTORY, TIERED_DIRECTORY, is_topic_name};
 pub use journal::{Journal, JournalReplay, JournaledBatches};
 pub use log::{AbortRebuild, AbortSearch, BatchListing, LogSearch, SearchStep};
 pub use log::{

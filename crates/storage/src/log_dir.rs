@@ -20,7 +20,9 @@ use crate::disk::{
 };
 use crate::error::StorageError;
 use crate::failed_syncs::remember_failed_syncs;
-use crate::file_name::{CLEAN_SHUTDOWN, FAILED_NAMES_FILE, PartitionDirKind, TIERED_DIRECTORY, retired_dir};
+use crate::file_name::{
+    CLEAN_SHUTDOWN, FAILED_NAMES_FILE, JOURNAL_DIRECTORY, PartitionDirKind, TIERED_DIRECTORY, retired_dir,
+};
 use crate::journal::Journal;
 use crate::lock::Lock;
 use crate::log::{CleanerEntries, Log, METADATA_FILE, Recovery};
@@ -38,7 +40,8 @@ const META_PROPERTIES: &str = "meta.properties";
 const LOCK: &str = ".lock";
 const METADATA_TOPIC: &str = "__cluster_metadata";
 /// Subdirectories that are not partitions: Kafka's cache of remote indexes, what a file system puts at its root, and ours.
-const IGNORED_DIRECTORIES: [&str; 3] = ["remote-log-index-cache", "lost+found", TIERED_DIRECTORY];
+const IGNORED_DIRECTORIES: [&str; 4] =
+    ["remote-log-index-cache", "lost+found", JOURNAL_DIRECTORY, TIERED_DIRECTORY];
 
 /// The per-partition offset checkpoints of a log directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -64,6 +64,11 @@ def test_a_replay_leaves_alone_what_kafka_has_loaded(lab):
         assert cut.log_end('t') < len(values) and list(disk.data.glob('t-0/fencepost.journal-token-*'))
         # Kafka then puts the missing records in a segment of their own.
         client.set_topic_config('t', 'segment.ms', '1')
+    cut.is_java = True
+    cut.spawn()
+    assert cut.exit_status() != 0 and 'journal.needs.fencepost' in cut.output()
+    # Data formats 5 to 8 have no such marker.
+    next(disk.data.glob('journal.needs.fencepost*')).rmdir()
     for is_java in (True, False):
         cluster.await_fenced(cut)
         cut.is_java = is_java

@@ -1,5 +1,6 @@
 """A data directory on which Fencepost and Apache Kafka take turns."""
 import os
+import subprocess
 import time
 
 from fencepost_harness import process
@@ -51,7 +52,14 @@ class Node(process.Node):
         assert self.alive(), '%s has exited: %s' % (self.program, self.tail())
         if kill:
             self.kill()
+            if self.program == 'fencepost':
+                self.replay_journal()
         else:
             self.stop()
             assert (self.logs / '.kafka_cleanshutdown').exists(), '%s did not stop cleanly: %s' % (self.program, self.tail())
         return time.monotonic() - began
+
+    def replay_journal(self) -> None:
+        """Lets Kafka into the directory of a killed Fencepost. Its logs still need a recovery."""
+        settings = [part for setting in self.settings for part in ('-X', setting)]
+        subprocess.run([self.executables['fencepost'], 'repair', '--data', self.logs, *settings], check=True, stdin=subprocess.DEVNULL)

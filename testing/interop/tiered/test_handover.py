@@ -11,6 +11,7 @@ from .orders import COMMITTED, PAID, SENT, TOPIC, VOID
 pytestmark = pytest.mark.only_ours
 
 MARK = 'tiered.topics.need.a.newer.fencepost'
+JOURNAL_MARK = 'journal.needs.fencepost'
 # That release replays its journal and notes its start before it finds the mark. The next start then recovers as after a kill.
 CHANGED_BY_A_START = {'.kafka_cleanshutdown', '.fencepost_journaled', 'fencepost.journal'}
 
@@ -38,7 +39,7 @@ def test_the_release_before_tiered_storage(lab, ending):
     orders.fill(node)
     getattr(node, ending)()
     before = files(node.data)
-    with pytest.raises(NotStarted, match=MARK):
+    with pytest.raises(NotStarted, match=MARK if ending == 'stop' else JOURNAL_MARK):
         old.start()
     after = files(node.data)
     changed = {str(path.relative_to(node.data)) for path in before | after if before.get(path) != after.get(path)}
@@ -47,6 +48,7 @@ def test_the_release_before_tiered_storage(lab, ending):
     node.start()
     untier(lab, node)
     getattr(node, ending)()
+    lab.run([lab.executable, 'repair', '--data', node.data])
     old.start()
     check_all_records(old)
 

@@ -1,12 +1,15 @@
 //! What a follower does to its log: acknowledging, truncating, starting over.
 
 use std::rc::Rc;
+use std::sync::Arc;
 
 use fencepost_kit::{Cluster, batch, requests, single_batch};
 use fencepost_protocol::messages::{DeleteRecordsRequest, FetchRequest, delete_records_request};
 use fencepost_records::BatchBuilder;
-use fencepost_storage::Disk;
-use fencepost_types::{ErrorCode, LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, TopicPartition};
+use fencepost_storage::{Disk, LogDir, MetaProperties};
+use fencepost_types::{
+    BrokerId, ErrorCode, LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, TopicPartition, Uuid,
+};
 
 const TIMED_OUT: i16 = ErrorCode::RequestTimedOut.code();
 const SMALL_SEGMENTS: (&str, &str) = ("segment.ms", "1");
@@ -52,6 +55,8 @@ fn a_follower_syncs_before_it_acknowledges() {
         c.hold_syncs(2, false);
         assert_eq!(c.produce("t", 0, -1, &["b"]), 0);
         c.power_cut(2, 1);
+        let meta = MetaProperties::new("", BrokerId(2), Uuid::from_u128(1));
+        LogDir::look(Arc::new(c.disk(2, 0)), meta).unwrap().replay_journal().unwrap();
         assert_eq!(c.batches(2, "t", 0), c.batches(1, "t", 0));
     }
 }

@@ -18,6 +18,7 @@
 
 mod format;
 mod inspect;
+mod marker;
 mod replay;
 mod ring;
 mod segments;
@@ -377,6 +378,7 @@ impl Journal {
     }
 
     fn create(&self, zeros: &[u8]) -> DiskResult<Arc<dyn DiskFile>> {
+        marker::create(&*self.disk)?;
         // A file under the journal's name always has its header.
         write_atomically(&*self.disk, JOURNAL_FILE, &[&format::header(self.capacity), zeros].concat())?;
         self.disk.create(JOURNALED_FILE)?;
@@ -412,7 +414,8 @@ impl Journal {
         remove_if_there(&*self.disk, JOURNALED_FILE)?;
         self.disk.sync_dir("")?;
         remove_if_there(&*self.disk, JOURNAL_FILE)?;
-        self.disk.sync_dir("")
+        self.disk.sync_dir("")?;
+        marker::remove(&*self.disk)
     }
 
     /// The first sector that must not be written yet.

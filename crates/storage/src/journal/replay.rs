@@ -10,10 +10,13 @@ use std::ops::Range;
 use fencepost_types::{Offset, TopicPartition, Uuid};
 
 use super::format::{JOURNAL_FILE, JOURNALED_FILE};
+use super::marker;
 use super::ring::{Contents, Run};
 use super::survey::{Checkpointed, Compared, LogFiles};
 use super::verdict::Verdict;
-use crate::disk::{Disk, DiskErrorKind, DiskResult, join, open_if_there, parent, remove_if_there};
+use crate::disk::{
+    Disk, DiskErrorKind, DiskResult, join, open_if_there, parent, remove_if_there, unless_shortage,
+};
 use crate::error::StorageError;
 use crate::file_name::CLEAN_SHUTDOWN;
 
@@ -48,7 +51,7 @@ pub struct JournalReplay {
 }
 
 impl JournalReplay {
-    /// The plan for the log directory at `root`; `None` if it neither has nor lacks a journal.
+    /// The plan for the log directory at `root`; `None` if nothing is left of a journal.
     pub(crate) fn plan(
         disk: &dyn Disk,
         root: &str,
@@ -58,7 +61,10 @@ impl JournalReplay {
         let mut contents = Contents::default();
         match open_if_there(disk, &join(root, JOURNAL_FILE))? {
             Some(file) => contents = Contents::read(&*file)?,
-            None if open_if_there(disk, &join(root, JOURNALED_FILE))?.is_none() => return Ok(None),
+            None if open_if_there(disk, &join(root, JOURNALED_FILE))?.is_none() => {
+                // A crash can leave the marker alone. An empty replay removes it.
+                return Ok(marker::exists(disk, root)?.then(Self::default));
+            }
             None => contents.note_break("it is missing, and the broker was not stopped cleanly".to_owned()),
         }
         let Contents { segments, damage, breaks } = contents;
@@ -125,8 +131,8 @@ impl JournalReplay {
         self.restored_bytes > 0 || !self.cuts.is_empty()
     }
 
-    /// The error for a startup that must not go on.
-    pub(crate) fn check(&self) -> Result<(), StorageError> {
+    /// The error for a startup that must not go on. The journal then stays, so it gets the marker that data formats 3 to 8 lack.
+    pub(crate) fn check(&self, disk: &dyn Disk) -> Result<(), StorageError> {
         let problem = match (&self.damage, &self.doubt) {
             (Some(damage), _) => format!(
                 "{damage}; restore the file, or let `fencepost repair` go on with what is intact, which loses nothing unless \
@@ -138,11 +144,16 @@ impl JournalReplay {
             ),
             (None, None) => return Ok(()),
         };
+        if !marker::exists(disk, "")? {
+            unless_shortage(marker::create(disk))?;
+        }
         Err(StorageError::Corrupt { path: JOURNAL_FILE.to_owned(), problem })
     }
 
     /// Restores the segments. After a crash before [`Self::finish`], the next replay does the same.
     pub(crate) fn restore(&mut self, disk: &dyn Disk) -> DiskResult<()> {
+        // Data formats 3 to 8 have no marker, and a crash may interrupt this replay.
+        unless_shortage(marker::create(disk))?;
         if self.doubt.is_some() && self.changes_segments() {
             // It would make recovery trust indexes and snapshots that no longer match.
             remove_if_there(disk, CLEAN_SHUTDOWN)?;
@@ -161,14 +172,15 @@ impl JournalReplay {
         Ok(())
     }
 
-    /// Removes the journal, or keeps it under another name if it may have more than the segments.
+    /// Removes the journal, or keeps it under another name if it may have more than the segments. Then lets Kafka in.
     pub(crate) fn finish(&self, disk: &dyn Disk) -> DiskResult<()> {
         remove_if_there(disk, JOURNALED_FILE)?;
         disk.sync_dir("")?;
         let is_kept = self.damage.is_some() || !self.skipped.is_empty() || !self.holes.is_empty();
         match if is_kept { disk.rename(JOURNAL_FILE, KEPT_FILE) } else { disk.remove(JOURNAL_FILE) } {
-            Err(error) if error.kind == DiskErrorKind::NotFound => Ok(()),
-            removed => removed.and_then(|()| disk.sync_dir("")),
+            Err(error) if error.kind == DiskErrorKind::NotFound => {}
+            removed => removed.and_then(|()| disk.sync_dir(""))?,
         }
+        marker::remove(disk)
     }
 }

@@ -95,11 +95,11 @@ impl LogDir {
 
     /// Plans and carries out the replay of an intact journal. [`Self::take_over`] does this too, without a report.
     ///
-    /// Errors: those of [`Self::replay`]; [`StorageError::Corrupt`] for a damaged, missing or doubtful journal, before anything is changed.
+    /// Errors: those of [`Self::replay`]; [`StorageError::Corrupt`] for a damaged, missing or doubtful journal, before any file is changed.
     pub fn replay_journal(&self) -> Result<Option<JournalReplay>, StorageError> {
         renew_names(&*self.disk, "")?;
         let Some(mut plan) = self.plan_replay()? else { return Ok(None) };
-        plan.check()?;
+        plan.check(&*self.disk)?;
         self.replay(&mut plan)?;
         Ok(Some(plan))
     }

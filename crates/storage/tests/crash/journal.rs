@@ -1,5 +1,6 @@
 //! Several logs that share a journal, on a disk that loses and tears writes.
 
+mod marker;
 mod replay;
 
 use std::sync::Arc;
@@ -32,8 +33,12 @@ struct Node {
 }
 
 fn look(disk: &TestDisk) -> LogDir {
+    try_look(disk).unwrap()
+}
+
+fn try_look(disk: &TestDisk) -> Result<LogDir, StorageError> {
     let meta = MetaProperties::new("a-cluster", BrokerId(1), Uuid::from_u128(1));
-    LogDir::look(Arc::new(disk.clone()), meta).unwrap()
+    LogDir::look(Arc::new(disk.clone()), meta)
 }
 
 fn name(log: usize) -> TopicPartition {
@@ -48,7 +53,7 @@ fn batch(value: &[u8]) -> Batch {
 
 impl Node {
     fn start(disk: &TestDisk, journal_bytes: u64, segment_bytes: u64) -> Result<Self, StorageError> {
-        let log_dir = look(disk);
+        let log_dir = try_look(disk)?;
         log_dir.take_over()?;
         log_dir.start_journal(journal_bytes)?;
         let config = LogConfig { segment_bytes, ..LogConfig::default() };
