@@ -1,5 +1,6 @@
 //! Lets code that is written for ordinary reads run on a thread that must not wait for the device.
 
+use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use fencepost_types::Millis;
@@ -30,6 +31,10 @@ impl CachedReads<'_> {
 impl DiskFile for CachedReads<'_> {
     fn read_at(&self, position: u64, buffer: &mut [u8]) -> DiskResult<usize> {
         self.file.try_read_at(position, buffer)?.map_or_else(|| self.miss(), Ok)
+    }
+
+    fn is_fresh(&self, positions: Range<u64>) -> bool {
+        self.file.is_fresh(positions)
     }
 
     fn write_at(&self, _: u64, _: &[&[u8]]) -> DiskResult<()> {

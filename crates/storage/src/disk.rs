@@ -12,8 +12,8 @@ pub(crate) mod reserve;
 
 use std::any::Any;
 use std::fmt;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::ops::Range;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use fencepost_types::Millis;
@@ -169,6 +169,11 @@ pub trait DiskFile: Send + Sync + fmt::Debug {
         self.read_at(position, buffer)
     }
 
+    /// Whether all that was read from `positions` so far is what this process has written there, and has not come back from the device.
+    fn is_fresh(&self, _positions: Range<u64>) -> bool {
+        false
+    }
+
     /// The edge's own object for this file, if the edge can send `count` bytes at `position` from it without a copy.
     fn as_source(&self, _position: u64, _count: usize) -> Option<&dyn Any> {
         None
@@ -207,126 +212,6 @@ pub trait DiskFile: Send + Sync + fmt::Debug {
     /// When it was last written, by the disk's clock; [`Millis::NONE`] on a disk without one.
     fn modified(&self) -> DiskResult<Millis>;
 }
-
-/// The assurance that a log was not truncated, so that a position in its files still has the same batch.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Lease(Arc<LeaseState>);
-
-#[derive(Debug, Default)]
-struct LeaseState {
-    is_revoked: AtomicBool,
-    /// The first I/O error of a [`FilePart`], whose reader does not know the log.
-    failed_read: OnceLock<DiskError>,
-}
-
-impl Lease {
-    /// Call this before the files change.
-    pub(crate) fn revoke(self) {
-        self.0.is_revoked.store(true, Ordering::SeqCst);
-    }
-
-    pub(crate) fn is_revoked(&self) -> bool {
-        self.0.is_revoked.load(Ordering::SeqCst)
-    }
-
-    pub(crate) fn is_same(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.0, &other.0)
-    }
-
-    pub(crate) fn failed_read(&self) -> Option<&DiskError> {
-        self.0.failed_read.get()
-    }
-}
-
-/// A byte range of a file that is read on demand. It stays readable when the file is renamed or removed.
-#[derive(Clone, Debug)]
-pub struct FilePart {
-    file: Arc<dyn DiskFile>,
-    position: u64,
-    bytes: usize,
-    lease: Lease,
-    /// Whether its log is never truncated while it is open.
-    is_final: bool,
-}
-
-impl FilePart {
-    /// The range of length `bytes` that starts at `position`.
-    pub(crate) fn new(
-        file: Arc<dyn DiskFile>,
-        position: u64,
-        bytes: usize,
-        lease: Lease,
-        is_final: bool,
-    ) -> Self {
-        Self { file, position, bytes, lease, is_final }
-    }
-
-    /// A range of a file that belongs to no log.
-    #[doc(hidden)]
-    pub fn of_file(file: Arc<dyn DiskFile>, position: u64, bytes: usize) -> Self {
-        Self::new(file, position, bytes, Lease::default(), false)
-    }
-
-    /// Its length in bytes.
-    pub fn bytes(&self) -> usize {
-        self.bytes
-    }
-
-    /// Fills `buffer` starting at byte `from` of the range. The read must not extend past the range.
-    ///
-    /// Errors: any read error, the file is too short, or its log was truncated and may have other batches here.
-    pub fn read_exact(&self, from: usize, buffer: &mut [u8]) -> DiskResult<()> {
-        let position = self.position + from as u64;
-        let read = self.file.read_at(position, buffer);
-        self.check_read(position, buffer.len(), read)
-    }
-
-    /// [`Self::read_exact`], or false if that might wait for the device.
-    pub fn try_read_exact(&self, from: usize, buffer: &mut [u8]) -> DiskResult<bool> {
-        let position = self.position + from as u64;
-        let Some(read) = self.file.try_read_at(position, buffer).transpose() else { return Ok(false) };
-        self.check_read(position, buffer.len(), read).map(|()| true)
-    }
-
-    /// The file's [source](DiskFile::as_source), and the position of the range in it. `None` if the log may be truncated:
-    /// bytes that are sent without a copy can still change until the client has read them.
-    pub fn source(&self) -> Option<(&dyn Any, u64)> {
-        if !self.is_final || self.lease.is_revoked() {
-            return None;
-        }
-        Some((self.file.as_source(self.position, self.bytes)?, self.position))
-    }
-
-    fn check_read(&self, position: u64, wanted: usize, read: DiskResult<usize>) -> DiskResult<()> {
-        let read = read.inspect_err(|error| {
-            if error.kind == DiskErrorKind::Io {
-                self.lease.0.failed_read.get_or_init(|| error.clone());
-            }
-        })?;
-        if self.lease.is_revoked() {
-            return Err(DiskError::new(
-                DiskErrorKind::Io,
-                "read",
-                "a part of a file",
-                "its log was truncated",
-            ));
-        }
-        if read == wanted {
-            return Ok(());
-        }
-        let text = format!("read {read} bytes at {position}, expected {wanted}");
-        Err(DiskError::new(DiskErrorKind::Io, "read", "a part of a file", text))
-    }
-}
-
-impl PartialEq for FilePart {
-    fn eq(&self, other: &Self) -> bool {
-        let is_same_file = std::ptr::addr_eq(Arc::as_ptr(&self.file), Arc::as_ptr(&other.file));
-        is_same_file && (self.position, self.bytes) == (other.position, other.bytes)
-    }
-}
-
-impl Eq for FilePart {}
 
 /// A held lock, released on drop.
 pub trait DiskLock: Send + Sync + fmt::Debug {}

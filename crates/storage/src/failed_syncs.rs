@@ -8,6 +8,7 @@
 
 use std::any::Any;
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
@@ -225,6 +226,10 @@ impl DiskFile for WatchedFile {
 
     fn read_once_at(&self, position: u64, buffer: &mut [u8]) -> DiskResult<usize> {
         self.file.read_once_at(position, buffer)
+    }
+
+    fn is_fresh(&self, positions: Range<u64>) -> bool {
+        self.file.is_fresh(positions)
     }
 
     fn try_read_at(&self, position: u64, buffer: &mut [u8]) -> DiskResult<Option<usize>> {

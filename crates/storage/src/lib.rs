@@ -28,7 +28,7 @@
 //! - L4: a partition's directory is created with its first batch at the latest, starting with `partition.metadata`. A missing
 //!   directory is an empty log at offset 0.
 //! - L5: a read returns whole batches below its bound, in order, and skips none. An index entry is trusted only after
-//!   checking the batch it points to.
+//!   checking the batch it points to. A batch that may have come from the device is returned only with a valid checksum.
 //! - L6: no content of a file makes this crate panic or allocate more than a named limit or the file's own size.
 //! - L7: a crash leaves a prefix of the appended data that includes everything acknowledged. There are two exceptions.
 //!   If a log became compacted after the last checkpoint, a gap between the segments that it had rolled before looks like
@@ -40,6 +40,7 @@
 
 mod batch_order;
 mod cached_reads;
+mod checked_range;
 mod checkpoint_copy;
 mod config;
 mod damage;
@@ -49,6 +50,7 @@ mod error;
 mod failed_syncs;
 mod fetched;
 mod file_name;
+mod file_part;
 mod index;
 mod index_block;
 mod journal;
@@ -71,11 +73,14 @@ pub use damage::Damage;
 pub use disk::reserve::{Reserve, WritePriority};
 pub use disk::{
     DirEntry, Disk, DiskError, DiskErrorKind, DiskFile, DiskLock, DiskResult, DiskSpace, FileIdentity,
-    FilePart, write_atomically,
+    write_atomically,
 };
 pub use error::{AppendError, FollowError, ReadError, Shortage, StorageError};
 pub use fetched::{BatchFault, FetchedBatches};
-pub use file_name::{FAILED_SYNC_FILE, JOURNAL_DIRECTORY, PartitionDirKind, RESTORE_DIRECTORY, TIERED_DIRECTORY, is_topic_name};
+pub use file_name::{
+    FAILED_SYNC_FILE, JOURNAL_DIRECTORY, PartitionDirKind, RESTORE_DIRECTORY, TIERED_DIRECTORY, is_topic_name,
+};
+pub use file_part::FilePart;
 pub use journal::{Journal, JournalReplay, JournaledBatches};
 pub use log::{AbortRebuild, AbortSearch, BatchListing, LogSearch, SearchStep};
 pub use log::{

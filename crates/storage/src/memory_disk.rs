@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::ops::Range;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use fencepost_types::Millis;
@@ -77,7 +79,9 @@ fn not_found(operation: &'static str, path: &str) -> DiskError {
 
 impl Disk for MemoryDisk {
     fn open(&self, path: &str) -> DiskResult<Arc<dyn DiskFile>> {
-        Ok(self.tree().file("open", path)?)
+        let file = self.tree().file("open", path)?;
+        file.was_opened.store(true, Ordering::Relaxed);
+        Ok(file)
     }
 
     fn create(&self, path: &str) -> DiskResult<Arc<dyn DiskFile>> {
@@ -176,6 +180,8 @@ impl Drop for MemoryLock {
 #[derive(Default)]
 struct MemoryFile {
     content: Mutex<Content>,
+    /// Whether anyone but its creator has had it. Its content may then have been copied from anywhere.
+    was_opened: AtomicBool,
 }
 
 /// Bytes in chunks; every chunk but the last is full.
@@ -268,6 +274,10 @@ impl DiskFile for MemoryFile {
 
     fn read_at(&self, position: u64, buffer: &mut [u8]) -> DiskResult<usize> {
         Ok(self.content().read(position, buffer))
+    }
+
+    fn is_fresh(&self, _: Range<u64>) -> bool {
+        !self.was_opened.load(Ordering::Relaxed)
     }
 
     fn try_read_at(&self, position: u64, buffer: &mut [u8]) -> DiskResult<Option<usize>> {

@@ -603,11 +603,14 @@ fn segments_after_a_cut_are_gone() {
 
 /// Recovery does not look for a flipped bit below the recovery point, and other data is unaffected
 /// (docs/design/storage.md).
-/// Covers: unclean/bad-crc-old, damage/old-batch
+/// Covers: unclean/bad-crc-old
 #[test]
 fn damage_below_the_recovery_point_is_left() {
     let damaged = Damaged::new("as-killed-0").with("00000000000000000000.log", |log| log[70] ^= 1);
-    damaged.recovers_to(60, "a flipped bit below the recovery point");
+    let log = damaged.try_open(unclean(24)).unwrap();
+    assert_eq!(log.log_end_offset(), Offset(60));
+    let is_served = |offset| log.read(Offset(offset), 1, Offset(60), true).is_ok();
+    assert!(!is_served(0) && (8..60).all(is_served));
     damaged.try_open(unclean(0)).map(|_| ()).expect_err("looked at, it is damage");
 }
 

@@ -731,6 +731,7 @@ fn reads_of(disk: &TestDisk, act: impl FnOnce()) -> (usize, usize) {
 #[test]
 fn the_newest_batches_are_read_without_a_search() {
     let disk = TestDisk::new();
+    disk.faults.set_fresh(true);
     let (log, [first, small, large, _]) = with_transactions(&disk, [20_000, 1_000, 20_000, 20_000]);
     let held = log.read(first, 1 << 20, small, true).unwrap().records;
     assert_eq!(Batches::new(held.clone()).count(), 3);
@@ -778,6 +779,7 @@ fn a_flipped_offset_or_length_among_the_newest_batches_is_not_served() {
 #[test]
 fn a_listing_does_not_read_its_first_header_twice() {
     let disk = TestDisk::new();
+    disk.faults.set_fresh(true);
     let (log, [end]) = with_transactions(&disk, [100]);
     let mut listing = BatchListing::begin(&log, Offset(1)..end, end, 1 << 20).unwrap().unwrap();
     assert_eq!(reads_of(&disk, || listing.read()).0, 1);

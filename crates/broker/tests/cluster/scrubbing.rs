@@ -105,7 +105,7 @@ fn replicas_that_are_damaged_in_different_places_heal_each_other() {
         [(1, 0), (2, 1), (1, 3), (2, 4)]
             .into_iter()
             .for_each(|(id, batch)| flip(&cluster.node(id), batch, position));
-        assert_eq!(is_refused(&cluster.client(1), 0), position == MAGIC);
+        assert!(is_refused(&cluster.client(1), 0));
         cluster.run_until(|| patches(&cluster) == 4);
         assert_eq!(cluster.partition("t", 0), before);
         for id in [1, 2] {

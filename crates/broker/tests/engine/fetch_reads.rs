@@ -30,7 +30,7 @@ fn row(call: &Call<FetchRequest>) -> fetch_response::Partitions {
     call.response().responses.remove(0).partitions.remove(0)
 }
 
-/// The headers of 1 MiB of small batches take a handful of reads, and those of large batches few bytes.
+/// The headers of 1 MiB of small, fresh batches take a handful of reads, and those of large batches few bytes.
 #[test]
 fn headers_take_few_reads() {
     for (count, value_bytes, reads_max, bytes_max) in [(1_000, 1_000, 6, 1_100_000), (8, 130_000, 9, 16_000)]
@@ -38,6 +38,7 @@ fn headers_take_few_reads() {
         let world = world_with_topic();
         write(&world, count, value_bytes);
         let faults = &world.disk.faults;
+        faults.set_fresh(true);
         let (reads_before, bytes_before) = (faults.reads(), faults.read_bytes());
         let call = world.client().send(12, &fetch("t", 0, 0, READ_UNCOMMITTED));
         let (reads, bytes) = (faults.reads() - reads_before, faults.read_bytes() - bytes_before);

@@ -108,7 +108,13 @@ fn every_fault_recovers() {
     let topics: Vec<String> = topics.into_iter().filter(|topic| !OFFLINE.contains(&topic.as_str())).collect();
     for topic in &topics {
         check(&node, answers, topic, "recovered");
-        check_reads(&node, topic, "recovered");
+        if topic == "bad-crc-old" {
+            // Differs from Kafka, which serves the batch with its wrong checksum.
+            let code = node.fetch(topic, 0, 0, READ_COMMITTED).0.error_code;
+            assert_eq!(code, fencepost_types::ErrorCode::KafkaStorageError.code());
+        } else {
+            check_reads(&node, topic, "recovered");
+        }
     }
     let disk = node.stop();
     for topic in &topics {

@@ -5,6 +5,7 @@
 pub(crate) mod directories;
 pub mod dump;
 pub(crate) mod file_modes;
+mod fresh_pages;
 pub(crate) mod handles;
 #[cfg(target_os = "linux")]
 mod identity;
@@ -15,11 +16,12 @@ pub(crate) mod watch;
 use std::any::Any;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind, IoSlice};
+use std::ops::Range;
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::UNIX_EPOCH;
+use std::time::{Instant, UNIX_EPOCH};
 
 use fencepost_storage::{
     DirEntry, Disk, DiskError, DiskErrorKind, DiskFile, DiskLock, DiskResult, DiskSpace,
@@ -31,6 +33,7 @@ use rustix::io::{Errno, retry_on_intr};
 use crate::handle_budget::HandleLimits;
 use crate::threads::network_threads::waiting_for_disk;
 use file_modes::{create_private_directory, with_owner};
+use fresh_pages::FreshPages;
 use handles::{CachedFile, Handles, is_out_of_handles, wait_for_handle};
 use page_cache::PageCache;
 
@@ -81,24 +84,25 @@ impl RealDisk {
         if path.is_empty() { self.root.to_path_buf() } else { self.root.join(path) }
     }
 
-    fn file(
-        &self,
-        operation: &'static str,
-        path: &str,
-        options: &OpenOptions,
-    ) -> DiskResult<Arc<dyn DiskFile>> {
-        let file = self.handles.open(path, options).map_err(|error| disk_error(operation, path, &error))?;
-        Ok(Arc::new(RealFile { file, page_cache: Arc::clone(&self.page_cache) }))
+    fn file(&self, path: &str, is_new: bool) -> DiskResult<Arc<dyn DiskFile>> {
+        let options = OpenOptions::new().read(true).write(true).create(is_new).truncate(is_new).clone();
+        let operation = if is_new { "create" } else { "open" };
+        let file = self.handles.open(path, &options).map_err(|error| disk_error(operation, path, &error))?;
+        Ok(Arc::new(RealFile {
+            file,
+            page_cache: Arc::clone(&self.page_cache),
+            fresh: FreshPages::new(is_new),
+        }))
     }
 }
 
 impl Disk for RealDisk {
     fn open(&self, path: &str) -> DiskResult<Arc<dyn DiskFile>> {
-        self.file("open", path, OpenOptions::new().read(true).write(true))
+        self.file(path, false)
     }
 
     fn create(&self, path: &str) -> DiskResult<Arc<dyn DiskFile>> {
-        self.file("create", path, OpenOptions::new().read(true).write(true).create(true).truncate(true))
+        self.file(path, true)
     }
 
     fn rename(&self, from: &str, to: &str) -> DiskResult<()> {
@@ -208,12 +212,15 @@ fn set_lock(file: &File, kind: libc::c_short) -> io::Result<()> {
 pub(crate) struct RealFile {
     file: Arc<CachedFile>,
     page_cache: Arc<PageCache>,
+    fresh: FreshPages,
 }
 
 impl RealFile {
-    /// The open file, if these bytes can be sent from it without waiting for the disk.
+    /// The open file, if these bytes can be sent from it without a check, and without waiting for the disk.
     pub(crate) fn if_cached(&self, position: u64, count: usize) -> Option<Arc<File>> {
-        self.file.held().filter(|file| self.page_cache.holds(file, position, count))
+        let file =
+            self.file.held().filter(|file| self.fresh.read(|| self.page_cache.holds(file, position, count)));
+        file.filter(|_| self.is_fresh(position..position + count as u64))
     }
 
     fn write_all(&self, mut position: u64, mut rest: &mut [IoSlice<'_>]) -> DiskResult<()> {
@@ -223,6 +230,10 @@ impl RealFile {
             return Ok(());
         }
         let file = self.file.get_to_write().map_err(self.failed("write"))?;
+        let (start, now) = (position, Instant::now());
+        if self.fresh.follows_pause(start, now) {
+            self.fresh.read(|| self.page_cache.timed_read(&file, start - 1, &mut [0]));
+        }
         while !rest.is_empty() {
             match rustix::io::pwritev(&*file, rest, position) {
                 Ok(0) => {
@@ -241,6 +252,7 @@ impl RealFile {
                 Err(error) => return Err(self.failed("write")(error.into())),
             }
         }
+        self.fresh.note_write(start..position, now);
         Ok(())
     }
 
@@ -263,7 +275,9 @@ impl DiskFile for RealFile {
 
     fn read_at(&self, position: u64, buffer: &mut [u8]) -> DiskResult<usize> {
         let file = self.file.get().map_err(self.failed("read"))?;
-        if self.page_cache.probe(&file, position, buffer) {
+        // While reads are slow, this one learns whether they still are.
+        let asks_cache = self.page_cache.is_slow() || self.fresh.has_any(Instant::now());
+        if self.fresh.read(|| asks_cache && self.page_cache.timed_read(&file, position, buffer)) {
             return Ok(buffer.len());
         }
         let mut read = 0;
@@ -280,6 +294,7 @@ impl DiskFile for RealFile {
 
     fn read_once_at(&self, position: u64, buffer: &mut [u8]) -> DiskResult<usize> {
         let file = self.file.get().map_err(self.failed("read"))?;
+        self.fresh.read(|| !buffer.is_empty() && self.page_cache.holds(&file, position, buffer.len()));
         if self.page_cache.read_uncached(&file, position, buffer) {
             Ok(buffer.len())
         } else {
@@ -288,8 +303,13 @@ impl DiskFile for RealFile {
     }
 
     fn try_read_at(&self, position: u64, buffer: &mut [u8]) -> DiskResult<Option<usize>> {
-        let is_read = self.file.held().is_some_and(|file| self.page_cache.try_read(&file, position, buffer));
+        let Some(file) = self.file.held().filter(|_| !self.page_cache.is_slow()) else { return Ok(None) };
+        let is_read = self.fresh.read(|| self.page_cache.timed_read(&file, position, buffer));
         Ok(is_read.then_some(buffer.len()))
+    }
+
+    fn is_fresh(&self, positions: Range<u64>) -> bool {
+        !self.page_cache.is_slow() && self.fresh.contains(&positions, Instant::now())
     }
 
     fn as_source(&self, _: u64, _: usize) -> Option<&dyn Any> {

@@ -58,17 +58,6 @@ impl PageCache {
         Self { file_system: system::file_system(directory), ..Self::default() }
     }
 
-    /// Fills `buffer` without waiting, or returns false. The ordinary read that follows reports errors and the end of the file.
-    pub(crate) fn try_read(&self, file: &File, position: u64, buffer: &mut [u8]) -> bool {
-        !self.is_slow() && self.timed_read(file, position, buffer)
-    }
-
-    /// For a thread that may wait: while reads are slow, tries one to learn whether they still are. Returns whether it has
-    /// filled `buffer`.
-    pub(crate) fn probe(&self, file: &File, position: u64, buffer: &mut [u8]) -> bool {
-        self.is_slow() && self.timed_read(file, position, buffer)
-    }
-
     /// Fills `buffer`, and keeps its pages only where the file was cached before. After false, an ordinary read must follow.
     pub(crate) fn read_uncached(&self, file: &File, position: u64, buffer: &mut [u8]) -> bool {
         system::read_uncached(file, self.file_system, &self.last_warm, position, buffer)
@@ -88,14 +77,16 @@ impl PageCache {
         // Cachestat also counts pages while they are read ahead, which reaches the last one last.
         is_cached
             && (self.file_system == FileSystem::Overlay
-                || self.try_read(file, position + count as u64 - 1, &mut [0]))
+                || self.timed_read(file, position + count as u64 - 1, &mut [0]))
     }
 
-    fn is_slow(&self) -> bool {
+    /// Whether reads take as long as from a device, although they report no miss.
+    pub(crate) fn is_slow(&self) -> bool {
         self.slowness.load(Ordering::Relaxed) >= SLOW_FROM
     }
 
-    fn timed_read(&self, file: &File, position: u64, buffer: &mut [u8]) -> bool {
+    /// Fills `buffer` from the cache, or returns false. The ordinary read that follows reports errors and the end of the file.
+    pub(crate) fn timed_read(&self, file: &File, position: u64, buffer: &mut [u8]) -> bool {
         let begun = Instant::now();
         let read = system::read_cached(file, self.file_system, position, buffer);
         self.note_read(buffer.len(), begun.elapsed());
@@ -345,9 +336,9 @@ mod tests {
             cache.note_read(100, Duration::from_micros(5));
         }
         (0..100).for_each(|_| cache.note_read(256 * 1024, Duration::from_millis(1)));
-        assert!(!cache.try_read(&file, 0, &mut [0; 6]) && !cache.is_transparent());
+        assert!(cache.is_slow() && !cache.is_transparent());
         for _ in 0..1_000 {
-            cache.probe(&file, 0, &mut [0; 6]);
+            cache.timed_read(&file, 0, &mut [0; 6]);
         }
         assert!(!cache.is_slow());
     }

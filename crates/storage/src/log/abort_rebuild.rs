@@ -8,8 +8,9 @@ use fencepost_types::Now;
 use super::Log;
 use super::rewind::Rewind;
 use super::sync::SyncStep;
-use crate::disk::{DiskFile, Lease};
+use crate::disk::DiskFile;
 use crate::error::StorageError;
+use crate::file_part::Lease;
 use crate::index::TxnIndex;
 
 /// A replay of one segment.

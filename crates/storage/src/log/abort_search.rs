@@ -7,8 +7,9 @@ use fencepost_types::Offset;
 
 use super::Log;
 use super::slice::ReadSlice;
-use crate::disk::{DiskResult, Lease};
+use crate::disk::DiskResult;
 use crate::error::StorageError;
+use crate::file_part::Lease;
 use crate::index::OffsetEntry;
 use crate::index_block::{Block, Lookup};
 

@@ -6,8 +6,10 @@ use fencepost_records::{BatchHeader, HEADER_BYTES};
 use fencepost_types::{LeaderEpoch, Offset};
 
 use super::slice::ReadSlice;
+use crate::checked_range::{BrokenAt, intact_bytes};
 use crate::disk::{DiskError, DiskFile, DiskResult};
 use crate::error::StorageError;
+use crate::file_part::{self, Checked};
 use crate::index::OffsetEntry;
 use crate::index_block::Lookup;
 use crate::scan::{PlacedBatch, Scan};
@@ -61,6 +63,7 @@ impl Fault {
 }
 
 /// The range to read from a segment.
+#[derive(Clone, Copy)]
 pub(super) struct Wanted {
     pub(super) offset: Offset,
     pub(super) end_bound: Offset,
@@ -71,6 +74,16 @@ pub(super) struct Wanted {
     pub(super) available: usize,
     /// Whether to read only emptied batches, or only others.
     pub(super) is_one_run: bool,
+}
+
+impl Wanted {
+    /// The part before a damaged batch. A read fails only once it begins there, so that no intact batch is held back.
+    fn before(&self, BrokenAt(position): BrokenAt) -> Result<Self, Fault> {
+        match (position - self.first.position) as usize {
+            0 => Err(Fault::NoBatchAt(position)),
+            available => Ok(Self { available, ..*self }),
+        }
+    }
 }
 
 /// The batch with which a range begins. A read fails if the file shows another one.
@@ -161,22 +174,35 @@ impl Extent {
         self.first_position <= batch.position && batch.end() <= self.bytes
     }
 
-    /// Reads the whole batches of the range.
+    /// Reads the whole batches of the range, up to one with a wrong checksum.
     pub(super) fn read(&self, file: &dyn DiskFile, wanted: &Wanted) -> Result<ReadSlice, Fault> {
         let read = file.read(wanted.first.position, wanted.available)?;
         if read.len() < wanted.available {
             return Err(Fault::NoBatchAt(wanted.first.position + read.len() as u64));
         }
         let header_at = |at| Ok(read.get(at..).and_then(|rest| rest.first_chunk().copied()));
-        Ok(self.whole_batches(file, wanted, header_at)?.with(|whole| read.slice(..whole)))
+        let slice = self.whole_batches(file, wanted, header_at)?;
+        match intact_bytes(&read[..slice.records]) {
+            intact if intact == slice.records => Ok(slice.with(|whole| read.slice(..whole))),
+            intact => self.read(file, &wanted.before(BrokenAt(wanted.first.position + intact as u64))?),
+        }
     }
 
-    /// Like [`Self::read`], with the same checks, but returns only the number of bytes.
-    pub(super) fn measure(&self, file: &dyn DiskFile, wanted: &Wanted) -> Result<ReadSlice<usize>, Fault> {
-        WINDOW.with_borrow_mut(|buffer| {
+    /// Like [`Self::read`], but returns only the number of bytes. Of [fresh](DiskFile::is_fresh) batches it reads only the headers.
+    pub(super) fn measure(
+        &self,
+        file: &dyn DiskFile,
+        wanted: &Wanted,
+    ) -> Result<ReadSlice<(usize, Checked)>, Fault> {
+        let slice = WINDOW.with_borrow_mut(|buffer| {
             let mut headers = Headers { file, wanted, buffer, buffer_at: 0, buffered: 0, count: 0 };
             self.whole_batches(file, wanted, |at| headers.at(at))
-        })
+        })?;
+        let start = wanted.first.position;
+        match file_part::check(file, start..start + slice.records as u64)? {
+            Ok(checked) => Ok(slice.with(|bytes| (bytes, checked))),
+            Err(broken) => self.measure(file, &wanted.before(broken)?),
+        }
     }
 
     /// Makes `scan` continue at `position`, and stop at a batch that is out of order.

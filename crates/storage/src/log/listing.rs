@@ -11,8 +11,10 @@ use super::abort_search::AbortSearch;
 use super::extent::{Extent, Fault, entries_around};
 use super::slice::ReadSlice;
 use crate::cached_reads::without_waiting;
-use crate::disk::{DiskFile, FilePart, Lease};
+use crate::checked_range::BrokenAt;
+use crate::disk::DiskFile;
 use crate::error::ReadError;
+use crate::file_part::{self, Checked, FilePart, Lease};
 use crate::index::OffsetEntry;
 use crate::index_block::Lookup;
 use crate::scan::{PlacedBatch, Scan};
@@ -33,6 +35,7 @@ pub struct BatchListing {
     lease: Lease,
     is_replicated: bool,
     batches: Vec<PlacedBatch>,
+    checked: Checked,
     next_offset: Offset,
     fault: Option<Fault>,
 }
@@ -60,13 +63,14 @@ impl BatchListing {
             lease: log.lease.clone(),
             is_replicated: log.config.is_replicated,
             batches: Vec::new(),
+            checked: Checked::default(),
             next_offset: wanted.start,
             fault: None,
             wanted,
         }))
     }
 
-    /// Reads the headers. It may wait for the device.
+    /// Reads the headers, and verifies the batches that are not [fresh](DiskFile::is_fresh). It may wait for the device.
     pub fn read(&mut self) {
         self.entries.narrow();
         self.fault = self.walk(&*Arc::clone(&self.file)).err();
@@ -113,7 +117,10 @@ impl BatchListing {
         let batches = self.batches.get(indexes)?;
         let position = batches.first()?.position;
         let bytes = (batches.last()?.end() - position) as usize;
-        Some(FilePart::new(Arc::clone(&self.file), position, bytes, self.lease.clone(), !self.is_replicated))
+        // An empty verification is not shared, because a part would fill it for its own batches only.
+        let checked = self.checked.get().map(|_| Arc::clone(&self.checked)).unwrap_or_default();
+        let (file, lease) = (Arc::clone(&self.file), self.lease.clone());
+        Some(FilePart::new(file, position, bytes, lease, !self.is_replicated, Some(checked)))
     }
 
     fn walk(&mut self, file: &dyn DiskFile) -> Result<(), Fault> {
@@ -144,6 +151,22 @@ impl BatchListing {
             let has_room = self.next_offset < self.wanted.end && self.batches.len() < BATCHES_MAX;
             next = next.filter(|next| has_room && next.end() - first.position <= self.bytes_max as u64);
         }
-        Ok(())
+        self.check(file, first.position)
+    }
+
+    /// Ends the listing before a batch with a wrong checksum, and fails if that is the first.
+    fn check(&mut self, file: &dyn DiskFile, start: u64) -> Result<(), Fault> {
+        loop {
+            let end = self.batches.last().map_or(start, PlacedBatch::end);
+            let BrokenAt(position) = match file_part::check(file, start..end)? {
+                Ok(checked) => {
+                    self.checked = checked;
+                    return Ok(());
+                }
+                Err(broken) => broken,
+            };
+            self.batches.retain(|batch| batch.end() <= position);
+            self.next_offset = self.batches.last().ok_or(Fault::NoBatchAt(position))?.header.next_offset();
+        }
     }
 }

@@ -52,8 +52,9 @@ use fencepost_types::{LeaderEpoch, Millis, Now, Offset, TopicPartition, Uuid};
 
 use crate::config::LogConfig;
 use crate::disk::reserve::WritePriority;
-use crate::disk::{Disk, DiskResult, Lease, join};
+use crate::disk::{Disk, DiskResult, join};
 use crate::error::StorageError;
+use crate::file_part::Lease;
 use crate::leader_epochs::LeaderEpochs;
 use crate::log_ends::EndSlot;
 use crate::segment::Segment;

@@ -34,8 +34,7 @@ impl Log {
         }))
     }
 
-    /// Like [`Log::read`], but if the result may exceed `held_bytes_max`, reads only the headers and returns a file
-    /// range.
+    /// Like [`Log::read`], but if the result may exceed `held_bytes_max`, returns a file range.
     ///
     /// Errors: as [`Log::read`].
     pub fn find(

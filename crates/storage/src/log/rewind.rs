@@ -13,8 +13,9 @@ use fencepost_types::{Millis, Now, Offset};
 use super::Log;
 use super::read::find_batch;
 use super::retire::Retired;
-use crate::disk::{DiskFile, DiskResult, Lease};
+use crate::disk::{DiskFile, DiskResult};
 use crate::error::StorageError;
+use crate::file_part::Lease;
 use crate::scan::Scan;
 use crate::segment::Segment;
 

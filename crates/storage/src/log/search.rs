@@ -16,9 +16,10 @@ use super::Log;
 use super::extent::{Extent, Fault, FirstBatch, Wanted, entries_around, is_emptied};
 use super::slice::{LogRecords, ReadSlice};
 use crate::cached_reads::without_waiting;
-use crate::disk::{DiskFile, FilePart, Lease};
+use crate::disk::DiskFile;
 use crate::error::ReadError;
 use crate::fetched::entries;
+use crate::file_part::{FilePart, Lease};
 use crate::index::OffsetEntry;
 use crate::index_block::Lookup;
 use crate::segment::Segment;
@@ -256,10 +257,17 @@ impl Probe {
         }
         // Only a follower truncates its log.
         let is_final = !self.is_replicated;
-        let part = |bytes| {
-            FilePart::new(Arc::clone(&self.file), wanted.first.position, bytes, self.lease.clone(), is_final)
-        };
-        Ok(self.extent.measure(file, wanted)?.with(|bytes| LogRecords::File(part(bytes))))
+        let (position, lease) = (wanted.first.position, self.lease.clone());
+        Ok(self.extent.measure(file, wanted)?.with(|(bytes, checked)| {
+            LogRecords::File(FilePart::new(
+                Arc::clone(&self.file),
+                position,
+                bytes,
+                lease,
+                is_final,
+                Some(checked),
+            ))
+        }))
     }
 }
 

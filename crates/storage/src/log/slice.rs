@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use fencepost_types::Offset;
 
-use crate::disk::FilePart;
+use crate::file_part::FilePart;
 
 /// Batches in their on-disk form.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -9,4 +9,5 @@ mod writer;
 mod indexes;
 mod memory;
 mod scrub;
+mod served;
 mod unchanged;

@@ -1,6 +1,7 @@
 //! The fault between the logs and the disk.
 
 use std::fmt;
+use std::ops::Range;
 use std::sync::Arc;
 
 use fencepost_client::types::Millis;
@@ -101,6 +102,10 @@ impl DiskFile for Segment {
 
     fn read_at(&self, position: u64, buffer: &mut [u8]) -> DiskResult<usize> {
         self.file.read_at(position, buffer)
+    }
+
+    fn is_fresh(&self, positions: Range<u64>) -> bool {
+        self.file.is_fresh(positions)
     }
 
     fn try_read_at(&self, position: u64, buffer: &mut [u8]) -> DiskResult<Option<usize>> {

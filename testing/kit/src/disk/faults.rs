@@ -57,6 +57,7 @@ pub(super) struct Plan {
     reads: usize,
     miss_every: usize,
     tried_reads: usize,
+    pub(super) is_fresh: bool,
 }
 
 impl Faults {
@@ -124,6 +125,11 @@ impl Faults {
     /// Makes one in `every` reads that must not wait find their bytes missing from the page cache. 0 turns it off.
     pub fn miss_cache(&self, every: usize) {
         self.plan().miss_every = every;
+    }
+
+    /// Says whether the files are still in the pages that were written. By default, every read counts as one from the device.
+    pub fn set_fresh(&self, is_fresh: bool) {
+        self.plan().is_fresh = is_fresh;
     }
 
     /// Sets the rates of random errors.

@@ -1,5 +1,6 @@
 //! Open files and held locks.
 
+use std::ops::Range;
 use std::sync::MutexGuard;
 
 use fencepost_storage::{DiskFile, DiskLock, DiskResult};
@@ -53,6 +54,10 @@ impl DiskFile for TestFile {
             return Ok(None);
         }
         self.read_at(position, buffer).map(Some)
+    }
+
+    fn is_fresh(&self, _: Range<u64>) -> bool {
+        self.disk.faults.plan().is_fresh
     }
 
     fn bytes(&self) -> DiskResult<u64> {

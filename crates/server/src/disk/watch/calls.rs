@@ -2,6 +2,7 @@
 //! generations, and the watcher begins a new one whenever the older is empty.
 
 use std::any::Any;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 
@@ -123,6 +124,10 @@ impl DiskFile for Counted<dyn DiskFile> {
 
     fn read_at(&self, position: u64, buffer: &mut [u8]) -> DiskResult<usize> {
         self.calls.count(|| self.inner.read_at(position, buffer))
+    }
+
+    fn is_fresh(&self, positions: Range<u64>) -> bool {
+        self.inner.is_fresh(positions)
     }
 
     fn try_read_at(&self, position: u64, buffer: &mut [u8]) -> DiskResult<Option<usize>> {

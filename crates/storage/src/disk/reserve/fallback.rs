@@ -1,6 +1,7 @@
 //! The disk on which a call that lacks space falls back on the reserve.
 
 use std::any::Any;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 
@@ -123,6 +124,10 @@ impl DiskFile for ReservingFile {
 
     fn read_at(&self, position: u64, buffer: &mut [u8]) -> DiskResult<usize> {
         self.file.read_at(position, buffer)
+    }
+
+    fn is_fresh(&self, positions: Range<u64>) -> bool {
+        self.file.is_fresh(positions)
     }
 
     fn try_read_at(&self, position: u64, buffer: &mut [u8]) -> DiskResult<Option<usize>> {

@@ -7,7 +7,8 @@ use std::sync::{Arc, Weak};
 use fencepost_partition::{AbortedTxn, LastRecord};
 use fencepost_types::{Millis, Offset, ProducerId};
 
-use crate::disk::{Disk, DiskFile, Lease};
+use crate::disk::{Disk, DiskFile};
+use crate::file_part::Lease;
 use crate::log::{BeforeReplacement, FlushTicket};
 
 /// No group is joined to one that has this many bytes, so that a long pass frees space as it goes.

@@ -7,9 +7,10 @@ use fencepost_partition::ProducerSnapshot;
 use fencepost_types::{LeaderEpoch, Millis, Now, Offset};
 
 use super::{Log, RemoteSegment};
-use crate::disk::{Disk, DiskResult, FilePart, join, read_whole, replace_unsynced};
+use crate::disk::{Disk, DiskResult, join, read_whole, replace_unsynced};
 use crate::error::StorageError;
 use crate::file_name::{FileKind, offset_file};
+use crate::file_part::FilePart;
 use crate::log::snapshots::{SNAPSHOT_BYTES_MAX, WINDOW_BYTES_MAX};
 use crate::log::{AbortSearch, Rewind, Rewound};
 
@@ -165,7 +166,7 @@ impl Log {
         let epochs = self.leader_epochs().iter().take_while(|(_, start)| *start < closed.end_offset);
         let file = Arc::clone(&self.segments[at].log);
         Ok(Some(SegmentExport {
-            records: FilePart::new(file, 0, closed.bytes as usize, self.lease.clone(), false),
+            records: FilePart::new(file, 0, closed.bytes as usize, self.lease.clone(), false, None),
             leader_epochs: epochs.copied().collect(),
             aborts: AbortSearch::of_offsets(self, closed.base_offset, closed.end_offset),
             snapshot: self.snapshot_place(closed.end_offset),
