@@ -6,7 +6,7 @@ use fencepost_client::Target;
 use fencepost_client::protocol::messages::{
     CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest, create_acls_request, delete_acls_request,
 };
-use fencepost_client::security::acl::{Acl, CLUSTER, Operation, ResourceType};
+use fencepost_client::security::acl::{Acl, CLUSTER, Operation, ResourceType, matchable_host};
 use fencepost_inspect::text::shell_quote;
 
 use super::change::{self, Outcome, listed, misrouted};
@@ -54,7 +54,7 @@ struct Parts {
     /// How the names are meant; in a filter, match finds all that apply to a name [default for a new ACL: literal].
     #[arg(long, alias = "resource-pattern-type", ignore_case = true)]
     pattern: Option<Pattern>,
-    /// The client's address [default for a new ACL: *].
+    /// The client's IP address, or a range such as 10.0.0.0/8 [default for a new ACL: *].
     #[arg(long)]
     host: Vec<String>,
     /// Whether it allows or denies [default for a new ACL: allow].
@@ -166,7 +166,14 @@ impl Parts {
     fn new_acls(&self) -> Result<Vec<Acl>, Failure> {
         let mut acls = Vec::new();
         let principals = self.principals();
-        let hosts = if self.host.is_empty() { &vec!["*".to_owned()] } else { &self.host };
+        let matchable = |typed: &String| {
+            matchable_host(typed).ok_or_else(|| {
+                Failure::usage(format!("an ACL for the host {} would never match", shell_quote(typed)))
+                    .hint("give an IP address, a range such as 10.0.0.0/8, or *")
+            })
+        };
+        let hosts: Vec<String> = self.host.iter().map(matchable).collect::<Result<_, _>>()?;
+        let hosts = if hosts.is_empty() { vec!["*".to_owned()] } else { hosts };
         for (resource_type, name) in self.resources() {
             let operations = self.operations_on(resource_type);
             if operations.is_empty() && (self.producer || self.consumer) {
@@ -232,7 +239,8 @@ impl Parts {
                 }));
             }
             own.retain(|acl| principals.is_empty() || principals.contains(&acl.principal));
-            own.retain(|acl| self.host.is_empty() || self.host.contains(&acl.host));
+            let hosts = Vec::from_iter(self.host.iter().map(|typed| stored_host(typed, &own)));
+            own.retain(|acl| hosts.is_empty() || hosts.contains(&acl.host));
             if self.producer || self.consumer || !self.operation.is_empty() {
                 own.retain(|acl| self.operations_on(acl.resource_type).contains(&acl.operation));
             }
@@ -257,7 +265,10 @@ impl Parts {
             let names = names.iter().filter(|name| fruitless.contains(&(kind as i8, (*name).clone())));
             unmatched.extend(names.map(|name| (option, name.clone())));
         }
-        let hosts = self.host.iter().filter(|host| found.iter().all(|acl| acl.host != **host));
+        let hosts = self.host.iter().filter(|typed| {
+            let host = stored_host(typed, found);
+            found.iter().all(|acl| acl.host != host)
+        });
         unmatched.extend(hosts.map(|host| ("--host", host.clone())));
         let operations =
             self.operation.iter().filter(|it| found.iter().all(|acl| acl.operation != **it as i8));
@@ -270,6 +281,13 @@ impl Parts {
             session.warn(format!("no ACL matches{}", given.collect::<String>()));
         }
     }
+}
+
+/// The host that a filter selects among `acls`. The very text wins, so that a rule which never matches can be deleted without
+/// the one that has replaced it.
+fn stored_host(typed: &str, acls: &[Acl]) -> String {
+    let is_stored = acls.iter().any(|acl| acl.host == typed);
+    matchable_host(typed).filter(|_| !is_stored).unwrap_or_else(|| typed.to_owned())
 }
 
 fn sentence(acl: &Acl) -> String {

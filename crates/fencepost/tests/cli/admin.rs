@@ -170,6 +170,47 @@ fn users_and_acls_take_effect() {
     alice(512).fails(4, "credentials");
 }
 
+/// Brokers compare a host with the client's address as Java prints it.
+#[test]
+fn the_host_of_an_acl_can_match() {
+    let broker = secured();
+    let run = |line: &str| broker.run(&format!("{ADMIN} {line}"));
+    let hosts = |filter: &str| column(&broker.json(&format!("{ADMIN} acl list --topic t {filter}")), "host");
+    let (deny, deny_as_kafka) = (
+        "acl create --topic t --operation read --permission deny --principal eve --host",
+        "acls --add --topic t --operation read --allow-principal User:ann --deny-principal User:eve --deny-host",
+    );
+    for (line, typed, stored) in [
+        (deny, "::1", "0:0:0:0:0:0:0:1"),
+        (deny, "[2001:DB8::01]", "2001:db8:0:0:0:0:0:1"),
+        (deny, "::ffff:192.0.2.1", "192.0.2.1"),
+        (deny, "2001:db8::/32", "2001:db8::/32"),
+        (deny_as_kafka, "fe80::1%eth0", "fe80:0:0:0:0:0:0:1%eth0"),
+    ] {
+        run(&format!("{line} '{typed}'")).ok();
+        assert_eq!(hosts("--principal eve"), json!([stored]));
+        run(&format!("acl delete --topic t --host '{typed}' -y")).ok();
+        assert_eq!(hosts("--principal eve"), json!([]));
+    }
+    for typed in
+        ["localhost", "192.0.2.*", "192.0.2.1:9092", "192.0.2.1,192.0.2.2", "010.0.0.1", "::ffff:1.2.3.0/120"]
+    {
+        for line in [deny, deny_as_kafka] {
+            run(&format!("{line} '{typed}'")).fails(2, "would never match");
+        }
+    }
+    let old = r#"{"creations": [{"resource_type": 2, "resource_name": "t", "resource_pattern_type": 3,
+        "principal": "User:eve", "host": "::1", "operation": 3, "permission_type": 2}]}"#;
+    run(&format!("raw CreateAcls '{old}'")).ok();
+    run(&format!("{deny} ::1")).ok();
+    run("acl delete --topic t --host ::1 -y").ok();
+    assert_eq!(
+        hosts("--principal eve"),
+        json!(["0:0:0:0:0:0:0:1"]),
+        "only the rule that never matched is gone"
+    );
+}
+
 /// CL4: a dry run prints the requests without secrets, and changes nothing, even with `--yes`.
 ///
 /// Covers: operator/checklist-14

@@ -2,7 +2,8 @@
 //!
 //! Source: KIP-1276, Kafka CidrUtils.
 
-use alloc::string::ToString;
+use alloc::format;
+use alloc::string::{String, ToString};
 use core::fmt;
 use core::net::{IpAddr, Ipv6Addr};
 
@@ -38,6 +39,18 @@ pub fn java_text(address: IpAddr) -> impl fmt::Display {
             rest.iter().try_for_each(|group| write!(formatter, ":{group:x}"))
         }
     })
+}
+
+/// The host of an ACL that applies to the clients whom `typed` names. `None` if no client can match it, as with a host's name.
+pub fn matchable_host(typed: &str) -> Option<String> {
+    let typed = typed.trim();
+    let bare = typed.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(typed);
+    let address = without_zone(bare);
+    let text = match address.parse() {
+        Ok(parsed) if !typed.contains('/') => format!("{}{}", java_text(parsed), &bare[address.len()..]),
+        Ok(_) | Err(_) => typed.to_string(),
+    };
+    (Host::parse(&text) != Host::Nobody).then_some(text)
 }
 
 /// The digits of an address from bit `start` on, the most significant first. Each has `digit_bits` bits.

@@ -19,5 +19,5 @@ mod trie;
 pub use authorizer::{Authorizer, InvalidSuperUser, Requester};
 pub use entry::{Acl, CLUSTER, InvalidAcl, Operation, ResourceType};
 pub use filter::AclFilter;
-pub use host::java_text;
+pub use host::{java_text, matchable_host};
 pub use index::{Acls, StoredAcl};
