@@ -236,7 +236,7 @@ impl Properties<'_> {
             request_timeout: self.duration("request.timeout.ms", usual.request_timeout)?,
             api_timeout: self.duration("default.api.timeout.ms", usual.api_timeout)?,
             tls: has_tls.then(|| self.tls()).transpose()?,
-            sasl: has_sasl.then(|| self.sasl()).transpose()?,
+            sasl: has_sasl.then(|| self.sasl(has_tls)).transpose()?,
         })
     }
 
@@ -283,7 +283,7 @@ impl Properties<'_> {
         })
     }
 
-    fn sasl(&self) -> Result<Sasl, String> {
+    fn sasl(&self, has_tls: bool) -> Result<Sasl, String> {
         let module = self.get("sasl.jaas.config").map(LoginModule::parse).transpose();
         let module =
             module.map_err(|why| format!("sasl.jaas.config is malformed: {why}"))?.unwrap_or_default();
@@ -291,7 +291,10 @@ impl Properties<'_> {
         let mechanism = match self.get("sasl.mechanism") {
             Some(name) => parse_mechanism(name)?,
             None if token.is_some() => Mechanism::OAuthBearer,
-            None if module.class.is_empty() || module.class.ends_with("PlainLoginModule") => Mechanism::Plain,
+            None if module.class.ends_with("PlainLoginModule") => Mechanism::Plain,
+            None if module.class.is_empty() && has_tls => Mechanism::Plain,
+            // PLAIN would send the password in the clear, so the user must name it.
+            None if module.class.is_empty() => Mechanism::Scram(ScramHash::Sha512),
             // A password that is meant for SCRAM must not be sent as it is.
             None => return Err("this sasl.jaas.config needs sasl.mechanism".to_owned()),
         };

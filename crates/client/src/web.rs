@@ -1,6 +1,7 @@
 //! HTTP for the tools, with this crate's trust stores and curl's proxy variables.
 
 use std::error::Error;
+use std::net::IpAddr;
 
 pub use reqwest;
 use reqwest::header::LOCATION;
@@ -27,6 +28,13 @@ pub fn builder(tls: &TlsConfig) -> Result<ClientBuilder, String> {
         .redirect(redirects)
         .referer(false)
         .user_agent(concat!("fencepost/", env!("CARGO_PKG_VERSION"))))
+}
+
+/// Whether a request to `url` would carry the URL's own password across a network in the clear.
+pub fn exposes_password(url: &Url) -> bool {
+    let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
+    let is_local = host == "localhost" || host.parse().is_ok_and(|address: IpAddr| address.is_loopback());
+    url.scheme() == "http" && url.authority().contains('@') && !is_local
 }
 
 /// A GET that also follows redirects to other servers, which do not get the URL's password.

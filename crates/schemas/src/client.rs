@@ -75,6 +75,16 @@ impl Client {
         let addresses = addresses
             .filter(|it| !it.is_empty())
             .ok_or("the schema registry's address is not a URL with http:// or https://")?;
+        let names_url_login = |(key, value): &(String, String)| {
+            key == "basic.auth.credentials.source" && value.eq_ignore_ascii_case("URL")
+        };
+        if addresses.iter().any(|it| web::exposes_password(&it.url))
+            && !properties.iter().any(names_url_login)
+        {
+            return Err("the password in the schema registry's URL would cross the network in the clear; use https://, \
+                        or ask for that by giving the login as basic.auth.user.info"
+                .to_owned());
+        }
         let invalid = |why: String| format!("the schema registry's TLS settings: {why}");
         let tls = Config::from_properties(&properties).map_err(|error| invalid(error.to_string()))?.tls;
         let http = web::builder(&tls.unwrap_or_default()).map_err(invalid)?;

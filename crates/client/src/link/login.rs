@@ -68,7 +68,10 @@ impl Link {
         if response.error_code == 0 {
             return Ok(());
         }
-        let reason = format!("the listener offers [{}], not {mechanism}", response.mechanisms.join(", "));
+        let reason = format!(
+            "the listener offers [{}], not {mechanism}; set sasl.mechanism",
+            response.mechanisms.join(", ")
+        );
         Err(self.login_error(code(response.error_code), &reason))
     }
 

@@ -48,6 +48,32 @@ fn later_values_win() {
     );
 }
 
+#[test]
+fn without_tls_plain_must_be_named() {
+    for (more, mechanism) in [
+        ("client.id=a", "SCRAM-SHA-512"),
+        ("security.protocol=SASL_PLAINTEXT|ssl.ca.location=ca", "SCRAM-SHA-512"),
+        ("sasl.mechanism=PLAIN", "PLAIN"),
+        ("security.protocol=SASL_SSL", "PLAIN"),
+    ] {
+        let config = read(&format!("sasl.username=ann|sasl.password=hush|{more}")).unwrap();
+        assert_eq!(config.sasl.unwrap().mechanism().name(), mechanism, "{more}");
+    }
+}
+
+#[test]
+fn a_password_in_a_url_is_exposed_by_http_to_another_machine() {
+    let exposes = |url: &str| fencepost_client::web::exposes_password(&url.parse().unwrap());
+    assert_eq!(
+        ["http://a:b@host", "http://token@192.0.2.1", "http://a:b@localhost.example"].map(exposes),
+        [true; 3]
+    );
+    assert_eq!(
+        ["https://a:b@host", "http://host/a@b", "http://a:b@localhost:1", "http://a:b@[::1]"].map(exposes),
+        [false; 4]
+    );
+}
+
 /// A mistake is an error, never a weaker connection, and the message repeats no secret.
 #[test]
 fn mistakes_are_refused() {

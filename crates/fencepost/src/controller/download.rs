@@ -22,6 +22,10 @@ impl Repository {
     pub fn new(url: &str) -> Result<Self> {
         let base = Url::parse(url).ok().filter(|url| ["http", "https"].contains(&url.scheme()));
         let base = base.context("the mirror is not a URL with http:// or https://")?;
+        ensure!(
+            !web::exposes_password(&base),
+            "the password in the mirror's URL would cross the network in the clear; use https://"
+        );
         let builder = web::builder(&TlsConfig::default()).map_err(Error::msg)?;
         // A connection cannot outlive the runtime of its file.
         let client = builder.read_timeout(SILENCE_MAX).pool_max_idle_per_host(0).build().map_err(failed)?;
