@@ -38,6 +38,7 @@ typed_config! {
         console_access: ConsoleAccess = "fencepost.console.access",
         console_hosts: Vec<String> = "fencepost.console.hosts",
         console_listener_name: Option<String> = "fencepost.console.listener.name",
+        console_remote_records: bool = "fencepost.console.remote.records",
         liveness_stall_ms: i64 = "fencepost.liveness.stall.ms",
         shutdown_timeout_ms: i64 = "fencepost.shutdown.timeout.ms",
         producer_entries_max: i64 = "fencepost.producer.entries.max",

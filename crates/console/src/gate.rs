@@ -8,12 +8,13 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use axum::http::{HeaderValue, StatusCode};
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
+use fencepost_client::security::Principal;
 use fencepost_client::security::sasl::Mechanism;
 use fencepost_client::types::Secret;
 use fencepost_client::{Cluster, Config, Connecting, Connector, ErrorKind, Sasl, Stream, Target};
 use fencepost_inspect::Inspector;
 use fencepost_inspect::decoding::Registry;
-use fencepost_server::{Admission, HttpPeer, InProcess};
+use fencepost_server::{Admission, HttpPeer, InProcess, is_remote};
 use ring::rand::{SystemRandom, generate};
 use subtle::ConstantTimeEq;
 use tokio::task::JoinSet;
@@ -46,7 +47,7 @@ pub fn new_token() -> io::Result<String> {
 #[derive(Clone)]
 pub(crate) enum Gate {
     Broker(Arc<InProcess>, Option<Arc<dyn Registry>>),
-    Cluster(Inspector, Visitors),
+    Cluster { inspector: Inspector, visitors: Visitors, trusts_network: bool },
 }
 
 /// A visitor who has been let in.
@@ -54,6 +55,8 @@ pub(crate) struct Entered {
     pub inspector: Inspector,
     /// The verified name, for display.
     pub user: Option<String>,
+    /// WC7.
+    pub sees_records: bool,
 }
 
 /// The content of an `Authorization` header.
@@ -89,31 +92,54 @@ impl Gate {
         given: Option<&Credentials>,
         last: &LastMechanisms,
     ) -> Result<Entered> {
+        let is_remote = is_remote(client.peer.ip());
         match self {
             Self::Broker(broker, registry) => {
                 let mut admission = broker.admit(client)?;
                 let user = admission.principal.as_ref().map(|principal| principal.name().to_owned());
-                match (
-                    admission.mechanisms.take(),
-                    OwnBroker::inspector(admission).with_registry(registry.clone()).with_mirror_topics(true),
-                ) {
-                    (None, inspector) => Ok(Entered { inspector, user }),
-                    (Some(mechanisms), inspector) => log_in(&inspector, mechanisms, given, last).await,
+                let is_certified =
+                    admission.principal.as_ref().is_some_and(|it| *it != Principal::anonymous());
+                let sees_records = is_certified || !is_remote || broker.shows_remote_records;
+                let mut mechanisms = admission.mechanisms.take();
+                // The login is repeated on the other brokers, to which PLAIN would send the password in the clear.
+                if let Some(mechanisms) =
+                    mechanisms.as_mut().filter(|_| !admission.listener.protocol.has_tls())
+                {
+                    mechanisms.sort_by_key(|mechanism| *mechanism == Mechanism::Plain);
+                }
+                let inspector =
+                    OwnBroker::inspector(admission).with_registry(registry.clone()).with_mirror_topics(true);
+                match mechanisms {
+                    None => Ok(Entered { inspector, user, sees_records }),
+                    Some(mechanisms) => log_in(&inspector, mechanisms, given, last).await,
                 }
             }
-            Self::Cluster(inspector, Visitors::LoggingIn(mechanism)) => {
-                log_in(inspector, vec![*mechanism], given, last).await
-            }
-            Self::Cluster(_, Visitors::WithToken(token))
-                if !given.is_some_and(|it| {
-                    it.secret.expose().as_bytes().ct_eq(token.expose().as_bytes()).into()
-                }) =>
-            {
-                Err(Problem::new(StatusCode::UNAUTHORIZED, "Give the token of this console as the password."))
-            }
-            Self::Cluster(inspector, Visitors::Anyone | Visitors::WithToken(_)) => {
-                let cluster = inspector.cluster().with_timeout(CALL_TIME_MAX);
-                Ok(Entered { inspector: inspector.with_cluster(cluster), user: None })
+            Self::Cluster { inspector, visitors, trusts_network } => {
+                let is_trusted = !is_remote || *trusts_network;
+                match visitors {
+                    Visitors::LoggingIn(_) | Visitors::WithToken(_) if !is_trusted => {
+                        let message = "This console needs a login, and over plain HTTP it would cross the network in the \
+                            clear. Reach it through a tunnel, or through a proxy with TLS. For a proxy on another \
+                            machine, the command fencepost console has --allow-http-logins.";
+                        Err(Problem::new(StatusCode::FORBIDDEN, message))
+                    }
+                    Visitors::LoggingIn(mechanism) => log_in(inspector, vec![*mechanism], given, last).await,
+                    Visitors::WithToken(token)
+                        if !given.is_some_and(|it| {
+                            it.secret.expose().as_bytes().ct_eq(token.expose().as_bytes()).into()
+                        }) =>
+                    {
+                        Err(Problem::new(
+                            StatusCode::UNAUTHORIZED,
+                            "Give the token of this console as the password.",
+                        ))
+                    }
+                    Visitors::Anyone | Visitors::WithToken(_) => {
+                        let inspector =
+                            inspector.with_cluster(inspector.cluster().with_timeout(CALL_TIME_MAX));
+                        Ok(Entered { inspector, user: None, sees_records: is_trusted })
+                    }
+                }
             }
         }
     }
@@ -150,6 +176,7 @@ async fn log_in(
         return Ok(Entered {
             inspector: template.with_cluster(cluster),
             user: Some(user.clone()).filter(|it| !it.is_empty()),
+            sees_records: true,
         });
     }
     Err(refused())

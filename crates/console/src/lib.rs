@@ -15,6 +15,8 @@
 //! - WC4: text from the cluster or the URL is escaped for HTML, and quoted for a shell in a command. No command is cut.
 //! - WC5: all work runs on one thread, which starts with the first request. Requests are limited in number and time.
 //! - WC6: `/v1/NAME` is what the command on the page `/NAME` prints with `-o json`.
+//! - WC7: unless the settings say otherwise, a visitor from beyond loopback and the container's host sees records only after a
+//!   login, and is asked for one only over HTTPS.
 #![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm))]
 
 mod front;
@@ -45,7 +47,9 @@ pub fn routes(server: &Server) -> Router {
         ConsoleAccess::ReadWrite => true,
     };
     let registry = broker.schema_registry_url.as_ref().and_then(|url| {
-        let registry = fencepost_schemas::registry(url.expose(), &[]);
+        let login = broker.schema_registry_login.iter();
+        let login = Vec::from_iter(login.map(|it| ("basic.auth.user.info".to_owned(), it.expose().clone())));
+        let registry = fencepost_schemas::registry(url.expose(), &login);
         registry.inspect_err(|why| tracing::warn!("the console decodes no records: {why}")).ok()
     });
     front::router(broker.hosts.clone(), may_change, Gate::Broker(broker, registry))
@@ -61,6 +65,8 @@ pub struct Standalone {
     pub may_change: bool,
     /// Its host names, besides IP addresses and `localhost`.
     pub hosts: Vec<String>,
+    /// Whether visitors from other machines may log in although it serves plain HTTP, and read records if it has no logins.
+    pub trusts_network: bool,
 }
 
 impl Standalone {
@@ -71,6 +77,14 @@ impl Standalone {
 
     /// The console as the fallback of a router that has other routes too.
     pub fn routes(self) -> axum::Router {
-        front::router(self.hosts, self.may_change, Gate::Cluster(self.inspector, self.visitors))
+        front::router(
+            self.hosts,
+            self.may_change,
+            Gate::Cluster {
+                inspector: self.inspector,
+                visitors: self.visitors,
+                trusts_network: self.trusts_network,
+            },
+        )
     }
 }

@@ -15,6 +15,8 @@ use crate::url::Url;
 pub(crate) struct Visit {
     pub inspector: Inspector,
     pub user: Option<String>,
+    /// Whether the page may show keys, values and headers (WC7).
+    pub sees_records: bool,
     pub url: Url,
     pub wants: Wants,
     pub may_change: bool,

@@ -15,7 +15,7 @@ use tokio::task::{JoinSet, LocalSet};
 
 use crate::gate::{Credentials, Entered, Gate, LastMechanisms};
 use crate::limits::{REQUESTS_MAX, REQUESTS_PER_ADDRESS_MAX, TURNS_MAX, TURNS_PER_ADDRESS_MAX};
-use crate::pages::Route;
+use crate::pages::{Kind, Route};
 use crate::problem::{Problem, Result};
 use crate::url::Url;
 use crate::visit::{Reply, Visit, Wants};
@@ -123,10 +123,16 @@ impl Shared {
     async fn reply(&self, job: Job, turns_of_address: &Semaphore) -> Result<Reply> {
         let _turn_of_address = turns_of_address.acquire().await;
         // The broker delays a failed login, so a login must not hold one of the shared turns.
-        let Entered { inspector, user } =
+        let Entered { inspector, user, sees_records } =
             self.gate.enter(&job.client, job.credentials.as_ref(), &self.last_mechanisms).await?;
+        if matches!(job.page.kind, Kind::Records) && !sees_records {
+            let message = "Records are shown on another machine only after a login, and this console has none. Use \
+                `fencepost consume` or `fencepost console`, or give the broker fencepost.console.remote.records=true.";
+            return Err(Problem::new(StatusCode::FORBIDDEN, message));
+        }
         let _turn = self.turns.acquire().await;
         let Job { page, url, wants, may_change, .. } = job;
-        (page.show)(&Visit { inspector, user, url, wants, may_change, section: page.section }).await
+        (page.show)(&Visit { inspector, user, sees_records, url, wants, may_change, section: page.section })
+            .await
     }
 }

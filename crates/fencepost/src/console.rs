@@ -25,6 +25,9 @@ pub struct Console {
     /// Have each visitor log in to the cluster with this SASL mechanism.
     #[arg(long, value_name = "MECHANISM", value_parser = Mechanism::ALL.map(Mechanism::name))]
     login: Option<String>,
+    /// Take tokens and passwords from other machines over plain HTTP, as from a proxy that ends TLS.
+    #[arg(long)]
+    allow_http_logins: bool,
     /// A host name of the console, besides IP addresses and localhost.
     #[arg(long, value_name = "NAME")]
     host: Vec<String>,
@@ -54,9 +57,10 @@ impl Command for Console {
         })?;
         let address = socket.local_addr()?;
         let is_exposed = !address.ip().is_loopback();
-        if is_exposed {
+        if is_exposed && !self.allow_http_logins {
             session.warn(
-                "other machines can reach the console over plain HTTP; put a proxy with TLS in front of it",
+                "other machines cannot log in over plain HTTP; put a proxy with TLS in front of the console, and give \
+                 --allow-http-logins if that proxy is on another machine",
             );
         }
         let (visitors, user_info) = self.visitors(inspector.cluster().config(), is_exposed)?;
@@ -66,8 +70,9 @@ impl Command for Console {
             (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
         session.write(format!("fencepost console http://{user_info}{address}/\n").as_bytes())?;
         session.flush()?;
+        let (may_change, trusts_network) = (self.read_write, self.allow_http_logins);
         tokio::select! {
-            () = Standalone { inspector, visitors, may_change: self.read_write, hosts }.serve(socket) => {}
+            () = Standalone { inspector, visitors, may_change, hosts, trusts_network }.serve(socket) => {}
             _ = terminate.recv() => {}
             _ = interrupt.recv() => {}
         }

@@ -66,7 +66,7 @@ pub use harness::{Harness, Hooks};
 pub use life::format::{format_directories, format_disk};
 pub use life::repair::{plan_repair, plan_repair_keeping, run_repair};
 pub use life::server::{Server, StartOptions};
-pub use listeners::{Admission, HOST_ADDRESSES, InProcess, NotAdmitted};
+pub use listeners::{Admission, CONTAINER_HOST, HOST_ADDRESSES, InProcess, NotAdmitted, is_remote};
 pub use metrics::metrics_page;
 pub use monitoring::health::{Checkup, Health, Missing, Phase, Step};
 pub use monitoring::logging::{LogFormat, Logging, start_logging};

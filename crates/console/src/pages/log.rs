@@ -30,7 +30,10 @@ const BATCHES_MAX: usize = 5;
 
 pub(super) async fn timeline(visit: &Visit) -> Result<Reply> {
     let (partition, window, source) = asked(visit, "txn timeline", TIMELINE_OFFSETS, &[]).await?;
-    let (url, view) = (&visit.url, visit.inspector.timeline(&partition, window).await?);
+    let (url, mut view) = (&visit.url, visit.inspector.timeline(&partition, window).await?);
+    if !visit.sees_records {
+        view.spans.iter_mut().for_each(|span| span.sample.clear());
+    }
     if visit.wants_json() {
         return source.json(&view);
     }

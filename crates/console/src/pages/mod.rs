@@ -29,6 +29,8 @@ pub(crate) struct Route {
 pub(crate) enum Kind {
     /// GET of `/NAME` and `/v1/NAME`.
     View,
+    /// A view that consists of records, which not every visitor may see (WC7).
+    Records,
     /// GET of `/v1/NAME`.
     JsonOnly,
     /// GET of `/NAME` asks for a confirmation, and POST makes the change.
@@ -47,9 +49,9 @@ const ROUTES: &[Route] = routes! {
     "lag" in "stuck": JsonOnly => stuck::lag;
     "partition" in "topics": View => stuck::partition;
     "timeline" in "topics": View => log::timeline;
-    "records" in "topics": View => records;
-    "record" in "topics": View => record::one;
-    "search" in "topics": View => search;
+    "records" in "topics": Records => records;
+    "record" in "topics": Records => record::one;
+    "search" in "topics": Records => search;
     "producers" in "topics": View => log::producers;
     "transactions" in "transactions": View => transactions::all;
     "transaction" in "transactions": View => transactions::one;

@@ -11,7 +11,7 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 
-use crate::support::{OWN_ORIGIN, Page, REMOTE, Site, basic, builder};
+use crate::support::{OWN_ORIGIN, Page, REMOTE, REMOTE_TLS, Site, basic, builder, orders, write};
 
 #[test]
 fn logins_and_acls_are_the_brokers() {
@@ -102,6 +102,56 @@ fn an_address_that_cannot_reach_kafka_gets_no_console() {
     let site = Site::of(builder().listen("0.0.0.0:0").set("max.connections.per.ip.overrides", "192.0.2.7:0"));
     site.get("", &[REMOTE]).is(403).has(&["max.connections.per.ip"]);
     site.page("");
+}
+
+/// WC7. The other pages stay open, like the metrics.
+/// Keys: fencepost.console.remote.records
+#[test]
+fn a_remote_visitor_without_a_login_sees_no_record() {
+    for is_allowed in [false, true] {
+        let open = builder().listen("0.0.0.0:0");
+        let site =
+            Site::of(if is_allowed { open.set("fencepost.console.remote.records", "true") } else { open });
+        write(&mut site.producer("shop"), &orders(0), "classified");
+        for (page, status) in [
+            ("records?topic=orders&partition=0", 403),
+            ("records?topic=orders", 403),
+            ("record?topic=orders&partition=0&offset=0", 403),
+            ("search?topic=orders&partition=0&q=class", 403),
+            ("search?topic=orders&q=class", 403),
+            ("timeline?topic=orders&partition=0", 200),
+        ] {
+            for path in [page, &format!("v1/{page}")] {
+                site.page(path).has(&["classified"]);
+                let remote = site.get(path, &[REMOTE]);
+                if is_allowed {
+                    remote.is(200).has(&["classified"])
+                } else {
+                    remote.is(status).lacks("classified")
+                };
+            }
+        }
+        let download = site.get("record?topic=orders&partition=0&offset=0&download=true", &[REMOTE]);
+        download.is(if is_allowed { 200 } else { 403 });
+        for path in ["", "topic?topic=orders", "partition?topic=orders&partition=0", "readyz", "metrics"] {
+            site.get(path, &[REMOTE]).is(200).lacks("classified");
+        }
+    }
+}
+
+/// WC7. Without a challenge, a browser does not send the password either.
+#[test]
+fn a_remote_login_needs_https() {
+    let site = Site::of(
+        builder().listen("0.0.0.0:0").user("alice", "a").set("fencepost.console.remote.records", "true"),
+    );
+    let alice = basic("alice:a");
+    for headers in [&[REMOTE][..], &[REMOTE, &alice]] {
+        site.get("", headers).is(403).has(&["https://"]).lacks("www-authenticate");
+    }
+    site.get("records?topic=orders", &[REMOTE_TLS]).is(401);
+    site.get("records?topic=orders", &[REMOTE_TLS, &alice]).is(200);
+    site.get("records?topic=orders", &[&alice]).is(200);
 }
 
 /// Asks for the topics over TLS. `shown` is the client's key and certificate.

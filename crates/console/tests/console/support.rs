@@ -14,13 +14,16 @@ use fencepost_testkit::{Builder, TestBroker};
 pub const OWN_ORIGIN: &str = "Origin: http://localhost";
 /// Makes a request seem to have come from 192.0.2.7 to 192.0.2.1.
 pub const REMOTE: &str = "Remote: yes";
+/// Like [`REMOTE`], and over HTTPS.
+pub const REMOTE_TLS: &str = "Remote: tls";
 
 /// A broker with the topic `orders`. It does not look for hanging transactions, because its finding would change a
 /// page in the middle of a test.
 pub fn builder() -> Builder {
     let relocate = |mut request: Request| async {
-        if request.headers().contains_key("remote") {
+        if let Some(is_tls) = request.headers().get("remote").map(|value| value == "tls") {
             let client = request.extensions_mut().get_mut::<HttpPeer>().unwrap();
+            client.is_tls = is_tls;
             (client.peer, client.local) = (([192, 0, 2, 7], 1).into(), ([192, 0, 2, 1], 2).into());
         }
         request

@@ -2,7 +2,7 @@
 
 use std::sync::mpsc;
 
-use crate::support::{OWN_ORIGIN, Page, REMOTE, Site, basic, builder};
+use crate::support::{OWN_ORIGIN, Page, REMOTE_TLS, Site, basic, builder};
 
 /// Keys: fencepost.console.access
 #[test]
@@ -69,11 +69,12 @@ fn one_address_cannot_occupy_the_console() {
         .set("connection.failed.authentication.delay.ms", "60000");
     let (site, (sender, responses)) = (Site::of(slow), mpsc::channel());
     for _ in 0..17 {
-        let (stream, sender) = (site.send("GET", "", &[REMOTE, &basic("alice:guess")], ""), sender.clone());
+        let (stream, sender) =
+            (site.send("GET", "", &[REMOTE_TLS, &basic("alice:guess")], ""), sender.clone());
         std::thread::spawn(move || drop(sender.send(std::io::read_to_string(stream))));
     }
     Page(responses.recv().unwrap().unwrap()).is(503).has(&["retry-after"]);
     site.get("", &[&basic("alice:a")]).is(200);
     site.0.restart().unwrap();
-    site.get("", &[REMOTE, &basic("alice:a")]).is(200);
+    site.get("", &[REMOTE_TLS, &basic("alice:a")]).is(200);
 }

@@ -246,6 +246,9 @@ impl Dev {
         tracing::info!("data and logs: {}", cluster.path().display());
         cluster.start().await?;
         let (has_users, client) = (remote::has_users(&builder), cluster.layout.super_user()?);
+        let shows_remote_records = builder
+            .get("fencepost.console.remote.records")
+            .is_some_and(|it| it.trim().eq_ignore_ascii_case("true"));
         let seeded = spawn_blocking(move || remote::seed(&builder, client, Handle::current()));
         seeded.await.map_err(Failure::local)?.map_err(failure)?;
         cluster.settle().await?;
@@ -261,7 +264,7 @@ impl Dev {
             in_memory: self.data.is_none(),
         };
         ready.say(session)?;
-        cluster.serve(socket, has_users).await
+        cluster.serve(socket, has_users, shows_remote_records).await
     }
 
     fn options(&self) -> Result<Builder, Failure> {

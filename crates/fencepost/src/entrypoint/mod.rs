@@ -19,7 +19,7 @@ use fencepost_cli::prelude::*;
 use fencepost_config::variable_of_key;
 use fencepost_input::text::{self, FILE_BYTES_MAX};
 use fencepost_input::{BrokerInput, Variables, environment};
-use fencepost_server::HOST_ADDRESSES;
+use fencepost_server::{CONTAINER_HOST, HOST_ADDRESSES};
 
 use crate::serve::IN_IMAGE;
 use data::DATA;
@@ -73,6 +73,9 @@ impl Program for Entrypoint {
             }
         };
         let mut arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
+        if matches!(arguments.first(), Some(&("serve" | "dev" | "console"))) {
+            note_host(CONTAINER_HOST, &mut variables);
+        }
         if let Some(command @ ("serve" | "format" | "dev")) = arguments.first().copied() {
             if command == "dev" {
                 arguments.splice(1..1, ["--host", "0.0.0.0"]);
@@ -137,6 +140,15 @@ fn config_file<'a>(arguments: &[&'a str]) -> Option<&'a str> {
     })
 }
 
+/// Puts the addresses of the container's host into the variable `name`, unless the user has given them.
+fn note_host(name: &str, variables: &mut Variables) {
+    // A pod publishes no port, and its gateway may bring clients from anywhere.
+    if [name, HOST_ADDRESSES, "KUBERNETES_SERVICE_HOST"].iter().all(|it| !variables.contains_key(*it)) {
+        let list = Vec::from_iter(host::addresses().iter().map(ToString::to_string));
+        variables.insert(name.to_owned(), list.join(","));
+    }
+}
+
 /// Adds the settings that differ from their defaults in a container, unless they are given.
 fn add_defaults(arguments: &[&str], variables: &mut Variables, session: &Session) -> Result<(), Failure> {
     let file = config_file(arguments).and_then(|path| text::read_file(Path::new(path), FILE_BYTES_MAX).ok());
@@ -153,10 +165,8 @@ fn add_defaults(arguments: &[&str], variables: &mut Variables, session: &Session
         None => (!is_dev).then(|| "PLAINTEXT://:9092".to_owned()),
     };
     let has_no_listeners = given.get("listeners").or(given.get("advertised.listeners")).is_none();
-    // A pod publishes no port, and its gateway may bring clients from anywhere.
-    if has_no_listeners && !is_dev && !variables.contains_key("KUBERNETES_SERVICE_HOST") {
-        let list = || host::addresses().iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
-        variables.entry(HOST_ADDRESSES.to_owned()).or_insert_with(list);
+    if has_no_listeners && !is_dev {
+        note_host(HOST_ADDRESSES, variables);
     }
     if let (None, Some(listeners)) = (given.get("listeners"), listeners) {
         variables.insert(variable_of_key("listeners"), listeners);

@@ -152,13 +152,25 @@ fn a_stored_login_goes_only_to_the_stored_registry() {
     run(&format!("--schema-registry http://{}", registry())).fails(1, "401");
 }
 
-/// Keys: fencepost.console.schema.registry.url
+/// The topic is empty, so the registry is never asked.
+#[test]
+fn a_password_in_a_url_does_not_cross_a_network_in_the_clear() {
+    let broker = Broker::start();
+    broker.create_topic("t", 1).unwrap();
+    let line = "consume t -e --schema-registry http://ann:hush@registry.invalid";
+    assert!(!broker.run(line).fails(2, "in the clear").stderr.contains("hush"));
+    broker.ok(&format!("{line} -X basic.auth.credentials.source=URL"));
+}
+
+/// Keys: fencepost.console.schema.registry.url, fencepost.console.schema.registry.basic.auth.user.info
 #[test]
 fn both_consoles_decode() {
-    let url = format!("http://ann:pw@{}", registry());
+    let address = registry();
+    let url = format!("http://ann:pw@{address}");
     let builder = TestBroker::builder()
         .set("fencepost.admin.listener", "127.0.0.1:0")
-        .set("fencepost.console.schema.registry.url", &url);
+        .set("fencepost.console.schema.registry.url", format!("http://{address}"))
+        .set("fencepost.console.schema.registry.basic.auth.user.info", "ann:pw");
     let broker =
         filled(Broker(builder.admin_routes(|server, _| fencepost_console::routes(server)).start().unwrap()));
     let console = Console::start(&broker, &format!("--schema-registry {url}"));

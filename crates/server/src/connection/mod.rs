@@ -60,7 +60,7 @@ const IDLE: &str = "it was idle";
 /// Close reason: the writer has ended.
 const CUT_OFF: &str = "the response writer closed it";
 /// Close reason: see [`Broker::connect`].
-const DISMISSED: &str = "its client should look for the current leaders";
+const DISMISSED: &str = "its user is deleted, or its client should look for the current leaders";
 
 /// State shared by all connections.
 #[derive(Clone)]

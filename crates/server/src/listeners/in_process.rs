@@ -36,6 +36,10 @@ pub struct InProcess {
     pub access: ConsoleAccess,
     /// `fencepost.console.hosts`, the admin listener's host and the advertised hosts.
     pub hosts: Vec<String>,
+    /// `fencepost.console.remote.records`.
+    pub shows_remote_records: bool,
+    /// `fencepost.console.schema.registry.basic.auth.user.info`.
+    pub schema_registry_login: Option<crate::Secret<String>>,
     /// `fencepost.console.schema.registry.url`, which may hold a password.
     pub schema_registry_url: Option<crate::Secret<String>>,
     listeners: Arc<ListenerSet>,
@@ -95,12 +99,14 @@ impl InProcess {
         let mut hosts = config.console_hosts.clone();
         hosts.extend(admin.map(|(host, _)| host.to_owned()));
         hosts.extend(listeners.all.iter().map(|it| it.advertised.host.clone()));
-        let registry =
-            statics.get("fencepost.console.schema.registry.url").filter(|url| !url.trim().is_empty());
+        let secret =
+            |key| Some(crate::Secret::new(statics.get(key).filter(|it| !it.trim().is_empty())?.to_owned()));
         Ok(Arc::new(Self {
             access: config.console_access,
             hosts,
-            schema_registry_url: registry.map(|url| crate::Secret::new(url.to_owned())),
+            shows_remote_records: config.console_remote_records,
+            schema_registry_login: secret("fencepost.console.schema.registry.basic.auth.user.info"),
+            schema_registry_url: secret("fencepost.console.schema.registry.url"),
             listeners: Arc::clone(listeners),
             candidates,
             broker: RwLock::default(),
@@ -152,14 +158,20 @@ impl InProcess {
     /// The admin listener is often open to a whole network for its probes. That must not widen the Kafka listener.
     fn check_path(&self, open: &OpenListener, client: &HttpPeer) -> Result<(), String> {
         let (name, bound) = (&open.advertised.name, open.address.ip().to_canonical());
-        let is_remote = !client.peer.ip().is_loopback();
-        if is_remote && !bound.is_unspecified() && bound != client.local.ip() {
+        let is_beyond_loopback = !client.peer.ip().is_loopback();
+        if is_beyond_loopback && !bound.is_unspecified() && bound != client.local.ip() {
             Err(format!(
                 "The listener {name} is not bound to this address, so the console is not served on it."
             ))
-        } else if is_remote && open.tls.is_some() && !client.is_tls {
+        } else if is_beyond_loopback && open.tls.is_some() && !client.is_tls {
             Err(format!(
                 "The listener {name} has TLS, so the console needs fencepost.admin.listener=https://HOST:PORT."
+            ))
+        } else if open.advertised.protocol.has_sasl() && !client.is_tls && super::is_remote(client.peer.ip())
+        {
+            Err(format!(
+                "The listener {name} needs a login, and your password would cross the network in the clear. So the \
+                 console needs fencepost.admin.listener=https://HOST:PORT."
             ))
         } else if self.listeners.limits.borrow().of_address(client.peer.ip()) == 0 {
             Err("max.connections.per.ip allows no connection from your address.".to_owned())

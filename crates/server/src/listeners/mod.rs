@@ -17,6 +17,6 @@ mod set;
 
 pub(crate) use accept::Acceptor;
 pub(crate) use bind::{Bound, bind_all, bind_to, listen_all};
-pub use host_addresses::HOST_ADDRESSES;
+pub use host_addresses::{CONTAINER_HOST, HOST_ADDRESSES, is_remote};
 pub use in_process::{Admission, InProcess, NotAdmitted};
 pub(crate) use set::{Dropped, ListenerSet, OpenListener};

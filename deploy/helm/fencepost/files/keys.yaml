@@ -73,6 +73,8 @@ fencepost.commit.visibility.timeout.ms: integer
 fencepost.console.access: text
 fencepost.console.hosts: text
 fencepost.console.listener.name: text
+fencepost.console.remote.records: boolean
+fencepost.console.schema.registry.basic.auth.user.info: text
 fencepost.console.schema.registry.url: text
 fencepost.disk.hang.timeout.ms: integer
 fencepost.durability: text

@@ -89,12 +89,19 @@ impl LocalCluster {
     }
 
     /// Serves the console, the probes and the fault API, and reports nodes that end unasked. Returns only an error.
-    pub async fn serve(&self, socket: TcpListener, has_users: bool) -> Result<(), Failure> {
+    pub async fn serve(
+        &self,
+        socket: TcpListener,
+        has_users: bool,
+        shows_remote_records: bool,
+    ) -> Result<(), Failure> {
         let bootstrap = joined(self.layout.bootstrap());
         let inspector = Inspector::new(Cluster::new(Config::new(&bootstrap))?)
             .with_arguments(vec!["-b".into(), bootstrap]);
         let visitors = if has_users { Visitors::LoggingIn(Mechanism::Plain) } else { Visitors::Anyone };
-        let console = Standalone { inspector, visitors, may_change: false, hosts: Vec::new() };
+        let trusts_network = shows_remote_records && !has_users;
+        let console =
+            Standalone { inspector, visitors, may_change: false, hosts: Vec::new(), trusts_network };
         tokio::join!(
             serve_http(socket, api::router(&self.nodes).merge(console.routes())),
             self.nodes.watch()
