@@ -102,13 +102,17 @@ impl Broker {
         is_stalled
     }
 
-    /// Lets a broker in a cluster end `connection`, so that its client looks for the current leaders. It calls `close` at most
-    /// once, and drops it at [`Self::disconnect`]. `close` must not call the broker.
+    /// Lets the broker end `connection`, when its user is deleted or its client should look for the current leaders. It calls
+    /// `close` at most once, and drops it at [`Self::disconnect`]. `close` must not call the broker.
     pub fn connect(&self, connection: &Arc<Connection>, close: impl FnOnce() + Send + 'static) {
-        if !self.node.cluster.is_standalone() {
+        if !self.node.cluster.is_standalone() || connection.login.is_some() {
             let known = Arc::clone(connection);
             let is_librdkafka = Box::new(move || known.is_librdkafka());
             self.node.health.clients.add(connection.id, Client { is_librdkafka, close: Box::new(close) });
+            // The user may have been deleted since the login.
+            if connection.is_revoked() {
+                self.node.health.clients.close_now(connection.id);
+            }
         }
     }
 
@@ -126,6 +130,9 @@ impl Broker {
     /// Reports that a connection is closed, so that its Fetch stops waiting.
     pub fn disconnect(&self, now: Now, connection: &Connection) {
         self.node.health.clients.remove(connection.id);
+        if connection.login.is_some() {
+            self.node.sessions.forget(connection.id);
+        }
         if connection.is_franz_go() {
             connection.uses.excuse_idle_close(now.mono);
         }

@@ -43,7 +43,9 @@ pub(crate) fn dispatch(
     respond: Respond,
     probe: Option<Arc<dyn RequestProbe>>,
 ) {
-    if node.health.deposition.dismisses_clients() && !asks_about_health(node, &frame) {
+    if connection.is_revoked()
+        || (node.health.deposition.dismisses_clients() && !asks_about_health(node, &frame))
+    {
         connection.close(cx);
         return respond(Outcome::Close);
     }

@@ -11,7 +11,7 @@ mod groups;
 pub(crate) mod produce;
 pub(crate) mod request;
 mod response;
-mod security;
+pub(crate) mod security;
 mod share_fetch;
 mod topics;
 mod transactions;
@@ -87,6 +87,7 @@ pub(crate) struct Node {
     /// What waits to be sent to other coordinators and leaders.
     pub(crate) outboxes: Outboxes,
     pub(crate) holds: Arc<Holds>,
+    pub(crate) sessions: Arc<security::sessions::Sessions>,
     pub(crate) presence: Arc<Presence>,
     pub(crate) departures: Arc<Departures>,
     pub(crate) partial_commits: Arc<PartialCommits>,

@@ -1,4 +1,4 @@
-//! The open connections of a broker in a cluster. Closing one is the only way to make its client ask for metadata.
+//! The open connections that the broker can end. Closing one is the only way to make its client ask for metadata.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,6 +30,13 @@ impl Clients {
         self.0.lock().remove(&id)
     }
 
+    /// Closes a connection, unless it is closed already.
+    pub(crate) fn close_now(&self, id: ConnectionId) {
+        if let Some(client) = self.remove(id) {
+            (client.close)();
+        }
+    }
+
     pub(super) fn all(&self) -> Vec<ConnectionId> {
         self.0.lock().keys().copied().collect()
     }
@@ -44,7 +51,7 @@ impl Clients {
         {
             let (clients, ids) = (Arc::clone(self), ids.to_vec());
             cx.after(Lane::Prompt, delay_ms + step * STEP_MS, move |_| {
-                ids.into_iter().filter_map(|id| clients.remove(id)).for_each(|client| (client.close)());
+                ids.into_iter().for_each(|id| clients.close_now(id));
             });
         }
     }

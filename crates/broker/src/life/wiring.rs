@@ -15,6 +15,7 @@ use crate::api::produce::first_batches::FirstBatches;
 use crate::api::request::audit::Audit;
 use crate::api::request::rights::Authorization;
 use crate::api::request::versions::ServedVersions;
+use crate::api::security::sessions::Sessions;
 use crate::broker::{Broker, ControllerSite};
 use crate::cluster::appliers::{Applier, Publisher};
 use crate::cluster::batches::Link;
@@ -97,8 +98,12 @@ impl Broker {
             replicas: Arc::clone(replicas),
             durability: self.durability,
         };
-        let mut appliers: Vec<Arc<dyn Applier>> =
-            vec![Guard::new(cluster.clone()), self.node.departures.clone(), self.node.first_batches.clone()];
+        let mut appliers: Vec<Arc<dyn Applier>> = vec![
+            Guard::new(cluster.clone()),
+            self.node.sessions.clone(),
+            self.node.departures.clone(),
+            self.node.first_batches.clone(),
+        ];
         appliers.extend(self.node.tiering.clone().map(|tiering| tiering as Arc<dyn Applier>));
         appliers.extend([
             Arc::new(replicas) as Arc<dyn Applier>,
@@ -169,6 +174,7 @@ fn node(
     );
     let peers = Link { cluster: cluster.clone(), network: network.clone() };
     let presence: Arc<Presence> = Arc::default();
+    let health = Health::new(cluster.clone(), replicas.clone(), network.clone(), link.clone());
     let audit: Arc<Audit> = Arc::default();
     let mender = Mender::new(cluster.clone(), network.clone());
     let tiers = tiering.as_ref().map(|it| it.tiers.clone());
@@ -178,7 +184,8 @@ fn node(
         // Markers need the group shards.
         coordinators: vec![groups.clone(), transactions.clone(), share_state.clone()],
         hanging,
-        health: Health::new(cluster.clone(), replicas.clone(), network.clone(), link.clone()),
+        sessions: Sessions::new(cluster.clone(), health.clients.clone()),
+        health,
         outboxes: Outboxes { markers: marker_outbox, verifications: coordinators.outbox.clone() },
         txn_peers: coordinators,
         departures: Departures::new(cx, &peers, transactions.clone(), presence.clone()),

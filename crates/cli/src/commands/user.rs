@@ -206,7 +206,7 @@ impl Command for Delete {
             .suggest(similar(&self.user, all.iter().map(|(user, ..)| user))));
         }
         let plan = Plan::dangerous(format!(
-            "Delete the password of {} for {}. Its ACLs and open connections remain.",
+            "Delete the password of {} for {}. The connections that use it close. Its ACLs and delegation tokens remain.",
             self.user,
             listed(codes.iter().copied().map(mechanism_name))
         ));

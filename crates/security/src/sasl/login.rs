@@ -158,6 +158,12 @@ impl Login {
         }
     }
 
+    /// Turns the login that has just been accepted into a failure, because its user was deleted during the exchange.
+    pub fn retract(&mut self, mechanism: Mechanism) -> Step {
+        self.state = State::Closed;
+        self.fail(Farewell::Refusal(refusal_text(mechanism)), Reason::UnknownUser)
+    }
+
     /// Whether a request that arrives at `now` goes to its handler (L1). A SaslHandshake does so only if it cannot begin a
     /// re-authentication.
     pub fn serves(&self, now: Nanos, is_handshake: bool) -> bool {

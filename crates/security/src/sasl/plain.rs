@@ -28,6 +28,11 @@ impl PlainUsers {
         Self(users.collect())
     }
 
+    /// Whether there is a user of this name.
+    pub fn contains(&self, name: &str) -> bool {
+        self.0.contains_key(name)
+    }
+
     /// Checks the client's only message. An unknown user costs the same work as a wrong password.
     pub(super) fn verify(&self, message: &[u8]) -> Result<Identity, Failure> {
         let (authorization_id, user, password) = parse(message).ok_or(Reason::Malformed)?;

@@ -14,8 +14,8 @@ const CLAIMED_CHARS_MAX: usize = 256;
 pub struct Identity {
     /// On whose behalf its requests are made.
     pub principal: Principal,
-    /// Whether the proof was a delegation token.
-    pub is_delegated: bool,
+    /// The delegation token that was the proof, if it was one.
+    pub token_id: Option<String>,
     /// When the credential expires; `None` for a password.
     pub expires: Option<Millis>,
 }
@@ -23,7 +23,7 @@ pub struct Identity {
 impl Identity {
     /// A user who knows a password.
     pub(super) fn user(name: &str) -> Self {
-        Self { principal: Principal::user(name), is_delegated: false, expires: None }
+        Self { principal: Principal::user(name), token_id: None, expires: None }
     }
 }
 

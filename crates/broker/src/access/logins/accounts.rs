@@ -24,7 +24,7 @@ pub(crate) struct ImageAccounts<'a> {
 
 impl Accounts for ImageAccounts<'_> {
     fn user(&self, hash: ScramHash, name: &str) -> Option<Credential> {
-        let stored = self.image.scram().get(&(ScramMechanism(hash as i8), name.to_owned()))?.clone();
+        let stored = self.image.scram().get(&scram_key(hash, name))?.clone();
         Some(Credential {
             salt: stored.salt,
             iterations: stored.iterations,
@@ -47,7 +47,10 @@ impl Accounts for ImageAccounts<'_> {
             }
             all.entry(slot).or_insert(derived).clone()
         });
-        Some((credential, Identity { principal, is_delegated: true, expires: Some(token.expires()) }))
+        Some((
+            credential,
+            Identity { principal, token_id: Some(id.to_owned()), expires: Some(token.expires()) },
+        ))
     }
 
     fn keys(&self) -> Arc<KeySet> {
@@ -57,4 +60,9 @@ impl Accounts for ImageAccounts<'_> {
     fn random(&self) -> u128 {
         self.edge.random()
     }
+}
+
+/// The key of a user's credential in the image.
+pub(crate) fn scram_key(hash: ScramHash, name: &str) -> (ScramMechanism, String) {
+    (ScramMechanism(hash as i8), name.to_owned())
 }

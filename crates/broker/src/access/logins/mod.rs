@@ -68,7 +68,7 @@ impl Logins {
         Ok(all)
     }
 
-    /// Applies changed settings to later logins. Sessions are left alone.
+    /// Applies changed settings to later logins.
     pub(crate) fn reconfigure(&self, current: ConfigView<'_>) {
         match self.validate(current) {
             Ok(settings) => self.apply(settings),

@@ -4,6 +4,7 @@
 //! or worker thread, and do not wait for the connection's earlier requests (docs/design/security.md).
 
 use std::fmt::Display;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use fencepost_engine::{Cx, Lane, Lock};
@@ -35,7 +36,7 @@ pub(super) fn admits(login: &Lock<Login>, now: Nanos, frame: &[u8]) -> bool {
 pub(super) fn step(
     node: &Node,
     cx: &mut Cx,
-    connection: &Connection,
+    connection: &Arc<Connection>,
     login: &Lock<Login>,
     frame: Bytes,
     respond: Respond,
@@ -52,7 +53,13 @@ pub(super) fn step(
         _ => Message::decode(node, connection, frame).unwrap_or(Message::Unreadable),
     };
     let success = if login.identity().is_some() { audit::Login::Renewed } else { audit::Login::Accepted };
-    let step = login.step(cx.now, message.input(), &settings.offers, &accounts);
+    let mut step = login.step(cx.now, message.input(), &settings.offers, &accounts);
+    if let (Step::Accept { .. }, Some(mechanism), Some(identity)) =
+        (&step, login.mechanism(), login.identity())
+        && !node.sessions.begin(connection, mechanism, identity.clone())
+    {
+        step = login.retract(mechanism);
+    }
     let mechanism = login.mechanism().map_or("", Mechanism::name);
     drop(login);
     if let Message::ApiVersions(header, _) = &message {

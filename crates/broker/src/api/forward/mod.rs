@@ -149,7 +149,7 @@ impl Exchange {
         Sender {
             principal: self.principal().clone(),
             is_delegated: login
-                .is_some_and(|login| login.lock().identity().is_some_and(|it| it.is_delegated)),
+                .is_some_and(|login| login.lock().identity().is_some_and(|it| it.token_id.is_some())),
             address: self.connection.peer.ip(),
             client_id: self.client_id().to_owned(),
             correlation_id: self.correlation_id(),

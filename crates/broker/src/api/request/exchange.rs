@@ -162,6 +162,10 @@ impl Exchange {
     }
 
     fn send(self, version: i16, response: ResponseBody, parts: Vec<FilePart>) {
+        // A deleted user still learns the results of earlier writes, but a request that has waited gets no records.
+        if matches!(self.api_key, ApiKey::Fetch | ApiKey::ShareFetch) && self.connection.is_revoked() {
+            return self.close();
+        }
         let body = self.encode(version, response);
         (self.respond)(Outcome::Frame(Frame::new(body.into_pieces(), parts)));
     }
@@ -216,6 +220,7 @@ pub struct Connection {
     principal: OnceLock<Principal>,
     /// `None` on a listener without SASL.
     pub(crate) login: Option<Box<Lock<Login>>>,
+    is_revoked: AtomicBool,
     pub(in crate::api) accounts: LastAccounts,
     client: Lock<Option<Arc<Client>>>,
     /// The fetch session that it last used, which spares its requests the table of all sessions.
@@ -269,6 +274,7 @@ impl Connection {
             listener,
             principal,
             login,
+            is_revoked: AtomicBool::new(false),
             accounts,
             client,
             fetch_session,
@@ -295,6 +301,15 @@ impl Connection {
     /// Whether a SASL login has ever succeeded, or none is needed.
     pub fn is_logged_in(&self) -> bool {
         self.login.as_ref().is_none_or(|login| login.lock().identity().is_some())
+    }
+
+    /// Whether the account with which it has logged in is deleted. It is then served no further request.
+    pub fn is_revoked(&self) -> bool {
+        self.is_revoked.load(Ordering::SeqCst)
+    }
+
+    pub(crate) fn revoke(&self) {
+        self.is_revoked.store(true, Ordering::SeqCst);
     }
 
     /// Says that the client has ended the connection, before [`crate::Broker::disconnect`]. Otherwise the broker counts as having

@@ -4,4 +4,5 @@ pub(crate) mod acls;
 pub(crate) mod quotas;
 pub(crate) mod sasl;
 pub(crate) mod scram;
+pub(crate) mod sessions;
 pub(crate) mod tokens;

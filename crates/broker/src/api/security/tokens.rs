@@ -224,7 +224,7 @@ fn find(node: &Node, exchange: &Exchange, hmac: &[u8]) -> Result<String, ErrorCo
 /// The client must have authenticated, and not with a token: otherwise a token could prolong itself for ever.
 fn check_connection(exchange: &Exchange) -> Result<(), ErrorCode> {
     let is_allowed = match &exchange.connection.login {
-        Some(login) => login.lock().identity().is_some_and(|identity| !identity.is_delegated),
+        Some(login) => login.lock().identity().is_some_and(|identity| identity.token_id.is_none()),
         None => exchange.listener().protocol.has_tls() && *exchange.principal() != Principal::anonymous(),
     };
     if is_allowed { Ok(()) } else { Err(ErrorCode::DelegationTokenRequestNotAllowed) }

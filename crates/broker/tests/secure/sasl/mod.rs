@@ -98,6 +98,17 @@ fn scram(
     password: &str,
     extensions: &str,
 ) -> SaslAuthenticateResponse {
+    scram_with_pause(client, mechanism, (user, password), extensions, || {})
+}
+
+/// [`scram`] that calls `pause` before it sends the proof.
+fn scram_with_pause(
+    client: &Client,
+    mechanism: &str,
+    (user, password): (&str, &str),
+    extensions: &str,
+    pause: impl FnOnce(),
+) -> SaslAuthenticateResponse {
     let (mac, kdf) = match mechanism {
         SHA_256 => (hmac::HMAC_SHA256, pbkdf2::PBKDF2_HMAC_SHA256),
         _ => (hmac::HMAC_SHA512, pbkdf2::PBKDF2_HMAC_SHA512),
@@ -118,6 +129,7 @@ fn scram(
     let signed = format!("{first},{challenge},{last}");
     let signature = sign(digest::digest(mac.digest_algorithm(), &client_key).as_ref(), &signed);
     let proof: Vec<u8> = client_key.iter().zip(signature).map(|(a, b)| a ^ b).collect();
+    pause();
     let response = ask(client, 2, &token(&format!("{last},p={}", STANDARD.encode(proof))));
     let verifier = format!("v={}", STANDARD.encode(sign(&sign(&salted, "Server Key"), &signed)));
     assert_eq!(response.auth_bytes == verifier, response.error_code == 0);

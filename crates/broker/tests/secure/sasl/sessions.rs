@@ -51,15 +51,63 @@ fn a_renewal_keeps_principal_and_mechanism() {
     assert!(is_closed(&first.outcome) && !is_served(&other_user) && !is_served(&other_mechanism));
 }
 
-/// A deleted user keeps the session, and cannot renew it.
+const ANN: (&str, &str) =
+    ("fencepost.bootstrap.scram", "SCRAM-SHA-256=[name=ann,password=p];SCRAM-SHA-512=[name=ann,password=p]");
+
+fn with_scram(world: &Rc<World>, mechanism: &str) -> Client {
+    let client = connect(world);
+    assert_eq!(scram(&client, mechanism, "ann", "p", "").error_code, 0);
+    client
+}
+
+/// Also an idle connection closes, and a waiting Fetch gets no record. The name's other accounts keep theirs.
 /// Covers: security trap 10
 #[test]
-fn a_deleted_user_fails_at_the_next_login() {
-    let world = world(&[SHORT, ("fencepost.bootstrap.scram", "SCRAM-SHA-256=[name=ann,password=p]")]);
-    let client = connect(&world);
-    scram(&client, SHA_256, "ann", "p", "");
+fn a_deleted_users_connections_close() {
+    let world = world(&[ANN]);
+    world.create_topic("t", 1);
+    let [idle, waiting, late, other_hash] =
+        [SHA_256, SHA_256, SHA_256, SHA_512].map(|it| with_scram(&world, it));
+    let plain = logged_in(&world, "ann");
+    let dismissals = [&idle, &waiting, &other_hash, &plain].map(Client::dismissal);
+    let mut request = requests::fetch("t", 0, 0, 0);
+    (request.max_wait_ms, request.min_bytes) = (60_000, 1);
+    let fetch = waiting.send(12, &request);
+    assert!(!fetch.is_done());
     delete_user(&world, "ann");
-    assert!(is_served(&client));
+    assert_eq!(dismissals.map(|is_dismissed| is_dismissed()), [true, true, false, false]);
+    assert!(late.dismissal()(), "the edge may hand a connection over after the deletion");
+    plain.call(9, &requests::produce(None, -1, vec![("t", 0, plain_batch(world.now().wall, &["new"]))]));
+    assert!(is_closed(&fetch.outcome));
+    assert_eq!([&idle, &other_hash, &plain].map(is_served), [false, true, true]);
+}
+
+/// The credential is read with the first message, and the proof comes after the deletion.
+#[test]
+fn a_user_who_is_deleted_during_the_login_is_refused() {
+    let world = world(&[ANN]);
+    let client = connect(&world);
+    let response = scram_with_pause(&client, SHA_256, ("ann", "p"), "", || delete_user(&world, "ann"));
+    assert_eq!((response.error_code, is_served(&client)), (FAILED, false));
+}
+
+/// The old password fails at the next login.
+/// Covers: security trap 10
+#[test]
+fn a_changed_password_keeps_the_session() {
+    let world = world(&[ANN, SHORT]);
+    let client = with_scram(&world, SHA_256);
+    let is_dismissed = client.dismissal();
+    let upsertions = vec![alter_user_scram_credentials_request::Upsertions {
+        name: "ann".to_owned(),
+        mechanism: 1,
+        iterations: 4_096,
+        salt: vec![1; 16].into(),
+        salted_password: vec![2; 32].into(),
+    }];
+    let request = AlterUserScramCredentialsRequest { deletions: Vec::new(), upsertions };
+    assert_eq!(world.client().call(0, &request).results[0].error_code, 0);
+    assert!(is_served(&client) && !is_dismissed());
     assert_eq!(scram(&client, SHA_256, "ann", "p", "").error_code, FAILED);
 }
 

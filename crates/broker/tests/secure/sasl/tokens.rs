@@ -93,3 +93,17 @@ fn an_owner_is_a_user() {
     let response = logged_in(&world(&[SECRET]), "ann").call(3, &request);
     assert_eq!((response.error_code, response.hmac.len()), (ErrorCode::InvalidPrincipalType.code(), 0));
 }
+
+#[test]
+fn a_removed_token_closes_only_its_own_connections() {
+    let world = world(&[SECRET]);
+    let ann = logged_in(&world, "ann");
+    let tokens = [create(&ann), create(&ann)];
+    let workers = tokens.each_ref().map(|token| {
+        let worker = connect(&world);
+        log_in(&worker, token);
+        worker
+    });
+    ann.call(2, &ExpireDelegationTokenRequest { hmac: tokens[0].hmac.clone(), expiry_time_period_ms: -1 });
+    assert_eq!([&workers[0], &workers[1], &ann].map(is_served), [false, true, true]);
+}
