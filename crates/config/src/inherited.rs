@@ -92,7 +92,8 @@ fn why_ignored(kind: ResourceType, name: &str, is_unusable: bool) -> Option<Stri
         })
     } else {
         // A broker's unknown key may be meant for a plugin of a Java broker.
-        (key.is_none() && scope != Scope::Broker).then(|| "the key is unknown".into())
+        let may_be_foreign = scope == Scope::Broker && !name.starts_with("fencepost.");
+        (key.is_none() && !may_be_foreign).then(|| "the key is unknown".into())
     }
 }
 

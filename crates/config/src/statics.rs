@@ -5,6 +5,8 @@ mod alone;
 pub(crate) mod cluster;
 pub(crate) mod directories;
 pub(crate) mod listeners;
+mod protection;
+pub(crate) mod spelling;
 mod tiered;
 
 use alloc::collections::BTreeMap;
@@ -57,7 +59,7 @@ impl core::fmt::Debug for StaticConfig {
 
 impl StaticConfig {
     /// Validates key-value pairs. If a key occurs twice, the later value wins. Unknown keys are kept and
-    /// listed as ignored.
+    /// listed as ignored, unless [`Self::check_effect`] refuses them.
     pub fn new(pairs: impl IntoIterator<Item = (String, String)>) -> Result<Self, ConfigError> {
         let mut values: BTreeMap<String, String> = pairs.into_iter().collect();
         check_node_id(&mut values)?;
@@ -88,6 +90,7 @@ impl StaticConfig {
         }
         alone::check(&config)?;
         tiered::check(&config)?;
+        config.iter().try_for_each(|(name, value)| config.check_effect(name, value))?;
         Ok(config)
     }
 
@@ -223,7 +226,11 @@ fn ignored_key(name: &str, listeners: &[String]) -> Option<IgnoredKey> {
     };
     (!has_effect).then(|| {
         let is_known = broker_key(name).is_some();
-        IgnoredKey { name: name.into(), is_known, suggestion: if is_known { None } else { nearest(name) } }
+        IgnoredKey {
+            name: name.into(),
+            is_known,
+            suggestion: if is_known { None } else { spelling::nearest_key(name) },
+        }
     })
 }
 
@@ -244,34 +251,6 @@ fn check_prefix(name: &str, listeners: &[String]) -> Result<(), ConfigError> {
         return Err(ConfigError::new(name, message));
     }
     Ok(())
-}
-
-/// Maximum edit distance of a suggested key.
-const SUGGESTION_DISTANCE_MAX: usize = 3;
-/// Longer names are not compared.
-const SUGGESTION_NAME_BYTES_MAX: usize = 128;
-
-fn nearest(name: &str) -> Option<&'static str> {
-    if name.len() > SUGGESTION_NAME_BYTES_MAX {
-        return None;
-    }
-    let nearest = Scope::Broker.keys().into_iter().map(|key| (distance(name, key.name), key.name)).min()?;
-    (nearest.0 <= SUGGESTION_DISTANCE_MAX).then_some(nearest.1)
-}
-
-/// The Levenshtein distance.
-fn distance(a: &str, b: &str) -> usize {
-    let mut row: Vec<usize> = (0..=b.len()).collect();
-    for (i, x) in a.bytes().enumerate() {
-        let mut diagonal = row[0];
-        row[0] = i + 1;
-        for (j, y) in b.bytes().enumerate() {
-            let cost = diagonal + usize::from(x != y);
-            diagonal = row[j + 1];
-            row[j + 1] = cost.min(row[j] + 1).min(diagonal + 1);
-        }
-    }
-    row[b.len()]
 }
 
 /// [`check_new_value`] for a key that is set as `name`, which may have a listener's prefix.

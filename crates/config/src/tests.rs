@@ -217,7 +217,7 @@ fn a_combined_node_is_taken() {
         &[("authorizer.class.name", "")],
         &[("zookeeper.connect", "left-over:2181")],
         &[("remote.log.storage.system.enable", "FALSE")],
-        &[("ssl.client.auth", "required"), ("sasl.enabled.mechanisms", "SCRAM-SHA-512")],
+        &[("ssl.client.auth", "none"), ("sasl.enabled.mechanisms", "GSSAPI")],
     ] {
         given(&[&shipped, more].concat()).unwrap_or_else(|error| panic!("{more:?}: {error}"));
     }
@@ -286,7 +286,7 @@ fn ignored_keys_are_listed() {
 fn slips_in_security_settings_are_refused() {
     let with = |name, value| given(&[("listeners", "SASL_SSL://:1"), (name, value)]);
     with("listener.name.sasl_ssl.ssl.client.auth", "required").unwrap();
-    with("listener.name.sasl_ssl_old.ssl.client.auth", "required").unwrap();
+    with("listener.name.sasl_ssl_old.ssl.keystore.location", "left-over").unwrap();
     for (name, value) in [
         ("listener.name.SASL_SSL.ssl.client.auth", "required"),
         ("listener.name.sasl.ssl.ssl.client.auth", "required"),
@@ -296,6 +296,88 @@ fn slips_in_security_settings_are_refused() {
         assert_eq!(with(name, value).unwrap_err().key, name);
     }
     assert!(is_stray_line("a.password.on.its.own.line", ""));
+}
+
+/// `lines` has settings, separated by blanks.
+fn of_lines(lines: &str) -> Result<StaticConfig, ConfigError> {
+    given(&Vec::from_iter(lines.split_whitespace().map(|line| line.split_once('=').unwrap())))
+}
+
+/// The last setting of each line is refused by name.
+#[test]
+fn a_protection_without_effect_is_refused() {
+    for (lines, why) in [
+        ("rsm.config.encryption.enabled=true", "does not encrypt"),
+        ("rsm.config.chunk.size=0", "plug-in"),
+        ("remote.log.storage.manager.impl.prefix=mine. mine.key=1", "plug-in"),
+        ("log.encryption.enable=true", "encrypts nothing"),
+        ("confluent.tier.s3.sse.algorithm=AES256", "encrypts nothing"),
+        ("password.encoder.secret=hush", "encrypts nothing"),
+        ("listeners=SSL://:1 listener.name.ssl.ssl.crl.location=a", "revocation"),
+        ("enable.fips=true", "FIPS"),
+        ("security.protocol=SASL_SSL", "give a listener that protocol"),
+        ("allow.everyone.if.no.acl.found=false", "authorizer.class.name is not set"),
+        ("ssl.client.auth=required", "no listener has the protocol SSL"),
+        ("listeners=SASL_SSL://:1 ssl.client.auth=required", "a listener with SASL_SSL needs"),
+        ("listeners=SSL://:1 sasl.enabled.mechanisms=PLAIN", "no listener has the protocol SASL"),
+        ("listener.name.plaintext.ssl.client.auth=required", "has no TLS"),
+        ("listener.name.plaintext.sasl.enabled.mechanisms=PLAIN", "has no SASL"),
+        ("listener.name.plaintext.plain.sasl.jaas.config=hush", "has no SASL"),
+        ("listeners=SSL://:1 listener.name.sls.ssl.client.auth=required", "none of the listeners"),
+        ("listeners=SASL_SSL://:1 listener.name.sasl_ssl.scram.connections.max.reauth.ms=5", "mechanisms"),
+        ("fencepost.admin.listener=:2 listener.name.admin.ssl.client.auth=required", "has no TLS"),
+        ("fencepost.admin.listener=https://:2 listener.name.metrics.ssl.client.auth=required", "none of"),
+        (
+            "listener.name.plaintext.authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+            "prefix",
+        ),
+        ("listener.name.plaintext.max.connections.per.ip=1", "takes no listener's prefix"),
+        ("listener.name.admin.fencepost.console.access=off", "takes no listener's prefix"),
+        ("listeners=SSL://:1 ssl.enabled.protocol=TLSv1.3", "write ssl.enabled.protocols"),
+        (
+            "listeners=SSL://:1 ssl.client.auth=none listener.name.ssl.ssl.client.aut=required",
+            "write ssl.client.auth",
+        ),
+        ("connection.max.reauth.ms=5", "write connections.max.reauth.ms"),
+    ] {
+        let error = of_lines(lines).expect_err(lines);
+        let name = lines.rsplit(' ').next().unwrap().split('=').next().unwrap();
+        assert!(error.key == name && error.message.starts_with(name), "{error}");
+        assert!(error.message.contains(why) && !error.message.contains("hush"), "{error}");
+    }
+}
+
+/// Settings that ask for nothing, that are met, or that are for another node or program.
+#[test]
+fn a_harmless_setting_without_effect_is_accepted() {
+    for lines in [
+        "log.encryption.enable=false zookeeper.ssl.crl.enable=true security.protocol=PLAINTEXT ssl.protocol=TLSv1.2",
+        "allow.everyone.if.no.acl.found=true ssl.keystore.location=a rlmm.config.a=b confluent.metrics.enable=true",
+        "listeners=SSL://:1,SASL_SSL://:2 ssl.client.auth=required security.protocol=SSL",
+        "listeners=SASL_SSL://:1 ssl.client.auth=required listener.name.sasl_ssl.ssl.client.auth=none",
+        "listener.name.controller.ssl.client.auth=required listener.name.admin.ssl.client.auth=required",
+        "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,OTHER:SSL listener.name.other.ssl.client.auth=required",
+        "fencepost.metrics.listener=https://:2 listener.name.metrics.ssl.client.auth=required",
+    ] {
+        of_lines(lines).unwrap_or_else(|error| panic!("{lines}: {error}"));
+    }
+}
+
+#[test]
+fn an_unknown_key_of_ours_is_refused_with_the_right_one() {
+    for (name, advice) in [
+        ("fencepost.console.acces", "did you mean fencepost.console.access?"),
+        ("Fencepost_Console_Access", "did you mean fencepost.console.access?"),
+        ("fencpost.console.access", "did you mean fencepost.console.access?"),
+        ("console.access", "did you mean fencepost.console.access?"),
+        ("fencepost.ignore.acls", "did you mean fencepost.cluster.ignore.acls?"),
+        ("fencepost.log.dirs", "did you mean log.dirs?"),
+        ("listener.name.plaintext.fencepost.login.timeout", "did you mean fencepost.login.timeout.ms?"),
+        ("fencepost.wings", "remove it"),
+    ] {
+        let error = given(&[(name, "")]).expect_err(name);
+        assert!(error.message.starts_with(name) && error.message.contains(advice), "{error}");
+    }
 }
 
 /// Listener parsing: names, IPv6, port 0, controller listeners and the protocol map.

@@ -15,6 +15,7 @@ mod broker;
 mod jaas;
 mod java;
 mod journald;
+mod own_variables;
 mod properties;
 mod providers;
 mod remarks;

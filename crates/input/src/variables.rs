@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use fencepost_config::keys::broker_key;
 use fencepost_config::{CLUSTER_ID, key_of_variable, parse_properties};
 
+use crate::own_variables;
 use crate::properties::{before_backslash, begins_with_key};
 use crate::setting::{Origin, Setting};
 use crate::text::is_blank;
@@ -54,7 +55,9 @@ pub(crate) fn read_variables(variables: &Variables) -> Result<Vec<Setting>, Stri
         let value = variables[name].trim_matches(is_blank);
         // An env file can leave its byte order mark, or the blank before `=`, in a name.
         let name = name.trim_matches(is_blank);
-        let Some(key) = key_of(name) else {
+        own_variables::check(name, value)?;
+        let is_link = |key: &String| broker_key(key).is_none() && own_variables::is_link(name, value);
+        let Some(key) = key_of(name).filter(|key| !is_link(key)) else {
             check_scripted(name, value).map_or(Ok(()), Err)?;
             continue;
         };

@@ -283,10 +283,7 @@ impl Restore {
         let has_authorizer =
             settings.statics.get("authorizer.class.name").is_some_and(|name| !name.trim().is_empty());
         if !has_authorizer && source.image.acls().iter().next().is_some() {
-            warnings.push(
-                "the point has ACLs, which protect nothing unless the node runs with authorizer.class.name"
-                    .into(),
-            );
+            warnings.push("the point has ACLs, so the node starts only with authorizer.class.name".into());
         }
         let minutes = BrokerConfig::from_static(&settings.statics).offsets_retention_minutes;
         if now.wall.0.saturating_sub(self.point().time_ms) > i64::from(minutes) * 60_000 {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use fencepost_config::{ConfigResource, ResourceType, ignored_settings_with};
+use fencepost_config::{BrokerConfig, ConfigResource, ResourceType, ignored_settings_with};
 use fencepost_engine::{Cx, LogLimit};
 use fencepost_metadata::Image;
 use fencepost_storage::StorageError;
@@ -30,7 +30,7 @@ impl Guard {
 impl Applier for Guard {
     fn apply(&self, cx: &mut Cx, change: &Change) -> Result<(), StorageError> {
         if !self.cluster.statics().is_standalone()
-            && let Err(sentence) = check_acls(&self.cluster, &change.image)
+            && let Err(sentence) = check_acls(&self.cluster.config(), &change.image)
         {
             cx.kernel.edge.stop(sentence);
         }
@@ -61,8 +61,7 @@ impl Applier for Guard {
 }
 
 /// Errors: a message for the operator, if `image` has ACLs that nothing here enforces.
-pub(crate) fn check_acls(cluster: &ClusterView, image: &Image) -> Result<(), &'static str> {
-    let config = cluster.config();
+pub(crate) fn check_acls(config: &BrokerConfig, image: &Image) -> Result<(), &'static str> {
     let is_open = config.authorizer_class_name.is_empty() && !config.cluster_ignore_acls;
     if is_open && image.acls().iter().next().is_some() {
         return Err("the cluster has ACLs, which this broker would not enforce: set \

@@ -29,7 +29,7 @@ use crate::start_error::StartError;
 
 impl Member for Broker {
     fn recover(self: Arc<Self>, cx: &mut Cx, image: Arc<Image>) {
-        if let Err(sentence) = check_acls(&self.node.cluster, &image) {
+        if let Err(sentence) = check_acls(&self.node.cluster.config(), &image) {
             return cx.kernel.edge.stop(sentence);
         }
         if let Err(why) = self.node.cluster.configure_listeners(&image) {

@@ -18,6 +18,7 @@ use crate::api::request::versions::ServedVersions;
 use crate::broker::{Broker, ControllerSite};
 use crate::cluster::appliers::Publisher;
 use crate::cluster::batches::Link;
+use crate::cluster::guard::check_acls;
 use crate::cluster::metadata_log::{CheckedLog, FORMAT_ADVICE, MetadataLog, format};
 use crate::cluster::observer::RemoteQuorum;
 use crate::cluster::tiered::{inherited_topics, refuse_tiered};
@@ -109,6 +110,9 @@ impl Broker {
         let known = own_log.as_ref().map(|checked| checked.image().clone()).unwrap_or_default();
         check_dynamic_broker_configs(known.configs(), node_id)
             .map_err(|error| StartError::Setting(error.to_string()))?;
+        if !settings.is_controller_only {
+            check_acls(&config, &known).map_err(|sentence| StartError::Setting(sentence.to_owned()))?;
+        }
         let view = ConfigView { statics, configs: known.configs(), node_id };
         let logins = Logins::new(view).map_err(StartError::Setting)?;
         if let Some(edge) = &listeners.edge {

@@ -33,7 +33,6 @@ impl BrokerInput {
         let mut input = Self { settings, warnings: Vec::new() };
         input.resolve(variables)?;
         for setting in input.settings.values() {
-            mistakes::check_protection(setting, &|key| input.settings.contains_key(key))?;
             input.warnings.extend(mistakes::check_value(setting)?);
         }
         input.add_bitnami_default();

@@ -1,5 +1,7 @@
 //! Properties files, variables and configuration providers.
 
+use std::path::Path;
+
 use fencepost_input::BrokerInput;
 
 use crate::{read, refused, variables};
@@ -67,6 +69,61 @@ fn a_misspelt_protection_is_refused() {
     refused("", &[("KAFKA_AUTHORIZER_CLASS", "a")], "the variable KAFKA_AUTHORIZER_CLASS");
     read(&format!("{AUTHORIZER}\nauthorizer.cache=5\nssl.clientauth=none\nzookeeper.client.auth=a"), &[])
         .unwrap();
+}
+
+#[test]
+fn an_unknown_variable_of_ours_is_refused() {
+    for (name, advice) in [
+        ("KAFKA_FENCEPOST_CONSOLE_ACCES", "did you mean fencepost.console.access?"),
+        ("KAFKA_CFG_FENCEPOST_CONSOLE_ACCES", "did you mean fencepost.console.access?"),
+        ("FENCEPOST_CONSOLE_ACCESS", "did you mean KAFKA_FENCEPOST_CONSOLE_ACCESS?"),
+        ("FENCEPOST_CONSOLE_ACCES", "did you mean KAFKA_FENCEPOST_CONSOLE_ACCESS?"),
+        ("fencepost.console.access", "did you mean KAFKA_FENCEPOST_CONSOLE_ACCESS?"),
+        ("FENCEPOST_SSL_CLIENT_AUTH", "did you mean KAFKA_SSL_CLIENT_AUTH?"),
+        ("FENCEPOST_LOG_FROMAT", "did you mean FENCEPOST_LOG_FORMAT?"),
+        ("FENCEPOST_WINGS", "unset it"),
+    ] {
+        for expected in [name, advice] {
+            refused("", &[(name, "hush")], expected);
+        }
+    }
+}
+
+/// Kubernetes and Docker's links describe each service in variables. A Helm release called `kafka` has `kafka-fencepost`.
+#[test]
+fn the_variables_of_a_service_called_fencepost_are_no_settings() {
+    for service in ["FENCEPOST", "FENCEPOST_HEADLESS", "FENCEPOST_1", "KAFKA_FENCEPOST"] {
+        for (end, value) in [
+            ("SERVICE_HOST", "10.0.0.1"),
+            ("SERVICE_PORT", "9092"),
+            ("SERVICE_PORT_ADMIN", "9644"),
+            ("PORT", "tcp://10.0.0.1:9092"),
+            ("PORT_9092_TCP", "tcp://10.0.0.1:9092"),
+            ("PORT_9092_TCP_ADDR", "10.0.0.1"),
+            ("NAME", "/shop/fencepost"),
+            ("ENV_KAFKA_SSL_CLIENT_AUTH", "required"),
+        ] {
+            assert_eq!(read("", &[(&format!("{service}_{end}"), value)]), Ok(Vec::new()));
+        }
+    }
+}
+
+/// A broker often shares its environment with our commands and test tools.
+#[test]
+fn the_variables_that_the_manual_and_the_tools_name_are_known() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    let mut paths = Vec::from(["docs", "deploy", "xtask/src", "testing/harness"].map(|it| root.join(it)));
+    let mut count = 0;
+    while let Some(path) = paths.pop() {
+        paths.extend(std::fs::read_dir(&path).into_iter().flatten().map(|entry| entry.unwrap().path()));
+        let text = std::fs::read_to_string(&path).unwrap_or_default();
+        let words = text.split(|it: char| !it.is_ascii_alphanumeric() && it != '_');
+        for name in words.filter(|word| word.starts_with("FENCEPOST_") && !word.ends_with('_')) {
+            assert_eq!(read("", &[(name, "a")]), Ok(Vec::new()), "{}", path.display());
+            count += 1;
+        }
+    }
+    assert!(count > 100, "{count}");
 }
 
 #[test]

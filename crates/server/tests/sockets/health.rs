@@ -304,7 +304,7 @@ fn https_uses_the_brokers_stores() {
     pki.issue("ann", Some("ca"), &[HOST]);
     let file = pki.fill(&format!(
         "{KEYSTORE} ssl.truststore.location=@/ca.crt ssl.client.auth=required listener.name.admin.ssl.client.auth=required
-         fencepost.admin.listener=https://127.0.0.1:0 fencepost.metrics.listener=https://127.0.0.1:0"
+         listeners=SSL://127.0.0.1:0 fencepost.admin.listener=https://127.0.0.1:0 fencepost.metrics.listener=https://127.0.0.1:0"
     ));
     let settings = settings(
         Storage::Ephemeral,

@@ -47,7 +47,7 @@ fn the_three_forms_of_client_auth() {
         (["ssl.client.auth=none", ""], [true, true, true]),
         (["ssl.client.auth=requested", ""], [true, true, false]),
         (["ssl.client.auth=required", ""], [true, false, false]),
-        ([REQUIRED, SASL], [true, true, true]),
+        (["ssl.client.auth=required\nlistener.name.ssl.ssl.client.auth=none", SASL], [true, true, true]),
         (["listener.name.ssl.ssl.client.auth=required", SASL], [true, false, false]),
     ] {
         let server = pki.server(&[[KEYSTORE, "ssl.truststore.location=@/ca.crt"], lines].concat()).unwrap();

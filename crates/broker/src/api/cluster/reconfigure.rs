@@ -31,7 +31,18 @@ pub(super) fn take_unusable(
         };
         let keys: Vec<&str> = changes.changes.iter().map(|change| change.key.as_str()).collect();
         let configs = proposed(current, changes, request.mode);
-        if let Err(why) = cluster.validate(ConfigView { configs: &configs, ..current }, &keys) {
+        // AlterConfigs repeats the stored values, and one that an earlier release has accepted must not block other changes.
+        let without_effect = |key: &&str| {
+            let value = configs
+                .value(&resource, key)
+                .filter(|it| current.configs.value(&resource, key) != Some(it))?;
+            statics.check_effect(key, value).err()
+        };
+        let checked = match keys.iter().find_map(without_effect) {
+            Some(error) => Err(error.message),
+            None => cluster.validate(ConfigView { configs: &configs, ..current }, &keys),
+        };
+        if let Err(why) = checked {
             request.resources.retain(|changes| changes.resource != resource);
             unusable.push((resource, Fault::new(ErrorCode::InvalidRequest, why)));
         }

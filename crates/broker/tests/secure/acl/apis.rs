@@ -132,3 +132,20 @@ fn the_cost_of_a_request_is_bounded() {
     );
     assert_eq!(count(&world), 10);
 }
+
+/// As after a restore, or when the line of the authorizer is lost. The refusal leaves the directory usable.
+/// Keys: fencepost.cluster.ignore.acls
+#[test]
+fn a_node_with_acls_starts_only_with_an_authorizer() {
+    let world = secured(&[]);
+    let denial = Creations { permission_type: 2, ..allow("*", READ, "t") };
+    assert_eq!(
+        world.client().call(3, &CreateAclsRequest { creations: vec![denial] }).results[0].error_code,
+        0
+    );
+    world.kill();
+    let refusal = World::bare(world.disk.clone(), &[], world.now().wall).try_start().unwrap_err().to_string();
+    assert!(refusal.contains("has ACLs") && refusal.contains(STANDARD), "{refusal}");
+    World::on(&world.disk, &[("fencepost.cluster.ignore.acls", "true")]).kill();
+    world.start();
+}

@@ -104,6 +104,8 @@ impl Command for Doctor {
             if data.is_none() {
                 (data, others) = (named.next(), named.collect());
             }
+        } else if self.local {
+            findings.extend(settings::check_environment());
         }
         if !self.local {
             match cluster::check(session, &mut findings).await {

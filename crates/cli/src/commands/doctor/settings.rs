@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use fencepost_config::StaticConfig;
 use fencepost_config::keys::Scope;
 use fencepost_input::text::FILE_BYTES_MAX;
 use fencepost_input::{BrokerInput, environment};
@@ -105,6 +106,18 @@ pub(super) fn check(
     findings
 }
 
+/// A finding if the variables alone keep `serve` from starting.
+pub(super) fn check_environment() -> Option<Finding> {
+    statics("the environment", BrokerInput::read("", &environment().collect(), Vec::new())).err()
+}
+
+fn statics(whose: &str, input: Result<BrokerInput, String>) -> Result<StaticConfig, Finding> {
+    input.and_then(|input| input.statics().map_err(|error| error.to_string())).map_err(|error| {
+        Finding::ok("settings", format!("{whose}: {error}"))
+            .fail_if(true, "Fencepost does not start with this")
+    })
+}
+
 /// Checks a file for `serve`, and returns the data directories that it names.
 pub(super) fn check_file(path: &Path, findings: &mut Vec<Finding>) -> Result<Vec<PathBuf>, Failure> {
     let whose = path.display().to_string();
@@ -113,13 +126,10 @@ pub(super) fn check_file(path: &Path, findings: &mut Vec<Finding>) -> Result<Vec
         findings
             .push(Finding::ok("settings", format!("{whose}: {warning}")).warn_if(true, "check this setting"));
     }
-    let config = match input.and_then(|input| input.statics().map_err(|error| error.to_string())) {
+    let config = match statics(&whose, input) {
         Ok(config) => config,
-        Err(error) => {
-            findings.push(
-                Finding::ok("settings", format!("{whose}: {error}"))
-                    .fail_if(true, "Fencepost does not start with this"),
-            );
+        Err(finding) => {
+            findings.push(finding);
             return Ok(Vec::new());
         }
     };

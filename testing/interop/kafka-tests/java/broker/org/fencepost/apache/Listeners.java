@@ -58,6 +58,8 @@ final class Listeners implements AutoCloseable {
         int port = freePort();
         if (builder == null) {
             if (protocol.name.startsWith("SASL")) Security.copyJaas(new ListenerName(name), properties);
+            // Kafka ignores the general value on such a listener. Fencepost does not start unless that is spelled out.
+            if (protocol == SecurityProtocol.SASL_SSL) properties.putIfAbsent(prefix + "ssl.client.auth", "none");
             all.add(new Listener(name, protocol, port, port));
             return;
         }
