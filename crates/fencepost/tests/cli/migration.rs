@@ -148,7 +148,10 @@ fn the_variables_of_other_images_work() {
         ("KAFKA_ZOOKEEPER_CONNECT", " "),
     ]);
     let broker = Process::start(&mut container);
-    let write = format!("produce t x --transactional-id a -b {} -X sasl.username=till", broker.bootstrap());
+    let write = format!(
+        "produce t x --transactional-id a -b {} -X sasl.mechanism=PLAIN -X sasl.username=till",
+        broker.bootstrap()
+    );
     run(&format!(r"{write} -X 'sasl.password=DOM\till'")).ok();
     run(&format!(r"{write} -X 'sasl.password=DOM\\till'")).fails(4, "cannot log in");
     let refused = Ran::of(container.env("KAFKA_CLIENT_USERS", "till"));
