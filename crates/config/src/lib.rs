@@ -62,6 +62,7 @@ pub use share::{ShareConfig, ShareGroupSettings};
 pub use statics::cluster::ControllerAddress;
 pub use statics::directories::check_cordoned;
 pub use statics::listeners::{ListenerAddress, SecurityProtocol};
+pub use statics::protection::misspelt_protection;
 pub use statics::spelling::nearest_key;
 pub use statics::{ConfigError, IgnoredKey, StaticConfig};
 pub use tiered::{TieredConfig, TieredTopicConfig, check_topic_change};

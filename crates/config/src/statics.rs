@@ -5,7 +5,7 @@ mod alone;
 pub(crate) mod cluster;
 pub(crate) mod directories;
 pub(crate) mod listeners;
-mod protection;
+pub(crate) mod protection;
 pub(crate) mod spelling;
 mod tiered;
 

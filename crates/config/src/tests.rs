@@ -404,6 +404,8 @@ fn listeners() {
 fn settings_of_a_listener() {
     const KEY: &str = "connections.max.reauth.ms";
     let statics = given(&[
+        ("listeners", "A://:1,B://:2"),
+        ("listener.security.protocol.map", "A:SASL_SSL,B:SASL_SSL"),
         (KEY, "1"),
         ("listener.name.a.connections.max.reauth.ms", "2"),
         ("listener.name.a.plain.connections.max.reauth.ms", "3"),

@@ -165,29 +165,8 @@ impl StaticConfig {
             return (!is_met)
                 .then(|| format!("give a listener that protocol in {PROTOCOL_MAP}, or remove it"));
         }
-        if plain.starts_with("confluent.") {
-            return None;
-        }
-        // Behind a listener's prefix, the key may begin after any dot.
-        let has_prefix = plain.starts_with("listener");
-        let starts = plain.match_indices('.').map(|(at, _)| at + 1).filter(|_| has_prefix);
-        let starts: Vec<usize> = [0].into_iter().chain(starts).take(PREFIX_WORDS_MAX).collect();
-        let is_typo = |meant: &str| {
-            let rests = starts.iter().map(|at| &plain[*at..]);
-            rests
-                .filter(|rest| rest.len().abs_diff(meant.len()) <= TYPO_EDITS_MAX)
-                .any(|rest| distance(rest, meant) <= TYPO_EDITS_MAX)
-        };
-        let is_meant = |(meant, words): &&(&str, &[&str])| {
-            // A general value does not stand in for one that a listener was meant to have.
-            let is_set = self.get(meant).is_some();
-            if is_typo(meant) {
-                !is_set || has_prefix
-            } else {
-                !is_set && words.iter().any(|word| plain.contains(word))
-            }
-        };
-        PROTECTIONS.iter().find(is_meant).map(|(meant, _)| format!("write {meant}, or remove it"))
+        let meant = misspelt_protection(plain, value, &|key| self.get(key).is_some())?;
+        Some(format!("write {meant}, or remove it"))
     }
 
     /// This node's Kafka listeners, and in a cluster the one of the controllers that it connects to.
@@ -222,6 +201,30 @@ impl StaticConfig {
         // An admin listener that is off serves nothing. Without a metrics listener, the admin listener may serve the metrics.
         named.chain(self.list("controller.listener.names")).chain(["admin".to_string()]).collect()
     }
+}
+
+/// The protection that an unknown key is plainly meant as, unless the right key `is_set` too.
+pub fn misspelt_protection(name: &str, value: &str, is_set: &dyn Fn(&str) -> bool) -> Option<&'static str> {
+    let plain = folded(name);
+    if is_off(value) || FOREIGN.iter().chain(&["confluent."]).any(|prefix| plain.starts_with(prefix)) {
+        return None;
+    }
+    // Behind a listener's prefix, the key may begin after any dot.
+    let has_prefix = plain.starts_with("listener.");
+    let after_dots = plain.match_indices('.').map(|(at, _)| &plain[at + 1..]).filter(|_| has_prefix);
+    let rests: Vec<&str> = [&*plain].into_iter().chain(after_dots).take(PREFIX_WORDS_MAX).collect();
+    let is_typo = |rest: &str, meant: &str| {
+        rest.len().abs_diff(meant.len()) <= TYPO_EDITS_MAX && distance(rest, meant) <= TYPO_EDITS_MAX
+    };
+    let is_meant = |(meant, words): &&(&str, &[&str])| {
+        if rests.iter().any(|rest| is_typo(rest, meant)) {
+            // A general value does not stand in for one that a listener was meant to have.
+            has_prefix || !is_set(meant)
+        } else {
+            words.iter().any(|word| plain.contains(word)) && !is_set(meant)
+        }
+    };
+    PROTECTIONS.iter().find(is_meant).map(|(meant, _)| *meant)
 }
 
 /// Whether `value` makes a protection stricter than it is without the setting.

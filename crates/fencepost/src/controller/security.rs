@@ -1,7 +1,7 @@
 //! Refuses settings under which Kafka would run a controller less protected than they ask, and logs in as a node would.
 
 use fencepost_config::keys::{broker_key, listener_key};
-use fencepost_config::{SecurityProtocol, split_listener_key};
+use fencepost_config::{SecurityProtocol, misspelt_protection, split_listener_key};
 use fencepost_input::{BrokerInput, environment};
 
 use crate::properties::Properties;
@@ -13,6 +13,14 @@ const JAAS: &str = "sasl.jaas.config";
 
 /// Checks all of a controller's `listeners`, and returns the protocol of the `first`.
 pub fn check(properties: &Properties, first: &str, listeners: &[&str]) -> Result<SecurityProtocol, String> {
+    for key in properties.keys().filter(|key| broker_key(key).is_none()) {
+        let value = properties.get(key).unwrap_or_default();
+        if let Some(meant) = misspelt_protection(key, value, &|key| properties.get(key).is_some()) {
+            return Err(format!(
+                "{key} is not a key, and the controller would be less protected than it asks; write {meant}, or remove it"
+            ));
+        }
+    }
     for key in properties.keys().filter(|key| is_about_security(key)) {
         let Some((owner, _)) = split_listener_key(key) else { continue };
         let name = owner.split('.').next().unwrap_or(owner);
