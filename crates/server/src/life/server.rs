@@ -99,7 +99,7 @@ impl Server {
         };
         let limits = HandleLimits::raise();
         handle_budget::set_limit(limits.connections_max);
-        let bound = bind_all(&settings.broker.statics.listeners()?).await?;
+        let bound = bind_all(&settings.broker).await?;
         let listeners = ListenerSet::new(&bound, &settings.broker, limits, &clock)?;
         settings.broker.statics = listeners.with_bound_ports(settings.broker.statics)?;
         let in_process = InProcess::new(&listeners, &config, &settings.broker.statics, &clock)?;

@@ -1,10 +1,10 @@
 //! Opens the listening sockets.
 
 use std::io;
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
-use fencepost_broker::SocketOptions;
-use fencepost_config::ListenerAddress;
+use fencepost_broker::{BrokerSettings, SocketOptions};
+use fencepost_config::{ConfigView, Configs, ListenerAddress};
 use socket2::SockRef;
 use tokio::net::{TcpListener, TcpSocket};
 
@@ -23,9 +23,10 @@ pub(crate) struct Bound {
 }
 
 /// Binds a socket for each listener.
-pub(crate) async fn bind_all(listeners: &[ListenerAddress]) -> Result<Vec<Bound>, ServerError> {
-    let mut bound = Vec::new();
-    for listener in listeners {
+pub(crate) async fn bind_all(settings: &BrokerSettings) -> Result<Vec<Bound>, ServerError> {
+    let (mut bound, mut listeners) = (Vec::new(), settings.statics.listeners()?);
+    confine_open_controller_listeners(&mut listeners, settings);
+    for listener in &listeners {
         let shares_port =
             listener.port != 0 && listeners.iter().filter(|other| other.port == listener.port).count() > 1;
         let socket = bind(listener, shares_port).await.map_err(|source| cannot_listen(listener, source))?;
@@ -37,6 +38,31 @@ pub(crate) async fn bind_all(listeners: &[ListenerAddress]) -> Result<Vec<Bound>
         bound.push(Bound { configured: listener.clone(), address, socket });
     }
     Ok(bound)
+}
+
+/// Kafka's sample file has a plaintext listener for controllers on all interfaces. A standalone node does not need it, and its clients can
+/// create users and delete topics. So it stays on loopback if it lacks the login that all other listeners demand.
+fn confine_open_controller_listeners(listeners: &mut [ListenerAddress], settings: &BrokerSettings) {
+    let view =
+        ConfigView { statics: &settings.statics, configs: &Configs::default(), node_id: settings.node_id };
+    let demands_login = |ListenerAddress { name, security_protocol: protocol, .. }: &ListenerAddress| {
+        let client_auth = view.listener_value(name, None, "ssl.client.auth");
+        protocol.has_sasl()
+            || (protocol.has_tls() && client_auth.is_some_and(|it| it.to_text() == "required"))
+    };
+    if !listeners.iter().filter(|listener| !listener.is_controller).all(demands_login) {
+        return;
+    }
+    for listener in listeners.iter_mut().filter(|listener| !demands_login(listener)) {
+        if listener.host != "localhost" && !listener.host.parse().is_ok_and(|host: IpAddr| host.is_loopback())
+        {
+            tracing::warn!(
+                listener = listener.name,
+                "a controller listener without a login listens only on loopback"
+            );
+            listener.host = Ipv4Addr::LOCALHOST.to_string();
+        }
+    }
 }
 
 /// An empty host and `[::]` take both IPv4 and IPv6, unless an IPv4 listener shares the port.

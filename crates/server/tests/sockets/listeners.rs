@@ -107,3 +107,20 @@ fn the_controller_serves_no_data() {
     }
     assert_eq!(advertised(server.client()).1, server.address_of("PLAINTEXT").port());
 }
+
+/// Its clients could create a user for the other listeners.
+#[test]
+fn an_open_controller_listener_beside_logins_stays_on_loopback() {
+    for (clients, controller, is_confined) in [
+        ("SASL_PLAINTEXT", "PLAINTEXT", true),
+        ("SASL_PLAINTEXT", "SASL_PLAINTEXT", false),
+        ("PLAINTEXT", "SASL_PLAINTEXT", false),
+    ] {
+        let server = TestServer::from_lines(&[
+            "listeners=A://127.0.0.1:0,CONTROLLER://0.0.0.0:0",
+            &format!("listener.security.protocol.map=A:{clients},CONTROLLER:{controller}"),
+            "sasl.enabled.mechanisms=SCRAM-SHA-512",
+        ]);
+        assert_eq!(server.unwrap().address_of("CONTROLLER").ip().is_loopback(), is_confined);
+    }
+}
