@@ -100,6 +100,8 @@ public final class Shout {
             throw fatal;
         } catch (KafkaException | ExecutionException abortable) {
             System.err.println("aborting: " + abortable);
+            // Without this, a record of the aborted transaction can leave with the next one, and be committed.
+            producer.flush();
             retry(producer::abortTransaction);
             // An abort does not move the consumer back.
             for (TopicPartition partition : batch.partitions()) {

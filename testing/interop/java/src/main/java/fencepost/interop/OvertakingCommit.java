@@ -8,18 +8,19 @@ import java.util.Map;
 import java.util.concurrent.Future;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
+import org.apache.kafka.clients.producer.RecordMetadata;
 
 /**
  * Forces the race in which the producer's EndTxn overtakes the last record of its transaction.
  *
  * <p>The sender thread first checks that no batch is incomplete, and then takes the next transactional request, without a lock over both steps.
- * This program pauses it between them, as a scheduler may, while the application sends a record and commits.
+ * This program pauses it between them, as a scheduler may, while the application sends a record and ends the transaction.
  */
 final class OvertakingCommit {
     private OvertakingCommit() {
     }
 
-    /** Commits "first" and "second", then writes "third" in a transaction that it aborts. */
+    /** Commits or aborts "first" and "second", then writes "third" in a transaction with the other outcome. */
     static String run(Options options) throws Exception {
         String topic = options.text("topic");
         try (KafkaProducer<String, String> producer = new Clients(options.text("bootstrap")).producer(Map.of("transactional.id", topic))) {
@@ -31,19 +32,27 @@ final class OvertakingCommit {
             producer.beginTransaction();
             producer.send(new ProducerRecord<>(topic, 0, null, "first"), (metadata, error) -> batches.arm()).get();
             batches.awaitPause();
-            Future<?> second = producer.send(new ProducerRecord<>(topic, 0, null, "second"));
+            Future<RecordMetadata> second = producer.send(new ProducerRecord<>(topic, 0, null, "second"));
             batches.resumeOnceBlocked(Thread.currentThread());
             if (Boolean.parseBoolean(options.text("flush"))) {
                 producer.flush();
             }
-            producer.commitTransaction();
-            String result = second.isDone() ? "committed with both records sent" : "committed with a record unsent";
+            boolean commits = options.text("end").equals("commit");
+            end(producer, commits);
 
             producer.beginTransaction();
             producer.send(new ProducerRecord<>(topic, 0, null, "third")).get();
-            second.get();
+            boolean wasOvertaken = second.get().offset() > 1;
+            end(producer, !commits);
+            return wasOvertaken ? "ended with a record unsent" : "ended with both records sent";
+        }
+    }
+
+    private static void end(KafkaProducer<String, String> producer, boolean commits) {
+        if (commits) {
+            producer.commitTransaction();
+        } else {
             producer.abortTransaction();
-            return result;
         }
     }
 
@@ -74,7 +83,7 @@ final class OvertakingCommit {
             }
         }
 
-        /** Ends the pause when this thread waits for its flush or commit. */
+        /** Ends the pause when this thread waits for its flush, commit or abort. */
         synchronized void resumeOnceBlocked(Thread thread) {
             application = thread;
         }
