@@ -90,6 +90,10 @@ impl ConnectionNotes {
             .is_some_and(|library| library.contains("rdkafka") || library.starts_with("confluent-kafka-"))
     }
 
+    pub(crate) fn is_java(&self) -> bool {
+        self.library.get().is_some_and(|library| library.starts_with("apache-kafka-java "))
+    }
+
     pub(crate) fn is_franz_go(&self) -> bool {
         self.library.get().is_some_and(|library| library.starts_with("kgo "))
     }

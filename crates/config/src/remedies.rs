@@ -16,6 +16,7 @@ typed_config! {
         never_expire: Prefixes = "fencepost.transaction.never.expire.prefixes",
         skip_markers: Prefixes = "fencepost.group.skip.markers.prefixes",
         refuse_partial_commit: Prefixes = "fencepost.transaction.refuse.partial.commit.prefixes",
+        allow_partial_commit: Prefixes = "fencepost.transaction.allow.partial.commit.prefixes",
     }
 }
 

@@ -36,6 +36,20 @@ def late_commit(case):
         (case.kafka, case.fencepost) == ('INVALID_TXN_STATE', 'PRODUCER_FENCED')
 
 
+def partial_commit(case):
+    """Fencepost aborts in place of a commit, because Kafka too has refused a transactional batch of that producer."""
+    step = case.step
+    if step.api != 'EndTxn' or not step.fields['committed'] or case.kafka != 'NONE' or \
+            case.fencepost not in ('TRANSACTION_ABORTABLE', 'INVALID_TXN_STATE'):
+        return False
+    own = (step.fields['producer_id'], step.fields['producer_epoch'])
+    produces = ((earlier, kafka) for earlier, kafka, _ in case.sequence.trace
+                if not isinstance(earlier, str) and earlier.api == 'Produce' and isinstance(kafka, dict))
+    return any(batch.transactional and (batch.pid, batch.epoch) == own and row['error_code'] != WRITTEN
+               for earlier, kafka in produces for topic in kafka['responses']
+               for batch, row in zip(earlier.about.values(), topic['partition_responses'], strict=False))
+
+
 def end_without_epoch(case):
     return case.step.api == 'EndTxn' and case.step.version >= 5 and case.step.fields['producer_epoch'] == -1 and \
         case.kafka in ('NONE', 'INVALID_TXN_STATE') and case.fencepost == 'PRODUCER_FENCED'
@@ -133,6 +147,7 @@ def negative_marker(case):
 
 KNOWN = (
     Known('a commit that comes after the abort', 'docs/design/coordinator.md, KAFKA-20785', late_commit, parts=False),
+    Known('a commit after a refused batch', 'docs/design/remedies.md', partial_commit, parts=True),
     Known('an end with epoch -1 where the epoch is 0', 'coordinator trap 28', end_without_epoch, parts=False),
     Known('a retry of the end of an older successor', 'docs/design/coordinator.md', fenced_retry, parts=False),
     Known('a batch with a negative epoch', BETTER + 'idem-negative-epoch.json', negative_epoch, parts=True),

@@ -22,7 +22,7 @@ PARTITIONS = range(2)
 OWN = 'test'
 SETTINGS = ('auto.create.topics.enable=false', 'offsets.topic.num.partitions=3', 'transaction.state.log.num.partitions=3')
 # No remedy may disturb a correct program.
-REMEDIES = tuple(f'fencepost.{name}.prefixes=*' for name in ('transaction.refuse.partial.commit', 'transaction.abort.on.disconnect', 'group.skip.markers'))
+REMEDIES = tuple(f'fencepost.{name}.prefixes=*' for name in ('transaction.abort.on.disconnect', 'group.skip.markers'))
 # Kafka's defaults, so that a busy machine adds no failures of its own.
 PATIENT = ('broker.session.timeout.ms=9000', 'replica.lag.time.max.ms=30000')
 # Who is killed, and whether the coordinator has got the commit by then.

@@ -56,7 +56,7 @@ def shape(request):
 
 
 @pytest.mark.parametrize('library', CLIENTS)
-def test_half_a_transaction_is_named(lab, shape, library):
+def test_an_allowed_half_is_named(lab, shape, library):
     application, commits = Application(Site(lab, shape, library), 'half', '0:5 flush 1:2000'), library in CARELESS
     assert (application.says() == 'committed') == commits
     assert application.visible(0) == [5] * commits
@@ -66,7 +66,7 @@ def test_half_a_transaction_is_named(lab, shape, library):
 
 @pytest.mark.parametrize('library', CLIENTS)
 @pytest.mark.parametrize('more', ['', '1:7'])
-def test_the_remedy_refuses_it(lab, shape, library, more):
+def test_half_a_transaction_is_refused(lab, shape, library, more):
     """franz-go gives the refused sequence to its next record, and aiokafka skips it."""
     application = Application(Site(lab, shape, library), f'whole-{len(more)}', f'0:5 flush 1:2000 flush {more}')
     matches(application.says(), '^failed')

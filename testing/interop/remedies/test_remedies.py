@@ -12,7 +12,7 @@ SETTINGS = {
     'fencepost.transaction.abort.on.disconnect.prefixes': 'app-,sink-',
     'fencepost.transaction.never.expire.prefixes': 'sink-',
     'fencepost.group.skip.markers.prefixes': 'lean-',
-    'fencepost.transaction.refuse.partial.commit.prefixes': 'whole-',
+    'fencepost.transaction.allow.partial.commit.prefixes': 'half-',
 }
 # Far longer than a test waits.
 LONG = 'transaction.timeout.ms=900000'

@@ -23,7 +23,7 @@ fn partial_commit(it: &Producer) -> Finding {
         ("The broker aborted the transaction instead.", String::from(CHECK_WRITES))
     } else {
         let setting =
-            "fencepost.transaction.refuse.partial.commit.prefixes lets the broker refuse such a commit.";
+            "The broker refuses such a commit, unless a setting or two-phase commit exempts the id.";
         ("The rest of the transaction is committed.", format!("{CHECK_WRITES} {setting}"))
     };
     let mut evidence = format!(

@@ -129,9 +129,13 @@ fn history(client: &Client) -> String {
 }
 
 /// The history keeps it, although the later transactions displace its neighbors.
+/// Keys: fencepost.transaction.allow.partial.commit.prefixes, fencepost.transaction.refuse.partial.commit.prefixes
 #[test]
-fn a_partial_commit_succeeds_by_default_and_is_named() {
-    for scene in Scene::all(&[(REFUSE, "other-")]) {
+fn an_allowed_partial_commit_succeeds_and_is_named() {
+    let allowed = [("fencepost.transaction.allow.partial.commit.prefixes", "x")];
+    for scene in Scene::all(&allowed)
+        .chain(Scene::all(&[("fencepost.transaction.refuse.partial.commit.prefixes", "other-")]))
+    {
         scene.begin();
         assert_eq!([scene.write(0, &[2_000]), scene.end(true)], [ErrorCode::MessageTooLarge, OK]);
         assert_eq!(scene.visible(), 1);
@@ -149,10 +153,9 @@ fn a_partial_commit_succeeds_by_default_and_is_named() {
     }
 }
 
-/// Keys: fencepost.transaction.refuse.partial.commit.prefixes
 #[test]
-fn the_remedy_aborts_and_the_producer_can_go_on() {
-    for scene in Scene::all(&[("fencepost.transaction.refuse.partial.commit.prefixes", "x")]) {
+fn half_a_transaction_is_aborted_by_default_and_the_producer_can_go_on() {
+    for scene in Scene::all(&[]) {
         scene.begin();
         scene.write(0, &[2_000]);
         scene.assert_commit_is_refused();
@@ -183,7 +186,7 @@ fn only_the_same_records_make_up_for_a_refusal() {
         ("reused after two in flight", &[(0, &[2_000]), (1, &[1]), (0, &[2, 3])], false),
     ];
     for (name, batches, is_whole) in rows {
-        for scene in Scene::all(&[(REFUSE, "*")]) {
+        for scene in Scene::all(&[]) {
             scene.begin();
             let codes = Vec::from_iter(batches.iter().map(|(sequence, sizes)| scene.write(*sequence, sizes)));
             assert!(codes.iter().any(|code| *code != OK), "{name}");
@@ -197,7 +200,7 @@ fn only_the_same_records_make_up_for_a_refusal() {
 /// Below version 2 both transactions have one epoch, and the second reuses the refused sequence after a retry of its own.
 #[test]
 fn a_refusal_ends_with_its_transaction() {
-    for scene in Scene::all(&[(REFUSE, "*")]) {
+    for scene in Scene::all(&[]) {
         scene.begin();
         scene.write(0, &[2_000]);
         assert_eq!(scene.end(false), OK);
@@ -210,7 +213,7 @@ fn a_refusal_ends_with_its_transaction() {
 
 #[test]
 fn a_late_batch_does_not_count_for_the_next_transaction() {
-    let scene = Scene::spread(&[(REFUSE, "*")], false);
+    let scene = Scene::spread(&[], false);
     scene.begin();
     scene.end(false);
     scene.cluster().move_leader("small", 0, 2);
@@ -222,7 +225,7 @@ fn a_late_batch_does_not_count_for_the_next_transaction() {
 #[test]
 fn a_retry_counts_at_a_new_leader() {
     for (is_version_2, retries) in [(false, false), (false, true), (true, false), (true, true)] {
-        let mut scene = Scene::spread(&[(REFUSE, "*")], is_version_2);
+        let mut scene = Scene::spread(&[], is_version_2);
         scene.begin();
         scene.write(0, &[600, 601]);
         scene.cluster().move_leader("small", 0, 2);
@@ -237,9 +240,26 @@ fn a_retry_counts_at_a_new_leader() {
     }
 }
 
+/// They never commit after a failed send, so a failover costs them no report, and their commit needs no leader.
+#[test]
+fn retriable_errors_of_java_and_librdkafka_are_not_followed() {
+    for (name, is_followed) in [("apache-kafka-java", false), ("librdkafka", false), ("kgo", true)] {
+        let scene = Scene::spread(&[], true);
+        let (client_software_name, client_software_version) = (name.into(), "1".into());
+        scene.leader.call(
+            3,
+            &ApiVersionsRequest { client_software_name, client_software_version, ..Default::default() },
+        );
+        scene.begin();
+        scene.cluster().move_leader("small", 0, 2);
+        assert_eq!(scene.write(0, &[1]), ErrorCode::NotLeaderOrFollower);
+        assert_eq!(scene.end(true) != OK, is_followed, "{name}");
+    }
+}
+
 #[test]
 fn a_partition_that_was_never_added_counts() {
-    for scene in Scene::all(&[(REFUSE, "*")]).filter(|it| it.is_version_2) {
+    for scene in Scene::all(&[]).filter(|it| it.is_version_2) {
         assert_eq!(scene.write_as("x", "missing", 0, &[1]), ErrorCode::UnknownTopicOrPartition);
         scene.begin();
         scene.assert_commit_is_refused();
@@ -248,7 +268,7 @@ fn a_partition_that_was_never_added_counts() {
 
 #[test]
 fn a_commit_cannot_overtake_the_report() {
-    let scene = Scene::spread(&[(REFUSE, "*")], true);
+    let scene = Scene::spread(&[], true);
     scene.begin();
     scene.cluster().delay(3, 1, 100);
     scene.write(0, &[2_000]);
@@ -276,7 +296,7 @@ fn a_leader_that_cannot_tell_causes_no_abort() {
 /// KAFKA-17754, if the broker itself delayed the request.
 #[test]
 fn a_commit_that_has_waited_does_not_end_the_next_transaction() {
-    let mut scene = Scene::spread(&[], false);
+    let mut scene = Scene::spread(&[(REFUSE, "")], false);
     let cluster = scene.cluster();
     scene.begin();
     scene.write(0, &[2_000]);
@@ -292,7 +312,7 @@ fn a_commit_that_has_waited_does_not_end_the_next_transaction() {
 
 #[test]
 fn a_coordinator_that_returns_has_no_old_refusal() {
-    let mut scene = Scene::spread(&[(REFUSE, "*")], false);
+    let mut scene = Scene::spread(&[], false);
     let cluster = scene.cluster();
     scene.begin();
     scene.write(0, &[2_000]);
@@ -308,7 +328,7 @@ fn a_coordinator_that_returns_has_no_old_refusal() {
 
 #[test]
 fn no_broker_is_asked_while_nothing_is_refused() {
-    let scene = Scene::spread(&[(REFUSE, "*")], true);
+    let scene = Scene::spread(&[], true);
     let questions = || {
         let filters = scene
             .cluster()
@@ -327,7 +347,7 @@ fn no_broker_is_asked_while_nothing_is_refused() {
 
 #[test]
 fn a_transaction_that_never_times_out_is_only_named() {
-    let scene = Scene::alone(&[(REFUSE, "*"), ("fencepost.transaction.never.expire.prefixes", "x")], true);
+    let scene = Scene::alone(&[("fencepost.transaction.never.expire.prefixes", "x")], true);
     scene.begin();
     scene.write(0, &[2_000]);
     assert_eq!(scene.end(true), OK);
@@ -338,7 +358,7 @@ fn a_transaction_that_never_times_out_is_only_named() {
 #[test]
 fn a_stranger_cannot_spoil_a_commit() {
     let authorizer = ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer");
-    let mut scene = Scene::alone(&[(REFUSE, "*"), authorizer, ("super.users", "User:ANONYMOUS")], true);
+    let mut scene = Scene::alone(&[authorizer, ("super.users", "User:ANONYMOUS")], true);
     let world = Rc::clone(scene.leader.world());
     let allow = |id: &str| {
         let creation = create_acls_request::Creations {
@@ -379,7 +399,7 @@ fn a_stranger_cannot_spoil_a_commit() {
 fn compressed_batches_are_compared_by_content() {
     let noise = String::from_iter((0..8_000_u64).map(|it| it.wrapping_pow(9).to_string()));
     for (first, later_ms, is_whole) in [("same", 5, true), ("other", 0, false)] {
-        let scene = Scene::alone(&[(REFUSE, "*")], true);
+        let scene = Scene::alone(&[], true);
         scene.begin();
         let ((id, epoch), now) = (scene.producer.id.get(), scene.leader.world().now().wall);
         let write = |time, values: [&str; 2]| {
@@ -407,7 +427,7 @@ fn a_late_report_does_not_count_for_the_next_transaction() {
         request.event_filter.as_ref().is_some_and(|it| it.names[0] == "?refused")
     };
     for verdict in [Verdict::Lose, Verdict::Respond(failure)] {
-        let scene = Scene::spread(&[(REFUSE, "*")], false);
+        let scene = Scene::spread(&[], false);
         let cluster = scene.cluster();
         scene.begin();
         cluster.intercept::<ListTransactionsRequest>(move |it| {
@@ -425,7 +445,7 @@ fn a_late_report_does_not_count_for_the_next_transaction() {
 #[test]
 fn only_the_same_record_makes_up_for_a_refusal_at_verification() {
     for (size, is_whole) in [(1, true), (2, false)] {
-        let scene = Scene::spread(&[(REFUSE, "*")], true);
+        let scene = Scene::spread(&[], true);
         scene.begin();
         let error_code = ErrorCode::InvalidTxnState.code();
         let mut once = Some(AddPartitionsToTxnResponse { error_code, ..Default::default() });
@@ -439,7 +459,7 @@ fn only_the_same_record_makes_up_for_a_refusal_at_verification() {
 
 #[test]
 fn a_check_does_not_wait_behind_a_question_about_offsets() {
-    let scene = Scene::spread(&[(REFUSE, "*"), ("fencepost.group.skip.markers.prefixes", "g")], true);
+    let scene = Scene::spread(&[("fencepost.group.skip.markers.prefixes", "g")], true);
     let cluster = scene.cluster();
     cluster.intercept::<ListTransactionsRequest>(|it| {
         let reads = it.request.event_filter.as_ref().is_some_and(|filter| filter.names[0] == "?skipped");

@@ -209,7 +209,7 @@ fn check_promises(told: &Told, view: &View, context: &str) {
 
 /// Checks that clients got only retriable errors or errors that fail the transaction.
 fn check_codes(told: &Told, context: &str) {
-    const ALLOWED: [ErrorCode; 8] = [
+    const ALLOWED: [ErrorCode; 9] = [
         ErrorCode::KafkaStorageError,
         // The partition could not be verified to be part of the transaction.
         ErrorCode::NotEnoughReplicas,
@@ -218,6 +218,8 @@ fn check_codes(told: &Told, context: &str) {
         ErrorCode::ConcurrentTransactions,
         ErrorCode::OutOfOrderSequenceNumber,
         ErrorCode::InvalidTxnState,
+        // The producers commit also after a refused write.
+        ErrorCode::TransactionAbortable,
         ErrorCode::InvalidProducerEpoch,
     ];
     for code in &told.refused {

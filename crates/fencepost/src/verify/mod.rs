@@ -169,7 +169,9 @@ impl Verify {
         if let Some(pair) = names.windows(2).find(|pair| pair[0] == pair[1]) {
             return Err(Failure::usage(format!("the topic `{}` is named twice", pair[0])));
         }
-        let mut broker = TestBroker::builder();
+        // Apache Kafka commits half a transaction, so the application must not rely on a refusal.
+        let mut broker =
+            TestBroker::builder().set("fencepost.transaction.allow.partial.commit.prefixes", "*");
 
         for (key, value) in parse::pairs(&self.settings)? {
             if key.ends_with("listeners") {

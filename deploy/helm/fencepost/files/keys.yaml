@@ -105,6 +105,7 @@ fencepost.test.initial.producer.epoch: integer
 fencepost.test.initial.producer.id: integer
 fencepost.transaction.abort.on.disconnect.grace.ms: integer
 fencepost.transaction.abort.on.disconnect.prefixes: text
+fencepost.transaction.allow.partial.commit.prefixes: text
 fencepost.transaction.never.expire.prefixes: text
 fencepost.transaction.refuse.partial.commit.prefixes: text
 fencepost.transactional.ids.max: integer

@@ -137,7 +137,7 @@ impl ProduceJob {
         let reports_max = if is_final(code) || is_replaced { 2 * PARTITIONS_MAX } else { PARTITIONS_MAX };
         if self.reports.len() < reports_max
             && !self.is_stray(code)
-            && (is_replaced || partial_commits.follows(id, code))
+            && (is_replaced || partial_commits.follows(id, code, self.exchange.connection.checks_sends()))
         {
             let (partition, last_sequence) = (partition.clone(), header.last_sequence());
             self.reports.push(Report {

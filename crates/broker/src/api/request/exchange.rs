@@ -326,6 +326,11 @@ impl Connection {
         self.notes.is_librdkafka()
     }
 
+    /// Whether the client's library refuses by itself to commit a transaction in which a send has failed.
+    pub(crate) fn checks_sends(&self) -> bool {
+        self.notes.is_librdkafka() || self.notes.is_java()
+    }
+
     /// Notes a waiting Fetch for [`Self::close`]. Returns false if the connection is already closed.
     pub(crate) fn watch_fetch(&self, fetch: Weak<dyn FetchWait>) -> bool {
         let mut order = self.order.lock();

@@ -47,7 +47,7 @@ pub(crate) struct PartialCommits {
 /// What becomes of a commit.
 pub(crate) enum Ruling {
     Commit,
-    /// It lacks a write, and the remedy applies.
+    /// It lacks a write, and its id is no exception.
     Abort,
     /// The client must send it again.
     Retry,
@@ -75,11 +75,11 @@ impl PartialCommits {
         self.leaders.clear();
     }
 
-    /// Whether a refusal with `code` is reported.
-    pub(crate) fn follows(&self, id: &str, code: ErrorCode) -> bool {
+    /// Whether a refusal with `code` is reported. A client that `checks_sends` never commits after a send has failed.
+    pub(crate) fn follows(&self, id: &str, code: ErrorCode, checks_sends: bool) -> bool {
         if code.is_retriable() && code != ErrorCode::CorruptMessage {
-            // Every failover causes these, and must not get slower for those who have not asked for the remedy.
-            return self.cluster.is_standalone() || self.cluster.remedies().refuse_partial_commit.matches(id);
+            // Every failover causes these. A report makes it slower, and the commit then needs the partition's leader.
+            return self.cluster.is_standalone() || (!checks_sends && self.refuses(id));
         }
         // A producer that is fenced cannot commit.
         !matches!(code, ErrorCode::InvalidProducerEpoch | ErrorCode::InvalidProducerIdMapping)
@@ -182,7 +182,9 @@ impl PartialCommits {
     /// What a checkpoint has prepared cannot be written again, so an abort would only lose more.
     fn refuses(&self, id: &str) -> bool {
         let config = self.cluster.remedies();
-        config.refuse_partial_commit.matches(id) && !config.never_expire.matches(id)
+        config.refuse_partial_commit.matches(id)
+            && !config.allow_partial_commit.matches(id)
+            && !config.never_expire.matches(id)
     }
 
     fn take(&self, now: Now, Report { id, producer, is_version_2, write }: Report, at: Millis) {
