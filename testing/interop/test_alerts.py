@@ -55,7 +55,8 @@ def write(node, topic, value=b'v'):
 
 
 def test_a_hanging_transaction(lab):
-    node, prometheus = watched_node(lab, 'transaction.partition.verification.enable=false', 'transaction.max.timeout.ms=10000')
+    node, prometheus = watched_node(lab, 'transaction.partition.verification.enable=false', 'fencepost.hanging.transactions=report',
+                                    'transaction.max.timeout.ms=10000')
     probe = node.probe()
     _, pid, epoch = probe.init_pid('hangs', 10_000)
     with prometheus.fires('FencepostHangingTransaction', 'FencepostLateTransactions', 'FencepostLsoFrozen', meanwhile=lambda: write(node, 'orders')):

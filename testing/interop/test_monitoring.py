@@ -110,7 +110,7 @@ def check_all(prometheus, probe, target):
 @pytest.mark.quick
 def test_the_rules_and_the_dashboard(lab):
     target = f'127.0.0.1:{new_port()}'
-    node = lab.broker(f'fencepost.metrics.listener={target}', 'transaction.partition.verification.enable=false',
+    node = lab.broker(f'fencepost.metrics.listener={target}', 'transaction.partition.verification.enable=false', 'fencepost.hanging.transactions=report',
                       'remote.log.storage.system.enable=true', f'fencepost.remote.log.store={lab.folder / "remote"}', 'remote.log.manager.task.interval.ms=200')
     backup = f'127.0.0.1:{new_port()}'
     lab.spawn([lab.executable, 'backup', 'run', lab.folder / 'store', '-b', node.bootstrap, '--metrics', backup])

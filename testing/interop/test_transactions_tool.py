@@ -39,7 +39,7 @@ class Bench:
 
     def __init__(self, lab):
         # Without verification the broker accepts a batch that the coordinator does not know about and will never end.
-        node = lab.broker('transaction.partition.verification.enable=false')
+        node = lab.broker('transaction.partition.verification.enable=false', 'fencepost.hanging.transactions=report')
         self.tools = Tools(lab, node)
         self.probe = node.probe()
         self.topic, self.tag = self.tools.topic, self.tools.tag

@@ -10,7 +10,7 @@ import pytest
 from fencepost_harness.paths import KAFKA
 
 # Without verification a broker accepts a batch that the coordinator does not know about. Small indexes keep 10,000 partitions cheap.
-SETTINGS = 'transaction.partition.verification.enable=false', 'log.index.size.max.bytes=4096'
+SETTINGS = 'transaction.partition.verification.enable=false', 'fencepost.hanging.transactions=report', 'log.index.size.max.bytes=4096'
 HOUR_MS, TIMEOUT_MS = 3_600_000, 900_000
 PARTITIONS, TOPIC_PARTITIONS = 10_000, 100
 OUR_RUNS_PER_ROUND = 10

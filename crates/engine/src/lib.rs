@@ -57,7 +57,7 @@ pub use replica::idle::{IdleSet, IdleWatch};
 pub use replica::leading::IsrHost;
 pub use replica::log_starts::LogStarts;
 pub use replica::moving::{FutureReplica, MoveHost, Mover};
-pub use replica::open_txns::{OpenTxn, TxnWatcher};
+pub use replica::open_txns::{Inherited, OpenTxn, TxnWatcher};
 pub use replica::opening::NewReplica;
 pub use replica::parked_fetch::FetchWait;
 pub use replica::placement::Placement;

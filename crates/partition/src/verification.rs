@@ -48,6 +48,19 @@ impl ProducerStates {
                 return Ok(None);
             }
         }
+        Ok(Some(self.issue_guard(now, producer_id, epoch, base_sequence, supports_epoch_bump)))
+    }
+
+    /// [`Self::start_verification`] without its checks, for a batch that must be verified although a transaction is open here.
+    pub fn issue_guard(
+        &mut self,
+        now: Millis,
+        producer_id: ProducerId,
+        epoch: ProducerEpoch,
+        base_sequence: Sequence,
+        supports_epoch_bump: bool,
+    ) -> VerificationGuard {
+        let known = self.producers.get(&producer_id);
         let waiting = self.verification(producer_id);
         let bumps = waiting.map_or(supports_epoch_bump, |waiting| waiting.supports_epoch_bump);
         // A sequence that is already written, or can never be accepted, must not block others (producer-state trap 20).
@@ -79,7 +92,7 @@ impl ProducerStates {
                 (Some(_) | None, sequence) => sequence,
             };
         }
-        Ok(Some(entry.guard))
+        entry.guard
     }
 
     /// The verification that `producer_id` has begun here, if any.

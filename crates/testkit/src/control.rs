@@ -5,9 +5,14 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use fencepost_broker::{Broker, Durability, Listener};
-use fencepost_client::protocol::messages::DescribeTransactionsRequest;
+use fencepost_client::protocol::messages::{
+    DescribeConfigsRequest, DescribeTransactionsRequest, IncrementalAlterConfigsRequest,
+    describe_configs_request, incremental_alter_configs_request,
+};
 use fencepost_client::requests::{Identity, add_partitions_code, produce_code};
-use fencepost_client::types::{ProducerEpoch, ProducerId, Sequence, TopicPartition, TransactionResult};
+use fencepost_client::types::{
+    BrokerId, ProducerEpoch, ProducerId, Sequence, TopicPartition, TransactionResult,
+};
 use fencepost_config::{BrokerConfig, ListenerAddress};
 use fencepost_engine::Lock;
 use fencepost_server::{Clock, ServerError, ServerSettings};
@@ -24,6 +29,10 @@ use crate::time;
 const AHEAD_MAX: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
 /// The longest host name in DNS.
 const HOST_BYTES_MAX: usize = 253;
+const HANGING_MODE: &str = "fencepost.hanging.transactions";
+/// Kafka's numbers for a broker as the owner of settings, and for a value that nobody has set.
+const BROKER_RESOURCE: i8 = 4;
+const DEFAULT_SOURCE: i8 = 5;
 
 /// The clock, the faults and the log of a broker. A clone can go to another thread, and does not keep the broker running.
 ///
@@ -37,6 +46,7 @@ pub(crate) struct Shared {
     pub(crate) log: Log,
     /// Locked throughout each operation, so operations do not overlap each other or a crash.
     pub(crate) running: Lock<Option<Running>>,
+    node_id: BrokerId,
     durability: Durability,
     transaction_timeout_ms_max: i32,
     /// The listeners for clients, as configured.
@@ -71,6 +81,7 @@ impl Control {
             clock: Clock::adjustable(),
             log,
             running: Lock::new(None),
+            node_id: settings.broker.node_id,
             durability: settings.broker.durability,
             transaction_timeout_ms_max: BrokerConfig::from_static(&settings.broker.statics)
                 .transaction_max_timeout_ms,
@@ -142,7 +153,8 @@ impl Control {
     }
 
     /// Leaves a hanging transaction in a partition: a new producer writes one record and aborts, and its marker is lost. The
-    /// transaction never times out, and survives a restart.
+    /// transaction never times out, and survives a restart. The broker would heal it at once, so this also sets
+    /// `fencepost.hanging.transactions` to `report`, unless you have set that key yourself.
     ///
     /// Errors: there is no such partition, or the transaction coordinator is paused.
     pub fn hang_partition(&self, topic: &str, partition: i32) -> Result<HangingTransaction, Error> {
@@ -154,6 +166,7 @@ impl Control {
             }
             let client = LocalClient::new(broker, &self.0.clock);
             let producer = new_producer(&client, hangs, self.0.transaction_timeout_ms_max)?;
+            stop_healing_by_default(&client, self.0.node_id)?;
             faults.lose_markers_of(Some(producer.producer_id.0));
             let first_offset = write_and_abort(&client, &producer, TopicPartition::new(topic, partition));
             faults.lose_markers_of(None);
@@ -224,6 +237,33 @@ impl Control {
                 .ok_or(Error::NotRunning)?,
         )
     }
+}
+
+fn stop_healing_by_default(client: &LocalClient<'_>, node_id: BrokerId) -> Result<(), Error> {
+    let broker = describe_configs_request::Resources {
+        resource_type: BROKER_RESOURCE,
+        resource_name: node_id.0.to_string(),
+        configuration_keys: Some(vec![HANGING_MODE.into()]),
+    };
+    let described =
+        client.call(1, &DescribeConfigsRequest { resources: vec![broker], ..Default::default() })?;
+    if described.results.iter().flat_map(|it| &it.configs).any(|it| it.config_source != DEFAULT_SOURCE) {
+        return Ok(());
+    }
+    let config = incremental_alter_configs_request::Configs {
+        name: HANGING_MODE.into(),
+        value: Some("report".into()),
+        ..Default::default()
+    };
+    let cluster = incremental_alter_configs_request::Resources {
+        resource_type: BROKER_RESOURCE,
+        resource_name: String::new(),
+        configs: vec![config],
+    };
+    let altered =
+        client.call(1, &IncrementalAlterConfigsRequest { resources: vec![cluster], validate_only: false })?;
+    tracing::info!("{HANGING_MODE} is now report, so that the transaction stays hanging");
+    Error::check("turn healing off", altered.responses[0].error_code, None)
 }
 
 /// A producer whose transactional id has not been used, not even before a restart.

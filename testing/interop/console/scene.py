@@ -7,7 +7,8 @@ import time
 import kprobe as k
 
 # Without verification, a batch that the coordinator does not know about hangs.
-SETTINGS = ['transaction.partition.verification.enable=false', 'transaction.abort.timed.out.transaction.cleanup.interval.ms=100',
+SETTINGS = ['transaction.partition.verification.enable=false', 'fencepost.hanging.transactions=report',
+            'transaction.abort.timed.out.transaction.cleanup.interval.ms=100',
             'offsets.topic.num.partitions=2', 'transaction.state.log.num.partitions=2']
 HOSTILE = '<img src=x onerror=alert(1)>"\x1b[2J'
 

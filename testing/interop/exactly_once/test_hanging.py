@@ -37,7 +37,7 @@ def late_write(rig, implementation):
     """A write arrives after its abort. Returns the seconds until the report."""
     coordinate(rig, implementation)
     topic = rig.topic([rig.b, rig.c])
-    with setting(rig, VERIFICATION, 'false'), Producer(rig.cluster, rig.transactional_id(1), version=1) as producer:
+    with setting(rig, VERIFICATION, 'false'), setting(rig, MODE, 'report'), Producer(rig.cluster, rig.transactional_id(1), version=1) as producer:
         producer.write(topic, b'aborted')
         producer.end(commit=False)
         producer.await_state('CompleteAbort')
@@ -45,9 +45,9 @@ def late_write(rig, implementation):
         began = time.monotonic()
         report = until('the report', lambda: rig.b.events('txn.hanging_detected', topic))
         seconds = time.monotonic() - began
-    assert 'ended' in report[0]
-    with rig.b.connect() as client:
-        assert not client.is_stable(topic), 'the default mode must not write a marker'
+        assert 'ended' in report[0]
+        with rig.b.connect() as client:
+            assert not client.is_stable(topic), 'report mode must not write a marker'
     return seconds
 
 

@@ -29,6 +29,14 @@ def leaderless(rig, topic):
     rig.b.start()
 
 
+def forget_doubts(rig):
+    """The finding would outlast its test."""
+    kept = rig.b.data / 'fencepost.doubts'
+    until('the file of doubts', kept.exists)
+    rig.b.stop()
+    kept.unlink()
+
+
 def read(rig, topic):
     rig.cluster.await_stable(topic)
     with Session(rig.cluster) as session:
@@ -82,8 +90,27 @@ def test_a_librdkafka_producer_restarts(rig, end):
     else:
         assert read(rig, topic) == []
         until('the event', lambda: rig.b.events('txn.hanging_unproven', topic, 'offsets 0 to 0 are in doubt'))
-        # The finding would outlast this test.
-        rig.b.stop()
+        forget_doubts(rig)
+
+
+@pytest.mark.parametrize('end', OPPOSITE)
+def test_a_librdkafka_producer_goes_on(rig, end):
+    """Its next transaction has the same epoch, and adds the partition before that has a leader again."""
+    name, topic = rig.transactional_id(1), rig.topic([rig.b])
+    producer = confluent_kafka.Producer({'bootstrap.servers': rig.cluster.bootstrap(), 'transactional.id': name, 'log_level': 0})
+    producer.init_transactions(WAIT_S)
+    producer.begin_transaction()
+    producer.produce(topic, b'first', partition=0)
+    assert not producer.flush(WAIT_S)
+    with leaderless(rig, topic):
+        getattr(producer, f'{end}_transaction')(WAIT_S)
+        producer.begin_transaction()
+        producer.produce(topic, b'next', partition=0)
+        until('the next transaction', lambda: 'Ongoing' in rig.cluster.fencepost(f'txn describe {name}', status=None))
+    assert not producer.flush(WAIT_S)
+    getattr(producer, f'{OPPOSITE[end]}_transaction')(WAIT_S)
+    until('the event', lambda: rig.b.events('txn.hanging_unproven', topic, 'offsets 0 to 0 are in doubt'))
+    forget_doubts(rig)
 
 
 def test_the_next_marker_comes_without_a_batch(rig):
@@ -134,5 +161,4 @@ def test_offsets_without_a_proof_are_named(rig):
     assert rig.b.metric('fencepost_txn_in_doubt_total') == 1
     assert rig.b.metric('fencepost_txn_offsets_in_doubt.*first_offset="2') == 1
     assert f'offsets 2 to 2 of {topic}-0 are in doubt' in rig.cluster.fencepost('doctor', status=1)
-    # The finding would outlast this test.
-    rig.b.stop()
+    forget_doubts(rig)

@@ -205,10 +205,12 @@ impl Turn<'_> {
             epochs,
             last_timestamp: Millis(0),
             may_lack_marker: true,
+            may_lack_decision: self.scenario.has(Rule::Verification),
+            are_verified: self.scenario.has(Rule::Verification),
             written_during: None,
         };
         let records = partition.open_records(producer_id).fold(0, |set, (_, record)| set | record.bit());
-        let Some(result) = proven_outcome(&open, self.scenario.has(Rule::Verification)) else {
+        let Some(result) = proven_outcome(&open, false) else {
             self.world.partitions[index].edit().in_doubt |= records;
             return self.tell(|| "it reports the open records as in doubt".into());
         };

@@ -2,10 +2,17 @@
 
 use std::collections::VecDeque;
 use std::fmt::{self, Display, Formatter};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 
-use fencepost_engine::{Lock, OpenTxn};
-use fencepost_types::{Nanos, Offset, ProducerId, TopicPartition};
+use fencepost_engine::{Cx, Lock, OpenTxn};
+use fencepost_storage::{Disk, write_atomically};
+use fencepost_types::{Millis, Offset, ProducerId, TopicPartition};
 
+/// Keeps the doubts across a restart. Each line has a topic, a partition, a producer id, two offsets and the time until which
+/// it is shown.
+const FILE: &str = "fencepost.doubts";
+const FILE_BYTES_MAX: u64 = 64 << 10;
 /// For how long `doctor` and the metrics show a doubt, and how many they show. The broker's log has all of them.
 const SHOWN_MS: i64 = 24 * 60 * 60 * 1_000;
 const SHOWN_MAX: usize = 100;
@@ -24,25 +31,68 @@ pub struct OffsetsInDoubt {
     pub last_offset: Offset,
 }
 
-/// The latest doubts, oldest first, each with the time until which it is shown. The lock is a leaf.
-#[derive(Default)]
-pub(crate) struct Doubts(Lock<VecDeque<(Nanos, OffsetsInDoubt)>>);
+pub(crate) struct Doubts {
+    disk: Arc<dyn Disk>,
+    /// The latest doubts, oldest first, each with the time until which it is shown. The lock is a leaf.
+    shown: Lock<VecDeque<(Millis, OffsetsInDoubt)>>,
+    is_unsaved: AtomicBool,
+    /// Held while the file is written.
+    saving: Lock<()>,
+}
 
 impl Doubts {
-    pub(super) fn add(&self, now: Nanos, partition: TopicPartition, open: OpenTxn) {
-        let OpenTxn { producer_id, first_offset, last_offset, .. } = open;
-        let doubt = OffsetsInDoubt { partition, producer_id, first_offset, last_offset };
-        let mut doubts = self.0.lock();
-        doubts.retain(|(_, known)| *known != doubt);
-        if doubts.len() == SHOWN_MAX {
-            doubts.pop_front();
-        }
-        doubts.push_back((now.plus_ms(SHOWN_MS), doubt));
+    /// Reads the file as far as it can be read. The broker's log has the doubts too, so a damaged file stops nothing.
+    pub(super) fn load(disk: Arc<dyn Disk>) -> Arc<Self> {
+        let content =
+            disk.open(FILE).and_then(|file| file.read(0, file.bytes()?.min(FILE_BYTES_MAX) as usize));
+        let content = content.unwrap_or_default();
+        let shown =
+            Lock::new(String::from_utf8_lossy(&content).lines().map_while(parse).take(SHOWN_MAX).collect());
+        Arc::new(Self { disk, shown, is_unsaved: AtomicBool::new(false), saving: Lock::new(()) })
     }
 
-    pub(crate) fn recent(&self, now: Nanos) -> Vec<OffsetsInDoubt> {
-        self.0.lock().iter().filter(|(until, _)| now < *until).map(|(_, doubt)| doubt.clone()).collect()
+    pub(super) fn add(self: &Arc<Self>, cx: &Cx, partition: TopicPartition, open: OpenTxn) {
+        let OpenTxn { producer_id, first_offset, last_offset, .. } = open;
+        let doubt = OffsetsInDoubt { partition, producer_id, first_offset, last_offset };
+        let mut shown = self.shown.lock();
+        shown.retain(|(_, known)| *known != doubt);
+        if shown.len() == SHOWN_MAX {
+            shown.pop_front();
+        }
+        shown.push_back((cx.now.wall.plus(SHOWN_MS), doubt));
+        drop(shown);
+        if !self.is_unsaved.swap(true, SeqCst) {
+            let doubts = Arc::clone(self);
+            cx.disk_work_after(0, move |_| doubts.save());
+        }
     }
+
+    pub(crate) fn recent(&self, now: Millis) -> Vec<OffsetsInDoubt> {
+        self.shown.lock().iter().filter(|(until, _)| now < *until).map(|(_, doubt)| doubt.clone()).collect()
+    }
+
+    fn save(&self) {
+        let _saving = self.saving.lock();
+        self.is_unsaved.store(false, SeqCst);
+        let content = String::from_iter(self.shown.lock().iter().map(line));
+        if let Err(error) = write_atomically(&*self.disk, FILE, content.as_bytes()) {
+            tracing::warn!(%error, "the offsets in doubt cannot be saved, so a restart will forget them");
+        }
+    }
+}
+
+fn line((until, doubt): &(Millis, OffsetsInDoubt)) -> String {
+    let OffsetsInDoubt { partition: name, producer_id, first_offset, last_offset } = doubt;
+    format!("{} {} {producer_id} {first_offset} {last_offset} {}\n", name.topic, name.partition, until.0)
+}
+
+fn parse(line: &str) -> Option<(Millis, OffsetsInDoubt)> {
+    let mut words = line.split(' ');
+    let partition = TopicPartition::new(words.next()?, words.next()?.parse::<i32>().ok()?);
+    let mut number = || words.next()?.parse().ok();
+    let (producer_id, first_offset, last_offset) =
+        (ProducerId(number()?), Offset(number()?), Offset(number()?));
+    Some((Millis(number()?), OffsetsInDoubt { partition, producer_id, first_offset, last_offset }))
 }
 
 impl Display for OffsetsInDoubt {

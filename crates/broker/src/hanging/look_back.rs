@@ -8,13 +8,13 @@ use fencepost_records::{Batches, EndTxnMarker};
 use fencepost_storage::Log;
 use fencepost_tiered::{Demand, Found, RemoteReads};
 use fencepost_transaction::{History, MarkerSearch};
-use fencepost_types::Offset;
+use fencepost_types::{Offset, Sequence};
 
 use crate::transactions::asks::Then;
 use crate::transactions::log_search::STEP_BYTES;
 
 /// How far before the transaction a search begins.
-const OFFSETS_MAX: i64 = 100_000;
+pub(super) const OFFSETS_MAX: i64 = 100_000;
 /// A search gives up once it has read this much.
 const BYTES_MAX: usize = 256 << 20;
 /// How often, and with what pause, the search asks for a block of the remote store. After that it goes on
@@ -102,6 +102,9 @@ impl LookBack {
             let (header, marker) = (batch.header(), EndTxnMarker::from_batch(&batch).ok()?);
             let producer = (header.producer_id, header.producer_epoch);
             self.search.read(header.base_offset..header.next_offset(), producer, marker.map(|it| it.result));
+            if header.base_sequence == Sequence(0) {
+                self.search.read_first_batch(producer);
+            }
         }
         Some(())
     }

@@ -6,8 +6,10 @@
 //! the id has changed, its marker was given up ─────────────────────┴─► review.rs ─► a case, an event
 //!                         ▲────────── search, fence, marker, release ◄─────┘
 //! a batch or a marker of the producer's later transaction ─────────────► settling.rs
+//! a marker for records from before this tenure ────────────────────────► audit.rs
 //! ```
 
+mod audit;
 mod doubts;
 mod healing;
 mod look_back;
@@ -28,7 +30,7 @@ use fencepost_peers::Network;
 use fencepost_storage::{MarkerAppend, StorageError};
 use fencepost_tiered::RemoteReads;
 use fencepost_transaction::{CoordinatorView, History, OngoingAt, OpenRecords, Remedy};
-use fencepost_types::{ErrorCode, Nanos, ProducerId};
+use fencepost_types::{ErrorCode, Millis, Nanos, ProducerId};
 
 use crate::cluster::appliers::{Applier, Change, ChangedConfigs};
 use crate::cluster::view::ClusterView;
@@ -36,6 +38,7 @@ use crate::transactions::TransactionCoordinator;
 use crate::transactions::local_markers::{LocalMarkers, Settler};
 use crate::transactions::remote::witness::ClusterWitness;
 use crate::transactions::witness::{Suspect, TxnWitness};
+use audit::Audit;
 use doubts::Doubts;
 pub use doubts::OffsetsInDoubt;
 pub use report::{HangingCounts, HangingTransaction};
@@ -55,7 +58,9 @@ pub(crate) struct Detector {
     schedule: Schedule,
     remote: Option<Arc<RemoteReads>>,
     settlements: Settlements,
-    pub(crate) doubts: Doubts,
+    /// When a partition of the coordinators' log last got a new leader, which may lack the end of that log. A leaf.
+    coordinator_moved_at: Lock<Millis>,
+    pub(crate) doubts: Arc<Doubts>,
     detected: AtomicU64,
     healed: AtomicU64,
     pub(crate) doubted: AtomicU64,
@@ -116,7 +121,8 @@ impl Detector {
             } else {
                 Arc::new(ClusterWitness::new(coordinator, network))
             };
-            let (cases, schedule, settlements, doubts, detected, healed, doubted) = Default::default();
+            let (cases, schedule, settlements, detected, healed, doubted) = Default::default();
+            let doubts = Doubts::load(Arc::clone(replicas.log_dir.disk()));
             Self {
                 cluster,
                 replicas,
@@ -126,6 +132,7 @@ impl Detector {
                 schedule,
                 remote,
                 settlements,
+                coordinator_moved_at: Lock::new(Millis(0)),
                 doubts,
                 detected,
                 healed,
@@ -154,12 +161,16 @@ impl Detector {
         (self.mode(), self.pinned_long_ms())
     }
 
-    fn open_records(&self, open: OpenTxn, history: Option<History>) -> OpenRecords {
+    fn open_records(&self, replica: &Replica, open: OpenTxn, history: Option<History>) -> OpenRecords {
+        let moved_at = *self.coordinator_moved_at.lock();
         OpenRecords {
             producer_id: open.producer_id,
             epochs: open.first_epoch..=open.producer_epoch,
             last_timestamp: open.last_timestamp,
             may_lack_marker: !open.is_unverified || self.witness.may_lose_markers(),
+            may_lack_decision: !open.is_unverified || open.since < moved_at,
+            are_verified: !open.is_unverified
+                && replica.with(|state| state.config.verifies_transactions) == Ok(true),
             history,
             written_during: None,
         }
@@ -219,6 +230,12 @@ impl Settler for Detector {
             &NextTxn { producer_id, producer_epoch, transactional_id: None, is_verified: true },
         )
     }
+
+    fn audit(self: Arc<Self>, cx: &mut Cx, replica: &Arc<Replica>, producer_id: ProducerId) {
+        if self.mode() != HangingMode::Off {
+            Audit::begin(&self, cx, replica, producer_id);
+        }
+    }
 }
 
 struct DetectorApplier {
@@ -231,6 +248,11 @@ impl Applier for DetectorApplier {
     fn apply(&self, cx: &mut Cx, change: &Change) -> Result<(), StorageError> {
         let detector = Arc::clone(&self.detector);
         detector.witness.follow(&change.delta);
+        let mut changed =
+            change.delta.partitions.iter().filter(|it| &*it.topic.name == TRANSACTION_STATE_TOPIC);
+        if changed.any(|it| it.old.as_ref().is_some_and(|old| old.leader_epoch != it.new.leader_epoch)) {
+            *detector.coordinator_moved_at.lock() = cx.now.wall;
+        }
         if !change.local.deleted.is_empty() || !change.local.followers.is_empty() {
             detector.cases.lock().retain(|_, case| case.replica.tenure() == Ok(case.tenure));
             detector.settlements.prune(cx, ..);

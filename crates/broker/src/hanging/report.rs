@@ -144,7 +144,7 @@ impl Detector {
     /// The producer goes on, although the outcome of `open` is not proven.
     pub(super) fn report_doubt(&self, cx: &Cx, replica: &Replica, txn: &HangingTransaction, open: OpenTxn) {
         self.doubted.fetch_add(1, Ordering::Relaxed);
-        self.doubts.add(cx.now.mono, replica.name.clone(), open);
+        self.doubts.add(cx, replica.name.clone(), open);
         let event = txn.event(cx, Kind::TxnHangingUnproven, replica).with("remedy", txn.remedy.name());
         cx.emit(event.with("last_offset", open.last_offset));
     }

@@ -115,6 +115,11 @@ impl Review {
         let known = cases.remove(&self.suspect).filter(continues);
         let mut step = None;
         if let Some(finding) = finding {
+            if let Some((open, records)) = self.open.zip(records.as_ref())
+                && is_orphaned(records, finding)
+            {
+                _ = self.replica.with(|state| state.orphan_open_txn(open));
+            }
             let mut case = self.case(cx, known, finding);
             let awaited = self.view.as_ref().filter(|_| finding.remedy == Remedy::AwaitEnd);
             let ongoing = awaited.and_then(CoordinatorView::ongoing);
@@ -152,7 +157,7 @@ impl Review {
         let searched = case.and_then(|case| case.searched.as_ref()).filter(|it| is_of_these(&it.open));
         let mut records = OpenRecords {
             written_during: case.filter(|case| case.open == self.open).and_then(|case| case.written_during),
-            ..self.detector.open_records(open, searched.map(|searched| searched.history))
+            ..self.detector.open_records(&self.replica, open, searched.map(|searched| searched.history))
         };
         if searched.is_some_and(|searched| self.is_outdated(searched, &records)) {
             records.history = None;
@@ -255,6 +260,11 @@ impl Review {
             (Remedy::ReadLog, Some(open), _) => self.search(cx, open, records),
             (Remedy::Abort, Some(open), _) => self.write_marker(cx, open, TransactionResult::Abort, report),
             (Remedy::Commit, Some(open), _) => self.write_marker(cx, open, TransactionResult::Commit, report),
+            // Their own transaction was aborted, so no commit counts on verified records, and their producer may go on.
+            (Remedy::FenceAndAbort, Some(open), _) if records.as_ref().is_some_and(|it| it.are_verified) => {
+                let report = HangingTransaction { remedy: Remedy::Abort, ..report };
+                self.write_marker(cx, open, TransactionResult::Abort, report);
+            }
             (Remedy::FenceAndAbort, _, Some(view)) => {
                 let step = self.step();
                 self.detector.witness.fence(cx, view, Box::new(move |cx, fenced| step.end(cx, fenced)));
@@ -273,7 +283,13 @@ impl Review {
         let id = self.view.as_ref().map(|view| &*view.transactional_id);
         let replica = Arc::clone(&self.replica);
         let subject = Subject { replica, tenure: self.tenure, open, transactional_id: id.map(Into::into) };
-        let search = Search { step: self.step(), subject, view: self.view.clone(), is_final };
+        let search = Search {
+            step: self.step(),
+            had_ended: subject.has_ended(),
+            subject,
+            view: self.view.clone(),
+            is_final,
+        };
         let then = move |cx: &mut Cx, history| search.read_partition(cx, history);
         self.detector.witness.search(cx, id, history, Box::new(then));
     }
@@ -337,6 +353,7 @@ impl RemedyStep {
 struct Search {
     step: RemedyStep,
     subject: Subject,
+    had_ended: bool,
     view: Option<CoordinatorView>,
     is_final: bool,
 }
@@ -354,11 +371,10 @@ impl Search {
     }
 
     fn end(self, cx: &mut Cx, history: History) {
-        let Self { step, subject, view, is_final } = self;
+        let Self { step, subject, had_ended, view, is_final } = self;
         let Some(detector) = step.detector.upgrade() else { return };
-        let history = history.of_records(subject.is_verified());
         let searched = Searched { history, open: subject.open, view, is_final };
-        detector.keep_proof(cx, subject, history);
+        detector.keep_proof(cx, subject, history, had_ended);
         detector.cases.lock().entry(step.suspect.clone()).and_modify(|case| case.searched = Some(searched));
         step.end(cx, Ok(()));
     }
@@ -386,6 +402,12 @@ impl Release {
         }
         self.step.end(cx, released);
     }
+}
+
+/// Whether hanging records belong, or may belong, to a transaction that has ended. Others were written before their partition
+/// was added, and the next commit is meant to hold them. A transaction whose marker was refused has no successor.
+fn is_orphaned(records: &OpenRecords, Finding { reason, remedy }: Finding) -> bool {
+    reason != HangingReason::MarkerRefused && (records.are_verified || remedy.is_unproven())
 }
 
 /// Within a tenure, the first offset identifies a transaction.

@@ -1,5 +1,6 @@
 //! Ends a producer's open records before a batch or a marker of its later transaction, which would give them its own outcome.
-//! The rule is [`proven_outcome`].
+//! A later transaction has a later epoch or, below version 2, follows a review that has found theirs to have ended. The rule is
+//! [`proven_outcome`].
 //!
 //! ```text
 //! settle ─► find the id ─► search its log ─► conclude ─┬─► proven: write the lost marker ─┬─► the request goes on
@@ -10,11 +11,11 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
 use fencepost_config::keys::HangingMode;
-use fencepost_engine::{Cx, Lane, Lock, OpenTxn, Replica, Task, Tenure};
+use fencepost_engine::{Cx, Lane, Lock, OpenTxn, Replica, ReplicaState, Task, Tenure};
 use fencepost_transaction::{
     Finding, HangingReason, History, HistorySearch, Remedy, TransactionalId, proven_outcome,
 };
-use fencepost_types::{ErrorCode, Nanos, ProducerEpoch, ProducerId, TransactionResult};
+use fencepost_types::{ErrorCode, Nanos, Offset, ProducerEpoch, ProducerId, TransactionResult};
 
 use super::look_back::look_back;
 use super::{Detector, HangingTransaction};
@@ -62,10 +63,16 @@ pub(crate) struct NextTxn {
     pub(crate) is_verified: bool,
 }
 
-/// Whether the producer has open records of an earlier epoch in `replica`.
+/// Whether the producer has open records in `replica` that are older than its transaction of `epoch`.
 pub(crate) fn has_earlier_txn(replica: &Replica, producer_id: ProducerId, epoch: ProducerEpoch) -> bool {
-    replica.with(|state| state.open_txn(producer_id).is_some_and(|open| open.producer_epoch < epoch))
-        == Ok(true)
+    replica.with(|state| is_earlier(state, producer_id, epoch)) == Ok(true)
+}
+
+fn is_earlier(state: &ReplicaState, producer_id: ProducerId, epoch: ProducerEpoch) -> bool {
+    state.open_txn(producer_id).is_some_and(|open| {
+        open.producer_epoch < epoch
+            || (open.producer_epoch == epoch && state.orphaned_to(producer_id).is_some())
+    })
 }
 
 impl Detector {
@@ -110,14 +117,17 @@ impl Detector {
             Some((_, Stage::InDoubt)) => Ok(()),
             Some((known, stage @ Stage::Unproven { .. })) => {
                 *stage = Stage::InDoubt;
-                self.report_doubt(cx, replica, &known.report(Remedy::MixedEpochs), known.open);
+                let is_same_epoch = next.producer_epoch == known.open.producer_epoch;
+                let remedy = if is_same_epoch { Remedy::MayBeCommitted } else { Remedy::MixedEpochs };
+                self.report_doubt(cx, replica, &known.report(remedy, next.producer_epoch), known.open);
+                _ = replica.with(|state| state.adopt_open_txn(next.producer_id));
                 Ok(())
             }
             Some((known, Stage::Proven(result))) => {
                 let known = known.clone();
                 let result = *result;
                 drop(settlements);
-                self.write_lost_marker(cx, known, result)
+                self.write_lost_marker(cx, known, result, next)
             }
             Some((_, Stage::Proving(_))) => Err(ErrorCode::ConcurrentTransactions),
             None => {
@@ -147,14 +157,16 @@ impl Detector {
         {
             outdated.wake(cx);
         }
-        let proof = Proof { detector: Arc::downgrade(self), subject, is_next_verified: next.is_verified };
+        let may_wait = next.is_verified && subject.orphaned_to().is_none();
+        let proof =
+            Proof { detector: Arc::downgrade(self), had_ended: subject.has_ended(), subject, may_wait };
         proof.clone().limit(cx, self.witness.pieces_searched(), PROOF_WAITS_MAX);
         cx.push(move |cx| proof.find_id(cx));
     }
 
     /// Keeps what a review has proven, because compaction can remove the proof before the producer returns.
-    pub(super) fn keep_proof(&self, cx: &mut Cx, subject: Subject, history: History) {
-        let Some(result) = self.outcome(&subject, history) else { return };
+    pub(super) fn keep_proof(&self, cx: &mut Cx, subject: Subject, history: History, had_ended: bool) {
+        let Some(result) = self.outcome(&subject, history, had_ended) else { return };
         let mut settlements = self.settlements.0.lock();
         if subject.is_current()
             && let Some((_, before)) = settlements.insert(subject.suspect(), (subject, Stage::Proven(result)))
@@ -163,8 +175,8 @@ impl Detector {
         }
     }
 
-    fn outcome(&self, subject: &Subject, history: History) -> Option<TransactionResult> {
-        proven_outcome(&self.open_records(subject.open, Some(history)), subject.is_verified())
+    fn outcome(&self, subject: &Subject, history: History, had_ended: bool) -> Option<TransactionResult> {
+        proven_outcome(&self.open_records(&subject.replica, subject.open, Some(history)), had_ended)
     }
 
     fn write_lost_marker(
@@ -172,9 +184,13 @@ impl Detector {
         cx: &mut Cx,
         subject: Subject,
         result: TransactionResult,
+        next: &NextTxn,
     ) -> Result<(), ErrorCode> {
-        let report = subject.report(if result.is_commit() { Remedy::Commit } else { Remedy::Abort });
-        let epoch = subject.open.producer_epoch.next().expect("the next transaction has a later epoch");
+        let remedy = if result.is_commit() { Remedy::Commit } else { Remedy::Abort };
+        let report = subject.report(remedy, next.producer_epoch);
+        // A producer that goes on in the same epoch must not be fenced.
+        let epoch =
+            subject.open.producer_epoch.next().map_or(next.producer_epoch, |it| it.min(next.producer_epoch));
         match self.heal(cx, &subject.replica, subject.open, (result, epoch), report, |_, _| {}) {
             // Another request has just written the marker.
             Err(ErrorCode::InvalidTxnState) => Err(ErrorCode::ConcurrentTransactions),
@@ -210,8 +226,8 @@ impl Subject {
     /// The open records that are older than `next`. They are flagged, so that their end prunes their entry.
     fn before(replica: &Arc<Replica>, next: &NextTxn) -> Option<Self> {
         let found = replica.with(|state| {
-            let open =
-                state.read_open_txn(next.producer_id).filter(|it| it.producer_epoch < next.producer_epoch)?;
+            is_earlier(state, next.producer_id, next.producer_epoch).then_some(())?;
+            let open = state.read_open_txn(next.producer_id)?;
             state.flag_open_txn(next.producer_id);
             let claimed_id = || state.last_write(next.producer_id)?.transactional_id.clone();
             let transactional_id = next.transactional_id.clone().or_else(claimed_id);
@@ -237,12 +253,29 @@ impl Subject {
         now == Ok((Ok(self.tenure), Some(self.open)))
     }
 
-    pub(super) fn is_verified(&self) -> bool {
-        !self.open.is_unverified && self.replica.with(|state| state.config.verifies_transactions) == Ok(true)
+    fn orphaned_to(&self) -> Option<Offset> {
+        self.replica.with(|state| state.orphaned_to(self.open.producer_id)).ok()?
     }
 
-    fn report(&self, remedy: Remedy) -> HangingTransaction {
-        let finding = Finding { reason: HangingReason::StaleEpoch, remedy };
+    /// Whether the transaction of every one of these records is known to have ended.
+    pub(super) fn has_ended(&self) -> bool {
+        self.orphaned_to() == Some(self.open.last_offset)
+    }
+
+    pub(super) fn evidence(&self) -> Evidence {
+        Evidence {
+            suspect: self.suspect(),
+            likely_id: self.transactional_id.clone(),
+            open_epoch: Some(self.open.producer_epoch),
+            stored_epochs: None,
+        }
+    }
+
+    /// The finding, once a transaction of `next_epoch` has arrived.
+    pub(super) fn report(&self, remedy: Remedy, next_epoch: ProducerEpoch) -> HangingTransaction {
+        let is_stale = self.open.producer_epoch < next_epoch;
+        let reason = if is_stale { HangingReason::StaleEpoch } else { HangingReason::Ended };
+        let finding = Finding { reason, remedy };
         let report =
             HangingTransaction::new(&self.suspect(), Some(self.open), None, self.open.since, finding);
         HangingTransaction { transactional_id: self.transactional_id.clone(), ..report }
@@ -254,7 +287,10 @@ impl Subject {
 struct Proof {
     detector: Weak<Detector>,
     subject: Subject,
-    is_next_verified: bool,
+    /// [`Subject::has_ended`], before the search.
+    had_ended: bool,
+    /// Whether the coordinator's log is sure to show a later epoch soon.
+    may_wait: bool,
 }
 
 impl Proof {
@@ -264,12 +300,7 @@ impl Proof {
         if !self.is_awaited(&detector.settlements.0.lock()) {
             return;
         }
-        let evidence = Evidence {
-            suspect: self.subject.suspect(),
-            likely_id: self.subject.transactional_id.clone(),
-            open_epoch: Some(self.subject.open.producer_epoch),
-            stored_epochs: None,
-        };
+        let evidence = self.subject.evidence();
         detector.witness.view(
             cx,
             evidence,
@@ -297,7 +328,7 @@ impl Proof {
         let then = move |cx: &mut Cx, history: Result<History, ErrorCode>| match history {
             Ok(history) if self.is_proven_by(history) => self.conclude(cx, Some(history)),
             // Only the partition's own log shows which markers it has got.
-            Ok(history) if history.is_final() => {
+            Ok(history) if history.is_final() || self.had_ended => {
                 look_back(
                     cx,
                     (replica, remote),
@@ -306,7 +337,7 @@ impl Proof {
                     Box::new(|cx, history| self.conclude(cx, Some(history))),
                 );
             }
-            Ok(_) if !self.is_next_verified => self.conclude(cx, None),
+            Ok(_) if !self.may_wait => self.conclude(cx, None),
             Ok(_) => self.retry(cx, ErrorCode::OffsetNotAvailable),
             Err(code) => self.retry(cx, code),
         };
@@ -316,8 +347,10 @@ impl Proof {
     /// Whether the coordinator's log alone proves the outcome. It never does for unverified records, which
     /// may be a late write that belongs to no transaction.
     fn is_proven_by(&self, history: History) -> bool {
-        self.subject.is_verified()
-            && self.detector.upgrade().is_some_and(|it| it.outcome(&self.subject, history).is_some())
+        self.detector.upgrade().is_some_and(|detector| {
+            let records = detector.open_records(&self.subject.replica, self.subject.open, Some(history));
+            records.are_verified && proven_outcome(&records, self.had_ended).is_some()
+        })
     }
 
     /// Searches again after a pause. After an authorization error we back off for longer than the producer
@@ -351,7 +384,7 @@ impl Proof {
             return;
         }
         let subject = self.subject;
-        let outcome = history.and_then(|history| detector.outcome(&subject, history));
+        let outcome = history.and_then(|history| detector.outcome(&subject, history, self.had_ended));
         let stage =
             outcome.map_or(Stage::Unproven { until: cx.now.mono.plus_ms(PROOF_WAIT_MS) }, Stage::Proven);
         if let Some((_, proving)) = settlements.insert(subject.suspect(), (subject, stage)) {

@@ -46,7 +46,7 @@ impl Broker {
 
     /// The latest records that have got the outcome of their producer's next transaction without a proof.
     pub fn offsets_in_doubt(&self, now: Now) -> Vec<OffsetsInDoubt> {
-        self.node.hanging.doubts.recent(now.mono)
+        self.node.hanging.doubts.recent(now.wall)
     }
 
     /// How often that has happened since startup.

@@ -34,6 +34,9 @@ pub(crate) trait Settler: Send + Sync {
         replica: &Arc<Replica>,
         marker: MarkerAppend,
     ) -> Result<(), ErrorCode>;
+
+    /// Checks afterwards whether the marker that is about to end the producer's open records is their own.
+    fn audit(self: Arc<Self>, cx: &mut Cx, replica: &Arc<Replica>, producer_id: ProducerId);
 }
 
 /// Writes markers to the partitions that this broker leads. On a standalone node there are no others.
@@ -174,6 +177,15 @@ impl LocalMarkers {
         }
     }
 
+    /// See [`super::remote::markers::MarkerPeers::lose`].
+    pub(crate) fn lose(&self, request: &WriteTxnMarkersRequest) {
+        for (name, marker) in marker_appends(request) {
+            let Some(replica) = self.replicas.get(&name) else { continue };
+            _ = replica
+                .with(|state| state.open_txn(marker.producer_id).map(|open| state.orphan_open_txn(open)));
+        }
+    }
+
     /// The number of markers appended since startup.
     pub(crate) fn written(&self) -> u64 {
         self.written.load(Ordering::Relaxed)
@@ -192,11 +204,15 @@ impl LocalMarkers {
         let tenure = replica.tenure()?;
         let before = BeforeMarker::read(&replica, marker);
         // An operator's marker is meant for the open records, whatever its epoch.
-        if before.is_some_and(|it| it.has_earlier_txn)
+        if let Some(before) = before.filter(|it| it.has_earlier_txn || it.needs_audit)
             && origin.source == "coordinator"
             && let Some(settler) = self.settler.get().and_then(Weak::upgrade)
         {
-            settler.settle_before(cx, &replica, marker).or(Err(ErrorCode::RequestTimedOut))?;
+            if before.has_earlier_txn {
+                settler.settle_before(cx, &replica, marker).or(Err(ErrorCode::RequestTimedOut))?;
+            } else {
+                settler.audit(cx, &replica, marker.producer_id);
+            }
         }
         let appended = match (name.topic == self.groups.topic).then(|| self.groups.cell_at(name.partition)) {
             // The group shard must replay the marker with the append (coordinator §11.4). While it loads, the sender retries.

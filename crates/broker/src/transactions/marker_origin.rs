@@ -26,6 +26,8 @@ pub(super) struct BeforeMarker {
     has_ended: bool,
     /// Whether the marker would end open records of an earlier transaction than its own.
     pub(super) has_earlier_txn: bool,
+    /// Whether it would end records from before this tenure that may be of an earlier transaction of the same epoch.
+    pub(super) needs_audit: bool,
 }
 
 impl BeforeMarker {
@@ -34,9 +36,14 @@ impl BeforeMarker {
         let before = replica.with(|state| {
             let entry = state.log.producer_states().producer(marker.producer_id)?;
             let has_ended = entry.current_txn_first_offset.is_none() && entry.coordinator_epoch.0 >= 0;
-            let has_earlier_txn = entry.current_txn_first_offset.is_some()
-                && is_later_marker(entry.producer_epoch, marker.producer_epoch);
-            Some(Self { epoch: entry.producer_epoch, has_ended, has_earlier_txn })
+            let is_open = entry.current_txn_first_offset.is_some();
+            let has_earlier_txn = is_open
+                && (is_later_marker(entry.producer_epoch, marker.producer_epoch)
+                    || state.orphaned_to(marker.producer_id).is_some());
+            // Only a commit of version 2 bumps the epoch. An abort does so below that version too, at a timeout.
+            let is_version_2 = marker.result.is_commit() && marker.producer_epoch > entry.producer_epoch;
+            let needs_audit = is_open && !is_version_2 && state.inherited(marker.producer_id).is_some();
+            Some(Self { epoch: entry.producer_epoch, has_ended, has_earlier_txn, needs_audit })
         });
         before.ok().flatten()
     }

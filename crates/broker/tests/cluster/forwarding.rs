@@ -267,7 +267,7 @@ fn foreign_values_never_fail() {
             scope.keys().iter().for_each(|key| configs.set(resource.clone(), key.name, Some(value)));
         }
         let view = ConfigView { statics: &statics, configs: &configs, node_id: BrokerId(1) };
-        assert_eq!(BrokerConfig::resolve(view).hanging_transactions, HangingMode::Report);
+        assert_eq!(BrokerConfig::resolve(view).hanging_transactions, HangingMode::Heal);
         assert!(["t", "other"].iter().all(|name| !TopicConfig::resolve(view, name).is_log_append_time()));
         assert!(unusable_keys(&configs, &topic).contains(&"remote.storage.enable"), "{value}");
     }

@@ -62,7 +62,7 @@ pub(super) const KEYS: &[Key] = &[
         "Prefixes of the groups whose committed offsets are reported past the transaction markers that follow them, so that their lag reaches 0; * is all.").used(),
     key("fencepost.groups.max.bytes", Long, None, AtLeast(1), ClusterWide,
         "Memory for the groups of this broker, with their members and offsets; beyond it new ones are refused. By default an eighth of what the process may use.").used(),
-    key("fencepost.hanging.transactions", String, Some("report"), OneOf(HangingMode::NAMES), ClusterWide,
+    key("fencepost.hanging.transactions", String, Some("heal"), OneOf(HangingMode::NAMES), ClusterWide,
         "What is done about an open transaction that no coordinator will end: off nothing, report an event and a metric, heal also a marker if the outcome is proven. With report, that marker is written only when the producer's next transaction arrives.").used(),
     key("fencepost.journal.bytes", Long, Some("16777216"), Between(0, 1 << 30), ReadOnly,
         "Size that the journal of each log directory grows to, with fsync. With 0 there is none, and each log is synced by itself.").used(),

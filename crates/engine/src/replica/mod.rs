@@ -217,7 +217,8 @@ impl Replica {
         asker: &Asker,
     ) -> Result<Option<VerificationGuard>, ErrorCode> {
         let mut state = self.state.lock();
-        if !adds && !state.config.verifies_transactions {
+        let is_orphaned = state.orphaned_to(producer_id).is_some();
+        if !adds && !state.config.verifies_transactions && !is_orphaned {
             return Ok(None);
         }
         state.tenure()?;
@@ -227,6 +228,17 @@ impl Replica {
         let report =
             |refusal: &_| self.report_refusal(cx, &state, asker, (producer_id, producer_epoch), *refusal);
         let guard = started.inspect_err(report).map_err(|refusal| refusal.code())?;
+        if is_orphaned && guard.is_none() {
+            // The open records may get their marker first, and this batch then opens a transaction.
+            let producers = state.log.producer_states_mut();
+            return Ok(Some(producers.issue_guard(
+                cx.now.wall,
+                producer_id,
+                producer_epoch,
+                base_sequence,
+                adds,
+            )));
+        }
         // Differs from Kafka, which skips the add if a stray write has opened the transaction. The commit then misses this batch.
         let must_add = adds && state.open_txns.is_suspect(producer_id);
         Ok(guard.or(must_add.then_some(VerificationGuard::JOIN_ONLY)))

@@ -57,6 +57,15 @@ pub struct OpenTxn {
     pub is_unverified: bool,
 }
 
+/// The part of an open transaction that a leader has found in its log. It may have missed its marker before that.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Inherited {
+    /// The offset of the last such record.
+    pub last_offset: Offset,
+    /// The start of the coordinator's transaction that held the partition at the first review.
+    pub start: Option<Millis>,
+}
+
 /// The open transactions of one replica. The producer budget limits their number.
 #[derive(Default)]
 pub(super) struct OpenTxns {
@@ -74,6 +83,9 @@ struct Tracked {
     is_unread: bool,
     /// When this tenure found it in the log, until a review has dated it. Only the time since then is sure to have passed.
     undated_since: Option<Millis>,
+    inherited: Option<Inherited>,
+    /// See [`ReplicaState::orphaned_to`].
+    orphaned_to: Option<Offset>,
     is_flagged: bool,
     is_pinned_long: bool,
 }
@@ -88,8 +100,17 @@ impl OpenTxns {
         self.has_seen_any = true;
         self.reviews.insert((review_at, txn.producer_id));
         let is_unread = undated_since.is_some();
-        let tracked =
-            Tracked { txn, review_at, is_unread, undated_since, is_flagged: false, is_pinned_long: false };
+        let inherited = is_unread.then_some(Inherited { last_offset: txn.last_offset, start: None });
+        let tracked = Tracked {
+            txn,
+            review_at,
+            is_unread,
+            undated_since,
+            inherited,
+            orphaned_to: None,
+            is_flagged: false,
+            is_pinned_long: false,
+        };
         self.by_producer.insert(txn.producer_id, tracked);
     }
 }
@@ -120,6 +141,32 @@ impl ReplicaState {
     /// Has the producer's open transaction reviewed again when it ends.
     pub fn flag_open_txn(&mut self, producer_id: ProducerId) {
         self.open_txns.by_producer.entry(producer_id).and_modify(|open| open.is_flagged = true);
+    }
+
+    /// Notes that the transaction of `txn` has ended without a marker here.
+    pub fn orphan_open_txn(&mut self, txn: OpenTxn) {
+        let open = self.open_txns.by_producer.get_mut(&txn.producer_id);
+        if let Some(open) = open.filter(|open| open.txn.first_offset == txn.first_offset) {
+            open.orphaned_to = Some(txn.last_offset);
+        }
+    }
+
+    /// The last offset of the producer's open records whose transaction is known to have ended. Any further batch or marker
+    /// belongs to a later transaction, also if it has their epoch.
+    pub fn orphaned_to(&self, producer_id: ProducerId) -> Option<Offset> {
+        self.open_txns.by_producer.get(&producer_id)?.orphaned_to
+    }
+
+    /// Leaves the producer's open records to its next transaction, once they have been reported as in doubt.
+    pub fn adopt_open_txn(&mut self, producer_id: ProducerId) {
+        if let Some(open) = self.open_txns.by_producer.get_mut(&producer_id) {
+            (open.orphaned_to, open.inherited) = (None, None);
+        }
+    }
+
+    /// What this tenure has found of the producer's open transaction, if that began before it.
+    pub fn inherited(&self, producer_id: ProducerId) -> Option<Inherited> {
+        self.open_txns.by_producer.get(&producer_id)?.inherited
     }
 
     /// [`Self::open_txn`], after reading the first batch of a transaction that began before this tenure.
@@ -170,6 +217,7 @@ impl Replica {
             {
                 open.txn.since =
                     start.map_or(open.txn.since, |start| start.min(found_at).max(open.txn.since));
+                open.inherited = open.inherited.map(|inherited| Inherited { start, ..inherited });
                 self.wake_at(cx, state, cx.now.mono);
             }
         });

@@ -23,6 +23,10 @@ impl MarkerPeers for FaultyMarkers {
         self.leaders.version(leader)
     }
 
+    fn lose(&self, request: &WriteTxnMarkersRequest) {
+        self.leaders.lose(request);
+    }
+
     fn has_lost_markers(&self) -> bool {
         self.faults.has_lost_commit.load(Ordering::SeqCst)
     }
@@ -44,12 +48,14 @@ impl MarkerPeers for FaultyMarkers {
                 (Arc::clone(&self.leaders), Arc::clone(codes), marker.producer_id);
             let is_commit = marker.transaction_result;
             let (single, origin) = (WriteTxnMarkersRequest { markers: vec![marker] }, origin.clone());
+            let lost = single.clone();
             let write: Task =
                 Box::new(move |cx| leaders.write(cx, leader, &single, &origin, &own_codes, slot));
             match self.fate(cx, producer_id, &partition, write) {
                 Fate::Written(write) => write(cx),
                 Fate::Lost => {
                     self.faults.has_lost_commit.fetch_or(is_commit, Ordering::SeqCst);
+                    self.lose(&lost);
                     codes.put(cx, slot, ErrorCode::None);
                 }
                 Fate::Held => {}

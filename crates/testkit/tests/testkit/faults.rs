@@ -56,11 +56,21 @@ fn markers_are_delayed() {
 /// The coordinator completes a transaction that one partition still holds open.
 #[test]
 fn a_marker_is_lost() {
-    let broker = broker();
+    let broker =
+        TestBroker::builder().topic("t", 2).set("fencepost.hanging.transactions", "report").start().unwrap();
     broker.inject(Fault::LoseMarkers { partition: None, count: 1 }).unwrap();
     commit(&broker, "a");
     assert_eq!(state(&broker, "a"), "CompleteCommit");
     assert_eq!((visible(&broker, 0), visible(&broker, 1)), (vec![], vec!["a".to_owned()]));
+}
+
+#[test]
+fn a_lost_commit_marker_is_written_by_default() {
+    let broker = broker();
+    broker.inject(Fault::LoseMarkers { partition: None, count: 1 }).unwrap();
+    commit(&broker, "a");
+    broker.wait_for_event("txn.healed", PATIENCE).unwrap();
+    assert_eq!([visible(&broker, 0), visible(&broker, 1)], [["a"], ["a"]]);
 }
 
 /// Healing aborts a hung partition, and never a commit whose marker was lost, even if nothing was verified.

@@ -4,7 +4,7 @@
 //! epoch of a finished commit, and so are records whose marker was lost. Only the batches before them tell the two apart.
 //!
 //! It also counts the markers of an epoch that has only aborts. If the partition has them all, the open records belong to a
-//! transaction that the coordinator's log has lost.
+//! transaction that the coordinator's log has lost. The same count shows whether an earlier transaction of the epoch lacks its marker.
 
 use core::ops::Range;
 
@@ -27,13 +27,16 @@ pub struct MarkerSearch {
     /// Whether the epoch had been used or passed before the open records.
     was_reached: bool,
     is_written: bool,
+    /// Whether the producer's first batch of the epoch has been read since the last gap.
+    has_first_batch: bool,
     markers_of_epoch: u64,
 }
 
 impl MarkerSearch {
-    /// A search for open records of `epoch`; `None` if `history` has neither a commit of version 2 nor only aborts.
+    /// A search for open records of `epoch`; `None` if `history` has no commit of version 2 and no markers to count.
     pub fn new(history: History, producer_id: ProducerId, epoch: ProducerEpoch) -> Option<Self> {
-        let needs_count = history.commits == 0 && history.aborts > 0 && !history.lacks_abort_marker;
+        let needs_count = history.earlier_decisions > 0
+            || (history.commits == 0 && history.aborts > 0 && !history.lacks_abort_marker);
         (history.version_2_commit_at.is_some() || needs_count).then_some(Self {
             history,
             producer_id,
@@ -43,6 +46,7 @@ impl MarkerSearch {
             has_older_records: false,
             was_reached: false,
             is_written: false,
+            has_first_batch: false,
             markers_of_epoch: 0,
         })
     }
@@ -55,7 +59,7 @@ impl MarkerSearch {
         marker: Option<TransactionResult>,
     ) {
         if offsets.start != self.next {
-            (self.has_gap, self.has_older_records) = (true, false);
+            (self.has_gap, self.has_older_records, self.has_first_batch) = (true, false, false);
         }
         self.next = offsets.end;
         if producer_id != self.producer_id {
@@ -72,6 +76,11 @@ impl MarkerSearch {
         }
     }
 
+    /// Notes that the batch just read begins at sequence 0. A marker of the epoch before that batch has ended no record.
+    pub fn read_first_batch(&mut self, producer: (ProducerId, ProducerEpoch)) {
+        self.has_first_batch |= producer == (self.producer_id, self.epoch);
+    }
+
     /// The result, for open records that begin at `first_offset`. What was not read before it counts as a gap.
     pub fn history(&self, first_offset: Offset) -> History {
         let has_read_epoch = !self.has_gap && self.next == first_offset;
@@ -83,6 +92,8 @@ impl MarkerSearch {
             CommitMarker::Lost
         };
         let lacks_abort_marker = has_read_epoch && self.markers_of_epoch < self.history.aborts;
-        History { marker, lacks_abort_marker, ..self.history }
+        let has_counted = has_read_epoch || (self.has_first_batch && self.next == first_offset);
+        let lacks_earlier_marker = has_counted && self.markers_of_epoch < self.history.earlier_decisions;
+        History { marker, lacks_abort_marker, lacks_earlier_marker, ..self.history }
     }
 }

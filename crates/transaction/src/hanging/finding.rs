@@ -61,7 +61,7 @@ explained! {
         Complete = "complete": "Nothing is open in the partition, so the transaction can complete without the marker.",
         AwaitEnd = "await_end": "The producer can still add the partition, until its current transaction ends.",
         ReadLog = "read_log": "The coordinator's log is being searched for a commit that held these records.",
-        MayBeCommitted = "may_be_committed": "A commit of this epoch held the partition, and these records may belong to it.",
+        MayBeCommitted = "may_be_committed": "The coordinator's log does not rule out that a commit held these records.",
         LogCompacted = "log_compacted": "The coordinator's log no longer shows whether a commit held these records.",
         MixedEpochs = "mixed_epochs": "One marker would decide both a commit and records of another epoch.",
     }

@@ -18,12 +18,13 @@ pub struct History {
     pub(super) is_whole: bool,
     /// Set by a [`super::MarkerSearch`].
     pub(super) marker: CommitMarker,
-    /// Whether one of these epochs has a committed transaction that did not include the partition.
-    pub(super) has_other_commit: bool,
     /// Whether the partition lacks the marker of one of the aborts. Had it come, the records would not be open.
     pub(super) lacks_abort_marker: bool,
     pub(super) is_final: bool,
-    pub(super) are_verified: bool,
+    /// The decisions below version 2 that precede the transaction of [`HistorySearch::before`]. Each is owed a marker of the epoch.
+    pub(super) earlier_decisions: u64,
+    /// Set by a [`super::MarkerSearch`].
+    pub(super) lacks_earlier_marker: bool,
 }
 
 impl History {
@@ -32,16 +33,9 @@ impl History {
         self.is_final
     }
 
-    /// Adds whether a coordinator had verified the open records, or added their partition, before they were written.
-    #[doc(hidden)]
-    pub fn of_records(self, are_verified: bool) -> Self {
-        Self { are_verified, ..self }
-    }
-
-    /// Whether the open records were verified as part of a transaction, but no decision in the coordinator's
-    /// log can be shown to be that transaction's.
-    pub(super) fn lacks_their_decision(&self) -> bool {
-        self.are_verified && self.commits == 0 && !self.lacks_abort_marker
+    /// Whether a transaction before that of [`HistorySearch::before`] has no marker in the partition.
+    pub fn lacks_earlier_marker(&self) -> bool {
+        self.lacks_earlier_marker
     }
 }
 
@@ -68,6 +62,10 @@ pub struct HistorySearch {
     begins_at: Option<Offset>,
     /// The log that has the producer id has been read, and no other can have it (X2).
     is_done: bool,
+    /// The start of the transaction of [`Self::before`], until it has appeared.
+    awaited_start: Option<Millis>,
+    /// The decisions so far that count as earlier ones, and the start of the last.
+    decided: (u64, Option<Millis>),
 }
 
 impl HistorySearch {
@@ -83,12 +81,27 @@ impl HistorySearch {
             version_2_commit_at: None,
             is_whole: true,
             marker: CommitMarker::Unknown,
-            has_other_commit: false,
             lacks_abort_marker: false,
             is_final: false,
-            are_verified: false,
+            earlier_decisions: 0,
+            lacks_earlier_marker: false,
         };
-        Self { producer_id, partition, epochs, found, begins_at: None, is_done: false }
+        Self {
+            producer_id,
+            partition,
+            epochs,
+            found,
+            begins_at: None,
+            is_done: false,
+            awaited_start: None,
+            decided: (0, None),
+        }
+    }
+
+    /// Also counts the decisions before the transaction that began at `start`.
+    #[must_use]
+    pub fn before(self, start: Millis) -> Self {
+        Self { awaited_start: Some(start), ..self }
     }
 
     /// Reads the next record of the current log.
@@ -101,7 +114,16 @@ impl HistorySearch {
             *begins_at = offset;
         }
         self.found.is_final = txn.producer_epoch > *self.epochs.end();
+        if self.awaited_start.take_if(|start| *start == txn.start).is_some() {
+            self.found.earlier_decisions = self.decided.0;
+        }
         let Some(result) = txn.state.completing() else { return };
+        if !txn.partitions.contains(&self.partition) {
+            return;
+        }
+        if !txn.is_bumped() && txn.producer_epoch == *self.epochs.end() && self.decided.1 != Some(txn.start) {
+            self.decided = (self.decided.0 + 1, Some(txn.start));
+        }
         let is_of_epochs = match result {
             // An abort by the coordinator can bump the epoch without showing it, and Kafka 4.0 bumps it twice.
             TransactionResult::Abort => txn.data_epoch() >= *self.epochs.start(),
@@ -115,9 +137,6 @@ impl HistorySearch {
             return;
         }
         match result {
-            _ if !txn.partitions.contains(&self.partition) => {
-                self.found.has_other_commit |= result.is_commit()
-            }
             TransactionResult::Abort => {
                 self.found.aborts += 1;
                 // The abort that ends the epoch comes after all of its records.

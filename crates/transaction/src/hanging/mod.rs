@@ -42,6 +42,11 @@ pub struct OpenRecords {
     /// Whether they may belong to a finished transaction whose marker was lost. By X4 they cannot, if the leader saw them
     /// arrive while this coordinator was running.
     pub may_lack_marker: bool,
+    /// Whether the coordinator's log may have lost their transaction, as in an unclean election or with a restored disk. The
+    /// absence of a commit then proves nothing.
+    pub may_lack_decision: bool,
+    /// Whether they were appended while a transaction of their epoch held the partition, so that they are no late write.
+    pub are_verified: bool,
     /// What the logs have for these epochs, once they have been read.
     pub history: Option<History>,
     /// A transaction of their writer that was still ongoing after the last of them had been written.
@@ -69,27 +74,19 @@ pub fn is_later_marker(open_epoch: ProducerEpoch, marker_epoch: ProducerEpoch) -
     open_epoch.next().is_some_and(|own| marker_epoch > own)
 }
 
-/// The outcome of open records whose producer has moved on to a later epoch, if their history proves one. Records that
-/// `are_verified` were appended while a transaction of their epoch held the partition, so they are no late write.
+/// The outcome of open records that no transaction can still claim, if their history proves one. That is so once the log has a
+/// later epoch, or if the transaction was known to have ended (`had_ended`) before the log was read.
 ///
-/// An unclean election can remove the end of a coordinator's log, and with it that transaction. So for verified records only a
-/// decision about these very records counts. Below version 2 an epoch has many transactions, and no commit can be shown to be theirs.
+/// Below version 2 an epoch has many transactions, and no commit can be shown to be theirs.
 ///
 /// Differs from Kafka, which gives them the outcome of the producer's next transaction.
-pub fn proven_outcome(open: &OpenRecords, are_verified: bool) -> Option<TransactionResult> {
+pub fn proven_outcome(open: &OpenRecords, had_ended: bool) -> Option<TransactionResult> {
     assert!(!open.epochs.is_empty(), "the epochs {:?} go backwards", open.epochs);
-    // If the open records span several epochs, the earlier ones are still open because their outcome had no
-    // proof. A decision about the later ones proves nothing about them.
-    if are_verified && open.epochs.start() != open.epochs.end() {
-        return None;
+    open.history.filter(|history| had_ended || history.is_final)?;
+    match by_past(open, None) {
+        None => Some(TransactionResult::Abort),
+        Some(objection) => (objection == Remedy::Commit).then_some(TransactionResult::Commit),
     }
-    let history = open.history.filter(History::is_final)?.of_records(are_verified);
-    let Some(objection) = by_past(&OpenRecords { history: Some(history), ..open.clone() }, None) else {
-        return (!history.lacks_their_decision()).then_some(TransactionResult::Abort);
-    };
-    // Under version 2 an epoch has one transaction (X3), so one record of its commit is enough.
-    let is_their_commit = history.version_2_commit_at.is_some() && history.aborts == 0;
-    (objection == Remedy::Commit || (are_verified && is_their_commit)).then_some(TransactionResult::Commit)
 }
 
 fn reason(open: &OpenRecords, view: Option<&CoordinatorView>) -> HangingReason {
@@ -106,13 +103,16 @@ fn reason(open: &OpenRecords, view: Option<&CoordinatorView>) -> HangingReason {
     }
 }
 
-/// The decision stands, but its marker was refused. A commit is carried out only for records of its own epoch.
+/// The decision stands, but its marker was refused. It is carried out only for records that began in its epoch: a coordinator whose
+/// log has gone back decides about an old epoch, and the records of a later one may be committed.
 fn after_refusal(open: Option<&OpenRecords>, view: &CoordinatorView) -> Remedy {
-    match open {
-        None => Remedy::Complete,
-        Some(open) if view.state != PrepareCommit || *open.epochs.start() > view.data_epoch => Remedy::Abort,
-        Some(open) if open.epochs == (view.data_epoch..=view.data_epoch) => Remedy::Commit,
-        Some(_) => Remedy::MixedEpochs,
+    let Some(open) = open else { return Remedy::Complete };
+    let are_its_own = open.epochs == (view.data_epoch..=view.data_epoch);
+    match view.state == PrepareCommit {
+        true if are_its_own => Remedy::Commit,
+        true if *open.epochs.start() <= view.data_epoch => Remedy::MixedEpochs,
+        false if *open.epochs.start() == view.data_epoch => Remedy::Abort,
+        true | false => by_past(open, Some(view)).unwrap_or(Remedy::Abort),
     }
 }
 
@@ -122,6 +122,7 @@ fn by_past(open: &OpenRecords, view: Option<&CoordinatorView>) -> Option<Remedy>
         return None;
     }
     let Some(history) = open.history else { return Some(Remedy::ReadLog) };
+    let are_mixed = open.epochs.start() != open.epochs.end();
     if history.commits == 0 {
         let is_unused = view.is_some_and(|view| {
             view.producer_id == open.producer_id && i32::from(open.epochs.start().0) >= view.undecided_from
@@ -129,19 +130,24 @@ fn by_past(open: &OpenRecords, view: Option<&CoordinatorView>) -> Option<Remedy>
         if !history.is_whole && !is_unused {
             return Some(Remedy::LogCompacted);
         }
-        // The coordinator's log has lost the record that added this partition, and the producer may have gone
-        // on to commit the rest of that transaction.
-        return (history.lacks_their_decision() && history.has_other_commit)
-            .then_some(Remedy::MayBeCommitted);
+        // A log that has lost its end has no commit either, so only an abort of these very records counts.
+        return match open.may_lack_decision {
+            true if are_mixed => Some(Remedy::MixedEpochs),
+            true if !history.lacks_abort_marker => Some(Remedy::MayBeCommitted),
+            true | false => None,
+        };
     }
-    if open.epochs.start() != open.epochs.end() {
+    if are_mixed {
         return Some(Remedy::MixedEpochs);
     }
     // Under version 2 an epoch has one transaction (X3).
     let is_only = history.is_whole && history.commits == 1 && history.aborts == 0;
     let is_theirs = history.version_2_commit_at.is_some_and(|decided| open.last_timestamp <= decided);
+    let is_verified_commit =
+        open.are_verified && history.version_2_commit_at.is_some() && history.aborts == 0;
     match history.marker {
         CommitMarker::Written => None,
+        CommitMarker::Lost | CommitMarker::Unknown if is_verified_commit => Some(Remedy::Commit),
         CommitMarker::Lost if is_only && is_theirs => Some(Remedy::Commit),
         CommitMarker::Lost | CommitMarker::Unknown => Some(Remedy::MayBeCommitted),
     }

@@ -15,7 +15,8 @@ const DECIDED: Millis = Millis(1_000);
 ///
 /// A record is a state and an epoch, with flags: `p` lists the partition, `v2` is of transaction version 2, `v0` has value
 /// version 0, `retry` has a last epoch. `gap` is a record that compaction has removed. The open records are their first and
-/// last epoch, with flags: `old` were not seen arriving, `verified` were in a transaction,
+/// last epoch, with flags: `old` were not seen arriving, `verified` were in a transaction, `cut` may have
+/// lost their decision as those do,
 /// `late` are dated after the decision, `during`, `before` and
 /// `after` were seen during the newest transaction, an earlier one, or one that this view does not have yet. `remote` ones
 /// are judged by DescribeTransactions. After `<` come the batches before them in the partition: data, a commit marker or an
@@ -60,7 +61,17 @@ const TABLE: &str = "
     PrepareCommit 5, CompleteCommit 5                  | 5 5 old verified | ended may_be_committed
     PrepareCommit 6 v2, CompleteCommit 6 v2            | 5 5 old verified | ended may_be_committed
     PrepareAbort 5 p, PrepareCommit 5, Empty 6         | 5 5 old verified | stale_epoch abort
-    Empty 5                                            | 5 5 old verified | never_begun fence_and_abort
+    Empty 5                                            | 5 5 old verified | never_begun may_be_committed
+    Empty 3                                            | 5 5 old verified | future_epoch may_be_committed
+    Empty 6                                            | 5 5 old cut  | stale_epoch may_be_committed
+                                                       | 0 0 old cut  | unknown_producer may_be_committed
+    PrepareAbort 5 p, CompleteAbort 5                  | 5 5 old cut < d5 a5 | ended may_be_committed
+    PrepareAbort 6 p v2, CompleteAbort 6 v2            | 5 5 old cut  | ended abort
+    PrepareAbort 6 p v2, CompleteAbort 6 v2            | 4 5 old cut  | ended mixed_epochs
+    PrepareAbort 3 p v2 refused                        | 5 5 old verified | marker_refused may_be_committed
+    PrepareCommit 3 p v2 refused                       | 5 5 old verified | marker_refused may_be_committed
+    PrepareAbort 6 p refused                           | 5 5 old verified | marker_refused abort
+    PrepareCommit 6 p v2, CompleteCommit 6 v2          | 5 5 old verified late < gap | ended commit
     PrepareCommit 5 p, CompleteCommit 5                | 5 5 old      | ended may_be_committed
     PrepareCommit 5 p, PrepareAbort 5, CompleteAbort 5 | 5 5 old      | ended may_be_committed
     PrepareCommit 5 p, Empty 6                         | 5 5 old      | stale_epoch may_be_committed
@@ -179,8 +190,9 @@ fn finding(log: &str, records: &str) -> String {
         epochs: epoch(0)..=epoch(1),
         last_timestamp: DECIDED.plus(has("late").into()),
         may_lack_marker: has("old"),
-        history: (!has("unread"))
-            .then(|| look_back(search.history(), epoch(1), earlier).of_records(has("verified"))),
+        may_lack_decision: has("verified") || has("cut"),
+        are_verified: has("verified"),
+        history: (!has("unread")).then(|| look_back(search.history(), epoch(1), earlier)),
         written_during: seen
             .map(|(_, offset, start)| OngoingAt { offset: Offset(offset), start: Millis(start) }),
     });
@@ -315,23 +327,24 @@ fn the_outcome_of_records_whose_producer_has_moved_on() {
         let (first, earlier) = cells[1].split_once(" <").unwrap_or((cells[1], ""));
         let epochs = ProducerEpoch(first.parse().unwrap())..=ProducerEpoch(5);
         let history = look_back(load(cells[0], epochs.clone()).1.history(), ProducerEpoch(5), earlier);
-        let open = OpenRecords {
-            producer_id: P,
-            epochs,
-            last_timestamp: DECIDED,
-            may_lack_marker: true,
-            history: Some(history),
-            written_during: None,
-        };
-        let outcomes = [true, false].map(|are_verified| match proven_outcome(&open, are_verified) {
-            Some(TransactionResult::Commit) => "commit",
-            Some(TransactionResult::Abort) => "abort",
-            None => "none",
+        let outcomes = [true, false].map(|are_verified| {
+            let open = OpenRecords {
+                producer_id: P,
+                epochs: epochs.clone(),
+                last_timestamp: DECIDED,
+                may_lack_marker: true,
+                may_lack_decision: are_verified,
+                are_verified,
+                history: Some(history),
+                written_during: None,
+            };
+            match proven_outcome(&open, false) {
+                Some(TransactionResult::Commit) => "commit",
+                Some(TransactionResult::Abort) => "abort",
+                None => "none",
+            }
         });
         assert_eq!(outcomes, cells[2..], "{row}");
-        // Only the argument says whether the records were verified.
-        let marked = OpenRecords { history: Some(history.of_records(true)), ..open.clone() };
-        assert_eq!(proven_outcome(&marked, false), proven_outcome(&open, false), "{row}");
     }
 }
 

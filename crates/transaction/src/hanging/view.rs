@@ -23,7 +23,8 @@ pub struct CoordinatorView {
     /// Whether the partition is in its transaction.
     pub listing: Listing,
     pub(super) next_producer_id: ProducerId,
-    pub(super) start: Millis,
+    /// When its newest transaction began, by the coordinator's clock.
+    pub start: Millis,
     pub(super) data_epoch: ProducerEpoch,
     pub(super) undecided_from: i32,
 }

@@ -1,7 +1,7 @@
 //! Unclean elections take the end of the coordinator's log, while the leader of the records keeps all of them.
 //!
 //! A coordinator can then give records the outcome of another transaction, as Kafka's does. The leader must add nothing to that.
-//! A marker of its own commits only what the producer has asked to commit. Unless it is told to heal, it aborts no confirmed commit.
+//! A marker of its own commits only what the producer has asked to commit. It aborts no confirmed commit.
 
 use std::rc::Rc;
 
@@ -53,7 +53,7 @@ pub(super) fn run(seed: u64, trace: Trace) -> Summary {
         });
     }
     finish(&world, world.sleep(REVIEW_MS));
-    judge(&world, &stage.handle, &producer, mode == "heal");
+    judge(&world, &stage.handle, &producer);
     world.summary(stage.outcomes())
 }
 
@@ -92,7 +92,7 @@ async fn lose_log_end(world: &ClusterWorld, heir: i32, meanwhile: impl Future<Ou
 }
 
 /// Checks the records that each marker of the leader has ended.
-fn judge(world: &ClusterWorld, handle: &Handle, producer: &Survivor, heals: bool) {
+fn judge(world: &ClusterWorld, handle: &Handle, producer: &Survivor) {
     let counts = world.cluster.node(LEADER).broker().event_counts();
     let is_named = counts.iter().any(|it| it.kind.name() == "marker.rejected" && it.emitted > 0);
     assert!(producer.stuck_ids == 0 || is_named, "a transactional id is stuck without a rejected marker");
@@ -119,7 +119,7 @@ fn judge(world: &ClusterWorld, handle: &Handle, producer: &Survivor, heals: bool
             handle.mark("leader", &format!("writes its own {:?} marker", marker.result));
             let is_guess = match marker.result.is_commit() {
                 true => records.iter().any(|it| !producer.commits_asked.contains(it)),
-                false => !heals && records.iter().any(|it| producer.commits_confirmed.contains(it)),
+                false => records.iter().any(|it| producer.commits_confirmed.contains(it)),
             };
             assert!(
                 !is_guess,

@@ -47,9 +47,11 @@ impl ProduceJob {
         }
     }
 
-    /// The transaction of `part`, if it would join open records of an earlier one. A new epoch begins with sequence 0.
+    /// The transaction of `part`, if it would join open records of an earlier one. A new epoch begins with sequence 0,
+    /// and a batch that meets orphaned records has a guard.
     fn unsettled(&self, part: &Part) -> Option<NextTxn> {
-        let (producer_id, producer_epoch, Sequence(0)) = part.transactional? else { return None };
+        let (producer_id, producer_epoch, _) =
+            part.transactional.filter(|(.., sequence)| *sequence == Sequence(0) || part.guard.is_some())?;
         (part.refusal.is_none() && has_earlier_txn(&part.replica, producer_id, producer_epoch)).then(|| {
             NextTxn {
                 producer_id,

@@ -116,7 +116,7 @@ fn tiers(node: &Node, cx: &mut Cx, asked: Asked) {
 fn health(node: &Node, cx: &mut Cx, asked: Asked) {
     let may_describe = |name: &TopicPartition| asked.rights.allows(Right::Topic(Describe), &name.topic);
     let mut report = node.health.report(cx.now.mono);
-    for doubt in node.hanging.doubts.recent(cx.now.mono) {
+    for doubt in node.hanging.doubts.recent(cx.now.wall) {
         if may_describe(&doubt.partition) {
             report.problems.push(("outcome_in_doubt", doubt.to_string()));
         }

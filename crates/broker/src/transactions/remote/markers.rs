@@ -187,6 +187,10 @@ pub trait MarkerPeers: Send + Sync {
         first_slot: usize,
     );
 
+    /// Drops the markers of `request`, as an injected fault does. A real loss comes with a restart or a new leader, which
+    /// makes the leader distrust its open records. This call does so in its place.
+    fn lose(&self, request: &WriteTxnMarkersRequest);
+
     /// Whether a commit marker has ever been acknowledged without being written, as by an injected fault. Healing then trusts
     /// only the coordinator's log.
     fn has_lost_markers(&self) -> bool {
@@ -197,6 +201,10 @@ pub trait MarkerPeers: Send + Sync {
 impl MarkerPeers for Leaders {
     fn version(&self, leader: BrokerId) -> Option<i16> {
         self.version_for(leader)
+    }
+
+    fn lose(&self, request: &WriteTxnMarkersRequest) {
+        self.local.lose(request);
     }
 
     fn write(

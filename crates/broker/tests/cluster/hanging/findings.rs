@@ -8,7 +8,7 @@ use super::*;
 #[test]
 fn a_dropped_commit_is_reported_as_committed() {
     for leader in [3, 2] {
-        let cluster = coordinated(&[]);
+        let cluster = coordinated(&[REPORT]);
         let producer = begun(&cluster, "x");
         cluster.move_leader("t", 0, leader);
         cluster.advance_ms(1_000);
@@ -22,6 +22,49 @@ fn a_dropped_commit_is_reported_as_committed() {
         assert_eq!(committed_values(&cluster.client(leader), "t", 0), ["x"]);
         let counts = cluster.node(leader).broker().hanging_counts();
         assert_eq!((aborted(&cluster), counts.detected, counts.healed), (Some(0), 1, 1));
+    }
+}
+
+#[test]
+fn a_proven_marker_is_written_by_default() {
+    let cluster = coordinated(&[]);
+    commit_without_marker(&cluster, &begun(&cluster, "x"), 5);
+    cluster.advance_ms(REPORT_MS);
+    assert_eq!(committed_values(&cluster.client(3), "t", 0), ["x"]);
+}
+
+/// The new coordinator lacks the whole transaction, whose commit was acknowledged. It does not know the id, has it
+/// in an older epoch, or aborts an older transaction with a marker that the partition refuses.
+#[test]
+fn a_commit_that_an_unclean_election_has_removed_is_not_aborted() {
+    for (settings, version, known) in
+        [(&[][..], 12, 0), (&[], 12, 1), (&[], 12, 2), (&[], 9, 1), (&[UNVERIFIED], 9, 1)]
+    {
+        let cluster = coordinated(settings);
+        cluster.reassign(TRANSACTION_STATE_TOPIC, 0, &[1, 2]);
+        cluster.set_config(2, TRANSACTION_STATE_TOPIC, "min.insync.replicas", "1");
+        cluster.reassign("t", 0, &[3]);
+        let early = (known > 0).then(|| Producer::start(cluster.client(1), "x"));
+        early.iter().filter(|_| known == 2).for_each(|producer| producer.add_partition("t", 0));
+        cluster.advance_ms(1_000);
+        cluster.stop(2);
+        if let Some(producer) = early.filter(|_| known == 2) {
+            settling::end(&cluster, &producer, 5, true);
+        }
+        let producer = Producer::start(cluster.client(1), "x");
+        producer.add_partition("t", 0);
+        assert_eq!(write(&cluster, &producer, version, "committed"), ErrorCode::None);
+        cluster.intercept::<WriteTxnMarkersRequest>(|_| Verdict::Lose);
+        producer.end(if version == 12 { 5 } else { 3 }, true);
+        cluster.kill(1);
+        cluster.heal();
+        cluster.run_until(|| cluster.is_fenced(1));
+        cluster.start(2);
+        cluster.elect_unclean(TRANSACTION_STATE_TOPIC, 0);
+        cluster.advance_ms(65_000);
+        let found = findings(&cluster, 3);
+        assert!(found.len() == 1 && found[0].ends_with("may_be_committed"), "{version} {known}: {found:?}");
+        assert_eq!(aborted(&cluster), None);
     }
 }
 
@@ -55,7 +98,7 @@ fn a_possible_commit_is_left_alone() {
 /// The advice to abort is withdrawn if the producer commits the records after the search, and that marker is lost.
 #[test]
 fn a_search_does_not_outlast_the_next_commit() {
-    let cluster = coordinated(&[UNVERIFIED]);
+    let cluster = coordinated(&[REPORT, UNVERIFIED]);
     let producer = Producer::start(cluster.client(1), "x");
     assert_eq!(write(&cluster, &producer, 9, "early"), ErrorCode::None);
     cluster.advance_ms(REPORT_MS);
@@ -103,7 +146,7 @@ fn an_unknown_producer_is_aborted() {
 /// A coordinator on another broker does not say that it has given up on a marker. The decision is carried out all the same.
 #[test]
 fn a_refused_marker_is_found() {
-    let cluster = coordinated(&[]);
+    let cluster = coordinated(&[REPORT]);
     let producer = Producer::start(cluster.client(1), "x");
     let mut forged = marker(producer.id.get(), false, 0, &[("t", 0)]);
     forged.coordinator_epoch = 99;
@@ -123,11 +166,11 @@ fn a_refused_marker_is_found() {
     assert_eq!((findings(&cluster, 3).len(), healed), (0, 1));
 }
 
-/// With nothing open in the partition the id gets free by default, also across a failed request and a move of the leader.
+/// With nothing open in the partition the id gets free without healing, also across a failed request and a move of the leader.
 #[test]
 fn an_id_is_released_after_its_report() {
     for (coordinator, leader, is_commit) in [(1, 3, true), (3, 3, true), (3, 2, false), (2, 2, false)] {
-        let cluster = coordinated(&[]);
+        let cluster = coordinated(&[REPORT]);
         cluster.move_leader(TRANSACTION_STATE_TOPIC, 0, coordinator);
         let producer = begun(&cluster, "x");
         let forced = marker((producer.id.get().0, 100), false, 0, &[("t", 0)]);
@@ -151,7 +194,7 @@ fn an_id_is_released_after_its_report() {
 /// A case outlasts its coordinator, and is reported once.
 #[test]
 fn a_failover_repeats_no_report() {
-    let cluster = coordinated(&[]);
+    let cluster = coordinated(&[REPORT]);
     commit_without_marker(&cluster, &begun(&cluster, "x"), 5);
     cluster.advance_ms(REPORT_MS);
     let before = announced(&cluster, 3);

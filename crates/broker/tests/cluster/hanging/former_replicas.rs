@@ -42,7 +42,7 @@ fn as_kafka_writes(batch: Batch, kept: i32) -> Batch {
 #[test]
 fn a_former_replica_is_not_asked() {
     for (topic, kept) in [("t", 3), (TRANSACTION_STATE_TOPIC, 1)] {
-        let cluster = coordinated(&[]);
+        let cluster = coordinated(&[REPORT]);
         shrink(&cluster, topic, kept);
         commit_without_marker(&cluster, &begun(&cluster, "x"), 5);
         cluster.advance_ms(REPORT_MS);

@@ -3,6 +3,7 @@
 mod false_alarms;
 mod findings;
 mod former_replicas;
+mod same_epoch;
 mod settling;
 
 use std::rc::Rc;
@@ -19,6 +20,7 @@ use crate::coordinators::{begun, coordinated, write};
 
 const MODE: &str = "fencepost.hanging.transactions";
 const HEAL: (&str, &str) = (MODE, "heal");
+const REPORT: (&str, &str) = (MODE, "report");
 const UNVERIFIED: (&str, &str) = ("transaction.partition.verification.enable", "false");
 /// A hanging transaction is reported within this time.
 const REPORT_MS: i64 = 2_000;

@@ -10,7 +10,7 @@ use crate::coordinators::emitted;
 use crate::sickness::problems;
 
 /// Ends the transaction, and no other broker gets its marker.
-fn end_without_markers(cluster: &Cluster, producer: &Producer, version: i16, is_commit: bool) {
+pub(super) fn end_without_markers(cluster: &Cluster, producer: &Producer, version: i16, is_commit: bool) {
     cluster.intercept::<WriteTxnMarkersRequest>(|it| {
         let sent = &it.request.markers[0];
         let partitions =
@@ -24,14 +24,14 @@ fn end_without_markers(cluster: &Cluster, producer: &Producer, version: i16, is_
     cluster.heal();
 }
 
-fn end(cluster: &Cluster, producer: &Producer, version: i16, is_commit: bool) {
+pub(super) fn end(cluster: &Cluster, producer: &Producer, version: i16, is_commit: bool) {
     producer.end(version, is_commit);
     cluster.run_until(|| {
         transaction_state(&producer.client, &producer.transactional_id).starts_with("Complete")
     });
 }
 
-fn write_below_version_2(cluster: &Cluster, producer: &Producer, value: &str) {
+pub(super) fn write_below_version_2(cluster: &Cluster, producer: &Producer, value: &str) {
     producer.add_partition("t", 0);
     assert_eq!(write(cluster, producer, 9, value), ErrorCode::None);
 }
@@ -42,7 +42,7 @@ fn hide_coordinator_log(cluster: &Cluster) {
 }
 
 /// The values of the only producer of `t` that a commit marker has ended.
-fn visible(cluster: &Cluster) -> Vec<String> {
+pub(super) fn visible(cluster: &Cluster) -> Vec<String> {
     let mut committed = Vec::new();
     let mut open = Vec::new();
     for batch in cluster.batches(cluster.leader("t", 0), "t", 0) {
@@ -62,7 +62,7 @@ fn visible(cluster: &Cluster) -> Vec<String> {
 fn the_next_batch_waits_for_the_lost_marker() {
     for (leader, coordinator, is_restarted) in [(3, 1, false), (2, 1, false), (3, 1, true), (2, 2, true)] {
         for is_commit in [true, false] {
-            let cluster = coordinated(&[]);
+            let cluster = coordinated(&[REPORT]);
             let mut producer = begun(&cluster, "x");
             end_without_markers(&cluster, &producer, 5, is_commit);
             cluster.move_leader("t", 0, leader);
@@ -83,7 +83,7 @@ fn the_next_batch_waits_for_the_lost_marker() {
 #[test]
 fn a_marker_without_a_batch_waits_too() {
     for (leader, is_commit) in [(3, true), (3, false), (2, true), (2, false)] {
-        let cluster = coordinated(&[]);
+        let cluster = coordinated(&[REPORT]);
         let producer = begun(&cluster, "x");
         end_without_markers(&cluster, &producer, 5, is_commit);
         producer.add_partition("t", 0);
@@ -203,7 +203,7 @@ fn a_waiting_marker_holds_up_no_other_producer() {
 /// The coordinator's log may be compacted before the producer returns.
 #[test]
 fn the_proof_of_a_review_is_kept() {
-    let cluster = coordinated(&[]);
+    let cluster = coordinated(&[REPORT]);
     let producer = begun(&cluster, "x");
     end_without_markers(&cluster, &producer, 5, true);
     cluster.advance_ms(REPORT_MS);
@@ -216,7 +216,7 @@ fn the_proof_of_a_review_is_kept() {
 
 #[test]
 fn a_proven_marker_is_not_given_up_for_lack_of_replicas() {
-    let cluster = coordinated(&[]);
+    let cluster = coordinated(&[REPORT]);
     cluster.set_config(2, "t", "min.insync.replicas", "2");
     let producer = begun(&cluster, "x");
     end_without_markers(&cluster, &producer, 5, true);
@@ -245,7 +245,7 @@ fn a_marker_that_is_only_slow_costs_no_question() {
 
 #[test]
 fn settled_records_no_longer_count_as_hanging() {
-    let cluster = coordinated(&[]);
+    let cluster = coordinated(&[REPORT]);
     let producer = begun(&cluster, "x");
     end_without_markers(&cluster, &producer, 5, true);
     cluster.advance_ms(REPORT_MS);

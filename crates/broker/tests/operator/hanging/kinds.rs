@@ -5,7 +5,7 @@ use fencepost_types::{ErrorCode, Offset};
 
 use super::*;
 
-/// By default the kind is reported within a second and nothing is written. With `heal`, set before or afterwards, it also
+/// With `report` the kind is reported within a second and nothing is written. With `heal`, set before or afterwards, it also
 /// ends, and a consumer gets exactly `values`.
 fn check(
     settings: &[(&str, &str)],

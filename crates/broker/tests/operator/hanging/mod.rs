@@ -16,15 +16,16 @@ use fencepost_records::Batches;
 
 const MODE: &str = "fencepost.hanging.transactions";
 const HEAL: (&str, &str) = (MODE, "heal");
+const REPORT: (&str, &str) = (MODE, "report");
 const VERIFICATION: &str = "transaction.partition.verification.enable";
 const NOTHING: [&str; 0] = [];
 /// Produce and EndTxn below transaction version 2.
 const OLD_PRODUCE: i16 = 9;
 const OLD_END: i16 = 3;
 
-/// A broker without verification, its topic `t` with two partitions, and the producer `x`.
+/// A broker that neither verifies nor heals unless `settings` say so, its topic `t` with two partitions, and the producer `x`.
 fn start(settings: &[(&str, &str)]) -> (Rc<World>, Producer) {
-    let world = World::with(&[&[(VERIFICATION, "false")], settings].concat());
+    let world = World::with(&[&[(VERIFICATION, "false"), REPORT], settings].concat());
     world.create_topic("t", 2);
     let producer = Producer::start(world.client(), "x");
     (world, producer)

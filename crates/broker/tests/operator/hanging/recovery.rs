@@ -25,9 +25,9 @@ fn lose_markers(x: &Producer, version: i16, committed: bool) {
     world.start();
 }
 
-/// After a restart, the coordinator's log proves that no commit held the records.
+/// After a restart, strays look like records whose commit the coordinator's log has lost.
 #[test]
-fn strays_are_healed_after_a_restart() {
+fn strays_are_only_reported_after_a_restart() {
     let (world, x) = start(&[HEAL]);
     transact(&x, "kept", true);
     let x = Producer::start(world.client(), "x");
@@ -36,8 +36,8 @@ fn strays_are_healed_after_a_restart() {
     write(&Producer::holding(world.client(), "nobody", (7_000, 0)), "stray");
     world.restart();
     second(&world);
-    assert_eq!(counts(&world), (2, 2));
-    assert_eq!(visible(&world), ["kept"]);
+    assert_eq!(findings(&world), ["ended may_be_committed", "unknown_producer may_be_committed"]);
+    assert_eq!(counts(&world), (2, 0));
 }
 
 /// Under version 2, lost markers are written with the transaction's own outcome, although the id has moved on.

@@ -18,8 +18,9 @@ use tokio::net::TcpStream;
 
 pub const PATIENCE: Duration = Duration::from_secs(60);
 
+/// A broker that leaves hanging transactions to its operator.
 pub fn start() -> TestBroker {
-    TestBroker::builder().topic("orders", 4).start().unwrap()
+    TestBroker::builder().topic("orders", 4).set("fencepost.hanging.transactions", "report").start().unwrap()
 }
 
 pub fn orders(partition: i32) -> Partition {

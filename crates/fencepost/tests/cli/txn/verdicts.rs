@@ -170,7 +170,8 @@ async fn requests_are_batched() {
 // Covers: operator/checklist-14
 #[tokio::test]
 async fn a_stale_plan_aborts_nothing() {
-    let broker = TestBroker::builder().topic("orders", 1).transaction_version(1).start().unwrap();
+    let broker = TestBroker::builder().topic("orders", 1).transaction_version(1);
+    let broker = broker.set("fencepost.hanging.transactions", "off").start().unwrap();
     broker.inject(Fault::LoseMarkers { partition: None, count: 1 }).unwrap();
     let mut producer = begin(&broker, "app", 0);
     end(&broker, &mut producer, Commit);
