@@ -262,13 +262,11 @@ impl Decoder {
             }
         }
         if let Some(inner) = frame.without_headers()
-            && let Ok(mut by_inner) = self.reading(at, &inner)
+            && let Ok(by_inner) = self.reading(at, &inner)
         {
             if reading.is_ok() {
-                by_inner.warning = Some(format!(
-                    "schema {}: it may be the wrong one, because a header names schema {}, which fits too",
-                    inner.id, frame.id
-                ));
+                let why = format!("schema {}: a header names schema {}, which fits too", inner.id, frame.id);
+                return Part::new(inner.id.to_string(), Err(why));
             }
             return Part::new(inner.id.to_string(), Ok(by_inner));
         }

@@ -11,8 +11,8 @@ use crate::sources::{Contexts, Fault, Lookup};
 
 /// The same for every id, so that a reader warns once.
 pub(crate) const NOT_APICURIO: &str = "only Apicurio's own API has such ids, and it is not at this address";
-const UNCHECKED: &str =
-    "Apicurio's own API cannot be read, so this may be the wrong schema if the writer uses global ids";
+const UNCHECKED: &str = "only Apicurio's own API knows global ids, and it cannot be read; if the writer uses content ids, add \
+     -X apicurio.registry.use-id=contentId";
 
 /// A schema, and the size of its texts.
 type Loaded = Result<(Found, usize), Fault>;
@@ -101,20 +101,19 @@ impl Loader {
 
     /// `may_be_global` says that the registry is Apicurio, and has failed to tell what the number means as a global id.
     async fn by_confluent(&self, id: SchemaId, subject: Option<&str>, may_be_global: bool) -> Loaded {
-        let is_doubtful = self.use_id.map_or(may_be_global, |kind| kind == IdKind::Global);
-        let doubt = is_doubtful.then(|| UNCHECKED.to_owned());
+        if self.use_id.map_or(may_be_global, |kind| kind == IdKind::Global) {
+            return Err(Fault::Schema(UNCHECKED.to_owned()));
+        }
         let mut lookup = Lookup { client: &self.client, contexts: &self.contexts, id, subject, format: None };
-        let mut sources = lookup.sources().await?;
-        sources.warnings.extend(doubt.clone());
+        let sources = lookup.sources().await?;
         let found = compile(id, &sources, &self.options);
         if found.is_err() && sources.format == "PROTOBUF" {
             // The registry's parser takes texts that ours refuses, and most registries can give its result.
             lookup.format = Some("serialized");
-            if let Ok(mut sources) = lookup.sources().await {
-                sources.warnings.extend(doubt);
-                if let Ok(schema) = compile(id, &sources, &self.options) {
-                    return Ok((Ok(schema), sources.bytes()));
-                }
+            if let Ok(sources) = lookup.sources().await
+                && let Ok(schema) = compile(id, &sources, &self.options)
+            {
+                return Ok((Ok(schema), sources.bytes()));
             }
         }
         Ok((found, sources.bytes()))

@@ -63,7 +63,6 @@ pub(crate) struct Lookup<'a> {
 
 /// What the id means if it is of one kind.
 struct Candidate {
-    kind: IdKind,
     relation: Relation,
     sources: Result<Sources, String>,
 }
@@ -79,7 +78,6 @@ impl Lookup<'_> {
             [] => Err(MISSING.to_owned()),
             [likely, other] if !likely.has_same_texts(other) => Ok(Arc::new(Either {
                 id: self.id,
-                kinds: [likely.kind, other.kind],
                 schemas: [compiled(likely), compiled(other)],
                 is_settled: likely.relation.rules_out(other.relation),
             })),
@@ -165,7 +163,7 @@ impl Lookup<'_> {
             Err(outage @ Fault::Outage(_)) => return Err(outage),
         };
         let relation = self.subject.map_or(Relation::Unknown, |it| Relation::of(it, &holding.names));
-        Ok(Some(Candidate { kind, relation, sources }))
+        Ok(Some(Candidate { relation, sources }))
     }
 
     async fn get<T: DeserializeOwned>(

@@ -39,6 +39,11 @@ impl Lab {
         assert!(ran.stderr.contains(warning), "{ran:?}");
         ran.ok().trim_end().to_owned()
     }
+
+    #[track_caller]
+    fn is_ambiguous(&self, topic: &str, record: &Value, warning: &str) {
+        assert_eq!(self.warns(topic, record, warning), record["value"]);
+    }
 }
 
 #[track_caller]
@@ -105,16 +110,16 @@ fn a_schema_named_after_its_record_type_is_not_ruled_out_by_the_topic() {
     let lab = Lab::new("/apis/ccompat/v6");
     let at_host = Lab::new("");
     for topic in ["sales", "eu.sales", "sales-refunds"] {
-        assert_eq!(lab.warns(topic, &short(15, "*"), "use-id"), r#"{"refund":21}"#);
-        at_host.warns(topic, &short(15, "*"), "use-id");
+        lab.is_ambiguous(topic, &short(15, "*"), "use-id");
+        at_host.is_ambiguous(topic, &short(15, "*"), "use-id");
     }
 }
 
 #[test]
-fn an_id_that_stays_ambiguous_gets_a_warning_in_every_reader() {
+fn an_id_that_stays_ambiguous_shows_the_stored_bytes_in_every_reader() {
     let lab = Lab::new("");
-    lab.warns("copy", &short(3, "*"), "use-id");
-    lab.warns("ways", &short(6, "*"), "use-id");
+    lab.is_ambiguous("copy", &short(3, "*"), "use-id");
+    lab.is_ambiguous("ways", &short(6, "*"), "use-id");
     let option = format!("--schema-registry {}", lab.url);
     for command in ["records ways", "record ways/0 --offset 0", "search ways --text 21"] {
         assert!(lab.broker.run(&format!("topic {command} {option}")).stderr.contains("use-id"), "{command}");
@@ -144,7 +149,7 @@ fn an_id_of_another_topic_gets_a_warning_if_the_topic_has_a_subject() {
 #[test]
 fn the_compatible_api_serves_alone_if_the_other_is_refused() {
     let mut lab = Lab::new("/closed/apis/ccompat/v7");
-    assert_eq!(lab.warns("copy", &short(3, "*"), "global ids"), FAHRENHEIT);
+    lab.is_ambiguous("copy", &short(3, "*"), "global ids");
     assert_quiet(lab.read("copy", &short(3, "*"), "-X apicurio.registry.use-id=contentId"), FAHRENHEIT);
     lab.url = lab.url.replace("ccompat/v7", "registry/v2");
     lab.read("rooms", &header(3, "*"), "").fails(1, "403");
@@ -198,7 +203,7 @@ fn a_protobuf_message_is_named_by_a_header_or_a_prefix() {
 fn stale_or_broken_headers_mislead_no_reader() {
     let lab = Lab::new("");
     lab.prints("rooms", &header(4, "\0\0\0\0\x02*"), CELSIUS);
-    assert_eq!(lab.warns("rooms", &header(17, "\0\0\0\0\x02*"), "fits too"), CELSIUS);
+    lab.is_ambiguous("rooms", &header(17, "\0\0\0\0\x02*"), "fits too");
     assert_eq!(lab.warns("rooms", &header(3, "text"), "cannot decode"), "text");
     assert_eq!(lab.warns("rooms", &with(header(3, "*"), "value.globalId", "3"), "no valid globalId"), "*");
     for record in [header(99, "*"), long(99, "*")] {
@@ -214,5 +219,5 @@ fn a_stale_header_is_noticed_among_values_that_only_begin_like_an_id() {
     produce(&broker, "rooms -i ndjson", records.join("\n").as_bytes()).ok();
     let ran = broker.run(&format!("consume rooms -e --schema-registry {url}"));
     assert!(ran.stderr.contains("fits too"), "{ran:?}");
-    assert_eq!(ran.ok().lines().last(), Some(CELSIUS));
+    assert_eq!(ran.ok().lines().last(), Some("\0\0\0\0\x02*"));
 }
