@@ -26,6 +26,8 @@ pub struct Plan {
     pub outputs: Vec<String>,
     /// How they are compared.
     pub compare: Compare,
+    /// Whether the user has declared that the application has no state to lose.
+    pub is_stateless: bool,
     /// The faults to try. If there are none, all that apply.
     pub faults: Vec<Fault>,
     /// How long a quick application may make no progress.

@@ -96,7 +96,7 @@ pub fn verify_in(
     suite.run(if surroundings.port.is_some() { 1 } else { plan.jobs.unwrap_or(usual).min(faults.len()) })?;
 
     let report = report(suite.cases);
-    let mut gaps = gaps::of_input(&plan.input);
+    let mut gaps = gaps::of_input(&plan.input, plan.is_stateless);
     let named = BTreeSet::from_iter(plan.topics.iter().map(|(name, _)| name).chain(&plan.input.topics));
     let mut written = written.into_inner().expect("no run panics");
     let used = [&written, &reference.fetched, &reference.printed_topics, &reference.connect.topics];
@@ -107,7 +107,7 @@ pub fn verify_in(
     }
     written.retain(|name| !named.contains(name) && !covers(&surroundings.ignored_topics, name));
     gaps.extend(gaps::of_output(&plan.outputs, &written, &reference));
-    gaps.extend(gaps::of_comparison(&plan.compare, &reference.output, &second.output));
+    gaps.extend(gaps::of_comparison(&plan.compare, &reference.output, &second.output, plan.is_stateless));
     if report.verdict == Status::Passed && gaps::may_hide_loss(&plan.compare, &plan.input, &reference) {
         show(Progress::Begun("running without the first records, to see whether a loss would show"));
         gaps.extend(gaps::of_overwriting(&plan.compare, &reference, &run_with_loss(setting)?.output));

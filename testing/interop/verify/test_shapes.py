@@ -28,8 +28,8 @@ def save(lab, name, objects, indent=None):
 
 def test_a_fixed_web_port_makes_the_test_incomplete(lab):
     wrong, options = f'{PYTHON} assign random-id web', f'{KILL},zombie --jobs=1'
-    for strict, code in [('', 0), ('--strict', 5)]:
-        report = verify(lab, f'FENCEPOST_PORT={new_port()} {wrong}', f'{options} {strict}', code)
+    for strict in ['', '--strict']:
+        report = verify(lab, f'FENCEPOST_PORT={new_port()} {wrong}', f'{options} {strict}', 5)
         [gap] = report['gaps']
         assert (report['verdict'], report['coverage']) == ('passed', 'incomplete')
         assert 'FENCEPOST_PORT' in gap['hint'] and 'Address already in use' in ''.join(gap['log']), gap

@@ -46,9 +46,12 @@ pub struct Verify {
     /// Let an application with a fixed address reach the broker on this port of localhost. Runs then go one at a time.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
     port: Option<u16>,
-    /// Exit with 5 if nothing was found, but the test is incomplete.
+    /// Exit with 5 if nothing was found, but the test is incomplete, which is also the default.
+    #[arg(long = "strict")]
+    _strict: bool,
+    /// Declare that each result depends on one input record alone, so that the test need not be able to show lost state.
     #[arg(long)]
-    strict: bool,
+    stateless: bool,
     /// What must be equal: whole records, the count of each key, JSON fields, or the last value of each key.
     #[arg(long, value_name = "records|key|field:NAME,…|last", default_value = "records")]
     compare: Compare,
@@ -93,21 +96,24 @@ impl Program for Verify {
         "Test that an application is exactly-once, by running it under faults",
     )
     .examples(&[
-        ("Test an application", "verify --strict --in words --out shouts -- python shout.py"),
+        ("Test an application", "verify --in words --out shouts -- python shout.py"),
         (
             "Test an aggregation with your own input",
-            "verify --strict --in orders --out totals --records orders.ndjson --compare last -- java -jar totals.jar",
+            "verify --in orders --out totals --records orders.ndjson --compare last -- java -jar totals.jar",
         ),
         (
             "Test a sink by the rows of its database",
-            "verify --strict --in orders --setup ./empty-tables --out-command ./print-rows -- python sink.py",
+            "verify --in orders --setup ./empty-tables --out-command ./print-rows -- python sink.py",
         ),
         (
             "Repeat one fault, and keep the log",
-            "verify --strict --in words --out shouts --fault zombie --logs logs -- ./shout",
+            "verify --in words --out shouts --fault zombie --logs logs -- ./shout",
         ),
     ])
-    .prints::<Report>(&[Table::new("runs", "fault status finding missing duplicated unexpected duration_ms"), Table::new("gaps", "INCOMPLETE=reason hint")])
+    .prints::<Report>(&[
+        Table::new("runs", "fault status finding missing duplicated unexpected duration_ms"),
+        Table::new("gaps", "INCOMPLETE=reason hint"),
+    ])
     .offline();
 
     fn run(self, session: &Session) -> Result<(), Failure> {
@@ -117,7 +123,7 @@ impl Program for Verify {
         let report = carry_out(session, &self.surroundings(), &plan).map_err(failure);
         if let Some((mut file, path)) = junit.zip(self.junit.as_ref()) {
             let report = report.clone().unwrap_or_else(|failure| Report::abandoned(failure.to_string()));
-            file.write_all(report.junit_with(self.strict).as_bytes()).map_err(unwritable(path))?;
+            file.write_all(report.junit().as_bytes()).map_err(unwritable(path))?;
         }
         let report = report?;
         let printed = match session.format() {
@@ -130,12 +136,7 @@ impl Program for Verify {
             Err(Failure::found("the application failed under faults")
                 .hint("add --logs DIR to the repeating command to see what it prints"))
         } else if report.verdict == Status::Passed {
-            match report.shortfall() {
-                Some((reason, hint)) if self.strict => return Err(Failure::undecided(reason).hint(hint)),
-                Some((reason, _)) => session.warn(format!("{reason}; --strict would exit with 5")),
-                None => {}
-            }
-            printed
+            report.shortfall().map_or(printed, |(reason, hint)| Err(Failure::undecided(reason).hint(hint)))
         } else {
             let (reason, hint) = report.doubt();
             Err(Failure::undecided(format!("cannot judge: {reason}")).hint(hint))
@@ -192,6 +193,7 @@ impl Verify {
             outputs: self.outputs.clone(),
             topics: [self.topic.clone(), self.source.topics_of_command()].concat(),
             compare: self.compare.clone(),
+            is_stateless: self.stateless,
             faults: self.fault.clone(),
             stall: self.stall_timeout,
             jobs: self.jobs.map(usize::from),

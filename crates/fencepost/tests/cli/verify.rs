@@ -125,3 +125,15 @@ fn a_file_that_is_nearly_one_of_records_is_named() {
         run(&format!("verify --in a --out b --records {} -- true", file.path().display())).fails(2, words);
     }
 }
+
+/// VF6. The copy is no exactly-once application, but survives this fault. No key occurs twice in its input.
+#[test]
+fn an_incomplete_test_fails_unless_its_gap_is_about_state_that_the_application_lacks() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, String::from_iter((0..9).map(|it| format!("k{it}:v\n")))).unwrap();
+    let program = env!("CARGO_BIN_EXE_fencepost");
+    let copy = format!("{program} consume a -g copy -K : | {program} produce b -K :");
+    let options = format!("--records {} -K : --fault broker-restart", file.path().display());
+    Ran::of(&mut verify(&options, &copy)).fails(5, "add --stateless");
+    Ran::of(&mut verify(&format!("{options} --stateless --strict"), &copy)).ok();
+}

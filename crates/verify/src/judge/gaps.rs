@@ -12,16 +12,16 @@ use crate::input::Input;
 const PRINT_STEADY_PARTS: &str =
     "compare the parts that do not vary: JSON fields with --compare field:NAME, or what --out-command prints";
 
-pub(crate) fn of_input(input: &Input) -> Vec<Gap> {
+pub(crate) fn of_input(input: &Input, is_stateless: bool) -> Vec<Gap> {
     let is_empty = |topic: &&String| input.records().flat_map(|it| &it.at).all(|at| *at.topic != ***topic);
     let empty = |topic| {
         gap(format!("the input topic {topic} got no records"), format!("give it some with --in {topic}=FILE"))
     };
     let mut gaps = Vec::from_iter(input.topics.iter().filter(is_empty).map(empty));
-    if !input.is_divided() {
+    if !input.is_divided() && !is_stateless {
         gaps.push(gap(
             "no key has input both before and after a fault, so lost state cannot show",
-            "give more records, with a key that comes early and again late in its partition",
+            "give more records, with a key that comes early and again late in its partition, or add --stateless if the application has no state",
         ));
     }
     gaps
@@ -62,12 +62,24 @@ pub(crate) fn of_output(outputs: &[String], written: &BTreeSet<String>, referenc
 }
 
 /// What varies between two runs without faults cannot be compared, so leaving only that out is no gap.
-pub(crate) fn of_comparison(compare: &Compare, first: &[Output], second: &[Output]) -> Option<Gap> {
+pub(crate) fn of_comparison(
+    compare: &Compare,
+    first: &[Output],
+    second: &[Output],
+    is_stateless: bool,
+) -> Option<Gap> {
     match compare {
         Compare::Records | Compare::Last => None,
         Compare::Key => {
             let is_steady = Compare::Records.mismatches(first, second).is_empty();
-            let hint = if is_steady { "leave out --compare" } else { PRINT_STEADY_PARTS };
+            // The count of each key shows a loss or a duplicate. Only lost state needs the values.
+            let hint = match (is_steady, is_stateless) {
+                (true, _) => "leave out --compare".to_owned(),
+                (false, false) => {
+                    format!("{PRINT_STEADY_PARTS}, or add --stateless if the application has no state")
+                }
+                (false, true) => return None,
+            };
             let has_values = first.iter().any(|it| !it.is_printed() && it.value.is_some());
             has_values.then(|| gap("`--compare key` ignores the values", hint))
         }

@@ -244,18 +244,12 @@ impl Report {
         lines.iter().map(|line| format!("{}\n", escape(line))).collect()
     }
 
-    /// One test suite, in which a fault that was not hit is skipped, and so is a gap.
+    /// One test suite, in which a fault that was not hit is skipped, and a gap is an error.
     pub fn junit(&self) -> String {
-        self.junit_with(false)
-    }
-
-    /// With `is_strict`, a gap is an error.
-    pub fn junit_with(&self, is_strict: bool) -> String {
-        let of_gaps = if is_strict { Status::CannotJudge } else { Status::NotRun };
-        let count = |status| self.with(status).count() + if status == of_gaps { self.gaps.len() } else { 0 };
+        let count = |status| self.with(status).count();
         let gaps = (1..).zip(&self.gaps).map(|(number, gap)| {
             let headline = format!("incomplete: {}", gap.reason);
-            testcase(&format!("incomplete-{number}"), 0, of_gaps, &headline, &gap.details())
+            testcase(&format!("incomplete-{number}"), 0, Status::CannotJudge, &headline, &gap.details())
         });
         format!(
             "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<testsuites>\n\
@@ -263,7 +257,7 @@ impl Report {
              {}</testsuite>\n</testsuites>\n",
             self.runs.len() + self.gaps.len(),
             count(Status::Failed),
-            count(Status::CannotJudge),
+            count(Status::CannotJudge) + self.gaps.len(),
             count(Status::NotHit) + count(Status::NotRun),
             self.runs.iter().map(Case::junit).chain(gaps).collect::<String>(),
         )

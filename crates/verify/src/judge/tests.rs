@@ -244,7 +244,10 @@ fn printed_lines_are_compared_whole_beside_keys() {
 #[test]
 fn a_comparison_has_a_gap_where_it_could_see_more() {
     let (first, second) = (run(r#"a={"id":1,"n":5,"t":1}"#).output, run(r#"a={"id":1,"n":5,"t":2}"#).output);
-    let has_gap = |compare: &str| gaps::of_comparison(&compare.parse().unwrap(), &first, &second).is_some();
+    let has_gap =
+        |compare: &str| gaps::of_comparison(&compare.parse().unwrap(), &first, &second, false).is_some();
+    let of_stateless = |second| gaps::of_comparison(&Compare::Key, &first, second, true).is_some();
+    assert!(!of_stateless(&second) && of_stateless(&first), "values that do not vary must still be compared");
     assert_eq!(["key", "field:id", "field:id,n"].map(has_gap), [true, true, false]);
     let is_blind = |lossy| gaps::of_last_values(&run("b=1 a=1 a=3").output, &run(lossy).output).is_some();
     assert_eq!(["a=3", "a=2"].map(is_blind), [true, false]);
@@ -261,7 +264,8 @@ fn empty_and_unnamed_topics_are_gaps() {
     let topics =
         found.iter().map(|it| it.reason.split("topic ").nth(1).unwrap().split([' ', ',']).next().unwrap());
     assert_eq!(Vec::from_iter(topics), ["adit", "audit", "audit-changelog"]);
-    assert_eq!([input(), dump("aabbcc")].map(|it| gaps::of_input(&it).len()), [0, 1]);
+    assert_eq!([input(), dump("aabbcc")].map(|it| gaps::of_input(&it, false).len()), [0, 1]);
+    assert!(gaps::of_input(&dump("aabbcc"), true).is_empty());
 }
 
 /// VF6.
@@ -274,13 +278,7 @@ fn every_output_says_that_a_pass_is_incomplete() {
             .with_gaps(&Compare::Records, vec![]);
         assert_eq!(report.verdict, Status::Passed);
         let json = serde_json::to_value(&report).unwrap();
-        [
-            report.text(),
-            report.junit(),
-            report.junit_with(true),
-            json.to_string(),
-            json["runs"][1].to_string(),
-        ]
+        [report.text(), report.junit(), json.to_string(), json["runs"][1].to_string()]
     };
     for text in outputs(&alone) {
         assert!(
@@ -288,7 +286,7 @@ fn every_output_says_that_a_pass_is_incomplete() {
             "{text}"
         );
     }
-    assert!(outputs(&alone)[2].contains(r#"tests="3" failures="0" errors="1" skipped="1""#));
+    assert!(outputs(&alone)[1].contains(r#"tests="3" failures="0" errors="1" skipped="1""#));
     assert!(outputs(&right).iter().all(|text| !text.contains("incomplete")));
 }
 
