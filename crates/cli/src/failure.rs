@@ -48,7 +48,10 @@ impl Exit {
             Self::Refused as u8,
             "A broker refused the login or at least one item, or does not know the name. For `serve`: the cluster refuses this broker.",
         ),
-        (UNDECIDED, "`verify` cannot judge the application."),
+        (
+            UNDECIDED,
+            "A check found nothing, but could not be made in full, or `verify` cannot judge the application.",
+        ),
     ];
 }
 
@@ -195,6 +198,9 @@ impl From<InspectError> for Failure {
             InspectError::NotFencepost(_) => Self::new(Exit::Refused, &error)
                 .hint("`fencepost txn describe` and `fencepost txn who-holds` work on any cluster"),
             InspectError::NeedsForce(_) => Self::found(&error).hint("--force overrides this check"),
+            InspectError::Outdated(_) => {
+                Self::found(&error).hint("run the command again to see what is there now")
+            }
             InspectError::Invalid(_) => Self::usage(&error),
         }
     }

@@ -12,7 +12,7 @@ use axum::http::header::{
 use axum::http::request::Parts;
 use axum::http::uri::Authority;
 use axum::http::{HeaderValue, Method, StatusCode};
-use axum::response::{Html, IntoResponse, Response};
+use axum::response::{Html, IntoResponse, Redirect, Response};
 use fencepost_inspect::shape::OUTPUT_VERSION;
 use fencepost_server::{HttpPeer, UnsentBodies};
 use serde_json::json;
@@ -104,6 +104,7 @@ impl Front {
             Reply::Page(text) if text.len() <= PAGE_BYTES_MAX => Ok(Html(text).into_response()),
             Reply::Page(_) => Err(Problem::too_large()),
             Reply::Json(text) => Ok(([(CONTENT_TYPE, JSON)], self.unsent.hold(text)).into_response()),
+            Reply::SeeOther(url) => Ok(Redirect::to(&url.to_string()).into_response()),
             Reply::File { name, bytes } => {
                 // WC4: a browser must never show these bytes as a page of this origin.
                 let disposition = format!("attachment; filename=\"{name}\"");

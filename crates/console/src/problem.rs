@@ -59,7 +59,7 @@ impl From<InspectError> for Problem {
             InspectError::Client(error) => return error.into(),
             InspectError::NotFound { .. } => StatusCode::NOT_FOUND,
             InspectError::NotFencepost(_) => StatusCode::NOT_IMPLEMENTED,
-            InspectError::NeedsForce(_) => StatusCode::CONFLICT,
+            InspectError::NeedsForce(_) | InspectError::Outdated(_) => StatusCode::CONFLICT,
             InspectError::Invalid(_) => StatusCode::BAD_REQUEST,
         };
         Self::new(status, error)

@@ -37,6 +37,8 @@ pub(crate) enum Wants {
 pub(crate) enum Reply {
     Page(String),
     Json(Vec<u8>),
+    /// After a change, so that a reload of the result repeats no POST.
+    SeeOther(Url),
     /// Bytes for the browser to save. The name has only letters, digits and `._-`.
     File {
         name: String,

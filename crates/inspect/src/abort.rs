@@ -13,7 +13,9 @@ use crate::error::{InspectError, Omissions, Result};
 use crate::inspector::Inspector;
 use crate::partitions::only;
 use crate::producers::Keep;
-use crate::view::{AbortPlan, AbortTarget, FencePlan, Fenced, OpenTransaction, Partition, Verdict};
+use crate::view::{
+    AbortPlan, AbortTarget, FencePlan, Fenced, OpenTransaction, Partition, Transaction, Verdict,
+};
 
 /// The transaction timeout with which Kafka's admin client fences.
 const FENCE_TIMEOUT_MS_MAX: i32 = 30_000;
@@ -91,7 +93,17 @@ impl Inspector {
                 .find_open(&partition, AbortTarget::StartOffset(planned.start_offset), &mut omissions)
                 .await?;
             let now = now.ok_or_else(|| not_open(&partition, planned.start_offset))?;
+            // The topic may have been recreated.
+            if (now.producer_id, now.producer_epoch) != (planned.producer_id, planned.producer_epoch) {
+                return Err(other_transaction(&partition));
+            }
             needs_force = needs_force.or(objection(&now, &omissions, result));
+        } else {
+            let AbortPlan { producer_id, producer_epoch, coordinator_epoch, .. } = *plan;
+            let target = AbortTarget::Producer { producer_id, producer_epoch, coordinator_epoch };
+            if let Ok(Some(_)) = self.find_open(&partition, target, &mut Omissions::default()).await {
+                return Err(other_transaction(&partition));
+            }
         }
         if let Some(why) = needs_force.filter(|_| !force) {
             return Err(InspectError::NeedsForce(why));
@@ -127,8 +139,27 @@ impl Inspector {
         Ok(FencePlan { transaction, effect })
     }
 
-    /// Raises the id's epoch, and waits until its open transaction has ended. Needs WRITE on the id.
+    /// [`Self::fence_current`], unless the id has another instance or another transaction than the plan shows.
     pub async fn fence(&self, plan: &FencePlan) -> Result<Fenced> {
+        let now = self.transaction(&plan.transaction.transactional_id).await?;
+        self.check_confirmed(&now, plan.transaction.identity())?;
+        self.fence_current(plan).await
+    }
+
+    /// Fails unless `shown` is still the [`Transaction::identity`] of the id.
+    pub fn check_confirmed(&self, now: &Transaction, shown: (i64, i16, Option<i64>)) -> Result<()> {
+        if now.identity() == shown {
+            return Ok(());
+        }
+        let id = &now.transactional_id;
+        Err(InspectError::Outdated(format!(
+            "{id} has gone on to another instance or transaction than was shown, and only `{}` fences whichever it has",
+            self.command_on(&["txn", "fence"], id, &["--yes"])
+        )))
+    }
+
+    /// Raises the id's epoch, whichever instance has it, and waits until its open transaction has ended. Needs WRITE on the id.
+    pub async fn fence_current(&self, plan: &FencePlan) -> Result<Fenced> {
         let transactional_id = plan.transaction.transactional_id.clone();
         let coordinator = Target::Transaction(transactional_id.clone());
         let response = self.cluster.call_checked(&coordinator, &plan.request(), |it| it.error_code).await?;
@@ -153,6 +184,14 @@ impl Inspector {
         let mut open = Vec::from_iter(entry.map(|entry| OpenTransaction::new(&partition.key(), entry)));
         self.judge(&mut open, omissions).await;
         Ok(open.pop())
+    }
+}
+
+impl Transaction {
+    /// What tells one instance and its transaction from the next: producer id, epoch and start time. A new instance raises
+    /// the epoch. The next transaction of the same instance does so only at transaction version 2, so the start counts too.
+    pub fn identity(&self) -> (i64, i16, Option<i64>) {
+        (self.producer_id, self.producer_epoch, self.started_at_ms)
     }
 }
 
@@ -242,6 +281,10 @@ fn warnings(plan: &AbortPlan, result: TransactionResult) -> Vec<String> {
         ),
     ];
     warnings.iter().filter(|(applies, _)| *applies).map(|(_, text)| (*text).to_owned()).collect()
+}
+
+fn other_transaction(partition: &Partition) -> InspectError {
+    InspectError::Outdated(format!("the open transaction in {partition} is not the one that was shown"))
 }
 
 fn not_open(partition: &Partition, offset: i64) -> InspectError {

@@ -61,8 +61,7 @@ impl Inspector {
     pub async fn commit(&self, plan: &CommitPlan, force: bool) -> Result<()> {
         let id = &plan.transaction.transactional_id;
         let now = self.plan_commit(id).await?;
-        let identity = |it: &Transaction| (it.producer_id, it.producer_epoch, it.started_at_ms);
-        if identity(&now.transaction) != identity(&plan.transaction) {
+        if now.transaction.identity() != plan.transaction.identity() {
             return Err(InspectError::not_found(
                 "open transaction",
                 format!("of {id} as planned: another has begun"),

@@ -28,6 +28,9 @@ pub enum InspectError {
     /// The abort is not known to be safe, and was not forced.
     #[error("{0}")]
     NeedsForce(String),
+    /// The confirmation has shown another producer or transaction than the one that is there now.
+    #[error("{0}; nothing was changed")]
+    Outdated(String),
     /// An argument is invalid.
     #[error("{0}")]
     Invalid(String),

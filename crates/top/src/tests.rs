@@ -137,6 +137,18 @@ async fn fencing_aborts_the_whole_transaction_unless_read_only() {
     assert!(desk.live.end(TransactionResult::Commit).is_err());
 }
 
+#[tokio::test]
+async fn a_dialog_from_before_a_restart_does_not_fence_the_successor() {
+    let mut desk = Desk::new("live").await;
+    desk.press("2f").await;
+    let connection = Connection::open(desk.broker.address(), &Default::default()).unwrap();
+    let mut successor = TransactionalProducer::open(connection, "live", 600_000, None).unwrap();
+    successor.send(&TopicPartition::new("orders", 1), producer::now(), &[(None, Some(b"v"))]).unwrap();
+    desk.press("fence\n").await;
+    desk.shows(&["another instance"]);
+    successor.end(TransactionResult::Commit).unwrap();
+}
+
 /// TP5.
 #[tokio::test]
 async fn hostile_names_fit_any_screen() {

@@ -3,6 +3,7 @@
 use std::fmt::Display;
 
 use axum::http::StatusCode;
+use fencepost_inspect::InspectError;
 use fencepost_inspect::view::{AbortTarget, Verdict};
 use maud::{Markup, html};
 
@@ -11,19 +12,31 @@ use crate::problem::{Problem, Result};
 use crate::url::Url;
 use crate::visit::{Reply, Visit, Wants};
 
+/// In a form, the start time of an id without an open transaction.
+const NOT_STARTED: i64 = -1;
+
 /// Source: operator §1.4.
 pub(super) async fn abort(visit: &Visit) -> Result<Reply> {
     let (partition, offset) = (visit.partition()?, visit.url.require_number("start_offset")?);
-    let plan = visit.inspector.plan_abort(&partition, AbortTarget::StartOffset(offset)).await?;
-    let back = Url::of_partition("partition", &plan.topic, plan.partition);
+    let back = Url::of_partition("partition", &partition.topic, partition.partition);
+    let plan = match visit.inspector.plan_abort(&partition, AbortTarget::StartOffset(offset)).await {
+        Err(InspectError::NotFound { kind: "open transaction", .. })
+            if visit.wants == Wants::Page && visit.url.is("done") =>
+        {
+            let result = format!("The transaction from offset {offset} has its marker.");
+            return visit.dialog(&partition.to_string(), done("Aborted", &result, &back));
+        }
+        plan => plan?,
+    };
     if visit.wants == Wants::Change {
-        check_producer(visit, plan.producer_id)?;
+        // The topic may have been recreated since the confirmation.
+        if shown_producer(visit)? != (plan.producer_id, plan.producer_epoch) {
+            let message = "This is not the producer that you confirmed. Nothing was changed.";
+            return Err(Problem::new(StatusCode::CONFLICT, message));
+        }
         visit.inspector.abort(&plan, visit.url.is("force")).await?;
-        let result = format!(
-            "The transaction of producer {} from offset {offset} has its abort marker.",
-            plan.producer_id
-        );
-        return visit.dialog(&partition.to_string(), done("Aborted", &result, &back));
+        let result = Url::of_partition("abort", &plan.topic, plan.partition).with("start_offset", &offset);
+        return Ok(Reply::SeeOther(result.with("done", &true)));
     }
     let to_fence = plan.transaction.as_ref().filter(|it| it.fencing_helps());
     let body = html! {
@@ -42,7 +55,8 @@ pub(super) async fn abort(visit: &Visit) -> Result<Reply> {
             }
         }
         form method="post" action="abort" {
-            (hidden(&[("topic", &plan.topic), ("partition", &plan.partition), ("start_offset", &offset), ("producer_id", &plan.producer_id)]))
+            (hidden(&[("topic", &plan.topic), ("partition", &plan.partition), ("start_offset", &offset)]))
+            (hidden(&[("producer_id", &plan.producer_id), ("producer_epoch", &plan.producer_epoch)]))
             @if plan.needs_force.is_some() {
                 label { input type="checkbox" name="force" value="true" required; "Force it. I accept that a commit may lose these records." }
             }
@@ -63,10 +77,16 @@ pub(super) async fn fence(visit: &Visit) -> Result<Reply> {
     let (plan, back) = (visit.inspector.plan_fence(id).await?, Url::new("transaction").with("id", &id));
     let it = &plan.transaction;
     if visit.wants == Wants::Change {
-        check_producer(visit, it.producer_id)?;
-        let fenced = visit.inspector.fence(&plan).await?;
-        let result =
-            format!("It now has producer id {} and epoch {}.", fenced.producer_id, fenced.producer_epoch);
+        // Browsers rewrite line breaks in a form, which can turn one id into another. That one has another producer id.
+        let (producer_id, epoch) = shown_producer(visit)?;
+        let started_at_ms = Some(visit.url.require_number("started_at_ms")?).filter(|it| *it != NOT_STARTED);
+        visit.inspector.check_confirmed(it, (producer_id, epoch, started_at_ms))?;
+        visit.inspector.fence_current(&plan).await?;
+        let result = Url::new("fence").with("id", &id).with("producer_id", &producer_id);
+        return Ok(Reply::SeeOther(result.with("producer_epoch", &epoch).with("done", &true)));
+    }
+    if visit.url.is("done") && shown_producer(visit)? != (it.producer_id, it.producer_epoch) {
+        let result = format!("It now has producer id {} and epoch {}.", it.producer_id, it.producer_epoch);
         return visit.dialog(id, done("Fenced", &result, &back));
     }
     let body = html! {
@@ -77,7 +97,8 @@ pub(super) async fn fence(visit: &Visit) -> Result<Reply> {
             ("Last client", client(it.last_client.as_ref())),
         ]))
         form method="post" action="fence" {
-            (hidden(&[("id", &id), ("producer_id", &it.producer_id)]))
+            (hidden(&[("id", &id), ("producer_id", &it.producer_id), ("producer_epoch", &it.producer_epoch)]))
+            (hidden(&[("started_at_ms", &it.started_at_ms.unwrap_or(NOT_STARTED))]))
             div.tools { a.button href=(back) { "Cancel" } button.danger { "Fence" } }
         }
         (command(&visit.source("txn fence", Some(id), &[]).command))
@@ -85,16 +106,9 @@ pub(super) async fn fence(visit: &Visit) -> Result<Reply> {
     visit.dialog(&format!("Fence {id}?"), body)
 }
 
-/// The topic may have been recreated since the confirmation. Browsers also rewrite line breaks in a form, which can turn
-/// one id into another.
-fn check_producer(visit: &Visit, producer_id: i64) -> Result<()> {
-    if visit.url.require_number::<i64>("producer_id")? == producer_id {
-        return Ok(());
-    }
-    Err(Problem::new(
-        StatusCode::CONFLICT,
-        "This is not the producer that you confirmed. Nothing was changed.",
-    ))
+/// The producer id and epoch that the confirmation has shown.
+fn shown_producer(visit: &Visit) -> Result<(i64, i16)> {
+    Ok((visit.url.require_number("producer_id")?, visit.url.require_number("producer_epoch")?))
 }
 
 fn hidden(fields: &[(&str, &dyn Display)]) -> Markup {

@@ -180,17 +180,43 @@ fn changes_are_confirmed_and_a_live_transaction_needs_force() {
     let form = ask(0).lacks("not safe").form();
     site.page(&format!("abort?{form}&force=true"));
     site.post("abort", &[OWN_ORIGIN], &format!("{form}9")).is(409);
-    site.post("abort", &[OWN_ORIGIN], &form).is(200).has(&["Aborted"]);
+    let aborted = site.post("abort", &[OWN_ORIGIN], &form).is(303);
+    site.page(&aborted.location()).has(&["Aborted"]);
     site.post("abort", &[OWN_ORIGIN], &form).is(404);
 
     let warned = ask(1).has(&["not safe", "would not learn of the abort", "name=\"force\""]);
     site.post("abort", &[OWN_ORIGIN], &warned.form()).is(409);
     site.page("").has(&["orders/1"]).lacks("orders/0");
-    site.post("abort", &[OWN_ORIGIN], &(warned.form() + "&force=true")).is(200);
+    site.post("abort", &[OWN_ORIGIN], &(warned.form() + "&force=true")).is(303);
     site.page("").has(&["Nothing is held back"]);
 
-    site.post("fence", &[OWN_ORIGIN], &site.page(&warned.link("Fence").unwrap()).form()).is(200);
+    site.post("fence", &[OWN_ORIGIN], &site.page(&warned.link("Fence").unwrap()).form()).is(303);
     live.end(Commit).unwrap_err();
+}
+
+#[test]
+fn a_confirmation_holds_only_for_the_instance_and_the_transaction_that_it_showed() {
+    for version in [1, 2] {
+        let site =
+            Site::of(builder().transaction_version(version).set("fencepost.console.access", "read-write"));
+        let fence = |form: &str| site.post("fence", &[OWN_ORIGIN], form);
+        let mut first = site.producer("till");
+        write(&mut first, &orders(0), "v");
+        let of_stalled = site.page("fence?id=till").form();
+        first.end(Commit).unwrap();
+        site.0.advance(Duration::from_secs(1)).unwrap();
+        write(&mut first, &orders(0), "v");
+        fence(&of_stalled).is(409).has(&["another instance or transaction", "--yes"]);
+
+        let of_first = site.page("fence?id=till").form();
+        let result = fence(&of_first).is(303).location();
+        first.end(Commit).unwrap_err();
+        let mut successor = site.producer("till");
+        write(&mut successor, &orders(0), "v");
+        site.page(&result).has(&["Fenced"]);
+        fence(&of_first).is(409);
+        successor.end(Commit).unwrap();
+    }
 }
 
 /// WC3 and WC4. A quotation mark takes six bytes as HTML and three in a link.

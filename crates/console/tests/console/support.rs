@@ -123,6 +123,11 @@ impl Page {
         links.find(|(_, rest)| rest.starts_with(text)).map(|(url, _)| url.replace("&amp;", "&"))
     }
 
+    /// Where it redirects to.
+    pub fn location(&self) -> String {
+        self.0.lines().find_map(|line| line.strip_prefix("location: ")).unwrap().to_owned()
+    }
+
     /// Its hidden fields, as a form's body.
     pub fn form(&self) -> String {
         let fields =

@@ -143,9 +143,15 @@ impl Command for Fence {
         let fence = inspector.plan_fence(id).await?;
         let mut plan = Plan::dangerous(&fence.effect);
         plan.add(inspector.cluster(), &Target::Transaction(id.to_owned()), &fence.request()).await?;
-        if session.approve(&plan)? {
-            session.print(&inspector.fence(&fence).await?)?;
+        if !session.approve(&plan)? {
+            return Ok(());
         }
-        Ok(())
+        // With `--yes` nothing was shown, and a busy producer has another transaction at each look.
+        let fenced = if session.options.change.yes {
+            inspector.fence_current(&fence).await
+        } else {
+            inspector.fence(&fence).await
+        };
+        session.print(&fenced?)
     }
 }
