@@ -133,7 +133,7 @@ def correct_application(stage):
     deadline = time.monotonic() + 30
     while time.monotonic() < deadline:
         done = stage.run('txn advise --no-guesses')
-        assert done.returncode == 0, done.stdout
+        assert done.returncode == (5 if 'checked:' in done.stderr else 0), done.stdout
     stage.do('commit idle', 'commit named', 'crash idle', 'crash named')
 
 
@@ -279,4 +279,5 @@ def test_what_kafka_allows(lab):
     stage.do('read careless', 'commit_plainly careless', 'leave careless')
     stage.finds('reads-uncommitted', group_id='careless', guess=True)
     stage.finds('unstable-id', transactional_id=abandoned, guess=True)
-    assert 'Not checked: producer-gone' in stage.run('txn advise').stderr
+    done = stage.run('txn advise')
+    assert done.returncode == 5 and 'Not checked: producer-gone' in done.stderr, done

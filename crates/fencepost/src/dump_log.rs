@@ -107,7 +107,13 @@ fn run(arguments: &DumpLogArguments, session: &Session) -> Result<(), Failure> {
     };
     let written = out.end().and(aside.end());
     match (written, dumped) {
-        // The reader closed the pipe, as `head` does.
+        // The reader closed the pipe, as `head` does. That ends a dump, but a check has then not passed.
+        (Err(error), Ok(summary)) if error.kind() == ErrorKind::BrokenPipe && arguments.problems => {
+            verdict(&summary, &paths, arguments, session)
+        }
+        (Err(error), Err(_)) if error.kind() == ErrorKind::BrokenPipe && arguments.problems => {
+            Err(Failure::undecided("the output was closed before all files were checked"))
+        }
         (Err(error), _) if error.kind() == ErrorKind::BrokenPipe => Ok(()),
         (Err(error), _) => Err(error.into()),
         (Ok(()), Err(error)) => Err(Failure::local(error)),

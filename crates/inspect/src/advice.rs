@@ -48,6 +48,7 @@ impl Inspector {
                 not_checked.push(NotChecked {
                     name: Mistake::WeakTransactionLog.name(),
                     partly_checked: false,
+                    denied: true,
                     why: format!("it needs DESCRIBE and DESCRIBE_CONFIGS on {STATE_TOPIC}"),
                 })
             }
@@ -190,6 +191,7 @@ fn not_checked(facts: &Facts, others: &[i32]) -> Vec<NotChecked> {
         Some(NotChecked {
             name: mistake.name(),
             partly_checked: is_partly_told || !facts.brokers.is_empty(),
+            denied: facts.brokers.iter().any(|it| it.has_hidden),
             why,
         })
     });

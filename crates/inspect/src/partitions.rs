@@ -148,18 +148,15 @@ impl Inspector {
 }
 
 impl Lag {
-    /// Keeps the partitions whose last stable offset has been held since `earlier` while the high watermark has moved.
+    /// Keeps the partitions whose last stable offset has been held since `earlier`, whether or not anything was written meanwhile.
     /// A gap that moves is normal, however large. Source: operator §3.
     pub fn frozen_since(mut self, earlier: Self) -> Self {
         self.partitions.retain(|now| {
             let at = earlier
                 .partitions
                 .binary_search_by(|it| (&it.topic, it.partition).cmp(&(&now.topic, now.partition)));
-            at.map(|at| &earlier.partitions[at]).is_ok_and(|then| {
-                then.lag > 0
-                    && then.last_stable_offset == now.last_stable_offset
-                    && then.high_watermark < now.high_watermark
-            })
+            at.map(|at| &earlier.partitions[at])
+                .is_ok_and(|then| then.lag > 0 && then.last_stable_offset == now.last_stable_offset)
         });
         self.omissions.retain(|it| !earlier.omissions.contains(it));
         self.omissions.extend(earlier.omissions);

@@ -77,7 +77,7 @@ def test_coordinators(lab):
         matches(cluster.fencepost('doctor -o csv', status=1), f'coordinators,failed,"broker {ours.id} .* leads {2 * PARTITIONS} ')
     ours.stop()
     if not ours.is_java:
-        until('a broker that is down to count', lambda: 'settings,failed' not in cluster.fencepost('doctor -o csv'))
+        until('a broker that is down to count', lambda: 'settings,failed' not in cluster.fencepost('doctor -o csv', status=5))
     pipeline(other.bootstrap)
     other.stop()
     for node in (ours, other):

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use clap::Args;
-use fencepost_client::protocol::messages::{ListGroupsRequest, ListTransactionsRequest};
+use fencepost_client::protocol::messages::{
+    DescribeClusterRequest, ListGroupsRequest, ListTransactionsRequest, MetadataResponse,
+};
 use fencepost_client::types::ErrorCode;
 use fencepost_client::{ClientError, Cluster, ErrorKind, Target, requests};
 use fencepost_config::{OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
@@ -142,7 +144,7 @@ pub(super) async fn over_kafka(cluster: &Cluster) -> Result<Readiness, Failure> 
         if let Some(name @ (OFFSETS_TOPIC | TRANSACTION_STATE_TOPIC)) = topic.name.as_deref() {
             let lacks_replicas =
                 topic.partitions.iter().any(|it| it.isr_nodes.len() < it.replica_nodes.len());
-            let min_isr = if lacks_replicas { min_isr(cluster, name).await.unwrap_or(1) } else { 1 };
+            let min_isr = if lacks_replicas { min_isr(cluster, name).await? } else { 1 };
             let mut writable = topic
                 .partitions
                 .iter()
@@ -150,14 +152,41 @@ pub(super) async fn over_kafka(cluster: &Cluster) -> Result<Readiness, Failure> 
             readiness.require(name, &mut writable);
         }
     }
+    if readiness.ok {
+        require_coordinators_visible(cluster, &metadata).await?;
+    }
     Ok(readiness)
 }
 
-/// `None` without the right to read it.
-async fn min_isr(cluster: &Cluster, topic: &str) -> Option<usize> {
-    let view =
-        Inspector::new(cluster.clone()).configs(&ConfigResource::Topic(topic.to_owned())).await.ok()?;
-    view.configs.into_iter().find(|it| it.name == "min.insync.replicas")?.value?.parse().ok()
+/// While a broker is away, only the coordinators' topics tell whether they can be written, and ACLs may hide those.
+async fn require_coordinators_visible(cluster: &Cluster, metadata: &MetadataResponse) -> Result<(), Failure> {
+    let is_listed = |name: &str| metadata.topics.iter().any(|it| it.name.as_deref() == Some(name));
+    let unlisted = [OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC].into_iter().filter(|name| !is_listed(name));
+    let unlisted = Vec::from_iter(unlisted.map(str::to_owned));
+    if unlisted.is_empty() {
+        return Ok(());
+    }
+    // Kafka names the fenced brokers from version 4.0 on.
+    let request = DescribeClusterRequest { include_fenced_brokers: true, ..Default::default() };
+    if !cluster.call(&Target::Any, &request).await.is_ok_and(|it| it.brokers.iter().any(|it| it.is_fenced)) {
+        return Ok(());
+    }
+    let denied = ErrorCode::TopicAuthorizationFailed;
+    if cluster.metadata(Some(&unlisted)).await?.topics.iter().any(|it| it.error_code == denied.code()) {
+        return Err(Failure::refused(
+            "a broker is away, and the coordinators' topics cannot be checked",
+            denied,
+            None,
+        )
+        .hint("--admin HOST:PORT asks a broker itself, and needs no rights"));
+    }
+    Ok(())
+}
+
+async fn min_isr(cluster: &Cluster, topic: &str) -> Result<usize, Failure> {
+    let view = Inspector::new(cluster.clone()).configs(&ConfigResource::Topic(topic.to_owned())).await?;
+    let value = view.configs.into_iter().find(|it| it.name == "min.insync.replicas").and_then(|it| it.value);
+    Ok(value.and_then(|it| it.parse().ok()).unwrap_or(1))
 }
 
 /// Whether a broker's group coordinator and transaction coordinator are loaded. Nothing is `Dead`, so the lists are empty.

@@ -54,6 +54,8 @@ crate::view! {
         pub name: &'static str,
         /// Whether some of its cases were checked.
         pub partly_checked: bool,
+        /// Whether the user lacks a right. Otherwise the cluster does not know.
+        pub denied: bool,
         /// The reason.
         pub why: String,
     }

@@ -26,15 +26,20 @@ pub(super) async fn check(cluster: &Cluster) -> Vec<Finding> {
         (format!("broker {}", broker.broker_id), format!("{host}:{}", broker.port))
     });
     let mut reports = ask_all(cluster, addresses.collect()).await;
-    let (asked, mut findings) = (reports.len(), Vec::new());
+    let (asked, mut findings) = (reports.values().flatten().count(), Vec::new());
     for broker in &brokers {
         let name = format!("broker {}", broker.broker_id);
-        let reported = reports.remove(&name).unwrap_or_default();
+        let reported = match reports.remove(&name) {
+            Some(Err(error)) if !broker.is_fenced => {
+                vec![Finding::skipped(CHECK, format!("{name}: {error}"))]
+            }
+            report => report.and_then(Result::ok).unwrap_or_default(),
+        };
         if broker.is_fenced && reported.is_empty() {
             let advice = "start it, or look at its machine, its disks and its log; `fencepost cluster unregister` removes a retired one";
             findings.push(Finding::ok(CHECK, format!("{name} is fenced")).warn_if(true, advice));
         }
-        findings.extend(reported.into_iter().filter(|finding| brokers.len() > 1 || finding.advice.is_some()));
+        findings.extend(reported.into_iter().filter(|finding| brokers.len() > 1 || finding.status != "ok"));
     }
     if findings.is_empty() && asked > 1 {
         findings.push(Finding::ok(
@@ -52,14 +57,17 @@ pub(super) async fn check_bootstrap(cluster: &Cluster) -> Vec<Finding> {
         .bootstrap
         .iter()
         .map(|address| (format!("the broker at {address}"), address.clone()));
-    ask_all(cluster, addresses.collect()).await.into_values().flatten().collect()
+    ask_all(cluster, addresses.collect()).await.into_values().flatten().flatten().collect()
 }
 
-/// Takes names and addresses, and returns the findings of those that have a report. Other checks name a broker that is away.
-async fn ask_all(cluster: &Cluster, brokers: Vec<(String, String)>) -> BTreeMap<String, Vec<Finding>> {
+/// Takes names and addresses, and returns the findings of those that have a report, or why they have not responded.
+async fn ask_all(
+    cluster: &Cluster,
+    brokers: Vec<(String, String)>,
+) -> BTreeMap<String, Result<Vec<Finding>, ClientError>> {
     let responses = join_all(brokers.iter().map(|(_, address)| ask(cluster, address))).await;
     let reports = brokers.into_iter().zip(responses).filter_map(|((name, _), response)| {
-        let findings = findings_of(&name, response.ok()?)?;
+        let findings = response.map(|response| findings_of(&name, response)).transpose()?;
         Some((name, findings))
     });
     reports.collect()
@@ -73,6 +81,7 @@ async fn ask(cluster: &Cluster, address: &str) -> Result<ListTransactionsRespons
         request_timeout: timeout,
         ..cluster.config().clone()
     };
+    let address = cluster.stand_in_for(address).await.unwrap_or(address);
     Link::open(&*cluster.connector(), address, &config)
         .await?
         .exchange(Encoded::new(&Subject::HEALTH.request(&[]), 0))

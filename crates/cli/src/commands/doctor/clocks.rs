@@ -24,7 +24,7 @@ pub(super) async fn of_controller(cluster: &Cluster) -> Result<Finding, Failure>
     change::check("DescribeQuorum", response.error_code, response.error_message.as_deref())?;
     let voters = response.topics.iter().flat_map(|topic| &topic.partitions).flat_map(|it| &it.current_voters);
     let Some(theirs_ms @ 0..) = voters.map(|voter| voter.last_caught_up_timestamp).max() else {
-        return Ok(Finding::skipped(CHECK, "the controller does not report its time".to_owned()));
+        return Ok(Finding::not_applicable(CHECK, "the controller does not report its time".to_owned()));
     };
     let advice = "ages of transactions and timestamps of records are off by as much; run NTP on both";
     Ok(compare("the controller", before_ms, theirs_ms, advice))

@@ -170,7 +170,7 @@ async fn disks(cluster: &Cluster, broker: i32, findings: &mut Vec<Finding>) -> V
             match (directory.error_code, directory.usable_bytes.try_into(), directory.total_bytes.try_into())
             {
                 (0, Ok(free), Ok(total)) => Finding::of_disk(&name, free, total),
-                (0, ..) => Finding::skipped("disk", format!("{name} has no known size")),
+                (0, ..) => Finding::not_applicable("disk", format!("{name} has no known size")),
                 _ => Finding::ok("disk", format!("{name} is offline"))
                     .fail_if(true, "the broker's log has the I/O error"),
             },

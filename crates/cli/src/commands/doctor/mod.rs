@@ -28,7 +28,7 @@ fencepost_inspect::view! {
     struct Finding {
         /// `connection`, `advertised`, `brokers`, `readiness`, `partitions`, `transactions`, `coordinators`, `applications`, `share-groups`, `tiering`, `clock`, `disk`, `settings`, `hanging`, `fsync` or `files`.
         check: &'static str,
-        /// `ok`, `warning`, `failed`, or `skipped` if it could not be checked.
+        /// `ok`, `warning`, `failed`, `skipped` if it could not be checked, or `not-applicable`.
         status: &'static str,
         /// What was found.
         detail: String,
@@ -44,6 +44,11 @@ impl Finding {
 
     fn skipped(check: &'static str, why: String) -> Self {
         Self { status: "skipped", ..Self::ok(check, why) }
+    }
+
+    /// There is nothing to check here, or no means to. Unlike a skipped check, this leaves the exit code alone.
+    fn not_applicable(check: &'static str, why: String) -> Self {
+        Self { status: "not-applicable", ..Self::ok(check, why) }
     }
 
     fn warn_if(self, is_bad: bool, advice: &str) -> Self {
@@ -119,11 +124,9 @@ impl Command for Doctor {
         }
         match data.or_else(|| self.local.then(|| ".".into())) {
             Some(directory) => findings.extend(machine::check(&directory)),
-            None => {
-                findings.extend(["fsync", "files"].map(|check| {
-                    Finding::skipped(check, "needs a data directory on this machine".to_owned())
-                }))
-            }
+            None => findings.extend(["fsync", "files"].map(|check| {
+                Finding::not_applicable(check, "needs a data directory on this machine".to_owned())
+            })),
         }
         let of_others = others.iter().flat_map(|directory| machine::check(directory));
         findings.extend(of_others.filter(|finding| finding.check != "files"));
@@ -135,7 +138,7 @@ impl Command for Doctor {
             missing.map(|path| path.display()),
             "directory; the checks are of its parent",
         );
-        let (mut hinted, mut named) = (BTreeSet::new(), BTreeSet::new());
+        let mut hinted = BTreeSet::new();
         for Finding { check, advice, .. } in &findings {
             if let Some(advice) = advice
                 && hinted.insert((check, advice))
@@ -144,11 +147,21 @@ impl Command for Doctor {
             }
         }
         connected?;
-        let failed = findings.iter().filter(|it| it.status == "failed" && named.insert(it.check));
-        match listed(failed.map(|it| it.check)).as_str() {
-            "" => Ok(()),
-            failed => Err(Failure::found(format!("these checks failed: {failed}"))
-                .hint("docs/design/operator.md explains each check, under \"The checks of doctor\"")),
-        }
+        verdict(&findings)
+    }
+}
+
+fn verdict(findings: &[Finding]) -> Result<(), Failure> {
+    const HINT: &str = "docs/design/operator.md explains each check, under \"The checks of doctor\"";
+    let [failed, skipped] = ["failed", "skipped"].map(|status| {
+        let mut named = BTreeSet::new();
+        listed(findings.iter().filter(|it| it.status == status && named.insert(it.check)).map(|it| it.check))
+    });
+    if !failed.is_empty() {
+        Err(Failure::found(format!("these checks failed: {failed}")).hint(HINT))
+    } else if !skipped.is_empty() {
+        Err(Failure::undecided(format!("these checks could not be made: {skipped}")).hint(HINT))
+    } else {
+        Ok(())
     }
 }

@@ -15,7 +15,9 @@ const ROWS_MAX: usize = 20;
 pub(super) async fn log(inspector: &Inspector) -> Finding {
     let log = match inspector.transaction_log().await {
         Ok(Some(log)) => log,
-        Ok(None) => return Finding::skipped(LOG, format!("{TRANSACTION_STATE_TOPIC} does not exist yet")),
+        Ok(None) => {
+            return Finding::not_applicable(LOG, format!("{TRANSACTION_STATE_TOPIC} does not exist yet"));
+        }
         Err(error) => return Finding::skipped(LOG, error.to_string()),
     };
     let TransactionLog { replicas, min_isr, partitions, .. } = log;
@@ -45,17 +47,28 @@ pub(super) async fn applications(inspector: &Inspector) -> Vec<Finding> {
         let row = Finding::ok(APPLICATIONS, format!("{}{subject}{guess}: {}", it.name, it.evidence));
         let remedy = format!("{}{subject}: {}", it.name, it.remedy);
         rows.push(
-            row.warn_if(it.needs_action(), &remedy).fail_if(it.level == Level::Failure.name(), &remedy),
+            row.warn_if(it.needs_action(), &remedy)
+                .fail_if(it.level == Level::Failure.name() && !it.guess, &remedy),
         );
     }
     if let Some(more @ 1..) = view.findings.len().checked_sub(ROWS_MAX) {
         let command = inspector.command(&["txn", "advise"]);
-        rows.push(Finding::skipped(APPLICATIONS, format!("`{command}` shows {more} more")));
+        let rest = &view.findings[ROWS_MAX..];
+        let has_failure = rest.iter().any(|it| it.level == Level::Failure.name() && !it.guess);
+        rows.push(
+            Finding::ok(APPLICATIONS, format!("`{command}` shows {more} more"))
+                .fail_if(has_failure, &command),
+        );
     }
     rows.extend(view.omissions.first().map(|it| Finding::skipped(APPLICATIONS, it.to_string())));
     if !view.not_checked.is_empty() {
         let names = listed(view.not_checked.iter().map(|it| it.name));
-        rows.push(Finding::skipped(APPLICATIONS, format!("not fully checked: {names}")));
+        let row = if view.not_checked.iter().any(|it| it.denied) {
+            Finding::skipped
+        } else {
+            Finding::not_applicable
+        };
+        rows.push(row(APPLICATIONS, format!("not fully checked: {names}")));
     }
     if rows.is_empty() {
         rows.push(Finding::ok(APPLICATIONS, "no mistake was seen".to_owned()));

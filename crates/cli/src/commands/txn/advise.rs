@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use clap::Args;
 use fencepost_advice::Silence;
-use fencepost_inspect::view::{Advice, TransactionalClients};
+use fencepost_inspect::view::{Advice, NotChecked, TransactionalClients};
 
 use super::arguments::is_table;
 use crate::prelude::*;
@@ -58,16 +58,33 @@ impl Command for Advise {
             note_gaps(session, &view);
         }
         if view.omissions.is_empty() {
-            let unmatched = texts.iter().zip(matches).filter(|(_, has_matched)| !has_matched);
+            let is_unchecked = |text: &str| view.not_checked.iter().any(|it| waives(text, it));
+            let unmatched =
+                texts.iter().zip(matches).filter(|(text, has_matched)| !has_matched && !is_unchecked(text));
             session.warn_unmatched("--silence", unmatched.map(|(text, _)| text), "finding");
         }
         let complete = session.require_complete(&view.omissions);
-        let mistakes: Vec<_> = view.findings.iter().filter(|it| it.needs_action()).collect();
-        let Some(first) = mistakes.first() else { return complete };
+        let mistakes: Vec<_> = view.findings.iter().filter(|it| it.needs_action() && !it.guess).collect();
+        let Some(first) = mistakes.first() else { return complete.and(require_checked(&view, &texts)) };
         let plural = if mistakes.len() == 1 { "" } else { "s" };
         Err(Failure::found(format!("found {} problem{plural}", mistakes.len()))
             .hint(format!("`fencepost explain {}` says more, and --silence leaves it out", first.name)))
     }
+}
+
+/// Whether a `--silence` is for all findings of this kind.
+fn waives(silence: &str, unchecked: &NotChecked) -> bool {
+    [unchecked.name, "*"].contains(&silence)
+}
+
+fn require_checked(view: &Advice, silences: &[String]) -> Result<(), Failure> {
+    let unchecked = view.not_checked.iter().filter(|it| !silences.iter().any(|text| waives(text, it)));
+    let names = Vec::from_iter(unchecked.map(|it| it.name));
+    if names.is_empty() {
+        return Ok(());
+    }
+    Err(Failure::undecided("nothing was found, but not everything could be checked")
+        .hint(format!("to do without these checks, add --silence {}", names.join(","))))
 }
 
 fn note_gaps(session: &Session, view: &Advice) {

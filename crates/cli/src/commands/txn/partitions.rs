@@ -97,7 +97,9 @@ impl Command for WhoHolds {
                 count(view.partitions_examined, "partition")
             ));
         }
-        conclude(session, bad.len(), "stuck partition", &view.omissions)
+        conclude(session, bad.len(), "stuck partition", &view.omissions)?;
+        let held = view.partitions.iter().chain(&hidden);
+        require_verdicts(held.flat_map(|it| std::iter::once(&it.holder).chain(&it.others)))
     }
 }
 
@@ -187,7 +189,8 @@ impl Command for Hanging {
             session
                 .note(format!("No hanging transaction in {}.", count(view.partitions_examined, "partition")));
         }
-        conclude(session, view.transactions.len(), "hanging transaction", &view.omissions)
+        conclude(session, view.transactions.len(), "hanging transaction", &view.omissions)?;
+        require_verdicts(view.unverified.iter())
     }
 }
 
@@ -198,7 +201,7 @@ pub struct Lag {
     /// Only partitions whose last stable offset is below the high watermark.
     #[arg(long)]
     nonzero: bool,
-    /// Wait this long, and show only partitions whose last stable offset stood still while the high watermark moved.
+    /// Wait this long, and show only partitions whose last stable offset stood still below the high watermark.
     /// Exit with 1 if there are any.
     #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
     frozen_for: Option<Duration>,
@@ -223,6 +226,9 @@ impl Command for Lag {
             let _progress = session.progress("Waiting for the second reading", None);
             tokio::time::sleep(wait).await;
             view = inspector.lag(&scope).await?.frozen_since(view);
+            if scope.topics.is_empty() {
+                view.omissions.extend(inspector.hidden_topics().await);
+            }
         }
         view.partitions.retain(|it| it.lag > 0 || !self.nonzero);
         session.print(&view)?;
@@ -283,6 +289,13 @@ fn conclude(session: &Session, found: usize, noun: &str, omissions: &[Omission])
         _ => Err(Failure::found(format!("found {}", count(found, noun)))
             .hint("`fencepost help runbook` explains each step")),
     }
+}
+
+/// A transaction without a verdict may hang.
+fn require_verdicts<'a>(mut open: impl Iterator<Item = &'a OpenTransaction>) -> Result<(), Failure> {
+    let Some(it) = open.find(|it| it.verdict == Verdict::Unknown) else { return Ok(()) };
+    Err(Failure::undecided(format!("the transaction in {}/{} is {}", it.topic, it.partition, it.opinion))
+        .hint("run the command again"))
 }
 
 fn count(number: usize, noun: &str) -> String {

@@ -64,7 +64,7 @@ async fn the_stable_offset_is_read_first() {
     assert_eq!(earlier.partitions.iter().map(|it| it.lag).collect::<Vec<_>>(), [2, 1, 0, 0]);
     begin(&broker, "new", 2);
     let frozen = kafka.lag(&scope).await.unwrap().frozen_since(earlier).partitions;
-    assert_eq!(frozen.iter().map(|it| it.partition).collect::<Vec<_>>(), [0]);
+    assert_eq!(frozen.iter().map(|it| it.partition).collect::<Vec<_>>(), [0, 1]);
 }
 
 // A record has the same outcome in every window, also above the last stable offset and with its marker outside.
