@@ -225,7 +225,7 @@ def test_a_backup_in_trouble(lab):
     prometheus.await_quiet()
     with prometheus.fires('FencepostBackupNeedsAttention', meanwhile=lambda: write(node, 'orders')):
         end(writer)
-        writer = backup(lab, node, target, 'store', '--keep', '7m')
+        writer = backup(lab, node, target, 'store', '--keep', '7min')
     with prometheus.fires('FencepostBackupHistoryLost'):
         end(writer)
         backup(lab, node, target, 'empty')

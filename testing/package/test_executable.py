@@ -72,7 +72,7 @@ def test_a_host_is_looked_up_without_a_module(node, foreign_machine, host, statu
 
 
 def test_the_home_directory_is_looked_up_without_a_module(node, foreign_machine):
-    run(EXECUTABLE, 'reassign', 'wait', f'--brokers={node.bootstrap}', env=foreign_machine)
+    run(EXECUTABLE, 'reassign', 'wait', '--all', f'--brokers={node.bootstrap}', env=foreign_machine)
 
 
 def calls_of(entry):

@@ -20,6 +20,7 @@
 //! - CL6: on a terminal, a line of a table is wider than the screen only if it is one word. In a pipe, a row is one line.
 //! - CL7: a name, pattern or number that selects nothing is a failure, or gets [`Session::warn_unmatched`]. A request that
 //!   serves only that warning has a short time limit, and its failure is ignored.
+//! - CL8: a missing or empty argument never widens a change to everything. That takes an option such as `--all`.
 #![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm))]
 
 mod commands;

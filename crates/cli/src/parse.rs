@@ -12,6 +12,12 @@ pub fn duration(text: &str) -> Result<Duration, String> {
     units::parse_duration(text)
 }
 
+/// A [`duration`] for which something is kept. `6m` is refused as ambiguous.
+pub fn retention(text: &str) -> Result<Duration, String> {
+    units::check_retention(text)?;
+    duration(text)
+}
+
 /// A number of bytes, such as `4096`, `1.5GiB` or `10MB`.
 pub fn size(text: &str) -> Result<u64, String> {
     units::parse_size(text)
@@ -159,7 +165,8 @@ mod tests {
         let read = |key, value| settings(&[format!("{key}={value}")]).ok().map(|mut all| all.remove(0).1);
         for (key, shown, plain) in [
             ("retention.ms", "7d", "604800000"),
-            ("retention.ms", "90m", "5400000"),
+            ("retention.ms", "90min", "5400000"),
+            ("segment.ms", "90m", "5400000"),
             ("retention.ms", "-1", "-1"),
             ("flush.ms", "9223372036854775807", "9223372036854775807"),
             ("log.retention.hours", "7d", "168"),
@@ -176,6 +183,10 @@ mod tests {
         for (key, value) in [
             ("retention.ms", "1GiB"),
             ("retention.ms", "30M"),
+            ("retention.ms", "6m"),
+            ("log.retention.ms", "1y 6 m"),
+            ("local.retention.ms", "6m"),
+            ("min.compaction.lag.ms", "6m"),
             ("segment.bytes", "7d"),
             ("log.roll.hours", "90m"),
         ] {

@@ -1,11 +1,12 @@
 //! One run of the program, from the arguments to the exit code.
 
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::io::Write;
 use std::process::ExitCode;
 use std::time::Instant;
 
 use clap::ArgMatches;
+use clap::parser::ValueSource;
 use fencepost_inspect::text;
 use tokio::runtime::Builder;
 
@@ -16,6 +17,9 @@ use crate::options::Options;
 use crate::output::wrap;
 use crate::session::Session;
 use crate::{commands, complete, reference, spellings, terminal};
+
+/// A record, its key and a request's body can be empty.
+const TAKES_EMPTY_VALUES: [&str; 2] = ["produce", "raw"];
 
 /// Runs the command that the process's arguments name: one of `own`, which the binary defines, or one of this crate's.
 /// `metrics_page` renders the reference of the broker's metrics.
@@ -80,6 +84,9 @@ fn dispatch(entries: &[Entry], arguments: Vec<OsString>, session: &mut Session) 
         return Err(Failure::usage("no command was given").hint("choose one of those above"));
     };
     let spec = declaration.spec;
+    if spec.changes && !TAKES_EMPTY_VALUES.contains(&spec.path) {
+        refuse_empty_values(&parser, &matches)?;
+    }
     *session = Session::new(spec, Options::read(&spec, &matches)?, catalog, session.metrics_page);
     if let Some(spelling) = selection.spelling {
         session.note(format!("note: the official spelling of {spelling} is `fencepost {}`", spec.path));
@@ -97,6 +104,18 @@ fn dispatch(entries: &[Entry], arguments: Vec<OsString>, session: &mut Session) 
             done.map_err(or_help)
         }
     }
+}
+
+/// An empty argument is what an unset variable of the shell leaves, and must not widen a change or send it to another cluster (CL8).
+fn refuse_empty_values(parser: &clap::Command, matches: &ArgMatches) -> Result<(), Failure> {
+    let is_empty = |argument: &&clap::Arg| {
+        let id = argument.get_id().as_str();
+        let mut values = matches.try_get_raw(id).ok().flatten().into_iter().flatten();
+        values.any(OsStr::is_empty) && matches.value_source(id) == Some(ValueSource::CommandLine)
+    };
+    let Some(argument) = parser.get_arguments().find(is_empty) else { return Ok(()) };
+    let name = argument.get_long().map_or("an argument".to_owned(), |long| format!("the value of --{long}"));
+    Err(Failure::usage(format!("{name} is empty")).hint("a variable of the shell may be unset"))
 }
 
 /// Runs a command once, or repeatedly under `--watch`. A watch outlasts every failure but a wrong command line or a

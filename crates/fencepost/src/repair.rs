@@ -95,9 +95,12 @@ fencepost_inspect::view! {
 /// Command-line arguments.
 #[derive(Args)]
 pub struct RepairArguments {
-    /// The partitions to check and repair [default: all].
+    /// The partitions to check and repair. Without any, all are checked.
     #[arg(value_name = "TOPIC/PARTITION")]
     partitions: Vec<Partition>,
+    /// Repair every damaged partition.
+    #[arg(long, conflicts_with = "partitions")]
+    all: bool,
     /// What a damaged log keeps [default: intact without other replicas, prefix if another is in sync, else none].
     #[arg(long, value_enum, value_name = "WHAT")]
     keep: Option<Keep>,
@@ -155,6 +158,11 @@ impl Program for RepairArguments {
             Some(Keep::Prefix) => {}
         }
         let repairs = !repair.damaged.is_empty() && !session.is_dry_run();
+        if repairs && only.is_empty() && !self.all {
+            let names = Vec::from_iter(repair.damaged.iter().map(name_of)).join(", ");
+            return Err(Failure::usage(format!("no partition is named, and these are damaged: {names}"))
+                .hint("name those to repair, or add --all; --dry-run shows what each loses"));
+        }
         if repairs {
             let effects: Vec<String> = repair.damaged.iter().map(effect).collect();
             session.approve(&Plan::dangerous(effects.join(" ")))?;

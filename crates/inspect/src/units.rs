@@ -81,10 +81,30 @@ fn iso_duration(text: &str) -> Option<Duration> {
 
 /// Humantime takes `M` for months, and people for minutes.
 fn check_minutes(text: &str) -> Result<(), String> {
-    match !text.starts_with('P') && text.split(|c: char| !c.is_alphabetic()).any(|unit| unit == "M") {
-        true => Err("M is ambiguous; write m for minutes, or months".to_owned()),
+    match has_unit(text, "M") {
+        true => Err("M is ambiguous; write min or months".to_owned()),
         false => Ok(()),
     }
+}
+
+/// Fails for `6m`. As a time for which records are kept, people write that for months as well as for minutes.
+pub fn check_retention(text: &str) -> Result<(), String> {
+    check_minutes(text)?;
+    match has_unit(text, "m") && !has_unit(text, "h") {
+        true => Err("m is ambiguous in a retention; write min or months".to_owned()),
+        false => Ok(()),
+    }
+}
+
+/// In ISO 8601, as in `PT6M`, the letters are no such units.
+fn has_unit(text: &str, unit: &str) -> bool {
+    let mut words = text.split(|c: char| !c.is_alphabetic()).filter(|word| !word.is_empty());
+    !words.clone().any(|word| word.starts_with(['P', 'p'])) && words.any(|word| word == unit)
+}
+
+/// Whether the key says for how long something is kept.
+fn is_retention(key: &str) -> bool {
+    (key.contains("retention.") && !key.contains(".interval.")) || key.contains("compaction.lag.")
 }
 
 /// Humantime panics on a sum that just overflows, so it gets one number and its unit at a time.
@@ -191,12 +211,12 @@ fn zone_offset(text: &str) -> Option<Duration> {
 /// key that is neither a duration nor a size, stays as it is.
 pub fn parse_setting(key: &str, value: &str) -> Result<String, String> {
     let text = value.trim();
-    let has_unit = text.starts_with(|c: char| c.is_ascii_digit()) && text.ends_with(char::is_alphabetic);
-    match Quantity::of(key).filter(|_| has_unit) {
+    let ends_in_unit = text.starts_with(|c: char| c.is_ascii_digit()) && text.ends_with(char::is_alphabetic);
+    match Quantity::of(key).filter(|_| ends_in_unit) {
         None => Ok(value.to_owned()),
         Some(Quantity::Bytes) => parse_size(text).map(|bytes| bytes.to_string()),
         Some(Quantity::Time { unit_ms }) => {
-            check_minutes(text)?;
+            if is_retention(key) { check_retention(text) } else { check_minutes(text) }?;
             let duration = sum_of_terms(text)
                 .ok_or_else(|| "expected a number, or a duration such as 30s, 12h or 7d".to_owned())?;
             let unit_ns = u128::from(unit_ms) * 1_000_000;
@@ -217,6 +237,7 @@ pub fn show_setting(key: &str, value: &str) -> String {
             Quantity::Time { unit_ms } => (number.checked_mul(unit_ms)?, &TIME_UNITS_MS[..]),
         };
         let (name, factor) = units.iter().find(|(_, factor)| amount.is_multiple_of(*factor))?;
+        let name = if *name == "m" && is_retention(key) { "min" } else { name };
         Some(format!("{}{name}", amount / factor))
     };
     exact().unwrap_or_else(|| value.to_owned())

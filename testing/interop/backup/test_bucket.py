@@ -154,9 +154,9 @@ def test_a_refusal_with_another_cause_names_no_right(bucket, store, shop, code):
 def test_a_store_of_0_10_shows_by_its_age_whether_its_last_writer_has_pruned(bucket, store, shop, points, is_paused):
     """A writer of that release passes the store's time on, also if it has no --keep itself. Two minutes are 24 points."""
     shop.write()
-    store.take(shop.bootstrap, '--keep', '2m')
+    store.take(shop.bootstrap, '--keep', '2min')
     bucket.replace(aged(without(bucket.objects(), PREFIX, *AFTER_0_10), PREFIX, points))
-    warnings = store.call('take', '-b', shop.bootstrap, '--keep', '2m').stderr
+    warnings = store.call('take', '-b', shop.bootstrap, '--keep', '2min').stderr
     assert ('--yes' in warnings, len(store.points()) > points) == (is_paused, is_paused)
 
 

@@ -64,7 +64,7 @@ def test_last_replica(lab):
     last.stop()
 
     def repair(node, *options):
-        return subprocess.run([cluster.executable, 'repair', '--config', node.properties, '--yes', *options], capture_output=True, text=True)
+        return subprocess.run([cluster.executable, 'repair', '--config', node.properties, '--all', '--yes', *options], capture_output=True, text=True)
 
     for node, status in (other, 0), (last, 2):
         log = min(node.replica('orders', 0).glob('*.log'))

@@ -36,8 +36,8 @@ def test_an_emptied_broker_is_told_from_a_stopped_one(lab, monkeypatch):
     # Each command reads the metadata before the move, and the first broker's disk after it.
     proxy = lab.proxy(first.port, advertise=True)
     hold = proxy.hold('DescribeLogDirs')
-    commands = [lab.spawn([cluster.executable, 'reassign', verb, '--timeout', f'{WAIT_S}s', '-b', proxy.bootstrap], stderr=subprocess.PIPE)
-                for verb in ('wait', 'status', 'cancel')]
+    commands = [lab.spawn([cluster.executable, 'reassign', *verb.split(), '--timeout', f'{WAIT_S}s', '-b', proxy.bootstrap], stderr=subprocess.PIPE)
+                for verb in ('wait --all', 'status', 'cancel --all')]
     until('the requests', lambda: len(hold.caught) >= len(commands))
     cluster.place('last', 0, second)
     until('an empty broker', lambda: first.replica('last') is None)
@@ -48,7 +48,7 @@ def test_an_emptied_broker_is_told_from_a_stopped_one(lab, monkeypatch):
 
     second.stop()
     cluster.await_state('last', leader=None)
-    done = subprocess.run([cluster.executable, 'reassign', 'wait', '-b', first.bootstrap], capture_output=True, text=True, timeout=WAIT_S)
+    done = subprocess.run([cluster.executable, 'reassign', 'wait', '--all', '-b', first.bootstrap], capture_output=True, text=True, timeout=WAIT_S)
     assert done.returncode == 3 and 'broker 2 has not answered' in done.stderr, done
 
 
@@ -63,7 +63,7 @@ def restore(lab, cluster, topic, entries):
     plan.write_text(json.dumps({'partitions': [{'topic': topic, 'partition': 0, 'replicas': [2]}]}))
     cluster.fencepost(f'reassign run {plan} --throttle 1MiB --no-wait --yes')
     until('the throttle', lambda: equal([it.get(RATE) for it in throttles(cluster, topic)[1:]], ['1048576'] * 2))
-    cluster.fencepost('reassign wait')
+    cluster.fencepost('reassign wait --all')
     until('the earlier throttles', lambda: equal(throttles(cluster, topic), [dict.fromkeys(LISTS, entries), {RATE: '5000000'}, {}]))
 
 
@@ -75,10 +75,10 @@ def restart(lab, cluster, disks):
     cluster.fencepost(f'log-dir move big/0 --broker 2 --to {other} --throttle 1KiB --no-wait')
     log = lab.folder / 'wait.log'
     with log.open('w') as output:
-        waiting = lab.spawn([cluster.executable, 'reassign', 'wait', '-b', first.bootstrap], stdout=output, stderr=output)
+        waiting = lab.spawn([cluster.executable, 'reassign', 'wait', '--all', '-b', first.bootstrap], stdout=output, stderr=output)
     second.stop()
     until('a warning', lambda: 'cannot end until broker 2 is back' in log.read_text())
     second.start()
     assert waiting.poll() is None
-    cluster.fencepost('reassign cancel --yes')
+    cluster.fencepost('reassign cancel --all --yes')
     assert waiting.wait(WAIT_S) == 1 and 'big/0 did not arrive' in log.read_text()

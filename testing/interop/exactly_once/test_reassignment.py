@@ -89,7 +89,7 @@ def test_plans_and_throttles_pass_between_both_tools(lab, rig):
     ours = plan(lab, rig, topic)
     cluster.tool('reassign-partitions', f'--execute --reassignment-json-file {ours} --throttle 1000000000')
     until('the throttle', lambda: all(throttles(rig, topic)))
-    run(rig, 'reassign wait')
+    run(rig, 'reassign wait --all')
     until('the end of the throttle', lambda: equal(throttles(rig, topic), [{}, {}, {}]))
     until('a replica on each broker', lambda: equal(sorted(one for it in rig.java.partitions(topic) for one in it.replicas), [1, 2, 3, 4]))
 
@@ -141,7 +141,7 @@ def test_a_drain_empties_a_broker_under_load(lab, rig):
 
     run(rig, f'reassign run {undo} --yes')
     assert {name: [it.replicas for it in rig.java.partitions(name)] for name in before} == before
-    run(rig, 'leader elect')
+    run(rig, 'leader elect --all')
     until('the preferred leaders', lambda: equal(data(rig, 'cluster replicas')['not_preferred'], 0))
 
 
@@ -158,7 +158,7 @@ def test_an_unclean_election_needs_a_confirmation(rig):
     assert [it['live'] for it in view['brokers']] == [False, True, True, True]
 
     assert 'PREFERRED_LEADER_NOT_AVAILABLE' in run(rig, 'leader elect unclean', status=4).stderr
-    assert 'unclean/0' in run(rig, 'leader elect --unclean', status=2).stderr
+    assert 'unclean/0' in run(rig, 'leader elect --all --unclean', status=2).stderr
     assert rig.java.partitions('unclean')[0].leader == -1
     assert [it['result'] for it in data(rig, 'leader elect unclean --unclean --yes')] == ['elected']
     cluster.await_state('unclean', leader=rig.b)
@@ -170,5 +170,5 @@ def test_quotas_are_those_of_kafkas_tool(rig):
     until('our quota', lambda: 'producer_byte_rate=1048576' in rig.cluster.tool('configs', f'--describe {entity}'))
     rig.cluster.tool('configs', f'--alter {entity} --add-config request_percentage=25')
     until('both quotas', lambda: equal([it['limit'] for it in data(rig, 'quota list')], ['1MiB/s', '25%']))
-    run(rig, 'quota delete --user alice --default-client-id --yes')
+    run(rig, 'quota delete --user alice --default-client-id --all --yes')
     until('no quota', lambda: equal(data(rig, 'quota list'), []))

@@ -46,7 +46,7 @@ def test_a_rendered_cluster_is_applied_twice_and_repaired(space):
     space.sh('kubectl delete configmap fencepost-hold')
     release.await_ready()
     await_records(release, 'alone', 'onesix')
-    space.until('broker 0 to lead', lambda: space.run('kubectl exec fencepost-broker-0 -- fencepost leader elect --yes')
+    space.until('broker 0 to lead', lambda: space.run('kubectl exec fencepost-broker-0 -- fencepost leader elect --all')
                 and release.ask('topic describe copied')['partitions'][0]['leader'] == 0, 120)
     await_records(release, 'copied', 'onetwosix')
 

@@ -106,6 +106,6 @@ def test_cluster_long_reassignment(lab, cluster):
         cluster.sh('kubectl rollout restart statefulset fencepost-broker')
         cluster.await_ready(*BROKERS, after=before, limit_s=600)
         assert 'moving' in cluster.sh('fencepost reassign status')
-    cluster.sh('fencepost reassign cancel --yes')
+    cluster.sh('fencepost reassign cancel --all --yes')
     assert cluster.count('moving') == LARGE_RECORDS
     cluster.sh('fencepost topic delete moving --yes')

@@ -242,7 +242,7 @@ def test_a_broker_without_the_store_stops_the_uploads_and_gets_no_remote_partiti
     await_finding(cluster, f'broker {other.id} cannot read the remote store.*cancel the move')
     history.extend()
     assert other.id not in a.partitions(TOPIC)[0].isr and a.offset(TOPIC, EARLIEST) == 0
-    cluster.fencepost('reassign cancel --yes')
+    cluster.fencepost('reassign cancel --all --yes')
     cluster.await_in_sync(TOPIC)
     history.check_remote(a, b, c)
     await_health(cluster)

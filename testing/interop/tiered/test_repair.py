@@ -34,7 +34,7 @@ def test_a_damaged_segment_is_read_from_the_store(lab, harm, ending):
     else:
         for path in segments if harm == 'all-deleted' else segments[1:2]:
             path.unlink()
-    lab.run([lab.executable, 'repair', '--data', node.data, '--yes'])
+    lab.run([lab.executable, 'repair', '--data', node.data, '--all', '--yes'])
     node.start()
     orders.Till(node).commit(new := orders.keys('new', 200))
     found = orders.read(node)

@@ -402,16 +402,21 @@ impl Command for Create {
 pub(super) struct Delete {
     #[command(flatten)]
     filter: Parts,
+    /// Delete the principal's ACLs on every resource.
+    #[arg(long, requires = "principal")]
+    #[arg(conflicts_with_all = ["topic", "group", "transactional_id", "cluster", "delegation_token", "user_principal"])]
+    all_resources: bool,
 }
 
 impl Command for Delete {
     const SPEC: Spec = change::spec("acl delete", "Delete the ACLs that match a filter")
         .aliases(&["rm"])
-        .examples(&[("Delete all ACLs of a user", "acl delete --principal shop")]);
+        .examples(&[("Delete all ACLs of a user", "acl delete --principal shop --all-resources")]);
 
     async fn run(&self, session: &Session) -> Result<(), Failure> {
-        if self.filter.principal.is_empty() && self.filter.resources().is_empty() {
-            return Err(Failure::usage("the filter needs --principal or a resource such as --topic"));
+        if self.filter.resources().is_empty() && !self.all_resources {
+            return Err(Failure::usage("the filter needs a resource such as --topic")
+                .hint("--principal NAME --all-resources deletes all ACLs of a principal"));
         }
         // An exact filter for each match deletes only what the user has confirmed.
         let acls = self.filter.find(session).await?;

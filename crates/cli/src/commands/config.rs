@@ -1,6 +1,8 @@
 //! `fencepost config`: the configuration of brokers, topics and groups, and of this client.
 
 mod aborts;
+mod cleanup;
+mod deletions;
 mod each;
 mod edit;
 mod layers;
@@ -21,9 +23,10 @@ use fencepost_inspect::units::show_setting;
 use fencepost_inspect::view::{ConfigResource, Configs};
 
 use super::change::{self, Outcome, listed, misrouted};
-use super::health::PROBE_TIME_MAX;
+use super::losses::{self, ShownTopics};
 use crate::prelude::*;
 use crate::settings;
+use deletions::Deletions;
 pub(super) use each::DescribeEach;
 use edit::{Edit, Operation};
 use layers::{Layers, is_of_own_list};
@@ -56,6 +59,13 @@ struct Whose {
     cluster: bool,
 }
 
+#[derive(Args)]
+struct Origin {
+    /// The line is one of kafka-configs, whose scripts expect no question about records.
+    #[arg(long, hide = true)]
+    of_kafka_configs: bool,
+}
+
 impl Whose {
     fn resource(&self) -> ConfigResource {
         match (&self.topic, &self.group) {
@@ -67,7 +77,7 @@ impl Whose {
     }
 
     /// Makes all of the changes or none.
-    async fn alter(&self, session: &Session, changes: Vec<Edit>) -> Result<(), Failure> {
+    async fn alter(&self, session: &Session, changes: Vec<Edit>, origin: &Origin) -> Result<(), Failure> {
         let (kind, scope, name) = match self.resource() {
             ConfigResource::Topic(name) => (ResourceType::TOPIC, Scope::Topic, name),
             ConfigResource::Group(name) => (ResourceType::GROUP, Scope::Group, name),
@@ -82,8 +92,7 @@ impl Whose {
         if let Some(id) = self.broker {
             await_broker(session, &cluster, id).await?;
         }
-        // A broker that has just died is still listed, and must not hold up the change for long.
-        let brisk = cluster.with_timeout(session.timeout().min(PROBE_TIME_MAX));
+        let brisk = losses::brisk(session).await?;
         let may_abort = |edit: &Edit| ABORTING_KEYS.iter().any(|start| edit.key.starts_with(start));
         let mut sent = changes.clone();
         let mut aborts = Vec::new();
@@ -116,12 +125,20 @@ impl Whose {
             .broker
             .map_or(if self.cluster { "all brokers" } else { &name }.to_owned(), |id| format!("broker {id}"));
         let target = self.broker.map_or(Target::Controller, Target::Node);
-        let mut plan = self.plan(session, format!("For {label}, {result}."), &changes, &aborts).await?;
+        let deletions = if session.is_dry_run() || !(session.options.change.yes || origin.of_kafka_configs) {
+            deletions::find(session, &self.resource(), &changes).await?
+        } else {
+            Deletions::default()
+        };
+        let shown = ShownTopics::read(session, &deletions.topics).await?;
+        let dangers = [&aborts[..], &deletions.sentences].concat();
+        let mut plan = self.plan(session, format!("For {label}, {result}."), &changes, &dangers).await?;
         plan.add(&cluster, &target, &request(redact)).await?;
         if !session.approve(&plan)? {
             return Ok(());
         }
         // A confirmation may have taken minutes.
+        shown.check(session).await?;
         let sets_list = sent != changes;
         if sets_list && Layers::read(&brisk, self.broker).await?.for_controller(&changes) != sent {
             return Err(Failure::found("the list has changed meanwhile").hint("run the command again"));
@@ -143,10 +160,10 @@ impl Whose {
         session: &Session,
         effect: String,
         changes: &[Edit],
-        aborts: &[String],
+        dangers: &[String],
     ) -> Result<Plan, Failure> {
         let mut sentences = vec![effect];
-        if session.is_dry_run() || !aborts.is_empty() {
+        if session.is_dry_run() || !dangers.is_empty() {
             let view = session.inspector().await?.configs(&self.resource()).await;
             let old = view
                 .iter()
@@ -155,9 +172,9 @@ impl Whose {
             let old = listed(old.filter_map(|it| Some(format!("{}={}", it.name, it.value.as_ref()?))));
             sentences.extend((!old.is_empty()).then(|| format!("This replaces {old}.")));
         }
-        sentences.extend_from_slice(aborts);
+        sentences.extend_from_slice(dangers);
         let effect = sentences.join(" ");
-        Ok(if aborts.is_empty() { Plan::new(effect) } else { Plan::dangerous(effect) })
+        Ok(if dangers.is_empty() { Plan::new(effect) } else { Plan::dangerous(effect) })
     }
 
     /// Waits until the brokers show the new list, because the next command may start from what they show.
@@ -289,6 +306,8 @@ pub(super) struct Set {
     unset: Vec<String>,
     #[command(flatten)]
     whose: Whose,
+    #[command(flatten)]
+    origin: Origin,
 }
 
 impl Command for Set {
@@ -330,7 +349,7 @@ impl Command for Set {
         if changes.is_empty() {
             return Err(Failure::usage("the file sets no key"));
         }
-        self.whose.alter(session, changes).await
+        self.whose.alter(session, changes, &self.origin).await
     }
 }
 
@@ -341,6 +360,8 @@ pub(super) struct Unset {
     keys: Vec<String>,
     #[command(flatten)]
     whose: Whose,
+    #[command(flatten)]
+    origin: Origin,
 }
 
 impl Command for Unset {
@@ -348,7 +369,7 @@ impl Command for Unset {
         .examples(&[("Return to the broker's retention", "config unset --topic orders retention.ms")]);
 
     async fn run(&self, session: &Session) -> Result<(), Failure> {
-        self.whose.alter(session, self.keys.iter().map(|key| Edit::unset(key)).collect()).await
+        self.whose.alter(session, self.keys.iter().map(|key| Edit::unset(key)).collect(), &self.origin).await
     }
 }
 

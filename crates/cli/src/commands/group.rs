@@ -203,9 +203,12 @@ pub(super) struct Seek {
     /// The group id. It must have no members.
     #[arg(add = complete::groups())]
     group: String,
-    /// Whole topics, or some of their partitions [default: all in which the group has an offset].
+    /// Whole topics, or some of their partitions.
     #[arg(value_name = "TOPIC[/0,1]", add = complete::topics())]
     partitions: Vec<Selector>,
+    /// Move all partitions in which the group has an offset, unless topics are named.
+    #[arg(long)]
+    all_topics: bool,
     /// An offset, earliest, stable, latest, or a time such as @2h or @2026-03-01T00:00:00Z.
     #[arg(long, value_name = "POSITION", group = "destination")]
     to: Option<Position>,
@@ -240,7 +243,7 @@ impl Command for Seek {
         change::spec("group seek", "Move a group's committed offsets, or a share group's start offsets")
             .aliases(&["reset-offsets", "reset"])
             .examples(&[
-                ("Read the last two hours again", "group seek billing --to @2h"),
+                ("Read the last two hours again", "group seek billing --all-topics --to @2h"),
                 ("Skip one record", "group seek billing orders/0 --shift-by 1"),
                 ("Save the offsets", "group seek billing --shift-by 0 --export > offsets.csv"),
                 ("Restore them", "group seek billing --from-file offsets.csv"),
@@ -248,6 +251,10 @@ impl Command for Seek {
             ]);
 
     async fn run(&self, session: &Session) -> Result<(), Failure> {
+        let is_listed = self.from_file.is_some() || self.to_group.is_some();
+        if self.partitions.is_empty() && !self.all_topics && !is_listed && !self.only_exports(session) {
+            return Err(Failure::usage("no topic is named").hint("name the topics, or add --all-topics"));
+        }
         let ids = match self.every_group {
             true => filter::consumer_groups(session).await?,
             false => [std::slice::from_ref(&self.group), &self.further_group].concat(),

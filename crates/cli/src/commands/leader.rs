@@ -22,9 +22,12 @@ const VERSION_MIN: i16 = 1;
 
 #[derive(Args)]
 pub(super) struct Elect {
-    /// Whole topics, or some of their partitions [default: all].
+    /// Whole topics, or some of their partitions.
     #[arg(value_name = "TOPIC[/0,1]", add = complete::topics())]
     partitions: Vec<Selector>,
+    /// All partitions of the cluster.
+    #[arg(long, conflicts_with_all = ["partitions", "indexes", "from_file"])]
+    all: bool,
     /// Only these partitions of each topic.
     #[arg(long = "partitions", short = 'p', alias = "partition", value_name = "N,…", value_delimiter = ',')]
     #[arg(conflicts_with = "from_file")]
@@ -40,11 +43,16 @@ pub(super) struct Elect {
 impl Command for Elect {
     const SPEC: Spec = change::spec("leader elect", "Give partitions their preferred leader, or any leader")
         .examples(&[
-            ("Return all leaderships to the first replicas", "leader elect"),
+            ("Return all leaderships to the first replicas", "leader elect --all"),
             ("Bring a partition back, and accept the loss of records", "leader elect orders/0 --unclean"),
         ]);
 
     async fn run(&self, session: &Session) -> Result<(), Failure> {
+        if self.partitions.is_empty() && self.from_file.is_none() && !self.all {
+            return Err(
+                Failure::usage("no topic is named").hint("name the topics or partitions, or add --all")
+            );
+        }
         let cluster = session.cluster().await?.at_versions(VERSION_MIN..=i16::MAX);
         let named = positions::narrowed(&self.partitions, &self.indexes)?;
         let mut partitions =

@@ -17,6 +17,7 @@ mod help;
 mod leader;
 mod lists;
 mod log_dir;
+mod losses;
 mod positions;
 mod quorum;
 mod quota;

@@ -293,21 +293,27 @@ impl Command for Set {
 
 #[derive(Args)]
 pub(super) struct Delete {
-    /// The quotas to delete [default: all of the entity].
+    /// The quotas to delete.
     #[arg(value_name = "KEY", value_delimiter = ',')]
     keys: Vec<String>,
+    /// Delete all quotas of the entity.
+    #[arg(long, conflicts_with = "keys")]
+    all: bool,
     #[command(flatten)]
     whose: Whose,
 }
 
 impl Command for Delete {
     const SPEC: Spec = change::spec("quota delete", "Delete quotas").aliases(&["rm", "unset"]).examples(&[
-        ("Delete the quotas of a user", "quota delete --user alice"),
+        ("Delete the quotas of a user", "quota delete --user alice --all"),
         ("Delete one quota of a client id", "quota delete --client-id importer consumer_byte_rate"),
     ]);
 
     async fn run(&self, session: &Session) -> Result<(), Failure> {
         let entity = self.whose.required()?;
+        if self.keys.is_empty() && !self.all {
+            return Err(Failure::usage("no quota is named").hint("name the quotas, or add --all"));
+        }
         let keys = self.keys.iter().map(|text| key(text)).collect::<Result<Vec<_>, _>>()?;
         let mut rows = quotas(session, entity.clone(), true).await?;
         rows.retain(|row| keys.is_empty() || keys.contains(&row.key.as_str()));

@@ -16,11 +16,12 @@ use fencepost_client::protocol::messages::{
 use fencepost_client::types::{ErrorCode, TopicPartition};
 use fencepost_client::{Cluster, Target, by_topic};
 use fencepost_config::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC};
-use fencepost_inspect::InspectError;
 use fencepost_inspect::view::{Omission, TopicDescription, TopicListing};
+use fencepost_inspect::{InspectError, units};
 
 use super::change::{self, Outcome, listed, misrouted};
 use super::lists;
+use super::losses::{self, Logs, ShownTopics};
 use super::positions::{self, Offsets, Position, Selector};
 use super::trim::Trim;
 use crate::prelude::*;
@@ -322,15 +323,17 @@ impl Command for Delete {
             topic_names: topics.clone(),
             timeout_ms: session.timeout_ms(),
         };
-        let plan = Plan::dangerous(format!(
-            "Delete {}, with all records and committed offsets. This cannot be undone.",
-            topics.join(", ")
-        ));
-        let sent = change::send(session, plan, &Target::Controller, &request, |it| {
+        let (cluster, shown) = (session.cluster().await?, ShownTopics::read(session, &topics).await?);
+        let mut plan = Plan::dangerous(Self::effect(session, &topics).await?);
+        plan.add(&cluster, &Target::Controller, &request).await?;
+        if !session.approve(&plan)? {
+            return Ok(());
+        }
+        shown.check(session).await?;
+        let sent = cluster.call_checked(&Target::Controller, &request, |it| {
             misrouted(it.responses.iter().map(|topic| topic.error_code))
         });
-        let Some(response) = sent.await? else { return Ok(()) };
-        let outcomes = response.responses.into_iter().map(|topic| {
+        let outcomes = sent.await?.responses.into_iter().map(|topic| {
             let name = topic.name.unwrap_or_default();
             match self.if_exists && topic.error_code == ErrorCode::UnknownTopicOrPartition.code() {
                 true => Outcome::new(&name, "absent", 0, None),
@@ -342,6 +345,20 @@ impl Command for Delete {
 }
 
 impl Delete {
+    /// Counts the records only if someone will read the number.
+    async fn effect(session: &Session, topics: &[String]) -> Result<String, Failure> {
+        let mut count = String::new();
+        if session.is_dry_run() || !session.options.change.yes {
+            let cluster = losses::brisk(session).await?;
+            let logs = Logs::read(&cluster, &cluster.metadata(Some(topics)).await?, topics).await;
+            count = format!(": {}", logs.all());
+        }
+        Ok(format!(
+            "Delete {}, with all records and committed offsets{count}. This cannot be undone.",
+            topics.join(", ")
+        ))
+    }
+
     /// Differs from Kafka: a pattern never matches an internal topic.
     async fn selected(&self, session: &Session) -> Result<Vec<String>, Failure> {
         if self.matching.is_empty() {
@@ -431,12 +448,18 @@ pub(super) struct DeleteRecords {
     #[arg(conflicts_with = "from_file")]
     indexes: Vec<i32>,
     /// The new start of the log: an offset, stable, latest, or a time such as @7d or @2026-03-01T00:00:00Z.
-    #[arg(long, value_name = "POSITION", alias = "offset", required = true)]
+    #[arg(long, value_name = "POSITION", alias = "offset", required = true, value_parser = new_start)]
     before: Option<Position>,
     /// Take partitions and offsets from the JSON of kafka-delete-records, or from lines of TOPIC PARTITION OFFSET; - is stdin.
     #[arg(conflicts_with_all = ["partitions", "before"])]
     #[arg(long, value_name = "FILE", alias = "offset-json-file")]
     from_file: Option<PathBuf>,
+}
+
+/// An age is a retention here.
+fn new_start(text: &str) -> Result<Position, String> {
+    units::check_retention(text)?;
+    text.parse()
 }
 
 impl Command for DeleteRecords {
@@ -462,6 +485,7 @@ impl Command for DeleteRecords {
             (None, None) => return Err(Failure::usage("give --before or --from-file")),
         };
         let partitions = Vec::from_iter(starts.keys().cloned());
+        let shown = ShownTopics::read(session, &Vec::from_iter(by_topic(&partitions).map(|it| it.0))).await?;
         let mut plan = Plan::dangerous(effect);
         let mut requests = Vec::new();
         for (leader, partitions) in by_leader(&cluster, &partitions).await? {
@@ -472,6 +496,7 @@ impl Command for DeleteRecords {
         if !session.approve(&plan)? {
             return Ok(());
         }
+        shown.check(session).await?;
         let (mut outcomes, mut sent) = (Vec::new(), Ok(()));
         for (leader, request) in &requests {
             // What the other leaders deleted is reported even if this one fails.

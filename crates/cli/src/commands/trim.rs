@@ -15,6 +15,7 @@ use fencepost_client::{ClientError, Cluster};
 use fencepost_inspect::text;
 
 use super::change::listed;
+use super::losses::records;
 use super::positions::{self, Offsets, Position};
 use crate::prelude::*;
 
@@ -163,8 +164,4 @@ impl Scan {
         self.ends.insert(partition.clone(), end);
         Ok(next.0.min(end))
     }
-}
-
-fn records(count: i64) -> String {
-    format!("{count} record{}", if count == 1 { "" } else { "s" })
 }

@@ -76,6 +76,10 @@ fn with_defaults(path: &'static str, line: &mut Line) -> Result<&'static str, Fa
         "config get" => return configs::describe(line),
         "config set" => return configs::alter(line),
         "reassign run" => ["--no-wait", "--yes"].into_iter().for_each(|flag| line.push(flag)),
+        "reassign wait" | "reassign cancel" if !line.has(&["--reassignment-json-file", "--from-file"]) => {
+            return Err(Failure::usage("--verify and --cancel need --reassignment-json-file")
+                .hint("`fencepost reassign status` shows the moves that are under way"));
+        }
         "reassign wait" if line.take("--preserve-throttles") => return Ok("reassign status"),
         _ => {}
     }

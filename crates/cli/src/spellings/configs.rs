@@ -59,6 +59,7 @@ pub(super) fn describe(line: &mut Line) -> Result<&'static str, Failure> {
 pub(super) fn alter(line: &mut Line) -> Result<&'static str, Failure> {
     entities(line)?;
     if !QUOTA_TYPES.iter().any(|(.., options)| line.has(options)) {
+        line.push("--of-kafka-configs");
         return Ok(set_or_unset(line));
     }
     let adds = line.has(&["--add-config"]);
@@ -66,7 +67,6 @@ pub(super) fn alter(line: &mut Line) -> Result<&'static str, Failure> {
     if line.operands.iter().any(|it| it.contains("SCRAM-")) {
         return credential(line).map(|()| if adds { "user set" } else { "user delete" });
     }
-    // Without a key, `quota delete` would delete all.
     Ok(if adds || line.operands.is_empty() { "quota set" } else { "quota delete" })
 }
 

@@ -203,8 +203,7 @@ fn group_and_topics(line: &mut Line) -> Result<(), Failure> {
 }
 
 fn destination(line: &mut Line) {
-    // Both are the default.
-    line.take("--all-topics");
+    // This is the default.
     line.take("--allow-new-topics");
     line.replace("--execute", "--yes");
     line.replace("--to-earliest", "--to=earliest");
@@ -243,7 +242,7 @@ fn permissions(line: &mut Line) -> Result<(), Failure> {
 }
 
 fn election(line: &mut Line) -> Result<(), Failure> {
-    line.take("--all-topic-partitions");
+    line.replace("--all-topic-partitions", "--all");
     for kind in line.values("--election-type") {
         match kind.to_lowercase().as_str() {
             "preferred" => {}

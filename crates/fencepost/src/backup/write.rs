@@ -31,7 +31,7 @@ struct Writing {
     #[command(flatten)]
     store: Location,
     /// Delete the points that no time within this needs [default: nothing is deleted].
-    #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
+    #[arg(long, value_name = "DURATION", value_parser = parse::retention)]
     keep: Option<Duration>,
     /// Confirm a --keep that is less than half of the store's last one.
     #[arg(long, short = 'y')]

@@ -90,7 +90,7 @@ fn offsets_are_moved_and_deleted() {
         ("--to 1", 1),
         ("--to stable", 0),
     ] {
-        broker.ok(&format!("group seek g {how} -y"));
+        broker.ok(&format!("group seek g --all-topics {how} -y"));
         assert_eq!(offsets(), json!([offset, 0]), "{how}");
     }
     let group = &broker.json("group list")["groups"][0];
@@ -132,7 +132,7 @@ fn configuration_is_set_and_unset() {
     ] {
         let values =
             || column(&broker.json(&format!("config get {whose} --changed {key}"))["configs"], "value");
-        broker.ok(&format!("config set {whose} {key}=50000"));
+        broker.ok(&format!("config set {whose} {key}=50000 -y"));
         assert_eq!(values(), json!(["50000"]), "{whose}");
         broker.ok(&format!("config unset {whose} {key}"));
         assert_eq!(values(), json!([]), "{whose}");
@@ -237,11 +237,11 @@ fn a_dry_run_changes_nothing() {
         ("topic delete orders", "DeleteTopics"),
         ("topic add-partitions orders --total 2", "CreatePartitions"),
         ("topic delete-records orders --before latest", "DeleteRecords"),
-        ("group seek g --to latest", "OffsetCommit"),
+        ("group seek g orders --to latest", "OffsetCommit"),
         ("group delete g", "DeleteGroups"),
         ("group delete-offsets g orders", "OffsetDelete"),
         ("acl create --principal x --operation all --cluster", "CreateAcls"),
-        ("acl delete --principal carol", "DeleteAcls"),
+        ("acl delete --principal carol --all-resources", "DeleteAcls"),
         ("user set x --password hunter2", "AlterUserScramCredentials"),
         ("user delete admin", "AlterUserScramCredentials"),
         ("config set --cluster listener.name.x.ssl.key.password=hunter2", "IncrementalAlterConfigs"),

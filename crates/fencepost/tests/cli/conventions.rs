@@ -15,7 +15,7 @@ fn with_orders() -> Broker {
 }
 
 /// Another program that finds `fencepost` on its path.
-fn beside(program: &str) -> Command {
+pub fn beside(program: &str) -> Command {
     let directory = Path::new(env!("CARGO_BIN_EXE_fencepost")).parent().unwrap();
     let mut command = Command::new(program);
     command

@@ -22,6 +22,7 @@ mod releases;
 mod repair;
 mod replicas;
 mod restored;
+mod safeguards;
 mod saved;
 mod schemas;
 mod share;

@@ -25,10 +25,10 @@ fn quotas_are_set_listed_and_deleted() {
     let of_alice = || column(&broker.json("quota list --user alice"), "value");
     assert_eq!(of_alice(), json!([1_572_864.0, 25.0, 1024.0]));
 
-    broker.run("quota delete --user alice").fails(2, "producer_byte_rate=1.5MiB/s");
+    broker.run("quota delete --user alice --all").fails(2, "producer_byte_rate=1.5MiB/s");
     broker.ok("quota delete --user alice request_percentage --yes");
     assert_eq!(of_alice(), json!([1_572_864.0, 1024.0]));
-    broker.ok("quota delete --user alice --yes");
+    broker.ok("quota delete --user alice --all --yes");
     assert_eq!(of_alice(), json!([1024.0]));
 }
 
@@ -42,7 +42,7 @@ fn a_wrong_quota_is_refused() {
         ("set -u a request_percentage=NaN", 2, "above 0"),
         ("set -u a --ip 192.0.2.7 connection_creation_rate=1", 2, "cannot be used with"),
         ("set -u a connection_creation_rate=1", 4, "INVALID_REQUEST"),
-        ("delete -u a --yes", 4, "It has no quota"),
+        ("delete -u a --all --yes", 4, "It has no quota"),
     ] {
         broker.run(&format!("quota {line}")).fails(code, text);
     }

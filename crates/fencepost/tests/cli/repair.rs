@@ -34,8 +34,9 @@ fn an_offline_partition_is_served_again() {
     broker.stop().unwrap();
 
     repair("payments/0").fails(1, "no replica of payments-0");
-    repair("").fails(2, "orders/0 loses offsets 3 to 3");
-    repair("--keep prefix").fails(2, "orders/0 loses offsets 3 to 5");
+    repair("--yes").fails(2, "these are damaged: orders/0");
+    repair("--all").fails(2, "orders/0 loses offsets 3 to 3");
+    repair("--all --keep prefix").fails(2, "orders/0 loses offsets 3 to 5");
     let planned = repair("--keep prefix --dry-run");
     assert!(planned.stderr.contains("leave out the damage at offset 3"), "{planned:?}");
     let planned = planned.data();
@@ -72,7 +73,7 @@ fn all_intact_records_stay() {
     bytes[first + 6..][..78].fill(0);
     fs::write(&log, &bytes).unwrap();
 
-    let repaired = run(&format!("repair --data {:?} -o json --yes", directory.path())).data();
+    let repaired = run(&format!("repair --data {:?} -o json --all --yes", directory.path())).data();
     assert_eq!(column(&repaired["losses"], "first_offset"), json!([0, 2]));
     let txn = &repaired["transactions"][0];
     assert_eq!(

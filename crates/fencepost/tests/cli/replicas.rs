@@ -120,13 +120,13 @@ fn a_throttled_move_is_shown_and_cancelled() {
     assert_eq!(column(&moves, "to_path"), json!([to]));
     assert!(moves[0]["copied_bytes"].as_i64() < moves[0]["size_bytes"].as_i64(), "{moves}");
 
-    disks.run("reassign cancel").fails(2, "orders/0");
+    disks.run("reassign cancel --all").fails(2, "orders/0");
     assert_eq!(column(&disks.json("reassign cancel orders --yes"), "name"), json!(["orders/0"]));
     assert_eq!(disks.paths()[0], from);
     assert_eq!(disks.rate(), None);
 
     disks.run(&format!("log-dir move orders/0 --to {to} --throttle 1GiB --no-wait")).ok();
-    disks.json("reassign wait");
+    disks.json("reassign wait --all");
     assert_eq!(disks.paths()[0], to);
     assert_eq!(disks.rate(), None);
 }
@@ -135,14 +135,14 @@ fn a_throttled_move_is_shown_and_cancelled() {
 fn a_later_wait_leaves_the_throttles_that_were_there() {
     let disks = Disks::start();
     disks.run(&format!("config set --broker 1 {RATE}=123456789")).ok();
-    assert!(disks.run("reassign wait").stderr.contains(RATE));
+    assert!(disks.run("reassign wait --all").stderr.contains(RATE));
     assert_eq!(disks.rate(), Some(json!("123456789")));
     disks.run("config set -t orders leader.replication.throttled.replicas=0:1").ok();
     for throttle in ["--throttle 1GiB", ""] {
         let [_, to] = disks.paths();
         disks.run(&format!("log-dir move orders/0 --to {to} {throttle} --no-wait")).ok();
         for _ in 0..2 {
-            disks.run("reassign wait").ok();
+            disks.run("reassign wait --all").ok();
         }
         assert_eq!(disks.paths()[0], to);
         assert_eq!(disks.rate(), Some(json!("123456789")));
@@ -196,8 +196,8 @@ fn one_broker_leads_everything() {
     let broker = Broker::start();
     broker.create_topic("orders", 2).unwrap();
     assert_eq!(column(&broker.json("leader elect orders"), "result"), json!(["not needed", "not needed"]));
-    assert_eq!(broker.json("leader elect"), json!([]));
-    assert_eq!(broker.json("leader elect --unclean"), json!([]));
+    assert_eq!(broker.json("leader elect --all"), json!([]));
+    assert_eq!(broker.json("leader elect --all --unclean"), json!([]));
     assert_eq!(broker.json("leader elect orders/1 --dry-run")["requests"][0]["api"], "ElectLeaders");
     broker.run("leader elect orders/2").fails(4, "0 to 1");
 

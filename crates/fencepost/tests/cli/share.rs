@@ -154,7 +154,7 @@ fn groups_that_are_turned_off_say_so() {
     assert_eq!(column(&held["partitions"][0]["waiting_groups"], "group_id"), json!(["classic"]));
     assert_eq!(column(&broker.json("group list")["groups"], "lag_to_high_watermark"), json!([1, -1]));
     assert!(broker.run("group list").stderr.contains("g is unknown, because share groups are off"));
-    for line in ["describe g", "delete-offsets g t -y", "seek g --to 0 -y", "seek h --to-group g -y"] {
+    for line in ["describe g", "delete-offsets g t -y", "seek g t --to 0 -y", "seek h --to-group g -y"] {
         broker.run(&format!("group {line}")).fails(4, "share groups are off");
     }
     broker.ok("group delete-offsets classic t -y");
@@ -318,7 +318,7 @@ fn a_group_at_rest_starts_at_its_first_unfinished_record() {
     let broker = queue("a b c d e");
     assert_eq!(take(&broker, "-c 2"), "a1b1");
     assert_eq!(broker.ok("group seek g --shift-by 0 --export"), "t,0,2\n");
-    assert!(!broker.run("group seek g --shift-by 1 -y").stderr.contains("warning"));
+    assert!(!broker.run("group seek g t --shift-by 1 -y").stderr.contains("warning"));
     assert_eq!(take(&broker, "-c 1"), "d1");
 }
 
@@ -384,7 +384,7 @@ fn a_member_outlasts_a_restart_and_leaves_at_a_signal() {
     let mut lines = BufReader::new(member.stdout.take().unwrap()).lines().map(Result::unwrap);
     assert_eq!(lines.next().unwrap(), "a");
     assert_eq!(column(&described(&broker)["members"][0]["assignment"], "topic"), json!(["t"]));
-    for line in ["group seek g --to 0 -y", "group delete-offsets g t -y", "group delete g -y"] {
+    for line in ["group seek g t --to 0 -y", "group delete-offsets g t -y", "group delete g -y"] {
         broker.run(line).fails(4, "NON_EMPTY_GROUP");
     }
     broker.crash().unwrap();
@@ -402,7 +402,7 @@ fn a_member_outlasts_a_restart_and_leaves_at_a_signal() {
 #[test]
 fn offsets_are_moved_and_deleted() {
     let broker = queue("a b c");
-    broker.ok("group seek g --shift-by 2 -y");
+    broker.ok("group seek g --all-topics --shift-by 2 -y");
     assert_eq!(broker.ok("group seek g --shift-by 0 --export"), "t,0,2\n");
     assert!(broker.ok("group describe g").contains(" START "));
     assert!(Console::start(&broker, "").get("group?id=g", "").1.contains("Start offset"));
@@ -420,8 +420,12 @@ fn offsets_are_moved_and_deleted() {
 #[test]
 fn a_shift_or_a_copy_warns_of_finished_offsets() {
     let broker = queue("a --transactional-id x");
-    let warns =
-        |how| broker.run(&format!("group seek {how} --dry-run")).stderr.contains("has finished records");
+    let warns = |how| {
+        broker
+            .run(&format!("group seek {how} --all-topics --dry-run"))
+            .stderr
+            .contains("has finished records")
+    };
     let seeks = ["g --shift-by 1", "copy --to-group g"];
     assert_eq!(seeks.map(warns), [false; 2]);
     assert_eq!(take(&broker, "-e --release"), "a1");
@@ -475,7 +479,7 @@ fn what_a_share_group_cannot_do_is_explained() {
         ("consume t --share-group g --isolation read_committed", 2, "share.isolation.level"),
         ("consume t/0 --share-group g", 2, "whole topics"),
         ("consume t -g classic --release", 2, "need --share-group"),
-        ("group seek classic --share --to 0 -y", 2, "not a share group"),
+        ("group seek classic t --share --to 0 -y", 2, "not a share group"),
         ("group tasks g", 4, "no streams group"),
         ("topic delete __share_group_state -y", 2, "is internal"),
     ] {

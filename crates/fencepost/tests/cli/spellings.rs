@@ -261,7 +261,7 @@ fn several_groups_are_listed_moved_and_deleted() {
     let saved = broker.ok("groups --reset-offsets --all-groups --all-topics --to-current --export");
     assert_eq!(saved, "g,t,0,3\ng,t,1,3\n\"h,i\",t,0,3\n\"h,i\",t,1,3\n");
     broker
-        .run("groups --reset-offsets --group absent --group g --group g --shift-by -1 --execute")
+        .run("groups --reset-offsets --group absent --group g --group g --all-topics --shift-by -1 --execute")
         .fails(4, "absent");
     assert_eq!(offsets(&broker, "g"), json!([2, 2]));
     broker.ok("groups --reset-offsets --group g --topic t --to-offset -1 --execute");

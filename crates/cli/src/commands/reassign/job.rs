@@ -77,7 +77,7 @@ impl<'a> Job<'a> {
                     Some(&message),
                 )
                 .hint(
-                    "`fencepost reassign wait` waits for that, and `fencepost reassign cancel` undoes it",
+                    "`fencepost reassign wait TOPIC` waits for that, and `fencepost reassign cancel TOPIC` undoes it",
                 ));
             }
             let mut receivers =
@@ -123,7 +123,7 @@ impl<'a> Job<'a> {
         if pace.no_wait && refusals.len() < self.targets.len() {
             session.hint(format!(
                 "`{}` shows the progress, and removes any throttle at the end",
-                session.inspector().await?.command(&["reassign", "wait"])
+                session.inspector().await?.command(&["reassign", "wait", "--all"])
             ));
             return change::report(session, self.outcomes(&refusals, "moving", &BTreeMap::new()));
         }
@@ -314,7 +314,7 @@ impl<'a> Job<'a> {
         change::report(session, self.outcomes(refusals, "moved", &strays))?;
         check_arrived(&strays)?;
         if begun.iter().any(|it| now.leaders.get(it) != self.targets[it].replicas.first()) {
-            let command = session.inspector().await?.command(&["leader", "elect"]);
+            let command = session.inspector().await?.command(&["leader", "elect", "--all"]);
             session.hint(format!(
                 "some partitions are not led by their first replica; `{command}` changes that"
             ));

@@ -82,7 +82,7 @@ impl Command for Run {
 #[derive(Args)]
 #[group(skip)]
 struct Selection {
-    /// Whole topics, or some of their partitions [default: all].
+    /// Whole topics, or some of their partitions. Without any, `status` shows all moves.
     #[arg(value_name = "TOPIC[/0,1]", add = complete::topics())]
     partitions: Vec<Selector>,
     /// Only the partitions of this plan. `wait` also checks that they have arrived.
@@ -105,6 +105,14 @@ struct Situation {
 }
 
 impl Selection {
+    /// A change covers the whole cluster only with `--all` (CL8).
+    fn require(&self, has_all: bool) -> Result<(), Failure> {
+        if self.partitions.is_empty() && self.from_file.is_none() && !has_all {
+            return Err(Failure::usage("no topic is named").hint("name the topics or a plan, or add --all"));
+        }
+        Ok(())
+    }
+
     /// Reads again for a while if the metadata and the disks disagree, because brokers learn of a change at different times.
     async fn read(&self, session: &Session) -> Result<Situation, Failure> {
         let planned = self.from_file.as_deref().map(file::read).transpose()?;
@@ -244,6 +252,9 @@ impl Command for Status {
 
 #[derive(Args)]
 pub(super) struct Wait {
+    /// Wait for all moves of the cluster, and remove the throttles of all topics.
+    #[arg(long, conflicts_with_all = ["partitions", "from_file"])]
+    all: bool,
     #[command(flatten)]
     selection: Selection,
 }
@@ -251,9 +262,10 @@ pub(super) struct Wait {
 impl Command for Wait {
     const SPEC: Spec =
         change::spec("reassign wait", "Wait for the moves that are under way, and remove their throttle")
-            .examples(&[("Finish what `--no-wait` or Kafka's tool has begun", "reassign wait")]);
+            .examples(&[("Finish what `--no-wait` or Kafka's tool has begun", "reassign wait --all")]);
 
     async fn run(&self, session: &Session) -> Result<(), Failure> {
+        self.selection.require(self.all)?;
         let found = self.selection.read(session).await?;
         let throttle = found.throttle(session).await?;
         let targets = found.targets(&throttle);
@@ -290,6 +302,9 @@ pub(super) struct Cancel {
     /// As in kafka-reassign-partitions.
     #[arg(long, hide = true)]
     preserve_throttles: bool,
+    /// Cancel all moves of the cluster.
+    #[arg(long, conflicts_with_all = ["partitions", "from_file"])]
+    all: bool,
     #[command(flatten)]
     selection: Selection,
 }
@@ -298,17 +313,18 @@ impl Command for Cancel {
     const SPEC: Spec =
         change::spec("reassign cancel", "Undo the moves that are under way, and remove their throttle")
             .examples(&[
-                ("Cancel all moves", "reassign cancel"),
+                ("Cancel all moves", "reassign cancel --all"),
                 ("Cancel those of one topic", "reassign cancel orders"),
             ]);
 
     async fn run(&self, session: &Session) -> Result<(), Failure> {
+        self.selection.require(self.all)?;
         let found = self.selection.read(session).await?;
         found.require_complete(&BTreeSet::new()).unwrap_or_else(|gap| session.warn(gap));
         let (own, others) = found.moves();
         if own.is_empty() {
             session.note("Nothing is being moved.");
-            session.hint("`fencepost reassign wait` removes the throttle of moves that have ended");
+            session.hint("`fencepost reassign wait --all` removes the throttle of moves that have ended");
             return change::report(session, Vec::new());
         }
         let mut changes = Changes::default();

@@ -129,9 +129,9 @@ pub(super) async fn wait(
     ended.map_err(|failure| {
         Failure::new(failure.exit(), &format!("{failure}; the moves go on, and any throttle stays")).hint(
             format!(
-                "`{}` waits for them and removes the throttle, and `{}` undoes them",
-                inspector.command(&["reassign", "wait"]),
-                inspector.command(&["reassign", "cancel"])
+                "`{}` waits for them and removes the throttle, and `{}` undoes all moves",
+                inspector.command(&["reassign", "wait", "--all"]),
+                inspector.command(&["reassign", "cancel", "--all"])
             ),
         )
     })

@@ -314,7 +314,7 @@ impl Throttle {
         }
         for id in &removal.unreached {
             session.warn(format!(
-                "broker {id} is down and keeps its throttle; run `fencepost reassign wait` when it is back"
+                "broker {id} is down and keeps its throttle; run `fencepost reassign wait --all` when it is back"
             ));
         }
         if self.file.read()? == Ledger::default() {
