@@ -47,7 +47,7 @@ fn logins_and_acls_are_the_brokers() {
     let form = site.get("abort?topic=orders&partition=0&start_offset=0", &[&admin]).form() + "&force=true";
     site.post("abort", &[OWN_ORIGIN], &form).is(401);
     site.post("abort", &[OWN_ORIGIN, &alice], &form).is(403).has(&["CLUSTER_AUTHORIZATION_FAILED"]);
-    site.post("abort", &[OWN_ORIGIN, &admin], &form).is(200);
+    site.post("abort", &[OWN_ORIGIN, &admin], &form).is(303);
     for (event, who) in
         [("login_refused", "alice"), ("access_denied", "fencepost-console"), ("admin.abort", "User:admin")]
     {

@@ -42,7 +42,7 @@ fn other_sites_can_only_link_here() {
     }
     site.get("", &[link[0], "Sec-Fetch-Dest: image"]).is(403);
     site.get("", &link).is(200).has(&["orders/0"]);
-    site.post("abort", &["Sec-Fetch-Site: same-origin"], &form).is(200);
+    site.post("abort", &["Sec-Fetch-Site: same-origin"], &form).is(303);
 }
 
 /// Keys: fencepost.console.hosts
