@@ -16,8 +16,8 @@ ENTRY = re.compile(r'== (?P<page>\S+): *\w.*\n(?P<old>(?:-.*\n)+)(?P<new>(?:\+.*
 
 
 def last_release() -> pathlib.Path:
-    """The folder of the newest release. A recording that was interrupted lacks names.rs."""
-    folders = [file.parent for file in (ROOT / 'testing/releases').glob('*/names.rs') if re.fullmatch(r'[\d.]+', file.parent.name)]
+    """The folder of the newest release. A recording that was interrupted lacks offer.txt."""
+    folders = [file.parent for file in (ROOT / 'testing/releases').glob('*/offer.txt') if re.fullmatch(r'[\d.]+', file.parent.name)]
     return max(folders, key=lambda folder: [int(part) for part in folder.name.split('.')])
 
 

@@ -14,7 +14,7 @@ from typing import Any
 
 import directories
 import tiered_topics
-from running import PATIENCE_S, Broken, Broker, free_address, run, started, until
+from running import PATIENCE_S, Broker, free_address, run, started, until
 
 Offer = defaultdict[str, set[str]]
 
@@ -40,14 +40,9 @@ DEV_ROUTES = [
 def of(binary: Path, client: Path) -> Offer:
     offer: Offer = defaultdict(set)
     add_keys(offer, binary)
-    try:
-        described = json.loads(run(binary, "--help-json"))["data"]
-    except Broken:
-        add_commands_from_help(offer, binary)
-    else:
-        add_commands(offer, described)
-        add_references(offer, binary)
-        add_dev_routes(offer, binary)
+    add_commands(offer, json.loads(run(binary, "--help-json"))["data"])
+    add_references(offer, binary)
+    add_dev_routes(offer, binary)
     add_running(offer, binary, client)
     if "fencepost.remote.log.store" in offer["keys of broker"]:
         add_tiered(offer, binary)
@@ -55,11 +50,7 @@ def of(binary: Path, client: Path) -> Offer:
 
 
 def add_keys(offer: Offer, binary: Path) -> None:
-    try:
-        page = run(binary, "config-doc")
-        offer["commands"].add("config-doc")
-    except Broken:
-        page = run(binary, "help", "--markdown", "configuration")
+    page = run(binary, "help", "--markdown", "configuration")
     for section in page.split("\n## ")[1:]:
         offer[f"keys of {section.split()[0].lower()}"].update(re.findall(r"^\| `([^`]+)`", section, re.MULTILINE))
 
@@ -90,15 +81,6 @@ def add_option(offer: Offer, command: str, flags: list[str], takes_value: bool, 
 
 def add_fields(offer: Offer, command: str, fields: list[dict[str, str]]) -> None:
     offer[f"fields of {command}"].update(f"{it['name']}={it['type'].replace(' ', '-')}" for it in fields)
-
-
-def add_commands_from_help(offer: Offer, binary: Path) -> None:
-    """For the release that has no --help-json."""
-    for name in re.findall(r"^  ([a-z][a-z-]+) ", run(binary, "--help"), re.MULTILINE):
-        offer["commands"].add(name)
-        for flags, value, text in re.findall(r"^ +(-[\w-]+(?:, --[\w-]+)?)( <\S+>)? +(.*)", run(binary, "help", name) if name != "help" else "", re.MULTILINE):
-            choices = re.findall(r"\[possible values: (.*?)\]", text)
-            add_option(offer, name, flags.split(", "), bool(value), choices[0].split(", ") if choices else [])
 
 
 def add_references(offer: Offer, binary: Path) -> None:

@@ -7,7 +7,6 @@ from functools import partial
 from pathlib import Path
 
 import backup_stores
-import crate_names
 import directories
 import offer
 from running import Broken
@@ -17,21 +16,25 @@ HERE = Path(__file__).parent
 FIRST_WITH_STORES = [0, 11, 0]
 
 
-def record(version: str, binary: Path, client: Path, source: Path) -> None:
+def record(version: str, binary: Path, client: Path) -> None:
     folder = HERE / version
     folder.mkdir(exist_ok=True)
     # What depends on timing, such as a metric that has not appeared yet, is not the same in three runs.
     offered, *others = [offer.of(binary, client) for _ in range(3)]
     for subject, items in offered.items():
         items.intersection_update(*(other[subject] for other in others))
-    offer.save(offered, folder / "offer.txt")
     directories.record(binary, client, "acl/create" in offered["commands"], has_stores(version), folder)
     if has_stores(version):
         backup_stores.record(binary, folder)
         # No test runs between the recording and its commit.
         if broken := check_folder(binary, folder):
             raise Broken("\n".join(broken))
-    (folder / "names.rs").write_text(crate_names.imports(source, withdrawn(folder)))
+    # The offer comes last, because it shows that the recording is whole. It supersedes that of the previous release.
+    superseded = [*HERE.glob("*/offer.txt"), *HERE.glob("*/withdrawn.txt")]
+    offer.save(offered, folder / "offer.txt")
+    for file in superseded:
+        if file.parent != folder:
+            file.unlink()
 
 
 def check_offers(binary: Path) -> list[str]:
@@ -43,7 +46,7 @@ def check_offers(binary: Path) -> list[str]:
 
 
 def check_data(binary: Path) -> list[str]:
-    return [broken for file in recordings("offer.txt") for broken in check_folder(binary, file.parent)]
+    return [broken for folder in sorted(HERE.glob("[0-9]*")) for broken in check_folder(binary, folder)]
 
 
 def check_folder(binary: Path, folder: Path) -> list[str]:
@@ -83,14 +86,13 @@ def main() -> int:
     recording.add_argument("version")
     recording.add_argument("binary", type=Path)
     recording.add_argument("--client", type=Path, help="the binary that sends the requests; by default the release's own")
-    recording.add_argument("--source", type=Path, default=HERE.parent.parent, help="the release's source tree; by default this one")
     for name, purpose in [("check-offers", "offers all that was recorded"), ("check-data", "opens every recorded directory and store")]:
         commands.add_parser(name, help=f"check that a binary {purpose}").add_argument("binary", type=Path)
     arguments = parser.parse_args()
     binary = arguments.binary.resolve()
     try:
         if arguments.command == "record":
-            record(arguments.version, binary, (arguments.client or binary).resolve(), arguments.source)
+            record(arguments.version, binary, (arguments.client or binary).resolve())
             return 0
         broken = check_offers(binary) if arguments.command == "check-offers" else check_data(binary)
     except Broken as error:

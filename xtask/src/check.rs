@@ -1,6 +1,5 @@
 //! `cargo xtask check`: the static checks of code, dependencies and documents. [`STEPS`] lists them.
 
-mod api;
 mod arrows;
 mod ban;
 mod built;
@@ -18,8 +17,6 @@ use anyhow::{Context, Result, ensure};
 
 use crate::summary::Summary;
 use crate::{codegen, register, tools, workspace};
-
-pub use api::{ONLY as API_CRATES, last_release};
 
 type Step = (&'static str, fn() -> Result<()>);
 
@@ -43,15 +40,10 @@ const STEPS: &[Step] = &[
     ("format", format),
     ("generated", generated_code),
     ("clippy", clippy),
-    ("consumer", consumer),
     ("fuzz", fuzz_targets),
     ("docs", documentation),
     ("pages", reference_pages),
-    (ONLY_IF_NAMED, api::against_last_release),
 ];
-
-/// It compiles a tool and two trees.
-const ONLY_IF_NAMED: &str = "api";
 
 /// The Rust files that `cargo fmt --all` does not see.
 const OUTSIDE_THE_WORKSPACE: [&str; 4] =
@@ -59,21 +51,9 @@ const OUTSIDE_THE_WORKSPACE: [&str; 4] =
 /// It is older than the check of those files.
 const UNFORMATTED: &str = "testing/fuzz/fuzz_targets/tls_store.rs";
 
-/// Names that scripts may still pass, with what to tell them.
-const RETIRED: &[(&str, &str)] = &[
-    ("tidy", "Files have no limit on lines, and clippy finds unfinished code."),
-    ("citations", "`cargo xtask check links` follows the links of the documents."),
-    ("rights", "`cargo xtask test the_page_of_rights` compares the page with the table of APIs."),
-    ("summary", "`cargo xtask book` reports a page that the summary lacks."),
-];
-
 /// The steps that `ci` runs when the tests are built. It leaves `docs` to the nightly run, because rustdoc checks the whole tree again.
-const AFTER_THE_BUILD: &[Step] = &[
-    ("clippy", built::clippy),
-    ("consumer", built::consumer),
-    ("fuzz", built::fuzz_targets),
-    ("pages", reference_pages),
-];
+const AFTER_THE_BUILD: &[Step] =
+    &[("clippy", built::clippy), ("fuzz", built::fuzz_targets), ("pages", reference_pages)];
 
 /// This step and those after it hold cargo's lock on the build directory.
 const FIRST_THAT_COMPILES: &str = "clippy";
@@ -82,18 +62,9 @@ const FIRST_THAT_COMPILES: &str = "clippy";
 pub fn run(names: &[String]) -> Result<Summary> {
     let known: Vec<&str> = STEPS.iter().map(|(name, _)| *name).collect();
     for name in names {
-        match RETIRED.iter().find(|(retired, _)| retired == name) {
-            Some((_, instead)) => println!("check {name}: this step is gone. {instead}"),
-            None => ensure!(
-                known.contains(&name.as_str()),
-                "no step named {name}; there are {}",
-                known.join(", ")
-            ),
-        }
+        ensure!(known.contains(&name.as_str()), "no step named {name}; there are {}", known.join(", "));
     }
-    let chosen = STEPS
-        .iter()
-        .filter(|(name, _)| (names.is_empty() && *name != ONLY_IF_NAMED) || names.iter().any(|n| n == name));
+    let chosen = STEPS.iter().filter(|(name, _)| names.is_empty() || names.iter().any(|n| n == name));
     Ok(run_steps(chosen, !names.is_empty()))
 }
 
@@ -187,17 +158,6 @@ fn fuzz_targets() -> Result<()> {
     )
 }
 
-/// Compiles a user's program and the public names of every release, outside the workspace. With the workspace's lock file and
-/// build directory, most dependencies are checked already.
-fn consumer() -> Result<()> {
-    fs::copy(workspace::root().join("Cargo.lock"), workspace::root().join("testing/consumer/Cargo.lock"))?;
-    let target = workspace::target_dir().display().to_string();
-    cargo(
-        &["check", "--quiet", "--offline", "--manifest-path", "testing/consumer/Cargo.toml"],
-        &[("CARGO_TARGET_DIR", target.as_str())],
-    )
-}
-
 fn clippy() -> Result<()> {
     // The workspace turns on all features of the kit. The tests of a single crate may need none.
     cargo(&["check", "--quiet", "--locked", "--package=fencepost-kit", "--no-default-features"], &[])?;
@@ -278,8 +238,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_retired_step_is_no_error_but_an_unknown_one_is() {
-        assert_eq!(run(&["tidy".into()]).unwrap().failed, 0);
+    fn an_unknown_step_is_an_error() {
         assert!(run(&["tidier".into()]).is_err());
     }
 }

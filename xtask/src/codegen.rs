@@ -2,7 +2,6 @@
 //! scripts generate the code that is compiled.
 
 use std::fs;
-use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Error, Result, ensure};
@@ -26,13 +25,13 @@ pub fn run(check: bool) -> Result<()> {
         return Ok(());
     }
     fs::write(path, page).context(PAGE)?;
-    write_copy(workspace::root(), &workspace::target_dir())
+    write_copy()
 }
 
-/// Writes the codecs of the sources in `tree` below the build directory `target`.
-pub fn write_copy(tree: &Path, target: &Path) -> Result<()> {
-    let schema = Schema::read(&tree.join(SCHEMA)).map_err(Error::msg).context(SCHEMA)?;
-    let copy = target.join("generated");
+/// Writes the codecs below the build directory.
+fn write_copy() -> Result<()> {
+    let schema = Schema::read(&workspace::root().join(SCHEMA)).map_err(Error::msg).context(SCHEMA)?;
+    let copy = workspace::target_dir().join("generated");
     if copy.exists() {
         fs::remove_dir_all(&copy).with_context(|| format!("clearing {}", copy.display()))?;
     }

@@ -40,7 +40,7 @@ mod workspace;
 enum Task {
     /// Static checks: formatting, linters, dependencies, layering, documents, generated files.
     Check {
-        /// The steps to run, such as clippy, deny or python; all but api by default. An unknown name prints the list.
+        /// The steps to run, such as clippy, deny or python; all by default. An unknown name prints the list.
         steps: Vec<String>,
     },
     /// The tests of the default members, each in its own process and with a time limit.

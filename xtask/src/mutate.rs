@@ -10,7 +10,7 @@ use clap::Args;
 
 use crate::sources::Sources;
 use crate::summary::Summary;
-use crate::{check, tools, workspace};
+use crate::{release, tools, workspace};
 
 mod edit;
 mod generated;
@@ -171,7 +171,7 @@ fn copy_of_the_tree(name: &str) -> Result<PathBuf> {
 
 /// The files that differ from a commit, by default from the last release.
 fn changed_files(since: Option<String>) -> Result<String> {
-    let commit = since.map_or_else(check::last_release, Ok)?;
+    let commit = since.map_or_else(release::last_release, Ok)?;
     tools::run(tools::command("git").args(["diff", "--name-only", &commit, "--"]))
 }
 

@@ -20,6 +20,7 @@ use crate::nightly::{self, page};
 use crate::sources::{OPEN_FAILURES, Sources};
 use crate::summary::{Counts, Summary};
 use crate::{check, reports, seed, tools, workspace};
+pub use record::last_release;
 use selection::{ADVISORIES, BUILD};
 
 const NAME: &str = "release";
@@ -113,7 +114,7 @@ pub fn run(options: &Release) -> Result<Summary> {
     let summary = summary(&jobs, &ended, &results, &sources);
     let summary = blocked(summary, &failing_outside(&jobs, &results, options));
     if summary.failed == 0 && given.is_none() && !options.rest {
-        record::write(&tree, &executable, &sources, &text())?;
+        record::write(&executable, &sources, &text())?;
     }
     Ok(summary)
 }

@@ -14,10 +14,9 @@ use crate::{tools, workspace};
 /// The failures that block a release. They are committed, because the build directory does not last.
 pub const OPEN_FAILURES: &str = "testing/releases/open-failures.jsonl";
 /// What the checks write, the record of this release included.
-const OUTPUTS: [&str; 4] = [
+const OUTPUTS: [&str; 3] = [
     OPEN_FAILURES,
     concat!("testing/releases/", env!("CARGO_PKG_VERSION"), "/"),
-    "testing/consumer/src/lib.rs",
     "testing/interop/matrix/results",
 ];
 /// In a copy, the list of the files that were copied.
@@ -171,7 +170,7 @@ mod tests {
             (before.0 != after.0, before.1 != after.1)
         };
         assert_eq!(
-            ["crates/a.rs", "Cargo.lock", "testing/releases/0.7.0/offer.txt"].map(changes),
+            ["crates/a.rs", "Cargo.lock", "testing/releases/0.7.0/clean.json"].map(changes),
             [(true, false); 3]
         );
         assert_eq!(changes(OPEN_FAILURES), (false, false));

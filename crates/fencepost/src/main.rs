@@ -16,7 +16,6 @@
 mod address;
 mod backup;
 mod chart;
-mod config_doc;
 mod console;
 mod controller;
 mod data_disk;
@@ -62,7 +61,6 @@ const COMMANDS: &[Entry] = &[
     program::<dump_log::DumpLogArguments>(),
     program::<repair::RepairArguments>(),
     program::<restored::MarkRestored>(),
-    program::<config_doc::ConfigDoc>(),
 ];
 
 fn main() -> std::process::ExitCode {

@@ -60,7 +60,6 @@ pub use error::ServerError;
 pub use fencepost_broker::{DamagedLog, Format, Reloaded, Repair, RepairKeeps};
 pub use fencepost_config::ConfigError;
 pub use fencepost_config::keys::ConsoleAccess;
-pub use fencepost_config::render_configuration_page as configuration_page;
 pub use fencepost_types::Secret;
 pub use harness::{Harness, Hooks};
 pub use life::format::{format_directories, format_disk};

@@ -1,4 +1,4 @@
-//! The steps `clippy`, `consumer` and `fuzz` as `cargo xtask ci` runs them: on the build of the tests, without compiling the tree again.
+//! The steps `clippy` and `fuzz` as `cargo xtask ci` runs them: on the build of the tests, without compiling the tree again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -12,18 +12,6 @@ use crate::{tools, workspace};
 /// `xtask/rustc-for-ci.sh` has run clippy on every target, and cargo repeats what it said.
 pub fn clippy() -> Result<()> {
     none(&warnings(&messages()?))
-}
-
-/// Compiles the public names of every release. The tests of the command line compile and run the user's program.
-pub fn consumer() -> Result<()> {
-    let libraries = workspace::target_dir().join("debug/deps");
-    let mut rustc = tools::command("rustc");
-    rustc.args(["--edition=2024", "--crate-type=lib", "--emit=metadata", "testing/consumer/src/lib.rs"]);
-    rustc.arg("--out-dir").arg(workspace::scratch("consumer")?).arg("-L").arg(libraries);
-    for (name, file) in our_libraries(&messages()?) {
-        rustc.args(["--extern", &format!("{name}={file}")]);
-    }
-    tools::run(&mut rustc).map(drop)
 }
 
 /// Compiles and lints each target against the libraries that its manifest names.
@@ -64,10 +52,6 @@ fn warnings(messages: &[Value]) -> Vec<String> {
     texts.into_iter().map(String::from).collect()
 }
 
-fn our_libraries(messages: &[Value]) -> BTreeMap<&str, &str> {
-    libraries(messages, |name| name.starts_with("fencepost_"))
-}
-
 /// One file for each name, of the newest version. A library that a build script uses is built a second time, perhaps with fewer features.
 fn libraries(messages: &[Value], is_wanted: impl Fn(&str) -> bool) -> BTreeMap<&str, &str> {
     let mut artifacts: Vec<&Value> = messages.iter().collect();
@@ -102,6 +86,9 @@ mod tests {
             artifact("fencepost_layout", "tests", &["decode"]),
             artifact("bytes", "bytes.rlib", &[]),
         ];
-        assert_eq!(our_libraries(&messages), [("fencepost_layout", "whole.rlib")].into());
+        assert_eq!(
+            libraries(&messages, |name| name.starts_with("fencepost_")),
+            [("fencepost_layout", "whole.rlib")].into()
+        );
     }
 }

@@ -72,11 +72,10 @@ const LISTED: &[Part] = &[
     interop("admin-commands", 15),
     task(
         "check",
-        "check clippy consumer fuzz docs",
+        "check clippy fuzz docs",
         30,
-        "Rustdoc, and clippy, a user's program and the fuzz targets in builds of their own",
+        "Rustdoc, and clippy and the fuzz targets in builds of their own",
     ),
-    task("api", "check api", 60, "The public interface of the crates against the last release").computes(),
     task("book", "book", 20, "The documentation site and its links"),
     interop("released-docs", 30),
     interop("tools-full", 15),

@@ -15,7 +15,7 @@ use super::page;
 use super::parts::Job;
 use super::results::{Outcome, Record, Results};
 use crate::sources::Sources;
-use crate::{check, dist, process, seed, sim, summary, tools, workspace};
+use crate::{dist, process, seed, sim, summary, tools, workspace};
 
 /// What all parts of a run have in common.
 pub struct Runner<'a> {
@@ -96,8 +96,8 @@ impl Runner<'_> {
         println!("{name}: started `cargo xtask {}`, log in {}", record.command, log.display());
         let mut command = tools::command("nice");
         command.args(["-n", if job.part.computes { "19" } else { "0" }]).arg(self.xtask).args(arguments);
-        // These would let a part pass on another executable, or on a part of its subject.
-        command.env_remove(dist::GIVEN).env_remove(check::API_CRATES);
+        // This would let a part pass on another executable.
+        command.env_remove(dist::GIVEN);
         command.current_dir(self.tree).envs(executable.map(|path| (dist::GIVEN, path)));
         if self.tree != workspace::root() {
             command.env_remove("CARGO_TARGET_DIR");

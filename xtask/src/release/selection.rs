@@ -46,7 +46,6 @@ const SELECTION: &[Row] = &[
     ("machines", 0.05, ""),
     ("cluster-newest", 0.1, ""),
     ("share-kills", 0.1, ""),
-    ("api", 1.0, ""),
     ("released-docs", 1.0, ""),
     ("stored-settings", 1.0, ""),
     ("conformance", 1.0, ""),

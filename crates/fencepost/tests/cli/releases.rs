@@ -1,13 +1,9 @@
-//! The two promises: what was written for an older release keeps working, and its data keeps opening. `testing/releases` has
+//! The two promises: what the last release has offered keeps working, and the data of every release keeps opening. `testing/releases` has
 //! the recordings.
 
 use std::process::Command;
 
 use crate::support::Ran;
-
-// `cargo xtask check consumer` compiles it outside the workspace. Running it here saves a second build of the broker.
-#[path = "../../../../testing/consumer/src/main.rs"]
-mod consumer;
 
 fn check(what: &str) {
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../testing/releases/releases.py");
@@ -17,7 +13,7 @@ fn check(what: &str) {
 
 #[test]
 #[ignore = "needs python3; `cargo xtask test` runs it"]
-fn all_that_a_release_has_offered_is_still_there() {
+fn all_that_the_last_release_has_offered_is_still_there() {
     check("check-offers");
 }
 
@@ -25,9 +21,4 @@ fn all_that_a_release_has_offered_is_still_there() {
 #[ignore = "needs python3; `cargo xtask test` runs it"]
 fn the_directories_of_every_release_open_whole() {
     check("check-data");
-}
-
-#[test]
-fn a_users_program_still_runs() {
-    consumer::main().unwrap();
 }

@@ -1,5 +1,6 @@
 //! The testkit as its users see it: through a client on a socket.
 
+mod documented;
 mod faults;
 mod life;
 mod metrics;
