@@ -4,6 +4,7 @@ mod faults;
 mod hung_disks;
 mod rewinds;
 mod sickness;
+mod snapshots;
 mod stalls;
 mod strains;
 pub(crate) mod twins;
@@ -94,6 +95,8 @@ pub struct ClusterWorld {
     pub(crate) is_at_peace: Cell<bool>,
     /// Whether [`disturb`] does no more than move leaders and slow links down.
     pub(crate) is_calm: Cell<bool>,
+    /// Whether [`disturb`] takes one broker's disks back to earlier states. Only [`Promise::AnyPowerCut`] covers that.
+    pub(crate) has_snapshots: Cell<bool>,
     /// For how long [`disturb`] may leave the cluster whole after a repair.
     pub(crate) respite_ms_max: Cell<u64>,
     /// The broker in a long pause, which only [`pause_brokers`] ends.
@@ -153,6 +156,7 @@ impl ClusterWorld {
             watch: Watch::default().into(),
             is_at_peace: Cell::new(false),
             is_calm: Cell::new(false),
+            has_snapshots: Cell::new(false),
             respite_ms_max: Cell::new(0),
             long_paused: Cell::new(None),
             trace: trace.into(),

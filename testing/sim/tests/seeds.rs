@@ -61,6 +61,14 @@ fn no_replica_leads_without_its_tail() {
     }
 }
 
+/// Covers: cluster/F18
+#[test]
+fn no_snapshot_costs_an_acknowledged_record() {
+    let committed: u64 =
+        (0..SEEDS).map(|seed| Scenario::ClusterSnapshots.run(seed, Trace::new(false)).committed).sum();
+    assert!(committed > 0);
+}
+
 /// Tellers look at a partition right after some of their commits, and the history checker finds nothing missing.
 #[test]
 fn commits_on_three_brokers_are_visible() {

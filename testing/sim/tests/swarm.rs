@@ -36,6 +36,11 @@ fn a_crowd_uses_the_further_connections() {
 }
 
 #[test]
+fn a_disk_goes_back_to_a_snapshot() {
+    reaches(Scenario::ClusterSnapshots, 20, &["fault: disk-goes-back", "fault: blackout"]);
+}
+
+#[test]
 fn every_actor_reaches_its_paths_on_one_broker() {
     let marks = [
         "teller: V0 Commit Confirmed",

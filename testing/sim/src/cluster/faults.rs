@@ -14,6 +14,7 @@ use fencepost_protocol::messages::{
 };
 use fencepost_types::TopicPartition;
 
+use super::snapshots::Snapshots;
 use super::{BROKERS, ClusterWorld, FAULTS_MS, Promise};
 use crate::faults::Accident;
 
@@ -21,7 +22,7 @@ use crate::faults::Accident;
 const HEALTHY_SYNC_MS_MAX: u64 = 10;
 /// Maximum number of disk changes before an armed accident happens.
 const CALLS_BEFORE_ACCIDENT_MAX: u64 = 40;
-/// Enough for an intact broker to start and be elected.
+/// Enough for a broker to start, and to be elected if the controller trusts it.
 const RETURN_MS: u64 = 500;
 
 #[derive(Clone, Copy, Debug)]
@@ -123,16 +124,21 @@ struct Disturber<'a> {
     suspects: BTreeMap<i32, bool>,
     /// Whether there was a fault since the last repair.
     is_harmed: bool,
+    snapshots: Option<Snapshots>,
 }
 
 /// Injects faults for a while, and then repairs everything. Each kind of fault is absent in half of the runs.
 pub(crate) async fn disturb(world: Rc<ClusterWorld>) {
     let (cluster, mut rng) = (&*world.cluster, world.rng.borrow_mut().fork());
-    let faults: Vec<Fault> = if world.is_calm.get() {
+    let mut faults: Vec<Fault> = if world.is_calm.get() {
         vec![Fault::MoveLeader, Fault::SlowLink]
     } else {
         FAULTS.into_iter().filter(|_| rng.one_in(2)).chain([Fault::Cut]).collect()
     };
+    let snapshots = world.has_snapshots.get().then(|| Snapshots::new(&mut rng));
+    if snapshots.is_some() {
+        faults.extend([Fault::Blackout, Fault::Blackout, Fault::QuickRestart, Fault::CrashOfEligible]);
+    }
     let (pause_ms_max, end_ms) = (rng.pick(&[150, 400, 1_000]), cluster.elapsed_ms() + FAULTS_MS);
     let heals_one_in = rng.pick(&[2, 4]);
     let partitions = world.watch.borrow().partitions();
@@ -144,7 +150,9 @@ pub(crate) async fn disturb(world: Rc<ClusterWorld>) {
         accidents: BTreeMap::new(),
         suspects: BTreeMap::new(),
         is_harmed: false,
+        snapshots,
     };
+    it.take_snapshot();
     let notebook = world.trace.borrow().notebook();
     let is_kept = |fault: Fault| notebook.cut.keeps(fault.name());
     let mut steps_left =
@@ -155,6 +163,9 @@ pub(crate) async fn disturb(world: Rc<ClusterWorld>) {
         if it.rng.one_in(heals_one_in) {
             it.heal();
             it.give_respite().await;
+        }
+        if it.snapshots.is_some() && it.rng.one_in(4) {
+            it.take_snapshot();
         }
         it.end_armed(8);
         it.restart(2);
@@ -248,7 +259,7 @@ impl Disturber<'_> {
         });
     }
 
-    /// The other brokers freeze, and all three are fenced, the crashed one in the middle. It leads if it claims to be intact.
+    /// The other brokers freeze, and all three are fenced, the crashed one in the middle. It is the first to return.
     async fn crash_eligible(&mut self, id: i32) {
         self.begin(id, Accident::MachineCrash);
         if self.cluster.is_running(id) || self.cluster.is_quorum_stalled() {
@@ -265,6 +276,13 @@ impl Disturber<'_> {
         }
         self.restart(1);
         self.world.sleep(RETURN_MS).await;
+    }
+
+    fn take_snapshot(&mut self) {
+        if let Some(snapshots) = &mut self.snapshots {
+            self.world.note(&format!("fault: a snapshot of broker {}", snapshots.broker_id));
+            snapshots.take(self.cluster);
+        }
     }
 
     /// Drops unsynced writes, with or without a reboot.
@@ -361,7 +379,7 @@ impl Disturber<'_> {
         }
     }
 
-    /// A broker that is killed during its startup is not intact. If the controller distrusts every complete replica, it elects
+    /// A killed broker is no eligible leader. If the controller distrusts every complete replica, it elects
     /// the last leader, which may be the one that has lost writes. So with one power cut, no other broker may be killed.
     fn is_covered(&self, id: i32, accident: Accident) -> bool {
         let mut others = self.suspects.iter().filter(|(other, _)| **other != id);
@@ -402,6 +420,13 @@ impl Disturber<'_> {
             let accident = accident.unwrap_or_else(|| panic!("broker {id} ended without a cause"));
             if !self.rng.one_in(one_in) {
                 continue;
+            }
+            if let Some(snapshots) = self.snapshots.as_ref().filter(|it| it.broker_id == id)
+                && !self.rng.one_in(3)
+            {
+                let number = snapshots.go_back(self.cluster, &mut self.rng);
+                self.world.note(&format!("fault: broker {id} goes back to its snapshot {number}"));
+                self.world.trace.borrow().notebook().mark("fault: disk-goes-back");
             }
             if accident == Accident::MachineCrash
                 && self.world.promise == Promise::OnePowerCut

@@ -62,18 +62,31 @@ pub fn run(seed: u64, trace: Trace) -> Summary {
 
 /// Runs the scenario on three brokers. The accounts and both coordinators fail over independently.
 pub fn run_in_cluster(seed: u64, trace: Trace) -> Summary {
-    run_with_tellers(seed, trace, 2..5, &[])
+    run_with_tellers(seed, trace, 2..5, &[], false)
+}
+
+/// The same with `fsync`, while the disks of one broker keep going back to snapshots.
+pub(super) fn run_with_snapshots(seed: u64, trace: Trace) -> Summary {
+    run_with_tellers(seed, trace, 2..5, &[], true)
 }
 
 /// The same with many tellers, and with so small a Fetch that their accounts count as heavy.
 pub(super) fn run_with_crowd(seed: u64, trace: Trace) -> Summary {
-    run_with_tellers(seed, trace, 8..13, &[("replica.fetch.max.bytes", "1200")])
+    run_with_tellers(seed, trace, 8..13, &[("replica.fetch.max.bytes", "1200")], false)
 }
 
-fn run_with_tellers(seed: u64, trace: Trace, tellers: Range<u64>, settings: &[Setting]) -> Summary {
+fn run_with_tellers(
+    seed: u64,
+    trace: Trace,
+    tellers: Range<u64>,
+    settings: &[Setting],
+    has_snapshots: bool,
+) -> Summary {
     let mut rng = Rng::new(seed);
     let promise = rng.pick(&[Promise::AnyPowerCut, Promise::OnePowerCut, Promise::AnyKill]);
+    let promise = if has_snapshots { Promise::AnyPowerCut } else { promise };
     let world = ClusterWorld::new(rng.fork(), promise, settings, trace);
+    world.has_snapshots.set(has_snapshots);
     let (stage, bench) = (Stage::new(Handle::Cluster(Rc::clone(&world))), Bench::default());
     world.create_internal_topics();
     stage.create_topic(ACCOUNTS, &[]);

@@ -74,11 +74,13 @@ pub enum Scenario {
     TieredLosses,
     /// A tiered topic on three brokers, with and without unclean elections. Each replica is compared with a twin without tiering.
     ClusterTiered,
+    /// The bank on three brokers, of which one keeps going back to snapshots of its disks.
+    ClusterSnapshots,
 }
 
 impl Scenario {
     /// All scenarios that must pass.
-    pub const ALL: [Self; 24] = [
+    pub const ALL: [Self; 25] = [
         Self::Bank,
         Self::Hanging,
         Self::Replication,
@@ -103,6 +105,7 @@ impl Scenario {
         Self::Tiered,
         Self::TieredLosses,
         Self::ClusterTiered,
+        Self::ClusterSnapshots,
     ];
 
     /// Its name on the command line.
@@ -128,6 +131,7 @@ impl Scenario {
             Self::ClusterBackup => "cluster-backup",
             Self::ClusterStrained => "cluster-strained",
             Self::ClusterCrowd => "cluster-crowd",
+            Self::ClusterSnapshots => "cluster-snapshots",
             Self::ClusterLostEnds => "cluster-lost-ends",
             Self::BackupStore => "backup-store",
             Self::Tiered => "tiered",
@@ -147,6 +151,7 @@ impl Scenario {
             | Self::ClusterSick
             | Self::ClusterStrained
             | Self::ClusterCrowd
+            | Self::ClusterSnapshots
             | Self::ClusterLostEnds
             | Self::ClusterBackup
             | Self::ClusterRemedies
@@ -192,6 +197,7 @@ impl Scenario {
             Self::ClusterBackup => backup::run_in_cluster(seed, trace),
             Self::ClusterStrained => strained::run(seed, trace),
             Self::ClusterCrowd => bank::run_with_crowd(seed, trace),
+            Self::ClusterSnapshots => bank::run_with_snapshots(seed, trace),
             Self::ClusterLostEnds => lost_ends::run(seed, trace),
             Self::BackupStore => backup_store::run(seed, trace),
             Self::Tiered => tiered::run(seed, trace),
