@@ -174,7 +174,7 @@ impl Host for Settings {
         let is_alive = cluster.is_standalone() || cluster.session.lease(now, 1) == Lease::Valid;
         Peers {
             without_store: others.iter().copied().find(|id| lacks_store(&image, *id)),
-            leader: Some(partition.leader)
+            leader: Some(cluster.held_leaders.source(&replica.name, replica.topic_id, partition.leader))
                 .filter(|id| others.contains(id) && can_read(id) && image.is_alive(*id)),
             are_all_alive: is_alive && others.iter().all(|id| image.is_alive(*id)),
             others,

@@ -1,6 +1,6 @@
-//! `fencepost log-dir mark-restored`: keeps a broker whose disk has gone back in time from being elected with a short log.
+//! `fencepost log-dir mark-restored`: makes a broker's next start count as one after a crash.
 //!
-//! A snapshot that was taken while the broker ran looks just like its disk after a power cut, so only the operator can know.
+//! A restore needs no such step. This is for a hand edit that shortens a log and its checkpoints after a clean shutdown.
 
 use std::path::Path;
 
@@ -32,9 +32,9 @@ pub struct MarkRestored {
 
 impl Program for MarkRestored {
     const SPEC: Spec =
-        Spec::new("log-dir mark-restored", "Tell a stopped broker that its restored disk may lack records")
+        Spec::new("log-dir mark-restored", "Make a stopped broker's next start count as unclean")
             .examples(&[(
-                "Before a broker starts on a disk snapshot",
+                "After you have edited a log and its checkpoints by hand",
                 "log-dir mark-restored -c server.properties",
             )])
             .prints::<Marked>(&[Table::new("", "directories")])

@@ -79,7 +79,7 @@ impl Inspector {
     }
 }
 
-fn log_ends_request(partitions: &[TopicPartition]) -> ListOffsetsRequest {
+pub(crate) fn log_ends_request(partitions: &[TopicPartition]) -> ListOffsetsRequest {
     let partition = |partition_index| list_offsets_request::Partitions {
         partition_index,
         timestamp: LATEST,

@@ -47,6 +47,7 @@ mod entry;
 mod eviction;
 mod expiry;
 mod isr;
+mod leader_recovery;
 mod markers;
 mod producer_states;
 mod sequence;
@@ -72,6 +73,7 @@ pub use isr::{
     AliveBroker, Brokers, Follower, FollowerPosition, Isr, IsrAccepted, IsrProposal, LeaderFacts,
     PartitionState,
 };
+pub use leader_recovery::{Awaited, LogEnd, OtherLog, OtherReplica, RecoveryStep};
 pub use markers::MarkerRefusal;
 pub use producer_states::ProducerStates;
 pub use sequence::is_before;

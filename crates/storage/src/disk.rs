@@ -126,18 +126,11 @@ pub trait Disk: Send + Sync + fmt::Debug {
 
 /// Where a file is. The values are single lines of text, and only their equality has a meaning.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct FileIdentity {
     /// Survives a reboot, and differs in a copy of the file.
     pub inode: String,
-    /// Survives a reboot, and differs once the file has been overwritten.
-    pub changed: String,
-    /// Whether its last change was not a write, as when a restore sets its time back.
-    pub is_touched: bool,
     /// Differs on another machine, and after a reboot.
     pub boot: Option<String>,
-    /// Within one boot, differs whenever unsynced writes may have been dropped.
-    pub mount: Option<String>,
 }
 
 /// The capacity and free space of a disk.

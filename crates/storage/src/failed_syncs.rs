@@ -19,7 +19,7 @@ use crate::disk::{
     DirEntry, Disk, DiskError, DiskErrorKind, DiskFile, DiskLock, DiskResult, DiskSpace, FileIdentity, join,
     open_if_there, parent,
 };
-use crate::file_name::{FAILED_NAMES_FILE, FAILED_SYNC_FILE, INCARNATION_FILE};
+use crate::file_name::{FAILED_NAMES_FILE, FAILED_SYNC_FILE};
 use crate::journal::Token;
 use crate::lock::Lock;
 
@@ -49,9 +49,6 @@ impl Failure {
         if error.kind == DiskErrorKind::Io {
             self.first.get_or_init(|| error.clone());
         }
-        if may_have_dropped(&error) {
-            self.forget_incarnation();
-        }
         let directory = directory_of(&error.path);
         // The note needs no sync: it matters only as long as the page cache lasts.
         if may_have_dropped(&error)
@@ -62,14 +59,6 @@ impl Failure {
             return Err(error);
         }
         Err(self.first.get().cloned().unwrap_or(error))
-    }
-
-    /// If the disk refuses this too, recovery still compares the logs with their noted ends.
-    #[cold]
-    fn forget_incarnation(&self) {
-        if self.disk.identity(INCARNATION_FILE).is_some() {
-            drop(self.disk.remove(INCARNATION_FILE));
-        }
     }
 }
 
@@ -213,11 +202,7 @@ impl DiskFile for WatchedFile {
     }
 
     fn write_at(&self, position: u64, slices: &[&[u8]]) -> DiskResult<()> {
-        self.file.write_at(position, slices).inspect_err(|error| {
-            if error.kind == DiskErrorKind::Io {
-                self.failure.forget_incarnation();
-            }
-        })
+        self.file.write_at(position, slices)
     }
 
     fn read_at(&self, position: u64, buffer: &mut [u8]) -> DiskResult<usize> {

@@ -6,7 +6,7 @@ use fencepost_types::{Offset, TopicPartition};
 pub(crate) const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
 /// In a log directory: the registration under which the broker serves from it.
 pub(crate) const INCARNATION_FILE: &str = "fencepost.incarnation";
-/// In a log directory: where each log ends.
+/// In a log directory of data format 8 or earlier. A start removes it.
 pub(crate) const LOG_ENDS_FILE: &str = "fencepost.log-ends";
 pub(crate) const EPOCH_FILE: &str = "leader-epoch-checkpoint";
 pub(crate) const METADATA_FILE: &str = "partition.metadata";

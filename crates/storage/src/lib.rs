@@ -59,7 +59,6 @@ mod leader_epochs;
 pub mod lock;
 mod log;
 mod log_dir;
-mod log_ends;
 mod memory_disk;
 mod old_message;
 mod rewrite;
@@ -98,7 +97,7 @@ pub use log::{CutTxn, ExpectedLog, Losses, LostRange, Salvage, TxnEffect, for_ea
 #[doc(hidden)]
 pub use log::{LogFiles, TailCopy};
 pub use log::{Patch, Rewind, Rewound, Scrub, ScrubRead, ScrubStep, Scrubbed};
-pub use log_dir::{Checkpoint, IncarnationFiles, LogDir, LogOffsets, PartitionDir, Stray};
+pub use log_dir::{Checkpoint, LogDir, LogOffsets, PartitionDir, Stray};
 pub use memory_disk::MemoryDisk;
 #[doc(hidden)]
 pub use old_message::{OLD_HEAD_BYTES, header as old_message_header};

@@ -26,13 +26,11 @@ use crate::file_name::{
 use crate::journal::Journal;
 use crate::lock::Lock;
 use crate::log::{CleanerEntries, Log, METADATA_FILE, Recovery};
-use crate::log_ends::LogEnds;
 use crate::text_file::{
     MetaProperties, format_clean_shutdown, format_offsets, parse_clean_shutdown, parse_offsets,
     parse_partition_metadata,
 };
 
-pub use incarnation::IncarnationFiles;
 pub use offsets::LogOffsets;
 pub use strays::Stray;
 
@@ -101,9 +99,6 @@ pub struct LogDir {
     turn: Lock<()>,
     journal: OnceLock<Arc<Journal>>,
     journaled: Lock<BTreeMap<TopicPartition, journal::JournaledPoint>>,
-    /// The logs that lack batches of an earlier process's journal even after its replay.
-    unrestored: Lock<BTreeSet<TopicPartition>>,
-    log_ends: OnceLock<Arc<LogEnds>>,
     _lock: Box<dyn DiskLock>,
 }
 
@@ -154,8 +149,6 @@ impl LogDir {
             turn: Lock::new(()),
             journal: OnceLock::new(),
             journaled: Lock::default(),
-            unrestored: Lock::default(),
-            log_ends: OnceLock::new(),
             _lock: lock,
         };
         log_dir.read_checkpoints()?;
@@ -321,7 +314,6 @@ impl LogDir {
         log.cleaner_entries = self.cleaner_entries.clone();
         log.update_high_watermark(recovery.high_watermark);
         self.share_journal(&mut log);
-        self.note_end_of(&mut log);
         Ok(log)
     }
 

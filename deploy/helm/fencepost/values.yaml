@@ -157,7 +157,7 @@ podSecurityContext:
   runAsUser: 1000
   runAsGroup: 1000
   fsGroup: 1000
-  # A broker whose files were touched does not count as intact after a crash.
+  # Otherwise each start of a pod would change the owner of every file.
   fsGroupChangePolicy: OnRootMismatch
   seccompProfile:
     type: RuntimeDefault

@@ -62,6 +62,7 @@ class Disk:
         self._image_bytes = image_bytes
         self._boot_id: uuid.UUID | None = None
         self.image = lab.folder / f'{name}.img'
+        self._snapshot = lab.folder / f'{name}.snapshot.img'
         self._mount_point = lab.folder / name
         self._mount_point.mkdir()
         self.data = self._mount_point / 'data'
@@ -140,13 +141,24 @@ class Disk:
                         status = libc.sync_file_range(descriptor, ctypes.c_int64(start), ctypes.c_int64(PAGE_BYTES), WRITE_AND_WAIT)
                         assert status == 0, f'{path}: {os.strerror(ctypes.get_errno())}'
 
-    def cut_power(self, reboots: bool = False) -> None:
-        """Drops all that is not written yet, and mounts again. Kill the broker first. If it `reboots`, its next start sees another boot id."""
+    def take_snapshot(self) -> None:
+        """Copies the device while it is in use, as a volume manager does."""
+        with self.frozen():
+            subprocess.run(['cp', '--sparse=always', self.image, self._snapshot], check=True)
+
+    def cut_power(self, reboots: bool = False, goes_back: bool = False) -> None:
+        """Drops all that is not written yet, and mounts again. Kill the broker first. If it `reboots`, its next start sees another boot id.
+
+        If it `goes_back`, the device returns as it was at the last snapshot.
+        """
         with self._opened_root() as descriptor:
             fcntl.ioctl(descriptor, SHUTDOWN, struct.pack('I', NO_LOG_FLUSH))
         if self._boot_id:
             subprocess.run([*self.launcher, 'umount', BOOT_ID], check=True)
         subprocess.run([*self.launcher, 'umount', self._mount_point], check=True)
+        if goes_back:
+            # The old loop device may outlast its mount for a moment, so the new one gets a file of its own.
+            self._snapshot.replace(self.image)
         self._mount()
         if reboots:
             self._boot_id = uuid.uuid4()

@@ -53,14 +53,17 @@ class Machine(Member):
     def connect(self, timeout_s: float = REQUEST_S) -> Client:
         return Client(self.port, timeout_s, self.host, self._tls)
 
-    def cut_power(self, chance: random.Random, writes_back: bool = True) -> None:
-        """The machine is silent until the next start. With `writes_back`, the kernel has written some of the page cache back."""
+    def cut_power(self, chance: random.Random, writes_back: bool = True, goes_back: bool = False) -> None:
+        """The machine is silent until the next start. With `writes_back`, the kernel has written some of the page cache back.
+
+        If it `goes_back`, its disk returns as it was at the last snapshot.
+        """
         self.link.unplug()
         self.kill()
         if writes_back:
             self.disk.write_back_some(chance)
         # A disk can also fail and be mounted again under a kernel that stays up.
-        self.disk.cut_power(reboots=chance.random() < 2 / 3)
+        self.disk.cut_power(reboots=chance.random() < 2 / 3, goes_back=goes_back)
         self._is_off = True
 
 

@@ -1,7 +1,8 @@
-"""Peers fence a dead broker, and an intact one returns at once. A session that outlasts the test shows that neither waits for its end."""
+"""Peers fence a dead broker, and a restarted one returns at once. A session that outlasts the test shows that neither waits for its end."""
 import os
 import shutil
 import signal
+import subprocess
 
 import pytest
 from fencepost_harness.disk import Disk
@@ -62,55 +63,91 @@ def test_fast_failover(lab):
         write(cluster, VALUES)
         node.start()
         cluster.await_in_sync(TOPIC)
-        matches(verdict(node), 'is intact')
+        matches(verdict(node), 'is intact' if how == signal.SIGTERM else 'is not intact')
     await_values(cluster, VALUES * 2 * len(rounds))
 
 
+def black_out(cluster, order):
+    """Ends the brokers one after the other, with no write in between. The last is the last known leader, and the one before its witness."""
+    for node in order:
+        node.kill()
+        cluster.await_fenced(node)
+
+
+def run(cluster, node, *words):
+    done = subprocess.run([cluster.executable, *words, '-b', node.bootstrap], stdin=subprocess.DEVNULL, capture_output=True, text=True)
+    return done.stdout + done.stderr
+
+
 @pytest.mark.newest
-def test_blackout(lab):
-    """All brokers lose their power under fsync. Any two serve every record."""
-    cluster = lab.cluster('fencepost.durability=fsync')
+def test_a_device_goes_back_in_a_blackout(lab):
+    """Whichever of the three it is, the cluster returns by itself with every record."""
+    cluster = lab.cluster()
     disks, nodes = zip(*(on_disk(lab, cluster, *each) for each in ((11, 'ext4'), (12, 'xfs'), (13, 'ext4'))), strict=True)
     start(cluster, *nodes)
-    for count, absent in enumerate(nodes, 1):
+    # It has no replica. It fences the others, and shows the metadata.
+    cluster.start(cluster.broker(14))
+    for count, restored in enumerate(disks, 1):
+        restored.take_snapshot()
         write(cluster, VALUES)
-        for node in nodes:
-            node.pause()
-        for node, disk in zip(nodes, disks, strict=True):
-            node.kill()
-            disk.cut_power()
-        returning = cluster.start(*(node for node in nodes if node is not absent))
-        cluster.await_state(TOPIC, isr=returning)
-        await_values(cluster, VALUES * count)
-        for node in returning:
-            matches(verdict(node), 'is intact.*fsync')
-        absent.start()
+        black_out(cluster, nodes)
+        for disk in disks:
+            disk.cut_power(goes_back=disk is restored)
+        cluster.start(*reversed(nodes))
         cluster.await_in_sync(TOPIC)
+        await_values(cluster, VALUES * count)
+
+
+@pytest.mark.newest
+@pytest.mark.parametrize('is_elected', [False, True])
+def test_doctor_names_the_longest_log_and_its_election(lab, is_elected):
+    """The witness stays away. If it has returned for a moment, the controller has elected the restored broker, which waits."""
+    cluster = lab.cluster()
+    restored, other, witness = start(cluster, *map(cluster.broker, (11, 12, 13)))
+    cluster.start(cluster.broker(14))
+    restored.pause()
+    shutil.copytree(restored.data, lab.folder / 'snapshot')
+    restored.resume()
+    write(cluster, VALUES)
+    black_out(cluster, [other, witness, restored])
+    shutil.rmtree(restored.data)
+    (lab.folder / 'snapshot').rename(restored.data)
+    if is_elected:
+        witness.start()
+        black_out(cluster, [witness])
+    cluster.start(restored, other)
+    until('a diagnosis', lambda: matches(run(cluster, other, 'doctor'), f'(?s){TOPIC}/0 is offline; .* broker {other.id} has the longest log, up to offset 20'
+                                         f'.*start broker {witness.id}; or `fencepost leader elect {TOPIC}/0 --unclean'))
+    matches(run(cluster, other, 'leader', 'elect', f'{TOPIC}/0', '--unclean', '--yes'), 'elected')
+    cluster.await_state(TOPIC, isr=[restored, other])
+    await_values(cluster, VALUES)
 
 
 @pytest.mark.newest
 def test_lost_tail(lab):
     """An eligible leader replica loses acknowledged records without a reboot. It returns first, and is not elected."""
     cluster = lab.cluster()
-    disk, victim = on_disk(lab, cluster, 12, 'ext4')
-    last, _ = start(cluster, cluster.broker(11), victim)
-    # It has no replica. It fences the others, and shows the metadata.
+    last, victim = start(cluster, cluster.broker(11), cluster.broker(12))
     cluster.start(cluster.broker(13))
     backup = lab.folder / 'backup'
     segment = f'{TOPIC}-0/{0:020}.log'
-    losses = [(disk.cut_power, 'page-cache'),
-              (lambda: os.truncate(disk.data / segment, (backup / segment).stat().st_size), 'lacks records'),
-              (lambda: shutil.copytree(backup, disk.data, dirs_exist_ok=True), 'copied or restored')]
-    for count, (lose, reason) in enumerate(losses, 1):
+
+    def restore():
+        shutil.copytree(backup, victim.data, dirs_exist_ok=True)
+    losses = [(victim.kill, restore, 'did not shut down cleanly'),
+              (victim.stop, lambda: os.truncate(victim.data / segment, (backup / segment).stat().st_size), 'may lack records'),
+              (victim.stop, restore, 'restored')]
+    for count, (end, lose, reason) in enumerate(losses, 1):
         write(cluster, VALUES)
+        shutil.rmtree(backup, ignore_errors=True)
         victim.pause()
-        shutil.copytree(disk.data, backup, dirs_exist_ok=True)
+        shutil.copytree(victim.data, backup)
         victim.resume()
         cluster.await_in_sync(TOPIC)
         write(cluster, VALUES)
-        for node in (victim, last):
-            node.kill()
-            cluster.await_fenced(node)
+        end()
+        cluster.await_fenced(victim)
+        last.stop()
         lose()
         victim.start()
         matches(verdict(victim), f'is not intact.*{reason}')

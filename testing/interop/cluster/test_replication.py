@@ -2,7 +2,6 @@
 import copy
 import random
 import shutil
-import subprocess
 import time
 
 import confluent_kafka
@@ -218,7 +217,7 @@ def shows_reassignment(source, target):
 
 
 def test_eligible_leaders(lab, shared):
-    """The last follower to leave the ISR is elected after a clean stop, and not after a crash that may have lost records."""
+    """The last follower to leave the ISR is elected after a clean stop, and not after a crash."""
     cluster, java, ours, other = shared()
     for topic, leave in (('stopped', ours.stop), ('killed', ours.kill)):
         cluster.create(topic, [[java, other, ours]], 'min.insync.replicas=2')
@@ -228,8 +227,6 @@ def test_eligible_leaders(lab, shared):
         equal(java.write(topic, b'on two'), 'NONE')
         leave()
         cluster.shows('topics', f'--describe --topic {topic}', rf'\sElr: {ours.id}\s')
-        if topic == 'killed' and not ours.is_java:
-            subprocess.run([lab.executable, 'log-dir', 'mark-restored', '--data', ours.data], check=True)
         java.kill()
         other.start()
         cluster.await_state(topic, leader=None)

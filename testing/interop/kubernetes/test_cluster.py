@@ -22,7 +22,7 @@ def test_cluster_delete(lab, cluster):
 def test_cluster_kill(lab, cluster):
     with cluster.ledger(lab):
         cluster.kill(BROKERS[1])
-    assert 'this broker is intact' in cluster.sh(f'kubectl logs {BROKERS[1]}')
+    assert 'resumed=true' in cluster.sh(f'kubectl logs {BROKERS[1]}')
 
 
 def test_cluster_new_addresses(lab, cluster):

@@ -7,6 +7,7 @@ import contextlib
 import itertools
 import json
 import signal
+import subprocess
 import time
 
 import pytest
@@ -15,7 +16,7 @@ from fencepost_harness.cluster import OFFSETS, STATE, ids
 from fencepost_harness.machines import REQUEST_S, Machines
 from fencepost_harness.network import CLIENTS
 from fencepost_harness.session import create_internal_topics
-from fencepost_harness.waiting import equal, until
+from fencepost_harness.waiting import WAIT_S, equal, matches, until
 from history.clients import GROUP, INPUT, OUTPUT, PARTITIONS
 from history.prober import PROBED, VISIBLE_WITHIN_MS, Prober, note_ends
 from history.test_history import RECOVERY_S
@@ -34,6 +35,7 @@ CHORES = ('log.retention.check.interval.ms=1000', 'log.segment.delete.delay.ms=1
 SEGMENT_MS = {INPUT: 60_000, OUTPUT: 60_000, PROBED: 60_000, EXPIRING: 5000, COMPACTED: 10_000}
 # Longer than a broker's session, so that some faults outlast it.
 HOLD_MAX_S = 12
+HANDOVER = 'fencepost.cluster.handover=true'
 KEPT = list(itertools.product((INPUT, OUTPUT, PROBED), PARTITIONS))
 
 
@@ -45,7 +47,7 @@ class Trial(Application):
     cluster_class = Machines
 
     def __init__(self, lab, *settings, java=(), handles_max=None):
-        self.cluster = cluster = self.cluster_class(lab, *CHORES, 'fencepost.cluster.handover=true', *settings, java=java, handles_max=handles_max)
+        self.cluster = cluster = self.cluster_class(lab, *CHORES, *settings, java=java, handles_max=handles_max)
         self.longest_waits_s = {}
         self.seen = collections.Counter()
         create_internal_topics(cluster)
@@ -260,12 +262,12 @@ def cut_power_of_eligible_leader(trial, victim, keeper, stale):
     trial.count(f'power cut of an eligible leader, which lost {"committed records" if lost else "nothing"}')
 
 
-def black_out(trial, brokers):
+def black_out(trial, brokers, restored=None):
     machines = [*brokers, *trial.cluster.controllers]
     for node in machines:
         node.pause()
     for node in machines:
-        node.cut_power(trial.random)
+        node.cut_power(trial.random, goes_back=node is restored)
 
 
 def cut_all_power(trial, *brokers):
@@ -273,12 +275,76 @@ def cut_all_power(trial, *brokers):
     trial.count('power cut of all six machines')
 
 
-def cut_all_power_and_two_return(trial, *brokers):
-    black_out(trial, brokers)
-    trial.cluster.start(*trial.random.sample(trial.cluster.controllers, 2), *brokers[1:])
+def cut_all_power_and_two_return(trial, absent, *returning):
+    """If the absent broker was among the last two in sync, the operator elects what `doctor` names. The two have every record."""
+    black_out(trial, [absent, *returning])
+    trial.cluster.start(*trial.random.sample(trial.cluster.controllers, 2), *returning)
+    trial.cluster.await_fenced(absent)
+    options = ['-b', returning[0].bootstrap, '--command-config', trial.lab.folder / 'java.properties']
+
+    def is_served():
+        report = subprocess.run([trial.cluster.executable, 'doctor', *options], capture_output=True, text=True, timeout=2 * WAIT_S)
+        if f'start broker {absent.id}; or' in report.stdout + report.stderr:
+            subprocess.run([trial.cluster.executable, 'leader', 'elect', '--all', '--unclean', '--yes', *options], check=True, timeout=2 * WAIT_S)
+            trial.count('unclean election after a power cut of all six machines')
+        return matches(report.stdout, '^partitions +\\w+ +0 offline')
+    until('all partitions to be served', is_served)
     trial.await_new_commits()
     trial.ends()
     trial.count('power cut of all six machines, and commits on two brokers and two controllers')
+
+
+def outdate_snapshot(trial, victim):
+    """Takes a snapshot of a broker's disk, and returns the ends of what has been committed some time later."""
+    victim.disk.take_snapshot()
+    trial.cluster.await_in_sync()
+    trial.await_new_commits()
+    return trial.ends()
+
+
+def count_snapshot(trial, victim, committed, what):
+    assert any(victim.log_end(*place) < committed[place] for place in KEPT), 'the snapshot lacks nothing'
+    trial.count(f'disk that went back to a snapshot {what}')
+
+
+def restore_snapshot(trial, victim, *_):
+    committed = outdate_snapshot(trial, victim)
+    victim.cut_power(trial.random, goes_back=True)
+    count_snapshot(trial, victim, committed, 'while the others served')
+
+
+def restore_snapshot_of_eligible_leader(trial, victim, keeper, stale):
+    """The broker returns before the only other replica that has every record."""
+    victim.disk.take_snapshot()
+    trial.cluster.await_in_sync()
+    stale.stop()
+    trial.await_new_commits()
+    committed = trial.ends()
+    victim.cut_power(trial.random, goes_back=True)
+    trial.cluster.await_fenced(victim)
+    keeper.stop()
+    count_snapshot(trial, victim, committed, 'and returned before the other eligible leader')
+    trial.cluster.start(victim, stale)
+    trial.hold()
+
+
+def restore_snapshot_after_blackout(trial, victim, *others):
+    """The three brokers lose their power, and the restored one is fenced last, so the controller elects it."""
+    committed = outdate_snapshot(trial, victim)
+    for node in others:
+        node.cut_power(trial.random)
+    for node in others:
+        trial.cluster.await_fenced(node)
+    victim.cut_power(trial.random, goes_back=True)
+    count_snapshot(trial, victim, committed, 'as the last leader of all partitions')
+    victim.start()
+    trial.hold()
+
+
+def restore_snapshot_with_all_power(trial, victim, *others):
+    committed = outdate_snapshot(trial, victim)
+    black_out(trial, [victim, *others], restored=victim)
+    count_snapshot(trial, victim, committed, 'in a power cut of all six machines')
 
 
 @contextlib.contextmanager
@@ -368,14 +434,23 @@ def reassign(trial, victim, *others):
     trial.count(f'reassignment of {len(orders)} partitions away and back, with a kill')
 
 
-@pytest.mark.check('faults of machines with fsync')
-@pytest.mark.scenario('fsync')
-def test_every_fault_with_fsync(lab):
-    trial = Trial(lab, 'fencepost.durability=fsync')
+@pytest.mark.check('faults of machines on default settings')
+@pytest.mark.scenario('defaults')
+def test_every_fault_on_default_settings(lab):
+    trial = Trial(lab)
     trial.endure([kill, kill_for_long, kill_during_start, kill_all, kill_with_workers, stop, kill_controller, kill_controller_and_broker,
                   cut_power, cut_power_for_long, cut_all_power, cut_all_power_and_two_return,
-                  isolate_broker, isolate_broker_with_clients, part_from_controllers, part_from_brokers, isolate_controller,
-                  fill_disk, freeze_disk, reassign, deafen, mute, kill_sidecar, restart_shared_proxy, slow_disk, freeze, saturate], seconds(lab))
+                  restore_snapshot, restore_snapshot_of_eligible_leader, restore_snapshot_after_blackout, restore_snapshot_with_all_power,
+                  isolate_broker, isolate_broker_with_clients, part_from_controllers, isolate_controller,
+                  fill_disk, freeze_disk, reassign, restart_shared_proxy, freeze, saturate], seconds(lab))
+    trial.check()
+
+
+@pytest.mark.check('sick brokers hand over')
+@pytest.mark.scenario('handover')
+def test_sick_brokers_hand_over(lab):
+    trial = Trial(lab, HANDOVER)
+    trial.endure([kill, cut_power, part_from_brokers, deafen, mute, kill_sidecar, slow_disk], seconds(lab) / 6)
     trial.check()
 
 
@@ -383,7 +458,7 @@ def test_every_fault_with_fsync(lab):
 @pytest.mark.scenario('strained')
 @pytest.mark.parametrize('handover', ['true', 'false'])
 def test_live_brokers_lose_nothing(lab, handover):
-    trial = Trial(lab, 'fencepost.durability=fsync', f'fencepost.cluster.handover={handover}')
+    trial = Trial(lab, f'fencepost.cluster.handover={handover}')
     # The last fault puts no record at stake, so the handover must still come.
     trial.endure([*STRAINS, deafen] if handover == 'true' else STRAINS, seconds(lab) / 6)
     trial.check()
@@ -392,7 +467,7 @@ def test_live_brokers_lose_nothing(lab, handover):
 @pytest.mark.check('new connections fail')
 @pytest.mark.scenario('connections')
 def test_failing_connections(lab):
-    trial = Trial(lab, 'fencepost.durability=fsync', handles_max=HANDLES_MAX)
+    trial = Trial(lab, HANDOVER, handles_max=HANDLES_MAX)
     trial.endure([fail_new_connections, gather_crowd, kill], seconds(lab))
     trial.check()
 
@@ -407,7 +482,7 @@ def test_failing_connections_on_kafka(lab):
 @pytest.mark.check('sick brokers beside a Java broker')
 @pytest.mark.scenario('beside-java')
 def test_sick_brokers_beside_a_java_broker(lab):
-    trial = Trial(lab, 'fencepost.durability=fsync', java=[3])
+    trial = Trial(lab, HANDOVER, java=[3])
     trial.endure([kill_for_long, part_from_controllers, deafen, mute, kill_sidecar, restart_shared_proxy, slow_disk, freeze], 0)
     trial.check()
 

@@ -121,7 +121,7 @@ def go_on(cluster: Cluster, application: Application) -> None:
 
 @pytest.mark.check('three controllers that are emptied, restored and rebuilt')
 def test_three_controllers_are_restored_from_a_backup(lab: Lab) -> None:
-    trial = Trial(lab, 'fencepost.durability=fsync')
+    trial = Trial(lab)
     cluster = trial.cluster
     # It does not outlast its transaction's timeout, and these outages may.
     until('a probed commit', lambda: trial.prober.probed)

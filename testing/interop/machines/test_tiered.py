@@ -83,7 +83,7 @@ class TieredTrial(Trial):
     cluster_class = MachinesWithStore
 
     def __init__(self, lab):
-        super().__init__(lab, 'fencepost.durability=fsync')
+        super().__init__(lab)
         self.store = self.cluster.store
         self.cluster.create(FORKED, [self.nodes], *TIERED, f'segment.bytes={FORKED_SEGMENT_BYTES}', 'min.insync.replicas=1')
         # The committed values of FORKED that no election has lost.

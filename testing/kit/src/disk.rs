@@ -51,10 +51,8 @@ struct Machine {
     /// Incremented by every crash and kill, which invalidates older handles.
     generation: u64,
     locked: BTreeSet<String>,
-    /// How often the machine has booted, the disk was mounted, and its files were replaced with copies.
+    /// How often the machine has booted.
     boots: u64,
-    mounts: u64,
-    restores: u64,
     now: Millis,
     has_failed_directory_sync: bool,
 }
@@ -68,8 +66,6 @@ impl TestDisk {
             rng: Rng::new(0),
             generation: 0,
             boots: 0,
-            mounts: 0,
-            restores: 0,
             locked: BTreeSet::new(),
             now: Millis::NONE,
             has_failed_directory_sync: false,
@@ -89,7 +85,6 @@ impl TestDisk {
         let tree = source.machine().tree.clone();
         self.kill();
         self.machine().tree = tree;
-        self.machine().restores += 1;
     }
 
     /// Seeds the generator that decides random errors and the outcome of [`Self::crash_with`].
@@ -125,7 +120,6 @@ impl TestDisk {
     /// [`Self::crash_with`] for the disk alone: it is mounted again, and the machine does not reboot.
     pub fn remount_with(&self, model: CrashModel) {
         self.kill();
-        self.machine().mounts += 1;
         let Machine { tree, rng, has_failed_directory_sync, .. } = &mut *self.machine();
         tree.crash(model, rng);
         *has_failed_directory_sync = false;
@@ -229,12 +223,9 @@ impl Disk for TestDisk {
     }
 
     fn identity(&self, path: &str) -> Option<FileIdentity> {
-        let (machine, mut identity) = (self.machine(), FileIdentity::default());
-        identity.inode = machine.tree.file("look at", path).ok()?.to_string();
-        identity.changed = machine.restores.to_string();
-        identity.boot = Some(machine.boots.to_string());
-        identity.mount = Some(machine.mounts.to_string());
-        Some(identity)
+        let machine = self.machine();
+        let inode = machine.tree.file("look at", path).ok()?.to_string();
+        Some(FileIdentity { inode, boot: Some(machine.boots.to_string()) })
     }
 
     fn space(&self) -> DiskResult<Option<DiskSpace>> {

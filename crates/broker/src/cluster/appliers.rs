@@ -41,7 +41,7 @@ pub(crate) struct Change {
     pub(crate) delta: Delta,
     /// The brokers that were fenced in this step. After a handover they are unfenced at once, which the images may not show.
     pub(crate) fenced: Vec<BrokerId>,
-    /// The part of the delta that concerns this broker's replicas.
+    /// The part of the delta that concerns this broker's replicas. A [held leader](super::held_leaders) is among the followers.
     pub(crate) local: LocalChanges,
     /// Whether this is the first image of the process, in which everything is new.
     pub(crate) is_first: bool,
@@ -122,20 +122,23 @@ impl Publisher {
         Ok(())
     }
 
-    /// Runs the appliers for a partition that this broker follows, although the metadata has not changed.
-    pub(crate) fn revisit(self: &Arc<Self>, cx: &mut Cx, name: &TopicPartition) {
+    /// Runs the appliers for replicas of this broker, although the metadata has not changed.
+    pub(crate) fn revisit(self: &Arc<Self>, cx: &mut Cx, names: &[TopicPartition]) {
+        let appliers = self.appliers.lock();
         let image = self.view.image();
-        let Some(topic) = image.topic_by_name(&name.topic) else { return };
-        let Some(new) = topic.partitions.get(&name.partition).cloned() else { return };
-        if new.replicas.contains(&self.view.node_id) && new.leader != self.view.node_id {
-            let partition = PartitionDelta {
-                topic: Arc::clone(topic),
-                index: name.partition,
-                old: Some(new.clone()),
-                new,
-            };
-            let followers = vec![LocalChange { partition, elected: false }];
-            self.retry(cx, &LocalChanges { followers, ..LocalChanges::default() });
+        let unchanged = |name: &TopicPartition| {
+            let topic = Arc::clone(image.topic_by_name(&name.topic)?);
+            let new = topic
+                .partitions
+                .get(&name.partition)
+                .filter(|it| it.replicas.contains(&self.view.node_id))?
+                .clone();
+            let partition = PartitionDelta { topic, index: name.partition, old: Some(new.clone()), new };
+            Some(LocalChange { partition, elected: false })
+        };
+        let changes: Vec<_> = names.iter().filter_map(unchanged).collect();
+        if !changes.is_empty() {
+            self.run_again(cx, &appliers, changes);
         }
     }
 
@@ -165,7 +168,9 @@ impl Publisher {
                 "the metadata has ACLs, but they are not enforced: authorizer.class.name is not set"
             );
         }
-        Change { image, local: delta.local_changes(self.view.node_id), delta, fenced, is_first: false }
+        let mut local = delta.local_changes(self.view.node_id);
+        self.view.held_leaders.assign_roles(&self.replicas, self.view.node_id, &mut local);
+        Change { image, local, delta, fenced, is_first: false }
     }
 
     fn run(self: &Arc<Self>, cx: &mut Cx, appliers: &[Arc<dyn Applier>], change: Change) {
@@ -196,17 +201,20 @@ impl Publisher {
             let now = image.topic(was.topic.id).and_then(|topic| topic.partitions.get(&was.index));
             now.is_some_and(|now| now.partition_epoch == was.new.partition_epoch)
         };
-        let current = |changes: &[LocalChange]| changes.iter().filter(is_current).cloned().collect();
-        let local = LocalChanges {
-            leaders: current(&earlier.leaders),
-            followers: current(&earlier.followers),
-            ..LocalChanges::default()
-        };
-        self.run(
-            cx,
-            &appliers,
-            Change { image, delta: Delta::default(), fenced: Vec::new(), local, is_first: false },
-        );
+        let mut changes: Vec<_> =
+            earlier.leaders.iter().chain(&earlier.followers).filter(is_current).cloned().collect();
+        // An election must not count twice, or it would hold a leader that has been released.
+        changes
+            .iter_mut()
+            .for_each(|LocalChange { partition, .. }| partition.old = Some(partition.new.clone()));
+        self.run_again(cx, &appliers, changes);
+    }
+
+    fn run_again(self: &Arc<Self>, cx: &mut Cx, appliers: &[Arc<dyn Applier>], changes: Vec<LocalChange>) {
+        let mut local = LocalChanges { followers: changes, ..LocalChanges::default() };
+        self.view.held_leaders.assign_roles(&self.replicas, self.view.node_id, &mut local);
+        let (image, delta) = (self.view.image(), Delta::default());
+        self.run(cx, appliers, Change { image, delta, fenced: Vec::new(), local, is_first: false });
     }
 }
 

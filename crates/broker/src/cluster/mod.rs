@@ -11,6 +11,7 @@ mod continuity;
 pub(crate) mod controller;
 pub(crate) mod deletions;
 pub(crate) mod guard;
+pub(crate) mod held_leaders;
 pub(crate) mod incarnation;
 pub(crate) mod membership;
 mod metadata_files;

@@ -45,7 +45,7 @@ impl Applier for ReplicaApplier {
         let mut unopened = Vec::new();
         for local in change.local.followers.iter().chain(&change.local.leaders) {
             let new = current(change, local);
-            match (self.find(local), self.led(new)) {
+            match (self.find(local), self.led(local, new)) {
                 // An incomplete leader would make the others truncate. It is reported as lost, and another is elected.
                 (Some(replica), Some(partition)) if !replica.is_incomplete() => replica.lead(cx, &partition),
                 (Some(replica), _) => replica.follow(cx, new.leader_epoch),
@@ -64,6 +64,12 @@ impl Applier for ReplicaApplier {
         reviewed.iter().filter(is_led).for_each(|replica| replica.review_isr(cx));
         self.replicas.delete(cx, &deleted);
         self.open(cx, &unopened, change)?;
+        for local in &change.local.followers {
+            let new = current(change, local);
+            if let Some(replica) = self.find(local).filter(|_| new.has_leader()) {
+                replica.note_leader(new.leader_epoch, new.leader);
+            }
+        }
         let damaged: Vec<_> =
             change.local.followers.iter().filter(|local| self.may_copy_again(change, local)).collect();
         for local in &damaged {
@@ -114,7 +120,7 @@ impl ReplicaApplier {
             name: name_of(local),
             topic_id: topic.id,
             leader_epoch: partition.leader_epoch,
-            leads: self.led(partition),
+            leads: self.led(local, partition),
             log_config: configs.log.clone(),
             config: configs.of(local.partition.index),
             predates_start: change.is_first,
@@ -137,9 +143,10 @@ impl ReplicaApplier {
             .filter(|replica| replica.topic_id == change.partition.topic.id && replica.directory().is_some())
     }
 
-    /// `None` unless this broker leads `partition`.
-    fn led(&self, partition: &Partition) -> Option<PartitionState> {
-        (partition.leader == self.cluster.node_id).then(|| PartitionState {
+    /// `None` unless this broker leads `partition`, and is not held.
+    fn led(&self, local: &LocalChange, partition: &Partition) -> Option<PartitionState> {
+        let is_held = || self.cluster.held_leaders.get(&name_of(local), local.partition.topic.id).is_some();
+        (partition.leader == self.cluster.node_id && !is_held()).then(|| PartitionState {
             leader: partition.leader,
             leader_epoch: partition.leader_epoch,
             partition_epoch: partition.partition_epoch.0,

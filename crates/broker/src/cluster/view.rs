@@ -17,6 +17,7 @@ use fencepost_storage::LogDir;
 use fencepost_types::{BrokerId, TopicPartition, Uuid};
 
 use super::deletions::Deletions;
+use super::held_leaders::HeldLeaders;
 use super::peer_traffic::PeerTraffic;
 use super::session::Session;
 use super::throttles::Throttles;
@@ -35,6 +36,7 @@ pub(crate) struct ClusterView {
     pub(crate) session: Session,
     pub(crate) traffic: PeerTraffic,
     pub(crate) deletions: Deletions,
+    pub(crate) held_leaders: HeldLeaders,
     pub(crate) listeners: Listeners,
     pub(crate) logins: Logins,
     pub(crate) unclean_elections: AtomicU64,
@@ -77,6 +79,7 @@ impl ClusterView {
             session: Session::new(),
             traffic: PeerTraffic::default(),
             deletions: Deletions::default(),
+            held_leaders: HeldLeaders::default(),
             listeners,
             logins,
             unclean_elections: AtomicU64::new(0),

@@ -10,7 +10,7 @@ use std::sync::{Arc, Weak};
 
 use fencepost_engine::{Cleaner, Cx, Directory, DirectoryWatcher, MoveHost, Mover, Replica, Replicas};
 use fencepost_metadata::MetadataVersion;
-use fencepost_metadata::image::LOST;
+use fencepost_metadata::image::{LOST, Partition};
 use fencepost_peers::ControllerLink;
 use fencepost_storage::StorageError;
 use fencepost_types::{Nanos, TopicPartition, Uuid};
@@ -82,11 +82,13 @@ impl DirectoryWatcher for Directories {
         self.fetchers.drop_if_offline(cx, &name);
         // A replica that is lost already causes no change of the metadata, which would otherwise have it copied again.
         let is_lost = |replica: Arc<Replica>| self.cluster.assigned_directory(&replica) == Some(LOST);
+        let follows = |it: &Partition| it.leader != self.cluster.node_id;
         if self.replicas.is_damaged(&name)
+            && self.cluster.image().partition(&name.topic, name.partition).is_some_and(follows)
             && self.replicas.get(&name).is_some_and(is_lost)
             && let Some(publisher) = self.publisher.upgrade()
         {
-            publisher.revisit(cx, &name);
+            publisher.revisit(cx, std::slice::from_ref(&name));
         }
         self.assignments.check(cx, name);
     }

@@ -9,20 +9,20 @@
 
 use std::sync::Arc;
 
+use fencepost_config::Durability;
 use fencepost_engine::{Cx, Lane, Recovering, Replica};
 use fencepost_metadata::Image;
-use fencepost_metadata::image::LOST;
 use fencepost_metadata::lifecycle::BrokerState;
 use fencepost_storage::Checkpoint;
-use fencepost_types::TopicPartition;
+use fencepost_types::{Offset, TopicPartition};
 
 use super::chores;
 use crate::api::Node;
 use crate::broker::Broker;
 use crate::cluster::appliers::Applier;
 use crate::cluster::guard::check_acls;
-use crate::cluster::membership::intact::{Expected, Found};
-use crate::cluster::membership::{Claim, Member};
+use crate::cluster::membership::intact::Found;
+use crate::cluster::membership::{Claim, Member, must_not_stay_eligible};
 use crate::cluster::source::Trouble;
 use crate::directories::startup;
 use crate::start_error::StartError;
@@ -62,7 +62,7 @@ impl Broker {
         cx.after(Lane::Prompt, 0, move |cx| source.start(cx));
     }
 
-    /// Returns a partition that has fewer records than the controller believes, if there is one.
+    /// Returns a partition that may have fewer records than the controller believes, if there is one.
     fn open_logs(
         &self,
         cx: &mut Cx,
@@ -78,55 +78,40 @@ impl Broker {
         }
         startup::set_aside_strays(cx, cluster, replicas, &image, false)?;
         let journal_bytes = cluster.config().journal_bytes.unsigned_abs();
-        if self.membership.syncs && journal_bytes > 0 {
+        if self.durability == Durability::Fsync && journal_bytes > 0 {
             startup::start_journals(cx, replicas, journal_bytes, cluster.gathers_requests())?;
         }
-        let Some(claim) = self.membership.begin_recovery(cx)? else {
-            self.publisher.recover(cx, appliers, image)?;
-            return Ok(None);
-        };
-        let promised = self.promised(&image, &claim);
-        self.publisher.recover(cx, appliers, image)?;
-        let is_lost = |(name, expected): &(TopicPartition, Expected)| {
+        let claim = self.membership.claim();
+        let promised = self.promised(&image, claim);
+        self.publisher.recover(cx, appliers, Arc::clone(&image))?;
+        let is_lost = |(name, recovery_point): &(TopicPartition, Offset)| {
             let is_emptied = replicas.emptied.lock().contains(name);
             let found = replicas.get(name).and_then(|replica| found_in(&replica));
-            is_emptied || found.is_none_or(|found| !claim.intact.has_all_of(*expected, found))
+            is_emptied || found.is_none_or(|found| !found.has_all_up_to(*recovery_point))
         };
-        Ok(promised.into_iter().find(is_lost).map(|(name, _)| name))
+        let lost = promised.into_iter().find(is_lost).map(|(name, _)| name);
+        if !claim.is_intact || lost.is_some() {
+            cluster.held_leaders.distrust_all(&image, cluster.node_id);
+        }
+        // The fence of a resumed registration can have made the broker an eligible leader.
+        Ok(if claim.is_intact { lost } else { must_not_stay_eligible(&image, cluster.node_id) })
     }
 
-    /// The replicas on which others may rely: the eligible leader replicas (KIP-966). In a resumed registration it is all of them,
-    /// because a leader can take one into the ISR for a Fetch of the previous process (KIP-903).
-    fn promised(&self, image: &Image, claim: &Claim) -> Vec<(TopicPartition, Expected)> {
+    /// The replicas on which others may rely if the broker is intact, with their recovery points: those that the controller could
+    /// elect. In a resumed registration it is all of them, because a leader can take one into the ISR for a Fetch of the previous
+    /// process (KIP-903).
+    fn promised(&self, image: &Image, claim: Claim) -> Vec<(TopicPartition, Offset)> {
         let (id, mut promised) = (self.node.cluster.node_id, Vec::new());
-        for topic in image.topics().iter() {
-            for (index, partition) in topic.partitions.iter() {
-                let is_eligible = partition.eligible_leader_replicas.contains(&id);
-                // After a reassignment, Kafka's controller can still list a former replica as eligible.
-                if !partition.replicas.contains(&id) || !(is_eligible || claim.is_resumed) {
-                    continue;
-                }
-                let name = TopicPartition { topic: topic.name.clone(), partition: *index };
-                let checkpointed = |checkpoint| {
+        for topic in image.topics().iter().filter(|_| claim.is_intact) {
+            for (index, partition) in topic.partitions.iter().filter(|(_, it)| it.replicas.contains(&id)) {
+                if claim.is_resumed || partition.complete_replicas().any(|other| other == id) {
+                    let name = TopicPartition { topic: topic.name.clone(), partition: *index };
                     let directories = self.node.replicas.data_directories();
-                    directories
-                        .filter_map(|it| it.log_dir.offset(checkpoint, &name))
-                        .max()
-                        .unwrap_or_default()
-                };
-                let expected = Expected {
-                    is_eligible,
-                    is_reported_lost: partition.directory(id) == Some(LOST),
-                    lacks_journaled: self
-                        .node
-                        .replicas
-                        .data_directories()
-                        .any(|it| it.log_dir.lacks_journaled(&name)),
-                    recovery_point: checkpointed(Checkpoint::RecoveryPoint),
-                    high_watermark: checkpointed(Checkpoint::HighWatermark),
-                    noted_end: claim.noted_ends.get(&(topic.id, *index)).copied().unwrap_or_default(),
-                };
-                promised.push((name, expected));
+                    let points =
+                        directories.filter_map(|it| it.log_dir.offset(Checkpoint::RecoveryPoint, &name));
+                    let recovery_point = points.max().unwrap_or_default();
+                    promised.push((name, recovery_point));
+                }
             }
         }
         promised
@@ -136,7 +121,7 @@ impl Broker {
         if let Some(partition) = lost
             && self.membership.lost_records(cx)
         {
-            tracing::warn!(%partition, "this broker is not intact, and registers again as unclean: a log lacks records");
+            tracing::warn!(%partition, "this broker is not intact, and registers again as unclean: a log may lack records");
         }
         self.publisher.open(cx, appliers);
         self.publisher.publish(cx, self.membership.open());

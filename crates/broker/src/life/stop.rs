@@ -56,6 +56,13 @@ impl Broker {
         self.publisher.close();
         self.kernel.enter(clock(), |cx| replicas.close(cx))?;
         self.kernel.enter(clock(), |cx| self.membership.record_shutdown(cx))?;
-        Ok(replicas.mark_clean(self.node.cluster.broker_epoch().0)?)
+        let cluster = &self.node.cluster;
+        if let Some(partition) =
+            cluster.held_leaders.unproven_candidate(replicas, &cluster.image(), cluster.node_id)
+        {
+            tracing::warn!(%partition, "the clean-shutdown file is not written, because no other replica has confirmed a log since the last crash");
+            return Ok(());
+        }
+        Ok(replicas.mark_clean(cluster.broker_epoch().0)?)
     }
 }

@@ -39,6 +39,7 @@ use crate::remedies::partial_commits::PartialCommits;
 use crate::remedies::trailing_markers::TrailingMarkers;
 use crate::replication::alter_partition::AlterPartitions;
 use crate::replication::fetcher::Fetchers;
+use crate::replication::leader_recovery::LeaderRecovery;
 use crate::replication::mending::Mender;
 use crate::settings::BrokerSettings;
 use crate::share::leader::ShareLeader;
@@ -80,7 +81,7 @@ impl Broker {
         Arc::new(Self {
             kernel: Arc::clone(cx.kernel),
             cleaner: cleaner.clone(),
-            membership: Membership::new(cx, cluster.clone(), replicas.clone(), link.clone(), settings),
+            membership: Membership::new(cx, cluster.clone(), replicas.clone(), link.clone()),
             publisher: publisher.clone(),
             durability: settings.durability,
             voters: Arc::default(),
@@ -124,6 +125,13 @@ impl Broker {
             appliers.push(self.node.persister.applier());
             appliers.push(Arc::new(Link { cluster: cluster.clone(), network: self.node.network.clone() }));
             appliers.push(self.node.health.clone());
+            appliers.push(LeaderRecovery::new(
+                cluster.clone(),
+                self.node.replicas.clone(),
+                self.node.fetchers.clone(),
+                &self.publisher,
+                self.node.network.clone(),
+            ));
         }
         appliers
     }

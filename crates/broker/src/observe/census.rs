@@ -206,7 +206,8 @@ impl Broker {
                 (state.tenure().is_ok(), state.log.size_bytes(), state.log.segment_count(), is_late)
             });
             let (is_leader, size_bytes, segments, is_late) = log.unwrap_or_default();
-            let works = |id| id != cluster.node_id || standing.is_some();
+            let is_held = cluster.held_leaders.get(&replica.name, replica.topic_id).is_some();
+            let works = |id| id != cluster.node_id || (standing.is_some() && !is_held);
             Some(PartitionCensus {
                 index: replica.name.partition,
                 is_leader,

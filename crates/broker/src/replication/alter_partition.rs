@@ -23,7 +23,7 @@ const VERSION: i16 = 3;
 const PARTITIONS_MAX: usize = 2_000;
 /// The pause before a proposal is sent again.
 const RETRY_MS: i64 = 50;
-/// A leader has nothing to repair after an unclean election, so each proposal says that it has recovered (KIP-704).
+/// A replica leads only once it has recovered from an unclean election, so each proposal says that it has recovered (KIP-704).
 const RECOVERED: i8 = 0;
 
 /// The queue of this broker's proposals.

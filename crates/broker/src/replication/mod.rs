@@ -2,4 +2,5 @@
 
 pub(crate) mod alter_partition;
 pub(crate) mod fetcher;
+pub(crate) mod leader_recovery;
 pub(crate) mod mending;

@@ -71,6 +71,7 @@ fn an_interrupted_deletion_does_not_block_the_next_topic() {
         cluster.stop(2);
         assert_eq!(cluster.isr("t", 0), [1]);
         cluster.start_all(&[1, 2]);
+        cluster.run_until(|| cluster.isr("t", 0) == [1, 2]);
         assert_eq!(cluster.leader("t", 0), 1, "after {calls} calls");
         assert_eq!(cluster.values("t", 0), [""; 0]);
     }

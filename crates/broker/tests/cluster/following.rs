@@ -537,7 +537,7 @@ fn a_long_replay_for_a_truncation_runs_on_a_disk_thread() {
 /// A truncation syncs its segment, and must not find much to write.
 #[test]
 fn a_replicated_log_is_written_back_as_it_grows() {
-    let c = pair(&[], &[]);
+    let c = pair(&[("fencepost.durability", "page-cache")], &[]);
     let value = "x".repeat(1_000_000);
     (0..20).for_each(|_| assert_eq!(c.produce("t", 0, -1, &[&value]), 0));
     for id in [1, 2] {

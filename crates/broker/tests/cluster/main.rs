@@ -32,6 +32,7 @@ mod share_leader;
 mod share_members;
 mod share_state;
 mod sickness;
+mod snapshots;
 mod strays;
 mod streams_groups;
 mod succession;

@@ -1,11 +1,10 @@
-//! Peers fence a dead broker, and an intact one returns without waiting for its session.
+//! Peers fence a dead broker, and a restarted one returns without waiting for its session.
 
 use std::rc::Rc;
 
 use fencepost_broker::BrokerState;
 use fencepost_config::TRANSACTION_STATE_TOPIC;
-use fencepost_kit::requests::{marker, write_markers};
-use fencepost_kit::{Cluster, CrashModel, Producer, QUORUM, Verdict};
+use fencepost_kit::{Cluster, Producer, QUORUM, Verdict};
 use fencepost_protocol::messages::{
     BrokerHeartbeatRequest, BrokerRegistrationRequest, FetchRequest, InitProducerIdRequest,
 };
@@ -13,7 +12,6 @@ use fencepost_storage::Disk;
 use fencepost_types::{BrokerId, TopicPartition, Uuid};
 
 const SEGMENT: &str = "t-0/00000000000000000000.log";
-const FSYNC: (&str, &str) = ("fencepost.durability", "fsync");
 const NO_FENCING: (&str, &str) = ("fencepost.cluster.fence.peers", "false");
 
 /// Broker 1 leads `t-0`, and all three have its record.
@@ -25,10 +23,10 @@ fn three(settings: &[(&str, &str)]) -> Rc<Cluster> {
     cluster
 }
 
-/// Kills the brokers so that 1 and 2 are the eligible leaders.
-fn kill_all(cluster: &Cluster) {
+/// Ends the brokers so that 1 and 2 are the eligible leaders.
+fn end_all(cluster: &Cluster, end: fn(&Cluster, i32)) {
     for id in [3, 2, 1] {
-        cluster.kill(id);
+        end(cluster, id);
         cluster.run_until(|| cluster.is_fenced(id));
     }
     assert!(is_eligible(cluster, 2));
@@ -198,47 +196,28 @@ fn a_resumed_broker_waits_to_see_its_own_registration() {
     cluster.run_until(|| cluster.isr("t", 0).len() == 3);
 }
 
-/// With `fsync`, any two brokers serve every record after all have lost their power.
-#[test]
-fn two_intact_brokers_serve_after_a_blackout() {
-    for returning in [[1, 2], [1, 3], [2, 3]] {
-        let cluster = three(&[FSYNC]);
-        cluster.ids().into_iter().for_each(|id| cluster.power_cut(id, 1));
-        cluster.advance_ms(10_000);
-        cluster.start_all(&returning);
-        cluster.run_until(|| cluster.isr("t", 0) == returning);
-        cluster.settle();
-        assert_eq!(cluster.produce("t", 0, -1, &["b"]), 0);
-        assert_eq!(cluster.values("t", 0), ["a", "b"]);
-    }
-}
-
 /// An eligible replica that may have lost its tail is not elected, whether or not its session has ended.
 ///
 /// Covers: cluster/F1
 #[test]
 fn a_broker_that_may_lack_records_is_not_elected() {
-    let losses: [(&str, fn(&Cluster)); 8] = [
-        ("nothing", |_| {}),
-        ("reboot", |it| it.disk(2, 0).crash(1)),
-        ("remount", |it| it.disk(2, 0).remount_with(CrashModel::UNIFORM)),
-        ("fsync only from now on", |it| {
-            it.disk(2, 0).crash(1);
-            it.set(2, FSYNC.0, FSYNC.1);
-        }),
-        ("truncated", |it| it.disk(2, 0).put(SEGMENT, &[])),
-        ("deleted", |it| it.disk(2, 0).remove_all("t-0").unwrap()),
-        ("restored", |it| it.disk(2, 0).restore(&it.disk(2, 0).copy())),
-        ("killed again before the unclean registration", |it| {
+    let losses: [(&str, fn(&Cluster, i32), fn(&Cluster)); 6] = [
+        ("nothing", Cluster::stop, |_| {}),
+        ("killed", Cluster::kill, |_| {}),
+        ("reboot", Cluster::kill, |it| it.disk(2, 0).crash(1)),
+        ("truncated", Cluster::stop, |it| it.disk(2, 0).put(SEGMENT, &[])),
+        ("deleted", Cluster::stop, |it| it.disk(2, 0).remove_all("t-0").unwrap()),
+        ("killed again before the unclean registration", Cluster::stop, |it| {
             it.disk(2, 0).put(SEGMENT, &[]);
             it.launch(2).unwrap();
             it.advance_ms(1_000);
             it.kill(2);
         }),
     ];
-    for ((name, lose), has_session) in losses.into_iter().flat_map(|loss| [(loss, true), (loss, false)]) {
+    for ((name, end, lose), has_session) in losses.into_iter().flat_map(|loss| [(loss, true), (loss, false)])
+    {
         let cluster = three(&[]);
-        kill_all(&cluster);
+        end_all(&cluster, end);
         cluster.advance_ms(10_000);
         if has_session {
             late_heartbeat(&cluster, 2, true);
@@ -253,6 +232,18 @@ fn a_broker_that_may_lack_records_is_not_elected() {
     }
 }
 
+/// The controller has not noticed the crash, so the broker resumes its registration while it still counts as the leader.
+#[test]
+fn a_crashed_broker_that_its_own_fence_makes_eligible_registers_again() {
+    let cluster = three(&[NO_FENCING]);
+    [3, 2].into_iter().for_each(|id| cluster.stop(id));
+    let epoch = cluster.broker_epoch(1);
+    cluster.kill(1);
+    cluster.start(1);
+    assert_eq!((cluster.leader("t", 0), is_eligible(&cluster, 1)), (-1, false));
+    assert!(cluster.broker_epoch(1) > epoch);
+}
+
 /// Two clean shutdowns can have one broker epoch. A backup of the first does not pass for the second.
 #[test]
 fn a_backup_of_an_earlier_clean_shutdown_is_not_clean() {
@@ -262,17 +253,17 @@ fn a_backup_of_an_earlier_clean_shutdown_is_not_clean() {
     cluster.start(2);
     cluster.run_until(|| cluster.isr("t", 0).len() == 3);
     assert_eq!(cluster.produce("t", 0, -1, &["b"]), 0);
-    kill_all(&cluster);
+    end_all(&cluster, Cluster::kill);
     cluster.disk(2, 0).restore(&backup);
     cluster.start(2);
     assert_eq!((cluster.leader("t", 0), is_eligible(&cluster, 2)), (-1, false));
 }
 
-/// A late heartbeat has the controller elect a resumed broker that lacks records. The broker does not lead.
+/// A late heartbeat has the controller elect a restarted broker that lacks records. The broker does not lead.
 #[test]
 fn a_late_heartbeat_makes_no_leader_of_a_short_log() {
     let cluster = three(&[]);
-    kill_all(&cluster);
+    end_all(&cluster, Cluster::kill);
     late_heartbeat(&cluster, 2, true);
     cluster.disk(2, 0).put(SEGMENT, &[]);
     cluster.launch(2).unwrap();
@@ -280,42 +271,14 @@ fn a_late_heartbeat_makes_no_leader_of_a_short_log() {
     late_heartbeat(&cluster, 2, false);
     assert_eq!(cluster.leader("t", 0), 2);
     cluster.run_until(|| {
-        assert!(cluster.node(2).broker().replica(&TopicPartition::new("t", 0)).unwrap().tenure().is_err());
+        let replica = cluster.node(2).broker().replica(&TopicPartition::new("t", 0));
+        assert!(replica.is_none_or(|replica| replica.tenure().is_err()));
         cluster.is_ready(2)
     });
     cluster.start(1);
     cluster.run_until(|| cluster.isr("t", 0) == [1, 2]);
     cluster.advance_ms(1_000);
     assert_eq!(cluster.values("t", 0), ["a"]);
-}
-
-/// The notes wait in memory, but not beyond the acknowledgement.
-#[test]
-fn every_replica_notes_its_end_before_an_acknowledgement() {
-    let cluster = three(&[NO_FENCING]);
-    let call = cluster.client(1).send(1, &write_markers(vec![marker((7, 0), false, 0, &[("t", 0)])]));
-    cluster.run_until(|| call.is_done());
-    let noted = |id| cluster.disk(id, 0).content("fencepost.log-ends").last().copied();
-    assert_eq!([1, 2, 3].map(noted), [Some(2); 3]);
-
-    // The high watermark stands still now, so it cannot be what has the notes written.
-    cluster.kill(3);
-    assert_eq!(cluster.produce("t", 0, 1, &["b"]), 0);
-    cluster.advance_ms(50);
-    assert_eq!(cluster.node(1).standing("t", 0).high_watermark.0, 2);
-    assert_eq!([1, 2].map(noted), [Some(3); 2]);
-}
-
-/// A replica that left this broker and comes back need not reach the end that it had.
-#[test]
-fn a_deleted_log_leaves_no_end_behind() {
-    let cluster = three(&[]);
-    let noted_end = || cluster.disk(3, 0).content("fencepost.log-ends").last().copied();
-    assert_eq!(noted_end(), Some(1));
-    cluster.reassign("t", 0, &[1, 2]);
-    cluster.run_until(|| cluster.partition("t", 0).replicas.len() == 2);
-    cluster.settle();
-    assert_eq!(noted_end(), Some(0));
 }
 
 /// `fencepost dev --nodes` keeps the ids of its runs apart in this way.

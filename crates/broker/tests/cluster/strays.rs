@@ -100,7 +100,7 @@ pub(crate) fn set_all_aside(c: &Cluster, name: &str) {
 
 fn set_aside(disk: &TestDisk, name: &str) {
     disk.rename("t-0", name).unwrap();
-    let is_note = |path: &&String| path.contains("-offset-checkpoint") || path.ends_with("log-ends");
+    let is_note = |path: &&String| path.contains("-offset-checkpoint");
     disk.files().iter().filter(is_note).for_each(|path| disk.remove(path).unwrap());
 }
 
@@ -315,19 +315,19 @@ fn committed_records_outlast_a_crash_and_their_truncation() {
     }
 }
 
-/// Without ELR, the last replica in sync leads again although it has lost its page cache.
+/// Without ELR, the last replica in sync is elected although it has lost its page cache, and this topic lets it lead alone.
 #[test]
 fn committed_records_outlast_a_leader_that_has_lost_them() {
-    let c = Cluster::at_levels(3, &[], &[]);
+    let c = Cluster::at_levels(3, &[("fencepost.durability", "page-cache")], &[]);
     c.start_all(&[1, 2, 3]);
-    c.create_topic("t", &[&[2, 1]], &[]);
+    c.create_topic("t", &[&[2, 1]], &[("unclean.leader.election.enable", "true")]);
     assert_eq!(c.produce("t", 0, -1, &["precious"]), 0);
     c.kill(1);
     c.run_until(|| c.isr("t", 0) == [2]);
     c.kill(2);
     c.disk(2, 0).put("t-0/00000000000000000000.log", &[]);
     c.run_until(|| c.leader("t", 0) == -1);
-    c.start_all(&[2, 1]);
+    [2, 1].into_iter().for_each(|id| c.start(id));
     c.advance_ms(10_000);
     assert_eq!((c.values("t", 0).len(), c.isr("t", 0)), (0, vec![1, 2]));
     assert!(copy_of(&c, "precious").is_some());

@@ -1,13 +1,15 @@
 //! `fencepost leader`. Source: KIP-460.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use clap::Args;
 use fencepost_client::protocol::messages::{
-    ElectLeadersRequest, ElectLeadersResponse, elect_leaders_request,
+    ElectLeadersRequest, ElectLeadersResponse, elect_leaders_request, elect_leaders_response,
 };
 use fencepost_client::types::{ErrorCode, TopicPartition};
 use fencepost_client::{Cluster, Target, by_topic};
+use fencepost_inspect::OfflinePartition;
 
 use super::change::{self, Outcome, listed, misrouted};
 use super::lists;
@@ -19,6 +21,9 @@ const PREFERRED: i8 = 0;
 const UNCLEAN: i8 = 1;
 /// Version 0 has no type of election.
 const VERSION_MIN: i16 = 1;
+const NOT_NEEDED: i16 = ErrorCode::ElectionNotNeeded.code();
+
+type Results = BTreeMap<TopicPartition, elect_leaders_response::PartitionResult>;
 
 #[derive(Args)]
 pub(super) struct Elect {
@@ -61,9 +66,12 @@ impl Command for Elect {
             true => "Make the first replica the leader of every partition.".to_owned(),
             false => format!("Make the first replica the leader of {}.", names(&partitions)),
         });
+        let mut offline = Vec::new();
         if self.unclean {
+            offline = session.inspector().await?.offline_partitions().await?;
+            offline.retain(|it| partitions.is_empty() || partitions.binary_search(&it.partition).is_ok());
             // The request names them, so that it touches no partition that the user has not confirmed.
-            partitions = leaderless(&cluster, &partitions).await?;
+            partitions = offline.iter().map(|it| it.partition.clone()).collect();
             if partitions.is_empty() {
                 session.note("No partition lacks a leader.");
                 return change::report(session, Vec::new());
@@ -74,11 +82,9 @@ impl Command for Elect {
                 names(&partitions)
             ));
         }
-        let topics = by_topic(&partitions)
-            .map(|(topic, partitions)| elect_leaders_request::TopicPartitions { topic, partitions });
         let request = ElectLeadersRequest {
             election_type: if self.unclean { UNCLEAN } else { PREFERRED },
-            topic_partitions: (!partitions.is_empty()).then_some(topics.collect()),
+            topic_partitions: (!partitions.is_empty()).then(|| by_name(&partitions)),
             timeout_ms: session.timeout_ms(),
         };
         plan.add(&cluster, &Target::Controller, &request).await?;
@@ -89,7 +95,9 @@ impl Command for Elect {
             cluster.call_checked(&Target::Controller, &request, |it| misrouted([it.error_code].into_iter()));
         let response = sent.await?;
         change::check("cannot elect leaders", response.error_code, None)?;
-        let outcomes = outcomes(response);
+        let mut results = results_of(response);
+        release_waiting_leaders(&cluster, &request, &offline, &mut results).await?;
+        let outcomes = outcomes(results);
         if outcomes.is_empty() {
             session.note("Every partition has its preferred leader.");
         }
@@ -101,29 +109,47 @@ fn names(partitions: &[TopicPartition]) -> String {
     listed(partitions.iter().map(positions::name))
 }
 
-/// Those of the sorted `selected` that have no leader, or those of the cluster if it is empty.
-async fn leaderless(cluster: &Cluster, selected: &[TopicPartition]) -> Result<Vec<TopicPartition>, Failure> {
-    let mut found = Vec::new();
-    for topic in cluster.metadata(None).await?.topics {
-        let name = topic.name.as_deref().unwrap_or_default();
-        let offline = topic.partitions.iter().filter(|it| it.leader_id < 0);
-        found.extend(offline.map(|it| TopicPartition::new(name, it.partition_index)));
+/// Repeats an unclean election at the brokers of the `offline` partitions for which the controller has found a leader. That leader
+/// waits for absent replicas, and only its own broker can end the wait.
+async fn release_waiting_leaders(
+    cluster: &Cluster,
+    request: &ElectLeadersRequest,
+    offline: &[OfflinePartition],
+    results: &mut Results,
+) -> Result<(), Failure> {
+    let is_led = |results: &Results, name: &TopicPartition| {
+        results.get(name).is_some_and(|it| it.error_code == NOT_NEEDED)
+    };
+    for broker in BTreeSet::from_iter(offline.iter().flat_map(|it| &it.live)) {
+        let hosted = offline.iter().filter(|it| it.live.contains(broker) && is_led(results, &it.partition));
+        let names = Vec::from_iter(hosted.map(|it| it.partition.clone()));
+        if !names.is_empty() {
+            let request = ElectLeadersRequest { topic_partitions: Some(by_name(&names)), ..request.clone() };
+            results.extend(results_of(cluster.call(&Target::Node(*broker), &request).await?));
+        }
     }
-    found.retain(|it| selected.is_empty() || selected.binary_search(it).is_ok());
-    found.sort();
-    Ok(found)
+    Ok(())
 }
 
-fn outcomes(response: ElectLeadersResponse) -> Vec<Outcome> {
-    let mut results = Vec::new();
+fn by_name(partitions: &[TopicPartition]) -> Vec<elect_leaders_request::TopicPartitions> {
+    by_topic(partitions)
+        .map(|(topic, partitions)| elect_leaders_request::TopicPartitions { topic, partitions })
+        .collect()
+}
+
+fn results_of(response: ElectLeadersResponse) -> Results {
+    let mut results = Results::new();
     for topic in response.replica_election_results {
         let own = topic.partition_result.into_iter();
         results.extend(own.map(|it| (TopicPartition::new(&*topic.topic, it.partition_id), it)));
     }
-    results.sort_by(|a, b| a.0.cmp(&b.0));
+    results
+}
+
+fn outcomes(results: Results) -> Vec<Outcome> {
     let outcomes = results.into_iter().map(|(partition, it)| {
         let name = positions::name(&partition);
-        match it.error_code == ErrorCode::ElectionNotNeeded.code() {
+        match it.error_code == NOT_NEEDED {
             true => Outcome::new(&name, "not needed", 0, None),
             false => Outcome::new(&name, "elected", it.error_code, it.error_message),
         }

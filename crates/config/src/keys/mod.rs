@@ -266,14 +266,10 @@ impl Key {
         self
     }
 
-    const fn in_cluster(mut self, default: &'static str) -> Self {
-        self.cluster_default = Some(default);
-        self
-    }
-
     /// Our default is only for a standalone node. A broker in a cluster has Kafka's.
-    const fn differs_alone(self, kafka_default: &'static str) -> Self {
-        self.differs(Some(kafka_default)).in_cluster(kafka_default)
+    const fn differs_alone(mut self, kafka_default: &'static str) -> Self {
+        self.cluster_default = Some(kafka_default);
+        self.differs(Some(kafka_default))
     }
 
     /// Parses a value and checks its type and range. Surrounding whitespace is ignored.

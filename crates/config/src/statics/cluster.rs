@@ -149,7 +149,7 @@ mod tests {
             (config.offsets_topic_replication_factor, config.transaction_state_log_replication_factor),
             (3, 3)
         );
-        assert_eq!((config.transaction_state_log_min_isr, config.durability), (2, Durability::PageCache));
+        assert_eq!((config.transaction_state_log_min_isr, config.durability), (2, Durability::Fsync));
         assert_eq!(statics.listeners().unwrap()[0].host, "");
         assert_eq!(BrokerConfig::default().durability, Durability::Fsync);
     }

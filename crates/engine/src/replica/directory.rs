@@ -73,6 +73,8 @@ pub(super) struct Healing {
     pub(super) is_incomplete: AtomicBool,
     /// Whether it reached the high watermark of its leader's last response.
     pub(super) has_caught_up: AtomicBool,
+    /// See [`Replica::has_reached_leader`](super::Replica::has_reached_leader).
+    pub(super) has_reached_leader: AtomicBool,
     /// How often this process has copied the partition again.
     pub(super) recopies: AtomicU32,
     /// Whether its log had damaged batches when the scrubber last looked.

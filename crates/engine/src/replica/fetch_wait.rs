@@ -279,7 +279,10 @@ impl Replica {
 
     /// [`Self::add_fetch`] for the follower `id`. It displaces that follower's earlier fetch.
     pub fn add_follower_fetch(&self, cx: &Cx, id: BrokerId, mut watch: FetchWatch) -> bool {
-        let added = self.as_leader(|state| {
+        let added = self.with(|state| {
+            if state.tenure().is_err() && !state.is_asked_by_leader(id, watch.point.leader_epoch) {
+                return true;
+            }
             // Another partition may have completed it meanwhile, and then it must not displace its successor.
             if watch.wait.is_done() || state.ends_wait(&mut watch) || state.leading.contacts.awaits(id) {
                 return true;

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use fencepost_storage::{
     BatchFault, Checkpoint, FetchedBatches, FollowError, Rewound, Shortage, StorageError,
 };
-use fencepost_types::{LeaderEpoch, Offset};
+use fencepost_types::{BrokerId, LeaderEpoch, Offset};
 
 use super::config::HighWatermarkRule;
 use super::role::Role;
@@ -102,6 +102,8 @@ pub(super) struct Following {
     after_sync: Option<Task>,
     /// After [`TruncationTarget::BatchStart`]: the log start of the leader in this epoch, who serves no lower offset.
     pub(super) leader_start: Option<(LeaderEpoch, Offset)>,
+    /// The leader that the metadata names in that epoch.
+    leader: Option<(LeaderEpoch, BrokerId)>,
 }
 
 impl Following {
@@ -114,6 +116,11 @@ impl Following {
 }
 
 impl Replica {
+    /// Notes that the metadata names another broker, `leader`, as the leader in `leader_epoch`.
+    pub fn note_leader(&self, leader_epoch: LeaderEpoch, leader: BrokerId) {
+        self.visit(|state| state.following.leader = Some((leader_epoch, leader)));
+    }
+
     /// The position to fetch from in `leader_epoch`. With [`Readiness::Syncing`], the task that `retry` makes runs when it is
     /// worth asking again, unless a later call replaces it.
     pub fn fetch_position(
@@ -125,7 +132,6 @@ impl Replica {
         let mut state = self.state.lock();
         let Some(position) = state.position(leader_epoch) else { return Readiness::Gone };
         if !self.sync_if_due(cx, &mut state) {
-            state.log.acknowledge_end();
             return Readiness::Ready(position);
         }
         state.following.after_sync = Some(retry());
@@ -408,6 +414,11 @@ impl Truncation {
 }
 
 impl ReplicaState {
+    /// Whether a request of broker `id` in `leader_epoch` comes from this follower's leader, which may copy this log before it leads.
+    pub fn is_asked_by_leader(&self, id: BrokerId, leader_epoch: LeaderEpoch) -> bool {
+        self.following.leader == Some((leader_epoch, id)) && self.position(leader_epoch).is_some()
+    }
+
     fn position(&self, leader_epoch: LeaderEpoch) -> Option<FetchPosition> {
         let follows = matches!(self.role, Role::Follower { .. }) && self.leader_epoch == leader_epoch;
         let end = self.log.log_end_offset();

@@ -91,6 +91,11 @@ impl Replica {
         self.home.healing.is_incomplete.load(SeqCst)
     }
 
+    /// Whether a response has shown, since the log was opened, that it reaches its leader's high watermark.
+    pub fn has_reached_leader(&self) -> bool {
+        self.home.healing.has_reached_leader.load(SeqCst)
+    }
+
     /// Notes that the metadata has this follower in the ISR. That alone does not make it complete: a Fetch from before the damage
     /// may have reached the leader late.
     pub fn seen_in_sync(&self) {
@@ -115,6 +120,9 @@ impl Replica {
 
     /// Takes the result of a leader's response.
     pub(super) fn note_caught_up(&self, cx: &mut Cx, has_caught_up: bool) {
+        if has_caught_up && !self.has_reached_leader() {
+            self.home.healing.has_reached_leader.store(true, SeqCst);
+        }
         if self.is_incomplete()
             && !self.home.healing.has_caught_up.swap(has_caught_up, SeqCst)
             && has_caught_up

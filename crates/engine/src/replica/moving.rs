@@ -234,7 +234,6 @@ impl Mover {
             target.check_online()?;
             let replaced = future.replace(&mut state.log);
             target.log_dir.share_journal(&mut state.log);
-            target.log_dir.note_end_of(&mut state.log);
             replica.set_directory(target);
             *replica.home.moving.lock() = None;
             source.replica_count.fetch_sub(1, SeqCst);

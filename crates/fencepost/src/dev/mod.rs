@@ -227,9 +227,6 @@ impl Dev {
         for key in ["offsets.topic.num.partitions", "transaction.state.log.num.partitions"] {
             common.set(key, builder.get(key).map_or(self.nodes.to_string(), str::to_owned));
         }
-        if self.data.is_some() {
-            common.set_default("fencepost.durability", "fsync");
-        }
         Ok((builder, common))
     }
 

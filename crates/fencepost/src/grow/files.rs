@@ -137,8 +137,6 @@ impl Shape<'_> {
         }
         all.set("transaction.state.log.min.isr", 2);
         all.set("share.coordinator.state.topic.min.isr", 2);
-        // The node's default, which is not a cluster's.
-        all.set_default("fencepost.durability", "fsync");
         Ok(all)
     }
 
@@ -379,7 +377,6 @@ mod tests {
             ["IN://:1,OUT://a:2", "IN://:3,OUT://a:102", "IN://:1,OUT://b:2"]
         );
         assert_eq!(values("advertised.listeners")[3], "IN://b:1,OUT://b:2");
-        assert_eq!(values("fencepost.durability"), ["", "fsync", "fsync", "fsync"]);
         assert_eq!(values("share.coordinator.state.topic.replication.factor")[1..], ["3"; 3]);
         assert_eq!(values("share.coordinator.state.topic.min.isr")[1..], ["2"; 3]);
     }

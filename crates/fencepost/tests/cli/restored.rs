@@ -1,4 +1,4 @@
-//! `fencepost log-dir mark-restored`. The scenario `eligible-leaders` of the cluster tests shows its effect on an election.
+//! `fencepost log-dir mark-restored`.
 
 use fencepost_testkit::TestBroker;
 

@@ -22,7 +22,7 @@ use fencepost_types::{
 
 pub use crate::features::LevelRange;
 pub use broker::{Broker, BrokerEpoch, ControllerRegistration, Endpoint, LOST, MIGRATING, UNASSIGNED};
-use elections::DoubtfulElections;
+use elections::ElectionHistory;
 pub use fencepost_config::{ConfigResource, ConfigValues, Configs, ResourceType};
 pub use fencepost_security::acl::Acl as AccessControlEntry;
 pub use fold::ImageFold;
@@ -63,7 +63,7 @@ pub struct Image {
     pub(crate) delegation_tokens: SharedMap<String, DelegationToken>,
     pub(crate) next_producer_id: ProducerId,
     recent: Recent,
-    doubtful_elections: DoubtfulElections,
+    elections: ElectionHistory,
 }
 
 impl Default for Image {
@@ -84,7 +84,7 @@ impl Default for Image {
             delegation_tokens: SharedMap::default(),
             next_producer_id: ProducerId(0),
             recent: Recent::default(),
-            doubtful_elections: DoubtfulElections::default(),
+            elections: ElectionHistory::default(),
         }
     }
 }

@@ -227,7 +227,7 @@ impl Image {
     fn remove_topic(&mut self, id: Uuid) -> Fits {
         let topic = self.topics.remove(id).ok_or(ReplayFault::UnknownTopic(id))?;
         self.configs.remove_all(&ConfigResource::topic(&topic.name));
-        topic.partitions.keys().for_each(|index| self.doubtful_elections.forget(id, *index));
+        topic.partitions.keys().for_each(|index| self.elections.forget((id, *index)));
         Ok(())
     }
 
@@ -236,7 +236,7 @@ impl Image {
         let partition =
             Partition::from_record(record).filter(is_possible).ok_or(ReplayFault::InvalidPartition(index))?;
         let topic = self.topics.get_mut(record.topic_id).ok_or(ReplayFault::UnknownTopic(record.topic_id))?;
-        self.doubtful_elections.note(record.topic_id, index, partition.leader_epoch);
+        self.elections.doubt((record.topic_id, index), partition.leader_epoch);
         topic.partitions.insert(index, partition);
         Ok(())
     }
@@ -254,9 +254,7 @@ impl Image {
             .partitions
             .get_mut(&index)
             .ok_or(ReplayFault::UnknownPartition(record.topic_id, index))?;
-        // Without ELR, the last member of the ISR is elected even if it has lost its page cache.
-        let may_have_lost =
-            !partition.has_leader() && !partition.eligible_leader_replicas.contains(&BrokerId(record.leader));
+        let old = partition.clone();
         set_brokers(&mut partition.isr, &record.isr);
         if let Some(replicas) = &record.replicas {
             set_replicas(partition, brokers(replicas));
@@ -276,10 +274,8 @@ impl Image {
             partition.leader_recovery_state = LeaderRecoveryState::from_code(record.leader_recovery_state)
                 .ok_or(ReplayFault::InvalidPartition(index))?;
         }
-        let is_unclean = partition.leader_recovery_state == LeaderRecoveryState::Recovering;
-        if record.leader >= 0 && (is_unclean || may_have_lost) {
-            self.doubtful_elections.note(record.topic_id, index, partition.leader_epoch);
-        }
+        let broker_epoch = |id| self.brokers.get(&id).map(|broker| broker.epoch);
+        self.elections.note_change((record.topic_id, index), (&old, partition), broker_epoch);
         partition.partition_epoch = PartitionEpoch(partition.partition_epoch.0.wrapping_add(1));
         if is_possible(partition) { Ok(()) } else { Err(ReplayFault::InvalidPartition(index)) }
     }

@@ -94,6 +94,11 @@ impl Partition {
         self.eligible_leader_replicas.iter().copied().filter(|id| self.replicas.contains(id))
     }
 
+    /// The replicas that have every committed record, as far as the controller knows: the in-sync and the eligible ones.
+    pub fn complete_replicas(&self) -> impl Iterator<Item = BrokerId> {
+        self.isr.iter().copied().chain(self.eligible_leaders().filter(|id| !self.isr.contains(id)))
+    }
+
     /// Whether a reassignment is going on.
     pub fn is_reassigning(&self) -> bool {
         !self.adding_replicas.is_empty() || !self.removing_replicas.is_empty()

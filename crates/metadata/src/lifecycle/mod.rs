@@ -261,10 +261,9 @@ impl Lifecycle {
     }
 
     /// Replaces the previous epoch, before the first image is [loaded](Self::loaded). If that registration's session still lasts,
-    /// the broker resumes it as `resumable`. Either tells the controller that no record was lost.
+    /// the broker resumes it as `resumable`. Either keeps it among the eligible leader replicas.
     pub fn claim(&mut self, previous_epoch: BrokerEpoch, resumable: Option<Uuid>) {
         assert!(self.seen.is_none(), "a claim after the registration");
-        assert!(resumable.is_none() || previous_epoch != BrokerEpoch::NONE, "only an intact broker resumes");
         self.previous_epoch = previous_epoch;
         self.resumption = resumable.map_or(Resumption::None, Resumption::Allowed);
     }
@@ -314,10 +313,10 @@ impl Lifecycle {
         }
     }
 
-    /// Recovery has found that records are missing. Returns whether the registration has claimed otherwise. The broker then
-    /// registers again as `incarnation_id`, which takes it out of the eligible leader replicas.
+    /// Records may be missing. Returns whether the registration has kept the broker among the eligible leader replicas. It then
+    /// registers again as `incarnation_id`, which takes it out of them.
     pub fn lost_records(&mut self, now: Nanos, incarnation_id: Uuid) -> bool {
-        if self.previous_epoch == BrokerEpoch::NONE {
+        if self.previous_epoch == BrokerEpoch::NONE && !self.is_resumed() {
             return false;
         }
         (self.previous_epoch, self.epoch) = (BrokerEpoch::NONE, BrokerEpoch::NONE);

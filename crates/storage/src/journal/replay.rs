@@ -4,7 +4,7 @@
 //! ring.rs: the entries ─► survey.rs: the segments beside them ─► verdict.rs: whose are they? ─► the plan ─► run
 //! ```
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use fencepost_types::{Offset, TopicPartition, Uuid};
@@ -42,8 +42,6 @@ pub struct JournalReplay {
     pub omitted_cuts: Vec<(String, &'static str)>,
     /// The segments that differ from the journal and are left as they are, and why.
     pub skipped: Vec<(String, &'static str)>,
-    /// The partitions of those segments.
-    pub(crate) unrestored: BTreeSet<TopicPartition>,
     /// How far each log is durable after the replay, with its topic id.
     pub(crate) recovery_points: BTreeMap<TopicPartition, (Uuid, Offset)>,
     /// Each with the position at which it is cut.
@@ -109,7 +107,6 @@ impl JournalReplay {
             if let Some(reason) = skips {
                 if findings.missing_bytes > 0 {
                     self.skipped.push((path.clone(), reason));
-                    self.unrestored.insert(partition.clone());
                 }
                 continue;
             }

@@ -198,7 +198,6 @@ impl Log {
         if self.config.is_replicated {
             self.unreplicated.push(&header, &slices);
         }
-        self.note_end_later();
         self.try_to_write_indexes();
         Ok(Appended {
             base_offset: header.base_offset,

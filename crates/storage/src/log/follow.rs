@@ -46,7 +46,6 @@ impl Log {
                 position = placed.end();
             }
             self.journal_append(start, &[&run], false);
-            self.note_end_later();
             self.try_to_write_indexes();
         }
         Ok(())

@@ -56,7 +56,6 @@ use crate::disk::{Disk, DiskResult, join};
 use crate::error::StorageError;
 use crate::file_part::Lease;
 use crate::leader_epochs::LeaderEpochs;
-use crate::log_ends::EndSlot;
 use crate::segment::Segment;
 use crate::text_file::{format_epochs, format_partition_metadata};
 
@@ -134,7 +133,6 @@ pub struct Log {
     first_copy: first_copy::FirstCopy,
     sync: SyncState,
     journaling: Option<Journaling>,
-    pub(crate) end_slot: Option<EndSlot>,
     /// The first dirty offset; `None` if the log was never cleaned.
     cleaner_checkpoint: Option<Offset>,
     /// Whether the cleaner checkpoint on the disk names this log.
@@ -188,7 +186,6 @@ impl Log {
             first_copy: Default::default(),
             sync: SyncState::new(offset),
             journaling: None,
-            end_slot: None,
             cleaner_checkpoint: None,
             cleaner_entries: CleanerEntries::default(),
             unrecorded_gap_end: None,
@@ -220,37 +217,12 @@ impl Log {
         self.epochs_changed |= self.epochs.assign(leader_epoch, self.log_end_offset);
     }
 
-    /// Must follow each change of the log end, before that is acknowledged.
-    pub(crate) fn note_end(&mut self) {
-        if let Some(slot) = &mut self.end_slot {
-            slot.note(self.log_end_offset);
-        }
-    }
-
-    /// [`Self::note_end`] for an append. The high watermark or [`Self::acknowledge_end`] has the note written.
-    fn note_end_later(&mut self) {
-        if let Some(slot) = &mut self.end_slot {
-            slot.defer(self.log_end_offset);
-        }
-    }
-
-    /// Must precede an acknowledgement above the high watermark: a follower's Fetch, or the response to `acks=1`.
-    #[doc(hidden)]
-    pub fn acknowledge_end(&mut self) {
-        if let Some(slot) = &mut self.end_slot {
-            slot.cover(self.log_end_offset);
-        }
-    }
-
     /// Advances the high watermark, clamped between log start and log end. Only truncation lowers it.
     pub fn update_high_watermark(&mut self, high_watermark: Offset) {
         let bounded = high_watermark.clamp(self.log_start_offset, self.log_end_offset);
         self.high_watermark = bounded.max(self.high_watermark).min(self.log_end_offset);
         self.producers.on_high_watermark(self.high_watermark);
         self.unreplicated.forget_below(self.high_watermark);
-        if let Some(slot) = &mut self.end_slot {
-            slot.cover(self.high_watermark);
-        }
     }
 
     /// Replaces the configuration, effective from the next append.

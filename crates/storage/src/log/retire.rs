@@ -217,9 +217,6 @@ impl Log {
 
     fn retire_directory(&mut self, unique: u128, suffix: &str) -> Result<Option<String>, StorageError> {
         self.fail("the partition was deleted");
-        if let Some(slot) = self.end_slot.take() {
-            slot.clear();
-        }
         if self.segments.is_empty() && !self.is_unopened {
             return Ok(None);
         }

@@ -102,7 +102,6 @@ impl Log {
         retired.files.extend(self.retire_segments_from(0, Offset(0))?.files);
         self.remove_remote()?;
         (self.log_start_offset, self.high_watermark, self.log_end_offset) = (offset, offset, offset);
-        self.note_end();
         self.cleaner_checkpoint = None;
         self.producers.clear(offset);
         self.replayed_from = offset;
@@ -176,7 +175,6 @@ impl Log {
         self.sync.truncate(end);
         self.sync.owe(files);
         self.log_end_offset = end;
-        self.note_end();
         self.high_watermark = self.high_watermark.min(end);
         self.cleaner_checkpoint = self.cleaner_checkpoint.map(|clean_end| clean_end.min(end));
         self.epochs_changed |= self.epochs.truncate_from_end(end);

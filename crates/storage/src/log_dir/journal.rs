@@ -45,21 +45,11 @@ impl LogDir {
     ///
     /// Errors: the disk fails or is full. Nothing is lost then, and a new plan continues the work.
     pub fn replay(&self, plan: &mut JournalReplay) -> Result<(), StorageError> {
-        if plan.damage.is_some() || !plan.unrestored.is_empty() {
-            // Without the journal, no later start could tell that records may be missing.
-            self.forget_incarnation()?;
-        }
-        self.unrestored.lock().extend(plan.unrestored.iter().cloned());
         plan.restore(&*self.disk)?;
         self.checkpoint_journaled(&|partition, _| {
             plan.holes.iter().any(|(damaged, _)| damaged == partition)
         })?;
         Ok(plan.finish(&*self.disk)?)
-    }
-
-    /// Whether the replay has left a log without batches that the journal had for it.
-    pub fn lacks_journaled(&self, partition: &TopicPartition) -> bool {
-        self.unrestored.lock().contains(partition)
     }
 
     /// Makes recovery points of what the [planned](Self::plan_replay) journal shows to be durable, so that damage there does not

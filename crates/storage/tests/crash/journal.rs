@@ -561,15 +561,3 @@ fn a_journal_of_an_older_format_is_replayed() {
         );
     }
 }
-
-/// After a repair, nothing else would keep a broker from claiming that it has all its records.
-#[test]
-fn the_replay_of_a_damaged_journal_ends_the_claim_to_be_intact() {
-    let node = Node::warm();
-    node.log_dir.write_incarnation("intact").unwrap();
-    let disk = node.killed();
-    disk.flip_bits(JOURNAL, SECTOR_BYTES + 100, 1);
-    let log_dir = look(&disk);
-    log_dir.replay(&mut log_dir.plan_replay().unwrap().unwrap()).unwrap();
-    assert!(log_dir.read_incarnation().unwrap().is_none());
-}

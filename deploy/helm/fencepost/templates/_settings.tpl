@@ -144,7 +144,6 @@ broker.rack: ${dir:/etc/fencepost/zone:name}
 {{/* What `settings` may override. A broker waits long, because the controllers may be waiting for volumes or an image. */}}
 {{- define "fencepost.defaultSettings" }}
 {{- if .Values.cluster.enabled }}
-fencepost.durability: fsync
 initial.broker.registration.timeout.ms: "600000"
 {{- if .Values.setup }}
 default.replication.factor: "3"

@@ -9,7 +9,7 @@ use fencepost_protocol::messages::list_offsets_response::{Partitions, Topics};
 use fencepost_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse, list_offsets_request};
 use fencepost_storage::{FoundTimestamp, TimestampSearch};
 use fencepost_tiered::{RemoteReads, TimeQuery};
-use fencepost_types::{ErrorCode, LeaderEpoch, Millis, Offset, PartitionIndex};
+use fencepost_types::{BrokerId, ErrorCode, LeaderEpoch, Millis, Offset, PartitionIndex};
 
 use super::check_epoch;
 use crate::api::Node;
@@ -52,7 +52,6 @@ pub(crate) fn list_offsets(node: &Node, cx: &mut Cx, exchange: Exchange, request
         (CLIENT, _) => Err(ErrorCode::InvalidRequest),
         _ => Ok(FetchIsolation::LogEnd),
     };
-    let needs_leader = request.replica_id != DEBUGGING;
     let (repeated, mut reported) = (repeated_partitions(&request), BTreeSet::new());
     let rights = node.rights(cx, &exchange);
     let (mut topics, mut searches) = (Vec::new(), Vec::new());
@@ -71,8 +70,8 @@ pub(crate) fn list_offsets(node: &Node, cx: &mut Cx, exchange: Exchange, request
                 }
                 continue;
             }
-            let found =
-                bound.and_then(|bound| look_up(node, version, bound, needs_leader, &topic.name, requested));
+            let found = bound
+                .and_then(|bound| look_up(node, version, bound, request.replica_id, &topic.name, requested));
             rows.push(match found {
                 Ok((found, search)) => {
                     searches.extend(search.map(|search| ((topics.len(), rows.len()), search)));
@@ -173,7 +172,7 @@ fn look_up(
     node: &Node,
     version: i16,
     bound: FetchIsolation,
-    needs_leader: bool,
+    replica_id: i32,
     topic: &str,
     requested: &list_offsets_request::Partitions,
 ) -> Result<(Result<FoundTimestamp, ErrorCode>, Option<RemoteSearch>), ErrorCode> {
@@ -186,7 +185,8 @@ fn look_up(
             ..0 => return Err(ErrorCode::FencedLeaderEpoch),
             epoch => check_epoch(state, epoch)?,
         }
-        if needs_leader {
+        let epoch = LeaderEpoch(requested.current_leader_epoch);
+        if replica_id != DEBUGGING && !state.is_asked_by_leader(BrokerId(replica_id), epoch) {
             state.tenure()?;
         }
         let lookup = find(state, version, bound, requested.timestamp, &is_tiered)?;

@@ -201,7 +201,9 @@ impl Reading {
             if read::check_params(self, state, params).is_err() {
                 return Look::RespondNow;
             }
-            if let Some(follower @ Follower { id, connection, .. }) = self.follower {
+            if let Some(follower @ Follower { id, connection, .. }) = self.follower
+                && state.tenure().is_ok()
+            {
                 state.note_fetch_from(cx.now.mono, id, connection);
                 replica.follower_fetched(cx, state, id, follower.position(params));
                 if is_over_rate && read::obeys_throttle(cx, replica, state, id) {

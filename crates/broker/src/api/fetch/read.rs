@@ -299,7 +299,7 @@ impl Reader {
         let mut end = self.reading.isolation.end_offset(&state.log);
         let idle_set = self.idle.as_ref().filter(|_| params.offset >= end);
         let (mut is_counted, mut idle) = (false, None);
-        if let Some(follower) = self.reading.follower {
+        if let Some(follower) = self.reading.follower.filter(|_| state.tenure().is_ok()) {
             state.note_response_to(cx.now.mono, follower.id, follower.connection);
             is_counted = state.config.replication.is_leader_throttled;
             if obeys_throttle(cx, replica, state, follower.id) && throttle.delay_ms(cx.now.mono) > 0 {
@@ -310,7 +310,9 @@ impl Reader {
                 .and_then(|set| replica.watch_idle_follower(state, follower.id, position, set, one.turn));
         } else if one.read_replica.is_some() {
             end = params.offset;
-        } else if !(self.reading.may_be_redirected && state.has_followers()) {
+        } else if self.reading.follower.is_none()
+            && !(self.reading.may_be_redirected && state.has_followers())
+        {
             // The choice of a read replica depends on the followers' positions, which report no change.
             idle = idle_set.map(|set| replica.watch_idle(state, set, one.turn));
         }
@@ -389,10 +391,14 @@ pub(crate) fn check_params(
     params: &FetchParams,
 ) -> Result<Watermarks, Outcome> {
     check_epoch(state, params.current_leader_epoch).map_err(refused)?;
-    if reading.needs_leader {
+    let epoch = LeaderEpoch(params.current_leader_epoch);
+    let is_from_leader =
+        reading.follower.is_some_and(|follower| state.is_asked_by_leader(follower.id, epoch));
+    if reading.needs_leader && !is_from_leader {
         state.tenure().map_err(refused)?;
     }
-    if reading.follower.is_some_and(|follower| state.isr().follower(follower.id).is_none()) {
+    if !is_from_leader && reading.follower.is_some_and(|follower| state.isr().follower(follower.id).is_none())
+    {
         // A reassignment adds replicas within a leader epoch, so this broker may be the one that is behind.
         let has_epoch = params.current_leader_epoch >= 0;
         return Err(refused(if has_epoch {

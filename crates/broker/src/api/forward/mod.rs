@@ -4,6 +4,7 @@
 
 mod audit;
 pub(super) mod configs;
+mod elections;
 pub(super) mod topics;
 
 use std::sync::Arc;
@@ -21,6 +22,7 @@ use super::request::weight;
 use super::response::error_response::refuse;
 use super::security::tokens;
 use crate::cluster::controller::forwarder::{Forwarder, OnForwarded, Sender, decode_response};
+use crate::cluster::view::ClusterView;
 
 /// The APIs that are forwarded as they are, each with its request and the field that has the throttle time.
 macro_rules! forwarded {
@@ -81,14 +83,14 @@ pub(super) fn forward(
     if let Err(code) = tokens::check_at_broker(node, cx, &exchange, &body) {
         return refuse(exchange, body, code);
     }
-    let (audit, request) = (Arc::clone(&node.audit), frame.clone());
+    let (audit, cluster, request) = (Arc::clone(&node.audit), Arc::clone(&node.cluster), frame.clone());
     send(
         cx,
         forwarder,
         exchange,
         frame,
         Box::new(move |cx, exchange, response| {
-            respond(cx, &audit, exchange, request, response);
+            respond(cx, &audit, &cluster, exchange, request, response);
         }),
     );
 }
@@ -118,6 +120,7 @@ fn send(cx: &mut Cx, forwarder: &Arc<Forwarder>, exchange: Exchange, request: By
 fn respond(
     cx: &Cx,
     audit: &Audit,
+    cluster: &ClusterView,
     mut exchange: Exchange,
     request: Bytes,
     response: Result<Bytes, ErrorCode>,
@@ -131,12 +134,13 @@ fn respond(
         Err(code) => return refuse(exchange, request, code),
     };
     // A response may be beyond what this broker decodes. The client can still use it.
-    let Some((response, throttle_ms)) = read_response(api_key, version, frame.clone()) else {
+    let Some((mut response, throttle_ms)) = read_response(api_key, version, frame.clone()) else {
         return exchange.respond_encoded(frame);
     };
+    let is_changed = elections::release_held(cluster, &request, &mut response);
     audit::forwarded(audit, cx, &exchange, request, &response);
     exchange.throttle(cx, throttle_ms.into());
-    if exchange.throttle_ms > throttle_ms {
+    if is_changed || exchange.throttle_ms > throttle_ms {
         return exchange.respond(response);
     }
     exchange.probe.iter().for_each(|probe| probe.responds(&response, throttle_ms));

@@ -455,9 +455,6 @@ impl Part {
         let outcome = replica.append_as_leader(cx, tenure, &batch, guard, Some(asker)).map_err(|code| {
             result(if code == ErrorCode::OutOfOrderSequenceNumber { gap_code } else { code })
         })?;
-        if acks != ACKS_ALL {
-            replica.with(|state| state.log.acknowledge_end()).map_err(result)?;
-        }
         let (base_offset, last_offset, log_append_time) = match outcome {
             AppendOutcome::Appended(new) => (new.base_offset, new.last_offset, new.log_append_time),
             AppendOutcome::Duplicate { base_offset, last_offset, log_append_time } => {

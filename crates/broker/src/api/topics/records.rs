@@ -8,7 +8,7 @@ use fencepost_protocol::messages::{
     DeleteRecordsRequest, DeleteRecordsResponse, OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse,
     delete_records_response, offset_for_leader_epoch_response,
 };
-use fencepost_types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex};
+use fencepost_types::{BrokerId, ErrorCode, LeaderEpoch, Offset, PartitionIndex};
 
 use crate::api::Node;
 use crate::api::fetch::check_epoch;
@@ -160,6 +160,7 @@ pub(crate) fn offset_for_leader_epoch(
             let found = allowed.and_then(|()| {
                 epoch_end(
                     node,
+                    BrokerId(request.replica_id),
                     &topic.topic,
                     requested.partition,
                     requested.current_leader_epoch,
@@ -180,6 +181,7 @@ pub(crate) fn offset_for_leader_epoch(
 
 fn epoch_end(
     node: &Node,
+    replica_id: BrokerId,
     topic: &str,
     index: i32,
     current_leader_epoch: i32,
@@ -188,7 +190,9 @@ fn epoch_end(
     let replica = node.replica_by_name(topic, PartitionIndex(index))?;
     replica.with(|state| {
         check_epoch(state, current_leader_epoch)?;
-        state.tenure()?;
+        if !state.is_asked_by_leader(replica_id, LeaderEpoch(current_leader_epoch)) {
+            state.tenure()?;
+        }
         Ok(state.log.end_offset_for_epoch(leader_epoch))
     })?
 }

@@ -10,7 +10,6 @@ pub(crate) mod sentences;
 
 use std::sync::{Arc, OnceLock, Weak};
 
-use fencepost_config::Durability;
 use fencepost_engine::{ConnectionId, Cx, DeadlineKey, Lane, Lock, Replicas, Span};
 use fencepost_metadata::Image;
 use fencepost_metadata::image::BrokerEpoch;
@@ -24,11 +23,9 @@ use super::incarnation;
 use super::session::SessionKeeper;
 use super::source::Trouble;
 use super::view::ClusterView;
-use crate::settings::BrokerSettings;
-use intact::{Evidence, Intact, Process};
-use records::NotedEnds;
+use intact::{Evidence, Process, Verdict};
 pub(crate) use requests::{OnOutcome, Requests};
-pub(crate) use restart::Claim;
+pub(crate) use restart::{Claim, must_not_stay_eligible};
 
 /// Takes the turns of recovery among the workers. No client is connected yet.
 const RECOVERY: ConnectionId = ConnectionId(0);
@@ -47,8 +44,6 @@ pub(crate) struct Membership {
     pub(crate) requests: Requests,
     /// `fencepost.cluster.fast.restart`.
     restarts_fast: bool,
-    /// Whether the durability is `fsync`.
-    pub(crate) syncs: bool,
     /// Set when the broker begins to join a cluster, so never on a standalone node.
     member: OnceLock<Weak<dyn Member>>,
     state: Lock<State>,
@@ -64,8 +59,7 @@ struct State {
     last_fenced: Arc<Image>,
     /// What the previous process has left, until the first image decides whether this one is intact.
     evidence: Option<Evidence>,
-    noted_ends: NotedEnds,
-    intact: Option<Intact>,
+    verdict: Option<Verdict>,
     /// Whether the logs are recovered, and the record of this process waits for a broker epoch.
     is_record_due: bool,
     /// When the controller first confirmed the fence of a shutdown.
@@ -84,7 +78,6 @@ impl Membership {
         cluster: Arc<ClusterView>,
         replicas: Arc<Replicas>,
         link: Arc<dyn ControllerLink>,
-        settings: &BrokerSettings,
     ) -> Arc<Self> {
         let timing = timing(&cluster);
         let restarts_fast = cluster.is_enabled_in_cluster("fencepost.cluster.fast.restart");
@@ -98,29 +91,22 @@ impl Membership {
             is_open: false,
             last_fenced: Arc::default(),
             evidence: None,
-            noted_ends: NotedEnds::new(),
-            intact: None,
+            verdict: None,
             is_record_due: false,
             left_at: None,
             applied_offset: Offset(-1),
             has_warned: false,
             rejection: None,
         };
-        Arc::new(Self {
-            requests,
-            restarts_fast,
-            syncs: settings.durability == Durability::Fsync,
-            member: OnceLock::new(),
-            state: Lock::new(state),
-        })
+        Arc::new(Self { requests, restarts_fast, member: OnceLock::new(), state: Lock::new(state) })
     }
 
     /// Begins to join the cluster.
     pub(crate) fn join(self: &Arc<Self>, cx: &mut Cx, member: Weak<dyn Member>) {
         self.member.get_or_init(|| member);
         self.requests.cluster.session.set_keeper(Arc::<Self>::downgrade(self));
-        let (evidence, noted_ends) = records::read(&self.requests.replicas, self.restarts_fast);
-        self.update(cx, |state| (state.evidence, state.noted_ends) = (Some(evidence), noted_ends));
+        let evidence = records::read(&self.requests.replicas, self.restarts_fast);
+        self.update(cx, |state| state.evidence = Some(evidence));
     }
 
     /// Continues from the registration of a standalone node.

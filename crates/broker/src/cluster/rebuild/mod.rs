@@ -14,7 +14,7 @@ mod topics;
 use std::collections::{BTreeMap, BTreeSet};
 
 use fencepost_config::ConfigResource;
-use fencepost_metadata::image::{Broker, Partition, PartitionEpoch, Topic};
+use fencepost_metadata::image::{Broker, LevelRange, Partition, PartitionEpoch, Topic};
 use fencepost_metadata::{Image, ImageFold, MetadataRecord};
 use fencepost_records::persisted::{ConfigRecord, ProducerIdsRecord, RemoveTopicRecord};
 use fencepost_types::{BrokerId, LeaderEpoch, Offset, PartitionIndex, Uuid};
@@ -212,7 +212,11 @@ impl<'a> Draft<'a> {
             .unwrap_or(broker);
         let marked = self.all.iter().filter(|node| node.id() == broker.id).filter_map(|node| node.bookmark);
         let epoch = marked.map(|bookmark| bookmark.broker_epoch).fold(newest.epoch, Ord::max);
-        self.write(Broker { epoch, fenced: true, ..newest.clone() }.to_record())
+        let mut fenced = Broker { epoch, fenced: true, ..newest.clone() };
+        if self.node(broker.id).is_none() {
+            fenced.features.insert(incarnation::GIVEN_UP_FEATURE.to_owned(), LevelRange { min: 0, max: 1 });
+        }
+        self.write(fenced.to_record())
     }
 
     fn prepare(&mut self, topic: &Topic, index: PartitionIndex, old: &Partition) -> Result<(), Obstacle> {

@@ -126,6 +126,13 @@ impl Fetchers {
         others.map(|fetcher| fetcher.state.lock().roster.entries().count()).sum()
     }
 
+    /// Whether a response has shown that the log does not diverge from the one that it copies.
+    pub(crate) fn has_matched(&self, key: Key) -> bool {
+        let stripes = self.running.lock().fetchers.clone();
+        let mut fetchers = stripes.iter().flat_map(|stripe| &stripe.fetchers);
+        fetchers.any(|fetcher| fetcher.state.lock().roster.get(key).is_some_and(|entry| entry.lag.is_some()))
+    }
+
     /// Stops fetching a replica that has gone offline. An idle one would stay in its fetch session at the leader's log end,
     /// and the leader would take it back into the ISR.
     pub(crate) fn drop_if_offline(&self, cx: &mut Cx, name: &TopicPartition) {
@@ -142,16 +149,17 @@ impl Fetchers {
         let (own_id, partition) = (cluster.node_id, topic.partitions.get(&index)?);
         let is_leaving = image.broker(own_id).is_some_and(|own| own.in_controlled_shutdown);
         let is_in_sync = partition.isr.contains(&own_id);
-        if partition.leader == own_id || !image.is_alive(partition.leader) || (is_leaving && !is_in_sync) {
+        let name = TopicPartition { topic: topic.name.clone(), partition: index };
+        let source = cluster.held_leaders.source(&name, topic_id, partition.leader);
+        if source == own_id || !image.is_alive(source) || (is_leaving && !is_in_sync) {
             return None;
         }
-        let name = TopicPartition { topic: topic.name.clone(), partition: index };
         let spread = name.topic.bytes().fold(index.0 as u16, |sum, byte| sum.wrapping_add(byte.into()));
         Some(Assignment {
             replica: self.replicas.get(&name).filter(|replica| replica.topic_id == topic_id)?,
             leader_epoch: partition.leader_epoch,
             is_in_sync,
-            leader: cluster.peer(partition.leader)?,
+            leader: cluster.peer(source)?,
             stripe: spread % stripes,
         })
     }

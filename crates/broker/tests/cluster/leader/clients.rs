@@ -29,7 +29,7 @@ fn other_brokers_name_the_leader() {
         let client = c.client(id);
         let offsets = |replica_id| client.call(11, &requests::list_offsets("t", -1, replica_id, 0));
         let (produced, fetched) =
-            (client.call(12, &one_record(&c, 1)), client.call(16, &follower_fetch(&c, 1, 0)));
+            (client.call(12, &one_record(&c, 1)), client.call(16, &follower_fetch(&c, 5 - id, 0)));
         assert_eq!([&produced.node_endpoints[0].host, &fetched.node_endpoints[0].host], ["broker-1"; 2]);
         let (produced, fetched) =
             (&produced.responses[0].partition_responses[0], &fetched.responses[0].partitions[0]);

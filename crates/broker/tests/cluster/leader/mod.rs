@@ -127,7 +127,7 @@ fn nothing_is_committed_below_the_minimum() {
 /// The minimum is checked once more between the acknowledgement and the response.
 #[test]
 fn the_isr_may_become_too_small_after_the_append() {
-    let c = scripted(&[]);
+    let c = scripted(&[("fencepost.durability", "page-cache")]);
     c.stop(3);
     let (call, node) = (c.client(1).send(12, &one_record(&c, -1)), c.node(1));
     let replica = node.broker().replica(&TopicPartition::new("t", 0)).unwrap();

@@ -71,6 +71,22 @@ fn the_longest_log_leads() {
     assert_eq!(c.values("t", 0), ["a", "b", "c", "new"]);
 }
 
+/// The brokers have crashed, and the rebuilt metadata does not say who the leader's witnesses are.
+#[test]
+fn no_leader_waits_for_a_broker_that_was_given_up() {
+    let c = cluster(&[]);
+    c.cut(1, 2);
+    assert_eq!(c.produce("t", 0, 1, &["b"]), 0);
+    c.settle();
+    ALL.into_iter().for_each(|id| c.kill(id));
+    c.heal();
+    c.found_controllers(rebuild_metadata(&inventories(&c, &[1, 2]), &[3]).unwrap().image);
+    c.start_all(&[1, 2]);
+    c.run_until(|| c.isr("t", 0) == [1, 2]);
+    c.advance_ms(1_000);
+    assert_eq!(c.values("t", 0), ["a", "b"]);
+}
+
 /// Retention has emptied the replicas that are in sync, and only an outdated one still has a record.
 #[test]
 fn an_emptied_log_keeps_its_end() {

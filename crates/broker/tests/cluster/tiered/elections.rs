@@ -11,8 +11,7 @@ use super::*;
 /// Lets a stopped broker take a shorter log for whole.
 fn forget_checkpoints(rig: &Rig, id: i32) {
     let disk = rig.cluster.disk(id, 0);
-    let vouches =
-        |path: &String| !path.contains('/') && (path.contains("-checkpoint") || path == "fencepost.log-ends");
+    let vouches = |path: &String| !path.contains('/') && path.contains("-checkpoint");
     disk.files().into_iter().filter(vouches).for_each(|path| Disk::remove(&disk, &path).unwrap());
 }
 
@@ -193,8 +192,8 @@ fn a_frozen_leader_deletes_nothing_of_its_successor() {
     Disk::remove_all(&rig.cluster.disk(2, 0), "t-0").unwrap();
     forget_checkpoints(&rig, 2);
     rig.cluster.run_until(|| rig.cluster.is_fenced(1) && rig.cluster.is_fenced(2));
+    rig.cluster.set_config(2, "t", "unclean.leader.election.enable", "true");
     rig.cluster.start(2);
-    rig.cluster.elect_unclean("t", 0);
     assert_eq!(rig.leader(), 2);
     rig.pass(1);
     rig.write(10, "new");
@@ -290,4 +289,24 @@ fn a_truncation_takes_the_uploads_beyond_it_off_the_list() {
     let replica = rig.cluster.node(1).broker().replica(&TopicPartition::new("t", 0)).unwrap();
     let uploaded = replica.with(|it| it.log.remote().and_then(|remote| remote.end_offset())).unwrap();
     assert_eq!((rig.offsets(1)[2], uploaded.map(|it| it.0)), (4, Some(3)));
+}
+
+/// The snapshot is so old that the witness has the missing records only in the store.
+#[test]
+fn a_restored_leader_takes_remote_records_from_its_witness() {
+    let rig = Rig::new();
+    rig.write(2, "early");
+    let snapshot = rig.cluster.disk(1, 0).copy();
+    rig.write(12, "late");
+    rig.pass(3);
+    assert!(rig.offsets(2)[1] > 2);
+    for id in [3, 2, 1] {
+        rig.cluster.power_cut(id, 0);
+        rig.cluster.run_until(|| rig.cluster.is_fenced(id));
+    }
+    rig.cluster.disk(1, 0).restore(&snapshot);
+    rig.cluster.start_all(&[1, 2]);
+    rig.await_isr(&[1, 2]);
+    rig.pass(3);
+    assert_eq!((rig.leader(), rig.read(1)), (1, repeated(&[(2, "early"), (12, "late")])));
 }

@@ -9,7 +9,7 @@ use fencepost_inspect::Inspector;
 use fencepost_inspect::view::{ConfigResource, Scope};
 use futures_util::future::join_all;
 
-use super::{Finding, brokers, clocks, inherited, settings, share, transactions};
+use super::{Finding, brokers, clocks, inherited, partitions, settings, share, transactions};
 use crate::commands::change::listed;
 use crate::commands::health::{self, PROBE_TIME_MAX};
 use crate::commands::quorum::SILENT_CONTROLLERS;
@@ -53,7 +53,10 @@ pub(super) async fn check(
         found.unwrap_or_else(|failure| Finding::skipped(check, failure.to_string()))
     };
     let clock_at = findings.len();
-    findings.push(or_skipped("partitions", partitions(&inspector).await));
+    match partitions::check(&inspector).await {
+        Ok(found) => findings.extend(found),
+        Err(failure) => findings.push(or_skipped("partitions", Err(failure))),
+    }
     findings.push(transactions::log(&inspector).await);
     findings.extend(share::state_topic(&inspector, size).await);
     if is_whole {
@@ -183,17 +186,6 @@ async fn disks(cluster: &Cluster, broker: i32, findings: &mut Vec<Finding>) -> V
 fn belongs_to(directory: &Path, cluster_id: &str) -> bool {
     let properties = files::properties(&directory.join("meta.properties")).unwrap_or_default();
     properties.iter().any(|line| line.key == "cluster.id" && line.value == cluster_id)
-}
-
-async fn partitions(inspector: &Inspector) -> Result<Finding, Failure> {
-    let topics = inspector.topics().await?.topics;
-    let [all, offline, under] = topics.iter().fold([0; 3], |[all, offline, under], it| {
-        [all + it.partitions, offline + it.offline, under + it.under_replicated]
-    });
-    let advice = format!("`{}` shows the topics", inspector.command(&["topic", "list"]));
-    Ok(Finding::ok("partitions", format!("{offline} offline and {under} under-replicated, of {all}"))
-        .warn_if(under > 0, &advice)
-        .fail_if(offline > 0, &advice))
 }
 
 async fn readiness(cluster: &Cluster) -> Result<Finding, Failure> {

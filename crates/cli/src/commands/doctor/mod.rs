@@ -7,6 +7,7 @@ mod clocks;
 mod cluster;
 mod inherited;
 mod machine;
+mod partitions;
 mod settings;
 mod share;
 mod transactions;

@@ -146,9 +146,8 @@ fn a_log_that_kafka_has_loaded_is_left_alone() {
         for path in disk.files().iter().filter(|path| is_loaded && path.ends_with(".deleted")) {
             disk.remove(path).unwrap();
         }
-        let Follower { disk, log_dir, log } = Follower::open(disk);
+        let Follower { disk, log, .. } = Follower::open(disk);
         assert_eq!(read_all(&log), batches()[..if is_loaded { 2 } else { 4 }]);
-        assert_eq!(log_dir.lacks_journaled(log.partition()), is_loaded);
         assert_eq!(read(&disk, "fencepost.journal.kept").is_some(), is_loaded);
         assert!(!disk.files().iter().any(|path| path.ends_with(".deleted")));
     }

@@ -26,6 +26,8 @@ pub(super) struct ClientView<'a> {
     listener: &'a str,
     /// This broker's replicas that are offline, whether or not the image says so.
     damaged: BTreeSet<TopicPartition>,
+    /// The partitions that this broker is elected for, but does not serve yet.
+    held: BTreeSet<TopicPartition>,
     /// The replicas of a standalone node.
     alone: Option<Arc<Replicas>>,
 }
@@ -37,7 +39,7 @@ pub(super) struct PartitionFacts {
     pub(super) offline_replicas: Vec<i32>,
     /// Whether the image names this broker as the leader, but its log is damaged.
     pub(super) is_leader_damaged: bool,
-    /// Whether the image names this standalone node as the leader, but it has yet to open the log.
+    /// Whether the image names this broker as the leader, but it has yet to open or to recover the log.
     is_leader_opening: bool,
 }
 
@@ -45,7 +47,14 @@ impl<'a> ClientView<'a> {
     pub(super) fn new(node: &Node, listener: &'a Listener) -> Self {
         let (image, node_id) = (node.cluster.image(), node.cluster.node_id);
         let alone = node.cluster.is_standalone().then(|| Arc::clone(&node.replicas));
-        Self { image, node_id, listener: &listener.name, damaged: node.replicas.damaged(), alone }
+        Self {
+            image,
+            node_id,
+            listener: &listener.name,
+            damaged: node.replicas.damaged(),
+            held: node.cluster.held_leaders.names(),
+            alone,
+        }
     }
 
     /// A damaged replica counts as one in an offline log directory.
@@ -117,10 +126,11 @@ impl<'a> ClientView<'a> {
     /// An image is visible before its replicas are open. A producer that learned the leader meanwhile could have its first
     /// batch refused and its second written. A replica joins the set only once it leads.
     fn is_opening(&self, topic: &Topic, index: PartitionIndex) -> bool {
-        self.alone.as_ref().is_some_and(|replicas| {
-            let name = TopicPartition { topic: topic.name.clone(), partition: index };
-            replicas.get(&name).is_none_or(|replica| replica.topic_id != topic.id)
-        })
+        let name = || TopicPartition { topic: topic.name.clone(), partition: index };
+        match &self.alone {
+            Some(replicas) => replicas.get(&name()).is_none_or(|replica| replica.topic_id != topic.id),
+            None => !self.held.is_empty() && self.held.contains(&name()),
+        }
     }
 
     /// Whether a broker is alive and has the client's listener.

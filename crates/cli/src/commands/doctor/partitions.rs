@@ -1,0 +1,48 @@
+//! The check `partitions`: how many are offline or under-replicated, and what brings an offline one back.
+
+use fencepost_inspect::{Inspector, OfflinePartition};
+
+use super::Finding;
+use crate::commands::change::listed;
+use crate::commands::positions;
+use crate::prelude::*;
+
+const CHECK: &str = "partitions";
+/// Further offline partitions are only counted.
+const DESCRIBED_MAX: usize = 10;
+
+pub(super) async fn check(inspector: &Inspector) -> Result<Vec<Finding>, Failure> {
+    let (topics, offline) = (inspector.topics().await?.topics, inspector.offline_partitions().await?);
+    let [all, under] =
+        topics.iter().fold([0; 2], |[all, under], it| [all + it.partitions, under + it.under_replicated]);
+    let advice = format!("`{}` shows the topics", inspector.command(&["topic", "list"]));
+    let count =
+        Finding::ok(CHECK, format!("{} offline and {under} under-replicated, of {all}", offline.len()))
+            .warn_if(under > 0, &advice)
+            .fail_if(!offline.is_empty(), &advice);
+    let described = offline.iter().filter_map(|it| describe(inspector, it)).take(DESCRIBED_MAX);
+    Ok([count].into_iter().chain(described).collect())
+}
+
+/// `None` if there is no choice to make: a single replica, or none that could be elected.
+fn describe(inspector: &Inspector, offline: &OfflinePartition) -> Option<Finding> {
+    if offline.live.is_empty() || offline.live.len() + offline.absent.len() == 1 {
+        return None;
+    }
+    let name = positions::name(&offline.partition);
+    let longest = match offline.longest {
+        Some((broker, end)) => {
+            format!("of its live replicas, broker {broker} has the longest log, up to offset {end}")
+        }
+        None => "no live replica has a record".to_owned(),
+    };
+    let elect = inspector.command(&["leader", "elect", &name, "--unclean"]);
+    let advice = match &offline.absent[..] {
+        [] => format!("if it stays so, the brokers' logs say why; `{elect}` goes on with the longest log"),
+        absent => format!(
+            "start broker {}; or `{elect}` goes on with the longest live log, and loses what only an absent replica has",
+            listed(absent.iter().map(i32::to_string))
+        ),
+    };
+    Some(Finding::ok(CHECK, format!("{name} is offline; {longest}")).fail_if(true, &advice))
+}
