@@ -103,6 +103,10 @@ class Run(Sequence):
 
     def check_healed(self, step):
         """Ends the sequence, in which a partition has refused a marker. Fencepost must have carried out the decision."""
+        # With nothing open in the partition, the id first stays on show for 30 s.
+        deadline = time.monotonic() + 30 + PATIENCE_S
+        while 'Prepare' in repr(self.sides[1].ask(0, step.api, step.version, step.fields)) and time.monotonic() < deadline:
+            time.sleep(AGAIN_S)
         kafka, fencepost = (side.ask(0, step.api, step.version, step.fields) for side in self.sides)
         decided, found = ({row['transactional_id']: row['transaction_state'] for row in answer['transaction_states']}
                           for answer in (kafka, fencepost))

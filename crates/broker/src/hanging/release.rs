@@ -5,7 +5,6 @@
 
 use std::sync::Arc;
 
-use fencepost_config::keys::HangingMode;
 use fencepost_engine::{Cx, Lane};
 use fencepost_storage::MarkerAppend;
 use fencepost_transaction::Remedy;
@@ -15,13 +14,14 @@ use super::{Case, Detector};
 use crate::transactions::local_markers::Appended;
 use crate::transactions::witness::Suspect;
 
-/// Without healing, the case first stays on show for this long. Java's producer waits twice as long by default.
+/// Unless this leader has written the marker itself, someone else has ended the records, perhaps with the other outcome. So the
+/// case first stays on show for this long. Java's producer waits twice as long by default.
 const REPORTED_MS: i64 = 30_000;
 
 impl Detector {
     /// Whether the id of a case with the remedy `complete` may complete now.
-    pub(super) fn may_release(&self, cx: &Cx, case: &Case) -> bool {
-        self.mode() == HangingMode::Heal || case.release_at.is_some_and(|at| at <= cx.now.mono)
+    pub(super) fn may_release(cx: &Cx, case: &Case) -> bool {
+        case.is_healed || case.release_at.is_some_and(|at| at <= cx.now.mono)
     }
 
     /// Starts the time for which a rejected marker is only reported.
@@ -45,7 +45,7 @@ impl Detector {
         let decision = case.view.as_ref().map(|view| (view.producer_epoch, view.state.completing()));
         if case.report.remedy != Remedy::Complete
             || decision != Some((marker.producer_epoch, Some(marker.result)))
-            || !self.may_release(cx, case)
+            || !Self::may_release(cx, case)
         {
             return None;
         }

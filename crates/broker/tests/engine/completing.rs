@@ -13,11 +13,7 @@ use crate::visibility::KAFKAS_TIMING;
 const PARKED_MS_MAX: i64 = 1_000;
 
 fn completing_world() -> (std::rc::Rc<World>, Producer) {
-    completing_world_with(&[])
-}
-
-fn completing_world_with(settings: &[(&str, &str)]) -> (std::rc::Rc<World>, Producer) {
-    let world = World::without_journal(&[&[KAFKAS_TIMING], settings].concat());
+    let world = World::without_journal(&[KAFKAS_TIMING]);
     world.create_topic("t", 2);
     let producer = Producer::start(world.client(), "x");
     producer.produce(12, "t", 0, &["a"]);
@@ -173,7 +169,7 @@ fn only_so_many_are_parked() {
 /// Covers: coordinator trap 18
 #[test]
 fn no_request_waits_for_an_abandoned_marker() {
-    let (world, producer) = completing_world_with(&[("fencepost.hanging.transactions", "report")]);
+    let (world, producer) = completing_world();
     let (id, epoch) = producer.id.get();
     let fence = write_markers(vec![marker((id, epoch + 100), false, 0, &[("t", 0)])]);
     let fenced = world.client().call(1, &fence);

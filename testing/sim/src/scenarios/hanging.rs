@@ -36,6 +36,8 @@ use crate::world::{CARELESS, World};
 use Step::{Add, AddOther, End, HandMarker, Impostor, Pause, Restart, Write};
 
 const TIMEOUT_MS: i32 = 3_000;
+/// How long an id whose marker was refused stays on show before its leader releases it.
+const RELEASE_MS: u64 = 30_000;
 /// Above every real coordinator epoch.
 const HAND_COORDINATOR_EPOCH: i32 = 1_000_000;
 
@@ -205,7 +207,7 @@ async fn abort_by_hand(client: &mut SimClient, producer_id: ProducerId, epoch: P
 /// Lets every timeout pass, aborts by hand what is unproven, and compares the partition with the ledger.
 async fn settle(handle: Handle, ledger: Rc<RefCell<Ledger>>) {
     handle.with_world(World::make_peace);
-    handle.sleep(TIMEOUT_MS as u64 + 1_000).await;
+    handle.sleep(TIMEOUT_MS as u64 + RELEASE_MS + 1_000).await;
     let mut client = SimClient::new(&handle, "operator", false);
     let broker = handle.with_world(|world| world.broker()).expect("nothing goes wrong any more");
     let has_restarted = handle.with_world(|world| world.accidents() > 0);

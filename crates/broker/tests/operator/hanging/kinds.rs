@@ -26,6 +26,11 @@ fn check(
             set(&world, HEAL);
         }
         second(&world);
+        if finding.ends_with("complete") {
+            assert_eq!(findings(&world), [finding], "it stays on show");
+            world.advance_ms(30_000);
+            second(&world);
+        }
         assert_eq!(findings(&world), NOTHING);
         assert_eq!(counts(&world), (1, 1));
         assert_eq!(visible(&world), values);

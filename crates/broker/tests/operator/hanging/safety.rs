@@ -169,6 +169,8 @@ fn a_refused_commit_is_never_aborted() {
     }
     second(&world);
     world.client().call(1, &write_markers(vec![marker(impostor(&x).id.get(), true, 0, &[("t", 0)])]));
+    world.advance_ms(30_000);
+    world.settle();
     assert_eq!(transaction_state(&world.client(), "x"), "CompleteCommit");
     assert_eq!(visible(&world), ["kept", "stray"]);
 }
