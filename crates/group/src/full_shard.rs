@@ -128,6 +128,11 @@ impl FullShard {
         self.0.share_config = config;
     }
 
+    /// The records that give every committed offset its whole retention again from `now`. No group may have members.
+    pub fn renewals(&self, now: fencepost_types::Millis) -> alloc::vec::Vec<GroupRecord> {
+        self.0.renewals(now)
+    }
+
     /// The durable state of the streams groups, for comparison with another replay of the log.
     pub fn streams_groups(&self) -> &BTreeMap<GroupId, StreamsGroup> {
         self.0.groups.streams()

@@ -131,7 +131,7 @@ backup:
 restore:
   # Fills the volumes of a new release from this store. No node runs while it is set.
   store: ""
-  # Options of `fencepost backup restore`, such as --keep-records.
+  # Options of `fencepost backup restore`, such as --point=41.
   options: []
 
 # These apply to all pods.

@@ -4,12 +4,11 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use fencepost_records::Batches;
-use serde_json::Value;
 
 use crate::format::contents::LogId;
+use crate::rules::kinds::connector_of;
 
 const NAMES_MAX: usize = 1_000;
-const KEY_BYTES_MAX: usize = 64 << 10;
 
 pub(super) struct Connectors {
     /// The compacted logs that have had only such keys so far.
@@ -37,35 +36,6 @@ impl Connectors {
             if self.names.len() < NAMES_MAX {
                 self.names.insert(name);
             }
-        }
-    }
-}
-
-/// The key is `["CONNECTOR", SOURCE_PARTITION]`, which Connect before 3.0 could wrap in an envelope.
-///
-/// Source: Kafka OffsetStorageWriter.
-fn connector_of(key: &[u8]) -> Option<String> {
-    let key: Value = serde_json::from_slice(key.get(..KEY_BYTES_MAX).unwrap_or(key)).ok()?;
-    match key.get("payload").unwrap_or(&key).as_array()?.as_slice() {
-        [Value::String(name), Value::Object(_) | Value::Null] => Some(name.clone()),
-        _ => None,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_the_key_of_a_source_offset_names_a_connector() {
-        let name = |key: &str| connector_of(key.as_bytes());
-        for key in
-            [r#"["one",{"server":"shop"}]"#, r#"["one",null]"#, r#"{"schema":null,"payload":["one",{}]}"#]
-        {
-            assert_eq!(name(key).as_deref(), Some("one"), "{key}");
-        }
-        for key in ["connector-one", r#"["one","two"]"#, r#"["one",{},{}]"#, r#"{"id":1}"#, ""] {
-            assert_eq!(name(key), None, "{key}");
         }
     }
 }

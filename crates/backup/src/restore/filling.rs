@@ -3,12 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use fencepost_config::{OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
+use fencepost_config::TRANSACTION_STATE_TOPIC;
 use fencepost_storage::Disk;
 use futures_util::TryStreamExt;
 
 use super::connectors::Connectors;
-use super::groups::Groups;
 use super::logs::Logs;
 use super::transactions::Transactions;
 use super::{Restore, resumption};
@@ -24,7 +23,6 @@ const NAMED_FAULTS_MAX: usize = 3;
 /// What the restore has learned from the batches.
 pub(super) struct Filled {
     pub(super) transactions: Transactions,
-    pub(super) groups: Groups,
     pub(super) connectors: Connectors,
     /// The damage that has not mattered.
     pub(super) faults: Vec<String>,
@@ -40,12 +38,7 @@ impl Restore {
         chains: &BTreeMap<LogId, Chain>,
     ) -> Result<Filled> {
         let connectors = Connectors::among(logs.compacted());
-        let mut filled = Filled {
-            transactions: Transactions::default(),
-            groups: Groups::default(),
-            connectors,
-            faults: Vec::new(),
-        };
+        let mut filled = Filled { transactions: Transactions::default(), connectors, faults: Vec::new() };
         let (mut reading, mut is_resumed) = (Reading::of(chains), false);
         resumption::remove_old_logs(disk, logs.all.values().map(|it| it.log.partition().to_string()))?;
         for (done, (log, chain)) in (0..).zip(chains) {
@@ -104,7 +97,6 @@ impl Restore {
         let appended = logs.append(log, end_offset, batches)?;
         match self.point.topic(log) {
             Some(TRANSACTION_STATE_TOPIC) => filled.transactions.replay(log, appended)?,
-            Some(OFFSETS_TOPIC) => filled.groups.replay(log, appended),
             Some(_) | None => filled.connectors.look(log, appended),
         }
         Ok(())

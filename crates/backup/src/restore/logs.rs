@@ -16,6 +16,7 @@ use crate::format::contents::LogId;
 use crate::format::entry::Head;
 use crate::format::short_checksum;
 use crate::rules::image::restored_epoch;
+use crate::rules::retention::{expires_soon, without_delete_horizons};
 use crate::store::Entry;
 
 /// The source's cleaner has merged the segments of a compacted log. A short `segment.ms` must not split them all again.
@@ -111,6 +112,12 @@ impl Logs {
                 batches.headers().next().map_or(*start_offset, |first| first.base_offset.min(*start_offset));
             log.truncate_fully_and_start_at(base, self.now)?;
         }
+        if let Some(rewritten) =
+            without_delete_horizons(&batches).filter(|_| batches.bytes().len() == bytes.len())
+        {
+            bytes = rewritten;
+            batches = FetchedBatches::check(bytes.clone(), *epoch);
+        }
         let (mut end, mut newest) = (log.log_end_offset(), Millis::NONE);
         for header in batches.headers() {
             if header.base_offset > end {
@@ -140,12 +147,11 @@ impl Logs {
         Ok(bytes)
     }
 
-    /// The topics that have records beyond their retention.
+    /// The topics that have records beyond their retention, or near its end.
     pub(super) fn expiring(&self) -> BTreeSet<String> {
         let expires = |Restoring { log, first_timestamp, .. }: &&Restoring| {
             let LogConfig { retention_ms, retention_bytes, cleanup_policy, .. } = *log.config();
-            let is_old =
-                |first: Millis| first >= Millis(0) && (0..self.now.wall.since(first)).contains(&retention_ms);
+            let is_old = |first| expires_soon(first, retention_ms, self.now.wall);
             let is_large = (0..=log.size_bytes() as i64).contains(&retention_bytes);
             cleanup_policy.delete && first_timestamp.is_some_and(|first| is_old(first) || is_large)
         };

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use fencepost_broker::{BrokerSettings, Format};
 use fencepost_client::security::sasl::NewUser;
 use fencepost_config::{
-    BrokerConfig, ConfigResource, ConfigView, RemedyConfig, TRANSACTION_STATE_TOPIC, ignored_settings_with,
+    ConfigResource, ConfigView, RemedyConfig, TRANSACTION_STATE_TOPIC, ignored_settings_with,
 };
 use fencepost_metadata::{Image, MetadataRecord};
 use fencepost_records::persisted::ProducerIdsRecord;
@@ -57,7 +57,7 @@ pub struct Restored {
     pub aborted: usize,
     /// The transactional ids that keep their producer ids and their transactions.
     pub exempt: Vec<String>,
-    /// The topics that retention would shorten at once.
+    /// The topics that retention would shorten at once, or soon.
     pub expiring: BTreeSet<String>,
     /// The topics of the source that the backup or the restore was told to leave out.
     pub left_out: BTreeSet<String>,
@@ -109,7 +109,7 @@ impl Restore {
     }
 
     /// `disk` must be empty, or have what an interrupted restore has left, of which this uses what it can. With `keeps_records`,
-    /// retention is turned off for the topics that it would shorten at once.
+    /// retention is turned off for the topics that it would shorten at once, or soon.
     pub async fn write(
         &self,
         disk: Arc<dyn Disk>,
@@ -155,8 +155,7 @@ impl Restore {
         let image = fold(records.clone())?;
         let view = ConfigView { statics: &settings.statics, configs: image.configs(), node_id };
         let mut logs = Logs::open((&log_dir, Arc::clone(&disk)), entry, &image, view, now)?;
-        let Filled { transactions, groups, connectors, faults } =
-            self.fill(&mut logs, &*disk, &chains).await?;
+        let Filled { transactions, connectors, faults } = self.fill(&mut logs, &*disk, &chains).await?;
 
         let mut restored = Restored { cluster_id, topics: image.topics().len(), ..Restored::default() };
         let known =
@@ -168,13 +167,13 @@ impl Restore {
             transactions.end(&mut logs, &exempt, image.transaction_version(), &mut next_producer_id)?;
         (restored.finished, restored.aborted, restored.exempt) =
             (ended.finished, ended.aborted, ended.exempt);
-        groups.empty(&mut logs)?;
+        groups::restart(&mut logs)?;
         let resources = image.configs().iter().map(|(resource, _)| resource);
         let ignored =
             ignored_settings_with(image.configs(), resources, settings.statics.has_tiered_storage());
         let replication = settings::replication(&image, described);
         restored.warnings =
-            [self.doubts(faults), ended.hanging, self.warnings(settings, now), ignored, changed, replication]
+            [self.doubts(faults), ended.hanging, self.warnings(settings), ignored, changed, replication]
                 .concat();
         let unchosen = source.image.topics().iter().filter(|topic| !self.selection.has(&topic.name));
         restored.left_out = unchosen.map(|topic| topic.name.to_string()).collect();
@@ -265,7 +264,7 @@ impl Restore {
         doubts
     }
 
-    fn warnings(&self, settings: &BrokerSettings, now: Now) -> Vec<String> {
+    fn warnings(&self, settings: &BrokerSettings) -> Vec<String> {
         let (Point { stored, source, .. }, mut warnings) = (&self.point, Vec::new());
         if !source.supplement.broker_keys.is_empty() {
             let keys = Vec::from_iter(source.supplement.broker_keys.iter().map(String::as_str));
@@ -284,13 +283,6 @@ impl Restore {
             settings.statics.get("authorizer.class.name").is_some_and(|name| !name.trim().is_empty());
         if !has_authorizer && source.image.acls().iter().next().is_some() {
             warnings.push("the point has ACLs, so the node starts only with authorizer.class.name".into());
-        }
-        let minutes = BrokerConfig::from_static(&settings.statics).offsets_retention_minutes;
-        if now.wall.0.saturating_sub(self.point().time_ms) > i64::from(minutes) * 60_000 {
-            warnings.push(format!(
-                "the point is older than offsets.retention.minutes={minutes}, so groups without members lose their offsets \
-                 unless you raise that"
-            ));
         }
         warnings
     }

@@ -6,6 +6,7 @@ use fencepost_config::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC
 use fencepost_protocol::messages::MetadataResponse;
 use fencepost_types::Uuid;
 
+use super::kinds;
 use super::selection::Topics;
 use crate::error::{Error, Result};
 use crate::format::contents::LogId;
@@ -45,23 +46,36 @@ pub(crate) enum Stage {
     Guarded,
     Groups,
     ShareState,
+    /// The offsets of source connectors, which are written after their records.
+    SourceOffsets,
     Records,
+    /// The schemas of a registry, which are written before their records.
+    Schemas,
 }
 
 /// Each stage ends on all brokers before the next begins. What refers to a log is read before it: otherwise a plain group's
-/// offset could pass its output, and a share group could count on state that the point lacks.
-pub(crate) const STAGES: [Stage; 5] =
-    [Stage::Guarded, Stage::Groups, Stage::ShareState, Stage::Records, Stage::Guarded];
+/// or a connector's offset could pass its output, a share group could count on state that the point lacks, and a record could lack
+/// its schema.
+pub(crate) const STAGES: [Stage; 7] = [
+    Stage::Guarded,
+    Stage::Groups,
+    Stage::ShareState,
+    Stage::SourceOffsets,
+    Stage::Records,
+    Stage::Schemas,
+    Stage::Guarded,
+];
 
 impl Stage {
-    pub(crate) fn of(topic: &str, guarded: &[String]) -> Self {
+    /// `by_key` is what the keys of the topic suggest, if that is more than records.
+    pub(crate) fn of(topic: &str, guarded: &[String], by_key: Option<Self>) -> Self {
         match topic {
             _ if topic == TRANSACTION_STATE_TOPIC || guarded.iter().any(|name| name == topic) => {
                 Self::Guarded
             }
             OFFSETS_TOPIC => Self::Groups,
             SHARE_STATE_TOPIC => Self::ShareState,
-            _ => Self::Records,
+            _ => by_key.or_else(|| kinds::by_name(topic)).unwrap_or(Self::Records),
         }
     }
 }

@@ -14,12 +14,12 @@ use fencepost_protocol::messages::list_transactions_response::Events;
 use fencepost_protocol::messages::{
     DescribeTopicPartitionsRequest, MetadataRequest, MetadataResponse, metadata_request,
 };
-use fencepost_types::ErrorCode;
+use fencepost_types::{ErrorCode, Uuid};
 use futures_util::future::try_join_all;
 
 use crate::error::{Error, Result};
 use crate::rules::distance::Distance;
-use crate::rules::layout::Layout;
+use crate::rules::layout::{Layout, Stage};
 use crate::rules::selection;
 use crate::world::{Connection, Network};
 
@@ -42,6 +42,8 @@ pub(crate) struct Brokers {
     pub(crate) distance: Cell<Distance>,
     /// The brokers that may be able to conduct a cut. The first is asked next.
     pub(super) conductors: RefCell<VecDeque<i32>>,
+    /// What the first fetched key of each topic suggests.
+    pub(super) stages_by_key: RefCell<BTreeMap<Uuid, Stage>>,
 }
 
 impl Source {
@@ -68,6 +70,7 @@ impl Source {
         let brokers = Brokers {
             connections,
             conductors: RefCell::new(layout.brokers.keys().copied().collect()),
+            stages_by_key: RefCell::default(),
             layout,
             excluded: self.excluded.clone(),
             distance: Cell::new(Distance::UNKNOWN),

@@ -19,9 +19,14 @@ const WAIT_MS_MAX: i64 = 20_000;
 /// The cut of another backup has usually ended after this time.
 const BUSY_WAIT_MS: i64 = 100;
 
+/// The logs of each of the [`STAGES`].
+type Stages = [Vec<LogId>; STAGES.len()];
+
 /// Log ends that agree, if the layout is confirmed afterwards.
 pub(crate) struct Cut {
     pub(crate) ends: Offsets,
+    /// The order in which they were read.
+    pub(crate) stages: Stages,
     pub(crate) began_ms: i64,
     pub(crate) time_ms: i64,
 }
@@ -50,11 +55,7 @@ impl Brokers {
         host: &dyn Host,
         guarded: &[String],
     ) -> Result<std::result::Result<Cut, Miss>> {
-        let layout = &self.layout;
-        let logs = || layout.logs.keys().copied();
-        let stages = STAGES.map(|stage| {
-            Vec::from_iter(logs().filter(|log| Stage::of(layout.topic(*log), guarded) == stage))
-        });
+        let stages = self.stages(guarded);
         let began_ms = host.wall().0;
         let readings = match self.read_through_conductor(host, &stages).await? {
             Conducted::Read(readings) => readings,
@@ -65,9 +66,19 @@ impl Brokers {
             Conducted::No => self.read_directly(host, &stages).await?,
         };
         Ok(match join_stages(readings.stages) {
-            Ok(ends) => Ok(Cut { ends, began_ms, time_ms: readings.time_ms }),
+            Ok(ends) => Ok(Cut { ends, stages, began_ms, time_ms: readings.time_ms }),
             Err(grown) => Err(self.explain(grown, &readings.answers, readings.took_ms)),
         })
+    }
+
+    /// The order in which a cut reads the logs, by all that has been fetched so far.
+    pub(crate) fn stages(&self, guarded: &[String]) -> Stages {
+        let (layout, by_key) = (&self.layout, self.stages_by_key.borrow());
+        let stage_of = |log: &LogId| {
+            let by_key = by_key.get(&log.topic_id).copied().filter(|stage| *stage != Stage::Records);
+            Stage::of(layout.topic(*log), guarded, by_key)
+        };
+        STAGES.map(|stage| Vec::from_iter(layout.logs.keys().copied().filter(|log| stage_of(log) == stage)))
     }
 
     async fn read_directly(&self, host: &dyn Host, stages: &[Vec<LogId>]) -> Result<Readings> {

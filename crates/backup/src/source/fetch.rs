@@ -1,6 +1,7 @@
 //! One Fetch from each leader, for all of its logs that are behind.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 
 use fencepost_protocol::messages::fetch_request::{Partitions, Topics};
 use fencepost_protocol::messages::{FetchRequest, fetch_response};
@@ -13,6 +14,7 @@ use super::offsets::DEBUGGING_REPLICA_ID;
 use crate::error::{Error, Result};
 use crate::format::contents::LogId;
 use crate::rules::chain::Break;
+use crate::rules::kinds;
 
 /// How long a leader waits for its high watermark.
 const WAIT_MS: i32 = 200;
@@ -111,6 +113,11 @@ impl Brokers {
             row.records.unwrap_or_default().into_bytes(),
             LeaderEpoch(self.layout.logs[&log].epoch),
         );
+        if let Entry::Vacant(unknown) = self.stages_by_key.borrow_mut().entry(log.topic_id)
+            && let Some(stage) = kinds::by_first_key(&batches)
+        {
+            unknown.insert(stage);
+        }
         // Return the intact batches before a damaged one, because they may be all that a hole lacks. The damage is reported
         // once a Fetch begins with that batch.
         Ok(match batches.fault().filter(|_| batches.bytes().is_empty()) {

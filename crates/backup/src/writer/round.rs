@@ -187,6 +187,9 @@ impl Round<'_> {
         if let Some(why) = self.copy(Phase::Tail, &cut.ends).await? {
             return Ok(Some(why));
         }
+        if cut.stages != self.brokers.stages(&self.options.guarded) {
+            return Ok(Some("a topic has got its first schemas or source offsets during the cut".to_owned()));
+        }
         self.draft.is_doubtful = self.brokers.await_unclean_elections(self.host, self.metadata).await?;
         self.brokers.confirm().await?;
         let contents = &mut self.draft.contents;

@@ -27,7 +27,7 @@ fencepost_inspect::view! {
         aborted_transactions: usize,
         /// The transactional ids with two-phase commit or without expiry, which are neither aborted nor fenced.
         exempt_ids: Vec<String>,
-        /// The topics that have records beyond their retention.
+        /// The topics that have records beyond their retention, or near its end.
         expiring_topics: Vec<String>,
         /// All that you should read before you start the node.
         warnings: Vec<String>,
@@ -56,9 +56,12 @@ pub struct Restore {
     /// Leave this topic out. A final * stands for any ending. Can be repeated.
     #[arg(long, value_name = "TOPIC", value_delimiter = ',')]
     exclude: Vec<String>,
-    /// Turn retention off for the topics that it would shorten at the first start.
+    /// Turn retention off for the topics that it would soon shorten, which is the default.
     #[arg(long)]
     keep_records: bool,
+    /// Leave retention as it was, so that the node deletes the records that have expired.
+    #[arg(long, conflicts_with = "keep_records")]
+    keep_retention: bool,
 }
 
 impl Command for Restore {
@@ -68,7 +71,7 @@ impl Command for Restore {
                 ("Restore the newest point", "backup restore backups --data restored"),
                 (
                     "Go back to before a mistake",
-                    "backup restore backups -c server.properties --at 2026-01-31T09:30:00Z --keep-records",
+                    "backup restore backups -c server.properties --at 2026-01-31T09:30:00Z",
                 ),
                 (
                     "Get a deleted topic back",
@@ -98,7 +101,7 @@ impl Command for Restore {
         restore.check_settings(&settings.broker).map_err(failure)?;
         let directory = Directory::claim(path).map_err(failure)?;
         let disk = Unsynced::over(open_disk(&Storage::Directory(directory.inner())).map_err(Failure::local)?);
-        let done = restore.write_unfinished(disk, &settings.broker, self.keep_records).await;
+        let done = restore.write_unfinished(disk, &settings.broker, !self.keep_retention).await;
         operator.end_step();
         let done = done.map_err(|error| {
             let hint =
@@ -134,11 +137,10 @@ impl Command for Restore {
 
 impl Restore {
     fn warnings(&self, restored: &Restored) -> Vec<String> {
-        let retention = match self.keep_records {
-            true => "retention is now turned off for these topics",
-            false => {
-                "retention will shorten these topics once the node starts, unless you empty the directory and restore with --keep-records"
-            }
+        let retention = if self.keep_retention {
+            "retention will soon shorten these topics"
+        } else {
+            "these topics keep their old records, and grow until you set their retention.ms and retention.bytes again"
         };
         let exemption = "these transactional ids are not fenced, and their owners must resume from a checkpoint that was \
                          complete before the point";

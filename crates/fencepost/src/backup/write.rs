@@ -45,7 +45,7 @@ struct Writing {
     /// How much to read from the brokers each second, to copy again what the store has lost.
     #[arg(long, value_name = "SIZE", default_value = "20MiB", value_parser = parse::size)]
     repair_rate: u64,
-    /// A quiet topic that describes others, such as _schemas: it must not change during a cut. Can be repeated.
+    /// A quiet topic that must not change during a cut. Schemas and Connect's offsets need none. Can be repeated.
     #[arg(long, value_name = "TOPIC", value_delimiter = ',')]
     guard: Vec<String>,
 }

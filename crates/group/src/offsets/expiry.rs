@@ -5,6 +5,7 @@
 
 use alloc::collections::BTreeSet;
 use alloc::string::String;
+use alloc::vec::Vec;
 use core::ops::Bound;
 
 use fencepost_coordinator::{Decision, Token};
@@ -14,9 +15,10 @@ use crate::classic::draft::GroupDecision;
 use crate::offsets::delete::{STEP_BYTES, tombstone, tombstone_bytes};
 use crate::shard::Found;
 use crate::state::classic_group::{ClassicGroup, ClassicState};
+use crate::state::durable::Group;
 use crate::state::offsets::PartitionOffsets;
 use crate::state::soft::Expiry;
-use crate::{CommittedOffset, GroupId, GroupRecord, GroupShard, Reply, Soft};
+use crate::{ClassicMetadata, CommittedOffset, GroupId, GroupRecord, GroupShard, Reply, Soft};
 
 /// Maximum groups examined in one step of a sweep.
 const GROUPS_PER_STEP_MAX: usize = 200;
@@ -98,6 +100,32 @@ impl GroupShard {
             *bytes += (decision.records.len() - before) * tombstone_bytes(id, "");
         }
         true
+    }
+
+    /// The records that make the age of every offset count from `now`, for a restore of groups without members.
+    pub(crate) fn renewals(&self, now: Millis) -> Vec<GroupRecord> {
+        let (durable, mut records) = (self.durable(), Vec::new());
+        for id in durable.offsets.groups() {
+            if let Some(Group::Classic(metadata)) = durable.groups.get(id)
+                && !metadata.protocol_type.is_empty()
+            {
+                let value = ClassicMetadata { current_state_timestamp: now, ..metadata.clone() };
+                records.push(GroupRecord::GroupMetadata { group: id.clone(), value: Some(value) });
+            }
+            for (key, offsets) in durable.offsets.of_group(id) {
+                // A later record would overrule the offset of an open transaction, which also keeps this one from expiring.
+                let Some(logged) = offsets.committed.as_ref().filter(|_| offsets.pending.is_empty()) else {
+                    continue;
+                };
+                let old = &logged.value;
+                let expire_timestamp =
+                    old.expire_timestamp.map(|at| now.plus(at.since(old.commit_timestamp)));
+                let value = Some(CommittedOffset { commit_timestamp: now, expire_timestamp, ..old.clone() });
+                let (group, topic, partition) = (id.clone(), key.topic.clone(), key.partition);
+                records.push(GroupRecord::OffsetCommit { group, topic, partition, value });
+            }
+        }
+        records
     }
 
     fn is_expired(&self, now: Now, age_from: &AgeFrom, offsets: &PartitionOffsets) -> bool {

@@ -313,6 +313,32 @@ fn a_plain_group_at_any_moment_skips_nothing() {
     case.at_each_request(|| case.append(MIDDLE), || case.relay());
 }
 
+/// A connector registers a schema, writes a record and then its offset. Only the keys show what the topics are for.
+#[test]
+fn a_record_has_its_schema_and_a_source_offset_its_record() {
+    const WRITES: [(&str, &str); 3] = [
+        ("registry", r#"{"keytype":"SCHEMA"}"#),
+        ("rows", "id"),
+        ("positions", r#"["shop",{"server":"db"}]"#),
+    ];
+    let case = Case::alone(Options::new(None));
+    WRITES.iter().for_each(|(topic, _)| case.stage.create_topic_aside(topic, &[]));
+    let write = |(topic, key)| case.run(case.clerk.borrow_mut().write_text_key(topic, key));
+    WRITES.into_iter().for_each(write);
+    // A new writer knows the topics only from their last batches.
+    case.take();
+    case.restart_with(Options::new(None));
+    for _ in 0..2 {
+        // A whole cycle comes between any two readings, so the ends show their order.
+        case.take_with(|api_key| {
+            WRITES.into_iter().filter(|_| api_key == ApiKey::ListOffsets).for_each(write)
+        });
+        let restored = case.site.restore_newest();
+        let [schemas, records, offsets] = WRITES.map(|(topic, _)| restored.log_ends(topic)[0]);
+        assert!(schemas > records && records > offsets, "{schemas} {records} {offsets}");
+    }
+}
+
 /// With `acks=1`, the high watermark of a group's offset can rise before that of its output.
 #[test]
 fn a_point_waits_for_output_that_is_not_replicated() {

@@ -97,6 +97,13 @@ impl Clerk {
         Some(self.send(topic, index, batch).await? + records.len() as i64)
     }
 
+    #[cfg(test)]
+    pub(crate) async fn write_text_key(&mut self, topic: &str, key: &str) {
+        let mut batch = BatchBuilder::new(Offset(0), LeaderEpoch::NONE);
+        batch.append(self.handle.wall(), Some(key.as_bytes()), Some(&[0; 8]), &[]);
+        self.send(topic, 0, batch).await.expect("the leader responds");
+    }
+
     /// Writes one record of about so many bytes.
     pub(crate) async fn write_bulk(&mut self, topic: &str, index: i32, bytes: usize) {
         let (mut batch, word) =

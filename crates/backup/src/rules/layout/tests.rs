@@ -64,7 +64,9 @@ fn an_excluded_topic_may_be_offline() {
 fn each_topic_has_its_stage() {
     let topics = [TRANSACTION_STATE_TOPIC, "guarded", OFFSETS_TOPIC, SHARE_STATE_TOPIC, "t"];
     let stages = [Stage::Guarded, Stage::Guarded, Stage::Groups, Stage::ShareState, Stage::Records];
-    assert_eq!(topics.map(|topic| Stage::of(topic, &["guarded".into()])), stages);
+    assert_eq!(topics.map(|topic| Stage::of(topic, &["guarded".into()], None)), stages);
+    let usual = ["_schemas", "connect-offsets"].map(|topic| Stage::of(topic, &[], None));
+    assert_eq!(usual, [Stage::Schemas, Stage::SourceOffsets]);
 }
 
 #[test]

@@ -76,17 +76,31 @@ fn log_starts_are_kept_even_inside_a_batch_and_at_the_end() {
 }
 
 #[test]
-fn retention_is_inherited_and_can_be_turned_off() {
+fn retention_is_inherited_and_turned_off_where_it_would_delete() {
     let site = Site::with(&[("log.retention.hours", "1"), ("log.initial.task.delay.ms", "3600000")]);
     site.source.ok("topic create fresh");
     site.source.ok("produce fresh new");
     site.take("old --timestamp 2h", "");
-    for (option, expected) in [("", ""), ("--keep-records", "old\n")] {
+    for (option, expected) in [("", "old\n"), ("--keep-records", "old\n"), ("--keep-retention", "")] {
         let (broker, restored) = site.restore(&format!("store {option}"));
         assert_eq!(restored["expiring_topics"], json!(["orders"]));
         broker.advance(Duration::from_secs(600)).unwrap();
         assert_eq!(broker.ok("consume orders --exit"), expected);
     }
+}
+
+#[test]
+fn records_beyond_the_size_or_near_the_time_of_retention_are_kept() {
+    let site = Site::with(&[("log.initial.task.delay.ms", "3600000")]);
+    site.source.ok("topic create large -c retention.bytes=1");
+    site.source.ok("produce large kept");
+    site.source.ok("topic create aging -c retention.ms=1h");
+    site.source.ok("produce aging kept --timestamp 3590s");
+    site.ok("take store");
+    let (broker, restored) = site.restore("store");
+    assert_eq!(restored["expiring_topics"], json!(["aging", "large"]));
+    broker.advance(Duration::from_secs(600)).unwrap();
+    assert_eq!(["large", "aging"].map(|topic| broker.ok(&format!("consume {topic} --exit"))), ["kept\n"; 2]);
 }
 
 #[test]

@@ -6,7 +6,7 @@ use fencepost_protocol::messages::{
     ConsumerGroupHeartbeatRequest, JoinGroupRequest, ListGroupsRequest, SyncGroupRequest, join_group_request,
 };
 
-use super::{Case, PLAIN};
+use super::{Case, HOUR_MS, PLAIN};
 use crate::cast::clerk::{OFFSET_COMMIT_VERSION, RELAYS, commit};
 
 /// Each group's name and whether it has no members.
@@ -67,4 +67,19 @@ fn all_kinds_of_group_lose_their_members_and_keep_their_offsets() {
     };
     let code = restored.client().call(OFFSET_COMMIT_VERSION, &late).topics[0].partitions[0].error_code;
     assert_eq!(code, fencepost_types::ErrorCode::UnknownMemberId.code());
+}
+
+/// The offset is an hour old at the restore.
+#[test]
+fn the_retention_of_offsets_begins_at_the_restore() {
+    const RETENTION_MS: i64 = 7 * 24 * HOUR_MS;
+    let case = Case::alone(Options::new(None));
+    case.take();
+    case.wait(HOUR_MS as u64);
+    let restored = case.site.restore_newest();
+    for (step_ms, is_kept) in [(RETENTION_MS - HOUR_MS / 2, true), (HOUR_MS, false)] {
+        restored.step_wall_ms(step_ms);
+        restored.advance_ms(HOUR_MS / 5);
+        assert_eq!(groups(&restored.client()).len(), usize::from(is_kept));
+    }
 }
