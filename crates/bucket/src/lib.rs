@@ -1,9 +1,11 @@
 //! Objects in a directory or below a prefix in S3, through `object_store`. The backup and tiered storage both keep theirs this way.
-//! This crate serves only those two.
+//! It also decides who may read a directory of ours, which holds for log directories too.
 #![doc(hidden)]
 #![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm))]
 
+mod access;
 mod http;
 mod objects;
 
-pub use objects::{Error, Objects, Pending, create_private};
+pub use access::{Access, PRIVATE_FILE};
+pub use objects::{Error, Objects, Pending};

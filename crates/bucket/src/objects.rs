@@ -1,9 +1,8 @@
 //! A directory or a prefix in S3, through `object_store`.
 
-use std::fs::{self, DirBuilder, File};
+use std::fs::{self, File};
 use std::io;
 use std::ops::Range;
-use std::os::unix::fs::DirBuilderExt;
 use std::path::PathBuf;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -22,6 +21,7 @@ use object_store::{
     RetryConfig,
 };
 
+use crate::access::Access;
 use crate::http::{Connector, is_true};
 
 /// How long one call is retried. A writer begins its round again after that, and a reader has nothing else to do.
@@ -80,12 +80,29 @@ fn directory(path: PathBuf) -> Opened {
     Ok(Objects { store, directory: Some(path), with_checksums: None })
 }
 
-/// Creates a directory and its missing parents durably, for this user alone.
-pub fn create_private(path: &std::path::Path) -> io::Result<()> {
-    let path = std::path::absolute(path)?;
-    let missing = path.ancestors().take_while(|path| !path.exists()).count();
-    DirBuilder::new().recursive(true).mode(0o700).create(&path)?;
-    path.ancestors().skip(1).take(missing).try_for_each(|parent| File::open(parent)?.sync_all())
+/// [`create`] in a directory. `object_store` would give the folder and the file the modes of the umask.
+async fn create_file(
+    store: &dyn ObjectStore,
+    directory: PathBuf,
+    path: &Path,
+    content: Bytes,
+) -> object_store::Result<bool> {
+    let file = directory.join(path.as_ref());
+    let folder = file.parent().unwrap_or(&directory).to_owned();
+    let prepare = move || {
+        let access = Access::of(&directory)?;
+        if access.create_dir(&folder)? {
+            File::open(&directory)?.sync_all()?;
+        }
+        Ok(access)
+    };
+    let prepared: io::Result<Access> = tokio::task::spawn_blocking(prepare).await?;
+    let access = prepared.map_err(|error| Failure::Generic { store: "directory", source: error.into() })?;
+    let is_created = create(store, path, content).await?;
+    if is_created {
+        tokio::task::spawn_blocking(move || access.reset(&file)).await?;
+    }
+    Ok(is_created)
 }
 
 fn s3(bucket_and_prefix: &str, writes: bool) -> Opened {
@@ -322,8 +339,11 @@ impl Objects {
 
     /// Writes durably, and whole or not at all. Returns false if the name is taken.
     pub fn create(&self, name: &str, content: Bytes) -> Pending<bool> {
-        let with_checksums = self.with_checksums.clone();
+        let (directory, with_checksums) = (self.directory.clone(), self.with_checksums.clone());
         self.spawn(WRITE, name, |store, path| async move {
+            if let Some(directory) = directory {
+                return create_file(&*store, directory, &path, content).await;
+            }
             let Some((other, is_demanded)) = with_checksums else {
                 return create(&*store, &path, content).await;
             };

@@ -12,12 +12,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use fencepost_broker::Work;
-use fencepost_broker::tiered::{RemoteStore, StoreError};
-use fencepost_bucket::{Objects, Pending, create_private};
+use fencepost_broker::tiered::{RemoteStore, StoreError, is_folder_of_store};
+use fencepost_bucket::{Access, Objects, Pending};
 use rustix::process::{getpriority_process, setpriority_process};
 use tokio::runtime::{Builder, Handle, Runtime};
 
 use crate::clock::Clock;
+use crate::disk::file_modes::close_to_others;
 use crate::error::ServerError;
 
 /// How long a call may take. S3 has tighter limits for each request, but a file server has none.
@@ -57,6 +58,7 @@ impl Location {
             return Ok(objects);
         }
         let opened = Objects::open(&self.text, true)?;
+        opened.directory().into_iter().for_each(|directory| close_to_others(directory, is_folder_of_store));
         Ok(self.objects.get_or_init(|| opened))
     }
 
@@ -148,7 +150,7 @@ impl RemoteStore for Store {
             // Only the first write, which claims a new store, can find the directory absent. Every later
             // write follows a read that has found the store.
             if location.is_absent() {
-                create_private(location.text.as_ref())
+                Access::create(location.text.as_ref())
                     .map_err(|error| format!("cannot create {}: {error}", location.text))?;
             }
             location.finish(|objects| objects.create(&name, content))

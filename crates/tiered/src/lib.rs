@@ -36,6 +36,7 @@ mod standing;
 mod store;
 mod tiers;
 
+pub use format::names::is_folder_of_store;
 pub use host::{Host, OnAnswer, Peers};
 pub use node_files::has_tiered_topics;
 pub use reads::{Block, Demand, Found, RemoteReads, RemoteWait, Slice, TimeQuery};

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::{fs, io};
 
 use bytes::Bytes;
-use fencepost_bucket::{Objects, create_private};
+use fencepost_bucket::{Access, Objects};
 
 use crate::error::{Error, Result};
 use crate::format::{OBJECTS, POINTS, number_of};
@@ -15,12 +15,23 @@ use crate::world::{Bucket, Pending};
 /// `location` is a path, or `s3://BUCKET/PREFIX`. A directory is created only for one who `writes`.
 pub fn open_bucket(location: &str, writes: bool) -> Result<Rc<dyn Bucket>> {
     if writes && !location.contains("://") {
-        // A store has all records and secrets.
-        let created =
-            [POINTS, OBJECTS].iter().try_for_each(|folder| create_private(&Path::new(location).join(folder)));
-        created.map_err(|why| Error::Unusable(format!("cannot open the store {location}: {why}")))?;
+        prepare(Path::new(location))
+            .map_err(|why| Error::Unusable(format!("cannot open the store {location}: {why}")))?;
     }
     Ok(Rc::new(Objects::open(location, writes).map_err(Error::Unusable)?))
+}
+
+/// A store has all records and secrets, and a copy of it may have lost its modes.
+fn prepare(directory: &Path) -> io::Result<()> {
+    let access = Access::create(directory)?;
+    for folder in [POINTS, OBJECTS] {
+        if access.create_dir(&directory.join(folder))? {
+            fs::File::open(directory)?.sync_all()?;
+        }
+    }
+    // Folders that another user has opened are for that user to close, and no reason to go without a backup.
+    drop(access.close(directory, |name| [POINTS, OBJECTS].contains(&name)));
+    Ok(())
 }
 
 fn pending<T: 'static>(call: fencepost_bucket::Pending<T>) -> Pending<T> {

@@ -11,7 +11,7 @@ use fencepost_storage::RESTORE_DIRECTORY;
 
 use crate::error::{Error, Result};
 use crate::restore::WORK;
-use fencepost_bucket::create_private;
+use fencepost_bucket::Access;
 
 /// Syncs at a time. They share the file system's commits.
 const SYNC_THREADS: usize = 32;
@@ -32,7 +32,7 @@ impl Directory {
     }
 
     fn try_claim(path: &Path) -> io::Result<Self> {
-        create_private(path)?;
+        let access = Access::create(path)?;
         let directory = Self { path: path.to_owned(), handle: File::open(path)? };
         // Some network file systems cannot lock a directory at all.
         if let Err(TryLockError::WouldBlock) = directory.handle.try_lock() {
@@ -49,7 +49,9 @@ impl Directory {
         if let Some(other) = found.iter().find(|child| !moved.contains(*child)) {
             return Err(io::Error::other(format!("it is not empty; it has {}", other.display())));
         }
-        create_private(&inner)?;
+        access.create_dir(&inner)?;
+        access.close(path, |_| true)?;
+        directory.handle.sync_all()?;
         if !inner.join(WORK).is_dir() {
             found.extend(children(&inner)?);
         }

@@ -6,6 +6,7 @@ use std::ffi::OsString;
 use std::fs::{self, File};
 use std::hash::{BuildHasher, RandomState};
 use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -118,8 +119,19 @@ impl Program for Verify {
 
     fn run(self, session: &Session) -> Result<(), Failure> {
         let plan = self.plan(session).map_err(|failure| failure.hint(HELP))?;
-        let junit =
-            self.junit.as_ref().map(|path| File::create(path).map_err(unwritable(path))).transpose()?;
+        let junit = self
+            .junit
+            .as_ref()
+            .map(|path| {
+                File::options()
+                    .write(true)
+                    .create(true)
+                    .truncate(true)
+                    .mode(0o600)
+                    .open(path)
+                    .map_err(unwritable(path))
+            })
+            .transpose()?;
         let report = carry_out(session, &self.surroundings(), &plan).map_err(failure);
         if let Some((mut file, path)) = junit.zip(self.junit.as_ref()) {
             let report = report.clone().unwrap_or_else(|failure| Report::abandoned(failure.to_string()));

@@ -1,9 +1,9 @@
 //! Keeps secrets and data from other users of the machine.
 
-use std::fs::DirBuilder;
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::Path;
 
+use fencepost_bucket::Access;
 use fencepost_config::keys::{Key, broker_key};
 use fencepost_input::read_properties;
 
@@ -12,10 +12,21 @@ const LOG_TARGET: &str = "fencepost_server::file_modes";
 /// The permission bits of the group and of others.
 const NOT_THE_OWNER: u32 = 0o077;
 
-/// Creates a directory with mode 0700, and missing parents with the default mode. An existing directory keeps its mode.
-pub(crate) fn create_private_directory(path: &Path) -> std::io::Result<()> {
-    path.parent().map_or(Ok(()), std::fs::create_dir_all)?;
-    DirBuilder::new().recursive(true).mode(0o700).create(path)
+/// Creates a log directory if it is missing, and closes it to other users. A directory that is not formatted may have been named by
+/// mistake, so nothing in it is changed.
+pub(crate) fn open_privately(directory: &Path) -> std::io::Result<Access> {
+    let access = Access::create(directory)?;
+    let is_formatted = directory.join("meta.properties").exists();
+    close_to_others(directory, |_| is_formatted);
+    Ok(access)
+}
+
+/// See [`Access::close`]. Only the owner can do what this cannot, so it warns.
+pub(crate) fn close_to_others(directory: &Path, is_ours: impl Fn(&str) -> bool) {
+    if let Err(error) = Access::of(directory).and_then(|access| access.close(directory, is_ours)) {
+        let path = directory.display();
+        tracing::warn!(target: LOG_TARGET, %error, "{path} has files that other users can read; run `chmod o= {path}` as its owner");
+    }
 }
 
 /// Adds the cause and the remedy to a denied access to `path`. The usual cause is a folder of another user that was mounted into a container.
@@ -42,16 +53,15 @@ pub fn check_mode_of_properties(path: &Path, text: &str) {
     }
 }
 
-/// Warns if the file or directory, which holds `what`, is open to other users.
+/// Warns if the file, which holds `what`, is open to other users.
 pub(crate) fn check_mode(path: &Path, what: &str) {
     let Ok(metadata) = std::fs::metadata(path) else { return };
-    let (mode, private) =
-        (metadata.permissions().mode() & 0o777, if metadata.is_dir() { "0700" } else { "0600" });
+    let mode = metadata.permissions().mode() & 0o777;
     if mode & NOT_THE_OWNER != 0 {
         let path = path.display();
         tracing::warn!(
             target: LOG_TARGET,
-            "{path} holds {what} and has mode {mode:04o}, which opens it to other users; make it {private}"
+            "{path} holds {what} and has mode {mode:04o}, which opens it to other users; make it 0600"
         );
     }
 }

@@ -18,11 +18,12 @@ use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind, IoSlice};
 use std::ops::Range;
 use std::os::fd::AsRawFd;
-use std::os::unix::fs::{FileExt, MetadataExt};
+use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Instant, UNIX_EPOCH};
 
+use fencepost_bucket::{Access, PRIVATE_FILE};
 use fencepost_storage::{
     DirEntry, Disk, DiskError, DiskErrorKind, DiskFile, DiskLock, DiskResult, DiskSpace,
 };
@@ -32,7 +33,7 @@ use rustix::io::{Errno, retry_on_intr};
 
 use crate::handle_budget::HandleLimits;
 use crate::threads::network_threads::waiting_for_disk;
-use file_modes::{create_private_directory, with_owner};
+use file_modes::{open_privately, with_owner};
 use fresh_pages::FreshPages;
 use handles::{CachedFile, Handles, is_out_of_handles, wait_for_handle};
 use page_cache::PageCache;
@@ -41,12 +42,13 @@ use page_cache::PageCache;
 #[derive(Clone, Debug)]
 pub struct RealDisk {
     root: Arc<Path>,
+    access: Access,
     handles: Arc<Handles>,
     page_cache: Arc<PageCache>,
 }
 
 impl RealDisk {
-    /// Opens the directory at `root`, creating it with mode 0700 if needed. Open files are limited to a
+    /// Opens the directory at `root`, creating it if needed, and closes it to other users. Open files are limited to a
     /// share of the process's file handles.
     pub fn open(root: impl AsRef<Path>) -> DiskResult<Self> {
         Self::open_within(root, HandleLimits::current().open_files_max)
@@ -56,7 +58,7 @@ impl RealDisk {
     pub(crate) fn open_within(root: impl AsRef<Path>, open_files_max: usize) -> DiskResult<Self> {
         let root = root.as_ref();
         let failed = |error: io::Error| disk_error("open", &root.display().to_string(), &error);
-        create_private_directory(root).map_err(|error| failed(with_owner(error, root)))?;
+        let access = open_privately(root).map_err(|error| failed(with_owner(error, root)))?;
         let root = root.canonicalize().map_err(failed)?;
         if let Some(parent) = root.parent() {
             // Make a newly created directory durable. If the parent cannot be opened, we did not create it.
@@ -66,7 +68,7 @@ impl RealDisk {
         let handles = Handles::new(Arc::clone(&root), open_files_max);
         spare_files::register(&handles);
         let page_cache = Arc::new(PageCache::of(&root));
-        Ok(Self { root, handles, page_cache })
+        Ok(Self { root, access, handles, page_cache })
     }
 
     /// The cache of its open files.
@@ -85,9 +87,18 @@ impl RealDisk {
     }
 
     fn file(&self, path: &str, is_new: bool) -> DiskResult<Arc<dyn DiskFile>> {
-        let options = OpenOptions::new().read(true).write(true).create(is_new).truncate(is_new).clone();
+        let options = OpenOptions::new()
+            .read(true)
+            .write(true)
+            .create(is_new)
+            .truncate(is_new)
+            .mode(PRIVATE_FILE)
+            .clone();
         let operation = if is_new { "create" } else { "open" };
         let file = self.handles.open(path, &options).map_err(|error| disk_error(operation, path, &error))?;
+        if is_new {
+            self.access.grant(&self.at(path));
+        }
         Ok(Arc::new(RealFile {
             file,
             page_cache: Arc::clone(&self.page_cache),
@@ -124,10 +135,7 @@ impl Disk for RealDisk {
     }
 
     fn create_dir(&self, path: &str) -> DiskResult<()> {
-        match fs::create_dir(self.at(path)) {
-            Err(error) if error.kind() == ErrorKind::AlreadyExists && self.at(path).is_dir() => Ok(()),
-            created => created.map_err(|error| disk_error("create", path, &error)),
-        }
+        self.access.create_dir(&self.at(path)).map(drop).map_err(|error| disk_error("create", path, &error))
     }
 
     fn list(&self, path: &str) -> DiskResult<Vec<DirEntry>> {
@@ -145,11 +153,15 @@ impl Disk for RealDisk {
 
     fn lock(&self, path: &str) -> DiskResult<Box<dyn DiskLock>> {
         let failed = |error: io::Error| disk_error("lock", path, &error);
-        let options = OpenOptions::new().read(true).write(true).create(true).truncate(false).clone();
+        let options =
+            OpenOptions::new().read(true).write(true).create(true).truncate(false).mode(PRIVATE_FILE).clone();
         let opened = self.handles.with_room(|| options.open(self.at(path)));
         let file = opened.map_err(|error| failed(with_owner(error, &self.at(path))))?;
         match set_lock(&file, libc::F_WRLCK as libc::c_short) {
-            Ok(()) => Ok(Box::new(RealLock(file))),
+            Ok(()) => {
+                self.access.grant(&self.at(path));
+                Ok(Box::new(RealLock(file)))
+            }
             Err(error) if matches!(error.raw_os_error(), Some(libc::EAGAIN | libc::EACCES)) => {
                 Err(DiskError::new(DiskErrorKind::Locked, "lock", path, "held by another process"))
             }

@@ -22,7 +22,6 @@ use crate::connection::farewell::Stop;
 use crate::connection::load::{HELD_BYTES_MAX, Held};
 use crate::connection::receive_buffer::ReceiveBudget;
 use crate::disk::directories::open_disks;
-use crate::disk::file_modes::check_mode;
 use crate::disk::watch::{DiskWatch, Watcher};
 use crate::error::ServerError;
 use crate::handle_budget;
@@ -103,9 +102,6 @@ impl Server {
         let listeners = ListenerSet::new(&bound, &settings.broker, limits, &clock)?;
         settings.broker.statics = listeners.with_bound_ports(settings.broker.statics)?;
         let in_process = InProcess::new(&listeners, &config, &settings.broker.statics, &clock)?;
-        if listeners.is_secured() {
-            check_modes(&settings);
-        }
         let http =
             AdminHttp::open(&settings.broker.statics, &config, listeners.is_secured(), &health, &clock)
                 .await?;
@@ -285,17 +281,6 @@ impl Server {
         left.and(
             self.broker.stop(&|| self.clock.now()).map_err(|error| ServerError::Failed(error.to_string())),
         )
-    }
-}
-
-fn check_modes(settings: &ServerSettings) {
-    if let Storage::Directory(path) = &settings.storage {
-        check_mode(path, "records and credentials");
-        settings
-            .log_dirs
-            .iter()
-            .filter(|other| *other != path)
-            .for_each(|other| check_mode(other, "records"));
     }
 }
 

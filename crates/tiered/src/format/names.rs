@@ -33,6 +33,11 @@ impl Folder {
     }
 }
 
+/// Whether a store has folders of this name. A directory that serves as one may hold other things too.
+pub fn is_folder_of_store(name: &str) -> bool {
+    name == "cluster" || Folder::parse(name).is_some_and(|folder| folder.to_string() == name)
+}
+
 impl fmt::Display for Folder {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(formatter, "{:032x}-{}", u128::from_be_bytes(self.topic_id.0), self.partition.0)

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::io;
+use std::os::unix::fs::PermissionsExt;
 use std::process::{Child, Command, Stdio};
 use std::time::Instant;
 
@@ -29,7 +30,7 @@ impl Job {
         input: &[u8],
         spawn: impl FnOnce(&mut Command) -> io::Result<Child>,
     ) -> io::Result<Self> {
-        let (folder, begun) = (TempDir::with_prefix("fencepost-verify-")?, Instant::now());
+        let (folder, begun) = (private_folder()?, Instant::now());
         fs::write(folder.path().join("in"), input)?;
         keeper.args(["sh", "-c", WRAPPER, "sh", text]).arg(folder.path()).stdin(Stdio::piped());
         keeper
@@ -67,4 +68,12 @@ impl Drop for Job {
         // This closes the keeper's stdin first.
         drop(self.keeper.wait());
     }
+}
+
+/// A temporary folder for the application's records and output, which other users cannot enter.
+pub(super) fn private_folder() -> io::Result<TempDir> {
+    tempfile::Builder::new()
+        .prefix("fencepost-verify-")
+        .permissions(fs::Permissions::from_mode(0o700))
+        .tempdir()
 }

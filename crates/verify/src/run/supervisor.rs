@@ -6,6 +6,7 @@ use std::hash::{BuildHasher, RandomState};
 use std::io::{self, Read, Seek, SeekFrom};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::ops::Range;
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -138,14 +139,14 @@ impl<'a> Supervisor<'a> {
         broker: SocketAddr,
         run: &str,
     ) -> io::Result<Self> {
-        let folder = TempDir::with_prefix("fencepost-verify-")?;
+        let folder = super::job::private_folder()?;
         let log_path = setting
             .plan
             .logs
             .as_deref()
             .unwrap_or(folder.path())
             .join(format!("{}.log", run.replace(':', "-")));
-        let log = File::options().create(true).append(true).open(&log_path)?;
+        let log = File::options().create(true).append(true).mode(0o600).open(&log_path)?;
         let log_start = log.metadata()?.len();
         let instances = Vec::new();
         let supervisor =

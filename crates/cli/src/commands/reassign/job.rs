@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -290,7 +291,12 @@ impl<'a> Job<'a> {
             (partition.clone(), Wanted { replicas, log_dirs })
         });
         let text = file::write(&present.collect());
-        let saved = std::fs::File::create_new(path).and_then(|mut file| file.write_all(text.as_bytes()));
+        let saved = std::fs::File::options()
+            .write(true)
+            .create_new(true)
+            .mode(0o600)
+            .open(path)
+            .and_then(|mut file| file.write_all(text.as_bytes()));
         saved.map_err(|error| {
             Failure::local(format!("cannot write {}, so nothing was moved: {error}", path.display()))
         })

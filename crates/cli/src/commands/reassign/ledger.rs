@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use fencepost_client::types::TopicPartition;
@@ -97,7 +98,8 @@ impl LedgerFile {
             return if path.exists() { fs::remove_file(path) } else { Ok(()) };
         }
         let temporary = path.with_extension("tmp");
-        let mut file = File::create(&temporary)?;
+        let mut file =
+            File::options().write(true).create(true).truncate(true).mode(0o600).open(&temporary)?;
         file.write_all(&serde_json::to_vec(&ledger)?)?;
         file.sync_all()?;
         fs::rename(temporary, path)

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 use fencepost_cli::Failure;
@@ -140,6 +141,7 @@ impl Layout {
             own.set(CLUSTER_ID, cluster_id);
             own.set("log.dirs", node.folder.join("data").display());
             std::fs::create_dir_all(&node.folder)?;
+            std::fs::set_permissions(&node.folder, std::fs::Permissions::from_mode(0o700))?;
             write_private(&node.folder.join(SETTINGS_FILE), own.to_text()).map(|()| node)
         };
         all.into_iter().map(write).collect()
