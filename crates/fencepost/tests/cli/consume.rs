@@ -213,8 +213,7 @@ fn a_damaged_batch_is_named_by_its_offset() {
     let log = directory.path().join("t-0/00000000000000000000.log");
     let at = std::fs::read(&log).unwrap().windows(7).position(|it| it == b"damaged").unwrap();
     std::fs::File::options().write(true).open(log).unwrap().write_all_at(b"D", at as u64).unwrap();
-    let ran =
-        broker.run("consume t -e").fails(1, "the batch at offset 2 of t/0").fails(1, "dump-log --problems");
+    let ran = broker.run("consume t -e --timeout 5s").fails(4, "offset 2 of t/0: KAFKA_STORAGE_ERROR");
     assert_eq!(ran.stdout, "a\nb\n");
-    broker.run("topic search t --text a").fails(1, "dump-log --problems");
+    broker.run("topic search t --text a --timeout 5s").fails(4, "KAFKA_STORAGE_ERROR");
 }

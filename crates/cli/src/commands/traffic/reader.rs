@@ -9,7 +9,7 @@ use fencepost_client::committed::{Classified, Status, classify};
 use fencepost_client::consumer::{EARLIEST, Isolation, LATEST};
 use fencepost_client::protocol::messages::fetch_response::Partitions;
 use fencepost_client::records::{BatchError, Batches};
-use fencepost_client::types::{Offset, TopicPartition};
+use fencepost_client::types::{ErrorCode, Offset, TopicPartition};
 use fencepost_client::{ClientError, Cluster, ErrorKind};
 use fencepost_inspect::decoding::{Decoder, Registry};
 use futures_util::future::{join, try_join};
@@ -302,7 +302,13 @@ impl Reader {
             return Ok(());
         }
         for (partition, answer) in answers {
-            let (answer, from) = (answer.map_err(|error| failure(&partition, error))?, asked[&partition]);
+            let from = asked[&partition];
+            let answer = answer.map_err(|error| match error.code() {
+                Some(code @ ErrorCode::KafkaStorageError) => {
+                    Failure::refused(format!("cannot read offset {from} of {}", name(&partition)), code, None)
+                }
+                Some(_) | None => failure(&partition, error),
+            })?;
             // The outcome has become known, and the next round will tell it.
             if self.needs_outcomes
                 && isolation == Isolation::ReadUncommitted
@@ -396,5 +402,27 @@ fn failure(partition: &TopicPartition, error: ClientError) -> Failure {
     match error.code().filter(|_| error.kind() == ErrorKind::Refused) {
         Some(code) => Failure::refused(format!("cannot read {}", name(partition)), code, None),
         None => error.into(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use fencepost_client::records::BatchBuilder;
+    use fencepost_client::types::{LeaderEpoch, Millis};
+
+    use super::*;
+
+    /// Kafka serves a batch with a wrong checksum.
+    #[test]
+    fn reading_ends_at_a_damaged_batch() {
+        let batch = |offset| {
+            let mut builder = BatchBuilder::new(Offset(offset), LeaderEpoch(0));
+            builder.append(Millis(0), None, Some(b"value"), &[]);
+            builder.build().unwrap().into_bytes()
+        };
+        let mut bytes = [batch(0), batch(2)].concat();
+        *bytes.iter_mut().nth_back(2).unwrap() ^= 1;
+        let answer = Partitions { records: Some(bytes::Bytes::from(bytes).into()), ..Partitions::default() };
+        assert_eq!(end_of_intact(&answer, Offset(0)), Offset(2));
     }
 }
