@@ -320,6 +320,9 @@ fn a_protection_without_effect_is_refused() {
         ("ssl.client.auth=required", "no listener has the protocol SSL"),
         ("listeners=SASL_SSL://:1 ssl.client.auth=required", "a listener with SASL_SSL needs"),
         ("listeners=SSL://:1 sasl.enabled.mechanisms=PLAIN", "no listener has the protocol SASL"),
+        ("listeners=SSL://:1 connections.max.reauth.ms=5", "no listener has the protocol SASL"),
+        ("listeners=SASL_PLAINTEXT://:1 ssl.keystore.location=a", "no listener has the protocol SSL or"),
+        ("fencepost.admin.listener=:2 listener.name.admin.ssl.keystore.key=hush", "has no TLS"),
         ("listener.name.plaintext.ssl.client.auth=required", "has no TLS"),
         ("listener.name.plaintext.sasl.enabled.mechanisms=PLAIN", "has no SASL"),
         ("listener.name.plaintext.plain.sasl.jaas.config=hush", "has no SASL"),
@@ -331,7 +334,7 @@ fn a_protection_without_effect_is_refused() {
             "listener.name.plaintext.authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
             "prefix",
         ),
-        ("listener.name.plaintext.max.connections.per.ip=1", "takes no listener's prefix"),
+        ("listener.name.plaintext.max.connections.per.ip=0", "takes no listener's prefix"),
         ("listener.name.admin.fencepost.console.access=off", "takes no listener's prefix"),
         ("listeners=SSL://:1 ssl.enabled.protocol=TLSv1.3", "write ssl.enabled.protocols"),
         (
@@ -352,12 +355,12 @@ fn a_protection_without_effect_is_refused() {
 fn a_harmless_setting_without_effect_is_accepted() {
     for lines in [
         "log.encryption.enable=false zookeeper.ssl.crl.enable=true security.protocol=PLAINTEXT ssl.protocol=TLSv1.2",
-        "allow.everyone.if.no.acl.found=true ssl.keystore.location=a rlmm.config.a=b confluent.metrics.enable=true",
+        "allow.everyone.if.no.acl.found=true connections.max.reauth.ms=-1 ssl.truststore.location=a rlmm.config.a=b confluent.metrics.enable=true",
         "listeners=SSL://:1,SASL_SSL://:2 ssl.client.auth=required security.protocol=SSL",
         "listeners=SASL_SSL://:1 ssl.client.auth=required listener.name.sasl_ssl.ssl.client.auth=none",
         "listener.name.controller.ssl.client.auth=required listener.name.admin.ssl.client.auth=required",
         "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,OTHER:SSL listener.name.other.ssl.client.auth=required",
-        "fencepost.metrics.listener=https://:2 listener.name.metrics.ssl.client.auth=required",
+        "ssl.keystore.location=a fencepost.metrics.listener=https://:2 listener.name.metrics.ssl.client.auth=required",
     ] {
         of_lines(lines).unwrap_or_else(|error| panic!("{lines}: {error}"));
     }

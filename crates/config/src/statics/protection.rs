@@ -16,6 +16,10 @@ const CLIENT_AUTH: &str = "ssl.client.auth";
 const MECHANISMS: &str = "sasl.enabled.mechanisms";
 const OPEN_BY_DEFAULT: &str = "allow.everyone.if.no.acl.found";
 const PROTOCOL_MAP: &str = "listener.security.protocol.map";
+const REAUTHENTICATION: &str = "connections.max.reauth.ms";
+const JWKS_URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
+/// Each of these gives a listener with TLS its private key.
+const KEYSTORES: [&str; 2] = ["ssl.keystore.key", "ssl.keystore.location"];
 const LISTENER_PREFIX: &str = "listener.name.";
 /// The SASL mechanisms as they are written in a prefix.
 const MECHANISM_NAMES: [&str; 5] = ["gssapi", "oauthbearer", "plain", "scram-sha-256", "scram-sha-512"];
@@ -29,12 +33,12 @@ const PROTECTIONS: [(&str, &[&str]); 14] = [
     (PROTOCOL_MAP, &["protocol.map"]),
     (MECHANISMS, &[]),
     (OPEN_BY_DEFAULT, &[]),
-    ("connections.max.reauth.ms", &["reauth"]),
+    (REAUTHENTICATION, &["reauth"]),
     ("max.connections.per.ip", &[]),
     ("max.connections.per.ip.overrides", &[]),
     ("sasl.oauthbearer.expected.audience", &[]),
     ("sasl.oauthbearer.expected.issuer", &[]),
-    ("sasl.oauthbearer.jwks.endpoint.url", &[]),
+    (JWKS_URL, &[]),
     ("ssl.cipher.suites", &["cipher"]),
     ("ssl.enabled.protocols", &[]),
     ("ssl.principal.mapping.rules", &[]),
@@ -74,11 +78,19 @@ impl StaticConfig {
             CLIENT_AUTH if asks(key, value) && !listeners().any(has_client_auth) => {
                 "no listener has the protocol SSL; a listener with SASL_SSL needs listener.name.<listener>.ssl.client.auth"
             }
-            MECHANISMS if asks(key, value) && !listeners().any(|(_, protocol)| protocol.has_sasl()) => {
+            MECHANISMS | REAUTHENTICATION | JWKS_URL
+                if asks(key, value) && !listeners().any(|(_, protocol)| protocol.has_sasl()) =>
+            {
                 "no listener has the protocol SASL_SSL or SASL_PLAINTEXT"
             }
             OPEN_BY_DEFAULT if asks(key, value) && self.get(AUTHORIZER).is_none_or(is_off) => {
                 "authorizer.class.name is not set"
+            }
+            name if KEYSTORES.contains(&name)
+                && asks(key, value)
+                && !listeners().chain(self.http_protocols()).any(|(_, protocol)| protocol.has_tls()) =>
+            {
+                "no listener has the protocol SSL or SASL_SSL, or HTTPS"
             }
             _ => return None,
         };
@@ -93,7 +105,9 @@ impl StaticConfig {
             return (is_ours || (is_protection && asks(key, value)))
                 .then(|| format!("would have no effect: {} takes no listener's prefix", key.name));
         }
-        if !(is_protection || key.name == "sasl.jaas.config") || !asks(key, value) {
+        if !(is_protection || key.name == "sasl.jaas.config" || KEYSTORES.contains(&key.name))
+            || !asks(key, value)
+        {
             return None;
         }
         let is_owner = |listener: &str| {
@@ -112,7 +126,7 @@ impl StaticConfig {
                 format!("the listener {name} has no TLS")
             }
             Some(_) => return None,
-            // A listener that this node does not open needs no login module, and one that lacks its own does not start.
+            // A listener that this node does not open needs no login module or key store, and one that lacks its own does not start.
             None if !is_protection => return None,
             None if self.listeners_of_other_nodes().iter().any(|name| is_owner(name)) => return None,
             None => format!(
@@ -229,10 +243,14 @@ pub fn misspelt_protection(name: &str, value: &str, is_set: &dyn Fn(&str) -> boo
 
 /// Whether `value` makes a protection stricter than it is without the setting.
 fn asks(key: &Key, value: &str) -> bool {
+    if key.name == "max.connections.per.ip" {
+        return key.default != Some(value.trim());
+    }
     if key.name == OPEN_BY_DEFAULT {
         return value.trim().eq_ignore_ascii_case("false");
     }
-    !is_off(value) && key.default != Some(value.trim())
+    let is_unlimited = value.trim().parse().is_ok_and(|number: i64| number < 0);
+    !is_off(value) && !is_unlimited && key.default != Some(value.trim())
 }
 
 fn is_off(value: &str) -> bool {

@@ -1,7 +1,7 @@
 //! Refuses settings under which Kafka would run a controller less protected than they ask, and logs in as a node would.
 
 use fencepost_config::keys::{broker_key, listener_key};
-use fencepost_config::{SecurityProtocol, misspelt_protection, split_listener_key};
+use fencepost_config::{SecurityProtocol, misspelt_protection, nearest_key, split_listener_key};
 use fencepost_input::{BrokerInput, environment};
 
 use crate::properties::Properties;
@@ -14,6 +14,10 @@ const JAAS: &str = "sasl.jaas.config";
 /// Checks all of a controller's `listeners`, and returns the protocol of the `first`.
 pub fn check(properties: &Properties, first: &str, listeners: &[&str]) -> Result<SecurityProtocol, String> {
     for key in properties.keys().filter(|key| broker_key(key).is_none()) {
+        if key.starts_with("fencepost.") {
+            let hint = nearest_key(key).map(|meant| format!("; did you mean {meant}?")).unwrap_or_default();
+            return Err(format!("{key} is not a key{hint}"));
+        }
         let value = properties.get(key).unwrap_or_default();
         if let Some(meant) = misspelt_protection(key, value, &|key| properties.get(key).is_some()) {
             return Err(format!(

@@ -207,6 +207,7 @@ pub(super) mod tests {
             (format!("{VOTERS}=1@a:1 node.id=1 {BOOTSTRAP_SERVERS}=a:1,b:1"), "lacks the controller b:1"),
             ("ssl.keystore.location=a.pem".to_owned(), map),
             ("security.protocol=SSL".to_owned(), map),
+            ("fencepost.console.acces=off".to_owned(), "did you mean fencepost.console.access"),
             ("authorizor.class.name=a".to_owned(), "write authorizer.class.name"),
             ("sasl.mechanism.controller.protocol=PLAIN".to_owned(), map),
             (

@@ -192,9 +192,15 @@ fn the_host_of_an_acl_can_match() {
         run(&format!("acl delete --topic t --host '{typed}' -y")).ok();
         assert_eq!(hosts("--principal eve"), json!([]));
     }
-    for typed in
-        ["localhost", "192.0.2.*", "192.0.2.1:9092", "192.0.2.1,192.0.2.2", "010.0.0.1", "::ffff:1.2.3.0/120"]
-    {
+    for typed in [
+        "localhost",
+        "192.0.2.*",
+        "192.0.2.1:9092",
+        "192.0.2.1,192.0.2.2",
+        "010.0.0.1",
+        "0.0.0.0",
+        "::ffff:1.2.3.0/120",
+    ] {
         for line in [deny, deny_as_kafka] {
             run(&format!("{line} '{typed}'")).fails(2, "would never match");
         }

@@ -32,7 +32,7 @@ listener.name.in.ssl.keystore.type=PEM
 listener.name.in.ssl.key.password=hunter2
 ssl.key.password=hunter2
 my.plugin.token=hunter2
-ssl.keystore.key=hunter2
+ssl.keystore.password=hunter2
 "#;
 
 /// A connection after a PLAIN login, and the error message of that.

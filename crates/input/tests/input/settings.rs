@@ -163,8 +163,8 @@ fn variables_have_the_escapes_of_a_properties_file() {
         ("a\r", "a"),
         ("first\n\nsecond", "first\n\nsecond"),
     ] {
-        let settings = read("", &[("KAFKA_SSL_KEYSTORE_KEY", given)]).unwrap();
-        assert_eq!(settings, [format!("ssl.keystore.key={expected}")]);
+        let settings = read("listeners=SSL://:1", &[("KAFKA_SSL_KEYSTORE_KEY", given)]).unwrap();
+        assert_eq!(settings[1..], [format!("ssl.keystore.key={expected}")]);
     }
     assert_eq!(read("", &[("\u{feff}KAFKA_NUM_PARTITIONS ", " 2")]).unwrap(), ["num.partitions=2"]);
     let two = read("", &[("KAFKA_NUM_PARTITIONS", &format!("2\n{AUTHORIZER}"))]).unwrap();

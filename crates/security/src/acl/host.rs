@@ -46,7 +46,9 @@ pub fn matchable_host(typed: &str) -> Option<String> {
     let typed = typed.trim();
     let bare = typed.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(typed);
     let address = without_zone(bare);
-    let text = match address.parse() {
+    let text = match address.parse::<IpAddr>() {
+        // `0.0.0.0` and `::` look like every address, and are none.
+        Ok(parsed) if parsed.is_unspecified() && !typed.contains('/') => return None,
         Ok(parsed) if !typed.contains('/') => format!("{}{}", java_text(parsed), &bare[address.len()..]),
         Ok(_) | Err(_) => typed.to_string(),
     };
