@@ -241,7 +241,7 @@ def _method(found: Results) -> str:
         f'Fencepost has its default socket buffers. Kafka leaves their sizes to the system, with {_listed(list(SOCKET_BUFFERS))}. '
         f'It has a 1 GiB heap and `{SHORT_BACK_OFF}`. With the default of 20 ms, '
         'a transaction often waits that long for the previous one to complete; `default-txn-1` shows the effect, after a shorter warm-up.',
-        f"The `fsync-` rows compare `fencepost.durability=fsync`, a standalone broker's default, with Kafka's `{FLUSH}=1`. "
+        f"The `fsync-` rows compare `fencepost.durability=fsync`, the default, with Kafka's `{FLUSH}=1`. "
         'The `replicated-fsync-` rows and `wide` compare it with a Kafka that does not sync. All others compare '
         "`fencepost.durability=page-cache` with Kafka's default, which does not wait for the disk either.",
         'Except for the reader of `catch-up` and the `rtt` rows, rows without Java or librdkafka use `fencepost bench load`, which sends prebuilt requests '
