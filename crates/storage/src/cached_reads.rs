@@ -37,6 +37,10 @@ impl DiskFile for CachedReads<'_> {
         self.file.is_fresh(positions)
     }
 
+    fn note_verified(&self, positions: Range<u64>) {
+        self.file.note_verified(positions);
+    }
+
     fn write_at(&self, _: u64, _: &[&[u8]]) -> DiskResult<()> {
         self.miss()
     }

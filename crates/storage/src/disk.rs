@@ -162,10 +162,13 @@ pub trait DiskFile: Send + Sync + fmt::Debug {
         self.read_at(position, buffer)
     }
 
-    /// Whether all that was read from `positions` so far is what this process has written there, and has not come back from the device.
+    /// Whether all that was read from `positions` so far is what this process has written or verified, and has not come back from the device since.
     fn is_fresh(&self, _positions: Range<u64>) -> bool {
         false
     }
+
+    /// The batches at `positions` have just been read and found intact, so they may count as fresh.
+    fn note_verified(&self, _positions: Range<u64>) {}
 
     /// The edge's own object for this file, if the edge can send `count` bytes at `position` from it without a copy.
     fn as_source(&self, _position: u64, _count: usize) -> Option<&dyn Any> {

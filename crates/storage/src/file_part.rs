@@ -44,7 +44,7 @@ impl Lease {
 pub struct FilePart {
     file: Arc<dyn DiskFile>,
     position: u64,
-    bytes: usize,
+    bytes: u32,
     lease: Lease,
     /// Whether its log is never truncated while it is open.
     is_final: bool,
@@ -60,7 +60,10 @@ pub(crate) fn check(file: &dyn DiskFile, positions: Range<u64>) -> DiskResult<Re
     if positions.is_empty() || file.is_fresh(positions.clone()) {
         return Ok(Ok(Checked::default()));
     }
-    Ok(CheckedRange::verify(file, positions)?.map(|range| Arc::new(range.into())))
+    Ok(CheckedRange::verify(file, positions.clone())?.map(|range| {
+        file.note_verified(positions.clone());
+        if file.is_fresh(positions) { Checked::default() } else { Arc::new(range.into()) }
+    }))
 }
 
 impl FilePart {
@@ -73,6 +76,7 @@ impl FilePart {
         is_final: bool,
         checked: Option<Checked>,
     ) -> Self {
+        let bytes = bytes.try_into().expect("neither a segment nor a response has 4 GiB");
         Self { file, position, bytes, lease, is_final, checked }
     }
 
@@ -84,7 +88,7 @@ impl FilePart {
 
     /// Its length in bytes.
     pub fn bytes(&self) -> usize {
-        self.bytes
+        self.bytes as usize
     }
 
     /// Fills `buffer` starting at byte `from` of the range. The read must not extend past the range.
@@ -107,7 +111,7 @@ impl FilePart {
         if !self.is_final || self.lease.is_revoked() || needs_check {
             return None;
         }
-        Some((self.file.as_source(self.position, self.bytes)?, self.position))
+        Some((self.file.as_source(self.position, self.bytes())?, self.position))
     }
 
     /// Fills `buffer`, and returns what is wrong with it, if anything is.
@@ -122,7 +126,7 @@ impl FilePart {
             Some(range) => range,
             None if file.is_fresh(position..position + wanted as u64) => return Ok(None),
             // The pages have left the cache while the response waited for its client.
-            None => match CheckedRange::verify(file, self.position..self.position + self.bytes as u64)? {
+            None => match CheckedRange::verify(file, self.position..self.position + u64::from(self.bytes))? {
                 Ok(range) => checked.get_or_init(|| range),
                 Err(BrokenAt(at)) => return Ok(Some(format!("the batch at byte {at} is damaged"))),
             },

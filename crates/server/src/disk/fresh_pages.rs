@@ -1,4 +1,4 @@
-//! Which bytes of a file are still the pages that this process has written. Only those are served without a check.
+//! Which bytes of a file are still the pages that this process has written or verified. Only those are served without a check.
 //!
 //! A page in the cache proves nothing, because it may have come back from the device. The kernel loads pages in four ways:
 //!
@@ -6,7 +6,7 @@
 //! |---|---|
 //! | a read of ours, with all that it reads ahead | a miss ends the freshness of the whole file |
 //! | an append to a page that has been evicted | a write after a pause first reads the byte before it |
-//! | a hit on a page that an earlier read-ahead has marked | in a file that may have such pages, bytes are fresh only for a moment |
+//! | a hit on a page that an earlier read-ahead has marked | in a file that may have such pages, written bytes are fresh only for a moment; a verification hits all marks in its range |
 //! | another program | no byte is fresh for long |
 
 use std::ops::Range;
@@ -18,10 +18,12 @@ use fencepost_broker::Lock;
 
 /// Bytes stay fresh for at most this long, and for at least half of it.
 const FRESH_FOR: Duration = Duration::from_secs(300);
-/// The same in a file that has been read from the device, or that existed before.
+/// The same for a write to a file that has been read from the device, or that existed before.
 const FRESH_AFTER_A_LOAD_FOR: Duration = Duration::from_secs(2);
 /// No page is written, synced and evicted sooner than this.
 const PAUSE_MIN: Duration = Duration::from_millis(10);
+/// The writer, and each reader at another place in the file, needs two spans.
+const SPANS_MAX: usize = 32;
 
 /// The fresh bytes of one open file.
 #[derive(Debug)]
@@ -30,29 +32,48 @@ pub(super) struct FreshPages {
     misses: AtomicU64,
     /// Each read shares it until its miss is counted, so that nobody trusts the pages that it has loaded meanwhile.
     reads: RwLock<()>,
-    run: Lock<Option<Run>>,
+    known: Lock<Known>,
 }
 
-/// The newest writes, which have followed each other without a gap or a miss.
-#[derive(Clone, Copy, Debug)]
-struct Run {
-    /// Two positions, older first, from which on all bytes were written at that time or later.
-    starts: [(u64, Instant); 2],
-    end: u64,
-    last_write: Instant,
+/// What has been written and verified since the last miss.
+#[derive(Debug, Default)]
+struct Known {
     misses: u64,
+    /// Ranges of positions, oldest first, each with the time until which it is fresh.
+    spans: Vec<(Range<u64>, Instant)>,
+    /// Where the last write has ended, and when it began.
+    last_write: Option<(u64, Instant)>,
 }
 
-impl Run {
-    fn fresh_for(&self) -> Duration {
-        if self.misses == 0 { FRESH_FOR } else { FRESH_AFTER_A_LOAD_FOR }
+impl Known {
+    fn add(&mut self, positions: Range<u64>, now: Instant, fresh_for: Duration) {
+        self.spans.retain(|(_, until)| now < *until);
+        let is_continued = |(span, until): &&mut (Range<u64>, Instant)| {
+            (span.start..=span.end).contains(&positions.start)
+                && (now + fresh_for / 2..=now + fresh_for).contains(until)
+        };
+        match self.spans.iter_mut().rfind(is_continued) {
+            Some((span, _)) => span.end = span.end.max(positions.end),
+            None => self.spans.push((positions, now + fresh_for)),
+        }
+        self.spans.drain(..self.spans.len().saturating_sub(SPANS_MAX));
+    }
+
+    fn contains(&self, positions: &Range<u64>, now: Instant) -> bool {
+        let mut next = positions.start;
+        while let Some((span, _)) =
+            self.spans.iter().rfind(|(span, until)| span.contains(&next) && now < *until)
+        {
+            next = span.end;
+        }
+        next >= positions.end
     }
 }
 
 impl FreshPages {
     /// Those of a file that is empty if `is_new`.
     pub(super) fn new(is_new: bool) -> Self {
-        Self { misses: AtomicU64::new((!is_new).into()), reads: RwLock::default(), run: Lock::default() }
+        Self { misses: AtomicU64::new((!is_new).into()), reads: RwLock::default(), known: Lock::default() }
     }
 
     /// Runs `read`, which must not wait, and which returns whether all its pages were in the cache.
@@ -67,38 +88,42 @@ impl FreshPages {
 
     /// Whether any bytes may be fresh. Otherwise a read need not find out whether it misses.
     pub(super) fn has_any(&self, now: Instant) -> bool {
-        self.current().is_some_and(|run| now < run.starts[1].1 + run.fresh_for())
+        self.with(|known| known.spans.iter().any(|(_, until)| now < *until))
     }
 
-    /// Whether the page before a write at `position` has fresh bytes, and has had the time to be evicted.
+    /// Whether a write at `position` continues the last one, whose page has had the time to be evicted.
     pub(super) fn follows_pause(&self, position: u64, now: Instant) -> bool {
-        self.current().is_some_and(|run| run.end == position && now >= run.last_write + PAUSE_MIN)
+        self.with(|known| known.last_write.is_some_and(|(end, at)| end == position && now >= at + PAUSE_MIN))
     }
 
-    /// Takes in a write that has begun at `now`.
+    /// Takes in a write that has begun at `now`. Unless it continues the last one, it may have loaded the pages at its ends.
     pub(super) fn note_write(&self, positions: Range<u64>, now: Instant) {
-        let (run, misses) = (&mut *self.run.lock(), self.misses.load(Ordering::SeqCst));
-        let start = (positions.start, now);
-        let starts = match run.filter(|run| run.end == positions.start && run.misses == misses) {
-            Some(run) if now < run.starts[1].1 + run.fresh_for() / 2 => run.starts,
-            Some(run) => [run.starts[1], start],
-            None => [start; 2],
-        };
-        *run = Some(Run { starts, end: positions.end, last_write: now, misses });
+        self.with(|known| {
+            if known.last_write.replace((positions.end, now)).is_none_or(|(end, _)| end != positions.start) {
+                known.spans.clear();
+            }
+            known.add(positions, now, if known.misses == 0 { FRESH_FOR } else { FRESH_AFTER_A_LOAD_FOR });
+        });
     }
 
-    /// Whether no read so far can have got any of `positions` from the device.
+    /// Takes in bytes that have just been read and found intact.
+    pub(super) fn note_verified(&self, positions: Range<u64>, now: Instant) {
+        self.with(|known| known.add(positions, now, FRESH_FOR));
+    }
+
+    /// Whether no read so far can have got any of `positions` from the device unchecked.
     pub(super) fn contains(&self, positions: &Range<u64>, now: Instant) -> bool {
         drop(self.reads.write());
-        self.current().is_some_and(|run| {
-            let is_within =
-                |(start, at): &(u64, Instant)| *start <= positions.start && now < *at + run.fresh_for();
-            positions.end <= run.end && run.starts.iter().any(is_within)
-        })
+        self.with(|known| known.contains(positions, now))
     }
 
-    fn current(&self) -> Option<Run> {
-        self.run.lock().filter(|run| run.misses == self.misses.load(Ordering::SeqCst))
+    fn with<T>(&self, act: impl FnOnce(&mut Known) -> T) -> T {
+        let (known, misses) = (&mut *self.known.lock(), self.misses.load(Ordering::SeqCst));
+        if std::mem::replace(&mut known.misses, misses) != misses {
+            known.spans.clear();
+            known.last_write = None;
+        }
+        act(known)
     }
 }
 
@@ -110,10 +135,11 @@ mod tests {
     #[test]
     fn writes_are_fresh_for_a_while() {
         let (pages, now) = (FreshPages::new(true), Instant::now());
+        let later = now + FRESH_FOR * 2 / 3;
         assert!(!pages.contains(&(0..1), now));
         pages.note_write(0..10, now);
-        pages.note_write(10..20, now + FRESH_FOR / 2);
-        assert!(pages.contains(&(0..20), now + FRESH_FOR / 2) && !pages.contains(&(0..21), now));
+        pages.note_write(10..20, later);
+        assert!(pages.contains(&(0..20), later) && !pages.contains(&(0..21), now));
         assert!(!pages.contains(&(9..20), now + FRESH_FOR) && pages.contains(&(10..20), now + FRESH_FOR));
         pages.note_write(15..18, now + FRESH_FOR);
         assert_eq!(
@@ -132,5 +158,16 @@ mod tests {
         pages.note_write(10..20, now);
         assert!(!pages.contains(&(9..20), now) && pages.contains(&(10..20), now));
         assert!(!pages.contains(&(10..20), now + FRESH_AFTER_A_LOAD_FOR));
+    }
+
+    /// A second consumer of old records reads them as quickly as new ones.
+    #[test]
+    fn verified_bytes_are_fresh_until_a_miss() {
+        let (pages, now) = (FreshPages::new(false), Instant::now());
+        [0..10, 30..40, 10..20].into_iter().for_each(|it| pages.note_verified(it, now));
+        let later = now + FRESH_FOR / 2;
+        assert_eq!([0..20, 30..40, 10..31].map(|it| pages.contains(&it, later)), [true, true, false]);
+        assert!(!pages.contains(&(0..1), now + FRESH_FOR));
+        assert!(!pages.read(|| false) && !pages.contains(&(30..40), now));
     }
 }

@@ -324,6 +324,10 @@ impl DiskFile for RealFile {
         !self.page_cache.is_slow() && self.fresh.contains(&positions, Instant::now())
     }
 
+    fn note_verified(&self, positions: Range<u64>) {
+        self.fresh.note_verified(positions, Instant::now());
+    }
+
     fn as_source(&self, _: u64, _: usize) -> Option<&dyn Any> {
         self.page_cache.is_transparent().then_some(self)
     }

@@ -108,6 +108,10 @@ impl DiskFile for Segment {
         self.file.is_fresh(positions)
     }
 
+    fn note_verified(&self, positions: Range<u64>) {
+        self.file.note_verified(positions);
+    }
+
     fn try_read_at(&self, position: u64, buffer: &mut [u8]) -> DiskResult<Option<usize>> {
         self.file.try_read_at(position, buffer)
     }
