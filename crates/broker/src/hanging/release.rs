@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use fencepost_config::keys::HangingMode;
 use fencepost_engine::{Cx, Lane};
 use fencepost_storage::MarkerAppend;
 use fencepost_transaction::Remedy;
@@ -17,11 +18,16 @@ use crate::transactions::witness::Suspect;
 /// Unless this leader has written the marker itself, someone else has ended the records, perhaps with the other outcome. So the
 /// case first stays on show for this long. Java's producer waits twice as long by default.
 const REPORTED_MS: i64 = 30_000;
+/// Each restart begins that time again, so healing does not hold up a transaction of this age.
+const HELD_AGE_MS_MAX: i64 = 2 * REPORTED_MS;
 
 impl Detector {
     /// Whether the id of a case with the remedy `complete` may complete now.
-    pub(super) fn may_release(cx: &Cx, case: &Case) -> bool {
-        case.is_healed || case.release_at.is_some_and(|at| at <= cx.now.mono)
+    pub(super) fn may_release(&self, cx: &Cx, case: &Case) -> bool {
+        let is_old = case.view.as_ref().is_some_and(|view| cx.now.wall.since(view.start) >= HELD_AGE_MS_MAX);
+        case.is_healed
+            || case.release_at.is_some_and(|at| at <= cx.now.mono)
+            || (is_old && self.mode() == HangingMode::Heal)
     }
 
     /// Starts the time for which a rejected marker is only reported.
@@ -45,7 +51,7 @@ impl Detector {
         let decision = case.view.as_ref().map(|view| (view.producer_epoch, view.state.completing()));
         if case.report.remedy != Remedy::Complete
             || decision != Some((marker.producer_epoch, Some(marker.result)))
-            || !Self::may_release(cx, case)
+            || !self.may_release(cx, case)
         {
             return None;
         }

@@ -181,7 +181,7 @@ impl Review {
             Remedy::Abort | Remedy::FenceAndAbort | Remedy::Commit => heals,
             // A coordinator on another broker learns of it when it repeats its marker.
             Remedy::Complete => {
-                Detector::may_release(cx, case)
+                self.detector.may_release(cx, case)
                     && self.view.as_ref().is_some_and(|view| view.offset != Offset::NONE)
             }
             Remedy::AwaitEnd | Remedy::MayBeCommitted | Remedy::LogCompacted | Remedy::MixedEpochs => false,

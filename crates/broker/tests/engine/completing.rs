@@ -192,6 +192,22 @@ fn no_request_waits_for_an_abandoned_marker() {
     assert_eq!(transaction_state(&world.client(), "x"), "CompleteCommit");
 }
 
+#[test]
+fn restarts_do_not_hold_a_refused_marker_for_ever() {
+    let (world, producer) = completing_world();
+    let (id, epoch) = producer.id.get();
+    world.client().call(1, &write_markers(vec![marker((id, epoch + 100), false, 0, &[("t", 0)])]));
+    producer.end(5, true);
+    for _ in 0..3 {
+        assert_eq!(transaction_state(&world.client(), "x"), "PrepareCommit");
+        world.advance_ms(21_000);
+        world.restart();
+        world.settle();
+    }
+    world.advance_ms(1_000);
+    assert_eq!(transaction_state(&world.client(), "x"), "CompleteCommit");
+}
+
 /// Parked requests are lost in a restart, but the decided transaction is completed.
 #[test]
 fn a_restart_drops_parked_requests_and_keeps_decisions() {
