@@ -151,8 +151,6 @@ spec:
               value: "fencepost-controller-0.fencepost-controller.$(POD_NAMESPACE).svc:9093,fencepost-controller-1.fencepost-controller.$(POD_NAMESPACE).svc:9093,fencepost-controller-2.fencepost-controller.$(POD_NAMESPACE).svc:9093"
             - name: KAFKA_FENCEPOST_ADMIN_LISTENER
               value: ":9644"
-            - name: KAFKA_FENCEPOST_DURABILITY
-              value: "fsync"
             - name: KAFKA_INITIAL_BROKER_REGISTRATION_TIMEOUT_MS
               value: "600000"
             - name: KAFKA_LISTENERS
@@ -238,8 +236,6 @@ spec:
               value: "fencepost-controller-0.fencepost-controller.$(POD_NAMESPACE).svc:9093,fencepost-controller-1.fencepost-controller.$(POD_NAMESPACE).svc:9093,fencepost-controller-2.fencepost-controller.$(POD_NAMESPACE).svc:9093"
             - name: KAFKA_FENCEPOST_ADMIN_LISTENER
               value: ":9644"
-            - name: KAFKA_FENCEPOST_DURABILITY
-              value: "fsync"
             - name: KAFKA_INITIAL_BROKER_REGISTRATION_TIMEOUT_MS
               value: "600000"
             - name: KAFKA_LISTENERS

@@ -25,7 +25,7 @@ def load(probe):
     """A commit with offsets, a duplicate, a gap in the sequence, a fenced producer and a read."""
     _, pid, epoch = probe.init_pid('load')
     probe.add_partitions('load', pid, epoch, {'orders': [0]})
-    for sequence, expected in [(0, 'NONE'), (0, 'NONE'), (5, 'OUT_OF_ORDER_SEQUENCE_NUMBER')]:
+    for sequence, expected in [(0, 'NONE'), (0, 'NONE'), (2, 'OUT_OF_ORDER_SEQUENCE_NUMBER'), (1, 'NONE'), (2, 'NONE')]:
         assert probe.produce('orders', k.batch([b'v'], pid, epoch, sequence, True), txn_id='load')[0] == expected
     group = 'a "group"\\\n\x1b'
     probe.add_offsets('load', pid, epoch, group)

@@ -568,7 +568,10 @@ def _(r):
     r.note('delete', scram_gone(r, user))
     r.note('SCRAM-SHA-256', exchange(r, m, user, 'pw'))
     r.note('SCRAM-SHA-512', exchange(r, 'SCRAM-SHA-512', user, 'pw')[-1])
-    r.note('connection', p.conn.serves())
+    served = p.conn.serves()
+    r.note('connection', served)
+    if served != 'SERVED':
+        return
     r.note('login again', [p.conn.handshake(m)[0]] + [said(s) for s in Scram(p.conn, m, user, 'pw').run()])
     r.note('then', end(p.conn))
 

@@ -6,7 +6,7 @@ import time
 
 import kprobe as k
 from _ask import frame, header
-from _sec import MTLS, PLAINTEXT, SHORT, TLS, Link, Login, Scram, acl, context, only_acls, said, scram_user, wait
+from _sec import MTLS, PLAINTEXT, SHORT, TLS, Link, Login, Scram, acl, context, only_acls, outcome, said, scram_user, wait
 from scenario import Skip, scenario
 
 CREATE, RENEW, EXPIRE, DESCRIBE = 38, 39, 40, 41
@@ -171,8 +171,10 @@ def _(r):
     r.note('without a right', p.list_offset(topic)[0])
     only_acls(r, acl('topic', topic, 'DESCRIBE'))
     change(alice, EXPIRE, token, -1)
-    r.note('with a right, after the removal', p.list_offset(topic)[0])
-    r.note('again', log_in(p.conn, token))
+    code = outcome(lambda: p.list_offset(topic)[0])
+    r.note('with a right, after the removal', code)
+    if code == 'NONE':
+        r.note('again', log_in(p.conn, token))
 
 
 @scenario('sasl-scram-nonce-repeated', 'librdkafka before 2.6.1 puts its nonce once more before the nonces of the final message')

@@ -21,7 +21,7 @@ pub const CI: &str = "ci";
 /// The Rust tests that read a page of `docs`, themselves or through `fencepost help` and `fencepost explain`. Selecting
 /// packages or programs would change what cargo builds, so that it could not reuse all of the build of `ci`.
 const PAGE_TESTS: &str = "test --as-in-ci \
-    guides:: explain:: conventions:: terminal:: txn::advice:: all_that_a_release_has_offered each_state_has_its_verdict \
+    guides:: explain:: conventions:: terminal:: txn::advice:: all_that_the_last_release_has_offered each_state_has_its_verdict \
     every_property_is_documented the_page_has_every_reason the_page_of_rights the_pages_of_events the_reference_is_complete";
 const TABLE_TESTS: &str = "test --as-in-ci amplification:: crash_points::";
 

@@ -9,16 +9,8 @@ use serde_json::Value;
 use super::layout::Stage;
 
 const KEY_BYTES_MAX: usize = 64 << 10;
-/// Parts of the usual names: `_schemas`, Apicurio's `kafkasql-journal`, `connect-offsets` and `mm2-offsets.A.internal`.
-const NAMES: [(&str, Stage); 3] =
-    [("schemas", Stage::Schemas), ("kafkasql", Stage::Schemas), ("offsets", Stage::SourceOffsets)];
 /// A field in the keys of Confluent's registry and Karapace, and one in those of Apicurio 3.
 const SCHEMA_KEY_FIELDS: [&str; 2] = ["keytype", "messageType"];
-
-/// The stage that the name of a topic suggests.
-pub(crate) fn by_name(topic: &str) -> Option<Stage> {
-    NAMES.iter().find(|(part, _)| topic.contains(part)).map(|(_, stage)| *stage)
-}
 
 /// The stage that the first key in `batches` suggests; `None` if they have no record.
 pub(crate) fn by_first_key(batches: &FetchedBatches) -> Option<Stage> {

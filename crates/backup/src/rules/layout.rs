@@ -6,7 +6,6 @@ use fencepost_config::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC
 use fencepost_protocol::messages::MetadataResponse;
 use fencepost_types::Uuid;
 
-use super::kinds;
 use super::selection::Topics;
 use crate::error::{Error, Result};
 use crate::format::contents::LogId;
@@ -66,6 +65,10 @@ pub(crate) const STAGES: [Stage; 7] = [
     Stage::Guarded,
 ];
 
+/// Parts of the usual names: `_schemas`, Apicurio's `kafkasql-journal`, `connect-offsets` and `mm2-offsets.A.internal`.
+const NAMES: [(&str, Stage); 3] =
+    [("schemas", Stage::Schemas), ("kafkasql", Stage::Schemas), ("offsets", Stage::SourceOffsets)];
+
 impl Stage {
     /// `by_key` is what the keys of the topic suggest, if that is more than records.
     pub(crate) fn of(topic: &str, guarded: &[String], by_key: Option<Self>) -> Self {
@@ -75,8 +78,12 @@ impl Stage {
             }
             OFFSETS_TOPIC => Self::Groups,
             SHARE_STATE_TOPIC => Self::ShareState,
-            _ => by_key.or_else(|| kinds::by_name(topic)).unwrap_or(Self::Records),
+            _ => by_key.or_else(|| Self::by_name(topic)).unwrap_or(Self::Records),
         }
+    }
+
+    fn by_name(topic: &str) -> Option<Self> {
+        NAMES.iter().find(|(part, _)| topic.contains(part)).map(|(_, stage)| *stage)
     }
 }
 

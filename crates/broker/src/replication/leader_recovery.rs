@@ -235,7 +235,7 @@ impl LeaderRecovery {
                     RecoveryStep::WaitFor(vec![source])
                 }
             }
-            step => step,
+            step @ (RecoveryStep::WaitFor(_) | RecoveryStep::Copy(..) | RecoveryStep::Lead) => step,
         }
     }
 
@@ -263,14 +263,16 @@ fn logs_in(response: Result<ListOffsetsResponse, PeerError>) -> Logs {
     let mut logs = Logs::new();
     for topic in response.unwrap_or_default().topics {
         for row in topic.partitions {
-            let log = match error_code(row.error_code) {
-                ErrorCode::None if row.offset == 0 => OtherLog::Unusable,
-                ErrorCode::None => OtherLog::EndsAt(LogEnd {
+            let code = error_code(row.error_code);
+            let log = if code == ErrorCode::KafkaStorageError || (code.is_none() && row.offset == 0) {
+                OtherLog::Unusable
+            } else if code.is_none() {
+                OtherLog::EndsAt(LogEnd {
                     epoch: Some(LeaderEpoch(row.leader_epoch)),
                     offset: Offset(row.offset),
-                }),
-                ErrorCode::KafkaStorageError => OtherLog::Unusable,
-                _ => continue,
+                })
+            } else {
+                continue;
             };
             logs.insert(TopicPartition::new(topic.name.as_str(), row.partition_index), log);
         }

@@ -189,8 +189,8 @@ fn open_transactions_continue() {
     // A batch already in Kafka's log is not written again (producer-state §5).
     assert_eq!(produce(&node, PRODUCE_TV2, "open-tv2", tv2, 0, &["open", "still"]), (0, 22));
     assert_eq!(node.view("txns", 0)["high_watermark"], 24);
-    // A sequence gap is rejected.
-    assert_eq!(produce(&node, PRODUCE_TV2, "open-tv2", tv2, 9, &["gap"]).0, 45);
+    // A sequence gap is rejected, so that transaction can only be aborted.
+    assert_eq!(produce(&node, PRODUCE_TV1, "open-tv1", tv1, 9, &["gap"]).0, 45);
 
     assert_eq!(produce(&node, PRODUCE_TV2, "open-tv2", tv2, 2, &["and on"]), (0, 24));
     assert_eq!(produce(&node, PRODUCE_TV1, "open-tv1", tv1, 2, &["and on", "and gone"]), (0, 25));

@@ -415,7 +415,7 @@ mod tests {
     /// All of these are found while the node still runs.
     #[test]
     fn a_cluster_that_could_not_work_is_refused() {
-        let secured = "listeners=A://:1,B://localhost:2\nssl.client.auth=required\n\
+        let secured = "listeners=A://:1,B://localhost:2\nlistener.name.controller.ssl.client.auth=required\n\
                        listener.security.protocol.map=A:SASL_PLAINTEXT,B:PLAINTEXT,CONTROLLER:SSL";
         for (file, brokers, expected) in [
             ("", "a:1,b:1", "at least 3"),

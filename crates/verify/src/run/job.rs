@@ -2,13 +2,12 @@
 
 use std::fs;
 use std::io;
-use std::os::unix::fs::PermissionsExt;
 use std::process::{Child, Command, Stdio};
 use std::time::Instant;
 
 use tempfile::TempDir;
 
-use super::supervisor::last_lines;
+use super::supervisor::{last_lines, private_folder};
 use super::topics::OUTPUT_MIB_MAX;
 use crate::error::Error;
 
@@ -68,12 +67,4 @@ impl Drop for Job {
         // This closes the keeper's stdin first.
         drop(self.keeper.wait());
     }
-}
-
-/// A temporary folder for the application's records and output, which other users cannot enter.
-pub(super) fn private_folder() -> io::Result<TempDir> {
-    tempfile::Builder::new()
-        .prefix("fencepost-verify-")
-        .permissions(fs::Permissions::from_mode(0o700))
-        .tempdir()
 }

@@ -6,7 +6,7 @@ use std::hash::{BuildHasher, RandomState};
 use std::io::{self, Read, Seek, SeekFrom};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::ops::Range;
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -139,7 +139,7 @@ impl<'a> Supervisor<'a> {
         broker: SocketAddr,
         run: &str,
     ) -> io::Result<Self> {
-        let folder = super::job::private_folder()?;
+        let folder = private_folder()?;
         let log_path = setting
             .plan
             .logs
@@ -249,6 +249,14 @@ impl<'a> Supervisor<'a> {
         instance.process = Some(Process { keeper, proxy, begun: Instant::now(), listens: Cell::new(false) });
         Ok(())
     }
+}
+
+/// A temporary folder for the application's records and output, which other users cannot enter.
+pub(super) fn private_folder() -> io::Result<TempDir> {
+    tempfile::Builder::new()
+        .prefix("fencepost-verify-")
+        .permissions(std::fs::Permissions::from_mode(0o700))
+        .tempdir()
 }
 
 /// The end of a log, from the byte `start` at most.
