@@ -2,16 +2,19 @@
 //!
 //! Refusals are added and ended under the lock of the transaction's shard, so none outlives its transaction.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use fencepost_engine::Lock;
 use fencepost_partition::is_before;
+use fencepost_records::Batch;
 use fencepost_types::{ErrorCode, Nanos, PartitionIndex, ProducerId, Sequence, TopicPartition};
 
 /// The most transactions with refusals, and the most partitions of each. Refusals that clients retry make room first.
 const TRANSACTIONS_MAX: usize = 1_024;
 pub(crate) const PARTITIONS_MAX: usize = 32;
+/// The most refused records of a transaction that are known by their content. They fit one line of an inquiry.
+pub(crate) const DIGESTS_MAX: usize = 2_000;
 /// The size of the filter of producer ids: two bits for each transaction that the table can hold.
 const FILTER_WORDS: usize = 2 * TRANSACTIONS_MAX / 64;
 
@@ -24,6 +27,19 @@ pub(crate) struct RefusedWrite {
     pub(crate) code: ErrorCode,
     /// Whether the producer has given a refused sequence to another record, so that reaching it proves nothing.
     pub(crate) is_replaced: bool,
+    /// The [`digests`] of the records that the append has refused.
+    pub(crate) digests: BTreeSet<u32>,
+}
+
+/// A checksum of each record's key and value, as far as the batch can be read. All brokers compute the same.
+pub(crate) fn digests(batch: &Batch) -> impl Iterator<Item = u32> {
+    let records = batch.records().into_iter().flatten().map_while(Result::ok);
+    records.map(|it| {
+        crc32c::crc32c_append(
+            !crc32c::crc32c(it.key.as_deref().unwrap_or_default()),
+            it.value.as_deref().unwrap_or_default(),
+        )
+    })
 }
 
 /// Whether the same batch would be refused again. A gap in the sequences closes when an earlier batch is retried.
@@ -112,7 +128,9 @@ fn filter_bit(producer_id: ProducerId) -> (usize, u64) {
 }
 
 impl Entry {
-    fn add(&mut self, new: RefusedWrite) {
+    fn add(&mut self, mut new: RefusedWrite) {
+        let room = DIGESTS_MAX.saturating_sub(self.writes.iter().map(|it| it.digests.len()).sum());
+        new.digests = new.digests.into_iter().take(room.max(1)).collect();
         if let Some(known) = self.writes.iter_mut().find(|it| it.partition == new.partition) {
             // A leader does not know where a transaction ends, so the replaced batch may be of an earlier one.
             known.is_replaced |= new.is_replaced && is_final(known.code);
@@ -122,6 +140,7 @@ impl Entry {
             if is_final(new.code) {
                 known.code = new.code;
             }
+            known.digests.extend(new.digests.into_iter().take(room));
         } else if !new.code.is_none() {
             self.writes.push(RefusedWrite { is_replaced: false, ..new });
         }
@@ -144,7 +163,13 @@ mod tests {
         let table = RefusedWrites::default();
         let add = |producer: usize, partition: usize, code| {
             let partition = TopicPartition::new("t", partition as i32);
-            let write = RefusedWrite { partition, last_sequence: Sequence(0), code, is_replaced: false };
+            let write = RefusedWrite {
+                partition,
+                last_sequence: Sequence(0),
+                code,
+                is_replaced: false,
+                digests: [].into(),
+            };
             table.add(Nanos(producer as u64), PartitionIndex(0), ProducerId(producer as i64), write);
         };
         (0..PARTITIONS_MAX).for_each(|partition| add(0, partition, ErrorCode::NotLeaderOrFollower));

@@ -172,7 +172,7 @@ fn half_a_transaction_is_aborted_by_default_and_the_producer_can_go_on() {
 #[test]
 fn only_the_same_records_make_up_for_a_refusal() {
     type Batches = &'static [(i32, &'static [usize])];
-    let rows: [(&str, Batches, bool); 7] = [
+    let rows: [(&str, Batches, bool); 10] = [
         ("split", &[(0, &[600, 601]), (0, &[600]), (1, &[601])], true),
         (
             "split twice",
@@ -180,6 +180,9 @@ fn only_the_same_records_make_up_for_a_refusal() {
             true,
         ),
         ("an old copy", &[(0, &[1, 2]), (1, &[2])], true),
+        ("again in another order", &[(0, &[600, 601]), (0, &[601]), (1, &[600])], true),
+        ("again after another record", &[(0, &[600, 601]), (0, &[1]), (1, &[600]), (2, &[601])], true),
+        ("only the second again", &[(0, &[600, 601]), (0, &[601]), (1, &[1])], false),
         ("half of a split", &[(0, &[600, 601]), (0, &[600])], false),
         ("the sequence is skipped", &[(0, &[2_000]), (1, &[1])], false),
         ("the sequence is reused", &[(0, &[2_000]), (0, &[1])], false),
@@ -194,6 +197,28 @@ fn only_the_same_records_make_up_for_a_refusal() {
                 [scene.end(true) == OK, scene.visible() == 1, evidence(&scene.producer.client).is_empty()];
             assert_eq!(outcome, [is_whole; 3], "{name}: {codes:?}");
         }
+    }
+}
+
+/// franz-go's partitioner moves on after each batch. The same record in another topic is another write.
+#[test]
+fn a_refused_record_counts_in_another_partition_of_its_topic_only() {
+    for (topic, partition, is_whole) in [("wide", 1, true), ("good", 0, false)] {
+        let cluster = coordinated(&[]);
+        cluster.create_topic("good", &[&[1]], &[]);
+        cluster.create_topic("wide", &[&[3], &[2]], &SMALL);
+        let producer = Producer::start(cluster.client(1), "x");
+        let send = |topic, partition, sequence, values: &[&str]| {
+            let records = batch(producer.id.get(), sequence, true, cluster.wall(), values);
+            let request = produce(Some("x"), -1, vec![(topic, partition, records)]);
+            cluster.client(cluster.leader(topic, partition)).call(12, &request).responses[0]
+                .partition_responses[0]
+                .error_code
+        };
+        let (a, b) = ("a".repeat(600), "b".repeat(600));
+        assert_eq!(send("wide", 0, 0, &[&a, &b]), ErrorCode::MessageTooLarge.code());
+        assert_eq!([send(topic, partition, 0, &[&a]), send(topic, partition, 1, &[&b])], [0, 0]);
+        assert_eq!(producer.client.call(5, &producer.end_request(true)).error_code == 0, is_whole, "{topic}");
     }
 }
 

@@ -14,7 +14,7 @@ use super::{IMPLICIT_ADD_FROM, Part, ProduceJob};
 use crate::api::Node;
 use crate::remedies::partial_commits::Report;
 use crate::transactions::admission::{ABORTED_SEQUENCE, Admission, REUSED, Run};
-use crate::transactions::refused_writes::{PARTITIONS_MAX, RefusedWrite, is_final};
+use crate::transactions::refused_writes::{DIGESTS_MAX, PARTITIONS_MAX, RefusedWrite, digests, is_final};
 
 impl ProduceJob {
     /// Notes a refusal for a partition that has no replica here. A request names its topic by id, or else by name.
@@ -98,10 +98,21 @@ impl ProduceJob {
         let batch = part.transactional.and_then(|_| Batch::split_first(&mut records.clone()).ok()?);
         let is_replaced = self.exchange.connection.refused_batches.change(sent.key(), |row| {
             row.run = row.run.filter(|_| !code.is_none());
-            batch.is_some_and(|batch| row.follow(&batch, code))
+            batch.as_ref().is_some_and(|batch| row.follow(batch, code))
         });
         if is_replaced || !code.is_none() {
+            let noted = self.reports.len();
             self.note(&part.replica.name, Some(records), code, is_replaced);
+            // The records go in a second report, which release 0.11.0 cannot read and skips.
+            if let Some((report, batch)) =
+                self.reports.get(noted).zip(batch).filter(|_| !code.is_none() && !code.is_retriable())
+            {
+                let write = RefusedWrite {
+                    digests: digests(&batch).take(DIGESTS_MAX).collect(),
+                    ..report.write.clone()
+                };
+                self.reports.push(Report { id: Arc::clone(&report.id), write, ..*report });
+            }
         }
     }
 
@@ -134,7 +145,7 @@ impl ProduceJob {
         let Some(header) = header.filter(|it| it.is_transactional() && is_numbered(it)) else { return };
         let is_version_2 = self.exchange.version() >= IMPLICIT_ADD_FROM;
         // Refusals that clients retry must leave room for the others.
-        let reports_max = if is_final(code) || is_replaced { 2 * PARTITIONS_MAX } else { PARTITIONS_MAX };
+        let reports_max = if is_final(code) || is_replaced { 4 * PARTITIONS_MAX } else { 2 * PARTITIONS_MAX };
         if self.reports.len() < reports_max
             && !self.is_stray(code)
             && (is_replaced || partial_commits.follows(id, code, self.exchange.connection.checks_sends()))
@@ -144,7 +155,7 @@ impl ProduceJob {
                 id: Arc::clone(id),
                 producer: (header.producer_id, header.producer_epoch),
                 is_version_2,
-                write: RefusedWrite { partition, last_sequence, code, is_replaced },
+                write: RefusedWrite { partition, last_sequence, code, is_replaced, digests: [].into() },
             });
         }
     }

@@ -2,10 +2,12 @@
 //!
 //! ```text
 //! Produce:  refused ─► report to the coordinator ─► response
-//! EndTxn:   any reports? ─► ask the present leaders whether those sequences were reached ─► commit, or abort instead
+//! EndTxn:   any reports? ─► ask the present leaders whether those sequences were reached ─► if not, whether the records
+//!           were sent again in another way ─► commit, or abort instead
 //! ```
 
 mod report;
+mod resent;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -20,9 +22,10 @@ use super::inquiry::Inquiry;
 use crate::cluster::batches::{Batches, Link};
 use crate::cluster::session::Lease;
 use crate::cluster::view::ClusterView;
+use crate::transactions::refused_writes::RefusedWrite;
 use crate::transactions::{TransactionCell, TransactionCoordinator};
-use report::Place;
 pub(crate) use report::Report;
+use report::{Place, digest_list, parse_digests};
 
 /// How long a response waits for another broker.
 const WAIT_MS_MAX: i64 = 1_000;
@@ -122,10 +125,15 @@ impl PartialCommits {
         String::new()
     }
 
-    /// Replies to a coordinator with `true` or `false`, or with nothing if this broker is not sure to lead the partition.
+    /// Replies to a coordinator with `true` or `false`, or with those of the records that it names which are present. The reply is
+    /// empty if this broker is not sure to lead the partition.
     pub(crate) fn reply_to_check(&self, now: Now, line: &str) -> String {
-        let place = Place::parse(&mut line.split(' '));
-        place.and_then(|it| self.has_reached(now, &it)).map(|it| it.to_string()).unwrap_or_default()
+        let mut words = line.split(' ');
+        let reply = Place::parse(&mut words).and_then(|place| match words.next().and_then(parse_digests) {
+            None => self.has_reached(now, &place).map(|it| it.to_string()),
+            Some(wanted) => self.present(&place, &wanted).map(|it| digest_list(&it)),
+        });
+        reply.unwrap_or_default()
     }
 
     /// Rules on a commit. It must come before the markers, which erase the sequences under transaction version 2.
@@ -149,12 +157,20 @@ impl PartialCommits {
             );
             let applies = !writes.is_empty() && (txn.producer_id, txn.producer_epoch) == producer;
             applies.then(|| {
-                (writes, places, shard.offset_of(&id), self.refuses(&id) && !txn.is_two_phase_commit())
+                let refuses = self.refuses(&id) && !txn.is_two_phase_commit();
+                (
+                    writes,
+                    places,
+                    Vec::from_iter(txn.partitions.iter().cloned()),
+                    shard.offset_of(&id),
+                    refuses,
+                )
             })
         });
-        let Some((writes, places, seen_at, refuses)) = open else { return then(cx, Ruling::Commit) };
-        let replies = Gather::new(cx, places.len(), move |cx, reached: Vec<Option<bool>>| {
-            let missing = reached.iter().position(|it| *it == Some(false)).map(|at| writes[at].clone());
+        let Some((writes, places, partitions, seen_at, refuses)) = open else {
+            return then(cx, Ruling::Commit);
+        };
+        let rule = move |cx: &mut Cx, missing: Option<RefusedWrite>, is_unknown: bool| {
             let ruling = cell.read(|shard| {
                 // Below version 2, a commit that has waited could otherwise end the next transaction.
                 if shard.offset_of(&id) != seen_at {
@@ -163,11 +179,21 @@ impl PartialCommits {
                 cell.host.refused_writes.set_missing(producer.0, missing.clone());
                 match missing {
                     Some(_) if refuses => Ruling::Abort,
-                    None if refuses && reached.contains(&None) => Ruling::Retry,
+                    None if refuses && is_unknown => Ruling::Retry,
                     Some(_) | None => Ruling::Commit,
                 }
             });
             then(cx, ruling);
+        };
+        let this = Arc::clone(self);
+        let replies = Gather::new(cx, places.len(), move |cx, reached: Vec<Option<bool>>| {
+            let is_unknown = reached.contains(&None);
+            let unreached = writes.into_iter().zip(reached).filter(|(_, reached)| *reached == Some(false));
+            let missing = Vec::from_iter(unreached.map(|(write, _)| write));
+            let Some(first) = missing.first().cloned() else { return rule(cx, None, is_unknown) };
+            this.find_resent(cx, producer, &missing, &partitions, move |cx, are_resent| {
+                rule(cx, (are_resent == Some(false)).then_some(first), is_unknown || are_resent.is_none());
+            });
         });
         for (slot, place) in places.into_iter().enumerate() {
             let replies = Arc::clone(&replies);

@@ -1,5 +1,6 @@
 //! What a leader tells a coordinator about a batch, and what the coordinator asks back. Both are one line of an inquiry.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use fencepost_metadata::is_valid_topic_name;
@@ -31,16 +32,28 @@ impl Report {
         let Place { partition, producer, sequence } = Place::parse(&mut words)?;
         let code = ErrorCode::from_code(words.next()?.parse().ok()?)?;
         let (is_replaced, is_version_2) = (words.next()?.parse().ok()?, words.next()?.parse().ok()?);
-        let write = RefusedWrite { partition, last_sequence: sequence, code, is_replaced };
-        let at = Millis(words.next()?.parse().ok()?);
+        let timed = words.next()?;
+        let (at, digests) = timed.split_at(timed.find('#').unwrap_or(timed.len()));
+        let (at, digests) = (Millis(at.parse().ok()?), parse_digests(digests).unwrap_or_default());
+        let write = RefusedWrite { partition, last_sequence: sequence, code, is_replaced, digests };
         Some((Self { id: words.next()?.into(), producer, is_version_2, write }, at))
     }
 
     pub(super) fn line(&self, at: Millis) -> String {
         let Self { id, producer, is_version_2, write } = self;
         let place = Place::of(*producer, write).line();
-        format!("{place} {} {} {is_version_2} {} {id}", write.code.code(), write.is_replaced, at.0)
+        let digests = if write.digests.is_empty() { String::new() } else { digest_list(&write.digests) };
+        format!("{place} {} {} {is_version_2} {}{digests} {id}", write.code.code(), write.is_replaced, at.0)
     }
+}
+
+/// One word, which begins with `#`.
+pub(super) fn digest_list(digests: &BTreeSet<u32>) -> String {
+    format!("#{}", Vec::from_iter(digests.iter().map(|it| format!("{it:x}"))).join(","))
+}
+
+pub(super) fn parse_digests(word: &str) -> Option<BTreeSet<u32>> {
+    word.strip_prefix('#')?.split_terminator(',').map(|it| u32::from_str_radix(it, 16).ok()).collect()
 }
 
 impl Place {
