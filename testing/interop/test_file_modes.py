@@ -88,7 +88,7 @@ def test_directories_that_existed(lab):
     assert machine.readable(*everything) == [str(notes)]
 
 
-@pytest.mark.parametrize('mode, below, umask', [(0o2775, '', 0o022), (0o2777, 'data', 0o022), (0o770, '', 0o077), (0o775, '', 0o022)])
+@pytest.mark.parametrize('mode, below, umask', [(0o2775, '', 0o022), (0o2777, 'data', 0o022), (0o770, '', 0o077), (0o775, '', 0o022), (0o770, 'data', 0o022)])
 def test_the_user_changes_within_the_group(lab, mode, below, umask):
     """As with a pod's volume, root owns the directories, so their own modes stay."""
     machine = Machine(lab)

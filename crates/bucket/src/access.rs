@@ -45,8 +45,8 @@ impl Access {
         let missing = directory.ancestors().take_while(|path| !path.exists()).count();
         if let Some(parent) = directory.parent().filter(|_| missing > 0) {
             let nearest = directory.ancestors().nth(missing).unwrap_or(parent);
-            let passes_group = nearest.metadata()?.mode() & SET_GROUP_ID != 0;
-            let inherited = if passes_group { Self::of(nearest)? } else { Self::default() };
+            let inherited =
+                if passes_group(&nearest.metadata()?) { Self::of(nearest)? } else { Self::default() };
             fs::create_dir_all(parent)?;
             inherited.create_dir(&directory)?;
             directory.ancestors().skip(1).take(missing).try_for_each(sync_if_readable)?;
@@ -123,10 +123,17 @@ impl Access {
     }
 }
 
-/// The rights of a directory's group, if it may write, or has rights that the others lack. Mode 0755 says nothing about the group.
+/// The rights of a directory's group, if it may write, or has rights that the others lack. The modes 0755 and 1777 say nothing about it.
 fn group_bits(mode: u32) -> Option<u32> {
     let bits = (mode >> 3) & OTHERS;
-    (bits & WRITE != 0 || bits & !mode != 0).then_some(bits)
+    ((bits & WRITE != 0 && mode & STICKY == 0) || bits & !mode != 0).then_some(bits)
+}
+
+/// Whether a new directory in this one is shared as it is. Besides one that says so, that is a volume which its group may write, and
+/// which belongs to another user or to the group 0, as in a container whose user id can change.
+fn passes_group(parent: &Metadata) -> bool {
+    let is_volume = !geteuid().is_root() && (parent.uid() != geteuid().as_raw() || parent.gid() == 0);
+    parent.mode() & SET_GROUP_ID != 0 || (is_volume && (parent.mode() >> 3) & WRITE != 0)
 }
 
 /// What `path` leads to. Another user's link is not followed, because it could name any file of ours.
@@ -150,7 +157,7 @@ mod tests {
 
     #[test]
     fn only_a_group_that_is_singled_out_is_let_in() {
-        let modes = [0o700, 0o755, 0o711, 0o750, 0o770, 0o2775, 0o777];
-        assert_eq!(modes.map(group_bits), [None, None, None, Some(5), Some(7), Some(7), Some(7)]);
+        let modes = [0o700, 0o755, 0o711, 0o750, 0o770, 0o2775, 0o777, 0o1777];
+        assert_eq!(modes.map(group_bits), [None, None, None, Some(5), Some(7), Some(7), Some(7), None]);
     }
 }
