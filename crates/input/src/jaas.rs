@@ -41,6 +41,13 @@ pub(crate) fn listener_logins(
     warnings: &mut Vec<String>,
 ) -> Result<Vec<(String, String)>, String> {
     let Some(path) = path(java) else { return Ok(Vec::new()) };
+    // A file with other sections only may be meant for the commands, which share the variable.
+    if !statics.has_sasl() && File::read(path, java).is_ok_and(|file| file.section(&["KafkaServer"]).is_ok())
+    {
+        return Err(format!(
+            "the logins in {path} would have no effect: no listener has the protocol SASL_SSL or SASL_PLAINTEXT"
+        ));
+    }
     let mut settings = Vec::new();
     for (listener, mechanisms) in lacking_logins(statics) {
         match logins_of(&listener, path, java) {

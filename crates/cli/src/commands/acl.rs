@@ -174,6 +174,20 @@ impl Parts {
         };
         let hosts: Vec<String> = self.host.iter().map(matchable).collect::<Result<_, _>>()?;
         let hosts = if hosts.is_empty() { vec!["*".to_owned()] } else { hosts };
+        let is_misspelt = |it: &&String| {
+            it.split_once(':').is_some_and(|(kind, _)| kind != "User" && kind.eq_ignore_ascii_case("User"))
+        };
+        if let Some(principal) = principals.iter().find(is_misspelt) {
+            return Err(Failure::usage(format!("an ACL for {} would never match", shell_quote(principal)))
+                .hint("begin it with User:"));
+        }
+        if let Some(topic) = self.topic.iter().find(|it| *it != "*" && it.contains('*')) {
+            return Err(Failure::usage(format!(
+                "an ACL for the topic {} would never match",
+                shell_quote(topic)
+            ))
+            .hint("leave out the * and add --pattern prefixed"));
+        }
         for (resource_type, name) in self.resources() {
             let operations = self.operations_on(resource_type);
             if operations.is_empty() && (self.producer || self.consumer) {

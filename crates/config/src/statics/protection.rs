@@ -20,6 +20,23 @@ const REAUTHENTICATION: &str = "connections.max.reauth.ms";
 const JWKS_URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
 /// Each of these gives a listener with TLS its private key.
 const KEYSTORES: [&str; 2] = ["ssl.keystore.key", "ssl.keystore.location"];
+const NEEDING_TLS: [&str; 3] = ["ssl.cipher.suites", "ssl.enabled.protocols", "ssl.principal.mapping.rules"];
+const NEEDING_SASL: [&str; 6] = [
+    MECHANISMS,
+    REAUTHENTICATION,
+    JWKS_URL,
+    "sasl.jaas.config",
+    "sasl.oauthbearer.expected.audience",
+    "sasl.oauthbearer.expected.issuer",
+];
+/// The keys that protect records. Any value of a misspelt one may have been meant to do so.
+const KEEPING_RECORDS: [&str; 5] = [
+    "delete.topic.enable",
+    "log.retention.bytes",
+    "log.retention.hours",
+    "log.retention.ms",
+    "min.insync.replicas",
+];
 const LISTENER_PREFIX: &str = "listener.name.";
 /// The SASL mechanisms as they are written in a prefix.
 const MECHANISM_NAMES: [&str; 5] = ["gssapi", "oauthbearer", "plain", "scram-sha-256", "scram-sha-512"];
@@ -52,7 +69,7 @@ const MISSING: [(&str, &[&str]); 3] = [
 /// The keys of other programs, which often share a file or an environment with the broker.
 const FOREIGN: [&str; 4] = ["zookeeper.", "rest.", "schema.", "connect."];
 /// The values that ask for no protection.
-const OFF: [&str; 6] = ["", "false", "no", "none", "0", "plaintext"];
+const OFF: [&str; 8] = ["", "false", "no", "none", "off", "disabled", "0", "plaintext"];
 
 impl StaticConfig {
     /// Checks a static or dynamic broker setting against this node's listeners.
@@ -67,6 +84,11 @@ impl StaticConfig {
         why.map_or(Ok(()), |why| Err(ConfigError::new(name, format!("{name} {why}."))))
     }
 
+    /// Whether this node has a listener with SASL, or logs in to its controllers.
+    pub fn has_sasl(&self) -> bool {
+        self.named_protocols().iter().any(|(_, protocol)| protocol.has_sasl())
+    }
+
     fn why_idle(&self, key: &Key, value: &str) -> Option<String> {
         let listeners = || self.named_protocols().into_iter();
         // Source: KIP-684. A SASL_SSL listener with a value of its own shows that the user knows the rule.
@@ -78,15 +100,13 @@ impl StaticConfig {
             CLIENT_AUTH if asks(key, value) && !listeners().any(has_client_auth) => {
                 "no listener has the protocol SSL; a listener with SASL_SSL needs listener.name.<listener>.ssl.client.auth"
             }
-            MECHANISMS | REAUTHENTICATION | JWKS_URL
-                if asks(key, value) && !listeners().any(|(_, protocol)| protocol.has_sasl()) =>
-            {
+            name if NEEDING_SASL.contains(&name) && asks(key, value) && !self.has_sasl() => {
                 "no listener has the protocol SASL_SSL or SASL_PLAINTEXT"
             }
             OPEN_BY_DEFAULT if asks(key, value) && self.get(AUTHORIZER).is_none_or(is_off) => {
                 "authorizer.class.name is not set"
             }
-            name if KEYSTORES.contains(&name)
+            name if (KEYSTORES.contains(&name) || NEEDING_TLS.contains(&name))
                 && asks(key, value)
                 && !listeners().chain(self.http_protocols()).any(|(_, protocol)| protocol.has_tls()) =>
             {
@@ -159,6 +179,14 @@ impl StaticConfig {
                     .to_string(),
             );
         }
+        let is_meant = |key: &&str| {
+            KEEPING_RECORDS.contains(key) && distance(&plain, key) == 1 && self.get(key).is_none()
+        };
+        if let Some(meant) = suggestion.filter(is_meant) {
+            return Some(format!(
+                "is not a key, and records could be lost that it asks to keep; write {meant}, or remove it"
+            ));
+        }
         if is_off(value) || FOREIGN.iter().any(|prefix| plain.starts_with(prefix)) {
             return None;
         }
@@ -172,8 +200,8 @@ impl StaticConfig {
         if let Some((what, _)) = MISSING.iter().find(|(_, all)| all.iter().any(|word| words.contains(word))) {
             return Some(format!("it {what}, so remove the key"));
         }
-        if let Some(wanted) =
-            SecurityProtocol::from_name(value).filter(|_| plain.ends_with("security.protocol"))
+        if let Some(wanted) = SecurityProtocol::from_name(value)
+            .filter(|_| plain.ends_with("security.protocol") && !words.contains(".reporter."))
         {
             let is_met = self.named_protocols().iter().any(|(_, protocol)| *protocol == wanted);
             return (!is_met)

@@ -34,6 +34,16 @@ fn options(module: &str) -> String {
 }
 
 #[test]
+fn logins_without_a_listener_for_them_are_refused() {
+    let read = |text| {
+        let (_file, java) = saved(text);
+        BrokerInput::read("", &variables(&[("KAFKA_OPTS", &java)]), Vec::new()).map(drop)
+    };
+    assert!(read(FILE).unwrap_err().to_string().contains("would have no effect"));
+    read("KafkaClient { @scram.ScramLoginModule required username=ann password=a; };").unwrap();
+}
+
+#[test]
 fn a_listener_gets_its_own_section_or_the_common_one() {
     for text in [FILE.to_owned(), format!("\u{feff}{}", FILE.replace('\n', "\r\n").replace(' ', "\u{a0}"))] {
         let (_file, java) = saved(&text);

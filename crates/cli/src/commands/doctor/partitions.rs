@@ -40,7 +40,8 @@ fn describe(inspector: &Inspector, offline: &OfflinePartition) -> Option<Finding
     let advice = match &offline.absent[..] {
         [] => format!("if it stays so, the brokers' logs say why; `{elect}` goes on with the longest log"),
         absent => format!(
-            "start broker {}; or `{elect}` goes on with the longest live log, and loses what only an absent replica has",
+            "start broker {}; or `{elect}` goes on with the longest live log, and loses what only an absent replica has. \
+             If a broker is gone for good, then run `reassign drain` for it, or the next crash will wait for it too",
             listed(absent.iter().map(i32::to_string))
         ),
     };
