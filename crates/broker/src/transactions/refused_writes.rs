@@ -58,6 +58,8 @@ struct Entry {
     shard: PartitionIndex,
     since: Nanos,
     writes: Vec<RefusedWrite>,
+    /// How many refused batches of each of those partitions have come without their digests, which follow in a second report.
+    undigested: BTreeMap<TopicPartition, i32>,
     /// The write that the latest commit was found to lack.
     missing: Option<RefusedWrite>,
 }
@@ -83,13 +85,22 @@ impl RefusedWrites {
                     all.remove(&least);
                 }
             }
-            let empty = Entry { shard, since: now, writes: Vec::new(), missing: None };
+            let empty =
+                Entry { shard, since: now, writes: Vec::new(), undigested: BTreeMap::new(), missing: None };
             all.entry(producer_id).or_insert(empty).add(new);
         });
     }
 
+    /// A write has digests only if all its batches have. To find the records of some would prove nothing about the others.
     pub(crate) fn of(&self, producer_id: ProducerId) -> Vec<RefusedWrite> {
-        self.by_producer.lock().get(&producer_id).map(|it| it.writes.clone()).unwrap_or_default()
+        let all = self.by_producer.lock();
+        let Some(Entry { writes, undigested, .. }) = all.get(&producer_id) else { return Vec::new() };
+        let mut writes = writes.clone();
+        writes
+            .iter_mut()
+            .filter(|it| undigested.get(&it.partition) != Some(&0))
+            .for_each(|it| it.digests.clear());
+        writes
     }
 
     /// Keeps the result of a commit's check for the event of the decision.
@@ -131,6 +142,10 @@ impl Entry {
     fn add(&mut self, mut new: RefusedWrite) {
         let room = DIGESTS_MAX.saturating_sub(self.writes.iter().map(|it| it.digests.len()).sum());
         new.digests = new.digests.into_iter().take(room.max(1)).collect();
+        if !new.code.is_none() {
+            *self.undigested.entry(new.partition.clone()).or_default() +=
+                if new.digests.is_empty() { 1 } else { -1 };
+        }
         if let Some(known) = self.writes.iter_mut().find(|it| it.partition == new.partition) {
             // A leader does not know where a transaction ends, so the replaced batch may be of an earlier one.
             known.is_replaced |= new.is_replaced && is_final(known.code);
@@ -146,6 +161,7 @@ impl Entry {
         }
         self.writes.sort_by_key(|it| !is_final(it.code));
         self.writes.truncate(PARTITIONS_MAX);
+        self.undigested.retain(|partition, _| self.writes.iter().any(|it| it.partition == *partition));
     }
 
     fn has_final(&self) -> bool {

@@ -362,7 +362,7 @@ fn no_broker_is_asked_while_nothing_is_refused() {
             .filter_map(|it| it.request.event_filter);
         filters.filter(|it| it.names[0].starts_with("?re")).count()
     };
-    for (size, expected) in [(1, 0), (2_000, 2)] {
+    for (size, expected) in [(1, 0), (2_000, 3)] {
         scene.begin();
         scene.write(0, &[size]);
         scene.end(true);
