@@ -261,7 +261,7 @@ fn later_pairs_count() {
 #[test]
 fn ignored_keys_are_listed() {
     let config = given(&[
-        ("log.retention.mss", "5"),
+        ("log.roll.mss", "5"),
         ("num.io.threads", "9"),
         ("num.partitions", "2"),
         ("listener.name.a.ssl.keystore.location", "x"),
@@ -274,7 +274,7 @@ fn ignored_keys_are_listed() {
         ignored,
         [
             ("listener.name.a.ssl.keystore.location", true, None),
-            ("log.retention.mss", false, Some("log.retention.ms")),
+            ("log.roll.mss", false, Some("log.roll.ms")),
             ("my.own.thing", false, None),
             ("num.io.threads", true, None),
         ]

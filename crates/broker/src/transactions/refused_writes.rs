@@ -27,19 +27,31 @@ pub(crate) struct RefusedWrite {
     pub(crate) code: ErrorCode,
     /// Whether the producer has given a refused sequence to another record, so that reaching it proves nothing.
     pub(crate) is_replaced: bool,
-    /// The [`digests`] of the records that the append has refused.
+    /// The [digests](Digester) of the records that the append has refused.
     pub(crate) digests: BTreeSet<u32>,
+    /// The lowest sequence of those records. An equal record below it was not sent again, but before them.
+    pub(crate) first_sequence: Sequence,
 }
 
-/// A checksum of each record's key and value, as far as the batch can be read. All brokers compute the same.
-pub(crate) fn digests(batch: &Batch) -> impl Iterator<Item = u32> {
-    let records = batch.records().into_iter().flatten().map_while(Result::ok);
-    records.map(|it| {
-        crc32c::crc32c_append(
-            !crc32c::crc32c(it.key.as_deref().unwrap_or_default()),
-            it.value.as_deref().unwrap_or_default(),
-        )
-    })
+/// Gives each record a checksum of its key and value, which all brokers compute alike. Equal records get consecutive ones, so that one
+/// of them cannot stand for two.
+#[derive(Default)]
+pub(crate) struct Digester(BTreeMap<u32, u32>);
+
+impl Digester {
+    /// The digests of `batch`, as far as it can be read. It skips the records whose first digest is not `wanted`.
+    pub(crate) fn digests(&mut self, batch: &Batch, wanted: impl Fn(u32) -> bool) -> Vec<u32> {
+        let records = batch.records().into_iter().flatten().map_while(Result::ok);
+        let checksums = records.map(|it| {
+            let of_key = !crc32c::crc32c(it.key.as_deref().unwrap_or_default());
+            crc32c::crc32c_append(of_key, it.value.as_deref().unwrap_or_default())
+        });
+        let numbered = checksums.filter(|it| wanted(*it)).map(|checksum| {
+            let seen = self.0.entry(checksum).or_default();
+            checksum.wrapping_add(std::mem::replace(seen, *seen + 1))
+        });
+        numbered.take(DIGESTS_MAX).collect()
+    }
 }
 
 /// Whether the same batch would be refused again. A gap in the sequences closes when an earlier batch is retried.
@@ -155,6 +167,11 @@ impl Entry {
             if is_final(new.code) {
                 known.code = new.code;
             }
+            if !new.digests.is_empty()
+                && (known.digests.is_empty() || is_before(new.first_sequence, known.first_sequence))
+            {
+                known.first_sequence = new.first_sequence;
+            }
             known.digests.extend(new.digests.into_iter().take(room));
         } else if !new.code.is_none() {
             self.writes.push(RefusedWrite { is_replaced: false, ..new });
@@ -185,6 +202,7 @@ mod tests {
                 code,
                 is_replaced: false,
                 digests: [].into(),
+                first_sequence: Sequence(0),
             };
             table.add(Nanos(producer as u64), PartitionIndex(0), ProducerId(producer as i64), write);
         };

@@ -172,7 +172,7 @@ fn half_a_transaction_is_aborted_by_default_and_the_producer_can_go_on() {
 #[test]
 fn only_the_same_records_make_up_for_a_refusal() {
     type Batches = &'static [(i32, &'static [usize])];
-    let rows: [(&str, Batches, bool); 10] = [
+    let rows: [(&str, Batches, bool); 13] = [
         ("split", &[(0, &[600, 601]), (0, &[600]), (1, &[601])], true),
         (
             "split twice",
@@ -183,6 +183,9 @@ fn only_the_same_records_make_up_for_a_refusal() {
         ("again in another order", &[(0, &[600, 601]), (0, &[601]), (1, &[600])], true),
         ("again after another record", &[(0, &[600, 601]), (0, &[1]), (1, &[600]), (2, &[601])], true),
         ("only the second again", &[(0, &[600, 601]), (0, &[601]), (1, &[1])], false),
+        ("one of two equal records", &[(0, &[600, 600]), (0, &[600])], false),
+        ("two equal records again", &[(0, &[600, 600]), (0, &[1]), (1, &[600]), (2, &[600])], true),
+        ("equal records before", &[(0, &[600]), (1, &[601]), (2, &[600, 601])], false),
         ("half of a split", &[(0, &[600, 601]), (0, &[600])], false),
         ("the sequence is skipped", &[(0, &[2_000]), (1, &[1])], false),
         ("the sequence is reused", &[(0, &[2_000]), (0, &[1])], false),

@@ -14,7 +14,7 @@ use super::{IMPLICIT_ADD_FROM, Part, ProduceJob};
 use crate::api::Node;
 use crate::remedies::partial_commits::Report;
 use crate::transactions::admission::{ABORTED_SEQUENCE, Admission, REUSED, Run};
-use crate::transactions::refused_writes::{DIGESTS_MAX, PARTITIONS_MAX, RefusedWrite, digests, is_final};
+use crate::transactions::refused_writes::{Digester, PARTITIONS_MAX, RefusedWrite, is_final};
 
 impl ProduceJob {
     /// Notes a refusal for a partition that has no replica here. A request names its topic by id, or else by name.
@@ -108,7 +108,7 @@ impl ProduceJob {
                 self.reports.get(noted).zip(batch).filter(|_| !code.is_none() && !code.is_retriable())
             {
                 let write = RefusedWrite {
-                    digests: digests(&batch).take(DIGESTS_MAX).collect(),
+                    digests: Digester::default().digests(&batch, |_| true).into_iter().collect(),
                     ..report.write.clone()
                 };
                 self.reports.push(Report { id: Arc::clone(&report.id), write, ..*report });
@@ -155,7 +155,14 @@ impl ProduceJob {
                 id: Arc::clone(id),
                 producer: (header.producer_id, header.producer_epoch),
                 is_version_2,
-                write: RefusedWrite { partition, last_sequence, code, is_replaced, digests: [].into() },
+                write: RefusedWrite {
+                    partition,
+                    last_sequence,
+                    code,
+                    is_replaced,
+                    digests: [].into(),
+                    first_sequence: header.base_sequence,
+                },
             });
         }
     }

@@ -35,13 +35,22 @@ impl Report {
         let timed = words.next()?;
         let (at, digests) = timed.split_at(timed.find('#').unwrap_or(timed.len()));
         let (at, digests) = (Millis(at.parse().ok()?), parse_digests(digests).unwrap_or_default());
-        let write = RefusedWrite { partition, last_sequence: sequence, code, is_replaced, digests };
+        let write = RefusedWrite {
+            partition,
+            last_sequence: sequence,
+            code,
+            is_replaced,
+            digests,
+            first_sequence: sequence,
+        };
         Some((Self { id: words.next()?.into(), producer, is_version_2, write }, at))
     }
 
     pub(super) fn line(&self, at: Millis) -> String {
         let Self { id, producer, is_version_2, write } = self;
-        let place = Place::of(*producer, write).line();
+        // The report with the digests follows one that has had the last sequence.
+        let sequence = if write.digests.is_empty() { write.last_sequence } else { write.first_sequence };
+        let place = Place { sequence, ..Place::of(*producer, write) }.line();
         let digests = if write.digests.is_empty() { String::new() } else { digest_list(&write.digests) };
         format!("{place} {} {} {is_version_2} {}{digests} {id}", write.code.code(), write.is_replaced, at.0)
     }

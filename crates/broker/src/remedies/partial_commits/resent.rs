@@ -5,17 +5,20 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use fencepost_engine::{Cx, Gather};
+use fencepost_partition::is_before;
 use fencepost_records::Batches;
 use fencepost_types::{Sequence, TopicName, TopicPartition};
 
 use super::report::{Place, digest_list, parse_digests};
 use super::{PartialCommits, WAIT_MS_MAX};
 use crate::presence::Producer;
-use crate::transactions::refused_writes::{DIGESTS_MAX, RefusedWrite, digests};
+use crate::transactions::refused_writes::{DIGESTS_MAX, Digester, RefusedWrite};
 
 const STEP_BYTES: usize = 1 << 20;
 /// A leader reads at most this many steps of a partition.
 const STEPS_MAX: usize = 32;
+/// Asks about all batches of the transaction.
+const ANY: Sequence = Sequence(-1);
 
 impl PartialCommits {
     /// `then` gets whether the transaction's `partitions` have all records of the `missing` writes, or `None` if a leader cannot say.
@@ -38,7 +41,9 @@ impl PartialCommits {
         let questions = Vec::from_iter(partitions.iter().filter_map(|partition| {
             let wanted =
                 lacking.iter().filter(|(topic, _)| *topic == partition.topic).map(|(_, digest)| *digest);
-            let place = Place { partition: partition.clone(), producer, sequence: Sequence(0) };
+            let sequence =
+                missing.iter().find(|it| it.partition == *partition).map_or(ANY, |it| it.first_sequence);
+            let place = Place { partition: partition.clone(), producer, sequence };
             Some((place, BTreeSet::from_iter(wanted))).filter(|(_, wanted)| !wanted.is_empty())
         }));
         let topics = Vec::from_iter(questions.iter().map(|(place, _)| place.partition.topic.clone()));
@@ -69,21 +74,25 @@ impl PartialCommits {
         replies.fill_after(cx, WAIT_MS_MAX, |_| None);
     }
 
-    /// Those of the `wanted` records that the producer's open transaction has. `None` unless this broker leads the partition.
+    /// Those of the `wanted` records that the producer's open transaction has, from the sequence of `place` on. `None` unless this broker leads the partition.
     pub(super) fn present(&self, place: &Place, wanted: &BTreeSet<u32>) -> Option<BTreeSet<u32>> {
         let (replica, mut found) = (self.replicas.get(&place.partition)?, BTreeSet::new());
         let Some(open) = replica.as_leader(|state| state.open_txn(place.producer.0)).ok()? else {
             return Some(found);
         };
         let (mut next, end) = (open.first_offset, open.last_offset.next());
+        let mut digester = Digester::default();
         for _ in 0..STEPS_MAX {
             let read = replica.as_leader(|state| {
                 state.log.read(next.max(state.log.log_start_offset()), STEP_BYTES, end, true)
             });
             let Some(slice) = read.ok()?.ok().filter(|it| it.next_offset > next) else { break };
             for batch in Batches::new(slice.records).map_while(Result::ok) {
-                if (batch.header().producer_id, batch.header().producer_epoch) == place.producer {
-                    found.extend(digests(&batch).filter(|it| wanted.contains(it)));
+                let header = batch.header();
+                let is_later = place.sequence == ANY || !is_before(header.base_sequence, place.sequence);
+                if (header.producer_id, header.producer_epoch) == place.producer && is_later {
+                    let digests = digester.digests(&batch, |it| wanted.contains(&it));
+                    found.extend(digests.into_iter().filter(|it| wanted.contains(it)));
                 }
             }
             next = slice.next_offset;
