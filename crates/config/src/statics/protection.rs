@@ -106,6 +106,14 @@ impl StaticConfig {
             OPEN_BY_DEFAULT if asks(key, value) && self.get(AUTHORIZER).is_none_or(is_off) => {
                 "authorizer.class.name is not set"
             }
+            // These also restrict the connections to an identity provider and a schema registry.
+            "ssl.cipher.suites" | "ssl.enabled.protocols"
+                if [JWKS_URL, "fencepost.console.schema.registry.url"]
+                    .iter()
+                    .any(|url| self.get(url).is_some()) =>
+            {
+                return None;
+            }
             name if (KEYSTORES.contains(&name) || NEEDING_TLS.contains(&name))
                 && asks(key, value)
                 && !listeners().chain(self.http_protocols()).any(|(_, protocol)| protocol.has_tls()) =>

@@ -206,7 +206,7 @@ fn the_host_of_an_acl_can_match() {
         }
     }
     for line in ["--topic 't*' --principal eve", "--topic t --principal user:eve"] {
-        run(&format!("acl create --operation read --deny {line}")).fails(2, "would never match");
+        run(&format!("acl create --operation read --permission deny {line}")).fails(2, "would never match");
     }
     let old = r#"{"creations": [{"resource_type": 2, "resource_name": "t", "resource_pattern_type": 3,
         "principal": "User:eve", "host": "::1", "operation": 3, "permission_type": 2}]}"#;

@@ -107,7 +107,7 @@ fn an_invalid_setting_gives_one_error_message() {
 fn settings_without_effect_are_listed() {
     let directory = tempfile::tempdir().unwrap();
     let config = directory.path().join("server.properties");
-    std::fs::write(&config, "log.retention.hour=5\nzookeeper.session.timeout.ms=18000\n").unwrap();
+    std::fs::write(&config, "log.roll.hour=5\nzookeeper.session.timeout.ms=18000\n").unwrap();
     let process = Serve::ephemeral()
         .with(&["--config", config.to_str().unwrap(), "-X", "my.own.setting=1"])
         .variable("KAFKA_NUM_PARTITION", "7")
@@ -115,7 +115,7 @@ fn settings_without_effect_are_listed() {
         .start();
     let stderr = process.signal("TERM").stderr;
     for (name, meant) in [
-        ("log.retention.hour", Some("log.retention.hours")),
+        ("log.roll.hour", Some("log.roll.hours")),
         ("zookeeper.session.timeout.ms", None),
         ("my.own.setting", None),
         ("num.partition", Some("num.partitions")),
