@@ -187,7 +187,7 @@ impl Broker {
     /// The state of tiered storage; `None` on a node without it.
     #[doc(hidden)]
     pub fn tiered_report(&self) -> Option<fencepost_tiered::Report> {
-        self.node.tiering.as_ref().map(|tiering| tiering.tiers.report())
+        crate::tiering::report(self.node.tiering.as_deref(), &self.node.cluster)
     }
 
     /// Runs everything that is due at `now`, in both lanes.

@@ -71,6 +71,7 @@ pub(crate) fn replica_config(
         verifies_transactions: broker.transaction_partition_verification_enable,
         cleaner: cleaner_config(broker, topic),
         file_delete_delay_ms: topic.file_delete_delay_ms,
+        is_tiered: topic.remote_storage_enable,
         replication: ReplicationConfig {
             min_isr: topic.min_insync_replicas.max(1) as usize,
             lag_time_max_ms: broker.replica_lag_time_max_ms,

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use fencepost_config::{ResourceType, TieredConfig, TieredTopicConfig};
+use fencepost_config::{ConfigResource, ResourceType, TieredConfig, TieredTopicConfig, recall_key};
 use fencepost_engine::{Cx, Replica, Replicas};
 use fencepost_metadata::Image;
 use fencepost_peers::{Channel, error_code};
 use fencepost_protocol::inquiry::{self, Subject};
 use fencepost_storage::StorageError;
-use fencepost_tiered::{Host, OnAnswer, Peers, RemoteReads, RemoteStore, Tiers, has_tiered_topics};
+use fencepost_tiered::{Host, OnAnswer, Peers, RemoteReads, RemoteStore, Report, Tiers, Trouble, has_tiered_topics};
 use fencepost_types::{BrokerId, Nanos, PartitionIndex, TopicName, TopicPartition, Uuid};
 
 use crate::cluster::appliers::{Applier, Change, ChangedConfigs};
@@ -21,6 +21,7 @@ use crate::remedies::inquiry::Inquiry;
 
 /// The most problems of one kind that are reported to `doctor`.
 const PROBLEMS_MAX: usize = 20;
+const TIERED_KEY: &str = "remote.storage.enable";
 
 /// Tiered storage, on a node that has it.
 pub(crate) struct Tiering {
@@ -47,6 +48,44 @@ pub(crate) fn check_has_store(cluster: &ClusterView, replicas: &Replicas) -> Res
         .to_owned())
 }
 
+/// The state of tiering. A broker without a store has one only if it leads a tiered topic, which then uploads nothing.
+pub(crate) fn report(tiering: Option<&Tiering>, cluster: &ClusterView) -> Option<Report> {
+    if let Some(tiering) = tiering {
+        return Some(tiering.tiers.report());
+    }
+    let (image, id) = (cluster.image(), cluster.node_id);
+    let is_on = |value: &String| value.trim().eq_ignore_ascii_case("true");
+    let tiered = image.configs().iter().filter(|(resource, values)| {
+        resource.kind == ResourceType::TOPIC && !cluster.is_standalone() && values.get(TIERED_KEY).is_some_and(is_on)
+    });
+    let led = tiered.filter_map(|(resource, _)| image.topic_by_name(&resource.name)).flat_map(|topic| {
+        let own = topic.partitions.iter().filter(move |(_, it)| it.leader == id);
+        own.map(|(index, _)| TopicPartition { topic: topic.name.clone(), partition: *index })
+    });
+    let stalled = Vec::from_iter(led.map(|name| Trouble {
+        sentence: format!(
+            "{name}: nothing is uploaded or deleted, because its leader, broker {id}, lacks remote.log.storage.system.enable=true \
+             or fencepost.remote.log.store"
+        ),
+        partition: Some(name),
+    }));
+    (!stalled.is_empty()).then(|| Report { stalled, ..Report::default() })
+}
+
+/// The name and the message of each problem, limited to the topics that the client `may_describe`.
+pub(crate) fn problems(report: Report, may_describe: impl Fn(&TopicPartition) -> bool) -> Vec<(&'static str, String)> {
+    let mut problems = Vec::from_iter(report.outage.map(|why| ("remote_unavailable", why)));
+    problems.extend(report.copy.map(|why| ("remote_copy", why)));
+    let strays = report.strays.into_iter().map(|(trouble, _)| trouble).collect();
+    for (name, troubles) in [("remote_damaged", report.damaged), ("remote_stalled", report.stalled), ("remote_stray", strays)] {
+        let visible = troubles.into_iter().filter(|it| it.partition.as_ref().is_none_or(&may_describe));
+        problems.extend(visible.take(PROBLEMS_MAX).map(|it| (name, it.sentence)));
+    }
+    let held = report.held.iter().filter(|it| may_describe(&it.partition));
+    problems.extend(held.take(PROBLEMS_MAX).map(|it| ("remote_upload_held", it.to_string())));
+    problems
+}
+
 impl Tiering {
     /// Errors: as [`Tiers::open`].
     pub(crate) fn open(
@@ -69,22 +108,6 @@ impl Tiering {
         Arc::clone(&self.tiers.reads)
     }
 
-    /// The name and the message of each problem, limited to the topics that the client `may_describe`.
-    pub(crate) fn problems(
-        &self,
-        may_describe: impl Fn(&TopicPartition) -> bool,
-    ) -> Vec<(&'static str, String)> {
-        let report = self.tiers.report();
-        let mut problems = Vec::from_iter(report.outage.map(|why| ("remote_unavailable", why)));
-        for (name, troubles) in [("remote_damaged", report.damaged), ("remote_stalled", report.stalled)] {
-            let visible = troubles.into_iter().filter(|it| may_describe(&it.partition));
-            problems.extend(visible.take(PROBLEMS_MAX).map(|it| (name, it.sentence)));
-        }
-        let held = report.held.iter().filter(|it| may_describe(&it.partition));
-        problems.extend(held.take(PROBLEMS_MAX).map(|it| ("remote_upload_held", it.to_string())));
-        problems
-    }
-
     fn read_settings(&self) {
         self.settings.broker.store(Arc::new(resolve(&self.settings.link.cluster)));
         self.tiers.configure();
@@ -102,9 +125,8 @@ impl Applier for Tiering {
         };
         let deleted = change.local.deleted.iter().filter(|(topic, _)| is_deleted(topic.id));
         let before = self.last_image.swap(Arc::clone(&change.image));
-        let was_tiered = |name: &str| {
-            TieredTopicConfig::resolve(cluster.config_view(&cluster.statics(), &before), name).is_enabled
-        };
+        // A topic whose tiering is off may still have objects, whose order was on a disk that is gone.
+        let was_tiered = |name: &str| before.configs().value(&ConfigResource::topic(name), TIERED_KEY).is_some();
         let deleted = deleted.filter_map(|(topic, index)| {
             let name = TopicPartition { topic: topic.name.clone(), partition: *index };
             self.replicas.get(&name).filter(|replica| replica.topic_id == topic.id)
@@ -160,6 +182,24 @@ impl Host for Settings {
 
     fn brokers_with_store(&self) -> Vec<BrokerId> {
         self.link.cluster.image().brokers().values().filter(|it| has_store(it)).map(|it| it.id).collect()
+    }
+
+    fn live_brokers_with_store(&self) -> Vec<BrokerId> {
+        let image = self.link.cluster.image();
+        self.brokers_with_store().into_iter().filter(|id| image.is_alive(*id)).collect()
+    }
+
+    fn incarnation(&self, now: Nanos, broker: BrokerId) -> Option<Uuid> {
+        let (cluster, image) = (&self.link.cluster, self.link.cluster.image());
+        let registered = image.broker(broker).filter(|_| image.is_alive(broker))?;
+        // Before it has registered, a copy finds its original's registration in the metadata.
+        let is_own = image.broker(cluster.node_id).is_some_and(|it| it.epoch == cluster.session.epoch());
+        (is_own && cluster.session.lease(now, 1) == Lease::Valid).then_some(registered.incarnation_id)
+    }
+
+    fn is_recalled(&self, id: Uuid) -> bool {
+        let image = self.link.cluster.image();
+        image.configs().value(&ConfigResource::all_brokers(), &recall_key(&id.to_string())).is_some()
     }
 
     fn peers(&self, now: Nanos, replica: &Replica) -> Peers {

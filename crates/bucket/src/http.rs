@@ -17,6 +17,8 @@ use object_store::{ClientConfigKey, ClientOptions};
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a request may take beyond the time for its bytes.
 const PATIENCE: Duration = Duration::from_secs(30);
+/// A bucket with versions passes over its delete markers before it answers a listing.
+const LISTING_PATIENCE: Duration = Duration::from_secs(150);
 /// A download that is silent for this long is broken off, while there is still time for a retry.
 const SILENCE_MAX: Duration = Duration::from_secs(15);
 /// A response gets the time for a whole pack.
@@ -49,7 +51,9 @@ impl HttpService for Service {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let (parts, body) = request.into_parts();
         let body = body.collect().await?.to_bytes();
-        let time_for = |bytes: usize| PATIENCE + Duration::from_secs((bytes / BYTES_PER_SECOND_MIN) as u64);
+        let is_listing = parts.uri.query().is_some_and(|query| query.contains("list-type="));
+        let patience = if is_listing { LISTING_PATIENCE } else { PATIENCE };
+        let time_for = |bytes: usize| patience + Duration::from_secs((bytes / BYTES_PER_SECOND_MIN) as u64);
         let (until_response, until_end) = (time_for(body.len()), time_for(body.len().max(RESPONSE_BYTES)));
         let request = self.0.request(parts.method, parts.uri.to_string()).headers(parts.headers).body(body);
         let sent = tokio::time::timeout(until_response, request.timeout(until_end).send()).await;

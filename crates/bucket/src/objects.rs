@@ -1,5 +1,6 @@
 //! A directory or a prefix in S3, through `object_store`.
 
+use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io;
 use std::ops::Range;
@@ -28,8 +29,8 @@ use crate::http::{Connector, is_true};
 const WRITER_RETRIES: Duration = Duration::from_secs(10);
 const READER_RETRIES: Duration = Duration::from_secs(60);
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
-/// The attempts that we make where `object_store` makes no retry: for calls to a directory, and for downloads
-/// and listings that break off after the response has begun.
+/// The attempts that we make where `object_store` makes no retry: for calls to a directory, for uploads that the
+/// server has timed out, and for downloads and listings that break off after the response has begun.
 const ATTEMPTS_MAX: usize = 3;
 const ATTEMPT_PAUSE: Duration = Duration::from_millis(100);
 /// How many names S3 gives in one response.
@@ -39,7 +40,11 @@ const PAGE_NAMES: usize = 1_000;
 const LIST: (&str, &str) = ("list", "the right s3:ListBucket");
 const WRITE: (&str, &str) =
     ("write", "the right s3:PutObject, and kms:GenerateDataKey if it is encrypted with KMS");
-const READ: (&str, &str) = ("read", "the right s3:GetObject, and kms:Decrypt if it is encrypted with KMS");
+const READ: (&str, &str) = (
+    "read",
+    "the right s3:GetObject, and kms:Decrypt if it is encrypted with KMS. Without s3:ListBucket for the whole bucket, \
+     it also refuses a name that does not exist",
+);
 const DELETE: (&str, &str) = ("delete", "the right s3:DeleteObject");
 
 type Names = Vec<(String, u64)>;
@@ -57,6 +62,9 @@ pub enum Error {
     /// The store refuses, for example because it is full.
     #[error("{0}")]
     Store(String),
+    /// The object is in an archive, from which it cannot be read.
+    #[error("{0}")]
+    Archived(String),
     /// Its directory is gone.
     #[error("{0}")]
     Lost(String),
@@ -111,7 +119,7 @@ fn s3(bucket_and_prefix: &str, writes: bool) -> Opened {
     {
         return Err("the name of its bucket is invalid".into());
     }
-    let builder = AmazonS3Builder::from_env();
+    let builder = configured(std::env::vars_os());
     check_variables(&|key| builder.get_config_value(&key), std::env::var("AWS_EC2_METADATA_DISABLED").ok())?;
     let retries = RetryConfig {
         backoff: BackoffConfig { max_backoff: BACKOFF_MAX, ..BackoffConfig::default() },
@@ -126,6 +134,17 @@ fn s3(bucket_and_prefix: &str, writes: bool) -> Opened {
     let with_checksums = writes.then(|| open(builder.clone().with_checksum_algorithm(Checksum::SHA256)));
     let with_checksums = with_checksums.transpose()?.map(|store| (store, Arc::default()));
     Ok(Objects { store: open(builder)?, directory: None, with_checksums })
+}
+
+/// `AmazonS3Builder::from_env` would sign with the empty keys that Compose passes for unset ones, and so hide a role.
+fn configured(variables: impl Iterator<Item = (OsString, OsString)>) -> AmazonS3Builder {
+    let settings = variables.filter_map(|(name, value)| {
+        let key: Key = name.to_str().filter(|name| name.starts_with("AWS_"))?.to_ascii_lowercase().parse().ok()?;
+        Some((key, value.into_string().ok().filter(|value| !value.is_empty())?))
+    });
+    // Some servers lack the request that deletes many objects, and we delete one at a time anyway.
+    let builder = AmazonS3Builder::new().with_disable_bulk_delete(true);
+    settings.fold(builder, |builder, (key, value)| builder.with_config(key, value))
 }
 
 fn check_variables(
@@ -203,6 +222,9 @@ impl Objects {
                 Err(error) if is_remote && is_denial(&error) => {
                     Err(Error::Store(format!("{what}: {error}{}", advice(&error.to_string(), rights))))
                 }
+                Err(error) if error.to_string().contains("InvalidObjectState") => {
+                    Err(Error::Archived(format!("{what}: {error}")))
+                }
                 Err(error @ Failure::Generic { .. }) if is_remote => {
                     Err(Error::Outage(format!("{what}: {error}")))
                 }
@@ -234,10 +256,15 @@ fn advice(denial: &str, rights: &str) -> String {
 }
 
 async fn create(store: &dyn ObjectStore, path: &Path, content: Bytes) -> object_store::Result<bool> {
-    match store.put_opts(path, content.into(), PutMode::Create.into()).await {
-        Err(Failure::AlreadyExists { .. }) => Ok(false),
-        put => put.map(|_| true),
-    }
+    let put = || async {
+        match store.put_opts(path, content.clone().into(), PutMode::Create.into()).await {
+            Err(Failure::AlreadyExists { .. }) => Ok(Ok(false)),
+            // This has the status 400, which `object_store` does not repeat.
+            Err(error) if error.to_string().contains("RequestTimeout") => Err(error),
+            put => Ok(put.map(|_| true)),
+        }
+    };
+    repeat(put).await.flatten()
 }
 
 /// The outer error is one for which `object_store` has done all that can be done.
@@ -283,6 +310,12 @@ fn list_directory(directory: &std::path::Path, folder: &str, after: &str) -> io:
         }
     }
     Ok(names)
+}
+
+fn used_folders(directory: &std::path::Path) -> io::Result<Vec<String>> {
+    let entries = fs::read_dir(directory)?.collect::<io::Result<Vec<_>>>()?;
+    let used = entries.iter().filter(|it| fs::read_dir(it.path()).is_ok_and(|mut files| files.next().is_some()));
+    Ok(used.map(|it| it.file_name().to_string_lossy().into_owned()).collect())
 }
 
 async fn list_bucket(
@@ -337,7 +370,8 @@ impl Objects {
         })
     }
 
-    /// Writes durably, and whole or not at all. Returns false if the name is taken.
+    /// Writes durably, and whole or not at all. Returns false if the name is taken, or if the server reports a conflict with another
+    /// write. The caller then has to read what is there.
     pub fn create(&self, name: &str, content: Bytes) -> Pending<bool> {
         let (directory, with_checksums) = (self.directory.clone(), self.with_checksums.clone());
         self.spawn(WRITE, name, |store, path| async move {
@@ -383,6 +417,19 @@ impl Objects {
         self.list_first(folder, after, PAGE_NAMES)
     }
 
+    /// The folders that have objects.
+    pub fn folders(&self) -> Pending<Vec<String>> {
+        let directory = self.directory.clone();
+        self.spawn(LIST, "the folders", |store, _| async move {
+            let Some(directory) = directory else {
+                let folders = store.list_with_delimiter(None).await?.common_prefixes;
+                return Ok(folders.into_iter().map(String::from).collect());
+            };
+            let listing = tokio::task::spawn_blocking(move || used_folders(&directory)).await?;
+            listing.map_err(|error| Failure::Generic { store: "directory", source: error.into() })
+        })
+    }
+
     /// An object that is gone already is no error.
     pub fn delete(&self, name: &str) -> Pending<()> {
         self.spawn(DELETE, name, |store, path| async move {
@@ -397,6 +444,14 @@ impl Objects {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_empty_variable_is_not_set() {
+        let variables = [("AWS_ACCESS_KEY_ID", ""), ("AWS_REGION", "north")];
+        let builder = configured(variables.into_iter().map(|(name, value)| (name.into(), value.into())));
+        let values = [Key::AccessKeyId, Key::Region].map(|key| builder.get_config_value(&key));
+        assert_eq!(values, [None, Some("north".to_owned())]);
+    }
 
     #[test]
     fn variables_that_cannot_work_are_refused_by_name() {

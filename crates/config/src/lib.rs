@@ -65,7 +65,7 @@ pub use statics::listeners::{ListenerAddress, SecurityProtocol};
 pub use statics::protection::misspelt_protection;
 pub use statics::spelling::nearest_key;
 pub use statics::{ConfigError, IgnoredKey, StaticConfig};
-pub use tiered::{TieredConfig, TieredTopicConfig, check_topic_change};
+pub use tiered::{TieredConfig, TieredTopicConfig, check_topic_change, is_recall_key, recall_key};
 pub use topic::TopicConfig;
 pub use validate::{
     ConfigFault, LISTENERS, check_broker_changes, check_client_metrics, check_dynamic_broker_configs,

@@ -35,6 +35,7 @@ typed_config! {
         min_cleanable_dirty_ratio: f64 = "min.cleanable.dirty.ratio",
         min_compaction_lag_ms: i64 = "min.compaction.lag.ms",
         min_insync_replicas: i32 = "min.insync.replicas",
+        remote_storage_enable: bool = "remote.storage.enable",
         retention_bytes: i64 = "retention.bytes",
         retention_ms: i64 = "retention.ms",
         segment_bytes: i32 = "segment.bytes",

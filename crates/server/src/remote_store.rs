@@ -13,7 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use fencepost_broker::Work;
 use fencepost_broker::tiered::{RemoteStore, StoreError, is_folder_of_store};
-use fencepost_bucket::{Access, Objects, Pending};
+use fencepost_bucket::{Access, Error, Objects, Pending};
 use rustix::process::{getpriority_process, setpriority_process};
 use tokio::runtime::{Builder, Handle, Runtime};
 
@@ -53,11 +53,11 @@ struct Location {
 }
 
 impl Location {
-    fn objects(&self) -> Result<&Objects, String> {
+    fn objects(&self) -> Result<&Objects, StoreError> {
         if let Some(objects) = self.objects.get() {
             return Ok(objects);
         }
-        let opened = Objects::open(&self.text, true)?;
+        let opened = Objects::open(&self.text, true).map_err(StoreError::Failed)?;
         opened.directory().into_iter().for_each(|directory| close_to_others(directory, is_folder_of_store));
         Ok(self.objects.get_or_init(|| opened))
     }
@@ -66,12 +66,14 @@ impl Location {
         self.objects.get().is_none() && matches!(Path::new(&self.text).try_exists(), Ok(false))
     }
 
-    fn read(&self, name: &str, range: Range<u64>) -> Result<Option<Bytes>, String> {
+    fn read(&self, name: &str, range: Range<u64>) -> Result<Option<Bytes>, StoreError> {
         if self.is_absent() { Ok(None) } else { self.finish(|objects| objects.read(name, Some(range))) }
     }
 
-    fn finish<T>(&self, call: impl FnOnce(&Objects) -> Pending<T>) -> Result<T, String> {
-        Handle::current().block_on(call(self.objects()?)).map_err(|error| error.to_string())
+    fn finish<T>(&self, call: impl FnOnce(&Objects) -> Pending<T>) -> Result<T, StoreError> {
+        Handle::current().block_on(call(self.objects()?)).map_err(|error| {
+            if let Error::Archived(text) = error { StoreError::Archived(text) } else { StoreError::Failed(error.to_string()) }
+        })
     }
 }
 
@@ -103,7 +105,7 @@ impl Store {
             overdue: Arc::default(),
         };
         if location.contains("://") {
-            store.location.objects().map_err(ServerError::Configuration)?;
+            store.location.objects().map_err(|error| ServerError::Configuration(error.to_string()))?;
         } else if let Ok(path) = store.wait(CALL_MAX, |location| Ok(resolved(location.text.as_ref())))
             && let Some(log_dir) = log_dirs.iter().find(|log_dir| path.starts_with(resolved(log_dir)))
         {
@@ -124,22 +126,21 @@ impl Store {
     fn wait<T: Send + 'static>(
         &self,
         limit: Duration,
-        call: impl FnOnce(&Location) -> Result<T, String> + Send + 'static,
+        call: impl FnOnce(&Location) -> Result<T, StoreError> + Send + 'static,
     ) -> Result<T, StoreError> {
         if Arc::strong_count(&self.overdue) > OVERDUE_MAX {
-            return Err(StoreError::new(format!(
+            return Err(StoreError::Failed(format!(
                 "{OVERDUE_MAX} earlier calls to the remote store still hang"
             )));
         }
         let limit = if self.is_starting.load(Relaxed) { STARTING_MAX } else { limit };
         let (location, (sender, receiver)) = (Arc::clone(&self.location), mpsc::channel());
         let running = self.handle.spawn_blocking(move || drop(sender.send(call(&location))));
-        let result = receiver.recv_timeout(limit).unwrap_or_else(|_| {
+        receiver.recv_timeout(limit).unwrap_or_else(|_| {
             let overdue = Arc::clone(&self.overdue);
             self.handle.spawn(async move { drop((running.await, overdue)) });
-            Err(format!("the remote store has not responded within {} s", limit.as_secs()))
-        });
-        result.map_err(StoreError::new)
+            Err(StoreError::Failed(format!("the remote store has not responded within {} s", limit.as_secs())))
+        })
     }
 }
 
@@ -151,7 +152,7 @@ impl RemoteStore for Store {
             // write follows a read that has found the store.
             if location.is_absent() {
                 Access::create(location.text.as_ref())
-                    .map_err(|error| format!("cannot create {}: {error}", location.text))?;
+                    .map_err(|error| StoreError::Failed(format!("cannot create {}: {error}", location.text)))?;
             }
             location.finish(|objects| objects.create(&name, content))
         })
@@ -183,11 +184,13 @@ impl RemoteStore for Store {
         })
     }
 
-    fn list(&self, folder: &str) -> Result<Vec<String>, StoreError> {
+    fn list(&self, folder: &str) -> Result<Vec<(String, u64)>, StoreError> {
         let folder = folder.to_owned();
-        let listed =
-            self.wait(LISTING_MAX, move |location| location.finish(|objects| objects.list(&folder, "")))?;
-        Ok(listed.into_iter().map(|(name, _)| name).collect())
+        self.wait(LISTING_MAX, move |location| location.finish(|objects| objects.list(&folder, "")))
+    }
+
+    fn folders(&self) -> Result<Vec<String>, StoreError> {
+        self.wait(LISTING_MAX, |location| location.finish(Objects::folders))
     }
 
     fn delete(&self, name: &str) -> Result<(), StoreError> {
@@ -199,7 +202,7 @@ impl RemoteStore for Store {
             };
             match std::fs::remove_file(directory.join(&name)) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                    Err(format!("cannot delete {name} in the store: {error}"))
+                    Err(StoreError::Failed(format!("cannot delete {name} in the store: {error}")))
                 }
                 Ok(()) | Err(_) => Ok(()),
             }

@@ -85,7 +85,7 @@ pub use log::{AbortRebuild, AbortSearch, BatchListing, LogSearch, SearchStep};
 pub use log::{
     AppendOutcome, Appended, Counted, Cut, FlushScope, FlushTicket, FoundTimestamp, FutureLog, FuturePiece,
     Inspection, Log, LogFault, LogPosition, LogRecords, MarkerAppend, ReadSlice, Recovery, RecoveryReport,
-    RetentionReason, Retired, SegmentCheck, TimestampSearch, inspect_log,
+    Expiry, RetentionReason, Retired, SegmentCheck, TimestampSearch, inspect_log,
 };
 pub use log::{Cleanable, CleanerConfig, Cleaning, CleaningReport, CleaningStep, CleaningTurn};
 #[doc(hidden)]

@@ -23,6 +23,15 @@ pub trait Host: Send + Sync {
     /// The registered brokers that have a store in their settings.
     fn brokers_with_store(&self) -> Vec<BrokerId>;
 
+    /// Those of them that are alive, in the order of their ids.
+    fn live_brokers_with_store(&self) -> Vec<BrokerId>;
+
+    /// The id with which a live broker has registered, which no process under other controllers has.
+    fn incarnation(&self, now: Nanos, broker: BrokerId) -> Option<Uuid>;
+
+    /// Whether a topic's remote segments are to come back to the disk.
+    fn is_recalled(&self, id: Uuid) -> bool;
+
     /// The other replicas of a partition.
     fn peers(&self, now: Nanos, replica: &Replica) -> Peers;
 

@@ -3,10 +3,12 @@
 //!
 //! ```text
 //! tiers.rs    gives each partition with work a turn, in which it runs its jobs
-//! tiers/tasks upload, release, sweep, recall; mending the list and the epochs; a follower's copy of the list and its restart; the check
+//! tiers/tasks upload, release, sweep, survey, recall; mending the list and the epochs; a follower's copy of the list and its restart
+//! tiers/watch.rs, inventory.rs, check.rs  look at the store as a whole
 //! standing.rs what one replica tells another about its tiers
 //! reads/      the cache of verified blocks that fetches read from; the search by time
 //! deletion.rs the one rule for what may leave the store
+//! claim.rs    tells a log directory from its copies
 //! store.rs    checked reads and writes of the objects, over the RemoteStore of the edge
 //! format/     the names and the content of those objects
 //! ```
@@ -22,9 +24,11 @@
 //! - R6: an object is deleted only if `deletion::verdict` says so.
 //! - R7: a replica lists only uploads of its own history.
 //! - R8: a sweep deletes nothing that any replica may still read.
+//! - R9: only the log directory that holds its claim on the store deletes objects.
 #![doc(hidden)]
 #![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm))]
 
+mod claim;
 mod deletion;
 mod format;
 mod host;

@@ -9,7 +9,7 @@ use fencepost_storage::{Disk, DiskErrorKind, DiskResult, TIERED_DIRECTORY, write
 use fencepost_types::Millis;
 
 use crate::deletion::Order;
-use crate::format::names::Folder;
+use crate::format::names::{Folder, Stem};
 use crate::format::{sealed, unsealed};
 
 /// Created in [`TIERED_DIRECTORY`] once the store has named this cluster.
@@ -164,13 +164,17 @@ fn initialized_file() -> String {
 fn format_order(folder: Folder, order: Order) -> String {
     match order {
         Order::TopicDeleted => sealed(&format!("{folder} {DELETED}")),
-        Order::TurnedOff(at) => sealed(&format!("{folder} {}", at.0)),
+        Order::TurnedOff(at, None) => sealed(&format!("{folder} {}", at.0)),
+        Order::TurnedOff(at, Some(last)) => sealed(&format!("{folder} {} {last}", at.0)),
     }
 }
 
 fn parse_order(line: &str) -> Option<(Folder, Order)> {
     let (folder, cause) = unsealed(line)?.split_once(' ')?;
-    let order =
-        if cause == DELETED { Order::TopicDeleted } else { Order::TurnedOff(Millis(cause.parse().ok()?)) };
+    let order = match cause.split_once(' ') {
+        None if cause == DELETED => Order::TopicDeleted,
+        None => Order::TurnedOff(Millis(cause.parse().ok()?), None),
+        Some((at, last)) => Order::TurnedOff(Millis(at.parse().ok()?), Some(Stem::from_text(last)?)),
+    };
     Some((Folder::parse(folder)?, order))
 }

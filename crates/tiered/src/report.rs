@@ -9,7 +9,7 @@ use fencepost_engine::{Cx, Lock, Outage, Replicas};
 use fencepost_events::ClusterEvent;
 use fencepost_types::{Offset, ProducerId, TopicName, TopicPartition};
 
-use crate::format::names::Place;
+use crate::format::names::{Folder, Place};
 use crate::host::Host;
 use crate::store::Fault;
 
@@ -18,13 +18,16 @@ const DAMAGED_MAX: usize = 10_000;
 
 /// The state of tiering on this node.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Report {
     /// Why the store cannot be used, if it cannot.
     pub outage: Option<String>,
     /// The tiered topics.
     pub topics: BTreeMap<TopicName, TopicReport>,
-    /// The partitions whose last turn has failed.
+    /// Why this node deletes nothing, if its log directory is a copy.
+    pub copy: Option<String>,
+    /// The objects that stay until a person removes them, and their size.
+    pub strays: Vec<(Trouble, u64)>,
+    /// The partitions whose last turn has failed, also those that are deleted.
     pub stalled: Vec<Trouble>,
     /// One for each damaged remote segment.
     pub damaged: Vec<Trouble>,
@@ -72,10 +75,9 @@ pub struct Counters {
 
 /// Something that is wrong with a partition.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Trouble {
-    /// The partition.
-    pub partition: TopicPartition,
+    /// `None` if this node does not have the partition.
+    pub partition: Option<TopicPartition>,
     /// What is wrong, for an operator.
     pub sentence: String,
 }
@@ -127,6 +129,8 @@ struct State {
     outage: Option<String>,
     counters: BTreeMap<TopicName, Counters>,
     stalled: BTreeMap<TopicPartition, String>,
+    /// The orders that fail, of partitions that this node no longer has.
+    stalled_orders: BTreeMap<Folder, String>,
     /// By the id of the upload.
     damaged: BTreeMap<u64, Damaged>,
     /// The held uploads, each with whether the previous check found the same transaction.
@@ -248,6 +252,20 @@ impl Notes {
         self.state.lock().stalled.insert(name.clone(), failure);
     }
 
+    /// [`Self::note_turn`] for a partition that is deleted, or has moved away.
+    pub(crate) fn note_order(&self, cx: &Cx, folder: Folder, failure: Option<String>) {
+        let Some(failure) = failure else { return drop(self.state.lock().stalled_orders.remove(&folder)) };
+        let sentence = format!("the objects in {folder}/, which no topic needs any more, stay in the remote store: {failure}");
+        self.emit(cx, ClusterEvent::RemoteStalled, &self.stall_lines, None, &sentence);
+        self.state.lock().stalled_orders.insert(folder, sentence);
+    }
+
+    /// Whether the store has failed or is known to be damaged.
+    pub(crate) fn has_trouble(&self) -> bool {
+        let state = self.state.lock();
+        state.outage.is_some() || !state.damaged.is_empty()
+    }
+
     /// Takes the uploads that are held now, and forgets the partitions that are no longer `tiered`. A transaction counts from the second
     /// look on, since one is open at nearly every roll of a busy partition.
     pub(crate) fn note_look(&self, cx: &Cx, held: Vec<HeldUpload>, tiered: &BTreeSet<TopicPartition>) {
@@ -269,22 +287,24 @@ impl Notes {
         }
     }
 
-    /// The report without the sizes of the topics, which the caller adds.
+    /// The report without the sizes of the topics, the claim and the strays, which the caller adds.
     pub(crate) fn report(&self) -> Report {
         let state = self.state.lock();
         let topic = |counters: &Counters| TopicReport { counters: *counters, ..TopicReport::default() };
         let stalled = |(partition, why): (&TopicPartition, &String)| Trouble {
-            partition: partition.clone(),
+            partition: Some(partition.clone()),
             sentence: format!("{partition}: {why}"),
         };
         let damaged =
-            |it: &Damaged| Trouble { partition: it.place.name.clone(), sentence: it.sentence.clone() };
+            |it: &Damaged| Trouble { partition: Some(it.place.name.clone()), sentence: it.sentence.clone() };
+        let orders = state.stalled_orders.values().map(|it| Trouble { partition: None, sentence: it.clone() });
         Report {
             outage: state.outage.clone(),
             topics: state.counters.iter().map(|(name, counters)| (name.clone(), topic(counters))).collect(),
-            stalled: state.stalled.iter().map(stalled).collect(),
+            stalled: state.stalled.iter().map(stalled).chain(orders).collect(),
             damaged: state.damaged.values().map(damaged).collect(),
             held: state.held.values().filter(|(_, lasts)| *lasts).map(|(held, _)| held.clone()).collect(),
+            ..Report::default()
         }
     }
 

@@ -22,7 +22,7 @@ const IDENTITY_PREFIX: &str = "fencepost-tiered-storage version=1 cluster.id=";
 
 /// Objects with names of the form `FOLDER/NAME`. Each call blocks, for a limited time.
 pub trait RemoteStore: Send + Sync {
-    /// Writes durably, and whole or not at all. Returns false if the name is taken.
+    /// Writes durably, and whole or not at all. Returns false if the name seems to be taken. Some servers overwrite instead.
     fn create(&self, name: &str, content: Bytes) -> Result<bool, StoreError>;
 
     /// `None` if there is no such object. The range is cut at the object's end.
@@ -41,8 +41,11 @@ pub trait RemoteStore: Send + Sync {
         }))
     }
 
-    /// The whole names in `folder`, in any order. Some may be left out.
-    fn list(&self, folder: &str) -> Result<Vec<String>, StoreError>;
+    /// The whole names in `folder` with their sizes, in any order. Some may be left out.
+    fn list(&self, folder: &str) -> Result<Vec<(String, u64)>, StoreError>;
+
+    /// The folders that have objects. Some may be left out.
+    fn folders(&self) -> Result<Vec<String>, StoreError>;
 
     /// An object that is gone already is no error.
     fn delete(&self, name: &str) -> Result<(), StoreError>;
@@ -51,16 +54,15 @@ pub trait RemoteStore: Send + Sync {
     fn run(&self, work: Work);
 }
 
-/// A call to the store has failed. It may have taken effect all the same.
+/// A call to the store has failed. It may have taken effect all the same. Each text is a sentence for the operator.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
-pub struct StoreError(String);
-
-impl StoreError {
-    /// `sentence` is for the operator.
-    pub fn new(sentence: impl Into<String>) -> Self {
-        Self(sentence.into())
-    }
+pub enum StoreError {
+    /// The object is in an archive, where it stays until someone brings it back.
+    #[error("{0}")]
+    Archived(String),
+    /// Any other failure, which proves nothing about the object.
+    #[error("{0}")]
+    Failed(String),
 }
 
 /// Why some work has failed. Each text is a sentence for the operator.
@@ -79,7 +81,7 @@ pub(crate) enum Fault {
 
 impl From<StoreError> for Fault {
     fn from(error: StoreError) -> Self {
-        Self::Outage(error.0)
+        Self::Outage(error.to_string())
     }
 }
 
@@ -108,6 +110,15 @@ enum Identity {
     Other(String),
     Damaged,
     Absent,
+}
+
+/// An object that a listing has found.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Listed {
+    pub(crate) stem: Stem,
+    pub(crate) role: Role,
+    pub(crate) name: String,
+    pub(crate) bytes: u64,
 }
 
 /// This cluster's store.
@@ -146,19 +157,13 @@ impl Store {
         });
     }
 
-    /// Fails unless the store names this cluster. It claims a new store. The inner error means that the settings name a store
+    /// Fails unless the store names this cluster. It initializes a new store. The inner error means that the settings name a store
     /// which this cluster must not use.
-    pub(crate) fn claim(&self) -> Result<Result<(), String>, Fault> {
+    pub(crate) fn identify(&self) -> Result<Result<(), String>, Fault> {
         let mut identity = self.identity()?;
         if identity == Identity::Absent && !self.is_initialized.load(SeqCst) {
             self.check_all_have_signed()?;
-            let content = self.identity_content();
-            if self.objects.create(IDENTITY, content.clone())? && self.objects.create(IDENTITY, content)? {
-                self.objects.delete(IDENTITY)?;
-                return Ok(Err(
-                    "the remote store lets an object be created twice; it needs conditional writes".into(),
-                ));
-            }
+            self.objects.create(IDENTITY, self.identity_content())?;
             identity = self.identity()?;
         }
         match identity {
@@ -184,9 +189,9 @@ impl Store {
         }
     }
 
-    /// [`Self::claim`] for a running broker.
+    /// [`Self::identify`] for a running broker.
     pub(crate) fn confirm(&self) -> Result<(), Fault> {
-        self.claim()?.map_err(Fault::Outage)
+        self.identify()?.map_err(Fault::Outage)
     }
 
     /// The first of `brokers` that has not shown that it uses this store, by writing its sign there.
@@ -236,17 +241,22 @@ impl Store {
         })
     }
 
-    /// Each name has a random part. So one that is taken was taken by this call, in an attempt whose response was lost.
+    /// Fails unless the object has this content. If its name is taken, an earlier attempt may have written it and lost its response.
+    /// But S3 also reports a conflict with a write that never completes.
     pub(crate) fn create(&self, name: &str, content: Bytes) -> Result<(), Fault> {
-        Ok(self.objects.create(name, content).map(drop)?)
+        let range = 0..content.len() as u64 + 1;
+        if self.objects.create(name, content.clone())? || self.objects.read(name, range)? == Some(content) {
+            return Ok(());
+        }
+        Err(Fault::Outage(format!("cannot write {name} in the store: it reports a conflict with another write")))
     }
 
     /// The objects of `folder` that a listing finds, with each description before its records.
-    pub(crate) fn list(&self, folder: Folder) -> Result<Vec<(Stem, Role, String)>, Fault> {
+    pub(crate) fn list(&self, folder: Folder) -> Result<Vec<Listed>, Fault> {
         let names = self.objects.list(&folder.to_string())?.into_iter();
-        let mut found: Vec<_> = names
-            .filter_map(|name| Stem::parse(folder, &name).map(|(stem, role)| (stem, role, name)))
-            .collect();
+        let mut found = Vec::from_iter(names.filter_map(|(name, bytes)| {
+            Stem::parse(folder, &name).map(|(stem, role)| Listed { stem, role, name, bytes })
+        }));
         found.sort_unstable();
         Ok(found)
     }
@@ -281,7 +291,7 @@ impl Store {
         let Range { start, end } = block.bytes;
         let indexes = start / OBJECT_BYTES..end.div_ceil(OBJECT_BYTES);
         let names = Vec::from_iter(indexes.clone().map(|index| place.records(index)));
-        let content = self.found(&names.join(" or "), || {
+        let mut read = || {
             let mut content = std::mem::take(&mut buffer);
             for (base, name) in indexes.clone().map(|index| index * OBJECT_BYTES).zip(&names) {
                 let range = start.saturating_sub(base)..OBJECT_BYTES.min(end - base);
@@ -289,7 +299,8 @@ impl Store {
                 content = longer;
             }
             Ok(Some(content))
-        })?;
+        };
+        let content = self.found(&names.join(" or "), read())?;
         if content.len() as u64 == block.len() && crc32c::crc32c(&content) == block.checksum {
             return Ok(content.into());
         }
@@ -325,20 +336,16 @@ impl Store {
     }
 
     fn read(&self, name: &str, range: Range<u64>) -> Result<Bytes, Fault> {
-        self.found(name, || self.objects.read(name, range.clone()))
+        self.found(name, self.objects.read(name, range))
     }
 
-    /// An object that fails twice while the store responds is damaged, for example by a rule that has archived it.
-    fn found<T>(
-        &self,
-        name: &str,
-        mut read: impl FnMut() -> Result<Option<T>, StoreError>,
-    ) -> Result<T, Fault> {
-        let found = read().or_else(|_| {
-            self.confirm()?;
-            read().map_err(|error| self.damage(name, &format!("cannot be read: {error}")))
-        });
-        found?.ok_or_else(|| self.damage(name, "is missing"))
+    /// Only an object that the store calls missing or archived is damaged. S3 throttles some names while it serves others.
+    fn found<T>(&self, name: &str, read: Result<Option<T>, StoreError>) -> Result<T, Fault> {
+        match read {
+            Ok(found) => found.ok_or_else(|| self.damage(name, "is missing")),
+            Err(StoreError::Archived(why)) => Err(self.damage(name, &format!("cannot be read: {why}"))),
+            Err(StoreError::Failed(why)) => Err(Fault::Outage(why)),
+        }
     }
 
     /// In a store that is not ours, a missing object is no damage.

@@ -2,22 +2,27 @@
 //! What needs no store happens in that look, so an outage does not delay it.
 
 mod attempts;
+mod check;
 mod following;
+mod inventory;
+mod strays;
 mod tasks;
 mod turns;
+mod watch;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::SeqCst;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use fencepost_engine::{Cx, Lane, Lock, Replica, ReplicaState, Replicas};
 use fencepost_events::ClusterEvent;
 use fencepost_storage::{DiskResult, Log, StorageError};
 use fencepost_types::{BrokerId, LeaderEpoch, Nanos, Offset, Uuid};
 
+use crate::claim::Claim;
 use crate::deletion::Order;
-use crate::format::names::Folder;
+use crate::format::names::{Folder, Stem};
 use crate::host::Host;
 use crate::node_files::NodeFiles;
 use crate::pace::Pace;
@@ -25,10 +30,12 @@ use crate::reads::RemoteReads;
 use crate::report::{Notes, Report};
 use crate::store::{RemoteStore, Store};
 use attempts::Attempts;
+use check::Check;
+use strays::Strays;
 pub use tasks::Restart;
-use tasks::check::Check;
-use tasks::{KINDS, Look, Sweep, upload};
+use tasks::{KINDS, Look, SWEEP_KIND, Sweep, upload};
 use turns::Schedule;
+use watch::Watch;
 
 /// Tiered storage on one node.
 pub struct Tiers {
@@ -39,7 +46,11 @@ pub struct Tiers {
     pub(crate) store: Arc<Store>,
     pub(crate) notes: Arc<Notes>,
     pub(crate) files: NodeFiles,
+    pub(crate) claim: Claim,
+    pub(crate) strays: Strays,
     pub(crate) attempts: Attempts,
+    /// Whether an upload has ended since the claim was renewed.
+    pub(crate) has_uploaded: AtomicBool,
     /// The rate limit that all uploads share. Its lock is a leaf.
     pub(crate) copy_pace: Lock<Pace>,
     /// The bytes that the running recalls have yet to write.
@@ -57,7 +68,7 @@ pub struct Tiers {
 impl Tiers {
     /// Checks the store, which blocks. One that cannot be reached or is empty counts as an outage.
     ///
-    /// Errors: the store is another cluster's or is unsafe, or the disk fails.
+    /// Errors: the store is another cluster's, or the disk fails.
     pub fn open(
         cx: &Cx,
         (location, objects): (&str, Arc<dyn RemoteStore>),
@@ -71,8 +82,8 @@ impl Tiers {
             Arc::new(Store::new(objects, cluster_id.to_owned(), is_initialized, Arc::clone(&host))),
             Arc::new(Notes::new(Arc::clone(&host), Arc::clone(replicas))),
         );
-        match store.claim() {
-            Ok(claimed) => claimed?,
+        match store.identify() {
+            Ok(identified) => identified?,
             // A cluster initializes a new store only once its brokers have registered.
             Err(_) if !is_initialized && host.id_in_cluster().is_some() => {}
             Err(fault) => notes.note_store(cx, Err(fault)),
@@ -80,12 +91,15 @@ impl Tiers {
         let reads = RemoteReads::new(Arc::clone(&store), Arc::clone(&notes));
         Ok(Arc::new(Self {
             reads,
+            claim: Claim::open(&replicas.log_dir, host.id_in_cluster()),
+            strays: Strays::default(),
             host,
             replicas: Arc::clone(replicas),
             store,
             notes,
             files,
             attempts: Attempts::default(),
+            has_uploaded: false.into(),
             copy_pace: Lock::default(),
             recalling_bytes: Arc::default(),
             schedule: Lock::default(),
@@ -105,6 +119,7 @@ impl Tiers {
         let tiers = Arc::clone(self);
         cx.every(self.host.settings().task_interval_ms, move |cx| tiers.look_at_all(cx));
         self.look_soon(cx);
+        Watch::default().start(cx, self);
         Check::default().start(cx, self);
     }
 
@@ -204,7 +219,7 @@ impl Tiers {
 
     /// The state of tiering. It locks each replica in turn.
     pub fn report(&self) -> Report {
-        let mut report = self.notes.report();
+        let mut report = Report { copy: self.copy_sentence(), strays: self.strays.report(), ..self.notes.report() };
         for of_topic in self.replicas.all().chunk_by(|one, next| one.topic_id == next.topic_id) {
             if !report.topics.contains_key(&of_topic[0].name.topic) {
                 continue;
@@ -234,6 +249,7 @@ impl Tiers {
     pub fn clear(&self) {
         let schedule = std::mem::take(&mut *self.schedule.lock());
         drop(schedule);
+        self.attempts.retain(&BTreeSet::new());
         self.reads.clear();
     }
 
@@ -288,7 +304,7 @@ impl Tiers {
         self.notes.note_look(cx, held, &tiered);
         for (folder, order) in orders {
             if let Some(sweep) = Sweep::without_replica(cx, self, folder, order) {
-                self.enqueue(folder, None, (0, Box::new(sweep)));
+                self.enqueue(folder, None, (SWEEP_KIND, Box::new(sweep)));
             }
         }
         self.forget_outdated(cx, &replicas);
@@ -307,22 +323,17 @@ impl Tiers {
         }
     }
 
-    /// Ends the remote parts of the topics whose settings give them up. The order to delete their objects is durable first.
+    /// Ends the remote parts of the topics whose tiering is off. The order to delete their objects is durable first.
     fn turn_off(self: &Arc<Self>, cx: &mut Cx, replicas: &[Arc<Replica>]) {
-        let is_given_up = |look: &Look<'_>, log: &Log| {
-            // Wait while `topic untier` still has offsets to copy back. A segment may have left this disk
-            // after that command's last check.
-            let is_returning = look.is_recalled() && log.log_start_offset() < log.local_log_start_offset();
-            let is_off = !look.topic.is_enabled && look.topic.deletes_on_disable;
-            look.leads && is_off && !is_returning && log.remote().is_some()
+        let order = |replica: &Arc<Replica>| {
+            let last = self.look(cx, replica, |look, ReplicaState { log, .. }| {
+                let remote = log.remote().filter(|_| look.ends_remote_part(log))?;
+                Some(remote.segments_from(Offset(0)).next_back().or(remote.last_expired()).map(Stem::of))
+            });
+            Some((Folder::of(replica), Order::TurnedOff(cx.now.wall, last??)))
         };
-        let given_up: Vec<_> = replicas
-            .iter()
-            .filter(|it| self.look(cx, it, |look, state| is_given_up(look, &state.log)) == Some(true))
-            .collect();
-        if !self
-            .add_orders(given_up.iter().map(|it| (Folder::of(it), Order::TurnedOff(cx.now.wall))).collect())
-        {
+        let (given_up, orders): (Vec<_>, Vec<_>) = replicas.iter().filter_map(|it| Some((it, order(it)?))).unzip();
+        if !self.add_orders(orders) {
             return;
         }
         for replica in given_up {
@@ -338,6 +349,10 @@ impl Tiers {
     fn look_at(&self, cx: &mut Cx, replica: &Arc<Replica>) -> Option<crate::HeldUpload> {
         self.inherit(cx, replica);
         let (must_roll, held, hindrance) = self.look(cx, replica, |look, state| {
+            self.attempts.drop_unwanted(look.folder(), state);
+            if !look.leads {
+                self.strays.forget(look.folder());
+            }
             let (ms, bytes) = look.topic.local_retention();
             let end = state.log.end_past_local_retention(look.cx.now, ms, bytes).ok().flatten();
             let must_roll = look.moves_segments() && end > Some(state.log.active_segment_base());
@@ -358,6 +373,7 @@ impl Tiers {
     fn forget_outdated(&self, cx: &Cx, replicas: &[Arc<Replica>]) {
         let folders: BTreeSet<_> = replicas.iter().map(|it| Folder::of(it)).collect();
         self.attempts.retain(&folders);
+        self.strays.retain(&folders);
         self.left_behind
             .lock()
             .retain(|folder, _| folders.contains(folder) && !self.is_tiered(folder.topic_id));

@@ -30,6 +30,10 @@ pub enum StoreCall {
 pub enum StoreFault {
     /// It fails without an effect.
     Error,
+    /// It fails because the object is archived.
+    Archived,
+    /// A write reports that its name is taken, and has no effect. It does nothing to another call.
+    Conflict,
     /// It takes effect, and fails.
     LostResponse,
     /// It succeeds as if the store were empty, and has no effect.
@@ -145,7 +149,7 @@ impl TestStore {
     ) -> Result<T, StoreError> {
         let mut state = self.state();
         state.calls.push((call, name.to_owned()));
-        let failure = || StoreError::new(format!("the store has failed a call on {name}"));
+        let failure = || StoreError::Failed(format!("the store has failed a call on {name}"));
         match state.faults.as_mut().and_then(|faults| faults(call, name)) {
             Some(StoreFault::Short) if call == StoreCall::List => {
                 let of_folder = state.objects.iter().filter(|(object, _)| object.starts_with(name));
@@ -154,7 +158,11 @@ impl TestStore {
                     .map(|(name, content)| (name.clone(), content.clone()))
                     .collect()))
             }
-            None | Some(StoreFault::Short) => Ok(act(&mut state.objects)),
+            Some(StoreFault::Conflict) if call == StoreCall::Create => {
+                Ok(act(&mut [(name.to_owned(), Bytes::new())].into()))
+            }
+            None | Some(StoreFault::Short | StoreFault::Conflict) => Ok(act(&mut state.objects)),
+            Some(StoreFault::Archived) => Err(StoreError::Archived(format!("{name} is archived"))),
             Some(StoreFault::Blank) => Ok(act(&mut BTreeMap::new())),
             Some(StoreFault::Error) => Err(failure()),
             Some(StoreFault::LostResponse) => {
@@ -183,10 +191,19 @@ impl RemoteStore for TestStore {
         self.call(StoreCall::Read, name, |objects| objects.get(name).map(cut))
     }
 
-    fn list(&self, folder: &str) -> Result<Vec<String>, StoreError> {
+    fn list(&self, folder: &str) -> Result<Vec<(String, u64)>, StoreError> {
         let prefix = format!("{folder}/");
         self.call(StoreCall::List, folder, |objects| {
-            objects.keys().filter(|name| name.starts_with(&prefix)).cloned().collect()
+            let found = objects.iter().filter(|(name, _)| name.starts_with(&prefix));
+            found.map(|(name, content)| (name.clone(), content.len() as u64)).collect()
+        })
+    }
+
+    fn folders(&self) -> Result<Vec<String>, StoreError> {
+        self.call(StoreCall::List, "", |objects| {
+            let mut folders = Vec::from_iter(objects.keys().filter_map(|it| Some(it.split_once('/')?.0.to_owned())));
+            folders.dedup();
+            folders
         })
     }
 

@@ -158,6 +158,12 @@ impl<D: Disk + Clone + 'static> World<D> {
         }
     }
 
+    /// Gives a world that has not started the remote store of another.
+    pub fn with_store_of(mut self, other: &Self) -> Self {
+        self.store = Arc::new(other.store.shared_with(Arc::clone(&self.edge)));
+        self
+    }
+
     /// Starts a broker on the disk, without checking invariants.
     ///
     /// Errors: those of [`Broker::start`].

@@ -79,7 +79,7 @@ impl Session {
         Nanos(self.heard_at.load(Ordering::Relaxed))
     }
 
-    pub(super) fn epoch(&self) -> BrokerEpoch {
+    pub(crate) fn epoch(&self) -> BrokerEpoch {
         BrokerEpoch(self.epoch.load(Ordering::Acquire))
     }
 

@@ -35,7 +35,9 @@ use layers::{Layers, is_of_own_list};
 const ABORTING_KEYS: [&str; 2] =
     ["fencepost.transaction.never.expire.", "fencepost.transaction.abort.on.disconnect."];
 /// How often, and with what pause, the brokers are asked whether they have a new list.
-const POLLS_MAX: usize = 100;
+const POLLS_MAX: usize = 20;
+/// How often a list is written again after other commands have overwritten its items.
+const REWRITES_MAX: u32 = 30;
 const POLL_PAUSE: Duration = Duration::from_millis(50);
 /// The pause between two looks for a broker that is down.
 const BROKER_PAUSE: Duration = Duration::from_millis(250);
@@ -107,7 +109,7 @@ impl Whose {
             known_layers = Some(layers);
         }
         unmatched::warn_of_edits(session, &self.resource(), scope, &changes, known_layers.as_ref()).await?;
-        let request = |shown: for<'a> fn(&str, &'a str) -> &'a str| {
+        let request = |sent: &[Edit], shown: for<'a> fn(&str, &'a str) -> &'a str| {
             let configs = sent.iter().map(|Edit { key, operation, value }| alter::Configs {
                 name: key.clone(),
                 config_operation: *operation as i8,
@@ -133,25 +135,34 @@ impl Whose {
         let shown = ShownTopics::read(session, &deletions.topics).await?;
         let dangers = [&aborts[..], &deletions.sentences].concat();
         let mut plan = self.plan(session, format!("For {label}, {result}."), &changes, &dangers).await?;
-        plan.add(&cluster, &target, &request(redact)).await?;
+        plan.add(&cluster, &target, &request(&sent, redact)).await?;
         if !session.approve(&plan)? {
             return Ok(());
         }
         // A confirmation may have taken minutes.
         shown.check(session).await?;
         let sets_list = sent != changes;
-        if sets_list && Layers::read(&brisk, self.broker).await?.for_controller(&changes) != sent {
-            return Err(Failure::found("the list has changed meanwhile").hint("run the command again"));
+        for attempt in 1..=REWRITES_MAX {
+            if sets_list {
+                sent = Layers::read(&brisk, self.broker).await?.for_controller(&changes);
+            }
+            let request = request(&sent, |_, value| value);
+            let response = cluster.call_checked(&target, &request, |it| {
+                misrouted(it.responses.iter().map(|resource| resource.error_code))
+            });
+            let responses = response.await?.responses;
+            let is_refused = responses.iter().any(|it| it.error_code != 0);
+            if is_refused || !sets_list || self.await_items(&brisk, &changes).await? {
+                let outcomes = responses.into_iter().map(|it| Outcome::new(&label, &result, it.error_code, it.error_message));
+                change::report(session, outcomes.collect())?;
+                aborts.iter().for_each(|sentence| session.warn(sentence));
+                return Ok(());
+            }
+            // Rivals that began together would otherwise meet again.
+            tokio::time::sleep(RIVAL_WAIT * (std::process::id().wrapping_mul(attempt * 7) % 20) / 20).await;
         }
-        let request = request(|_, value| value);
-        let response = cluster.call_checked(&target, &request, |it| {
-            misrouted(it.responses.iter().map(|resource| resource.error_code))
-        });
-        let responses = response.await?.responses.into_iter();
-        let outcomes = responses.map(|it| Outcome::new(&label, &result, it.error_code, it.error_message));
-        change::report(session, outcomes.collect())?;
-        aborts.iter().for_each(|sentence| session.warn(sentence));
-        if sets_list { self.await_items(&brisk, &changes).await } else { Ok(()) }
+        Err(Failure::found("the list was stored, but a broker shows another")
+            .hint("someone may keep changing it; check it with `fencepost config get`"))
     }
 
     /// If the plan will be shown, it also has the values that it replaces, as far as the user may read them.
@@ -177,20 +188,16 @@ impl Whose {
         Ok(if dangers.is_empty() { Plan::new(effect) } else { Plan::dangerous(effect) })
     }
 
-    /// Waits until the brokers show the new list, because the next command may start from what they show.
-    async fn await_items(&self, cluster: &Cluster, changes: &[Edit]) -> Result<(), Failure> {
+    /// Whether the brokers show the new items, and still do once a command that began at the same time has written its list.
+    async fn await_items(&self, cluster: &Cluster, changes: &[Edit]) -> Result<bool, Failure> {
         for _ in 0..POLLS_MAX {
             if Layers::read(cluster, self.broker).await?.has_items_of(changes) {
                 tokio::time::sleep(RIVAL_WAIT).await;
-                if Layers::read(cluster, self.broker).await?.has_items_of(changes) {
-                    return Ok(());
-                }
-                break;
+                return Ok(Layers::read(cluster, self.broker).await?.has_items_of(changes));
             }
             tokio::time::sleep(POLL_PAUSE).await;
         }
-        Err(Failure::found("the list was stored, but a broker shows another")
-            .hint("someone may have changed it at the same time; check it with `fencepost config get`"))
+        Ok(false)
     }
 }
 
@@ -224,8 +231,8 @@ fn warn_of_hidden_keys(session: &Session, layers: &Layers, changes: &[Edit]) {
 fn warn_of_unknown_keys(session: &Session, scope: Scope, changes: &[Edit]) {
     for Edit { key, operation, .. } in changes {
         let is_cleanup = *operation == Operation::Delete && removed_key(key).is_some();
-        let is_rate = scope == Scope::Broker && DYNAMIC_RATES.contains(&key.as_str());
-        if scope.find(key).is_none() && !key.starts_with("listener.name.") && !is_cleanup && !is_rate {
+        let is_dynamic = scope == Scope::Broker && (DYNAMIC_RATES.contains(&key.as_str()) || fencepost_config::is_recall_key(key));
+        if scope.find(key).is_none() && !key.starts_with("listener.name.") && !is_cleanup && !is_dynamic {
             let suggestion = similar(key, scope.keys().iter().map(|key| key.name))
                 .map(|key| format!("; did you mean {key}?"));
             session.warn(format!("{key} is not a known key{}", suggestion.unwrap_or_default()));

@@ -30,6 +30,8 @@ pub struct ReplicaConfig {
     pub cleaner: CleanerConfig,
     /// `file.delete.delay.ms`: how long the files of a removed segment stay on the disk.
     pub file_delete_delay_ms: i64,
+    /// `remote.storage.enable`.
+    pub is_tiered: bool,
     /// How it is replicated.
     pub replication: ReplicationConfig,
 }

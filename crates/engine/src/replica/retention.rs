@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use fencepost_events::Kind;
-use fencepost_storage::{Log, StorageError};
+use fencepost_storage::{Expiry, Log, StorageError};
 use fencepost_types::{ErrorCode, Offset};
 
 use super::Replica;
@@ -110,7 +110,9 @@ impl Replica {
     fn retire_below(self: &Arc<Self>, cx: &mut Cx, end: Offset) -> Result<(), StorageError> {
         let retired = self.with(|state| -> Result<_, StorageError> {
             let start_before = state.log.log_start_offset();
-            let retired = state.log.apply_retention_below(cx.now, end)?;
+            let is_tiered = state.config.is_tiered || state.log.remote().is_some();
+            let expiry = if is_tiered && state.tenure().is_err() { Expiry::Leaders } else { Expiry::Own };
+            let retired = state.log.apply_retention_below(cx.now, end, expiry)?;
             if state.log.log_start_offset() > start_before {
                 state.wake_satisfied_fetches(cx);
             }

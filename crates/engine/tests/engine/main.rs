@@ -68,6 +68,7 @@ impl Engine {
                 high_watermark_rule,
                 rules: Default::default(),
                 verifies_transactions: true,
+                is_tiered: false,
                 cleaner: Default::default(),
                 file_delete_delay_ms: 0,
                 replication: Default::default(),

@@ -9,8 +9,14 @@ pub(super) const TIERED: &[Metric] = metrics! {
     Gauge fencepost_remote_store_available {}
         "1 if the last look at the remote store has found it, and has found it to be this cluster's."
         => |it, out| out.known(it.tiered.as_ref().map(|tiered| tiered.outage.is_none()));
+    Gauge fencepost_remote_store_claimed {}
+        "0 if this log directory is a copy, which deletes nothing from the remote store."
+        => |it, out| out.known(it.tiered.as_ref().map(|tiered| tiered.copy.is_none()));
+    Gauge fencepost_remote_stray_bytes {}
+        "Objects in the remote store that no broker will read or delete."
+        => |it, out| out.known(it.tiered.as_ref().map(|tiered| tiered.strays.iter().map(|(_, bytes)| bytes).sum::<u64>()));
     Gauge fencepost_remote_stalled_partitions {}
-        "Partitions whose last upload, deletion or recall has failed."
+        "Partitions whose last upload, deletion or recall has failed, also deleted ones."
         => |it, out| out.known(it.tiered.as_ref().map(|tiered| tiered.stalled.len()));
     Gauge fencepost_remote_damaged_segments {}
         "Remote segments with an object that is known to be missing or damaged."

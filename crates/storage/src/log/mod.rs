@@ -76,7 +76,7 @@ pub use remote::{
     ClosedSegment, ProducerFiles, RecalledSegment, RemoteLog, RemoteSegment, RemoteStart, SegmentExport,
     SnapshotPlace, Sweep,
 };
-pub use retire::{RetentionReason, Retired};
+pub use retire::{Expiry, RetentionReason, Retired};
 pub use rewind::{Rewind, Rewound};
 pub use salvage::{CutTxn, ExpectedLog, Losses, LostRange, Salvage, TxnEffect, for_each_intact_batch};
 pub use scrub::{Scrub, ScrubRead, ScrubStep, Scrubbed};

@@ -23,6 +23,16 @@ pub enum RetentionReason {
     Time,
 }
 
+/// Who decides which records are beyond `retention.ms` and `retention.bytes`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Expiry {
+    /// This log, by its own settings.
+    Own,
+    /// Its leader, whose log start it takes. A follower of a tiered topic may have outdated settings, and would have the store's only
+    /// copy deleted once it leads.
+    Leaders,
+}
+
 /// Files removed from a log that still have to be unlinked. Paths are relative to the log directory.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Retired {
@@ -44,26 +54,26 @@ impl Log {
     ///
     /// Source: Kafka UnifiedLog.deleteOldSegments.
     pub fn apply_retention(&mut self, now: Now) -> Result<Retired, StorageError> {
-        self.retire_below(now, self.log_end_offset, !self.config.is_replicated)
+        self.retire_below(now, self.log_end_offset, Expiry::Own, !self.config.is_replicated)
     }
 
     /// [`Self::apply_retention`] for the segments that begin below `end`. It sets [`Retired::awaits_sync`] instead of syncing.
     /// Call it with the same `end` after that sync, or a busy log would roll at every sync.
-    pub fn apply_retention_below(&mut self, now: Now, end: Offset) -> Result<Retired, StorageError> {
-        self.retire_below(now, end, false)
+    pub fn apply_retention_below(&mut self, now: Now, end: Offset, expiry: Expiry) -> Result<Retired, StorageError> {
+        self.retire_below(now, end, expiry, false)
     }
 
-    fn retire_below(&mut self, now: Now, end: Offset, may_sync: bool) -> Result<Retired, StorageError> {
+    fn retire_below(&mut self, now: Now, end: Offset, expiry: Expiry, may_sync: bool) -> Result<Retired, StorageError> {
         self.check_online()?;
         let mut retired = Retired::default();
         if self.replacing.is_some() {
             // Segments must not change during a replacement. The next call catches up.
             return Ok(retired);
         }
-        let mut done = self.retire_old_segments(now.wall, end, &mut retired);
+        let mut done = self.retire_old_segments(now.wall, end, expiry, &mut retired);
         while may_sync && std::mem::take(&mut retired.awaits_sync) {
             self.sync_now()?;
-            done = self.retire_old_segments(now.wall, end, &mut retired);
+            done = self.retire_old_segments(now.wall, end, expiry, &mut retired);
         }
         match done {
             // Unlinking the files retired so far frees resources. The next call does the rest.
@@ -81,14 +91,16 @@ impl Log {
     /// 3. The removal of its snapshots, which it needs if it comes back, and of the next segment, which would leave a gap.
     ///
     /// A tiered log first notes its new start. After a crash it would otherwise look in the store for a segment that was never uploaded.
-    fn retire_old_segments(&mut self, now: Millis, end: Offset, retired: &mut Retired) -> DiskResult<()> {
+    fn retire_old_segments(&mut self, now: Millis, end: Offset, expiry: Expiry, retired: &mut Retired) -> DiskResult<()> {
         // The metadata log has no producers, and loses only what a durable snapshot of the metadata covers.
         let is_ordered = self.topic_id != Uuid::METADATA_TOPIC;
         while !is_ordered || self.is_retirement_durable() {
             let base = self.first_segment_base();
             self.retire_snapshots_below(base, retired)?;
-            self.expire_remote_segments(now);
-            let reason = self.retention_reason(now)?.filter(|_| base < end);
+            if expiry == Expiry::Own {
+                self.expire_remote_segments(now);
+            }
+            let reason = self.retention_reason(now, expiry)?.filter(|_| base < end);
             if self.remote.is_some() && reason.is_some_and(|reason| reason != RetentionReason::LogStart) {
                 self.start_at(self.segments.get(1).map_or(self.log_end_offset, |next| next.base_offset));
             }
@@ -122,7 +134,7 @@ impl Log {
     }
 
     /// The reason to remove the first segment now, if any.
-    fn retention_reason(&self, now: Millis) -> DiskResult<Option<RetentionReason>> {
+    fn retention_reason(&self, now: Millis, expiry: Expiry) -> DiskResult<Option<RetentionReason>> {
         let Some(first) = self.segments.first() else { return Ok(None) };
         let next_base = self.segments.get(1).map_or(self.log_end_offset, |next| next.base_offset);
         if next_base > self.high_watermark || first.base_offset == self.log_end_offset {
@@ -131,6 +143,9 @@ impl Log {
         // Differs from Kafka, which keeps an active segment whose records are all deleted.
         if next_base <= self.log_start_offset {
             return Ok(Some(RetentionReason::LogStart));
+        }
+        if expiry == Expiry::Leaders {
+            return Ok(None);
         }
         if !self.config.cleanup_policy.delete || self.has_remote_only_segments() {
             return Ok(None);

@@ -79,12 +79,7 @@ impl Stem {
     /// `None` for a name that we never give, which is therefore someone else's.
     pub(crate) fn parse(folder: Folder, name: &str) -> Option<(Self, Role)> {
         let (text, suffix) = name.strip_prefix(&folder.to_string())?.strip_prefix('/')?.split_once('.')?;
-        let mut words = text.split('-');
-        let mut number = || words.next()?.parse().ok();
-        let (base_offset, end_offset, uploaded_at) =
-            (Offset(number()?), Offset(number()?), Millis(number()?));
-        let stem =
-            Self { base_offset, end_offset, uploaded_at, id: u64::from_str_radix(words.next()?, 16).ok()? };
+        let stem = Self::from_text(text)?;
         let is_number = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
         let role = match suffix.split_once('#') {
             None if suffix == DESCRIPTION => Role::Description,
@@ -94,7 +89,18 @@ impl Stem {
             }
             None | Some(_) => return None,
         };
-        (stem.to_string() == text).then_some((stem, role))
+        Some((stem, role))
+    }
+
+    /// The reverse of `to_string`.
+    pub(crate) fn from_text(text: &str) -> Option<Self> {
+        let mut words = text.split('-');
+        let mut number = || words.next()?.parse().ok();
+        let (base_offset, end_offset, uploaded_at) =
+            (Offset(number()?), Offset(number()?), Millis(number()?));
+        let stem =
+            Self { base_offset, end_offset, uploaded_at, id: u64::from_str_radix(words.next()?, 16).ok()? };
+        (stem.to_string() == text).then_some(stem)
     }
 }
 

@@ -1,6 +1,7 @@
 //! The blocks and descriptions in memory, those that are wanted, and the order in which they come and go. It calls nothing.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
@@ -10,7 +11,7 @@ use fencepost_types::{Nanos, Offset};
 use super::{Block, RemoteWait};
 use crate::format::blocks::{BLOCK_BYTES, BlockEntry};
 use crate::format::description::Description;
-use crate::format::names::Place;
+use crate::format::names::{Folder, Place};
 
 /// The most loads that wait. A fetch that finds no place gets no records, and asks again.
 const DEMANDED_MAX: usize = 4_096;
@@ -29,6 +30,12 @@ const BEGUN_MS: i64 = 1_000;
 const HELD_MS: i64 = 10_000;
 /// After this long without use, an entry goes although nothing needs its room.
 const IDLE_MS: i64 = 60_000;
+/// The same for a block that a reader has begun, which is longer than a consumer may pause by default.
+const BEGUN_IDLE_MS: i64 = 600_000;
+/// Blocks are read ahead to hide the time that each request takes, but only those that their reader will reach within this time.
+/// Later ones would be evicted, and read again.
+const AHEAD_MS: u64 = 8_000;
+const AHEAD_BLOCKS_MAX: u64 = 16;
 
 /// The id of an upload, and the end offset of one of its blocks, or `None` for its description.
 pub(super) type Key = (u64, Option<Offset>);
@@ -97,6 +104,8 @@ pub(super) struct Cache {
     wanted: BTreeMap<Key, Wanted>,
     /// When the last load of each key failed. A successful load removes the entry.
     failed: BTreeMap<Key, Nanos>,
+    /// When a reader began the block that ends at each of these offsets.
+    begun_at: BTreeMap<(Folder, Offset), Nanos>,
     demanded: VecDeque<Key>,
     ahead: VecDeque<Key>,
     pub(super) running: usize,
@@ -117,6 +126,13 @@ impl Cache {
         }
         (entry.usage, entry.used_at) = (Use::Begun, now);
         Some((Arc::clone(block), offset == block.offsets.start))
+    }
+
+    /// How many blocks to read ahead of a reader that begins the block with these offsets now.
+    pub(super) fn blocks_ahead(&mut self, now: Nanos, folder: Folder, offsets: &Range<Offset>) -> usize {
+        self.begun_at.insert((folder, offsets.end), now);
+        let last_ms = self.begun_at.remove(&(folder, offsets.start)).map(|at| now.0.saturating_sub(at.0) / 1_000_000);
+        last_ms.map_or(0, |ms| AHEAD_BLOCKS_MAX.min(AHEAD_MS / ms.max(1))) as usize
     }
 
     pub(super) fn description(&mut self, now: Nanos, id: u64) -> Option<Arc<Description>> {
@@ -245,7 +261,9 @@ impl Cache {
     /// Frees the entries that have been idle for a while.
     pub(super) fn trim(&mut self, now: Nanos) {
         self.failed.retain(|_, at| now < at.plus_ms(IDLE_MS));
-        let idle = self.entries.iter().filter(|(_, it)| it.used_at.plus_ms(IDLE_MS) <= now && !it.is_held());
+        self.begun_at.retain(|_, at| now < at.plus_ms(IDLE_MS));
+        let idle_ms = |it: &Entry| if it.usage == Use::Begun { BEGUN_IDLE_MS } else { IDLE_MS };
+        let idle = self.entries.iter().filter(|(_, it)| it.used_at.plus_ms(idle_ms(it)) <= now && !it.is_held());
         Vec::from_iter(idle.map(|(key, _)| *key)).into_iter().for_each(|key| self.remove(key));
         self.spares.clear();
     }

@@ -19,7 +19,7 @@ use fencepost_types::{Nanos, Offset};
 
 use crate::format::blocks::BlockEntry;
 use crate::format::description::Description;
-use crate::format::names::Place;
+use crate::format::names::{Folder, Place};
 use crate::pace::Pace;
 use crate::report::Notes;
 use crate::store::{Fault, Store};
@@ -28,8 +28,6 @@ use cache::{Cache, Load, Loaded, Waiter};
 pub use block::{Block, Slice};
 pub use times::TimeQuery;
 
-/// How many blocks are read ahead of a reader that goes from one to the next. They hide the time that each request takes.
-const AHEAD_BLOCKS: usize = 16;
 /// How soon loads look for room again. A connection frees a block without entering the engine.
 const ROOM_RETRY_MS: i64 = 5;
 
@@ -142,7 +140,8 @@ impl RemoteReads {
             let end = uploads.next().map_or(local_start, |next| next.base_offset.min(local_start));
             if let Some((block, is_sequential)) = cache.block(now, upload.id, offset) {
                 if is_sequential {
-                    read_ahead(cache, now, replica, remote, block.offsets.end..local_start);
+                    let count = cache.blocks_ahead(now, Folder::of(replica), &block.offsets);
+                    read_ahead(cache, now, replica, remote, block.offsets.end..local_start, count);
                     self.pump_later(cx);
                 }
                 return Found::Block(block, end);
@@ -262,10 +261,11 @@ fn read_ahead(
     replica: &Replica,
     remote: &RemoteLog,
     offsets: std::ops::Range<Offset>,
+    count: usize,
 ) {
-    let mut left = AHEAD_BLOCKS;
+    let mut left = count;
     let is_wanted = |upload: &&RemoteSegment| upload.base_offset.max(offsets.start) < offsets.end;
-    for upload in remote.segments_from(offsets.start).take_while(is_wanted).take(AHEAD_BLOCKS) {
+    for upload in remote.segments_from(offsets.start).take_while(is_wanted).take(count) {
         let place = || Place::new(replica, *upload);
         let Some(description) = cache.description(now, upload.id).filter(|_| left > 0) else {
             // One description more than blocks, so that it is there when its blocks are wanted.

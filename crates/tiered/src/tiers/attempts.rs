@@ -1,11 +1,13 @@
-//! Spaces out the uploads of one segment, because a store that loses each of them would be sent that segment for ever.
+//! Keeps an upload that the store has interrupted, so that it goes on with the request that has failed. It also spaces out new uploads
+//! of one segment, because a store that loses each of them would be sent that segment for ever.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use fencepost_engine::Lock;
+use fencepost_engine::{Lock, ReplicaState};
 use fencepost_types::{Nanos, Offset};
 
-use crate::format::names::Folder;
+use super::tasks::upload::Begun;
+use crate::format::names::{Folder, Stem};
 use crate::store::Fault;
 
 /// This many uploads of one segment follow each other without a pause. Further ones wait twice as long each
@@ -24,6 +26,7 @@ struct Attempt {
     count: u32,
     next_at: Nanos,
     failure: Option<Fault>,
+    interrupted: Option<Begun>,
 }
 
 impl Attempts {
@@ -49,13 +52,37 @@ impl Attempts {
         let doublings = count.checked_sub(PROMPT_ATTEMPTS);
         let wait_ms =
             doublings.map_or(0, |doublings| interval_ms.saturating_mul(1 << doublings.min(DOUBLINGS_MAX)));
-        all.insert(folder, Attempt { base_offset, count, next_at: now.plus_ms(wait_ms), failure: None });
+        all.insert(folder, Attempt { base_offset, count, next_at: now.plus_ms(wait_ms), failure: None, interrupted: None });
         Ok(())
     }
 
     pub(crate) fn note_failure(&self, folder: Folder, fault: &Fault) {
         if let Some(attempt) = self.0.lock().get_mut(&folder) {
             attempt.failure = Some(fault.clone());
+        }
+    }
+
+    pub(crate) fn interrupt(&self, folder: Folder, begun: Begun) {
+        if let Some(attempt) = self.0.lock().get_mut(&folder) {
+            attempt.interrupted = Some(begun);
+        }
+    }
+
+    pub(crate) fn resume(&self, folder: Folder) -> Option<Begun> {
+        let mut all = self.0.lock();
+        let attempt = all.get_mut(&folder)?;
+        attempt.interrupted.take().inspect(|_| attempt.failure = None)
+    }
+
+    /// The interrupted upload, whose objects a sweep must leave.
+    pub(crate) fn interrupted(&self, folder: Folder) -> Option<Stem> {
+        Some(self.0.lock().get(&folder)?.interrupted.as_ref()?.stem())
+    }
+
+    /// Gives up an interrupted upload that will never go on, because it keeps its segment's file open. A sweep takes its objects.
+    pub(super) fn drop_unwanted(&self, folder: Folder, state: &ReplicaState) {
+        if let Some(attempt) = self.0.lock().get_mut(&folder) {
+            attempt.interrupted.take_if(|begun| !begun.is_wanted(state));
         }
     }
 

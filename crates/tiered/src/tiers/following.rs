@@ -8,6 +8,7 @@ use fencepost_types::{BrokerId, ErrorCode, LeaderEpoch};
 
 use super::Tiers;
 use super::tasks::{Look, Restart, restart};
+use super::watch::VOUCH;
 use crate::format::names::Folder;
 use crate::standing::{Question, Standing};
 use crate::store::Fault;
@@ -22,6 +23,9 @@ impl Tiers {
     ///
     /// Errors: the question is not understood.
     pub fn answer(&self, cx: &mut Cx, question: &str) -> Result<Vec<String>, ErrorCode> {
+        if let Some(asker) = question.strip_prefix(VOUCH) {
+            return Ok(self.vouch(cx, asker));
+        }
         let question = Question::parse(question).ok_or(ErrorCode::InvalidRequest)?;
         Ok(question.answer(cx, &self.replicas).map(|standing| standing.rows()).unwrap_or_default())
     }

@@ -7,14 +7,14 @@ use std::sync::Arc;
 use fencepost_engine::{Cx, Lane, Replica};
 
 use super::Tiers;
-use super::tasks::{Job, KINDS, Step, UPLOAD_KIND};
+use super::tasks::{Job, KINDS, SWEEP_KIND, Step, UPLOAD_KIND};
 use crate::format::names::Folder;
 use crate::store::Fault;
 
 #[derive(Default)]
 pub(super) struct Schedule {
-    /// Uploads have a queue of their own, because those that wait for their rate must not hold up the jobs that make room.
-    queues: [Queue; 2],
+    /// Uploads and sweeps each have a queue of their own, so that they do not hold up the jobs that make room.
+    queues: [Queue; 3],
     /// The partitions whose turn waits or runs, each with whether a task interval has passed during that
     /// turn. If so, the turn tries the skipped kinds of job again, because a turn that always has an upload
     /// to do never ends.
@@ -29,11 +29,14 @@ pub(super) struct Schedule {
 struct Queue {
     waiting: VecDeque<Turn>,
     running: usize,
+    /// How many may run, if that is fewer than usual. After a failure the uploads go on one at a time and then more, because on a
+    /// slow link many at once would all time out.
+    limit: Option<usize>,
 }
 
 impl Schedule {
     fn queue(&mut self, kind: usize) -> &mut Queue {
-        &mut self.queues[usize::from(kind == UPLOAD_KIND)]
+        &mut self.queues[usize::from(kind == UPLOAD_KIND) + 2 * usize::from(kind == SWEEP_KIND)]
     }
 }
 
@@ -80,8 +83,8 @@ impl Tiers {
         let (threads, mut schedule) =
             (self.host.settings().copier_threads.max(1) as usize, self.schedule.lock());
         let mut turns = Vec::new();
-        for Queue { waiting, running } in &mut schedule.queues {
-            let count = threads.saturating_sub(*running).min(waiting.len());
+        for Queue { waiting, running, limit } in &mut schedule.queues {
+            let count = threads.min(limit.unwrap_or(threads)).saturating_sub(*running).min(waiting.len());
             turns.extend(waiting.drain(..count));
             *running += count;
         }
@@ -100,6 +103,7 @@ impl Tiers {
 
     fn go_on(self: Arc<Self>, cx: &mut Cx, mut turn: Turn, stepped: Result<Step, Fault>) {
         match stepped {
+            Ok(Step::Again(ms)) if turn.job.0 == SWEEP_KIND => self.give_way(cx, turn, ms),
             Ok(Step::Again(0)) => self.step(cx, turn),
             Ok(Step::Again(ms)) => drop(cx.after(Lane::Prompt, ms, move |cx| self.step(cx, turn))),
             Ok(Step::AsChore) => drop(cx.after(Lane::Chores, 0, move |cx| {
@@ -122,19 +126,47 @@ impl Tiers {
         }
     }
 
+    /// Sends a sweep to the end of its queue after each step, so that a large one delays no other.
+    fn give_way(self: Arc<Self>, cx: &Cx, turn: Turn, pause_ms: i64) {
+        self.schedule.lock().queue(SWEEP_KIND).running -= 1;
+        let tiers = Arc::clone(&self);
+        let requeue = move || tiers.schedule.lock().queue(SWEEP_KIND).waiting.push_back(turn);
+        if pause_ms == 0 {
+            requeue();
+        } else {
+            let tiers = Arc::clone(&self);
+            cx.after(Lane::Prompt, pause_ms, move |cx| {
+                requeue();
+                tiers.pump(cx);
+            });
+        }
+        self.pump(cx);
+    }
+
     /// `result` says whether the job has changed anything.
     fn end_job(self: &Arc<Self>, cx: &Cx, mut turn: Turn, result: Result<bool, Fault>) {
         if self.schedule.lock().busy.get_mut(&turn.folder).is_some_and(std::mem::take) {
             (turn.skipped, turn.failure) = Default::default();
         }
         turn.skipped[turn.job.0] = result != Ok(true);
-        turn.failure = turn.failure.or(result.err().map(|fault| fault.to_string()));
+        turn.failure = turn.failure.or(result.as_ref().err().map(Fault::to_string));
         let next = turn.replica.as_ref().and_then(|replica| self.next_job(cx, replica, turn.skipped));
-        if let Some(replica) = turn.replica.as_ref().filter(|it| !it.is_offline()) {
-            self.notes.note_turn(cx, &replica.name, turn.failure.clone());
+        match &turn.replica {
+            Some(replica) if replica.is_offline() => {}
+            Some(replica) => {
+                let hindrance = || self.look(cx, replica, |look, state| look.hindrance(&state.log).filter(|_| look.leads))?;
+                self.notes.note_turn(cx, &replica.name, turn.failure.clone().or_else(hindrance));
+            }
+            None => self.notes.note_order(cx, turn.folder, turn.failure.clone()),
         }
         let mut schedule = self.schedule.lock();
-        schedule.queue(turn.job.0).running -= 1;
+        let queue = schedule.queue(turn.job.0);
+        queue.running -= 1;
+        match result {
+            Err(Fault::Outage(_)) if turn.job.0 == UPLOAD_KIND => queue.limit = Some(1),
+            Ok(true) => queue.limit = queue.limit.map(|limit| limit + 1),
+            Ok(false) | Err(_) => {}
+        }
         match next {
             Some(job) => schedule.queue(job.0).waiting.push_back(Turn { job, ..turn }),
             None => drop(schedule.busy.remove(&turn.folder)),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use fencepost_config::ResourceType;
-use fencepost_kit::{Rng, StoreCall, StoreFault, TestStore, requests};
+use fencepost_kit::{Rng, StoreFault, TestStore, requests};
 use fencepost_types::TopicPartition;
 
 use super::operator::delete_records;
@@ -14,8 +14,6 @@ use crate::actors::{Actor, Handle};
 use crate::client::SimClient;
 
 const NAME: &str = "storekeeper";
-/// The object that names the cluster.
-const IDENTITY: &str = "cluster/id";
 /// The longest fault, and the longest pause between two.
 const SPELL_MS_MAX: u64 = 400;
 
@@ -73,14 +71,15 @@ impl Storekeeper {
 
     /// An upload that is acknowledged with [`StoreFault::Blank`] is lost for good.
     async fn fail(&mut self) {
-        let kinds = [StoreFault::Error, StoreFault::LostResponse, StoreFault::Blank];
+        let kinds = [StoreFault::Error, StoreFault::LostResponse, StoreFault::Blank, StoreFault::Conflict];
         let (kinds, permille) = ([(); 2].map(|()| self.rng.pick(&kinds)), self.rng.pick(&[50, 300, 1_000]));
         self.stage.handle.note(&format!("fault: {permille} of 1000 calls to the store get {kinds:?}"));
         let mut rng = self.rng.fork();
-        self.store().fail(move |call, name| {
-            // A store that seems to create this object twice is rightly refused at a start.
-            let is_claim = call == StoreCall::Create && name == IDENTITY;
-            (rng.permille(permille) && !is_claim).then(|| rng.pick(&kinds))
+        // S3 throttles the names of a busy partition, and serves the others.
+        let spares_cluster = self.rng.one_in(2);
+        self.store().fail(move |_, name| {
+            let is_spared = spares_cluster && name.starts_with("cluster/");
+            (rng.permille(permille) && !is_spared).then(|| rng.pick(&kinds))
         });
         self.pause(SPELL_MS_MAX).await;
     }

@@ -215,7 +215,7 @@ impl Run {
         self.note(&format!("fault: {permille} of 1000 calls to the store go wrong"));
         let (missed, fails) = (Arc::clone(&self.missed), self.rng.one_in(2));
         self.world.store.fail(move |call, name| {
-            if name == watch::IDENTITY || !rng.permille(permille) {
+            if name.starts_with(watch::CLUSTER) || !rng.permille(permille) {
                 return None;
             }
             match call {

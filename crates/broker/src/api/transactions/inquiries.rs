@@ -121,7 +121,8 @@ fn health(node: &Node, cx: &mut Cx, asked: Asked) {
             report.problems.push(("outcome_in_doubt", doubt.to_string()));
         }
     }
-    report.problems.extend(node.tiering.iter().flat_map(|tiering| tiering.problems(may_describe)));
+    let tiered = crate::tiering::report(node.tiering.as_deref(), &node.cluster);
+    report.problems.extend(tiered.into_iter().flat_map(|it| crate::tiering::problems(it, may_describe)));
     let limit = node.cluster.listeners.edge.as_ref().and_then(|edge| edge.reached_limit());
     report.problems.extend(limit.map(|sentence| ("connection_limit", sentence)));
     asked.respond(Ok(report.into_events()));

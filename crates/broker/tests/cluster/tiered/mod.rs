@@ -3,6 +3,7 @@
 mod deletion;
 mod elections;
 mod followers;
+mod owners;
 mod sharing;
 
 use std::cell::Cell;

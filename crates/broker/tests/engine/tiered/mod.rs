@@ -1,6 +1,8 @@
 //! Tiered storage on one node, over a store in memory.
 
+mod copies;
 mod deletion;
+mod outages;
 mod reads;
 mod recall;
 mod settings;
@@ -195,7 +197,7 @@ impl Rig {
 
     /// The objects of segments.
     fn objects(&self) -> Vec<String> {
-        self.world.store.objects().into_keys().filter(|name| name != "cluster/id").collect()
+        self.world.store.objects().into_keys().filter(|name| !name.starts_with("cluster/")).collect()
     }
 
     /// The base offsets of the descriptions in the store.
@@ -226,7 +228,7 @@ impl Rig {
             .store
             .take_calls()
             .iter()
-            .filter(|(call, name)| *call == kind && name != "cluster/id")
+            .filter(|(call, name)| *call == kind && !name.starts_with("cluster"))
             .count()
     }
 }

@@ -112,13 +112,13 @@ fn the_background_check_reports_damage_and_mends_what_is_still_on_the_disk() {
     assert!(rig.report().damaged.is_empty());
 }
 
-/// A bucket's rule may have archived it. The check must go on to the other segments.
+/// The check must go on to the other segments.
 #[test]
-fn an_object_that_a_healthy_store_cannot_read_is_damage() {
+fn an_archived_object_is_damage() {
     let rig = Rig::with(&[("fencepost.remote.log.check.bytes.per.second", "1000000")], &[]);
     rig.write(7);
     rig.pass(1);
-    rig.world.store.fail(|_, name| name.ends_with(".0000").then_some(StoreFault::Error));
+    rig.world.store.fail(|_, name| name.ends_with(".0000").then_some(StoreFault::Archived));
     rig.pass(6);
     let report = rig.report();
     assert_eq!((report.outage, report.damaged.len()), (None, 2));

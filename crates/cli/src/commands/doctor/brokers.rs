@@ -104,8 +104,9 @@ fn findings_of(broker: &str, response: ListTransactionsResponse) -> Option<Vec<F
                 let check = if row.name.starts_with("remote_") { REMOTE_CHECK } else { CHECK };
                 let (finding, advice) =
                     (Finding::ok(check, format!("{broker}: {}", row.message)), advice(&row.name));
-                // Held uploads are only a warning, because a long transaction may be intended.
-                finding.warn_if(true, advice).fail_if(row.name != "remote_upload_held", advice)
+                // A long transaction may be intended, and objects that stay cost only room.
+                let is_harmless = ["remote_upload_held", "remote_copy", "remote_stray"].contains(&&*row.name);
+                finding.warn_if(true, advice).fail_if(!is_harmless, advice)
             })
             .collect(),
     )
@@ -137,7 +138,9 @@ fn advice(problem: &str) -> &'static str {
             "check the store's disk, or the network and the credentials; no segment leaves the disk meanwhile"
         }
         "remote_damaged" => "put the object back, and remove any rule of the bucket that expires objects",
-        "remote_stalled" => "end that cause, or the disk fills up",
+        "remote_stalled" => "end that cause, or the disk or the store fills up",
+        "remote_copy" => "a copy that runs beside its original needs no step, but the original may delete what it reads",
+        "remote_stray" => "check that nobody needs those records; no broker will read or delete them",
         "remote_upload_held" => "let that transaction end; `fencepost txn who-holds` shows its client",
         _ => "see the broker's log",
     }

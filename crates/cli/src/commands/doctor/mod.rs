@@ -71,10 +71,13 @@ impl Finding {
     }
 }
 
-/// What the brokers report of their remote stores.
-pub(super) async fn remote_problems(cluster: &fencepost_client::Cluster) -> Vec<String> {
+/// What the brokers report of the failures of their remote stores, and of this topic's partitions.
+pub(super) async fn remote_obstacles(cluster: &fencepost_client::Cluster, topic: &str) -> Vec<String> {
     let findings = brokers::check(cluster).await.into_iter();
-    findings.filter(|it| it.check == brokers::REMOTE_CHECK).map(|it| it.detail).collect()
+    let failures = findings.filter(|it| it.check == brokers::REMOTE_CHECK && it.status == "failed");
+    // A broker also reports that a recall holds up the uploads.
+    let is_obstacle = |it: &String| it.contains(&format!(": {topic}-")) && !it.contains("topic untier");
+    failures.map(|it| it.detail).filter(is_obstacle).collect()
 }
 
 #[derive(Args)]

@@ -33,6 +33,7 @@ const ALL_REPLICAS: &str = "*";
 /// Source: Kafka AlterConfigOp.OpType.
 const SET: i8 = 0;
 const DELETE: i8 = 1;
+const APPEND: i8 = 2;
 const TOPICS_PER_REQUEST_MAX: usize = 1_000;
 
 /// The entries, such as `0:1` for partition 0 on broker 1, by topic and key.
@@ -132,13 +133,14 @@ impl Throttle {
         let mut lists =
             read_lists(session, &transfers.iter().map(|it| it.partition.topic.to_string()).collect()).await?;
         lists.retain(|_, entries| !entries.contains(ALL_REPLICAS));
-        let mut resumes_throttle = false;
+        let (mut resumes_throttle, mut added) = (false, Lists::new());
         for it in transfers {
             let begun = self.own.moves.entry(name(it.partition)).or_default();
             for (key, brokers) in [(LEADER_REPLICAS, it.sources), (FOLLOWER_REPLICAS, &it.destinations[..])] {
                 let Some(entries) = lists.get_mut(&(it.partition.topic.to_string(), key)) else { continue };
                 for entry in brokers.iter().map(|id| format!("{}:{id}", it.partition.partition.0)) {
                     let is_new = entries.insert(entry.clone());
+                    added.entry((it.partition.topic.to_string(), key)).or_default().insert(entry.clone());
                     if is_new || self.adopted.contains(it.partition) {
                         resumes_throttle |= !is_new;
                         begun.entries.insert((key.to_owned(), entry));
@@ -146,7 +148,8 @@ impl Throttle {
                 }
             }
         }
-        requests.write_lists(&lists);
+        // Another command may add its own entries while this one waits for a confirmation.
+        requests.write_lists(&added, APPEND);
         let resumed = rate_keys(resumes_throttle, self.adopts_directory_rate);
         // The rate is set on all brokers, so a later command can remove it without knowing the plan.
         for (id, mut present) in read_rates(session).await? {
@@ -264,7 +267,7 @@ impl Throttle {
             removal.kept.extend(words(&kept));
             !foreign.is_empty() || changed.contains(topic.as_str())
         });
-        removal.requests.write_lists(&lists);
+        removal.requests.write_lists(&lists, SET);
         let unneeded = rate_keys(!is_needed, !moves.iter().any(Move::is_between_directories));
         self.end_rates(&mut removal, &ledger, &read_rates(session).await?, &unneeded);
         Ok(removal)
@@ -362,14 +365,13 @@ impl Requests {
         done
     }
 
-    fn write_lists(&mut self, lists: &Lists) {
+    fn write_lists(&mut self, lists: &Lists, operation: i8) {
         let mut by_topic: BTreeMap<&str, Vec<alter::Configs>> = BTreeMap::new();
         for ((topic, key), entries) in lists {
             let value = Vec::from_iter(entries.iter().map(String::as_str)).join(",");
-            by_topic
-                .entry(topic)
-                .or_default()
-                .push(config(key, Some(value).filter(|value| !value.is_empty())));
+            let config_operation = if value.is_empty() { DELETE } else { operation };
+            let change = config(key, Some(value).filter(|value| !value.is_empty()));
+            by_topic.entry(topic).or_default().push(alter::Configs { config_operation, ..change });
         }
         let resources = by_topic.into_iter().map(|(topic, configs)| alter::Resources {
             resource_type: ResourceType::TOPIC.0,

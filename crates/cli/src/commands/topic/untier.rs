@@ -8,7 +8,7 @@ use fencepost_client::protocol::messages::IncrementalAlterConfigsRequest;
 use fencepost_client::protocol::messages::incremental_alter_configs_request::{Configs, Resources};
 use fencepost_client::requests;
 use fencepost_client::{Cluster, Target};
-use fencepost_config::ResourceType;
+use fencepost_config::{ResourceType, recall_key};
 use fencepost_inspect::view::{ConfigResource, TopicDescription};
 use fencepost_inspect::{Inspector, TierBound};
 use tokio::time::{Instant, sleep};
@@ -17,7 +17,9 @@ use super::super::change::{self, Outcome, misrouted};
 use super::super::doctor;
 use crate::prelude::*;
 
-const RECALL_KEY: &str = "fencepost.remote.log.recall.topics";
+const LIST_KEY: &str = "fencepost.remote.log.recall.topics";
+/// The brokers that have this key know [`recall_key`] too.
+const NEWER_KEY: &str = "fencepost.remote.log.take.over";
 const TIERED_KEY: &str = "remote.storage.enable";
 const CONSENT_KEY: &str = "remote.log.delete.on.disable";
 /// The operations of IncrementalAlterConfigs.
@@ -26,6 +28,9 @@ const DELETE: i8 = 1;
 const PAUSE: Duration = Duration::from_millis(200);
 /// How often a copy that stands still is explained, and a line shows the progress if there is no terminal.
 const NOTE_INTERVAL: Duration = Duration::from_secs(10);
+/// How long the command waits without progress if a broker names a cause, and if none does.
+const EXPLAINED_WAIT: Duration = Duration::from_secs(30);
+const UNEXPLAINED_WAIT: Duration = Duration::from_mins(15);
 
 #[derive(Args)]
 pub(in crate::commands) struct Untier {
@@ -44,29 +49,33 @@ impl Command for Untier {
     async fn run(&self, session: &Session) -> Result<(), Failure> {
         let (cluster, inspector, topic) = (session.cluster().await?, session.inspector().await?, &self.topic);
         let TopicDescription { summary, .. } = inspector.topic_description(topic).await?;
-        // The list of topics to copy back has ids. If this command is interrupted, a name left in it would
-        // also stop the uploads of a later topic of that name.
-        let id = &summary.topic_id;
-        let Some(recalled) = recalled_topics(&inspector).await? else {
-            return Err(Failure::found(
-                "this cluster cannot bring remote segments back; only Fencepost's own tiered storage can",
-            ));
-        };
+        // If this command is interrupted, a name would also stop the uploads of a later topic of that name.
+        let (id, key) = (&summary.topic_id, &*recall_key(&summary.topic_id));
+        let broker = check_brokers(&inspector, topic).await?;
+        let of_broker = |key| value_of(&inspector, ConfigResource::Broker(Some(broker)), key);
+        let list = of_broker(LIST_KEY).await?.unwrap_or_default();
+        let (own, others): (Vec<&str>, Vec<&str>) =
+            list.split(',').map(str::trim).filter(|it| !it.is_empty()).partition(|it| it == id || it == topic);
         let is_tiered =
             value_of(&inspector, ConfigResource::Topic(topic.clone()), TIERED_KEY).await?.as_deref()
                 == Some("true");
-        if !is_tiered && !recalled.contains(id) {
+        if !is_tiered && own.is_empty() && of_broker(key).await?.is_none() {
             return change::report(session, vec![Outcome::new(topic, "is not tiered", 0, None)]);
         }
-        let turn_off =
-            alter(ResourceType::TOPIC, topic, &[(TIERED_KEY, SET, "false"), (CONSENT_KEY, SET, "true")]);
-        // Remove `remote.log.delete.on.disable` again. If it stayed, turning the topic's tiering on and off
-        // later would give up its remote records without a refusal.
+        let recall = alter(ResourceType::BROKER, "", &[(key, SET, "true")]);
+        // Kafka's controllers demand the consent. No broker acts on it while the recall's key is set, so that is set again with it.
+        let mut turn_off = recall.clone();
+        turn_off
+            .resources
+            .extend(alter(ResourceType::TOPIC, topic, &[(TIERED_KEY, SET, "false"), (CONSENT_KEY, SET, "true")]).resources);
         let withdraw = alter(ResourceType::TOPIC, topic, &[(CONSENT_KEY, DELETE, "")]);
+        let others = others.join(",");
+        let unlist = (LIST_KEY, if others.is_empty() { DELETE } else { SET }, &*others);
+        let end = alter(ResourceType::BROKER, "", &[(key, DELETE, ""), unlist][..1 + usize::from(!own.is_empty())]);
         let mut plan = Plan::new(format!(
             "Copy the remote records of {topic} to the disk, and then turn its tiering off."
         ));
-        for request in [&recall(&recalled, id, true), &turn_off, &withdraw, &recall(&recalled, id, false)] {
+        for request in [&recall, &turn_off, &withdraw, &end] {
             plan.add(&cluster, &Target::Controller, request).await?;
         }
         if !session.approve(&plan)? {
@@ -74,64 +83,89 @@ impl Command for Untier {
         }
         // A user who may not change the topic must learn that before the copy.
         send(&cluster, &IncrementalAlterConfigsRequest { validate_only: true, ..turn_off.clone() }).await?;
-        keep_recalled(&inspector, id).await?;
-        await_copy(session, &inspector, (topic, id))
-            .await
-            .map_err(|failure| failure.hint("the copy goes on; run the command again to finish"))?;
+        send(&cluster, &recall).await?;
+        let unfinished = |failure: Failure| {
+            failure.hint(format!(
+                "the copy goes on, and no record is lost; run the command again to finish, or give up with `fencepost config unset \
+                 --cluster {key}`"
+            ))
+        };
+        await_zero(session, &inspector, topic, Left::RemoteOffsets).await.map_err(unfinished)?;
         send(&cluster, &turn_off).await?;
-        while of_replicas(&inspector, topic, TierBound::FirstPending).await?.values().any(Option::is_some) {
-            sleep(PAUSE).await;
-            keep_recalled(&inspector, id).await?;
-        }
         send(&cluster, &withdraw).await?;
-        send(&cluster, &recall(&recalled_topics(&inspector).await?.unwrap_or_default(), id, false)).await?;
+        await_zero(session, &inspector, topic, Left::TieredReplicas).await.map_err(unfinished)?;
+        send(&cluster, &end).await?;
         change::report(session, vec![Outcome::new(topic, "is on the disk", 0, None)])
     }
 }
 
-/// Sets the whole list, because Kafka's controllers append only to keys that they know.
-fn recall(recalled: &[String], id: &str, is_recalled: bool) -> IncrementalAlterConfigsRequest {
-    let others = recalled.iter().map(String::as_str).filter(|it| !it.is_empty() && *it != id);
-    let list = Vec::from_iter(others.chain(is_recalled.then_some(id))).join(",");
-    // An empty value would make Kafka and earlier releases warn of an unknown key.
-    alter(ResourceType::BROKER, "", &[(RECALL_KEY, if list.is_empty() { DELETE } else { SET }, &list)])
-}
-
-/// Puts the topic back on the list of topics to copy back, which a concurrent `topic untier` for another
-/// topic may have overwritten.
-async fn keep_recalled(inspector: &Inspector, id: &str) -> Result<(), Failure> {
-    let recalled = recalled_topics(inspector).await?.unwrap_or_default();
-    if !recalled.iter().any(|it| it == id) {
-        send(inspector.cluster(), &recall(&recalled, id, true)).await?;
+/// Returns a broker of the topic that can bring segments back. Apache Kafka cannot, but it has none of ours either.
+async fn check_brokers(inspector: &Inspector, topic: &str) -> Result<i32, Failure> {
+    let mut able = None;
+    for id in hosted(inspector, topic).await?.into_keys() {
+        let configs = inspector.configs(&ConfigResource::Broker(Some(id))).await?.configs;
+        let knows = |key| configs.iter().any(|it| it.name == key && !it.sensitive);
+        if knows(NEWER_KEY) {
+            able = Some(id);
+        } else if knows(LIST_KEY) {
+            return Err(Failure::found(format!("broker {id} has a replica of {topic}, and runs an earlier release"))
+                .hint("upgrade it first"));
+        }
     }
-    Ok(())
+    able.ok_or_else(|| {
+        Failure::found("this cluster cannot bring remote segments back; only Fencepost's own tiered storage can")
+    })
 }
 
-/// Returns once no offset is only in the store.
-async fn await_copy(
-    session: &Session,
-    inspector: &Inspector,
-    (topic, id): (&str, &str),
-) -> Result<(), Failure> {
-    let total = remote_offsets(inspector, topic).await?;
-    let (progress, mut left, mut noted) =
-        (session.progress("Copying", Some(total)), total, (Instant::now(), total));
+/// What the command waits for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Left {
+    RemoteOffsets,
+    TieredReplicas,
+}
+
+impl Left {
+    async fn count(self, inspector: &Inspector, topic: &str) -> Result<u64, Failure> {
+        Ok(match self {
+            Self::RemoteOffsets => remote_offsets(inspector, topic).await?,
+            Self::TieredReplicas => {
+                of_replicas(inspector, topic, TierBound::FirstPending).await?.into_values().flatten().count() as u64
+            }
+        })
+    }
+
+    fn sentence(self, left: u64, total: u64) -> String {
+        match self {
+            Self::RemoteOffsets => format!("{left} of {total} offsets are only in the remote store"),
+            Self::TieredReplicas => format!("{left} replicas are still tiered"),
+        }
+    }
+}
+
+/// Fails with the brokers' reasons if the count stands still.
+async fn await_zero(session: &Session, inspector: &Inspector, topic: &str, what: Left) -> Result<(), Failure> {
+    let total = what.count(inspector, topic).await?;
+    let progress = (what == Left::RemoteOffsets).then(|| session.progress("Copying", Some(total)));
+    let (mut left, mut noted_at, mut moved_at) = (total, Instant::now(), Instant::now());
     while left > 0 {
         sleep(PAUSE).await;
-        keep_recalled(inspector, id).await?;
-        left = remote_offsets(inspector, topic).await?;
-        progress.set_position(total.saturating_sub(left));
-        if noted.0.elapsed() >= NOTE_INTERVAL {
-            if progress.is_hidden() {
-                session.note(format!("{left} of {total} offsets are only in the remote store"));
+        if std::mem::replace(&mut left, what.count(inspector, topic).await?) != left {
+            moved_at = Instant::now();
+        }
+        progress.iter().for_each(|it| it.set_position(total.saturating_sub(left)));
+        if noted_at.elapsed() < NOTE_INTERVAL {
+            continue;
+        }
+        noted_at = Instant::now();
+        if progress.as_ref().is_none_or(|it| it.is_hidden()) {
+            session.note(what.sentence(left, total));
+        }
+        if moved_at.elapsed() >= EXPLAINED_WAIT {
+            let causes = doctor::remote_obstacles(inspector.cluster(), topic).await;
+            if !causes.is_empty() || moved_at.elapsed() >= UNEXPLAINED_WAIT {
+                let causes = String::from_iter(causes.iter().map(|it| format!("; {it}")));
+                return Err(Failure::found(format!("the copy stands still: {}{causes}", what.sentence(left, total))));
             }
-            if left == noted.1 {
-                doctor::remote_problems(inspector.cluster())
-                    .await
-                    .iter()
-                    .for_each(|it| progress.suspend(|| session.warn(it)));
-            }
-            noted = (Instant::now(), left);
         }
     }
     Ok(())
@@ -155,31 +189,28 @@ async fn of_replicas(
     topic: &str,
     bound: TierBound,
 ) -> Result<BTreeMap<(i32, i32), Option<i64>>, Failure> {
-    let (mut hosted, mut offsets) = (BTreeMap::<i32, Vec<i32>>::new(), BTreeMap::new());
-    let metadata = inspector.cluster().metadata(Some(&[topic.to_owned()])).await?;
-    for partition in metadata.topics.iter().flat_map(|it| &it.partitions) {
-        partition
-            .replica_nodes
-            .iter()
-            .for_each(|id| hosted.entry(*id).or_default().push(partition.partition_index));
-    }
-    for (id, indexes) in hosted {
-        if !metadata.brokers.iter().any(|it| it.node_id == id) {
-            return Err(Failure::unreachable(format!(
-                "broker {id} has a replica of {topic}, and is not running"
-            )));
-        }
+    let mut offsets = BTreeMap::new();
+    for (id, indexes) in hosted(inspector, topic).await? {
         let found = inspector.tier_offsets_on(id, (topic, &indexes), bound).await?;
         offsets.extend(found.into_iter().map(|(index, offset)| ((id, index), offset)));
     }
     Ok(offsets)
 }
 
-/// `None` if the broker does not know the key.
-async fn recalled_topics(inspector: &Inspector) -> Result<Option<Vec<String>>, Failure> {
-    let broker = inspector.cluster().brokers().await?.first().map(|node| node.id);
-    let list = value_of(inspector, ConfigResource::Broker(broker), RECALL_KEY).await?;
-    Ok(list.map(|list| list.split(',').map(|name| name.trim().to_owned()).collect()))
+/// The partitions of the topic on each broker. Fails if one of those is not running.
+async fn hosted(inspector: &Inspector, topic: &str) -> Result<BTreeMap<i32, Vec<i32>>, Failure> {
+    let (mut hosted, metadata) =
+        (BTreeMap::<i32, Vec<i32>>::new(), inspector.cluster().metadata(Some(&[topic.to_owned()])).await?);
+    for partition in metadata.topics.iter().flat_map(|it| &it.partitions) {
+        partition
+            .replica_nodes
+            .iter()
+            .for_each(|id| hosted.entry(*id).or_default().push(partition.partition_index));
+    }
+    match hosted.keys().find(|id| !metadata.brokers.iter().any(|it| it.node_id == **id)) {
+        Some(id) => Err(Failure::unreachable(format!("broker {id} has a replica of {topic}, and is not running"))),
+        None => Ok(hosted),
+    }
 }
 
 async fn value_of(
@@ -214,7 +245,7 @@ async fn send(cluster: &Cluster, request: &IncrementalAlterConfigsRequest) -> Re
     match response.await?.responses.into_iter().find(|it| it.error_code != 0) {
         None => Ok(()),
         Some(it) => Err(Failure::refused(
-            format!("setting {}", request.resources[0].configs[0].name),
+            format!("setting {}", request.resources[request.resources.len() - 1].configs[0].name),
             requests::code(it.error_code),
             it.error_message.as_deref(),
         )),

@@ -96,8 +96,8 @@ pub struct RemoteLog {
     noted_start: Offset,
     /// The uploads that end above the log start, by base offset. Where two overlap, the later one counts.
     segments: VecDeque<RemoteSegment>,
-    /// The end offset of the last upload that has expired.
-    expired_end: Option<Offset>,
+    /// See [`Self::last_expired`].
+    last_expired: Option<RemoteSegment>,
     sweep: Option<Sweep>,
     /// See [`Log::add_late_abort`].
     pub(in crate::log) late_aborts: Vec<AbortedTxn>,
@@ -115,7 +115,7 @@ impl RemoteLog {
             start,
             noted_start: start,
             segments,
-            expired_end: None,
+            last_expired: None,
             sweep: None,
             late_aborts,
             records: 0,
@@ -193,7 +193,13 @@ impl RemoteLog {
 
     /// [`Self::end_offset`], which like Kafka's stays for a while when all uploads have expired.
     pub fn highest_end_offset(&self) -> Option<Offset> {
-        self.end_offset().or(self.expired_end)
+        self.end_offset().or(self.last_expired.map(|it| it.end_offset))
+    }
+
+    /// The last upload that has expired. Its description has the leader epochs that the log has dropped, and they tell this log's
+    /// expired uploads from those that an unclean election has given up.
+    pub fn last_expired(&self) -> Option<&RemoteSegment> {
+        self.last_expired.as_ref()
     }
 
     /// The first offset in `offsets` that no segment holds. Below the local start, only damage to the file leaves one.
@@ -221,7 +227,7 @@ impl RemoteLog {
     pub(super) fn start_at(&mut self, offset: Offset) {
         self.start = self.start.max(offset);
         while let Some(expired) = self.segments.pop_front_if(|first| first.end_offset <= self.start) {
-            self.expired_end = Some(expired.end_offset);
+            self.last_expired = Some(expired);
         }
         self.late_aborts.retain(|txn| txn.last_offset >= self.start);
     }
@@ -403,7 +409,7 @@ impl Log {
         let late_aborts = remote.late_aborts.iter().copied().map(Record::LateAbort);
         let records = records
             .chain(late_aborts.clone())
-            .chain(remote.segments.iter().copied().map(Record::Segment))
+            .chain(remote.last_expired.iter().chain(&remote.segments).copied().map(Record::Segment))
             .chain(late_aborts);
         let content: Vec<u8> = records.flat_map(Record::encode).collect();
         replace_unsynced(&*self.disk, &path, &content)?;

@@ -40,7 +40,7 @@ pub(super) fn end_max(log: &Log) -> Offset {
 pub(super) fn descriptions(tiers: &Tiers, folder: Folder) -> Result<Vec<Stem>, Fault> {
     tiers.store.confirm()?;
     let listed = tiers.store.list(folder)?.into_iter();
-    Ok(listed.filter(|(_, role, _)| *role == Role::Description).map(|(stem, ..)| stem).collect())
+    Ok(listed.filter(|it| it.role == Role::Description).map(|it| it.stem).collect())
 }
 
 impl Job for Adopt {

@@ -2,20 +2,21 @@
 //! the log again before it changes anything, because the log goes on meanwhile.
 
 mod adopt;
-pub(crate) mod check;
 mod epochs;
+mod lineage;
 mod mirror;
 mod recall;
 mod release;
 mod replace;
 pub(crate) mod restart;
 mod substitutes;
+mod survey;
 mod sweep;
 pub(crate) mod upload;
 
 use std::sync::Arc;
 
-use fencepost_config::{TieredConfig, TieredTopicConfig};
+use fencepost_config::{TieredConfig, TieredTopicConfig, recall_key};
 use fencepost_engine::{Cx, Replica};
 use fencepost_storage::Log;
 use fencepost_types::{BrokerId, LeaderEpoch};
@@ -63,7 +64,7 @@ pub(crate) struct Look<'a> {
 }
 
 impl Look<'_> {
-    fn folder(&self) -> Folder {
+    pub(crate) fn folder(&self) -> Folder {
         Folder::of(self.replica)
     }
 
@@ -76,7 +77,14 @@ impl Look<'_> {
             && self.peers.without_store.is_none()
     }
 
-    /// What stops the uploads of a topic whose own settings ask for them, or keeps a replica from its remote offsets.
+    /// Whether the leader gives up its remote part. Offsets that are only there go only with `remote.log.delete.on.disable`, and
+    /// not while `topic untier` copies them back, because Kafka's controllers make that command set the key too.
+    pub(crate) fn ends_remote_part(&self, log: &Log) -> bool {
+        let is_local = log.log_start_offset() == log.local_log_start_offset();
+        self.leads && !self.topic.is_enabled && if self.is_recalled() { is_local } else { self.topic.deletes_on_disable }
+    }
+
+    /// What stops the deletions, or the uploads of a topic whose own settings ask for them, or keeps a replica from its remote offsets.
     pub(crate) fn hindrance(&self, log: &Log) -> Option<String> {
         let (start, local_start) = (log.log_start_offset(), log.local_log_start_offset());
         let has_pending = || upload::pending(log, |_| false).next().is_some();
@@ -90,10 +98,17 @@ impl Look<'_> {
                 "nothing is uploaded or deleted while broker {id} is a replica: it runs Apache Kafka, an older Fencepost, or \
                  Fencepost without fencepost.remote.log.store"
             )),
+            None if sweep::is_overdue(self, log) => {
+                Some("its expired segments stay in the remote store while one of its replicas is away".into())
+            }
             None if !has_pending() => None,
             None if self.topic.is_compacted() => Some("its cleanup.policy has become compact".into()),
             None => self.is_recalled().then(|| {
-                "fencepost.remote.log.recall.topics names it; run `fencepost topic untier` again, or remove it there".into()
+                format!(
+                    "it is being brought back to the disk; run `fencepost topic untier` again, or give that up with `fencepost config \
+                     unset --cluster {}`, and take it out of fencepost.remote.log.recall.topics",
+                    recall_key(&self.replica.topic_id.to_string())
+                )
             }),
         }
     }
@@ -101,7 +116,7 @@ impl Look<'_> {
     pub(crate) fn is_recalled(&self) -> bool {
         let is_own =
             |it: &String| **it == *self.replica.name.topic || *it == self.replica.topic_id.to_string();
-        self.settings.recalled_topics.iter().any(is_own)
+        self.settings.recalled_topics.iter().any(is_own) || self.tiers.host.is_recalled(self.replica.topic_id)
     }
 }
 
@@ -109,7 +124,7 @@ impl Look<'_> {
 type Due = fn(&Look<'_>, &mut Log) -> Option<Box<dyn Job>>;
 
 /// The kinds of job, by priority. Those that make room come before an upload, which fails while the store is full.
-pub(crate) const KINDS: [Due; 9] = [
+pub(crate) const KINDS: [Due; 10] = [
     epochs::due,
     adopt::due,
     mirror::due_for_damage,
@@ -119,5 +134,7 @@ pub(crate) const KINDS: [Due; 9] = [
     release::due,
     sweep::due,
     upload::due,
+    survey::due,
 ];
-pub(crate) const UPLOAD_KIND: usize = KINDS.len() - 1;
+pub(crate) const SWEEP_KIND: usize = 7;
+pub(crate) const UPLOAD_KIND: usize = 8;

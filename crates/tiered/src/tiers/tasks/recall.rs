@@ -1,4 +1,4 @@
-//! Brings the remote segments of a topic in `fencepost.remote.log.recall.topics` back to the disk, the newest first. So does
+//! Brings the remote segments of a topic back to the disk for `topic untier`, the newest first. So does
 //! a follower whose leader has turned tiering off.
 
 use std::ops::Range;
@@ -12,7 +12,7 @@ use fencepost_storage::{Log, ProducerFiles, RecalledSegment, RemoteSegment};
 use fencepost_types::Offset;
 
 use super::{Job, Look, Step};
-use crate::format::blocks::batches_within;
+use crate::format::blocks::{batches_within, header_at};
 use crate::format::description::Description;
 use crate::format::names::Place;
 use crate::pace::Pace;
@@ -34,6 +34,8 @@ struct Recall {
     producers: ProducerFiles,
     /// The files, and how many blocks they have.
     begun: Option<(Description, RecalledSegment, usize)>,
+    /// The aborted transactions whose markers follow this segment, each with its first batch here that consumers can still get.
+    later_aborts: Vec<(AbortedTxn, Option<Offset>)>,
     pace: Pace,
     /// Whether the recall is that of a follower whose leader has turned tiering off, and not one of
     /// `topic untier`.
@@ -62,6 +64,7 @@ pub(super) fn due(look: &Look<'_>, log: &mut Log) -> Option<Box<dyn Job>> {
         before,
         producers,
         begun: None,
+        later_aborts: Vec::new(),
         pace: Pace::default(),
         is_left_behind: !look.is_recalled(),
         unwritten,
@@ -103,7 +106,9 @@ impl Recall {
         for block in blocks {
             let content = tiers.store.block(&place, block);
             tiers.notes.note_read(cx, &place, Some(&block.offsets), &content);
-            files.append(&batches_within(&content?, &self.offsets))?;
+            let batches = batches_within(&content?, &self.offsets);
+            self.find_aborted(&batches)?;
+            files.append(&batches)?;
             bytes += block.len();
         }
         if !blocks.is_empty() {
@@ -114,7 +119,7 @@ impl Recall {
             return Ok(Step::Again(0));
         }
         files.finish(&description.aborted)?;
-        self.check_later_aborts(&description)?;
+        self.check_later_aborts()?;
         let producers = std::mem::take(&mut self.producers);
         let is_back = self.replica.change_tiers(cx, |log| log.end_recall(files, &producers))??;
         Ok(if is_back { Step::Done } else { Step::Nothing })
@@ -125,28 +130,29 @@ impl Recall {
         self.unwritten.0.fetch_sub(std::mem::replace(&mut self.unwritten.1, bytes), SeqCst);
     }
 
-    /// Fails unless the local indexes have each abort that overlaps this segment and whose marker is in a
-    /// later one. Once the segment is back on the disk, only those indexes hide the aborted records.
-    fn check_later_aborts(&self, description: &Description) -> Result<(), Fault> {
-        let Range { start: base_offset, end: end_offset } = self.offsets;
-        let (start, local) = self.replica.with(|state| {
-            (
-                state.log.log_start_offset().max(base_offset),
-                state.log.try_aborted_transactions_in(base_offset, end_offset),
-            )
-        })?;
-        let local = local?;
-        let is_indexed = |txn: &&AbortedTxn| {
-            local
-                .iter()
-                .any(|it| it.producer_id == txn.producer_id && it.first_offset <= txn.first_offset.max(start))
+    fn find_aborted(&mut self, mut batches: &[u8]) -> Result<(), Fault> {
+        let start = self.replica.with(|state| state.log.log_start_offset())?;
+        while let Some(header) = header_at(batches).filter(|_| !self.later_aborts.is_empty()) {
+            for (txn, first) in &mut self.later_aborts {
+                if header.producer_id == txn.producer_id && header.last_offset() >= txn.first_offset.max(start) {
+                    first.get_or_insert(header.last_offset());
+                }
+            }
+            batches = &batches[header.total_bytes()..];
+        }
+        Ok(())
+    }
+
+    /// Fails unless the local indexes hide each batch of this segment that a later marker aborts. Once the segment is back on the
+    /// disk, nothing else does. They can show a later beginning than the description, if this replica began after DeleteRecords.
+    fn check_later_aborts(&self) -> Result<(), Fault> {
+        let Range { start, end } = self.offsets;
+        let local = self.replica.with(|state| state.log.try_aborted_transactions_in(start, end))??;
+        let is_hidden = |txn: &AbortedTxn, first: Offset| {
+            local.iter().any(|it| it.producer_id == txn.producer_id && (it.first_offset..it.last_offset).contains(&first))
         };
-        match description
-            .aborted
-            .iter()
-            .filter(|txn| txn.first_offset < end_offset && txn.last_offset >= end_offset)
-            .find(|txn| !is_indexed(txn))
-        {
+        let exposed = self.later_aborts.iter().find(|(txn, first)| first.is_some_and(|first| !is_hidden(txn, first)));
+        match exposed.map(|(txn, _)| txn) {
             None => Ok(()),
             Some(AbortedTxn { first_offset, .. }) => Err(Fault::Local(format!(
                 "no local index lists the aborted transaction at offset {first_offset}, so its records stay in the remote store"
@@ -185,6 +191,9 @@ impl Recall {
         let files = self
             .replica
             .with(|state| state.log.begin_recall(self.upload, self.offsets.clone(), cx.now))??;
+        let end = self.offsets.end;
+        let later = description.aborted.iter().filter(|txn| txn.first_offset < end && txn.last_offset >= end);
+        self.later_aborts = later.map(|txn| (*txn, None)).collect();
         self.begun = Some((description, files, 0));
         Ok(Step::Again(0))
     }

@@ -11,11 +11,12 @@ use fencepost_engine::{Cx, Replica};
 use fencepost_storage::Log;
 use fencepost_types::{BrokerId, LeaderEpoch, Millis, Offset, TopicName};
 
+use super::lineage::Lineage;
 use super::{Job, Look, Step};
 use crate::deletion::{Evidence, Order, Verdict, verdict};
 use crate::format::names::{Folder, Role, Stem};
 use crate::standing::{Question, Standing};
-use crate::store::Fault;
+use crate::store::{Fault, Listed};
 use crate::tiers::Tiers;
 
 /// The most calls of one step.
@@ -30,7 +31,9 @@ pub(crate) struct Sweep {
     /// The evidence at the time of the listing. Later evidence may concern objects that the listing did not
     /// find.
     listed_with: Option<Evidence>,
-    objects: VecDeque<(Stem, Role, String)>,
+    objects: VecDeque<Listed>,
+    /// `None` if all objects count as the log's own: on a standalone node, which has no elections, and for a deleted topic.
+    lineage: Option<Lineage>,
     described: BTreeSet<Stem>,
     /// The upload whose description reads have missed, and how many.
     missed: Option<(Stem, u8)>,
@@ -70,7 +73,7 @@ impl Others {
 
 pub(super) fn due(look: &Look<'_>, log: &mut Log) -> Option<Box<dyn Job>> {
     let evidence = evidence(look, log);
-    let may_delete = evidence.is_order_due() || evidence.due_sweep().is_some();
+    let may_delete = evidence.holds_claim && (evidence.is_order_due() || evidence.due_sweep().is_some());
     let is_due = may_delete
         || (look.leads
             && look.peers.are_all_alive
@@ -81,6 +84,13 @@ pub(super) fn due(look: &Look<'_>, log: &mut Log) -> Option<Box<dyn Job>> {
     let others = (!brokers.is_empty()).then_some(Others { topic, brokers, leader_epoch, answers: None });
     is_due
         .then(|| Box::new(Sweep { others, ..Sweep::new(look.folder(), Some(Arc::clone(look.replica))) }) as _)
+}
+
+/// Whether a replica that is away has held up the sweep of expired segments for a whole delay.
+pub(super) fn is_overdue(look: &Look<'_>, log: &Log) -> bool {
+    let overdue_ms = look.settings.delete_delay_ms.max(look.settings.task_interval_ms).saturating_mul(2);
+    let sweep = log.remote().filter(|it| it.last_expired().is_some()).and_then(|it| it.sweep());
+    !look.peers.are_all_alive && sweep.is_some_and(|it| look.cx.now.wall.since(it.at) > overdue_ms)
 }
 
 /// Whether the log needs a new note of its log start for the next sweep: it has none, or one from a clock
@@ -100,10 +110,12 @@ fn evidence(look: &Look<'_>, log: &Log) -> Evidence {
     Evidence {
         now: look.cx.now.wall,
         delay_ms: look.settings.delete_delay_ms,
+        holds_claim: look.tiers.claim.is_held(look.cx.now.mono),
         order: order.filter(|_| may_delete),
         sweep: sweep.filter(|_| may_delete).map(|it| (it.log_start_offset.min(start), it.at)),
         origin: remote.map_or(start, |remote| remote.origin()),
         is_listed: false,
+        is_own: false,
         is_abandoned: false,
         has_hole: remote
             .is_some_and(|remote| remote.first_hole(start..log.local_log_start_offset()).is_some()),
@@ -114,6 +126,7 @@ fn of_order(cx: &Cx, tiers: &Tiers, order: Option<Order>) -> Evidence {
     Evidence {
         now: cx.now.wall,
         delay_ms: tiers.host.settings().delete_delay_ms,
+        holds_claim: tiers.claim.is_held(cx.now.mono),
         order,
         ..Evidence::default()
     }
@@ -122,6 +135,9 @@ fn of_order(cx: &Cx, tiers: &Tiers, order: Option<Order>) -> Evidence {
 impl Sweep {
     /// The sweep for an order of a partition that this broker no longer has, if it is due. No other broker knows of that order.
     pub(crate) fn without_replica(cx: &Cx, tiers: &Tiers, folder: Folder, order: Order) -> Option<Self> {
+        if !tiers.claim.is_held(cx.now.mono) {
+            return None;
+        }
         if order == Order::TopicDeleted {
             // A metadata log that was put back from a copy can have the topic again.
             return tiers.host.topic(folder.topic_id).is_none().then(|| Self::new(folder, None));
@@ -137,6 +153,7 @@ impl Sweep {
             replica,
             listed_with: None,
             objects: VecDeque::new(),
+            lineage: None,
             described: BTreeSet::new(),
             missed: None,
             empty_listings: 0,
@@ -172,7 +189,8 @@ impl Sweep {
                 Some(others) => others.limit(look, evidence(look, &state.log))?,
                 None => Some(evidence(look, &state.log)).filter(|_| look.peers.others.is_empty())?,
             };
-            Some(judge(evidence, &|stem| listed(stem).is_some_and(|upload| upload.id == stem.id)))
+            let interrupted = tiers.attempts.interrupted(self.folder);
+            Some(judge(evidence, &|stem| interrupted == Some(stem) || listed(stem).is_some_and(|it| it.id == stem.id)))
         })?
     }
 
@@ -180,16 +198,28 @@ impl Sweep {
         let Some(evidence) = self.with_evidence(cx, tiers, |evidence, _| evidence) else {
             return Ok(Step::Nothing);
         };
+        let evidence = if evidence.holds_claim { evidence } else { Evidence { order: None, sweep: None, ..evidence } };
         self.listed_with = Some(evidence);
         if evidence.is_order_due() || evidence.due_sweep().is_some() {
             tiers.store.confirm()?;
             self.objects = tiers.store.list(self.folder)?.into();
+            if tiers.host.id_in_cluster().is_some() && evidence.order != Some(Order::TopicDeleted) {
+                self.lineage = Some(self.lineage(tiers, evidence.order)?);
+            }
             self.others.iter_mut().for_each(|others| others.answers = None);
         }
         self.empty_listings = if self.objects.is_empty() { self.empty_listings + 1 } else { 0 };
-        let descriptions = self.objects.iter().filter(|(_, role, _)| *role == Role::Description);
-        self.described = descriptions.map(|(stem, ..)| *stem).collect();
+        let descriptions = self.objects.iter().filter(|it| it.role == Role::Description);
+        self.described = descriptions.map(|it| it.stem).collect();
         Ok(Step::Again(0))
+    }
+
+    /// The other replicas and the order may know an upload of the log's history that is older than this replica.
+    fn lineage(&self, tiers: &Tiers, order: Option<Order>) -> Result<Lineage, Fault> {
+        let answers = self.others.iter().flat_map(|others| others.answers.iter().flatten());
+        let ordered = order.and_then(|order| if let Order::TurnedOff(_, last) = order { last } else { None });
+        let known = answers.filter_map(|it| it.last_expired).chain(ordered);
+        Lineage::new(tiers, self.folder, self.replica.as_deref(), self.objects.iter(), known)
     }
 
     /// Drops the first objects that stay, and returns the verdict on the next. `None` if none is left.
@@ -198,8 +228,9 @@ impl Sweep {
         const JUDGED_MAX: usize = 1_000;
         while !self.objects.is_empty() {
             let judged = self.with_evidence(cx, tiers, |evidence, is_listed| {
-                let verdicts = self.objects.iter().take(JUDGED_MAX).map(|(stem, role, _)| {
-                    match verdict(*stem, *role, &Evidence { is_listed: is_listed(*stem), ..evidence }) {
+                let verdicts = self.objects.iter().take(JUDGED_MAX).map(|Listed { stem, role, .. }| {
+                    let is_own = self.lineage.as_ref().is_none_or(|lineage| lineage.has(*stem));
+                    match verdict(*stem, *role, &Evidence { is_listed: is_listed(*stem), is_own, ..evidence }) {
                         Verdict::DeleteUnlessDescribed if self.described.contains(stem) => Verdict::Keep,
                         verdict @ (Verdict::Keep | Verdict::Delete | Verdict::DeleteUnlessDescribed) => {
                             verdict
@@ -217,12 +248,21 @@ impl Sweep {
     }
 
     fn delete_some(&mut self, cx: &Cx, tiers: &Tiers) -> Result<Step, Fault> {
-        tiers.store.confirm()?;
+        if let Some(lineage) = self.lineage.as_mut().filter(|it| !it.is_complete()) {
+            lineage.read_some(&tiers.store)?;
+            return Ok(Step::Again(0));
+        }
+        if self.next_verdict(cx, tiers).is_some() {
+            tiers.store.confirm()?;
+            if !tiers.claim.confirm(&tiers.store)? {
+                return Ok(Step::Nothing);
+            }
+        }
         for _ in 0..CALLS_MAX {
             let Some(verdict) = self.next_verdict(cx, tiers) else {
                 return Ok(if self.objects.is_empty() { Step::Again(0) } else { Step::Nothing });
             };
-            let (stem, _, name) = &self.objects[0];
+            let Listed { stem, name, .. } = &self.objects[0];
             let misses = self.missed.filter(|(missed, _)| missed == stem).map_or(0, |(_, misses)| misses);
             if verdict == Verdict::DeleteUnlessDescribed && misses < 2 {
                 if tiers.store.objects.read(&stem.description(self.folder), 0..1)?.is_some() {
@@ -246,6 +286,9 @@ impl Sweep {
     }
 
     fn end(&mut self, cx: &mut Cx, tiers: &Tiers, listed_with: Evidence) -> Result<Step, Fault> {
+        if !tiers.claim.is_held(cx.now.mono) && (listed_with.is_order_due() || listed_with.due_sweep().is_some()) {
+            return Ok(Step::Nothing);
+        }
         if let Some(order) = listed_with.order.filter(|_| listed_with.is_order_due()) {
             // Nothing will look at a deleted topic's folder again, so one empty listing is not enough.
             if order == Order::TopicDeleted && self.empty_listings < 2 {
@@ -255,6 +298,9 @@ impl Sweep {
             tiers.files.end_order(self.folder, order);
         }
         let Some(replica) = &self.replica else { return Ok(Step::Nothing) };
+        if self.lineage.as_ref().is_some_and(|it| it.strays().any(|stem| !tiers.strays.has(self.folder, stem))) {
+            tiers.strays.outdate(self.folder);
+        }
         let now = cx.now;
         if replica.tenure().is_err() {
             return Ok(Step::Nothing);

@@ -1,6 +1,7 @@
 //! Uploads one closed segment: its objects, then its description, and then the log's note of it.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::SeqCst;
 
 use bytes::Bytes;
 use fencepost_config::{TRANSACTION_STATE_TOPIC, TieredTopicConfig};
@@ -26,16 +27,29 @@ struct Upload {
     begun: Option<Begun>,
 }
 
-struct Begun {
+pub(crate) struct Begun {
     /// The leadership in which the upload began. After it, a truncation could change the segment's batches.
     tenure: Tenure,
     place: Place,
-    /// The description, still without its blocks.
+    /// The description, which gets its blocks after the last object.
     description: Description,
     records: FilePart,
-    blocks: BlockBuilder,
+    blocks: Option<BlockBuilder>,
     objects: u64,
     last_content: Option<Bytes>,
+}
+
+impl Begun {
+    pub(crate) fn stem(&self) -> Stem {
+        Stem::of(&self.place.upload)
+    }
+
+    /// Whether the upload should go on: this broker still leads as it did, and the log start has not passed the segment.
+    pub(crate) fn is_wanted(&self, state: &ReplicaState) -> bool {
+        state.tenure() == Ok(self.tenure)
+            && state.log.remote().is_some()
+            && state.log.log_start_offset() < self.place.upload.end_offset
+    }
 }
 
 /// The closed segments on the disk whose offsets the listed uploads do not all hold, or hold in one that `is_damaged`.
@@ -86,9 +100,10 @@ pub(super) fn due(look: &Look<'_>, log: &mut Log) -> Option<Box<dyn Job>> {
 }
 
 /// Whether `remote.copy.lag.ms` or `remote.copy.lag.bytes` has passed. A segment without a timestamp does not wait.
+/// As in Kafka, neither does one with a timestamp in the future.
 fn has_waited(topic: &TieredTopicConfig, closed: &ClosedSegment, later_bytes: u64, now: Millis) -> bool {
     let (ms, bytes) = topic.copy_lag();
-    let is_old = ms == 0 || (ms > 0 && now.since(closed.largest_timestamp) >= ms);
+    let is_old = ms == 0 || (ms > 0 && !(0..ms).contains(&now.since(closed.largest_timestamp)));
     is_old || u64::try_from(bytes).is_ok_and(|bytes| later_bytes >= bytes)
 }
 
@@ -96,8 +111,8 @@ impl Job for Upload {
     fn step(&mut self, cx: &mut Cx, tiers: &Tiers) -> Result<Step, Fault> {
         let stepped = match self.begun.take() {
             None => self.begin(cx, tiers),
-            Some(begun) if self.replica.with(|state| self.is_wanted(state, begun.tenure)) != Ok(true) => {
-                abandon(tiers, &begun.place, begun.objects);
+            Some(begun) if self.replica.with(|state| begun.is_wanted(state)) != Ok(true) => {
+                abandon(tiers, &begun);
                 Ok(Step::Done)
             }
             Some(begun) if begun.objects * OBJECT_BYTES < self.closed.bytes => self.copy(cx, tiers, begun),
@@ -111,12 +126,6 @@ impl Job for Upload {
 }
 
 impl Upload {
-    /// Whether the upload should go on: this broker still leads in `tenure`, and the log start has not passed
-    /// the segment.
-    fn is_wanted(&self, state: &ReplicaState, tenure: Tenure) -> bool {
-        state.tenure() == Ok(tenure) && state.log.log_start_offset() < self.closed.end_offset
-    }
-
     fn begin(&mut self, cx: &mut Cx, tiers: &Tiers) -> Result<Step, Fault> {
         let (replica, closed) = (&self.replica, self.closed);
         let Ok(tenure) = replica.tenure() else { return Ok(Step::Nothing) };
@@ -125,6 +134,10 @@ impl Upload {
             return Err(Fault::Local(format!(
                 "nothing is uploaded, because broker {id} has not written to this remote store; check that all brokers have the same one"
             )));
+        }
+        self.begun = tiers.attempts.resume(Folder::of(replica)).filter(|it| closed.is(&it.place.upload));
+        if self.begun.is_some() {
+            return Ok(Step::Again(0));
         }
         let interval_ms = tiers.host.settings().task_interval_ms;
         tiers.attempts.begin(cx.now.mono, interval_ms, Folder::of(replica), closed.base_offset)?;
@@ -168,7 +181,7 @@ impl Upload {
             place,
             description,
             records: export.records,
-            blocks: BlockBuilder::new(offsets),
+            blocks: Some(BlockBuilder::new(offsets)),
             objects: 0,
             last_content: None,
         });
@@ -184,9 +197,10 @@ impl Upload {
         if wait_ms == 0 {
             pace.begin(cx.now.mono, bytes);
             drop(pace);
-            let written = self.write(tiers, &mut begun, position, bytes);
+            if let Err(fault) = self.write(tiers, &mut begun, position, bytes) {
+                return Err(give_up_or_keep(tiers, begun, fault));
+            }
             begun.objects += 1;
-            written.inspect_err(|_| abandon(tiers, &begun.place, begun.objects))?;
             tiers.notes.count(&self.replica.name.topic, |it| it.copied_bytes += bytes);
         }
         self.begun = Some(begun);
@@ -198,23 +212,24 @@ impl Upload {
         let mut content = begun.last_content.take().filter(Bytes::is_unique).map_or_else(Vec::new, Vec::from);
         content.resize(bytes as usize, 0);
         begun.records.read_exact(position as usize, &mut content)?;
-        begun.blocks.push(&content).map_err(|why| damaged(self.closed.base_offset, &why))?;
-        let content = begun.last_content.insert(content.into()).clone();
-        tiers.store.create(&begun.place.records(begun.objects), content)
+        let content = begun.last_content.insert(content.into());
+        tiers.store.create(&begun.place.records(begun.objects), content.clone())?;
+        let checked = begun.blocks.iter_mut().try_for_each(|blocks| blocks.push(content));
+        checked.map_err(|why| damaged(self.closed.base_offset, &why))
     }
 
-    fn end(
-        &self,
-        cx: &mut Cx,
-        tiers: &Tiers,
-        Begun { tenure, mut place, mut description, blocks, .. }: Begun,
-    ) -> Result<Step, Fault> {
-        description.blocks = blocks.finish().map_err(|why| damaged(self.closed.base_offset, &why))?;
-        // The log has its value from the time index, which has no checksum, and retention will rely on this one.
-        place.upload.largest_timestamp =
-            description.blocks.iter().map(|it| it.largest_timestamp).fold(Millis::NONE, Millis::max);
-        description.upload = place.upload;
-        tiers.store.create(&place.description(), description.encode())?;
+    fn end(&self, cx: &mut Cx, tiers: &Tiers, mut begun: Begun) -> Result<Step, Fault> {
+        if let Some(blocks) = begun.blocks.take() {
+            let blocks = blocks.finish().map_err(|why| damaged(self.closed.base_offset, &why))?;
+            // The log has its value from the time index, which has no checksum, and retention will rely on this one.
+            begun.place.upload.largest_timestamp =
+                blocks.iter().map(|it| it.largest_timestamp).fold(Millis::NONE, Millis::max);
+            (begun.description.upload, begun.description.blocks) = (begun.place.upload, blocks);
+        }
+        if let Err(fault) = tiers.store.create(&begun.place.description(), begun.description.encode()) {
+            return Err(give_up_or_keep(tiers, begun, fault));
+        }
+        let Begun { tenure, place, .. } = begun;
         let is_added = self.replica.change_tiers_in(cx, Some(tenure), |log| {
             let mut there = log.closed_segments_from(self.closed.base_offset);
             let is_there = there.next().is_some_and(|it| it.is(&place.upload));
@@ -230,6 +245,7 @@ impl Upload {
             log.add_remote_segment(place.upload).map(|()| true)
         });
         let is_added = is_added.unwrap_or(Ok(false))?;
+        tiers.has_uploaded.store(true, SeqCst);
         Ok(if is_added { Step::Done } else { Step::Nothing })
     }
 }
@@ -255,12 +271,21 @@ pub(super) fn producers_at(
     Ok(replica.change_tiers(cx, |log| log.restore_snapshot(&replayed))??)
 }
 
+/// Keeps the upload for the next interval if the store has failed. Returns `fault`.
+fn give_up_or_keep(tiers: &Tiers, begun: Begun, fault: Fault) -> Fault {
+    match fault {
+        Fault::Outage(_) => tiers.attempts.interrupt(begun.place.folder, Begun { last_content: None, ..begun }),
+        Fault::Damage(_) | Fault::Local(_) => abandon(tiers, &begun),
+    }
+    fault
+}
+
 /// Deletes the objects of an upload that will write no description. Each attempt would otherwise fill the store further. A sweep
 /// takes what this leaves.
-fn abandon(tiers: &Tiers, place: &Place, objects: u64) {
-    let evidence = Evidence { is_abandoned: true, ..Evidence::default() };
-    if verdict(Stem::of(&place.upload), Role::Records, &evidence) == Verdict::Delete {
-        let _left = (0..objects).try_for_each(|index| tiers.store.objects.delete(&place.records(index)));
+fn abandon(tiers: &Tiers, begun: &Begun) {
+    let evidence = Evidence { is_abandoned: begun.blocks.is_some(), ..Evidence::default() };
+    if verdict(begun.stem(), Role::Records, &evidence) == Verdict::Delete {
+        let _left = (0..=begun.objects).try_for_each(|index| tiers.store.objects.delete(&begun.place.records(index)));
     }
 }
 

@@ -6,7 +6,8 @@ use std::ops::Range;
 use fencepost_kit::TestStore;
 use fencepost_types::{Millis, Uuid};
 
-pub(super) const IDENTITY: &str = "cluster/id";
+/// The folder with the cluster's id and the claims.
+pub(super) const CLUSTER: &str = "cluster";
 
 pub(super) struct Watch {
     topic_id: Uuid,
@@ -87,7 +88,7 @@ impl Watch {
     }
 
     pub(super) fn look(&mut self, now: Millis, store: &TestStore, mark: &dyn Fn(&str)) {
-        let names = BTreeSet::from_iter(store.objects().into_keys().filter(|name| name != IDENTITY));
+        let names = BTreeSet::from_iter(store.objects().into_keys().filter(|name| !name.starts_with(CLUSTER)));
         for name in self.names.difference(&names) {
             let object = Object::of(name);
             let is_old = |at: Millis| now.since(at) >= self.delay_ms;
