@@ -9,7 +9,7 @@ use fencepost_metadata::Image;
 use fencepost_peers::{Channel, error_code};
 use fencepost_protocol::inquiry::{self, Subject};
 use fencepost_storage::StorageError;
-use fencepost_tiered::{Host, OnAnswer, Peers, RemoteReads, RemoteStore, Report, Tiers, Trouble, has_tiered_topics};
+use fencepost_tiered::{Host, LogReader, OnAnswer, Peers, RemoteStore, Report, Tiers, Trouble, has_tiered_topics};
 use fencepost_types::{BrokerId, Nanos, PartitionIndex, TopicName, TopicPartition, Uuid};
 
 use crate::cluster::appliers::{Applier, Change, ChangedConfigs};
@@ -46,6 +46,11 @@ pub(crate) fn check_has_store(cluster: &ClusterView, replicas: &Replicas) -> Res
     Err("the log directory has tiered topics, which need remote.log.storage.system.enable=true and \
          fencepost.remote.log.store. No record was deleted. To do without them, first run `fencepost topic untier` for each"
         .to_owned())
+}
+
+/// The reader of this node's logs.
+pub(crate) fn reader(tiering: Option<&Tiering>) -> LogReader {
+    tiering.map(|it| it.tiers.reader()).unwrap_or_default()
 }
 
 /// The state of tiering. A broker without a store has one only if it leads a tiered topic, which then uploads nothing.
@@ -102,10 +107,6 @@ impl Tiering {
         tiers.configure();
         let last_image = ArcSwap::new(cluster.image());
         Ok(Arc::new(Self { tiers, settings, replicas: Arc::clone(replicas), last_image }))
-    }
-
-    pub(crate) fn reads(&self) -> Arc<RemoteReads> {
-        Arc::clone(&self.tiers.reads)
     }
 
     fn read_settings(&self) {

@@ -90,7 +90,7 @@ pub use log::{
 pub use log::{Cleanable, CleanerConfig, Cleaning, CleaningReport, CleaningStep, CleaningTurn};
 #[doc(hidden)]
 pub use log::{
-    ClosedSegment, ProducerFiles, RecalledSegment, RemoteLog, RemoteSegment, RemoteStart, SegmentExport,
+    Beginning, ClosedSegment, ProducerFiles, RecalledSegment, RemoteLog, RemoteSegment, RemoteStart, SegmentExport,
     SnapshotPlace, Sweep,
 };
 pub use log::{CutTxn, ExpectedLog, Losses, LostRange, Salvage, TxnEffect, for_each_intact_batch};

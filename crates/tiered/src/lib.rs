@@ -6,7 +6,7 @@
 //! tiers/tasks upload, release, sweep, survey, recall; mending the list and the epochs; a follower's copy of the list and its restart
 //! tiers/watch.rs, inventory.rs, check.rs  look at the store as a whole
 //! standing.rs what one replica tells another about its tiers
-//! reads/      the cache of verified blocks that fetches read from; the search by time
+//! reads/      the one reader of both tiers, its cache of verified blocks, and the search by time
 //! deletion.rs the one rule for what may leave the store
 //! claim.rs    tells a log directory from its copies
 //! store.rs    checked reads and writes of the objects, over the RemoteStore of the edge
@@ -43,7 +43,7 @@ mod tiers;
 pub use format::names::is_folder_of_store;
 pub use host::{Host, OnAnswer, Peers};
 pub use node_files::has_tiered_topics;
-pub use reads::{Block, Demand, Found, RemoteReads, RemoteWait, Slice, TimeQuery};
+pub use reads::{Demand, Found, LogReader, RemoteBatches, RemoteWait, Scope, TimeQuery, TimeSearch};
 pub use report::{Counters, HeldUpload, Report, TopicReport, Trouble};
 pub use store::{RemoteStore, StoreError};
 pub use tiers::{Restart, Tiers};

@@ -26,7 +26,7 @@ use crate::format::names::{Folder, Stem};
 use crate::host::Host;
 use crate::node_files::NodeFiles;
 use crate::pace::Pace;
-use crate::reads::RemoteReads;
+use crate::reads::{LogReader, RemoteReads};
 use crate::report::{Notes, Report};
 use crate::store::{RemoteStore, Store};
 use attempts::Attempts;
@@ -40,7 +40,7 @@ use watch::Watch;
 /// Tiered storage on one node.
 pub struct Tiers {
     /// The way from fetches to the store.
-    pub reads: Arc<RemoteReads>,
+    reads: Arc<RemoteReads>,
     pub(crate) host: Arc<dyn Host>,
     pub(crate) replicas: Arc<Replicas>,
     pub(crate) store: Arc<Store>,
@@ -121,6 +121,11 @@ impl Tiers {
         self.look_soon(cx);
         Watch::default().start(cx, self);
         Check::default().start(cx, self);
+    }
+
+    /// The reader of this node's logs.
+    pub fn reader(&self) -> LogReader {
+        LogReader::new(&self.reads)
     }
 
     /// Takes the broker's new settings.

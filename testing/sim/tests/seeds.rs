@@ -186,6 +186,27 @@ fn tiered_replicas_agree_with_their_twins() {
     }
 }
 
+/// No record is lost to operators who act at once, or to a replica that learns late of a setting.
+#[test]
+fn tiered_topics_outlast_their_operators() {
+    let mut untiered = 0;
+    for seed in 0..SEEDS {
+        let trace = Trace::new(false);
+        let notebook = trace.notebook();
+        Scenario::ClusterTieredOperators.run(seed, trace);
+        untiered += notebook.count("operator: a topic is untiered");
+    }
+    assert!(untiered > 0);
+}
+
+/// A copy of a log directory deletes nothing that its original needs.
+#[test]
+fn tiered_topics_outlast_their_copies() {
+    for seed in 0..3 * SEEDS {
+        Scenario::TieredCopies.run(seed, Trace::new(false));
+    }
+}
+
 /// Every saved seed can be read.
 #[test]
 fn saved_seeds_can_be_read() {

@@ -79,10 +79,10 @@ impl Audit {
         let Subject { replica, open, .. } = self.subject.clone();
         let epochs = open.producer_epoch..=open.producer_epoch;
         let search = HistorySearch::new(open.producer_id, replica.name.clone(), epochs).before(start);
-        let remote = detector.remote.clone();
+        let log_reader = detector.log_reader.clone();
         let then = move |cx: &mut Cx, history: Result<History, ErrorCode>| match history {
             Ok(history) => {
-                look_back(cx, (replica, remote), open, history, Box::new(|cx, all| self.end(cx, all)))
+                look_back(cx, (replica, log_reader), open, history, Box::new(|cx, all| self.end(cx, all)))
             }
             Err(code) => self.retry(cx, code),
         };

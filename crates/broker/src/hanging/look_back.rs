@@ -6,7 +6,7 @@ use bytes::Bytes;
 use fencepost_engine::{Cx, Lane, OpenTxn, Replica};
 use fencepost_records::{Batches, EndTxnMarker};
 use fencepost_storage::Log;
-use fencepost_tiered::{Demand, Found, RemoteReads};
+use fencepost_tiered::{Demand, Found, LogReader, Scope};
 use fencepost_transaction::{History, MarkerSearch};
 use fencepost_types::{Offset, Sequence};
 
@@ -25,7 +25,7 @@ const REMOTE_PAUSE_MS: i64 = 20;
 /// Adds to `history` what the partition's log shows, if the outcome of `open` depends on that.
 pub(super) fn look_back(
     cx: &mut Cx,
-    (replica, remote): (Arc<Replica>, Option<Arc<RemoteReads>>),
+    (replica, log_reader): (Arc<Replica>, LogReader),
     open: OpenTxn,
     history: History,
     then: Then<History>,
@@ -35,12 +35,12 @@ pub(super) fn look_back(
         return then(cx, history);
     };
     let (next, end) = (Offset(open.first_offset.0.saturating_sub(OFFSETS_MAX)), open.first_offset);
-    LookBack { replica, remote, search, next, end, bytes: 0, remote_waits: 0 }.schedule(cx, 0, then);
+    LookBack { replica, log_reader, search, next, end, bytes: 0, remote_waits: 0 }.schedule(cx, 0, then);
 }
 
 struct LookBack {
     replica: Arc<Replica>,
-    remote: Option<Arc<RemoteReads>>,
+    log_reader: LogReader,
     search: MarkerSearch,
     next: Offset,
     end: Offset,
@@ -71,26 +71,25 @@ impl LookBack {
 
     /// `None` if the log cannot be read any further.
     fn read(&mut self, cx: &mut Cx, log: &Log) -> Option<Piece> {
-        let (from, local_start) = (self.next.max(log.log_start_offset()), log.local_log_start_offset());
-        let remote =
-            self.remote.as_ref().filter(|_| from < local_start && self.remote_waits < REMOTE_WAITS_MAX);
-        match remote.map(|remote| remote.find(cx, &self.replica, log, from, Demand::Load)) {
-            Some(Found::Block(block, end)) => {
-                let slice = block.slice(block.batches(from, end.min(self.end)))?;
-                let mut batches = vec![0; slice.records.bytes()];
-                slice.records.read_exact(0, &mut batches).ok()?;
-                self.remote.iter().for_each(|remote| remote.note_read(log, &block, slice.next_offset));
-                Some(Piece::Read(batches.into(), slice.next_offset))
+        let from = self.next.max(log.log_start_offset());
+        let scope = Scope::of(from..self.end, STEP_BYTES);
+        let from = match self.log_reader.find(cx, &self.replica, log, &scope, Demand::Load) {
+            Found::Local(from) => from,
+            Found::Remote(batches) => {
+                let part = self.log_reader.take(log, &batches);
+                let mut bytes = vec![0; part.bytes()];
+                part.read_exact(0, &mut bytes).ok()?;
+                return Some(Piece::Read(bytes.into(), batches.next_offset()));
             }
-            Some(Found::Loading) => {
+            Found::Loading if self.remote_waits < REMOTE_WAITS_MAX => {
                 self.remote_waits += 1;
-                Some(Piece::Loading)
+                return Some(Piece::Loading);
             }
-            Some(Found::Failed | Found::Local(_)) | None => {
-                let slice = log.read(from.max(local_start), STEP_BYTES, self.end, true).ok()?;
-                (slice.next_offset > self.next).then_some(Piece::Read(slice.records, slice.next_offset))
-            }
-        }
+            Found::Loading | Found::Failed => log.local_log_start_offset(),
+            Found::Nothing => return None,
+        };
+        let slice = log.read(from, STEP_BYTES, self.end, true).ok()?;
+        (slice.next_offset > self.next).then_some(Piece::Read(slice.records, slice.next_offset))
     }
 
     /// `None` if a batch is damaged.

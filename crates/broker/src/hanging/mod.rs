@@ -28,7 +28,7 @@ use fencepost_config::keys::HangingMode;
 use fencepost_engine::{Cx, Kernel, Lane, Lock, OpenTxn, Replica, Replicas, Tenure, TxnWatcher};
 use fencepost_peers::Network;
 use fencepost_storage::{MarkerAppend, StorageError};
-use fencepost_tiered::RemoteReads;
+use fencepost_tiered::LogReader;
 use fencepost_transaction::{CoordinatorView, History, OngoingAt, OpenRecords, Remedy};
 use fencepost_types::{ErrorCode, Millis, Nanos, ProducerId};
 
@@ -56,7 +56,7 @@ pub(crate) struct Detector {
     /// At most one for each producer entry or refused marker. Locked before a replica.
     cases: Lock<BTreeMap<Suspect, Case>>,
     schedule: Schedule,
-    remote: Option<Arc<RemoteReads>>,
+    log_reader: LogReader,
     settlements: Settlements,
     /// When a partition of the coordinators' log last got a new leader, which may lack the end of that log. A leaf.
     coordinator_moved_at: Lock<Millis>,
@@ -104,7 +104,7 @@ impl Detector {
         markers: Arc<LocalMarkers>,
         coordinator: Arc<TransactionCoordinator>,
         network: Arc<dyn Network>,
-        remote: Option<Arc<RemoteReads>>,
+        log_reader: LogReader,
     ) -> Arc<Self> {
         Arc::new_cyclic(|this: &Weak<Self>| {
             replicas.watch_transactions(this.clone());
@@ -130,7 +130,7 @@ impl Detector {
                 witness,
                 cases,
                 schedule,
-                remote,
+                log_reader,
                 settlements,
                 coordinator_moved_at: Lock::new(Millis(0)),
                 doubts,

@@ -361,10 +361,10 @@ struct Search {
 impl Search {
     fn read_partition(self, cx: &mut Cx, history: Result<History, ErrorCode>) {
         let Subject { replica, open, .. } = self.subject.clone();
-        let remote = self.step.detector.upgrade().and_then(|detector| detector.remote.clone());
+        let log_reader = self.step.detector.upgrade().map(|it| it.log_reader.clone()).unwrap_or_default();
         match history {
             Ok(history) => {
-                look_back(cx, (replica, remote), open, history, Box::new(move |cx, all| self.end(cx, all)))
+                look_back(cx, (replica, log_reader), open, history, Box::new(move |cx, all| self.end(cx, all)))
             }
             Err(code) => self.step.end(cx, Err(code)),
         }

@@ -324,14 +324,14 @@ impl Proof {
             replica.name.clone(),
             open.first_epoch..=open.producer_epoch,
         );
-        let remote = detector.remote.clone();
+        let log_reader = detector.log_reader.clone();
         let then = move |cx: &mut Cx, history: Result<History, ErrorCode>| match history {
             Ok(history) if self.is_proven_by(history) => self.conclude(cx, Some(history)),
             // Only the partition's own log shows which markers it has got.
             Ok(history) if history.is_final() || self.had_ended => {
                 look_back(
                     cx,
-                    (replica, remote),
+                    (replica, log_reader),
                     open,
                     history,
                     Box::new(|cx, history| self.conclude(cx, Some(history))),

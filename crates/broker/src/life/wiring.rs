@@ -44,7 +44,7 @@ use crate::replication::mending::Mender;
 use crate::settings::BrokerSettings;
 use crate::share::leader::ShareLeader;
 use crate::share::state::{Persister, ShareStateHost};
-use crate::tiering::Tiering;
+use crate::tiering::{self, Tiering};
 use crate::transactions::TransactionHost;
 use crate::transactions::local_markers::LocalMarkers;
 use crate::transactions::remote::Outboxes;
@@ -163,7 +163,7 @@ fn node(
         persister.clone(),
         network.clone(),
         link.clone(),
-        tiering.as_deref().map(Tiering::reads),
+        tiering::reader(tiering.as_deref()),
     );
     let marker_versions = versions.advertised_range(ApiKey::WriteTxnMarkers);
     let markers = LocalMarkers::new(marker_versions, replicas.clone(), groups.clone());
@@ -178,7 +178,7 @@ fn node(
         markers.clone(),
         transactions.clone(),
         network.clone(),
-        tiering.as_deref().map(Tiering::reads),
+        tiering::reader(tiering.as_deref()),
     );
     let peers = Link { cluster: cluster.clone(), network: network.clone() };
     let presence: Arc<Presence> = Arc::default();

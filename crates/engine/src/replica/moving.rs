@@ -211,8 +211,8 @@ impl Mover {
     fn copy(&self, cx: &mut Cx, replica: &Replica, current: &Arc<Move>) -> Result<bool, StorageError> {
         let mut future = current.log.lock();
         let read = replica.with(|state| replica.read_piece(cx, state, current, &mut future));
-        let Some(piece) = read.unwrap_or(Ok(None))? else { return Ok(false) };
-        let bytes = future.append(cx.now, &piece)?;
+        let Some(mut piece) = read.unwrap_or(Ok(None))? else { return Ok(false) };
+        let bytes = future.append(cx.now, &mut piece)?;
         self.host.throttle(cx.now.mono, bytes);
         if piece.is_last || future.log().size_bytes() % UNSYNCED_BYTES_MAX < bytes as u64 {
             future.sync()?;
@@ -373,8 +373,8 @@ impl Replica {
         future: &mut FutureLog,
     ) -> Result<bool, StorageError> {
         for _ in 0..LOCKED_STEPS_MAX {
-            let Some(piece) = self.read_piece(cx, state, current, future)? else { break };
-            future.append(cx.now, &piece)?;
+            let Some(mut piece) = self.read_piece(cx, state, current, future)? else { break };
+            future.append(cx.now, &mut piece)?;
             if piece.is_last {
                 return Ok(true);
             }

@@ -25,6 +25,8 @@ pub struct AbortSearch {
     /// May lower the bound.
     ceiling: Option<Ceiling>,
     found: Vec<AbortedTxn>,
+    /// Whether the store has supplied some of `found`, which the disk may have too.
+    is_remote: bool,
     unread: Vec<Block<AbortedTxn>>,
     failure: Option<Failure>,
     /// Set if there are files to read.
@@ -85,6 +87,14 @@ impl AbortSearch {
         Self { lease: search.needs_read().then(|| log.lease.clone()), ..search }
     }
 
+    /// [`Self::of_offsets`] for batches of the remote store, whose description has these aborts. The disk can have more: if the log
+    /// lost a marker after the upload, a later abort marker has ended that transaction.
+    pub fn of_remote(log: &Log, from: Offset, to: Offset, described: &[AbortedTxn]) -> Self {
+        let mut search = Self { is_remote: true, ..Self::of_offsets(log, from, to) };
+        search.found.extend(described.iter().filter(|txn| txn.last_offset >= from));
+        search
+    }
+
     fn within(log: &Log, from: Offset, upper_bound: Offset, first_segment: usize) -> Self {
         let segments = log.segments.get(first_segment..).unwrap_or(&[]);
         let mut failure = None;
@@ -101,7 +111,7 @@ impl AbortSearch {
             Ok::<_, Infallible>(entry)
         });
         let Ok(found) = collect_aborted(from, upper_bound, entries);
-        Self { from, upper_bound, ceiling: None, found, unread, failure, lease: None }
+        Self { from, upper_bound, ceiling: None, found, is_remote: false, unread, failure, lease: None }
     }
 
     /// Whether [`Self::read`] has anything to do.
@@ -161,6 +171,9 @@ impl AbortSearch {
             None => {
                 self.found.retain(|entry| entry.first_offset < self.upper_bound);
                 self.found.sort_by_key(|entry| (entry.first_offset, entry.last_offset));
+                if self.is_remote {
+                    self.found.dedup_by_key(|entry| (entry.first_offset, entry.producer_id));
+                }
                 Ok(Some(self.found))
             }
             Some(Failure::Storage(error)) => Err(error),

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use fencepost_types::{LeaderEpoch, Now, Offset, TopicPartition};
 
 use super::first_copy::FIRST_COPY_FILE;
-use super::{Log, ProducerFiles, RemoteLog};
+use super::{Beginning, Log, ProducerFiles, RemoteLog};
 use crate::disk::Disk;
 use crate::error::{FollowError, StorageError};
 use crate::fetched::FetchedBatches;
@@ -33,8 +33,8 @@ pub struct FuturePiece {
     log_start_offset: Offset,
     /// The start of a tiered log. `log_start_offset` is then the local one.
     remote_start: Option<Offset>,
-    /// The producer state at `base_offset`, with the first piece of a tiered log.
-    producers: Option<ProducerFiles>,
+    /// What precedes `base_offset`, with the first piece of a tiered log.
+    beginning: Option<Beginning>,
     high_watermark: Offset,
     /// Whether they reached its end.
     pub is_last: bool,
@@ -94,10 +94,16 @@ impl FutureLog {
         let producers = (needs_producers && source.snapshots.contains(&base_offset))
             .then(|| source.snapshot_place(base_offset).read().map_err(|error| self.unreadable(&error)))
             .transpose()?;
+        let beginning = producers.filter(ProducerFiles::is_usable).map(|producers| Beginning {
+            offset: base_offset,
+            leader_epochs: source.leader_epochs().to_vec(),
+            producers,
+            segment: None,
+        });
         Ok(Some(FuturePiece {
             is_last: slice.records.is_empty() || slice.next_offset >= end,
             base_offset,
-            producers: producers.filter(ProducerFiles::is_usable),
+            beginning,
             records: slice.records,
             log_start_offset: source.log_start_offset,
             remote_start: source.remote().map(RemoteLog::start),
@@ -106,15 +112,13 @@ impl FutureLog {
     }
 
     /// Verifies and appends what [`Self::read`] has returned, and returns its size in bytes.
-    pub fn append(&mut self, now: Now, piece: &FuturePiece) -> Result<usize, StorageError> {
+    pub fn append(&mut self, now: Now, piece: &mut FuturePiece) -> Result<usize, StorageError> {
         if !self.log.has_directory() {
             // The log start may lie inside the first batch.
             self.log.truncate_fully_and_start_at(piece.base_offset, now)?;
             self.log.ensure_directory(now)?;
-            if let Some(producers) = &piece.producers {
-                producers.write(&*self.log.disk, &self.log.directory, piece.base_offset)?;
-                self.log.disk.sync_dir(&self.log.directory)?;
-                self.log.snapshots.insert(piece.base_offset);
+            if let Some(beginning) = piece.beginning.take() {
+                self.log.begin_with(beginning)?;
                 self.log.rebuild_producers(now.wall)?;
             }
         }

@@ -73,7 +73,7 @@ pub use patch::Patch;
 pub use position::LogPosition;
 pub use recovery::{Cut, Recovery, RecoveryReport};
 pub use remote::{
-    ClosedSegment, ProducerFiles, RecalledSegment, RemoteLog, RemoteSegment, RemoteStart, SegmentExport,
+    Beginning, ClosedSegment, ProducerFiles, RecalledSegment, RemoteLog, RemoteSegment, RemoteStart, SegmentExport,
     SnapshotPlace, Sweep,
 };
 pub use retire::{Expiry, RetentionReason, Retired};
@@ -428,10 +428,15 @@ impl Log {
     /// Brings the epoch file up to date.
     fn write_epochs(&mut self) -> DiskResult<()> {
         if self.epochs_changed && !self.segments.is_empty() {
-            self.checkpoint_earlier_epoch()?;
-            self.replace_file(EPOCH_FILE, format_epochs(self.epochs.entries()).as_bytes())?;
-            self.epochs_changed = false;
+            self.replace_epoch_file()?;
         }
+        Ok(())
+    }
+
+    fn replace_epoch_file(&mut self) -> DiskResult<()> {
+        self.checkpoint_earlier_epoch()?;
+        self.replace_file(EPOCH_FILE, format_epochs(self.epochs.entries()).as_bytes())?;
+        self.epochs_changed = false;
         Ok(())
     }
 

@@ -7,7 +7,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use fencepost_partition::{AbortedTxn, collect_aborted};
-use fencepost_storage::{ProducerFiles, RemoteSegment};
+use fencepost_storage::{Beginning, ProducerFiles, RemoteSegment};
 use fencepost_types::wire::{Reader, Writer};
 use fencepost_types::{LeaderEpoch, Millis, Offset, PartitionIndex, ProducerId};
 
@@ -34,6 +34,12 @@ pub(crate) struct Description {
 }
 
 impl Description {
+    /// What a log begins with that continues this upload.
+    pub(crate) fn into_beginning(self) -> Beginning {
+        let Self { upload, leader_epochs, producers, .. } = self;
+        Beginning { offset: upload.end_offset, leader_epochs, producers, segment: None }
+    }
+
     /// The blocks that hold `offset` or later ones.
     pub(crate) fn blocks_from(&self, offset: Offset) -> &[BlockEntry] {
         &self.blocks[self.blocks.partition_point(|block| block.offsets.end <= offset)..]

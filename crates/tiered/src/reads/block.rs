@@ -13,11 +13,11 @@ use fencepost_types::{Millis, Offset};
 use crate::format::blocks::header_at;
 
 /// Consecutive batches of a remote segment.
-pub struct Block {
+pub(crate) struct Block {
     pub(super) offsets: Range<Offset>,
     batches: Vec<Placed>,
     /// All that overlap `offsets`.
-    aborted: Vec<AbortedTxn>,
+    pub(super) aborted: Vec<AbortedTxn>,
     /// `None` once the cache has taken it from a response that its client did not read.
     content: Lock<Option<Bytes>>,
 }
@@ -27,16 +27,6 @@ struct Placed {
     next_offset: Offset,
     end: u32,
     has_records: bool,
-}
-
-/// Whole batches of a block, for one response.
-#[derive(Debug)]
-#[non_exhaustive]
-pub struct Slice {
-    /// Their bytes.
-    pub records: FilePart,
-    /// The offset after the last one.
-    pub next_offset: Offset,
 }
 
 impl Block {
@@ -57,22 +47,21 @@ impl Block {
     }
 
     /// The indexes of the batches that hold `offset` or later ones, and end at or below `end_bound`.
-    pub fn batches(&self, offset: Offset, end_bound: Offset) -> Range<usize> {
+    pub(super) fn batches(&self, offset: Offset, end_bound: Offset) -> Range<usize> {
         let first = self.batches.partition_point(|batch| batch.next_offset <= offset);
         first..first.max(self.batches.partition_point(|batch| batch.next_offset <= end_bound))
     }
 
     /// The first of `indexes` that fit into `bytes_max`, but at least one if `min_one_message`.
-    pub fn fitting(&self, indexes: Range<usize>, bytes_max: usize, min_one_message: bool) -> Range<usize> {
+    pub(super) fn fitting(&self, indexes: Range<usize>, bytes_max: usize, min_one_message: bool) -> Range<usize> {
         let start = self.position(indexes.start);
         let count =
             self.batches[indexes.clone()].partition_point(|batch| batch.end as usize - start <= bytes_max);
         indexes.start..indexes.end.min(indexes.start + count.max(min_one_message.into()))
     }
 
-    /// The first run of `indexes` without a batch that a cleaner has emptied, or else the last emptied one. Some consumers fail on two
-    /// of those in a row.
-    pub fn without_emptied(&self, indexes: Range<usize>) -> Range<usize> {
+    /// The first run of `indexes` without a batch that a cleaner has emptied, or else the last emptied one.
+    pub(super) fn without_emptied(&self, indexes: Range<usize>) -> Range<usize> {
         let has_records = |at: &usize| self.batches[*at].has_records;
         match indexes.clone().find(has_records) {
             Some(first) => first..(first..indexes.end).find(|at| !has_records(at)).unwrap_or(indexes.end),
@@ -81,27 +70,20 @@ impl Block {
     }
 
     /// The batches at `indexes`; `None` if there are none.
-    pub fn slice(self: &Arc<Self>, indexes: Range<usize>) -> Option<Slice> {
+    pub(super) fn part(self: &Arc<Self>, indexes: Range<usize>) -> Option<FilePart> {
         let (start, last) = (self.position(indexes.start), self.batches.get(indexes)?.last()?);
-        let records = FilePart::of_file(Arc::<Self>::clone(self), start as u64, last.end as usize - start);
-        Some(Slice { records, next_offset: last.next_offset })
+        Some(FilePart::of_file(Arc::<Self>::clone(self), start as u64, last.end as usize - start))
+    }
+
+    /// The offset after the batches at `indexes`; `None` if there are none.
+    pub(super) fn next_offset(&self, indexes: Range<usize>) -> Option<Offset> {
+        Some(self.batches.get(indexes)?.last()?.next_offset)
     }
 
     /// The headers of the batches at `indexes`. There are none if the cache has taken the content.
-    pub fn headers(&self, indexes: Range<usize>) -> Vec<BatchHeader> {
+    pub(super) fn headers(&self, indexes: Range<usize>) -> Vec<BatchHeader> {
         let content = self.content.lock().clone().unwrap_or_default();
         indexes.map_while(|at| header_at(content.get(self.position(at)..)?)).collect()
-    }
-
-    /// The aborted transactions that overlap `offsets`. `local` has those from the log's own indexes, which
-    /// the description can lack: if the log lost a marker after the upload, a later abort marker has ended
-    /// that transaction.
-    pub fn aborted(&self, offsets: Range<Offset>, mut local: Vec<AbortedTxn>) -> Vec<AbortedTxn> {
-        let overlaps = |txn: &&AbortedTxn| txn.first_offset < offsets.end && txn.last_offset >= offsets.start;
-        local.extend(self.aborted.iter().filter(overlaps));
-        local.sort_unstable_by_key(|txn| (txn.first_offset, txn.producer_id, txn.last_offset));
-        local.dedup_by_key(|txn| (txn.first_offset, txn.producer_id));
-        local
     }
 
     /// Takes the content, so that a response that still needs it closes its connection.

@@ -8,6 +8,7 @@
 
 mod block;
 mod cache;
+mod reader;
 mod times;
 
 use std::sync::{Arc, Weak};
@@ -23,10 +24,11 @@ use crate::format::names::{Folder, Place};
 use crate::pace::Pace;
 use crate::report::Notes;
 use crate::store::{Fault, Store};
+use block::Block;
 use cache::{Cache, Load, Loaded, Waiter};
 
-pub use block::{Block, Slice};
-pub use times::TimeQuery;
+pub use reader::{Found, LogReader, RemoteBatches, Scope};
+pub use times::{TimeQuery, TimeSearch};
 
 /// How soon loads look for room again. A connection frees a block without entering the engine.
 const ROOM_RETRY_MS: i64 = 5;
@@ -37,9 +39,8 @@ pub trait RemoteWait: Send + Sync {
     fn loaded(self: Arc<Self>, cx: &mut Cx);
 }
 
-/// What [`RemoteReads::find`] does about a block that is not in memory.
+/// What [`LogReader::find`] does about a block that is not in memory.
 #[derive(Clone)]
-#[non_exhaustive]
 pub enum Demand {
     /// Nothing.
     Peek,
@@ -50,7 +51,7 @@ pub enum Demand {
 }
 
 /// What the remote part of a log has at an offset.
-pub enum Found {
+enum Cached {
     /// The next batch is in this block. Of its batches, only those that end at or below the offset count.
     Block(Arc<Block>, Offset),
     /// The block is not in memory yet.
@@ -62,7 +63,7 @@ pub enum Found {
 }
 
 /// The way from fetches to the store. Its lock may be taken under a replica's.
-pub struct RemoteReads {
+pub(crate) struct RemoteReads {
     pub(crate) store: Arc<Store>,
     pub(crate) notes: Arc<Notes>,
     state: Lock<State>,
@@ -111,31 +112,25 @@ impl RemoteReads {
         drop(searches);
     }
 
-    /// `remote.fetch.max.wait.ms`.
-    pub fn fetch_wait_ms(&self) -> i64 {
-        self.state.lock().limits.fetch_wait_ms
-    }
-
-    /// `remote.list.offsets.request.timeout.ms`.
-    pub fn search_timeout_ms(&self) -> i64 {
-        self.state.lock().limits.search_timeout_ms
+    fn limits(&self) -> Limits {
+        self.state.lock().limits
     }
 
     /// Looks for `offset`, which is at or above the start of `log`. The caller holds the lock of `replica`.
-    pub fn find(
+    fn find(
         self: &Arc<Self>,
         cx: &mut Cx,
         replica: &Replica,
         log: &Log,
         mut offset: Offset,
         demand: Demand,
-    ) -> Found {
+    ) -> Cached {
         let (now, local_start) = (cx.now.mono, log.local_log_start_offset());
         let cache = &mut self.state.lock().cache;
         while let Some(remote) = log.remote().filter(|_| offset < local_start) {
             let mut uploads = remote.segments_from(offset);
             let Some(upload) = uploads.next().filter(|it| it.base_offset <= offset) else {
-                return Found::Failed;
+                return Cached::Failed;
             };
             let end = uploads.next().map_or(local_start, |next| next.base_offset.min(local_start));
             if let Some((block, is_sequential)) = cache.block(now, upload.id, offset) {
@@ -144,7 +139,7 @@ impl RemoteReads {
                     read_ahead(cache, now, replica, remote, block.offsets.end..local_start, count);
                     self.pump_later(cx);
                 }
-                return Found::Block(block, end);
+                return Cached::Block(block, end);
             }
             let description = cache.description(now, upload.id);
             let block = description.as_deref().map(|it| (it, it.blocks_from(offset).first()));
@@ -156,10 +151,10 @@ impl RemoteReads {
             let block = block.and_then(|(description, block)| Some((description, block?)));
             let key = (upload.id, block.map(|(_, block)| block.offsets.end));
             // A failure stands while its load is repeated. A Fetch that waits longer than the pause would otherwise never see it.
-            let found = if cache.has_failed(key) { Found::Failed } else { Found::Loading };
+            let found = if cache.has_failed(key) { Cached::Failed } else { Cached::Loading };
             let waiter = match demand {
                 _ if cache.is_paused(now, key) => return found,
-                Demand::Peek => return Found::Loading,
+                Demand::Peek => return Cached::Loading,
                 Demand::Load => None,
                 Demand::Wait(waiter) => Some((offset, waiter)),
             };
@@ -167,11 +162,11 @@ impl RemoteReads {
             self.pump_later(cx);
             return found;
         }
-        Found::Local(offset)
+        Cached::Local(offset)
     }
 
     /// Notes that a reader has got the batches of `block` up to `next_offset`. A block that it has finished gives way first.
-    pub fn note_read(&self, log: &Log, block: &Block, next_offset: Offset) {
+    fn note_read(&self, log: &Log, block: &Block, next_offset: Offset) {
         let upload = log.remote().and_then(|remote| remote.segment_at(next_offset.plus(-1)));
         if let Some(upload) = upload.filter(|_| block.ends_by(next_offset)) {
             self.state.lock().cache.finish(upload.id, block);

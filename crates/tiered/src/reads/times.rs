@@ -1,4 +1,4 @@
-//! The search for a record by its time, among the offsets that are only in the store. The log knows the largest timestamp of each
+//! The search for a record by its time, on the disk and then in the store. The log knows the largest timestamp of each
 //! upload, so a search that ends on the disk never calls the store.
 
 use std::collections::VecDeque;
@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use fencepost_engine::{Cx, Replica};
 use fencepost_records::Batch;
-use fencepost_storage::{FoundTimestamp, Log, RemoteSegment};
+use fencepost_storage::{FoundTimestamp, Log, RemoteSegment, TimestampSearch};
 use fencepost_types::{ErrorCode, Millis, Nanos, Offset};
 
 use super::RemoteReads;
@@ -22,6 +22,15 @@ const WAITING_MAX: usize = 20_000;
 const UPLOADS_MAX: usize = 2;
 
 type Then = Box<dyn FnOnce(&mut Cx, Result<Option<FoundTimestamp>, ErrorCode>) + Send>;
+
+/// A search in both tiers, which begins on the disk.
+#[derive(Debug)]
+pub struct TimeSearch {
+    local: TimestampSearch,
+    local_start: Offset,
+    /// `None` for the largest.
+    time: Option<Millis>,
+}
 
 /// What is left to search in the store. A record that it finds takes the place of the one from the disk.
 #[derive(Debug)]
@@ -39,31 +48,40 @@ pub(super) struct Queue {
     running: usize,
 }
 
-impl TimeQuery {
-    /// For the first record at or after `timestamp`. The disk was searched from `local_start` on. `None` if the store has no such record.
+impl TimeSearch {
+    /// For the first record at or after `time`.
+    pub fn first(log: &Log, time: Millis) -> Self {
+        Self { local: TimestampSearch::first(log, time), local_start: log.local_log_start_offset(), time: Some(time) }
+    }
+
+    /// For the first record with the largest timestamp.
+    pub fn largest(log: &Log) -> Self {
+        Self { local: TimestampSearch::largest(log), local_start: log.local_log_start_offset(), time: None }
+    }
+
+    /// Returns what the disk has, and what is left for [`LogReader::search_store`](super::LogReader::search_store). It decompresses
+    /// batches, and holds the lock of `replica` only to read them.
     ///
-    /// Errors: the log lists no upload for offsets that may have it.
-    pub fn first(
-        replica: &Replica,
-        log: &Log,
-        local_start: Offset,
-        timestamp: Millis,
-    ) -> Result<Option<Self>, ErrorCode> {
-        Self::new(replica, log, local_start, timestamp, false)
+    /// Errors: the disk fails, or the log lists no upload for offsets that may have the record.
+    pub fn search_disk(mut self, replica: &Replica) -> Result<(Option<FoundTimestamp>, Option<TimeQuery>), ErrorCode> {
+        while let Some(batch) = replica.with(|state| self.local.next_batch(&state.log))?.map_err(|it| it.code())? {
+            self.local.visit(&batch).map_err(|error| error.code())?;
+        }
+        let found = self.local.found();
+        let query = replica.with(|state| {
+            let largest = || {
+                let (offsets, uploads) = remote_part(&state.log, self.local_start);
+                let whole = uploads.filter(|it| it.base_offset >= offsets.start).map(|it| it.largest_timestamp);
+                whole.chain(found.map(|it| it.timestamp)).fold(Millis(0), Millis::max)
+            };
+            TimeQuery::new(replica, &state.log, self.local_start, self.time.unwrap_or_else(largest), self.time.is_none())
+        })??;
+        Ok((found, query))
     }
+}
 
-    /// For the first record with the largest timestamp. The largest on the disk is `local`. Errors: as [`Self::first`].
-    pub fn largest(
-        replica: &Replica,
-        log: &Log,
-        local_start: Offset,
-        local: Option<Millis>,
-    ) -> Result<Option<Self>, ErrorCode> {
-        let (offsets, uploads) = remote_part(log, local_start);
-        let whole = uploads.filter(|it| it.base_offset >= offsets.start).map(|it| it.largest_timestamp);
-        Self::new(replica, log, local_start, whole.chain(local).fold(Millis(0), Millis::max), true)
-    }
-
+impl TimeQuery {
+    /// `None` if the store has no such record.
     fn new(
         replica: &Replica,
         log: &Log,
@@ -150,9 +168,8 @@ fn remote_part(log: &Log, local_start: Offset) -> (Range<Offset>, impl Iterator<
 }
 
 impl RemoteReads {
-    /// Runs `query` on a thread of the store. `then` gets a retriable error if the store fails, or if `timeout_ms` passes before the
-    /// search begins.
-    pub fn search(
+    /// Runs `query` on a thread of the store.
+    pub(super) fn search(
         self: &Arc<Self>,
         cx: &mut Cx,
         query: TimeQuery,

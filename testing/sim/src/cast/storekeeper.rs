@@ -22,21 +22,34 @@ pub(crate) struct Storekeeper {
     topic: &'static str,
     rng: Rng,
     client: SimClient,
-    deletes: bool,
+    deeds: Deeds,
+}
+
+/// What it does beside outages.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Deeds {
+    All,
+    NoDeletions,
+    /// The store loses nothing, so that a recall can always end.
+    OnlyOutages,
 }
 
 impl Storekeeper {
     pub(crate) fn cast(stage: &Rc<Stage>, topic: &'static str) -> Option<Actor> {
-        Self::cast_with(stage, topic, true)
+        Self::cast_with(stage, topic, Deeds::All)
     }
 
     pub(crate) fn cast_without_deletions(stage: &Rc<Stage>, topic: &'static str) -> Option<Actor> {
-        Self::cast_with(stage, topic, false)
+        Self::cast_with(stage, topic, Deeds::NoDeletions)
     }
 
-    fn cast_with(stage: &Rc<Stage>, topic: &'static str, deletes: bool) -> Option<Actor> {
+    pub(crate) fn cast_with_outages(stage: &Rc<Stage>, topic: &'static str) -> Option<Actor> {
+        Self::cast_with(stage, topic, Deeds::OnlyOutages)
+    }
+
+    fn cast_with(stage: &Rc<Stage>, topic: &'static str, deeds: Deeds) -> Option<Actor> {
         let (rng, client) = (stage.handle.fork_rng(), stage.client(NAME, false).without_copies());
-        stage.cast(NAME, Self { stage: Rc::clone(stage), topic, rng, client, deletes }.work())
+        stage.cast(NAME, Self { stage: Rc::clone(stage), topic, rng, client, deeds }.work())
     }
 
     async fn work(mut self) {
@@ -45,8 +58,9 @@ impl Storekeeper {
             match self.rng.below(10) {
                 0..=3 => self.fail().await,
                 4..=5 => self.hang().await,
+                _ if self.deeds == Deeds::OnlyOutages => {}
                 6..=7 => self.damage().await,
-                8 if self.deletes => self.delete_records().await,
+                8 if self.deeds == Deeds::All => self.delete_records().await,
                 _ => {
                     let topics = self.rng.pick(&[self.topic, ""]);
                     self.recall(topics).await;
@@ -71,7 +85,8 @@ impl Storekeeper {
 
     /// An upload that is acknowledged with [`StoreFault::Blank`] is lost for good.
     async fn fail(&mut self) {
-        let kinds = [StoreFault::Error, StoreFault::LostResponse, StoreFault::Blank, StoreFault::Conflict];
+        let blank = if self.deeds == Deeds::OnlyOutages { StoreFault::Error } else { StoreFault::Blank };
+        let kinds = [StoreFault::Error, StoreFault::LostResponse, blank, StoreFault::Conflict];
         let (kinds, permille) = ([(); 2].map(|()| self.rng.pick(&kinds)), self.rng.pick(&[50, 300, 1_000]));
         self.stage.handle.note(&format!("fault: {permille} of 1000 calls to the store get {kinds:?}"));
         let mut rng = self.rng.fork();

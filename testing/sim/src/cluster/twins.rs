@@ -2,6 +2,7 @@
 //! before it, so the twin follows from the replica's last batch. A second topic would not do, because its elections would differ.
 //!
 //! After every step, no replica may have given up a batch that its twin keeps, or need an object that a broker has deleted.
+//! And no upload may have left the store whose batches the twins would have set aside after an unclean election.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
@@ -35,7 +36,9 @@ pub(crate) struct Tree {
     /// Those of them that were deleted while the partition was not assigned to that broker. No sweep asks a former replica, and
     /// one that was down still has its copy when it is assigned again. It must have dropped them when it joins the ISR.
     outdated: BTreeMap<i32, BTreeSet<u64>>,
-    /// The highest offset below which a client has asked to delete; `None` if that is not known.
+    /// The tip of each upload that a replica has listed.
+    uploads: BTreeMap<u64, Tip>,
+    /// The highest offset below which a client has asked to delete, or a leader's retention has; `None` if that is not known.
     pub(crate) deleted_below: Option<Offset>,
 }
 
@@ -46,6 +49,7 @@ struct Sight {
     tip: Tip,
     leader_epoch: LeaderEpoch,
     leads: bool,
+    has_size_limit: bool,
 }
 
 impl Twins {
@@ -59,6 +63,7 @@ impl Twins {
         let deleted = BTreeSet::from_iter(deleted.iter().filter_map(id_of));
         self.deleted.extend(&deleted);
         for (name, tree) in &mut self.partitions {
+            deleted.iter().for_each(|id| tree.check_not_given_up(name, *id));
             let assigned = || cluster.partition(&name.topic, name.partition.0);
             for (id, listed) in tree.listed.iter().filter(|_| !deleted.is_empty()) {
                 if !assigned().replicas.contains(&BrokerId(*id)) {
@@ -77,6 +82,7 @@ impl Twins {
                 let place = format!("{name} on broker {id}: {now:?} after {before:?}");
                 tree.follow(&replica, before, now, &place);
                 let (assigned, uploads) = (assigned(), uploads(&replica, now));
+                tree.note_uploads(&replica);
                 tree.listed.entry(id).or_default().extend(uploads.iter().map(|it| it.id));
                 if assigned.isr.contains(&BrokerId(id)) {
                     tree.outdated.remove(&id);
@@ -101,6 +107,7 @@ fn sight(state: &ReplicaState) -> Sight {
         tip: (end, log.leader_epoch_for(end.plus(-1))),
         leader_epoch: state.leader_epoch,
         leads: state.tenure().is_ok(),
+        has_size_limit: log.config().retention_bytes >= 0,
     }
 }
 
@@ -133,6 +140,9 @@ impl Tree {
         if now.leads {
             self.leaders.insert(now.leader_epoch, now.tip);
         }
+        if now.leads && now.has_size_limit {
+            self.deleted_below = self.deleted_below.map(|below| below.max(now.start));
+        }
         assert!(
             self.deleted_below.is_none_or(|below| now.start <= below),
             "the log start has jumped: {place}"
@@ -148,6 +158,27 @@ impl Tree {
                 "its twin keeps the offsets below {common}: {place}"
             );
         }
+    }
+
+    fn note_uploads(&mut self, replica: &Replica) {
+        let _offline = replica.with(|ReplicaState { log, .. }| {
+            for upload in log.remote().into_iter().flat_map(|it| it.segments_from(Offset(0))) {
+                let epoch = log.leader_epoch_for(upload.end_offset.plus(-1));
+                self.uploads.entry(upload.id).or_insert((upload.end_offset, epoch));
+            }
+        });
+    }
+
+    /// Fails if the newest leader has another batch than this upload at its end, or none yet.
+    fn check_not_given_up(&self, name: &TopicPartition, id: u64) {
+        let (Some(&(end, Some(epoch))), Some(leader)) = (self.uploads.get(&id), self.leaders.values().next_back()) else {
+            return;
+        };
+        let kept = self.chain(*leader).map(|(tip, _)| tip).find(|tip| tip.0 <= end);
+        assert!(
+            kept.is_none_or(|kept| kept == (end, Some(epoch))),
+            "an upload of {name} that ends at {end} in epoch {epoch} was deleted, but the log has {kept:?} in its place"
+        );
     }
 
     fn chain(&self, tip: Tip) -> impl Iterator<Item = (Tip, &Batch)> {

@@ -15,6 +15,7 @@ mod strained;
 pub mod swarm;
 mod tiered;
 mod tiered_cluster;
+mod tiered_copies;
 mod tiered_losses;
 
 pub use crate::trace::Summary;
@@ -74,13 +75,17 @@ pub enum Scenario {
     TieredLosses,
     /// A tiered topic on three brokers, with and without unclean elections. Each replica is compared with a twin without tiering.
     ClusterTiered,
+    /// Two tiered topics on three brokers, whose operators untier them at once and change their retention.
+    ClusterTieredOperators,
+    /// Copies of a log directory with a tiered topic, which use the store of their original.
+    TieredCopies,
     /// The bank on three brokers, of which one keeps going back to snapshots of its disks.
     ClusterSnapshots,
 }
 
 impl Scenario {
     /// All scenarios that must pass.
-    pub const ALL: [Self; 25] = [
+    pub const ALL: [Self; 27] = [
         Self::Bank,
         Self::Hanging,
         Self::Replication,
@@ -105,6 +110,8 @@ impl Scenario {
         Self::Tiered,
         Self::TieredLosses,
         Self::ClusterTiered,
+        Self::ClusterTieredOperators,
+        Self::TieredCopies,
         Self::ClusterSnapshots,
     ];
 
@@ -137,6 +144,8 @@ impl Scenario {
             Self::Tiered => "tiered",
             Self::TieredLosses => "tiered-losses",
             Self::ClusterTiered => "cluster-tiered",
+            Self::ClusterTieredOperators => "cluster-tiered-operators",
+            Self::TieredCopies => "tiered-copies",
         }
     }
 
@@ -158,12 +167,14 @@ impl Scenario {
             | Self::ClusterShareResets
             | Self::ClusterShareLosses
             | Self::ClusterTiered
+            | Self::ClusterTieredOperators
             | Self::ClusterShare => 100,
             Self::Remedies
             | Self::Share
             | Self::ShareResets
             | Self::Backup
             | Self::Tiered
+            | Self::TieredCopies
             | Self::TieredLosses => 10,
             Self::BackupStore => 25,
         }
@@ -203,6 +214,8 @@ impl Scenario {
             Self::Tiered => tiered::run(seed, trace),
             Self::TieredLosses => tiered_losses::run(seed, trace),
             Self::ClusterTiered => tiered_cluster::run(seed, trace),
+            Self::ClusterTieredOperators => tiered_cluster::run_with_operators(seed, trace),
+            Self::TieredCopies => tiered_copies::run(seed, trace),
         }
     }
 }

@@ -4,6 +4,8 @@
 //! Without unclean elections it is the bank. With them, transactions do not survive, so producers write their own markers. At the
 //! end every replica must give a `read_committed` reader what its twin has, and know the same producers.
 
+mod operators;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
@@ -24,38 +26,28 @@ use crate::cast::storekeeper::Storekeeper;
 use crate::cast::teller::teller;
 use crate::client::SimClient;
 use crate::cluster::twins::outcome;
-use crate::cluster::{ClusterWorld, Promise, disturb};
+use crate::cluster::{ClusterWorld, Promise, Setting, disturb};
 use crate::scenarios::Summary;
 use crate::trace::Trace;
+use operators::Operator;
 
 /// The fetches that may bring nothing before a replica counts as stuck.
 const EMPTY_FETCHES_MAX: usize = 20;
+/// Lets producers write their own markers.
+const WITHOUT_COORDINATOR: [Setting; 2] =
+    [("transaction.partition.verification.enable", "false"), ("fencepost.hanging.transactions", "off")];
 
 pub(super) fn run(seed: u64, trace: Trace) -> Summary {
     use Promise::{AnyKill, AnyPowerCut, Convergence, OnePowerCut};
     let mut rng = Rng::new(seed);
     let promise = rng.pick(&[AnyPowerCut, OnePowerCut, AnyKill, Convergence, Convergence, Convergence]);
-    let mut chosen = vec![
-        ("remote.log.storage.system.enable", "true"),
-        ("fencepost.remote.log.store", "/store"),
-        ("remote.log.manager.task.interval.ms", rng.pick(&["30", "100"])),
-        ("log.segment.delete.delay.ms", rng.pick(&["0", "200"])),
-        ("fencepost.remote.log.delete.delay.ms", rng.pick(&["0", "300"])),
-        ("fencepost.remote.log.check.bytes.per.second", rng.pick(&["0", "1000000"])),
-    ];
+    let mut chosen = broker_settings(&mut rng);
     if promise == Convergence {
-        chosen.extend([
-            ("transaction.partition.verification.enable", "false"),
-            ("fencepost.hanging.transactions", "off"),
-        ]);
+        chosen.extend(WITHOUT_COORDINATOR);
     }
     let world = ClusterWorld::new(rng.fork(), promise, &chosen, trace);
     let stage = Stage::new(Handle::Cluster(Rc::clone(&world)));
-    let mut configs = vec![
-        ("remote.storage.enable", "true"),
-        ("internal.segment.bytes", rng.pick(&["400", "1500"])),
-        ("local.retention.bytes", rng.pick(&["0", "1", "1000"])),
-    ];
+    let mut configs = topic_settings(&mut rng);
     // A leader that is alone in its ISR goes on uploading, so the others lack more than its disk has.
     configs.extend((promise == Convergence && !rng.one_in(4)).then_some(("min.insync.replicas", "1")));
     stage.create_topic(ACCOUNTS, &configs);
@@ -88,14 +80,66 @@ pub(super) fn run(seed: u64, trace: Trace) -> Summary {
         stage.run(all);
         finish(&stage, &bench, &[], 0);
     }
+    compare_all(&world, &partitions);
+    world.summary(stage.outcomes())
+}
+
+/// Two topics, under unclean elections and [`operators`].
+pub(super) fn run_with_operators(seed: u64, trace: Trace) -> Summary {
+    let mut rng = Rng::new(seed);
+    let chosen = [&broker_settings(&mut rng)[..], &WITHOUT_COORDINATOR].concat();
+    let world = ClusterWorld::new(rng.fork(), Promise::Convergence, &chosen, trace);
+    let stage = Stage::new(Handle::Cluster(Rc::clone(&world)));
+    let (mut all, mut partitions): (Vec<Actor>, _) = (vec![Box::pin(disturb(Rc::clone(&world)))], Vec::new());
+    let (deletes, untiers) = (rng.one_in(2), !rng.one_in(3));
+    for topic in [ACCOUNTS, "ledger"] {
+        stage.create_topic(topic, &[&topic_settings(&mut rng)[..], &[("min.insync.replicas", "1")]].concat());
+        partitions.extend(PARTITIONS.map(|index| TopicPartition::new(topic, index)));
+        let untier = untiers.then(|| stage.cast(&format!("untier-{topic}"), Operator::new(&world, topic).untier()));
+        all.extend(untier.flatten());
+    }
+    for (number, name) in partitions.iter().enumerate() {
+        world.watch.borrow_mut().twins.of(name).deleted_below = Some(Offset(0));
+        let scribe = scribble(Rc::clone(&world), stage.handle.clone(), name.clone(), number as i64, deletes);
+        all.extend(stage.cast(&format!("teller-{number}"), scribe));
+    }
+    if rng.one_in(2) {
+        all.extend(stage.cast("retention", Operator::new(&world, ACCOUNTS).change_retention()));
+    }
+    all.extend(Storekeeper::cast_with_outages(&stage, ACCOUNTS));
+    world.run(all);
+    world.run(vec![Box::pin(Rc::clone(&world).converge())]);
+    compare_all(&world, &partitions);
+    world.summary(stage.outcomes())
+}
+
+fn broker_settings(rng: &mut Rng) -> Vec<Setting> {
+    vec![
+        ("remote.log.storage.system.enable", "true"),
+        ("fencepost.remote.log.store", "/store"),
+        ("remote.log.manager.task.interval.ms", rng.pick(&["30", "100"])),
+        ("log.segment.delete.delay.ms", rng.pick(&["0", "200"])),
+        ("fencepost.remote.log.delete.delay.ms", rng.pick(&["0", "300"])),
+        ("fencepost.remote.log.check.bytes.per.second", rng.pick(&["0", "1000000"])),
+    ]
+}
+
+fn topic_settings(rng: &mut Rng) -> Vec<Setting> {
+    vec![
+        ("remote.storage.enable", "true"),
+        ("internal.segment.bytes", rng.pick(&["400", "1500"])),
+        ("local.retention.bytes", rng.pick(&["0", "1", "1000"])),
+    ]
+}
+
+fn compare_all(world: &ClusterWorld, partitions: &[TopicPartition]) {
     // A deposed broker can be in sync again, and still close its clients' connections until its next metadata arrives.
     let serves = |id| world.cluster.node(id).broker().has_session(world.cluster.node(id).now());
     world.cluster.run_until(|| world.cluster.ids().into_iter().all(serves));
-    for name in &partitions {
+    for name in partitions {
         let replicas = world.cluster.partition(&name.topic, name.partition.0).replicas;
-        replicas.iter().for_each(|id| compare(&world, name, id.0));
+        replicas.iter().for_each(|id| compare(world, name, id.0));
     }
-    world.summary(stage.outcomes())
 }
 
 /// Writes transactions to one partition without a coordinator, and now and then deletes old records.
@@ -106,7 +150,7 @@ async fn scribble(world: Rc<ClusterWorld>, handle: Handle, name: TopicPartition,
     while !world.is_at_peace.get() {
         world.sleep(rng.below(pause_ms_max)).await;
         let records = batch((id, epoch), sequence, true, world.cluster.wall(), &["x"]);
-        let request = requests::produce(Some("scribe"), rng.pick(&[1, -1]), vec![(ACCOUNTS, index, records)]);
+        let request = requests::produce(Some("scribe"), rng.pick(&[1, -1]), vec![(&name.topic, index, records)]);
         let response = client.call(9, &request).await;
         let code = response.as_ref().map_or(ErrorCode::NetworkException, produce_code);
         let has_lost_batches =
@@ -118,7 +162,7 @@ async fn scribble(world: Rc<ClusterWorld>, handle: Handle, name: TopicPartition,
                 let below = world.watch.borrow_mut().twins.of(&name).deleted_below;
                 world.watch.borrow_mut().twins.of(&name).deleted_below = below.max(Some(Offset(offset)));
                 let partitions = vec![delete_records_request::Partitions { partition_index: index, offset }];
-                let topics = vec![delete_records_request::Topics { name: ACCOUNTS.to_owned(), partitions }];
+                let topics = vec![delete_records_request::Topics { name: name.topic.to_string(), partitions }];
                 client.call(2, &DeleteRecordsRequest { topics, timeout_ms: 50 }).await;
             }
             Some(_) => {}
@@ -130,7 +174,7 @@ async fn scribble(world: Rc<ClusterWorld>, handle: Handle, name: TopicPartition,
         }
         if has_lost_batches || rng.one_in(ends_one_in) {
             let marker =
-                requests::marker((id, epoch), rng.one_in(2) && !has_lost_batches, 0, &[(ACCOUNTS, index)]);
+                requests::marker((id, epoch), rng.one_in(2) && !has_lost_batches, 0, &[(&name.topic, index)]);
             client.call(1, &requests::write_markers(vec![marker])).await;
         }
     }

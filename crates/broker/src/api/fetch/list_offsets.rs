@@ -7,14 +7,15 @@ use fencepost_engine::{Cx, FetchIsolation, Gather, ReplicaState};
 use fencepost_protocol::RequestBody;
 use fencepost_protocol::messages::list_offsets_response::{Partitions, Topics};
 use fencepost_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse, list_offsets_request};
-use fencepost_storage::{FoundTimestamp, TimestampSearch};
-use fencepost_tiered::{RemoteReads, TimeQuery};
+use fencepost_storage::FoundTimestamp;
+use fencepost_tiered::{LogReader, TimeQuery, TimeSearch};
 use fencepost_types::{BrokerId, ErrorCode, LeaderEpoch, Millis, Offset, PartitionIndex};
 
 use super::check_epoch;
 use crate::api::Node;
 use crate::api::request::exchange::Exchange;
 use crate::api::request::rights::{Operation, Right};
+use crate::tiering;
 
 /// Special timestamps, and the versions from which they are known.
 const LATEST: i64 = -1;
@@ -83,12 +84,11 @@ pub(crate) fn list_offsets(node: &Node, cx: &mut Cx, exchange: Exchange, request
         topics.push(Topics { name: topic.name.clone(), partitions: rows });
     }
     let response = ListOffsetsResponse { topics, ..Default::default() };
-    match node.tiering.as_ref().filter(|_| !searches.is_empty()) {
-        None => exchange.respond(response),
-        Some(tiering) => {
-            search_store(cx, &tiering.tiers.reads, request.timeout_ms, (exchange, response), searches)
-        }
+    if searches.is_empty() {
+        return exchange.respond(response);
     }
+    let log_reader = tiering::reader(node.tiering.as_deref());
+    search_store(cx, &log_reader, request.timeout_ms, (exchange, response), searches);
 }
 
 /// A search that goes on in the remote store, and the offset below which its result counts.
@@ -97,12 +97,12 @@ type RemoteSearch = (TimeQuery, Offset);
 /// Replaces the rows at these positions with what the store has, and responds (KIP-1075).
 fn search_store(
     cx: &mut Cx,
-    reads: &Arc<RemoteReads>,
+    log_reader: &LogReader,
     timeout_ms: i32,
     (exchange, mut response): (Exchange, ListOffsetsResponse),
     searches: Vec<((usize, usize), RemoteSearch)>,
 ) {
-    let timeout_ms = if timeout_ms > 0 { timeout_ms.into() } else { reads.search_timeout_ms() };
+    let timeout_ms = if timeout_ms > 0 { timeout_ms.into() } else { log_reader.search_timeout_ms() };
     let places = Vec::from_iter(searches.iter().map(|(place, (_, end))| (*place, *end)));
     let results =
         Gather::new(cx, places.len(), move |_, results: Vec<Result<Option<FoundTimestamp>, ErrorCode>>| {
@@ -118,7 +118,7 @@ fn search_store(
     results.fill_after(cx, timeout_ms, |_| Err(ErrorCode::RequestTimedOut));
     for (at, (_, (query, _))) in searches.into_iter().enumerate() {
         let results = Arc::clone(&results);
-        reads.search(cx, query, timeout_ms, move |cx, found| results.put(cx, at, found));
+        log_reader.search_store(cx, query, timeout_ms, move |cx, found| results.put(cx, at, found));
     }
 }
 
@@ -178,7 +178,7 @@ fn look_up(
 ) -> Result<(Result<FoundTimestamp, ErrorCode>, Option<RemoteSearch>), ErrorCode> {
     let replica = node.replica_by_name(topic, PartitionIndex(requested.partition_index))?;
     let is_tiered = || node.tiering.as_ref().is_some_and(|it| it.tiers.is_tiered(replica.topic_id));
-    let (lookup, settled, local_start) = replica.with(|state| {
+    let (lookup, settled) = replica.with(|state| {
         // Only −1 means "none" here. Any other negative epoch counts as stale.
         match requested.current_leader_epoch {
             NO_EPOCH => {}
@@ -190,26 +190,14 @@ fn look_up(
             state.tenure()?;
         }
         let lookup = find(state, version, bound, requested.timestamp, &is_tiered)?;
-        Ok((lookup, check_settled(state, version, bound), state.log.local_log_start_offset()))
+        Ok((lookup, check_settled(state, version, bound)))
     })??;
-    let (mut search, end) = match lookup {
+    let (search, end) = match lookup {
         Lookup::Known(found) if requested.timestamp == LATEST => return Ok((settled.map(|()| found), None)),
         Lookup::Known(found) => return Ok((Ok(found), None)),
         Lookup::Search(search, end) => (search, end),
     };
-    while let Some(batch) =
-        replica.with(|state| search.next_batch(&state.log))?.map_err(|error| error.code())?
-    {
-        search.visit(&batch).map_err(|error| error.code())?;
-    }
-    let found = search.found();
-    let query = match &node.tiering {
-        None => None,
-        Some(_) => replica.with(|ReplicaState { log, .. }| match requested.timestamp {
-            MAX_TIMESTAMP => TimeQuery::largest(&replica, log, local_start, found.map(|it| it.timestamp)),
-            time => TimeQuery::first(&replica, log, local_start, Millis(time)),
-        })??,
-    };
+    let (found, query) = search.search_disk(&replica)?;
     Ok((
         found.filter(|found| found.offset < end).map_or(settled.map(|()| NOTHING), Ok),
         query.map(|query| (query, end)),
@@ -231,7 +219,7 @@ fn check_settled(state: &ReplicaState, version: i16, bound: FetchIsolation) -> R
 enum Lookup {
     Known(FoundTimestamp),
     /// The records must be read. The result counts if it is below this offset.
-    Search(TimestampSearch, Offset),
+    Search(TimeSearch, Offset),
 }
 
 fn find(
@@ -259,7 +247,7 @@ fn find(
             Ok(Lookup::Known(at(log.local_log_start_offset())))
         }
         MAX_TIMESTAMP if version >= MAX_TIMESTAMP_FROM => {
-            Ok(Lookup::Search(TimestampSearch::largest(log), end))
+            Ok(Lookup::Search(TimeSearch::largest(log), end))
         }
         LATEST_TIERED if version >= LATEST_TIERED_FROM => {
             Ok(Lookup::Known(remote_end().map_or(NOTHING, |end| at(end.plus(-1)))))
@@ -269,7 +257,7 @@ fn find(
             Ok(Lookup::Known(if log.remote().is_some() || is_tiered() { at(pending) } else { NOTHING }))
         }
         ..0 => Err(ErrorCode::UnsupportedVersion),
-        time => Ok(Lookup::Search(TimestampSearch::first(log, Millis(time)), end)),
+        time => Ok(Lookup::Search(TimeSearch::first(log, Millis(time)), end)),
     }
 }
 

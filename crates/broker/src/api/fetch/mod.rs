@@ -36,7 +36,7 @@ use super::Node;
 use super::request::exchange::Exchange;
 use super::request::rights::{CLUSTER, Operation, Right, Rights};
 use crate::replication::mending::DEBUGGING_REPLICA_ID;
-use crate::tiering::Tiering;
+use crate::tiering;
 
 use budget::UNBUDGETED_WAIT_MS_MAX;
 pub(crate) use budget::WaitBudget;
@@ -44,7 +44,6 @@ use parked::Parked;
 use pending::Pending;
 use quota::FetchQuota;
 pub(crate) use read::check_epoch;
-use remote::RemoteFetch;
 use session::{Circumstances, FetchKey, FetchParams, Plan, Session, Visit};
 pub(crate) use session_table::FetchSessions;
 use session_table::SessionClaim;
@@ -172,8 +171,8 @@ pub(crate) fn fetch(node: &Node, cx: &mut Cx, exchange: Exchange, request: Fetch
         return quota::respond_empty(&node.fetch_sessions, exchange, &plan);
     }
     let (mut quota, mut permit) = (None, None);
-    let remote = node.tiering.as_deref().map(Tiering::reads);
-    remote.iter().for_each(|reads| RemoteFetch::allow_wait(reads, &mut reading, &wanted));
+    let log_reader = tiering::reader(node.tiering.as_deref());
+    remote::allow_wait(&log_reader, &mut reading, &wanted);
     // A follower needs no permit: it waits only on its own partitions, and once on each.
     if follower.is_none() {
         if reading.may_be_redirected {
@@ -208,7 +207,7 @@ pub(crate) fn fetch(node: &Node, cx: &mut Cx, exchange: Exchange, request: Fetch
         changed,
         quota,
         notebook,
-        remote,
+        log_reader,
         _permit: permit,
     };
     Parked::begin(cx, &node.cluster, reading, pending, has_idle);

@@ -10,7 +10,7 @@ use fencepost_tiered::RemoteWait;
 use fencepost_types::Offset;
 
 use super::pending::Pending;
-use super::remote::{RemoteFetch, is_remote};
+use super::remote::{Loads, is_remote};
 use super::session::FetchParams;
 use super::{Follower, Reading, Wanted, read};
 use crate::cluster::view::ClusterView;
@@ -62,7 +62,7 @@ impl Parked {
         else {
             return pending.respond(cx, cluster, reading);
         };
-        let remote = pending.remote.clone();
+        let mut loads = Loads::new(pending.log_reader.clone());
         let idle = pending.plan.while_latest(|session| Arc::clone(&session.idle)).filter(|_| has_idle);
         let parked = Arc::new(Self {
             cluster: Arc::clone(cluster),
@@ -79,10 +79,9 @@ impl Parked {
                 return parked.wake(cx);
             }
         }
-        if let Some(mut remote) = remote.map(RemoteFetch::new)
-            && remote_offsets
+        if remote_offsets
                 .into_iter()
-                .any(|(replica, offset)| remote.wait(cx, replica, offset, Arc::<Self>::downgrade(&parked)))
+                .any(|(replica, offset)| loads.wait(cx, replica, offset, Arc::<Self>::downgrade(&parked)))
         {
             return parked.wake(cx);
         }

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use fencepost_config::TRANSACTION_STATE_TOPIC;
 use fencepost_engine::{Cx, Lane};
-use fencepost_tiered::RemoteReads;
+use fencepost_tiered::LogReader;
 use fencepost_types::{Nanos, Offset};
 
 use super::budget::WaitPermit;
@@ -33,8 +33,7 @@ pub(super) struct Pending {
     pub(super) quota: Option<FetchQuota>,
     /// Set for a `read_uncommitted` consumer.
     pub(super) notebook: Option<Arc<Notebook>>,
-    /// Set on a node with tiered storage.
-    pub(super) remote: Option<Arc<RemoteReads>>,
+    pub(super) log_reader: LogReader,
     pub(super) _permit: Option<WaitPermit>,
 }
 
@@ -65,7 +64,7 @@ impl Pending {
             wanted.sort_by_key(|one| one.turn);
             self.authorized_at = Offset::NONE;
         }
-        let mut reader = Reader::new(reading, Arc::clone(&self.wanted), idle, self.remote.take());
+        let mut reader = Reader::new(reading, Arc::clone(&self.wanted), idle, std::mem::take(&mut self.log_reader));
         cx.billed_to(self.exchange.payer(), |cx| {
             if reader.read_on(cx, &cluster.throttles.leader, Reads::Cached) {
                 return self.send(cx, cluster, &reading, reader.into_parts());

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use fencepost_engine::{Cx, FetchIsolation, Flow, IdleSet, IdleWatch, Replica, ReplicaState};
 use fencepost_partition::AbortedTxn;
 use fencepost_storage::{AbortSearch, Log, LogRecords, LogSearch, ReadError, SearchStep};
-use fencepost_tiered::{Block, RemoteReads};
+use fencepost_tiered::{Demand, Found, LogReader, Scope};
 use fencepost_types::{BrokerId, ErrorCode, LeaderEpoch, Offset};
 
-use super::remote::{RemoteFetch, RemotePart};
+use super::remote::Loads;
 use super::session::{FetchKey, FetchParams};
 use super::{Reading, Wanted};
 use crate::cluster::throttles::Throttle;
@@ -80,7 +80,7 @@ pub(super) struct Reader {
     parts: Vec<Part>,
     /// The partition after `parts`, while its files are read.
     current: Option<Current>,
-    remote: Option<RemoteFetch>,
+    loads: Loads,
 }
 
 struct Current {
@@ -88,8 +88,8 @@ struct Current {
     /// The offset at which the read begins. After a gap at the end of the remote store, it is above the
     /// requested offset.
     from: Offset,
-    /// The block that `found` is in, if it is of the remote store.
-    block: Option<Arc<Block>>,
+    /// Whether `found` is from the remote store.
+    is_remote: bool,
     /// The records that were found, while the index entries of their aborted transactions are read.
     found: Option<Box<(LogRecords, AbortSearch)>>,
     at: Watermarks,
@@ -109,7 +109,7 @@ enum Progress {
 
 impl Current {
     fn new(search: LogSearch, from: Offset, at: Watermarks) -> Self {
-        Self { search, from, block: None, found: None, at, end: from, is_counted: false, idle: None }
+        Self { search, from, is_remote: false, found: None, at, end: from, is_counted: false, idle: None }
     }
 
     /// Returns false if it has stopped at a read that `reads` does not allow.
@@ -151,11 +151,7 @@ impl Current {
             self.found = Some(Box::new((records, aborts)));
             return Ok(Progress::NeedsRead);
         }
-        let Some(mut aborted) = aborts.finish(log)? else { return Ok(Progress::Outdated) };
-        if let Some(block) = &self.block {
-            aborted = block.aborted(offset..self.end, aborted);
-        }
-        Ok(Progress::Found(records, Some(aborted)))
+        Ok(aborts.finish(log)?.map_or(Progress::Outdated, |aborted| Progress::Found(records, Some(aborted))))
     }
 }
 
@@ -164,7 +160,7 @@ impl Reader {
         reading: Reading,
         wanted: Arc<Vec<Wanted>>,
         idle: Option<Arc<IdleSet>>,
-        remote: Option<Arc<RemoteReads>>,
+        log_reader: LogReader,
     ) -> Self {
         let limits = Limits { bytes_max: reading.bytes_max, held_bytes_max: HELD_BYTES_MAX };
         let parts = Vec::with_capacity(wanted.len());
@@ -176,7 +172,7 @@ impl Reader {
             has_found_records: false,
             parts,
             current: None,
-            remote: remote.map(RemoteFetch::new),
+            loads: Loads::new(log_reader),
         }
     }
 
@@ -220,42 +216,34 @@ impl Reader {
         let at = check_params(&self.reading, state, &one.params)?;
         // The segment of a search may have left the disk while it was read.
         let local_start = state.log.local_log_start_offset();
-        let current = match self.current.take().filter(|it| it.block.is_some() || it.from >= local_start) {
+        let current = match self.current.take().filter(|it| it.is_remote || it.from >= local_start) {
             Some(current) => current,
-            None if one.params.offset >= local_start => {
-                self.begin(cx, throttle, (one, one.params.offset), replica, state, at)
-            }
             None => {
-                let limits = self.limits_of(&one.params);
-                let read = |remote: &mut RemoteFetch| {
-                    remote.read(cx, (replica, state), &self.reading, one.params.offset, limits)
+                let (Reading { isolation, is_debugging, .. }, log) = (self.reading, &state.log);
+                let (bytes_max, min_one_message) = self.limits_of(&one.params);
+                let all = Scope::of(one.params.offset..isolation.end_offset(log), bytes_max);
+                let scope = Scope { min_one_message, skips_emptied: !is_debugging, ..all };
+                let is_committed = isolation == FetchIsolation::TxnCommitted;
+                let served = |records| {
+                    let aborted = is_committed.then(Vec::new);
+                    Ok(Some(Read { at, records, aborted, read_replica: None, uncommitted_end: None }))
                 };
-                let served = |records, aborted| Read {
-                    at,
-                    records,
-                    aborted,
-                    read_replica: None,
-                    uncommitted_end: None,
-                };
-                match self.remote.as_mut().map_or(RemotePart::Failed, read) {
-                    RemotePart::Failed => return Err(refused(ErrorCode::KafkaStorageError)),
-                    RemotePart::Nothing => {
-                        let is_committed = self.reading.isolation == FetchIsolation::TxnCommitted;
-                        return Ok(Some(served(
-                            LogRecords::Held(Default::default()),
-                            is_committed.then(Vec::new),
-                        )));
+                match self.loads.find(cx, replica, log, &scope, Demand::Load) {
+                    Found::Local(from) => self.begin(cx, throttle, (one, from), replica, state, at),
+                    Found::Failed => return Err(refused(ErrorCode::KafkaStorageError)),
+                    Found::Nothing | Found::Loading => return served(LogRecords::Held(Default::default())),
+                    Found::Remote(batches) => {
+                        let records = LogRecords::File(self.loads.log_reader.take(log, &batches));
+                        if !is_committed {
+                            return served(records);
+                        }
+                        Current {
+                            is_remote: true,
+                            end: batches.next_offset(),
+                            found: Some(Box::new((records, batches.abort_search(log)))),
+                            ..Current::new(LogSearch::new(local_start, 0, local_start, false, 0), local_start, at)
+                        }
                     }
-                    RemotePart::Batches(_, slice, None) => {
-                        return Ok(Some(served(LogRecords::File(slice.records), None)));
-                    }
-                    RemotePart::Batches(block, slice, Some(aborts)) => Current {
-                        block: Some(block),
-                        end: slice.next_offset,
-                        found: Some(Box::new((LogRecords::File(slice.records), aborts))),
-                        ..Current::new(LogSearch::new(local_start, 0, local_start, false, 0), local_start, at)
-                    },
-                    RemotePart::Local(from) => self.begin(cx, throttle, (one, from), replica, state, at),
                 }
             }
         };

@@ -25,7 +25,7 @@ use fencepost_engine::{Cx, Lock, LogLimit, Replicas};
 use fencepost_metadata::features::SHARE_VERSION;
 use fencepost_peers::{ControllerLink, Network};
 use fencepost_storage::StorageError;
-use fencepost_tiered::RemoteReads;
+use fencepost_tiered::LogReader;
 
 use super::state::Persister;
 use crate::cluster::appliers::{Applier, Change, ChangedConfigs};
@@ -43,8 +43,7 @@ pub(crate) struct ShareLeader {
     cluster: Arc<ClusterView>,
     persister: Arc<Persister>,
     dead_letter_topics: DeadLetterTopics,
-    /// Set on a node with tiered storage.
-    remote: Option<Arc<RemoteReads>>,
+    log_reader: LogReader,
     table: Lock<Table>,
     loads: Lock<Loads>,
     /// Whether a session was ever opened. Until then the end of a connection does not lock the table.
@@ -86,7 +85,7 @@ impl ShareLeader {
         persister: Arc<Persister>,
         network: Arc<dyn Network>,
         controller: Arc<dyn ControllerLink>,
-        remote: Option<Arc<RemoteReads>>,
+        log_reader: LogReader,
     ) -> Arc<Self> {
         Arc::new(Self {
             dead_letter_topics: DeadLetterTopics {
@@ -97,7 +96,7 @@ impl ShareLeader {
             },
             cluster,
             persister,
-            remote,
+            log_reader,
             table: Lock::default(),
             loads: Lock::default(),
             is_used: AtomicBool::new(false),

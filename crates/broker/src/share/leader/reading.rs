@@ -8,14 +8,16 @@ use fencepost_engine::{Cx, FetchIsolation, Replica, ReplicaState};
 use fencepost_partition::AbortedTxn;
 use fencepost_records::{Batch, BatchHeader};
 use fencepost_share::LogBatch;
-use fencepost_storage::{AbortSearch, BatchListing, FilePart, Log, ReadError};
-use fencepost_tiered::{Block, Demand, Found, RemoteReads};
+use fencepost_storage::{AbortSearch, BatchListing, FilePart, ReadError};
+use fencepost_tiered::{Demand, Found, LogReader, RemoteBatches, Scope};
 use fencepost_types::{ErrorCode, Offset};
 
 /// A delivery without a record lies in the end of one batch and the beginning of the next.
 const THINNED_BATCHES_MAX: usize = 2;
 /// The most holes that are noted for a batch. A fetch gets a record from between any two.
 const HOLES_MAX: usize = 4_096;
+/// The most batches that are listed from the store at once, as from the disk.
+const REMOTE_BATCHES_MAX: usize = 4_096;
 
 /// Which reads a thread may do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,8 +38,7 @@ pub(super) struct Listed {
 #[allow(clippy::large_enum_variant, reason = "it lives on the stack for one read")]
 enum Listing {
     Local(BatchListing),
-    /// A block of the remote store, the index of the first batch in it, and the headers from there on.
-    Remote(Arc<Block>, usize, Vec<BatchHeader>),
+    Remote(RemoteBatches, Vec<BatchHeader>),
 }
 
 impl Listing {
@@ -51,9 +52,7 @@ impl Listing {
     fn part(&self, indexes: Range<usize>) -> Option<FilePart> {
         match self {
             Self::Local(listing) => listing.part(indexes),
-            Self::Remote(block, first, _) => {
-                Some(block.slice(first + indexes.start..first + indexes.end)?.records)
-            }
+            Self::Remote(batches, _) => batches.part(indexes),
         }
     }
 }
@@ -109,10 +108,10 @@ fn holes_of(part: &FilePart, from: Offset) -> Option<Vec<Range<Offset>>> {
 }
 
 /// Lists the beginning of `wanted`. `None` if that must be tried again on a disk thread, because it needs the device or the log has
-/// changed. The listing is empty while its batches are loaded from the `remote` store.
+/// changed. The listing is empty while its batches are loaded from the remote store.
 pub(super) fn list(
     cx: &mut Cx,
-    (replica, remote): (&Arc<Replica>, Option<(&Arc<RemoteReads>, Demand)>),
+    (replica, log_reader, demand): (&Arc<Replica>, &LogReader, Demand),
     wanted: Range<Offset>,
     bytes_max: usize,
     isolation: FetchIsolation,
@@ -120,13 +119,20 @@ pub(super) fn list(
 ) -> Result<Option<Listed>, ErrorCode> {
     let start = wanted.start;
     let begun = locked(cx, replica, start, |cx, ReplicaState { log, .. }| {
-        let end = isolation.end_offset(log);
-        if let Some(remote) =
-            remote.filter(|_| (log.log_start_offset()..log.local_log_start_offset()).contains(&start))
-        {
-            return Ok(Some(begin_remote(cx, (replica, log), remote, wanted, bytes_max, isolation)));
-        }
-        Ok(Some(BatchListing::begin(log, wanted, end, bytes_max)?.map_or(Begun::Nothing(end), Begun::Local)))
+        let bound = isolation.end_offset(log);
+        let scope = Scope { bound, ..Scope::of(wanted.clone(), bytes_max) };
+        Ok(Some(match log_reader.find(cx, replica, log, &scope, demand) {
+            Found::Local(from) if from > start => Begun::Nothing(from.min(bound)),
+            Found::Local(_) => BatchListing::begin(log, wanted, bound, bytes_max)?.map_or(Begun::Nothing(bound), Begun::Local),
+            Found::Remote(batches) => {
+                let headers = batches.headers(REMOTE_BATCHES_MAX);
+                let end = headers.last().map_or(start, BatchHeader::next_offset);
+                let search = (isolation == FetchIsolation::TxnCommitted).then(|| batches.abort_search(log));
+                Begun::Remote(Listing::Remote(batches, headers), end, search)
+            }
+            Found::Nothing | Found::Loading => Begun::Nothing(start),
+            Found::Failed => Begun::Failed,
+        }))
     });
     let (listing, end, search) = match begun? {
         None => return Ok(None),
@@ -160,37 +166,9 @@ pub(super) fn list(
         let Some(found) = locked(cx, replica, start, |_, state| Ok(search.finish(&state.log)?))? else {
             return Ok(None);
         };
-        aborted =
-            if let Listing::Remote(block, ..) = &listing { block.aborted(start..end, found) } else { found };
+        aborted = found;
     }
     Ok(Some(Listed { offsets: start..end, batches: classify(&listing, aborted), listing: Some(listing) }))
-}
-
-fn begin_remote(
-    cx: &mut Cx,
-    (replica, log): (&Replica, &Log),
-    (remote, demand): (&Arc<RemoteReads>, Demand),
-    wanted: Range<Offset>,
-    bytes_max: usize,
-    isolation: FetchIsolation,
-) -> Begun {
-    /// As many as a listing of the disk has at most.
-    const BATCHES_MAX: usize = 4_096;
-    let bound = isolation.end_offset(log);
-    let (block, end) = match remote.find(cx, replica, log, wanted.start, demand) {
-        Found::Block(block, end) => (block, end),
-        Found::Loading => return Begun::Nothing(wanted.start),
-        Found::Failed => return Begun::Failed,
-        Found::Local(next) => return Begun::Nothing(next.min(bound)),
-    };
-    let readable = block.fitting(block.batches(wanted.start, end.min(bound)), bytes_max, true);
-    let last_wanted = block.batches(wanted.end.plus(-1), end).start.max(readable.start);
-    let headers =
-        block.headers(readable.start..readable.end.min(last_wanted + 1).min(readable.start + BATCHES_MAX));
-    let Some(end) = headers.last().map(BatchHeader::next_offset) else { return Begun::Nothing(wanted.start) };
-    let search =
-        (isolation == FetchIsolation::TxnCommitted).then(|| AbortSearch::of_offsets(log, wanted.start, end));
-    Begun::Remote(Listing::Remote(block, readable.start, headers), end, search)
 }
 
 /// Runs one step under the replica's lock, and reports damage as a Fetch does.

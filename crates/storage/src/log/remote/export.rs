@@ -53,7 +53,7 @@ impl ProducerFiles {
     }
 
     /// Makes them the files for `offset`. They are durable after a sync of the directory.
-    pub(in crate::log) fn write(&self, disk: &dyn Disk, directory: &str, offset: Offset) -> DiskResult<()> {
+    pub(super) fn write(&self, disk: &dyn Disk, directory: &str, offset: Offset) -> DiskResult<()> {
         let files = [(FileKind::Window, &self.windows), (FileKind::Snapshot, &self.snapshot)];
         files.into_iter().filter(|(_, content)| !content.is_empty()).try_for_each(|(kind, content)| {
             replace_unsynced(disk, &join(directory, &offset_file(offset, kind)), content)
@@ -71,14 +71,6 @@ pub struct SegmentExport {
     pub leader_epochs: Vec<(LeaderEpoch, Offset)>,
     /// Finds every aborted transaction that overlaps it, wherever the marker lies.
     pub aborts: AbortSearch,
-    snapshot: SnapshotPlace,
-}
-
-impl SegmentExport {
-    /// Reads the producer state at its end. Errors: the disk fails.
-    pub fn producer_files(&self) -> DiskResult<ProducerFiles> {
-        self.snapshot.read()
-    }
 }
 
 /// Where the producer state at the end of a segment lies.
@@ -169,7 +161,6 @@ impl Log {
             records: FilePart::new(file, 0, closed.bytes as usize, self.lease.clone(), false, None),
             leader_epochs: epochs.copied().collect(),
             aborts: AbortSearch::of_offsets(self, closed.base_offset, closed.end_offset),
-            snapshot: self.snapshot_place(closed.end_offset),
         }))
     }
 }

@@ -8,6 +8,7 @@
 //! Differs from Kafka, which keeps this list in a topic. Here it lies beside the segments, so retention needs no store, and a disk
 //! that is restored from a copy never reads the uploads of the history that it has lost.
 
+mod beginning;
 mod export;
 mod file;
 mod recall;
@@ -18,7 +19,7 @@ use std::collections::VecDeque;
 use std::ops::Range;
 
 use fencepost_partition::AbortedTxn;
-use fencepost_types::{LeaderEpoch, Millis, Now, Offset};
+use fencepost_types::{Millis, Now, Offset};
 
 use super::Log;
 use super::sync::SyncStep;
@@ -27,6 +28,7 @@ use crate::error::StorageError;
 use crate::file_name::{OFFSET_MAX, REMOTE_FILE, TIERED_FILE};
 use file::{FILE_BYTES_MAX, RECORD_BYTES, Record};
 
+pub use beginning::Beginning;
 pub use export::{ClosedSegment, ProducerFiles, SegmentExport, SnapshotPlace};
 pub use recall::RecalledSegment;
 pub use restart::RemoteStart;
@@ -267,19 +269,6 @@ impl Log {
                 .inspect_err(|_| self.remote = None)?;
         }
         Ok(())
-    }
-
-    /// Takes the leader epochs of the remote offsets from a description, after the epoch file has lost them. Returns whether it
-    /// lacked any.
-    ///
-    /// Errors: the disk fails or is full.
-    pub fn restore_remote_epochs(&mut self, epochs: &[(LeaderEpoch, Offset)]) -> Result<bool, StorageError> {
-        self.check_online()?;
-        let has_changed = self.epochs.prepend(epochs, self.log_start_offset);
-        self.epochs.truncate_from_start(self.log_start_offset());
-        self.epochs_changed |= has_changed;
-        self.write_epochs()?;
-        Ok(has_changed)
     }
 
     /// Gives up the remote part, durably: the log then starts at its local start. Errors: the disk fails.

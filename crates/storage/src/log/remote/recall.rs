@@ -6,7 +6,7 @@ use std::sync::Arc;
 use fencepost_partition::AbortedTxn;
 use fencepost_types::{Now, Offset};
 
-use super::{Log, ProducerFiles, RemoteSegment};
+use super::{Beginning, Log, RemoteSegment};
 use crate::disk::{Disk, DiskResult, join, remove_if_there};
 use crate::error::StorageError;
 use crate::file_name::{FileKind, offset_file};
@@ -104,16 +104,13 @@ impl Log {
         })
     }
 
-    /// Makes a finished segment the first, durably. `producers` is the producer state at its base. Returns false if the log has
-    /// changed so that the segment no longer precedes it.
+    /// Makes the segment of `beginning` the first, durably. Returns false if the log has changed so that the segment no longer
+    /// precedes it.
     ///
     /// Errors: the disk fails or is full.
-    pub fn end_recall(
-        &mut self,
-        recalled: RecalledSegment,
-        producers: &ProducerFiles,
-    ) -> Result<bool, StorageError> {
+    pub fn end_recall(&mut self, beginning: Beginning) -> Result<bool, StorageError> {
         self.check_online()?;
+        let Some(recalled) = &beginning.segment else { return Ok(false) };
         let last = recalled.offsets.end.plus(-1);
         let fits = self.offset_to_recall() == Some(last)
             && self.remote().and_then(|it| it.earliest_at(last)).is_some_and(|(it, _)| it == recalled.upload)
@@ -122,25 +119,19 @@ impl Log {
         if !fits {
             return Ok(false);
         }
-        self.put_first(recalled, producers)?;
-        self.keep_released();
         self.sync.owe_retirement(self.directory.clone());
-        self.disk.sync_dir(&self.directory)?;
+        self.begin_with(beginning)?;
+        self.keep_released();
         self.write_abort_counts()?;
         Ok(true)
     }
 
     /// Gives a finished segment its names, which a sync of the directory makes durable.
-    pub(super) fn put_first(
-        &mut self,
-        mut recalled: RecalledSegment,
-        producers: &ProducerFiles,
-    ) -> DiskResult<()> {
+    pub(super) fn put_first(&mut self, mut recalled: RecalledSegment) -> DiskResult<()> {
         let Some(segment) = &mut recalled.segment else { return Ok(()) };
         let (disk, directory, base_offset) = (&*recalled.disk, &recalled.directory, recalled.offsets.start);
         let path = |kind| join(directory, &offset_file(base_offset, kind));
         // Recovery removes these files without their `.log`, but would take a `.log` without its `.txnindex` for one without aborts.
-        producers.write(disk, directory, base_offset)?;
         segment.offset_index.rename(disk, path(FileKind::OffsetIndex))?;
         segment.time_index.rename(disk, path(FileKind::TimeIndex))?;
         segment.txn_index.rename(disk, path(FileKind::TxnIndex))?;
@@ -148,7 +139,6 @@ impl Log {
         segment.rename(disk, directory, "")?;
         segment.close_indexes();
         self.segments.splice(..0, recalled.segment.take());
-        self.snapshots.extend((!producers.snapshot.is_empty()).then_some(base_offset));
         Ok(())
     }
 }

@@ -4,37 +4,27 @@
 use std::sync::Arc;
 
 use fencepost_partition::AbortedTxn;
-use fencepost_types::{LeaderEpoch, Now, Offset};
+use fencepost_types::{Now, Offset};
 
-use super::{Log, ProducerFiles, RecalledSegment, RemoteLog, RemoteSegment};
-use crate::disk::replace_unsynced;
+use super::{Beginning, Log, RemoteLog, RemoteSegment};
 use crate::disk::reserve::WritePriority;
 use crate::error::StorageError;
-use crate::file_name::EPOCH_FILE;
-use crate::leader_epochs::LeaderEpochs;
 use crate::log::Retired;
-use crate::text_file::format_epochs;
 
 /// What a log begins anew with.
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct RemoteStart {
-    /// Its local start.
-    pub offset: Offset,
+    /// Its local part.
+    pub beginning: Beginning,
     /// Its log start offset.
     pub log_start_offset: Offset,
     /// See [`RemoteLog::origin`].
     pub origin: Offset,
-    /// The uploads for its list. Those that end above `offset` are left out.
+    /// The uploads for its list. Those that end above the local start are left out.
     pub uploads: Vec<RemoteSegment>,
     /// See [`Log::add_late_abort`]. Those whose markers will be on the disk are left out.
     pub late_aborts: Vec<AbortedTxn>,
-    /// Its leader epochs. Those beyond the end of the new log are left out.
-    pub leader_epochs: Vec<(LeaderEpoch, Offset)>,
-    /// The producer state at `offset`.
-    pub producers: ProducerFiles,
-    /// A finished segment that begins at `offset`.
-    pub segment: Option<RecalledSegment>,
 }
 
 impl Log {
@@ -49,7 +39,7 @@ impl Log {
 
     /// Durably drops all local batches, and becomes `start`. The checkpoints must be limited as for
     /// [`Log::truncate_fully_and_start_at`]. A crash leaves a part of the old log, an empty one or the new one, because its
-    /// segments come last. `None` if the log has moved to another directory since `start.segment` was begun.
+    /// segments come last. `None` if the log has moved to another directory since the segment of `start` was begun.
     ///
     /// Errors: the disk fails or is full. Once anything was changed, that takes the log offline.
     pub fn restart_from_store(
@@ -58,13 +48,13 @@ impl Log {
         now: Now,
     ) -> Result<Option<Retired>, StorageError> {
         self.check_online()?;
-        if start.segment.as_ref().is_some_and(|it| !Arc::ptr_eq(&it.disk, &self.disk)) {
+        if start.beginning.segment.as_ref().is_some_and(|it| !Arc::ptr_eq(&it.disk, &self.disk)) {
             return Ok(None);
         }
         self.check_reserve(WritePriority::Bulk)?;
         self.ensure_directory(now)?;
         self.sync_now()?;
-        let (offset, end) = (start.offset, start.segment.as_ref().map_or(start.offset, |it| it.offsets.end));
+        let (offset, end) = (start.beginning.offset, start.beginning.end_offset());
         let log_start = start.log_start_offset.min(end);
         let mut remote =
             RemoteLog { origin: start.origin.min(log_start), ..RemoteLog::starting_at(log_start) };
@@ -76,21 +66,7 @@ impl Log {
             log.log_start_offset = offset.max(log_start);
             log.remote = Some(Box::new(remote));
             log.rewrite_remote_file()?;
-            log.epochs = LeaderEpochs::new(start.leader_epochs);
-            log.epochs.truncate_from_end(end);
-            log.epochs.truncate_from_start(log_start);
-            replace_unsynced(
-                &*log.disk,
-                &log.path(EPOCH_FILE),
-                format_epochs(log.epochs.entries()).as_bytes(),
-            )?;
-            log.epochs_changed = false;
-            match start.segment {
-                Some(segment) => log.put_first(segment, &start.producers)?,
-                None => start.producers.write(&*log.disk, &log.directory, offset)?,
-            }
-            log.disk.sync_dir(&log.directory)?;
-            log.snapshots.extend((!start.producers.snapshot.is_empty()).then_some(offset));
+            log.begin_with(start.beginning)?;
             log.create_directory(now.wall)?;
             log.rebuild_producers(now.wall)?;
             log.producers.on_log_start(log_start);

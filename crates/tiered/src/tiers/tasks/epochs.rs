@@ -32,9 +32,9 @@ impl Job for Epochs {
         let place = Place::new(&self.replica, self.upload);
         let description = tiers.store.description(&place);
         tiers.notes.note_read(cx, &place, None, &description);
-        let epochs = description?.leader_epochs;
+        let beginning = description?.into_beginning();
         let has_changed = self.replica.change_tiers(cx, |log| {
-            if source(log) == Some(self.upload) { log.restore_remote_epochs(&epochs) } else { Ok(false) }
+            if source(log) == Some(self.upload) { log.mend_beginning(beginning) } else { Ok(false) }
         })??;
         Ok(if has_changed { Step::Done } else { Step::Nothing })
     }

@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering::SeqCst;
 
 use fencepost_engine::{Cx, Replica};
 use fencepost_partition::AbortedTxn;
-use fencepost_storage::{Log, ProducerFiles, RecalledSegment, RemoteSegment};
+use fencepost_storage::{Beginning, Log, ProducerFiles, RecalledSegment, RemoteSegment};
 use fencepost_types::Offset;
 
 use super::{Job, Look, Step};
@@ -121,7 +121,9 @@ impl Recall {
         files.finish(&description.aborted)?;
         self.check_later_aborts()?;
         let producers = std::mem::take(&mut self.producers);
-        let is_back = self.replica.change_tiers(cx, |log| log.end_recall(files, &producers))??;
+        let (offset, leader_epochs) = (self.offsets.start, description.leader_epochs);
+        let beginning = Beginning { offset, leader_epochs, producers, segment: Some(files) };
+        let is_back = self.replica.change_tiers(cx, |log| log.end_recall(beginning))??;
         Ok(if is_back { Step::Done } else { Step::Nothing })
     }
 

@@ -95,7 +95,7 @@ impl Job for Restarting {
                 Ok(if has_restarted { Step::Done } else { Step::Nothing })
             }
             Stage::Copying(offsets, description) => {
-                let segment = self.start.segment.as_mut().expect("it is begun before this stage");
+                let segment = self.start.beginning.segment.as_mut().expect("it is begun before this stage");
                 let Some(block) =
                     description.blocks_from(offsets.start).first().filter(|_| !offsets.is_empty())
                 else {
@@ -152,7 +152,7 @@ impl Restarting {
                 self.start.uploads = leader.uploads.iter().map(|(upload, _)| *upload).collect();
                 (self.start.log_start_offset, self.start.origin) = (leader.log_start_offset, origin);
                 self.start.late_aborts = late_aborts;
-                self.begin_after(description);
+                self.start.beginning = description.into_beginning();
                 return self.begin_checking();
             }
             failure = lacks_producers(&place);
@@ -182,26 +182,21 @@ impl Restarting {
             found.map(|description| (place, description))
         };
         let (_, holding) = read(holder)?;
-        self.start.offset = holder.base_offset;
+        self.start.beginning.offset = holder.base_offset;
         match before.map(read).transpose()? {
-            Some((_, description)) if description.producers.is_usable() => self.begin_after(description),
+            Some((_, description)) if description.producers.is_usable() => self.start.beginning = description.into_beginning(),
             Some((place, _)) => return Err(lacks_producers(&place)),
             None => {}
         }
-        let offsets = self.start.offset..to;
+        let offsets = self.start.beginning.offset..to;
         if offsets.is_empty() {
             return self.begin_checking();
         }
-        self.start.leader_epochs.clone_from(&holding.leader_epochs);
-        self.start.segment =
+        self.start.beginning.leader_epochs.clone_from(&holding.leader_epochs);
+        self.start.beginning.segment =
             Some(self.replica.with(|state| state.log.begin_recall(holder, offsets.clone(), cx.now))??);
         self.stage = Stage::Copying(offsets, Box::new(holding));
         Ok(Step::Again(0))
-    }
-
-    fn begin_after(&mut self, description: Description) {
-        self.start.offset = description.upload.end_offset;
-        (self.start.leader_epochs, self.start.producers) = (description.leader_epochs, description.producers);
     }
 
     fn begin_checking(&mut self) -> Result<Step, Fault> {

@@ -6,8 +6,8 @@ use fencepost_config::OffsetReset;
 use fencepost_engine::{ConnectionId, Cx, Lane, Replica, Span};
 use fencepost_share::custody::{Call, Custody, is_fenced};
 use fencepost_share::{SharePartition, SharePartitionKey, StoredState};
-use fencepost_storage::{FoundTimestamp, TimestampSearch};
-use fencepost_tiered::TimeQuery;
+use fencepost_storage::FoundTimestamp;
+use fencepost_tiered::TimeSearch;
 use fencepost_types::{ErrorCode, Millis, Offset};
 
 use super::{HostedPartition, Phase, RETRY_MS};
@@ -95,11 +95,12 @@ impl HostedPartition {
 
     /// Ends the load at the first record at or after `time`.
     fn start_since(self: Arc<Self>, cx: &mut Cx, stored: StoredState, time: Millis) {
-        let (local, query) = match self.search_disk(time) {
+        let search = self.replica.as_leader(|state| TimeSearch::first(&state.log, time));
+        let (local, query) = match search.and_then(|search| search.search_disk(&self.replica)) {
             Ok(searched) => searched,
             Err(code) => return self.fail_load(cx, code),
         };
-        let remote = self.leader.remote.clone().zip(query);
+        let log_reader = self.leader.log_reader.clone();
         let end = move |cx: &mut Cx, remote: Result<Option<FoundTimestamp>, ErrorCode>| {
             let found = remote.map(|remote| remote.or(local).map(|found| found.offset));
             let readable = found.map(|found| found.filter(|offset| *offset < self.replica.high_watermark()));
@@ -108,26 +109,10 @@ impl HostedPartition {
                 Err(code) => self.fail_load(cx, code),
             }
         };
-        match remote {
-            Some((remote, query)) => remote.search(cx, query, remote.search_timeout_ms(), end),
+        match query {
+            Some(query) => log_reader.search_store(cx, query, log_reader.search_timeout_ms(), end),
             None => end(cx, Ok(None)),
         }
-    }
-
-    /// Also returns what is left to search in the remote store.
-    fn search_disk(&self, time: Millis) -> Result<(Option<FoundTimestamp>, Option<TimeQuery>), ErrorCode> {
-        let (mut search, local_start) = self.replica.as_leader(|state| {
-            (TimestampSearch::first(&state.log, time), state.log.local_log_start_offset())
-        })?;
-        while let Some(batch) =
-            self.replica.as_leader(|state| search.next_batch(&state.log))?.map_err(|it| it.code())?
-        {
-            search.visit(&batch).map_err(|error| error.code())?;
-        }
-        let query = self
-            .replica
-            .as_leader(|state| TimeQuery::first(&self.replica, &state.log, local_start, time))??;
-        Ok((search.found(), query))
     }
 
     fn end_load(self: &Arc<Self>, cx: &mut Cx, stored: &StoredState, reset_offset: Offset) {

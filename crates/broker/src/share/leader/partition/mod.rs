@@ -16,7 +16,7 @@ use std::sync::{Arc, Weak};
 use fencepost_engine::{Cx, DeadlineKey, FetchIsolation, Lane, Lock, Replica, Tenure};
 use fencepost_share::custody::Custody;
 use fencepost_share::{Acknowledgements, Demand, RecordState, SharePartition, SharePartitionKey};
-use fencepost_tiered::{Demand as RemoteDemand, RemoteReads};
+use fencepost_tiered::{Demand as RemoteDemand, LogReader};
 use fencepost_types::{ErrorCode, LeaderEpoch, Nanos, Offset, TopicPartition};
 
 use super::ShareLeader;
@@ -197,13 +197,9 @@ impl HostedPartition {
         }
     }
 
-    /// Where this partition's batches are read from: the replica, and on a tiered node the remote store.
-    /// `demand` says what to do about a remote block that is not in memory.
-    pub(super) fn source(
-        &self,
-        demand: RemoteDemand,
-    ) -> (&Arc<Replica>, Option<(&Arc<RemoteReads>, RemoteDemand)>) {
-        (&self.replica, self.leader.remote.as_ref().map(|remote| (remote, demand)))
+    /// Where this partition's batches are read from. `demand` says what to do about a remote block that is not in memory.
+    pub(super) fn source(&self, demand: RemoteDemand) -> (&Arc<Replica>, &LogReader, RemoteDemand) {
+        (&self.replica, &self.leader.log_reader, demand)
     }
 
     fn update<T>(self: &Arc<Self>, cx: &mut Cx, act: impl FnOnce(&mut Cx, &mut State) -> T) -> T {
