@@ -541,6 +541,24 @@ tests:
         eval_time: 5m
         exp_samples: [{labels: '{instance="bad"}', value: 1}]
 
+  - name: FencepostRemoteObjectsStay gives an operator a day
+    interval: 1m
+    input_series:
+      - series: fencepost_remote_stray_bytes{instance="bad"}
+        values: 500x1440
+      - series: fencepost_remote_store_claimed{instance="bad"}
+        values: 1x1440
+      - series: fencepost_remote_stray_bytes{instance="good"}
+        values: 0x1440
+      - series: fencepost_remote_store_claimed{instance="good"}
+        values: 0x60 1x1379
+    alert_rule_test:
+      - {alertname: FencepostRemoteObjectsStay, eval_time: 23h, exp_alerts: []}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="FencepostRemoteObjectsStay",alertstate="firing"})
+        eval_time: 1d
+        exp_samples: [{labels: '{instance="bad"}', value: 1}]
+
   - name: FencepostRemoteSegmentsDamaged ignores a segment that was uploaded again
     interval: 1m
     input_series:

@@ -356,6 +356,15 @@ groups:
           description: Consumers stop there. Run `fencepost doctor` for the objects and their offsets.
           runbook_url: https://github.com/fencepost/fencepost/blob/main/docs/runbook.md#remote-store
 
+      - alert: FencepostRemoteObjectsStay
+        expr: fencepost_remote_stray_bytes > 0 or fencepost_remote_store_claimed == 0
+        for: 1d
+        labels: {severity: warning}
+        annotations:
+          summary: The remote store keeps objects that no broker will delete
+          description: They cost only room. Run `fencepost doctor` for the way to remove them.
+          runbook_url: https://github.com/fencepost/fencepost/blob/main/docs/runbook.md#remote-store
+
       # Raise the 10 minutes if your transactions normally stay open for longer.
       - alert: FencepostRemoteUploadHeld
         expr: fencepost_remote_held_bytes > 0

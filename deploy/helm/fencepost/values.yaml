@@ -108,6 +108,7 @@ metrics:
 tiering:
   # Turns tiered storage on, with the store s3://BUCKET/PREFIX, pvc://CLAIM/FOLDER or a directory on one of `extraVolumeMounts`.
   # All brokers mount that claim or volume, so a cluster needs ReadWriteMany. A restored release needs a new prefix or folder.
+  # The pods' user or group must be able to write to that folder, because fsGroup skips most ReadWriteMany volumes.
   # Before you change or remove the store, run `fencepost topic untier` for each tiered topic.
   store: ""
   # A Secret with AWS_ variables, or a service account with a role, for the brokers. They read the Secret only when they start.
