@@ -9,7 +9,9 @@ use fencepost_metadata::Image;
 use fencepost_peers::{Channel, error_code};
 use fencepost_protocol::inquiry::{self, Subject};
 use fencepost_storage::StorageError;
-use fencepost_tiered::{Host, LogReader, OnAnswer, Peers, RemoteStore, Report, Tiers, Trouble, has_tiered_topics};
+use fencepost_tiered::{
+    Host, LogReader, OnAnswer, Peers, RemoteStore, Report, Tiers, Trouble, has_tiered_topics,
+};
 use fencepost_types::{BrokerId, Nanos, PartitionIndex, TopicName, TopicPartition, Uuid};
 
 use crate::cluster::appliers::{Applier, Change, ChangedConfigs};
@@ -61,7 +63,9 @@ pub(crate) fn report(tiering: Option<&Tiering>, cluster: &ClusterView) -> Option
     let (image, id) = (cluster.image(), cluster.node_id);
     let is_on = |value: &String| value.trim().eq_ignore_ascii_case("true");
     let tiered = image.configs().iter().filter(|(resource, values)| {
-        resource.kind == ResourceType::TOPIC && !cluster.is_standalone() && values.get(TIERED_KEY).is_some_and(is_on)
+        resource.kind == ResourceType::TOPIC
+            && !cluster.is_standalone()
+            && values.get(TIERED_KEY).is_some_and(is_on)
     });
     let led = tiered.filter_map(|(resource, _)| image.topic_by_name(&resource.name)).flat_map(|topic| {
         let own = topic.partitions.iter().filter(move |(_, it)| it.leader == id);
@@ -78,11 +82,16 @@ pub(crate) fn report(tiering: Option<&Tiering>, cluster: &ClusterView) -> Option
 }
 
 /// The name and the message of each problem, limited to the topics that the client `may_describe`.
-pub(crate) fn problems(report: Report, may_describe: impl Fn(&TopicPartition) -> bool) -> Vec<(&'static str, String)> {
+pub(crate) fn problems(
+    report: Report,
+    may_describe: impl Fn(&TopicPartition) -> bool,
+) -> Vec<(&'static str, String)> {
     let mut problems = Vec::from_iter(report.outage.map(|why| ("remote_unavailable", why)));
     problems.extend(report.copy.map(|why| ("remote_copy", why)));
     let strays = report.strays.into_iter().map(|(trouble, _)| trouble).collect();
-    for (name, troubles) in [("remote_damaged", report.damaged), ("remote_stalled", report.stalled), ("remote_stray", strays)] {
+    for (name, troubles) in
+        [("remote_damaged", report.damaged), ("remote_stalled", report.stalled), ("remote_stray", strays)]
+    {
         let visible = troubles.into_iter().filter(|it| it.partition.as_ref().is_none_or(&may_describe));
         problems.extend(visible.take(PROBLEMS_MAX).map(|it| (name, it.sentence)));
     }
@@ -127,7 +136,8 @@ impl Applier for Tiering {
         let deleted = change.local.deleted.iter().filter(|(topic, _)| is_deleted(topic.id));
         let before = self.last_image.swap(Arc::clone(&change.image));
         // A topic whose tiering is off may still have objects, whose order was on a disk that is gone.
-        let was_tiered = |name: &str| before.configs().value(&ConfigResource::topic(name), TIERED_KEY).is_some();
+        let was_tiered =
+            |name: &str| before.configs().value(&ConfigResource::topic(name), TIERED_KEY).is_some();
         let deleted = deleted.filter_map(|(topic, index)| {
             let name = TopicPartition { topic: topic.name.clone(), partition: *index };
             self.replicas.get(&name).filter(|replica| replica.topic_id == topic.id)

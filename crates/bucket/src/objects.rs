@@ -139,7 +139,8 @@ fn s3(bucket_and_prefix: &str, writes: bool) -> Opened {
 /// `AmazonS3Builder::from_env` would sign with the empty keys that Compose passes for unset ones, and so hide a role.
 fn configured(variables: impl Iterator<Item = (OsString, OsString)>) -> AmazonS3Builder {
     let settings = variables.filter_map(|(name, value)| {
-        let key: Key = name.to_str().filter(|name| name.starts_with("AWS_"))?.to_ascii_lowercase().parse().ok()?;
+        let key: Key =
+            name.to_str().filter(|name| name.starts_with("AWS_"))?.to_ascii_lowercase().parse().ok()?;
         Some((key, value.into_string().ok().filter(|value| !value.is_empty())?))
     });
     // Some servers lack the request that deletes many objects, and we delete one at a time anyway.
@@ -314,7 +315,8 @@ fn list_directory(directory: &std::path::Path, folder: &str, after: &str) -> io:
 
 fn used_folders(directory: &std::path::Path) -> io::Result<Vec<String>> {
     let entries = fs::read_dir(directory)?.collect::<io::Result<Vec<_>>>()?;
-    let used = entries.iter().filter(|it| fs::read_dir(it.path()).is_ok_and(|mut files| files.next().is_some()));
+    let used =
+        entries.iter().filter(|it| fs::read_dir(it.path()).is_ok_and(|mut files| files.next().is_some()));
     Ok(used.map(|it| it.file_name().to_string_lossy().into_owned()).collect())
 }
 

@@ -72,7 +72,11 @@ impl Location {
 
     fn finish<T>(&self, call: impl FnOnce(&Objects) -> Pending<T>) -> Result<T, StoreError> {
         Handle::current().block_on(call(self.objects()?)).map_err(|error| {
-            if let Error::Archived(text) = error { StoreError::Archived(text) } else { StoreError::Failed(error.to_string()) }
+            if let Error::Archived(text) = error {
+                StoreError::Archived(text)
+            } else {
+                StoreError::Failed(error.to_string())
+            }
         })
     }
 }
@@ -139,7 +143,10 @@ impl Store {
         receiver.recv_timeout(limit).unwrap_or_else(|_| {
             let overdue = Arc::clone(&self.overdue);
             self.handle.spawn(async move { drop((running.await, overdue)) });
-            Err(StoreError::Failed(format!("the remote store has not responded within {} s", limit.as_secs())))
+            Err(StoreError::Failed(format!(
+                "the remote store has not responded within {} s",
+                limit.as_secs()
+            )))
         })
     }
 }
@@ -151,8 +158,9 @@ impl RemoteStore for Store {
             // Only the first write, which claims a new store, can find the directory absent. Every later
             // write follows a read that has found the store.
             if location.is_absent() {
-                Access::create(location.text.as_ref())
-                    .map_err(|error| StoreError::Failed(format!("cannot create {}: {error}", location.text)))?;
+                Access::create(location.text.as_ref()).map_err(|error| {
+                    StoreError::Failed(format!("cannot create {}: {error}", location.text))
+                })?;
             }
             location.finish(|objects| objects.create(&name, content))
         })

@@ -83,16 +83,16 @@ pub use file_part::FilePart;
 pub use journal::{Journal, JournalReplay, JournaledBatches};
 pub use log::{AbortRebuild, AbortSearch, BatchListing, LogSearch, SearchStep};
 pub use log::{
-    AppendOutcome, Appended, Counted, Cut, FlushScope, FlushTicket, FoundTimestamp, FutureLog, FuturePiece,
-    Inspection, Log, LogFault, LogPosition, LogRecords, MarkerAppend, ReadSlice, Recovery, RecoveryReport,
-    Expiry, RetentionReason, Retired, SegmentCheck, TimestampSearch, inspect_log,
+    AppendOutcome, Appended, Counted, Cut, Expiry, FlushScope, FlushTicket, FoundTimestamp, FutureLog,
+    FuturePiece, Inspection, Log, LogFault, LogPosition, LogRecords, MarkerAppend, ReadSlice, Recovery,
+    RecoveryReport, RetentionReason, Retired, SegmentCheck, TimestampSearch, inspect_log,
 };
-pub use log::{Cleanable, CleanerConfig, Cleaning, CleaningReport, CleaningStep, CleaningTurn};
 #[doc(hidden)]
 pub use log::{
-    Beginning, ClosedSegment, ProducerFiles, RecalledSegment, RemoteLog, RemoteSegment, RemoteStart, SegmentExport,
-    SnapshotPlace, Sweep,
+    Beginning, ClosedSegment, ProducerFiles, RecalledSegment, RemoteLog, RemoteSegment, RemoteStart,
+    SegmentExport, SnapshotPlace, Sweep,
 };
+pub use log::{Cleanable, CleanerConfig, Cleaning, CleaningReport, CleaningStep, CleaningTurn};
 pub use log::{CutTxn, ExpectedLog, Losses, LostRange, Salvage, TxnEffect, for_each_intact_batch};
 #[doc(hidden)]
 pub use log::{LogFiles, TailCopy};

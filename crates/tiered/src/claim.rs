@@ -114,7 +114,8 @@ impl Claim {
     pub(crate) fn confirm(&self, store: &Store) -> Result<bool, Fault> {
         let record = self.record();
         // A full store takes no first claim until something is deleted.
-        let is_own = self.is_own(store, &record)? || (record.number == 0 && !exists(store, &record.object(0))?);
+        let is_own =
+            self.is_own(store, &record)? || (record.number == 0 && !exists(store, &record.object(0))?);
         self.is_doubted.fetch_or(!is_own, SeqCst);
         Ok(is_own)
     }
@@ -162,7 +163,14 @@ impl Claim {
     fn begin(&self, cx: &Cx, store: &Store, old: Record) -> Result<Record, Fault> {
         let mut first = old.clone();
         if old.number > 0 || old.token == 0 || old.inode != self.inode {
-            first = Record { number: 0, token: new_token(cx), next_token: 0, oldest: 1, inode: self.inode.clone(), ..first };
+            first = Record {
+                number: 0,
+                token: new_token(cx),
+                next_token: 0,
+                oldest: 1,
+                inode: self.inode.clone(),
+                ..first
+            };
         }
         if old.token == 0 {
             self.save(&first)?;
@@ -178,7 +186,8 @@ impl Claim {
     pub(crate) fn take_over(&self, cx: &Cx, store: &Store, newest: u64) -> Result<(), Fault> {
         let record = self.record();
         let oldest = numbers(store, &record)?.into_iter().filter(|it| *it > 0).min().unwrap_or(1);
-        let record = Record { number: newest, token: 0, next_token: 0, oldest, inode: self.inode.clone(), ..record };
+        let record =
+            Record { number: newest, token: 0, next_token: 0, oldest, inode: self.inode.clone(), ..record };
         self.advance(cx, store, record)?;
         self.state.lock().1 = Status::Held(cx.now.mono);
         Ok(())

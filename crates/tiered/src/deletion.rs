@@ -111,7 +111,8 @@ pub(crate) fn verdict(stem: Stem, role: Role, evidence: &Evidence) -> Verdict {
     let sweep = evidence.due_sweep();
     // An upload below the origin is kept, because retention has not expired it: the log may have lost its
     // list of uploads, and begun a new one at its local start.
-    let has_expired = sweep.is_some_and(|(start, _)| evidence.origin < stem.end_offset && stem.end_offset <= start);
+    let has_expired =
+        sweep.is_some_and(|(start, _)| evidence.origin < stem.end_offset && stem.end_offset <= start);
     let is_old = sweep.is_some_and(|(_, at)| stem.uploaded_at <= at) && !evidence.has_hole;
     match role {
         _ if (is_ordered || has_expired) && evidence.is_own => Verdict::Delete,
@@ -132,7 +133,13 @@ mod tests {
 
     /// The verdicts on a description, on records and on an unfinished write, at the time 1,000 with a delay of 500.
     fn verdicts(change: impl FnOnce(&mut Evidence)) -> [Verdict; 3] {
-        let mut evidence = Evidence { now: Millis(1_000), delay_ms: 500, holds_claim: true, is_own: true, ..Evidence::default() };
+        let mut evidence = Evidence {
+            now: Millis(1_000),
+            delay_ms: 500,
+            holds_claim: true,
+            is_own: true,
+            ..Evidence::default()
+        };
         change(&mut evidence);
         [Role::Description, Role::Records, Role::Unfinished].map(|role| verdict(STEM, role, &evidence))
     }

@@ -255,7 +255,9 @@ impl Notes {
     /// [`Self::note_turn`] for a partition that is deleted, or has moved away.
     pub(crate) fn note_order(&self, cx: &Cx, folder: Folder, failure: Option<String>) {
         let Some(failure) = failure else { return drop(self.state.lock().stalled_orders.remove(&folder)) };
-        let sentence = format!("the objects in {folder}/, which no topic needs any more, stay in the remote store: {failure}");
+        let sentence = format!(
+            "the objects in {folder}/, which no topic needs any more, stay in the remote store: {failure}"
+        );
         self.emit(cx, ClusterEvent::RemoteStalled, &self.stall_lines, None, &sentence);
         self.state.lock().stalled_orders.insert(folder, sentence);
     }
@@ -297,7 +299,8 @@ impl Notes {
         };
         let damaged =
             |it: &Damaged| Trouble { partition: Some(it.place.name.clone()), sentence: it.sentence.clone() };
-        let orders = state.stalled_orders.values().map(|it| Trouble { partition: None, sentence: it.clone() });
+        let orders =
+            state.stalled_orders.values().map(|it| Trouble { partition: None, sentence: it.clone() });
         Report {
             outage: state.outage.clone(),
             topics: state.counters.iter().map(|(name, counters)| (name.clone(), topic(counters))).collect(),

@@ -102,9 +102,12 @@ impl Standing {
         let (origin, uploaded_at) = (self.origin.map(|it| it.0), self.first_uploaded_at.map(|it| it.0));
         let (epoch, start, local_start) =
             (self.leader_epoch.0.into(), self.log_start_offset.0, self.local_start.0);
-        let mut numbers = vec![epoch, start, local_start, origin.unwrap_or(NONE), uploaded_at.unwrap_or(NONE)];
+        let mut numbers =
+            vec![epoch, start, local_start, origin.unwrap_or(NONE), uploaded_at.unwrap_or(NONE)];
         numbers.extend(
-            self.last_expired.iter().flat_map(|it| [it.base_offset.0, it.end_offset.0, it.uploaded_at.0, it.id.cast_signed()]),
+            self.last_expired
+                .iter()
+                .flat_map(|it| [it.base_offset.0, it.end_offset.0, it.uploaded_at.0, it.id.cast_signed()]),
         );
         let log = row("log", &numbers);
         let uploads = self.uploads.iter().map(|(it, epoch)| {
@@ -170,7 +173,8 @@ mod tests {
 
     #[test]
     fn an_answer_is_read_whole_or_not_at_all() {
-        let rows = ["log 3 10 40 0 7 0 10 6 -4", "upload 10 40 900 -1 7 -5 2", "abort 8 12 45 46"].map(String::from);
+        let rows =
+            ["log 3 10 40 0 7 0 10 6 -4", "upload 10 40 900 -1 7 -5 2", "abort 8 12 45 46"].map(String::from);
         assert_eq!(Standing::parse(&rows).unwrap().rows(), rows);
         for wrong in ["upload 40 10 900 -1 7 -5 2", "abort 8 12", "other 1", "abort 8 x 45 46", ""] {
             assert_eq!(Standing::parse(&[rows[0].clone(), wrong.into()]), None, "{wrong}");

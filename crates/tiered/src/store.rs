@@ -248,7 +248,9 @@ impl Store {
         if self.objects.create(name, content.clone())? || self.objects.read(name, range)? == Some(content) {
             return Ok(());
         }
-        Err(Fault::Outage(format!("cannot write {name} in the store: it reports a conflict with another write")))
+        Err(Fault::Outage(format!(
+            "cannot write {name} in the store: it reports a conflict with another write"
+        )))
     }
 
     /// The objects of `folder` that a listing finds, with each description before its records.

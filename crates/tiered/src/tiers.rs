@@ -224,7 +224,8 @@ impl Tiers {
 
     /// The state of tiering. It locks each replica in turn.
     pub fn report(&self) -> Report {
-        let mut report = Report { copy: self.copy_sentence(), strays: self.strays.report(), ..self.notes.report() };
+        let mut report =
+            Report { copy: self.copy_sentence(), strays: self.strays.report(), ..self.notes.report() };
         for of_topic in self.replicas.all().chunk_by(|one, next| one.topic_id == next.topic_id) {
             if !report.topics.contains_key(&of_topic[0].name.topic) {
                 continue;
@@ -337,7 +338,8 @@ impl Tiers {
             });
             Some((Folder::of(replica), Order::TurnedOff(cx.now.wall, last??)))
         };
-        let (given_up, orders): (Vec<_>, Vec<_>) = replicas.iter().filter_map(|it| Some((it, order(it)?))).unzip();
+        let (given_up, orders): (Vec<_>, Vec<_>) =
+            replicas.iter().filter_map(|it| Some((it, order(it)?))).unzip();
         if !self.add_orders(orders) {
             return;
         }

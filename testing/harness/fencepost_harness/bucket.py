@@ -54,6 +54,10 @@ class Bucket:
         self.requests: list[Request] = []
         self.downloaded_bytes = 0
         self.latency_s = 0.0
+        # What a listing takes beyond that, as when it passes over delete markers.
+        self.listing_s = 0.0
+        # Garage ignores If-None-Match.
+        self.has_conditional_writes = True
         # These are listed, but cannot be read, as in Glacier.
         self.archived: set[str] = set()
         # With a default retention of Object Lock, Amazon takes only uploads that have a checksum.
@@ -117,8 +121,8 @@ class Bucket:
         query = dict(urllib.parse.parse_qsl(parameters))
         request = Request('LIST', query.get('prefix', '')) if 'list-type' in query else Request(method, path.removeprefix(f'/{NAME}/'))
         self.requests.append(request)
-        if self.latency_s:
-            await asyncio.sleep(self.latency_s)
+        if delay_s := self.latency_s + (self.listing_s if request.kind == 'LIST' else 0):
+            await asyncio.sleep(delay_s)
         trouble = self.trouble(request)
         with self._lock:
             status, content, header = trouble if isinstance(trouble, Response) else self._respond(request, query, headers, body)
@@ -152,6 +156,10 @@ class Bucket:
         return self._get(request, headers.get('range'))
 
     def _list(self, prefix: str, query: Mapping[str, str]) -> Response:
+        if 'delimiter' in query:
+            folders = sorted({key.removeprefix(prefix).partition('/')[0] for key in self._keys if key.startswith(prefix)})
+            rows = ''.join(f'<CommonPrefixes><Prefix>{prefix}{folder}/</Prefix></CommonPrefixes>' for folder in folders)
+            return Response(200, f'<ListBucketResult>{rows}</ListBucketResult>'.encode())
         size = min(PAGE_NAMES, int(query.get('max-keys', PAGE_NAMES)))
         after = query.get('continuation-token') or query.get('start-after', '')
         start = max(bisect.bisect_left(self._keys, prefix), bisect.bisect_right(self._keys, after))
@@ -169,7 +177,7 @@ class Bucket:
             return error(400, 'BadDigest')
         if key not in self._objects:
             bisect.insort(self._keys, key)
-        elif headers.get('if-none-match') == '*':
+        elif self.has_conditional_writes and headers.get('if-none-match') == '*':
             return error(412, 'PreconditionFailed')
         self._objects[key] = body
         return Response(200)

@@ -123,6 +123,31 @@ def test_a_download_that_stalls_is_repeated(bucket, store, shop):
     shop.check_restored()
 
 
+def test_a_listing_may_pass_over_many_delete_markers(bucket, store, shop):
+    shop.write()
+    store.take(shop.bootstrap)
+    bucket.listing_s = 35
+
+    def hasten(request):
+        if request.kind == 'LIST':
+            bucket.listing_s = 0
+    bucket.trouble, first = hasten, len(bucket.requests)
+    store.restore(shop.restored.data)
+    listings = [it for it in bucket.requests[first:] if it.kind == 'LIST']
+    first = len(bucket.requests)
+    store.restore(shop.lab.folder / 'again')
+    assert listings == [it for it in bucket.requests[first:] if it.kind == 'LIST']
+
+
+def test_a_write_that_the_server_times_out_is_repeated(bucket, store, shop):
+    shop.write()
+    seen = set()
+    bucket.trouble = lambda request: error(400, 'RequestTimeout') if request.kind == 'PUT' and not (request in seen or seen.add(request)) else None
+    store.take(shop.bootstrap, '--patience', '5s')
+    store.restore(shop.restored.data)
+    shop.check_restored()
+
+
 def test_a_listing_that_breaks_off_is_repeated(bucket, store, shop):
     shop.write()
     store.take(shop.bootstrap)
@@ -134,7 +159,7 @@ def test_a_listing_that_breaks_off_is_repeated(bucket, store, shop):
 
 
 @pytest.mark.parametrize(('kind', 'right', 'status'), [
-    ('LIST', 's3:ListBucket', 1), ('PUT', 's3:PutObject', 1), ('GET', 's3:GetObject', 1), ('POST', 's3:DeleteObject', 0),
+    ('LIST', 's3:ListBucket', 1), ('PUT', 's3:PutObject', 1), ('GET', 's3:GetObject', 1), ('DELETE', 's3:DeleteObject', 0),
 ])
 def test_the_first_command_names_a_missing_right(bucket, store, shop, kind, right, status):
     shop.write()

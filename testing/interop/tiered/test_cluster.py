@@ -198,6 +198,15 @@ def test_untier_brings_all_segments_back_to_every_replica(lab, cluster):
     await_health(cluster)
 
 
+def test_untier_works_beside_a_java_broker_with_the_lowest_id(lab, cluster):
+    a, b, c = cluster.brokers[:3]
+    fill(lab, cluster, a, b, c)
+    await_release(a, b, c)
+    cluster.broker(0, 'broker.rack=other', f'{SWITCH}=false', java=True).start()
+    cluster.fencepost(f'topic untier {TOPIC} --yes')
+    assert [orders.local_start(node) for node in (a, b, c)] == [0] * 3
+
+
 def test_a_backup_of_both_tiers_is_restored_with_a_new_store(lab, cluster):
     a, b, c = cluster.brokers[:3]
     history, backups = fill(lab, cluster, a, b, c), Store(lab, lab.folder / 'backups')
@@ -225,6 +234,8 @@ def test_a_broker_without_the_store_stops_the_uploads_and_gets_no_remote_partiti
     stored, history = uploads(cluster), fill(lab, cluster, a, b, other)
     await_finding(cluster, f'nothing is uploaded or deleted while broker {other.id} is a replica')
     cluster.place(TOPIC, 0, other, a, b)
+    if kind == 'storeless':
+        await_finding(cluster, f'its leader, broker {other.id}, lacks')
     history.extend()
     history.check(other)
     assert uploads(cluster) <= stored and cluster.compare(TOPIC)

@@ -5,7 +5,7 @@ import subprocess
 
 import pytest
 from fencepost_harness import tiering
-from fencepost_harness.waiting import WAIT_S, matches, until
+from fencepost_harness.waiting import WAIT_S, background, matches, until
 
 from backup.store import Store
 
@@ -51,6 +51,41 @@ def test_describe_shows_both_tiers_and_untier_brings_all_back(lab):
     assert [config.value for config in topic.configs] == ['false']
     node.kill()
     node.configure(lab.executable, node.data, *tiering.PROMPT_RETENTION)
+    node.start()
+    assert orders.read(node) == COMMITTED
+
+
+def test_topics_that_are_untiered_at_once_lose_nothing(lab):
+    node, topics = brokers.fencepost(lab), [f'topic-{number}' for number in range(12)]
+    for topic in topics:
+        orders.create(node, *orders.TIERED, topic=topic)
+    orders.Till(node).commit(SENT, *topics)
+    until('the releases', lambda: all(orders.local_start(node, topic) > 0 for topic in topics))
+    for run in [background(lambda topic=topic: command(lab, node, 'topic', 'untier', topic, '--yes')) for topic in topics]:
+        run.result(WAIT_S)
+    assert [topic for topic in topics if orders.local_start(node, topic) or orders.read(node, topic=topic) != SENT] == []
+
+
+def test_untier_ends_with_the_cause_if_an_object_is_lost(lab):
+    node = brokers.fencepost(lab)
+    orders.fill(node)
+    min(brokers.store_of(lab).glob('*-0/*.0000')).unlink()
+    ended = subprocess.run([lab.executable, 'topic', 'untier', TOPIC, '--yes', '-b', node.bootstrap], capture_output=True, text=True, timeout=120)
+    assert ended.returncode == 1, ended
+    matches(' '.join(ended.stderr.split()), r'the copy stands still.*is missing')
+    assert orders.log_start(node) == 0
+
+
+def test_a_copy_of_the_directory_deletes_nothing(lab):
+    node = brokers.fencepost(lab, 'fencepost.remote.log.delete.delay.ms=0')
+    orders.fill(node)
+    node.stop()
+    copy = lab.broker(*tiering.settings(brokers.store_of(lab)), 'fencepost.remote.log.delete.delay.ms=0', name='copy', start=False)
+    shutil.copytree(node.data, copy.data, dirs_exist_ok=True)
+    copy.start()
+    command(lab, copy, 'topic', 'untier', TOPIC, '--yes')
+    command(lab, copy, 'topic', 'delete', TOPIC, '--yes')
+    until('the warning', lambda: 'this log directory is a copy' in copy.output())
     node.start()
     assert orders.read(node) == COMMITTED
 

@@ -201,7 +201,8 @@ impl RemoteStore for TestStore {
 
     fn folders(&self) -> Result<Vec<String>, StoreError> {
         self.call(StoreCall::List, "", |objects| {
-            let mut folders = Vec::from_iter(objects.keys().filter_map(|it| Some(it.split_once('/')?.0.to_owned())));
+            let mut folders =
+                Vec::from_iter(objects.keys().filter_map(|it| Some(it.split_once('/')?.0.to_owned())));
             folders.dedup();
             folders
         })

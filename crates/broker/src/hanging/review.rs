@@ -363,9 +363,13 @@ impl Search {
         let Subject { replica, open, .. } = self.subject.clone();
         let log_reader = self.step.detector.upgrade().map(|it| it.log_reader.clone()).unwrap_or_default();
         match history {
-            Ok(history) => {
-                look_back(cx, (replica, log_reader), open, history, Box::new(move |cx, all| self.end(cx, all)))
-            }
+            Ok(history) => look_back(
+                cx,
+                (replica, log_reader),
+                open,
+                history,
+                Box::new(move |cx, all| self.end(cx, all)),
+            ),
             Err(code) => self.step.end(cx, Err(code)),
         }
     }

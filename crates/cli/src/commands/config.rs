@@ -153,7 +153,9 @@ impl Whose {
             let responses = response.await?.responses;
             let is_refused = responses.iter().any(|it| it.error_code != 0);
             if is_refused || !sets_list || self.await_items(&brisk, &changes).await? {
-                let outcomes = responses.into_iter().map(|it| Outcome::new(&label, &result, it.error_code, it.error_message));
+                let outcomes = responses
+                    .into_iter()
+                    .map(|it| Outcome::new(&label, &result, it.error_code, it.error_message));
                 change::report(session, outcomes.collect())?;
                 aborts.iter().for_each(|sentence| session.warn(sentence));
                 return Ok(());
@@ -231,7 +233,8 @@ fn warn_of_hidden_keys(session: &Session, layers: &Layers, changes: &[Edit]) {
 fn warn_of_unknown_keys(session: &Session, scope: Scope, changes: &[Edit]) {
     for Edit { key, operation, .. } in changes {
         let is_cleanup = *operation == Operation::Delete && removed_key(key).is_some();
-        let is_dynamic = scope == Scope::Broker && (DYNAMIC_RATES.contains(&key.as_str()) || fencepost_config::is_recall_key(key));
+        let is_dynamic = scope == Scope::Broker
+            && (DYNAMIC_RATES.contains(&key.as_str()) || fencepost_config::is_recall_key(key));
         if scope.find(key).is_none() && !key.starts_with("listener.name.") && !is_cleanup && !is_dynamic {
             let suggestion = similar(key, scope.keys().iter().map(|key| key.name))
                 .map(|key| format!("; did you mean {key}?"));

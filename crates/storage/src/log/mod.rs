@@ -73,8 +73,8 @@ pub use patch::Patch;
 pub use position::LogPosition;
 pub use recovery::{Cut, Recovery, RecoveryReport};
 pub use remote::{
-    Beginning, ClosedSegment, ProducerFiles, RecalledSegment, RemoteLog, RemoteSegment, RemoteStart, SegmentExport,
-    SnapshotPlace, Sweep,
+    Beginning, ClosedSegment, ProducerFiles, RecalledSegment, RemoteLog, RemoteSegment, RemoteStart,
+    SegmentExport, SnapshotPlace, Sweep,
 };
 pub use retire::{Expiry, RetentionReason, Retired};
 pub use rewind::{Rewind, Rewound};

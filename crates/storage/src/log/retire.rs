@@ -59,11 +59,22 @@ impl Log {
 
     /// [`Self::apply_retention`] for the segments that begin below `end`. It sets [`Retired::awaits_sync`] instead of syncing.
     /// Call it with the same `end` after that sync, or a busy log would roll at every sync.
-    pub fn apply_retention_below(&mut self, now: Now, end: Offset, expiry: Expiry) -> Result<Retired, StorageError> {
+    pub fn apply_retention_below(
+        &mut self,
+        now: Now,
+        end: Offset,
+        expiry: Expiry,
+    ) -> Result<Retired, StorageError> {
         self.retire_below(now, end, expiry, false)
     }
 
-    fn retire_below(&mut self, now: Now, end: Offset, expiry: Expiry, may_sync: bool) -> Result<Retired, StorageError> {
+    fn retire_below(
+        &mut self,
+        now: Now,
+        end: Offset,
+        expiry: Expiry,
+        may_sync: bool,
+    ) -> Result<Retired, StorageError> {
         self.check_online()?;
         let mut retired = Retired::default();
         if self.replacing.is_some() {
@@ -91,7 +102,13 @@ impl Log {
     /// 3. The removal of its snapshots, which it needs if it comes back, and of the next segment, which would leave a gap.
     ///
     /// A tiered log first notes its new start. After a crash it would otherwise look in the store for a segment that was never uploaded.
-    fn retire_old_segments(&mut self, now: Millis, end: Offset, expiry: Expiry, retired: &mut Retired) -> DiskResult<()> {
+    fn retire_old_segments(
+        &mut self,
+        now: Millis,
+        end: Offset,
+        expiry: Expiry,
+        retired: &mut Retired,
+    ) -> DiskResult<()> {
         // The metadata log has no producers, and loses only what a durable snapshot of the metadata covers.
         let is_ordered = self.topic_id != Uuid::METADATA_TOPIC;
         while !is_ordered || self.is_retirement_durable() {

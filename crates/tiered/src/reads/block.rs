@@ -53,7 +53,12 @@ impl Block {
     }
 
     /// The first of `indexes` that fit into `bytes_max`, but at least one if `min_one_message`.
-    pub(super) fn fitting(&self, indexes: Range<usize>, bytes_max: usize, min_one_message: bool) -> Range<usize> {
+    pub(super) fn fitting(
+        &self,
+        indexes: Range<usize>,
+        bytes_max: usize,
+        min_one_message: bool,
+    ) -> Range<usize> {
         let start = self.position(indexes.start);
         let count =
             self.batches[indexes.clone()].partition_point(|batch| batch.end as usize - start <= bytes_max);

@@ -131,7 +131,8 @@ impl Cache {
     /// How many blocks to read ahead of a reader that begins the block with these offsets now.
     pub(super) fn blocks_ahead(&mut self, now: Nanos, folder: Folder, offsets: &Range<Offset>) -> usize {
         self.begun_at.insert((folder, offsets.end), now);
-        let last_ms = self.begun_at.remove(&(folder, offsets.start)).map(|at| now.0.saturating_sub(at.0) / 1_000_000);
+        let last_ms =
+            self.begun_at.remove(&(folder, offsets.start)).map(|at| now.0.saturating_sub(at.0) / 1_000_000);
         last_ms.map_or(0, |ms| AHEAD_BLOCKS_MAX.min(AHEAD_MS / ms.max(1))) as usize
     }
 
@@ -263,7 +264,8 @@ impl Cache {
         self.failed.retain(|_, at| now < at.plus_ms(IDLE_MS));
         self.begun_at.retain(|_, at| now < at.plus_ms(IDLE_MS));
         let idle_ms = |it: &Entry| if it.usage == Use::Begun { BEGUN_IDLE_MS } else { IDLE_MS };
-        let idle = self.entries.iter().filter(|(_, it)| it.used_at.plus_ms(idle_ms(it)) <= now && !it.is_held());
+        let idle =
+            self.entries.iter().filter(|(_, it)| it.used_at.plus_ms(idle_ms(it)) <= now && !it.is_held());
         Vec::from_iter(idle.map(|(key, _)| *key)).into_iter().for_each(|key| self.remove(key));
         self.spares.clear();
     }

@@ -51,7 +51,11 @@ pub(super) struct Queue {
 impl TimeSearch {
     /// For the first record at or after `time`.
     pub fn first(log: &Log, time: Millis) -> Self {
-        Self { local: TimestampSearch::first(log, time), local_start: log.local_log_start_offset(), time: Some(time) }
+        Self {
+            local: TimestampSearch::first(log, time),
+            local_start: log.local_log_start_offset(),
+            time: Some(time),
+        }
     }
 
     /// For the first record with the largest timestamp.
@@ -63,18 +67,30 @@ impl TimeSearch {
     /// batches, and holds the lock of `replica` only to read them.
     ///
     /// Errors: the disk fails, or the log lists no upload for offsets that may have the record.
-    pub fn search_disk(mut self, replica: &Replica) -> Result<(Option<FoundTimestamp>, Option<TimeQuery>), ErrorCode> {
-        while let Some(batch) = replica.with(|state| self.local.next_batch(&state.log))?.map_err(|it| it.code())? {
+    pub fn search_disk(
+        mut self,
+        replica: &Replica,
+    ) -> Result<(Option<FoundTimestamp>, Option<TimeQuery>), ErrorCode> {
+        while let Some(batch) =
+            replica.with(|state| self.local.next_batch(&state.log))?.map_err(|it| it.code())?
+        {
             self.local.visit(&batch).map_err(|error| error.code())?;
         }
         let found = self.local.found();
         let query = replica.with(|state| {
             let largest = || {
                 let (offsets, uploads) = remote_part(&state.log, self.local_start);
-                let whole = uploads.filter(|it| it.base_offset >= offsets.start).map(|it| it.largest_timestamp);
+                let whole =
+                    uploads.filter(|it| it.base_offset >= offsets.start).map(|it| it.largest_timestamp);
                 whole.chain(found.map(|it| it.timestamp)).fold(Millis(0), Millis::max)
             };
-            TimeQuery::new(replica, &state.log, self.local_start, self.time.unwrap_or_else(largest), self.time.is_none())
+            TimeQuery::new(
+                replica,
+                &state.log,
+                self.local_start,
+                self.time.unwrap_or_else(largest),
+                self.time.is_none(),
+            )
         })??;
         Ok((found, query))
     }

@@ -52,7 +52,10 @@ impl Attempts {
         let doublings = count.checked_sub(PROMPT_ATTEMPTS);
         let wait_ms =
             doublings.map_or(0, |doublings| interval_ms.saturating_mul(1 << doublings.min(DOUBLINGS_MAX)));
-        all.insert(folder, Attempt { base_offset, count, next_at: now.plus_ms(wait_ms), failure: None, interrupted: None });
+        all.insert(
+            folder,
+            Attempt { base_offset, count, next_at: now.plus_ms(wait_ms), failure: None, interrupted: None },
+        );
         Ok(())
     }
 

@@ -39,7 +39,8 @@ impl Check {
     fn step_after(mut self, cx: &Cx, tiers: Arc<Tiers>, pause_ms: i64) {
         cx.after(Lane::Chores, pause_ms, move |cx| {
             let settings = tiers.host.settings();
-            let (rate, interval_ms) = (settings.check_bytes_per_second.unsigned_abs(), settings.task_interval_ms);
+            let (rate, interval_ms) =
+                (settings.check_bytes_per_second.unsigned_abs(), settings.task_interval_ms);
             if rate > 0 && self.unread.is_empty() && self.has_rested(cx.now.mono, rate) {
                 self.begin_pass(cx, &tiers);
             }
@@ -70,7 +71,11 @@ impl Check {
             let bounds = replica.as_leader(|state| {
                 let (remote, start) = (state.log.remote()?, state.log.log_start_offset());
                 let at = cx.random() as usize % remote.segments_from(start).count().max(1);
-                Some([start, remote.segments_from(start).nth(at)?.base_offset.max(start), remote.end_offset()?])
+                Some([
+                    start,
+                    remote.segments_from(start).nth(at)?.base_offset.max(start),
+                    remote.end_offset()?,
+                ])
             });
             if let Ok(Some([start, middle, end])) = bounds {
                 let parts = [start..middle, middle..end].into_iter().filter(|it| !it.is_empty());

@@ -34,7 +34,10 @@ impl Inventory {
             suspects.insert(folder, (since, bytes));
         }
         self.suspects = suspects;
-        let sizes = self.suspects.iter().filter_map(|(folder, (_, bytes))| Some((*folder, bytes.filter(|it| *it > 0)?)));
+        let sizes = self
+            .suspects
+            .iter()
+            .filter_map(|(folder, (_, bytes))| Some((*folder, bytes.filter(|it| *it > 0)?)));
         tiers.strays.note_unowned(sizes.collect());
         Ok(())
     }
@@ -45,12 +48,20 @@ impl Inventory {
 fn unowned(tiers: &Tiers, folders: BTreeSet<Folder>) -> Vec<(Folder, i64)> {
     let (host, orders) = (&tiers.host, tiers.files.orders());
     let is_first = host.id_in_cluster().is_none_or(|id| host.live_brokers_with_store().first() == Some(&id));
-    let local = tiers.replicas.all().into_iter().filter(|it| it.as_leader(|state| state.log.remote().is_none()) == Ok(true));
+    let local = tiers
+        .replicas
+        .all()
+        .into_iter()
+        .filter(|it| it.as_leader(|state| state.log.remote().is_none()) == Ok(true));
     let local = BTreeSet::from_iter(local.map(|it| Folder::of(&it)));
     let delay_ms = host.id_in_cluster().map_or(0, |_| host.settings().delete_delay_ms.saturating_mul(2));
     let wait_ms = |folder: &Folder| match host.topic(folder.topic_id) {
         None => is_first.then_some(0),
         Some(topic) => (!topic.is_enabled && local.contains(folder)).then_some(delay_ms),
     };
-    folders.into_iter().filter(|it| !orders.contains_key(it)).filter_map(|it| Some((it, wait_ms(&it)?))).collect()
+    folders
+        .into_iter()
+        .filter(|it| !orders.contains_key(it))
+        .filter_map(|it| Some((it, wait_ms(&it)?)))
+        .collect()
 }

@@ -28,7 +28,12 @@ struct Survey {
 }
 
 impl Strays {
-    pub(crate) fn note_survey(&self, replica: &Replica, leader_epoch: LeaderEpoch, sizes: BTreeMap<Stem, u64>) {
+    pub(crate) fn note_survey(
+        &self,
+        replica: &Replica,
+        leader_epoch: LeaderEpoch,
+        sizes: BTreeMap<Stem, u64>,
+    ) {
         let survey = Survey { partition: replica.name.clone(), leader_epoch: Some(leader_epoch), sizes };
         self.surveys.lock().insert(Folder::of(replica), survey);
     }
@@ -59,11 +64,16 @@ impl Strays {
 
     /// The first stray upload of each partition.
     pub(crate) fn firsts(&self) -> Vec<(Folder, Stem)> {
-        self.surveys.lock().iter().filter_map(|(folder, it)| Some((*folder, *it.sizes.keys().next()?))).collect()
+        self.surveys
+            .lock()
+            .iter()
+            .filter_map(|(folder, it)| Some((*folder, *it.sizes.keys().next()?)))
+            .collect()
     }
 
     pub(crate) fn report(&self) -> Vec<(Trouble, u64)> {
-        let mut all = Vec::from_iter(self.surveys.lock().iter().filter_map(|(folder, it)| it.trouble(*folder)));
+        let mut all =
+            Vec::from_iter(self.surveys.lock().iter().filter_map(|(folder, it)| it.trouble(*folder)));
         all.extend(self.unowned.lock().iter().map(|(folder, bytes)| {
             let sentence = format!(
                 "{bytes} bytes in the remote store belong to no tiered topic; to remove them, delete the folder {folder}/ there"

@@ -154,7 +154,9 @@ impl Tiers {
         match &turn.replica {
             Some(replica) if replica.is_offline() => {}
             Some(replica) => {
-                let hindrance = || self.look(cx, replica, |look, state| look.hindrance(&state.log).filter(|_| look.leads))?;
+                let hindrance = || {
+                    self.look(cx, replica, |look, state| look.hindrance(&state.log).filter(|_| look.leads))?
+                };
                 self.notes.note_turn(cx, &replica.name, turn.failure.clone().or_else(hindrance));
             }
             None => self.notes.note_order(cx, turn.folder, turn.failure.clone()),

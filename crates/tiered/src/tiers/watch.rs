@@ -103,7 +103,8 @@ impl Watch {
             }
             // The first claim of a process stays until a rival has had the time to dispute it.
             Status::Held(_)
-                if !self.has_renewed || (tiers.claim.is_held(cx.now.mono) && tiers.has_uploaded.swap(false, SeqCst)) =>
+                if !self.has_renewed
+                    || (tiers.claim.is_held(cx.now.mono) && tiers.has_uploaded.swap(false, SeqCst)) =>
             {
                 self.has_renewed |= tiers.claim.renew(cx, &tiers.store)?;
             }
@@ -113,7 +114,8 @@ impl Watch {
     }
 
     fn may_take_over(&self, tiers: &Tiers, token: u64) -> bool {
-        self.is_vouched.load(SeqCst) || tiers.host.settings().take_over.as_deref() == Some(&format!("{token:016x}"))
+        self.is_vouched.load(SeqCst)
+            || tiers.host.settings().take_over.as_deref() == Some(&format!("{token:016x}"))
     }
 
     /// A broker whose disk was replaced or restored is no copy if the rest of its cluster is none. It asks one broker each time.

@@ -171,7 +171,9 @@ impl Tree {
 
     /// Fails if the newest leader has another batch than this upload at its end, or none yet.
     fn check_not_given_up(&self, name: &TopicPartition, id: u64) {
-        let (Some(&(end, Some(epoch))), Some(leader)) = (self.uploads.get(&id), self.leaders.values().next_back()) else {
+        let (Some(&(end, Some(epoch))), Some(leader)) =
+            (self.uploads.get(&id), self.leaders.values().next_back())
+        else {
             return;
         };
         let kept = self.chain(*leader).map(|(tip, _)| tip).find(|tip| tip.0 <= end);

@@ -95,7 +95,8 @@ pub(super) fn run_with_operators(seed: u64, trace: Trace) -> Summary {
     for topic in [ACCOUNTS, "ledger"] {
         stage.create_topic(topic, &[&topic_settings(&mut rng)[..], &[("min.insync.replicas", "1")]].concat());
         partitions.extend(PARTITIONS.map(|index| TopicPartition::new(topic, index)));
-        let untier = untiers.then(|| stage.cast(&format!("untier-{topic}"), Operator::new(&world, topic).untier()));
+        let untier =
+            untiers.then(|| stage.cast(&format!("untier-{topic}"), Operator::new(&world, topic).untier()));
         all.extend(untier.flatten());
     }
     for (number, name) in partitions.iter().enumerate() {
@@ -150,7 +151,8 @@ async fn scribble(world: Rc<ClusterWorld>, handle: Handle, name: TopicPartition,
     while !world.is_at_peace.get() {
         world.sleep(rng.below(pause_ms_max)).await;
         let records = batch((id, epoch), sequence, true, world.cluster.wall(), &["x"]);
-        let request = requests::produce(Some("scribe"), rng.pick(&[1, -1]), vec![(&name.topic, index, records)]);
+        let request =
+            requests::produce(Some("scribe"), rng.pick(&[1, -1]), vec![(&name.topic, index, records)]);
         let response = client.call(9, &request).await;
         let code = response.as_ref().map_or(ErrorCode::NetworkException, produce_code);
         let has_lost_batches =
@@ -162,7 +164,8 @@ async fn scribble(world: Rc<ClusterWorld>, handle: Handle, name: TopicPartition,
                 let below = world.watch.borrow_mut().twins.of(&name).deleted_below;
                 world.watch.borrow_mut().twins.of(&name).deleted_below = below.max(Some(Offset(offset)));
                 let partitions = vec![delete_records_request::Partitions { partition_index: index, offset }];
-                let topics = vec![delete_records_request::Topics { name: name.topic.to_string(), partitions }];
+                let topics =
+                    vec![delete_records_request::Topics { name: name.topic.to_string(), partitions }];
                 client.call(2, &DeleteRecordsRequest { topics, timeout_ms: 50 }).await;
             }
             Some(_) => {}

@@ -46,10 +46,15 @@ struct Run {
 
 pub(super) fn run(seed: u64, trace: Trace) -> Summary {
     let original = World::with(&SETTINGS);
-    let configs = [("remote.storage.enable", "true"), ("internal.segment.bytes", "250"), ("local.retention.bytes", "1")];
+    let configs = [
+        ("remote.storage.enable", "true"),
+        ("internal.segment.bytes", "250"),
+        ("local.retention.bytes", "1"),
+    ];
     let topic_id = original.create_topic_with(TOPIC, 1, &configs);
     let (disks, copies, notebook) = (Vec::new(), Vec::new(), trace.notebook());
-    let mut run = Run { original, topic_id, disks, copies, rng: Rng::new(seed), trace, start: 0, accidents: 0 };
+    let mut run =
+        Run { original, topic_id, disks, copies, rng: Rng::new(seed), trace, start: 0, accidents: 0 };
     for _ in 0..notebook.cut.steps(60) {
         match run.rng.below(20) {
             0..=3 => write(&run.original, run.rng.range(1, 8)),
@@ -89,7 +94,8 @@ impl Run {
         let _online = replica.with(|state| {
             assert!(state.log.log_start_offset().0 <= self.start, "lost write: the log start has moved");
             for upload in state.log.remote().into_iter().flat_map(|it| it.segments_from(Offset(0))) {
-                let count = objects.keys().filter(|name| name.contains(&format!("-{:016x}.", upload.id))).count();
+                let count =
+                    objects.keys().filter(|name| name.contains(&format!("-{:016x}.", upload.id))).count();
                 assert_eq!(count, 2, "lost write: the store lacks an object of {upload:?}");
             }
         });
@@ -100,7 +106,9 @@ impl Run {
 
     fn copy_directory(&mut self) {
         let (is_stopped, is_snapshot) = (self.rng.one_in(2), self.rng.one_in(2));
-        self.note(&format!("fault: the directory is copied, stopped: {is_stopped}, as a snapshot: {is_snapshot}"));
+        self.note(&format!(
+            "fault: the directory is copied, stopped: {is_stopped}, as a snapshot: {is_snapshot}"
+        ));
         if is_stopped {
             self.original.broker().stop(&|| self.original.now()).expect("the disk works");
             self.original.kill();
@@ -128,7 +136,8 @@ impl Run {
         if self.copies.len() == COPIES_MAX {
             self.copies.remove(0).kill();
         }
-        let copy = Rc::new(World::bare(disk, &SETTINGS, self.original.now().wall).with_store_of(&self.original));
+        let copy =
+            Rc::new(World::bare(disk, &SETTINGS, self.original.now().wall).with_store_of(&self.original));
         copy.start();
         self.copies.push(copy);
         self.accidents += 1;
@@ -147,7 +156,11 @@ impl Run {
             4 => drop(copy.delete_topic(TOPIC)),
             _ => {
                 set(&copy, ResourceType::BROKER, &[(&recall_key(&self.topic_id.to_string()), "true")]);
-                set(&copy, ResourceType::TOPIC, &[("remote.storage.enable", "false"), ("remote.log.delete.on.disable", "true")]);
+                set(
+                    &copy,
+                    ResourceType::TOPIC,
+                    &[("remote.storage.enable", "false"), ("remote.log.delete.on.disable", "true")],
+                );
             }
         }
     }
@@ -165,7 +178,9 @@ impl Run {
     fn throttle(&mut self) {
         let (mut rng, permille) = (self.rng.fork(), self.rng.pick(&[200, 700, 1_000]));
         self.note(&format!("fault: the store throttles {permille} of 1000 calls"));
-        self.original.store.fail(move |_, name| (!name.starts_with("cluster") && rng.permille(permille)).then_some(StoreFault::Error));
+        self.original.store.fail(move |_, name| {
+            (!name.starts_with("cluster") && rng.permille(permille)).then_some(StoreFault::Error)
+        });
     }
 
     fn finish(mut self) -> Summary {
@@ -178,8 +193,13 @@ impl Run {
         while offset < end {
             let mut response = self.original.client().call(12, &requests::fetch(TOPIC, 0, offset, 0));
             let records = response.responses.remove(0).partitions.remove(0).records.unwrap_or_default();
-            let bases = Vec::from_iter(Batches::new(records.into_bytes()).map(|it| it.expect("a whole batch").base_offset().0));
-            assert!(!bases.is_empty() && bases.iter().copied().eq(offset..offset + bases.len() as i64), "lost write at {offset}");
+            let bases = Vec::from_iter(
+                Batches::new(records.into_bytes()).map(|it| it.expect("a whole batch").base_offset().0),
+            );
+            assert!(
+                !bases.is_empty() && bases.iter().copied().eq(offset..offset + bases.len() as i64),
+                "lost write at {offset}"
+            );
             offset += bases.len() as i64;
         }
         if let Some(sentence) = self.original.broker().tiered_report().and_then(|report| report.copy) {
@@ -192,10 +212,18 @@ impl Run {
             self.original.advance_ms(INTERVAL_MS);
             self.original.settle();
         }
-        let left = BTreeSet::from_iter(self.original.store.objects().into_keys().filter(|name| !name.starts_with("cluster/")));
+        let left = BTreeSet::from_iter(
+            self.original.store.objects().into_keys().filter(|name| !name.starts_with("cluster/")),
+        );
         assert!(left.is_empty(), "{left:?} stay in the store");
         self.trace.disk(&self.original.disk);
-        Summary { fingerprint: self.trace.fingerprint(), accidents: self.accidents, committed: end as u64, unknown: 0, aborted: 0 }
+        Summary {
+            fingerprint: self.trace.fingerprint(),
+            accidents: self.accidents,
+            committed: end as u64,
+            unknown: 0,
+            aborted: 0,
+        }
     }
 }
 
@@ -218,7 +246,8 @@ fn delete_records(world: &Rc<World>, rng: &mut Rng) -> i64 {
 
 /// Sets keys of the topic, or of all brokers.
 fn set(world: &Rc<World>, kind: ResourceType, settings: &[(&str, &str)]) {
-    let mut request = requests::set_group_configs(if kind == ResourceType::TOPIC { TOPIC } else { "" }, settings);
+    let mut request =
+        requests::set_group_configs(if kind == ResourceType::TOPIC { TOPIC } else { "" }, settings);
     request.resources[0].resource_type = kind.0;
     world.client().call(1, &request);
 }

@@ -246,9 +246,7 @@ fn find(
         EARLIEST_LOCAL if version >= EARLIEST_LOCAL_FROM => {
             Ok(Lookup::Known(at(log.local_log_start_offset())))
         }
-        MAX_TIMESTAMP if version >= MAX_TIMESTAMP_FROM => {
-            Ok(Lookup::Search(TimeSearch::largest(log), end))
-        }
+        MAX_TIMESTAMP if version >= MAX_TIMESTAMP_FROM => Ok(Lookup::Search(TimeSearch::largest(log), end)),
         LATEST_TIERED if version >= LATEST_TIERED_FROM => {
             Ok(Lookup::Known(remote_end().map_or(NOTHING, |end| at(end.plus(-1)))))
         }

@@ -80,8 +80,8 @@ impl Parked {
             }
         }
         if remote_offsets
-                .into_iter()
-                .any(|(replica, offset)| loads.wait(cx, replica, offset, Arc::<Self>::downgrade(&parked)))
+            .into_iter()
+            .any(|(replica, offset)| loads.wait(cx, replica, offset, Arc::<Self>::downgrade(&parked)))
         {
             return parked.wake(cx);
         }

@@ -64,7 +64,8 @@ impl Pending {
             wanted.sort_by_key(|one| one.turn);
             self.authorized_at = Offset::NONE;
         }
-        let mut reader = Reader::new(reading, Arc::clone(&self.wanted), idle, std::mem::take(&mut self.log_reader));
+        let mut reader =
+            Reader::new(reading, Arc::clone(&self.wanted), idle, std::mem::take(&mut self.log_reader));
         cx.billed_to(self.exchange.payer(), |cx| {
             if reader.read_on(cx, &cluster.throttles.leader, Reads::Cached) {
                 return self.send(cx, cluster, &reading, reader.into_parts());

@@ -241,7 +241,11 @@ impl Reader {
                             is_remote: true,
                             end: batches.next_offset(),
                             found: Some(Box::new((records, batches.abort_search(log)))),
-                            ..Current::new(LogSearch::new(local_start, 0, local_start, false, 0), local_start, at)
+                            ..Current::new(
+                                LogSearch::new(local_start, 0, local_start, false, 0),
+                                local_start,
+                                at,
+                            )
                         }
                     }
                 }

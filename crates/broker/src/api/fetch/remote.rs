@@ -48,14 +48,27 @@ impl Loads {
 
     /// Has `waiter` told when the store has responded. Returns true instead if there are batches to read now. After a failure the Fetch
     /// waits for its deadline, which keeps its client from spinning.
-    pub(super) fn wait(&mut self, cx: &mut Cx, replica: &Replica, offset: Offset, waiter: Weak<dyn RemoteWait>) -> bool {
+    pub(super) fn wait(
+        &mut self,
+        cx: &mut Cx,
+        replica: &Replica,
+        offset: Offset,
+        waiter: Weak<dyn RemoteWait>,
+    ) -> bool {
         let scope = Scope::of(offset..Offset(i64::MAX), 0);
         let found = replica.with(|state| self.find(cx, replica, &state.log, &scope, Demand::Wait(waiter)));
         !matches!(found, Ok(Found::Loading | Found::Failed))
     }
 
     /// [`LogReader::find`], within the limit on loads.
-    pub(super) fn find(&mut self, cx: &mut Cx, replica: &Replica, log: &Log, scope: &Scope, demand: Demand) -> Found {
+    pub(super) fn find(
+        &mut self,
+        cx: &mut Cx,
+        replica: &Replica,
+        log: &Log,
+        scope: &Scope,
+        demand: Demand,
+    ) -> Found {
         let demand = if self.count < LOADS_MAX { demand } else { Demand::Peek };
         let found = self.log_reader.find(cx, replica, log, scope, demand);
         self.count += usize::from(matches!(found, Found::Loading));

@@ -123,7 +123,8 @@ pub(super) fn list(
         let scope = Scope { bound, ..Scope::of(wanted.clone(), bytes_max) };
         Ok(Some(match log_reader.find(cx, replica, log, &scope, demand) {
             Found::Local(from) if from > start => Begun::Nothing(from.min(bound)),
-            Found::Local(_) => BatchListing::begin(log, wanted, bound, bytes_max)?.map_or(Begun::Nothing(bound), Begun::Local),
+            Found::Local(_) => BatchListing::begin(log, wanted, bound, bytes_max)?
+                .map_or(Begun::Nothing(bound), Begun::Local),
             Found::Remote(batches) => {
                 let headers = batches.headers(REMOTE_BATCHES_MAX);
                 let end = headers.last().map_or(start, BatchHeader::next_offset);

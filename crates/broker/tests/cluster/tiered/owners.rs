@@ -35,7 +35,11 @@ fn what_an_unclean_election_gives_up_stays_and_is_named() {
         rig.cluster.reassign("t", 0, &[2]);
         rig.write(14, "new value");
         rig.pass(4);
-        assert!(strays(&rig, 2)[0].contains(&format!("{} stray segments", lost.len())), "{:?}", strays(&rig, 2));
+        assert!(
+            strays(&rig, 2)[0].contains(&format!("{} stray segments", lost.len())),
+            "{:?}",
+            strays(&rig, 2)
+        );
         if ending == "expiry" {
             rig.delete_records(18);
         } else {
@@ -57,7 +61,9 @@ fn what_an_unclean_election_gives_up_stays_and_is_named() {
 #[test]
 fn expired_uploads_of_earlier_leaders_are_no_strays() {
     let rig = Rig::new();
-    rig.cluster.store().fail(|call, name| (call == StoreCall::Delete && !name.starts_with("cluster/")).then_some(StoreFault::Error));
+    rig.cluster.store().fail(|call, name| {
+        (call == StoreCall::Delete && !name.starts_with("cluster/")).then_some(StoreFault::Error)
+    });
     for (leader, start) in [(2, 6), (3, 13), (1, 21)] {
         rig.write(7, "a");
         rig.pass(2);
@@ -87,7 +93,10 @@ fn a_broker_with_a_restored_disk_is_vouched_for_and_sweeps_again() {
     rig.cluster.move_leader("t", 0, 1);
     rig.delete_records(6);
     rig.pass(8);
-    assert_eq!((rig.cluster.node(1).broker().tiered_report().unwrap().copy, rig.uploads()), (None, vec![(6, 9)]));
+    assert_eq!(
+        (rig.cluster.node(1).broker().tiered_report().unwrap().copy, rig.uploads()),
+        (None, vec![(6, 9)])
+    );
 }
 
 /// The order to delete them was on the disk of broker 1.

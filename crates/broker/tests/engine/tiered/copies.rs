@@ -53,7 +53,11 @@ fn a_snapshot_is_outdated_by_a_start_or_an_upload_of_its_original() {
         let rig = Rig::new();
         rig.orders();
         let snapshot = rig.world.disk.copy();
-        if restarts { rig.world.stop_and_start() } else { rig.write(4) }
+        if restarts {
+            rig.world.stop_and_start()
+        } else {
+            rig.write(4)
+        }
         rig.pass(12);
         let objects = rig.objects();
         stop(&rig);
@@ -108,7 +112,9 @@ fn no_power_cut_or_lost_response_makes_a_directory_its_own_copy() {
         rig.settle();
         rig.world.disk.faults.power_off_at(calls / 2, true);
         rig.world.store.repair();
-        rig.world.store.fail(move |call, _| (call == StoreCall::Create && calls % 2 == 0).then_some(StoreFault::LostResponse));
+        rig.world.store.fail(move |call, _| {
+            (call == StoreCall::Create && calls % 2 == 0).then_some(StoreFault::LostResponse)
+        });
         rig.world.advance_ms(1_000);
         rig.world.kill();
         rig.world.disk.crash(calls);

@@ -25,7 +25,9 @@ fn throttled_reads_are_an_outage_and_no_damage() {
 fn an_upload_goes_on_with_the_write_that_has_failed_as_soon_as_the_store_is_back() {
     for fault in [StoreFault::Error, StoreFault::Conflict, StoreFault::LostResponse] {
         let rig = Rig::with(&[("fencepost.remote.log.delete.delay.ms", "2000")], &[]);
-        rig.world.store.fail(move |call, name| (call == StoreCall::Create && name.ends_with(".description")).then_some(fault));
+        rig.world.store.fail(move |call, name| {
+            (call == StoreCall::Create && name.ends_with(".description")).then_some(fault)
+        });
         rig.write(4);
         rig.pass(70);
         assert_eq!((rig.local_bases(), rig.report().stalled.len()), (vec![0, 3], 1), "{fault:?}");
@@ -38,7 +40,10 @@ fn an_upload_goes_on_with_the_write_that_has_failed_as_soon_as_the_store_is_back
 
 #[test]
 fn a_timestamp_in_the_future_delays_no_upload() {
-    let rig = Rig::with(&[], &[("remote.copy.lag.ms", "2000"), ("remote.copy.lag.bytes", "-1"), ("local.retention.bytes", "-2")]);
+    let rig = Rig::with(
+        &[],
+        &[("remote.copy.lag.ms", "2000"), ("remote.copy.lag.bytes", "-1"), ("local.retention.bytes", "-2")],
+    );
     rig.write_to("t", rig.world.now().wall.plus(HOUR_MS as i64 / 2), "early");
     rig.write(6);
     rig.pass(4);
@@ -89,7 +94,12 @@ fn a_large_deletion_lets_a_small_one_pass() {
     rig.pass(1);
     rig.world.store.repair();
     rig.pass(1);
-    assert!(called(&rig, StoreCall::Delete).iter().rposition(|it| it.starts_with(&small)).is_some_and(|at| at < 100));
+    assert!(
+        called(&rig, StoreCall::Delete)
+            .iter()
+            .rposition(|it| it.starts_with(&small))
+            .is_some_and(|at| at < 100)
+    );
 }
 
 #[test]

@@ -139,7 +139,9 @@ fn advice(problem: &str) -> &'static str {
         }
         "remote_damaged" => "put the object back, and remove any rule of the bucket that expires objects",
         "remote_stalled" => "end that cause, or the disk or the store fills up",
-        "remote_copy" => "a copy that runs beside its original needs no step, but the original may delete what it reads",
+        "remote_copy" => {
+            "a copy that runs beside its original needs no step, but the original may delete what it reads"
+        }
         "remote_stray" => "check that nobody needs those records; no broker will read or delete them",
         "remote_upload_held" => "let that transaction end; `fencepost txn who-holds` shows its client",
         _ => "see the broker's log",

@@ -54,8 +54,11 @@ impl Command for Untier {
         let broker = check_brokers(&inspector, topic).await?;
         let of_broker = |key| value_of(&inspector, ConfigResource::Broker(Some(broker)), key);
         let list = of_broker(LIST_KEY).await?.unwrap_or_default();
-        let (own, others): (Vec<&str>, Vec<&str>) =
-            list.split(',').map(str::trim).filter(|it| !it.is_empty()).partition(|it| it == id || it == topic);
+        let (own, others): (Vec<&str>, Vec<&str>) = list
+            .split(',')
+            .map(str::trim)
+            .filter(|it| !it.is_empty())
+            .partition(|it| it == id || it == topic);
         let is_tiered =
             value_of(&inspector, ConfigResource::Topic(topic.clone()), TIERED_KEY).await?.as_deref()
                 == Some("true");
@@ -65,13 +68,15 @@ impl Command for Untier {
         let recall = alter(ResourceType::BROKER, "", &[(key, SET, "true")]);
         // Kafka's controllers demand the consent. No broker acts on it while the recall's key is set, so that is set again with it.
         let mut turn_off = recall.clone();
-        turn_off
-            .resources
-            .extend(alter(ResourceType::TOPIC, topic, &[(TIERED_KEY, SET, "false"), (CONSENT_KEY, SET, "true")]).resources);
+        turn_off.resources.extend(
+            alter(ResourceType::TOPIC, topic, &[(TIERED_KEY, SET, "false"), (CONSENT_KEY, SET, "true")])
+                .resources,
+        );
         let withdraw = alter(ResourceType::TOPIC, topic, &[(CONSENT_KEY, DELETE, "")]);
         let others = others.join(",");
         let unlist = (LIST_KEY, if others.is_empty() { DELETE } else { SET }, &*others);
-        let end = alter(ResourceType::BROKER, "", &[(key, DELETE, ""), unlist][..1 + usize::from(!own.is_empty())]);
+        let end =
+            alter(ResourceType::BROKER, "", &[(key, DELETE, ""), unlist][..1 + usize::from(!own.is_empty())]);
         let mut plan = Plan::new(format!(
             "Copy the remote records of {topic} to the disk, and then turn its tiering off."
         ));
@@ -108,12 +113,16 @@ async fn check_brokers(inspector: &Inspector, topic: &str) -> Result<i32, Failur
         if knows(NEWER_KEY) {
             able = Some(id);
         } else if knows(LIST_KEY) {
-            return Err(Failure::found(format!("broker {id} has a replica of {topic}, and runs an earlier release"))
-                .hint("upgrade it first"));
+            return Err(Failure::found(format!(
+                "broker {id} has a replica of {topic}, and runs an earlier release"
+            ))
+            .hint("upgrade it first"));
         }
     }
     able.ok_or_else(|| {
-        Failure::found("this cluster cannot bring remote segments back; only Fencepost's own tiered storage can")
+        Failure::found(
+            "this cluster cannot bring remote segments back; only Fencepost's own tiered storage can",
+        )
     })
 }
 
@@ -129,7 +138,8 @@ impl Left {
         Ok(match self {
             Self::RemoteOffsets => remote_offsets(inspector, topic).await?,
             Self::TieredReplicas => {
-                of_replicas(inspector, topic, TierBound::FirstPending).await?.into_values().flatten().count() as u64
+                of_replicas(inspector, topic, TierBound::FirstPending).await?.into_values().flatten().count()
+                    as u64
             }
         })
     }
@@ -143,7 +153,12 @@ impl Left {
 }
 
 /// Fails with the brokers' reasons if the count stands still.
-async fn await_zero(session: &Session, inspector: &Inspector, topic: &str, what: Left) -> Result<(), Failure> {
+async fn await_zero(
+    session: &Session,
+    inspector: &Inspector,
+    topic: &str,
+    what: Left,
+) -> Result<(), Failure> {
     let total = what.count(inspector, topic).await?;
     let progress = (what == Left::RemoteOffsets).then(|| session.progress("Copying", Some(total)));
     let (mut left, mut noted_at, mut moved_at) = (total, Instant::now(), Instant::now());
@@ -164,7 +179,10 @@ async fn await_zero(session: &Session, inspector: &Inspector, topic: &str, what:
             let causes = doctor::remote_obstacles(inspector.cluster(), topic).await;
             if !causes.is_empty() || moved_at.elapsed() >= UNEXPLAINED_WAIT {
                 let causes = String::from_iter(causes.iter().map(|it| format!("; {it}")));
-                return Err(Failure::found(format!("the copy stands still: {}{causes}", what.sentence(left, total))));
+                return Err(Failure::found(format!(
+                    "the copy stands still: {}{causes}",
+                    what.sentence(left, total)
+                )));
             }
         }
     }
@@ -208,7 +226,9 @@ async fn hosted(inspector: &Inspector, topic: &str) -> Result<BTreeMap<i32, Vec<
             .for_each(|id| hosted.entry(*id).or_default().push(partition.partition_index));
     }
     match hosted.keys().find(|id| !metadata.brokers.iter().any(|it| it.node_id == **id)) {
-        Some(id) => Err(Failure::unreachable(format!("broker {id} has a replica of {topic}, and is not running"))),
+        Some(id) => {
+            Err(Failure::unreachable(format!("broker {id} has a replica of {topic}, and is not running")))
+        }
         None => Ok(hosted),
     }
 }

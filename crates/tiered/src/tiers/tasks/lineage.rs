@@ -34,7 +34,8 @@ impl Lineage {
         objects: impl Iterator<Item = &'a Listed>,
         known: impl Iterator<Item = Stem>,
     ) -> Result<Self, Fault> {
-        let mut described = BTreeSet::from_iter(objects.filter(|it| it.role == Role::Description).map(|it| it.stem));
+        let mut described =
+            BTreeSet::from_iter(objects.filter(|it| it.role == Role::Description).map(|it| it.stem));
         described.retain(|stem| tiers.attempts.interrupted(folder) != Some(*stem));
         let (mut history, mut own) = (History::default(), BTreeSet::from_iter(known));
         own.retain(|stem| described.contains(stem));
@@ -50,7 +51,8 @@ impl Lineage {
             listed().for_each(|stem| _ = described.remove(&stem));
         };
         replica.map(|replica| replica.with(take_in)).transpose()?;
-        let mut unread = Vec::from_iter(described.difference(&own).map(|stem| (false, stem.end_offset, *stem)));
+        let mut unread =
+            Vec::from_iter(described.difference(&own).map(|stem| (false, stem.end_offset, *stem)));
         if !unread.is_empty() {
             unread.extend(own.iter().map(|stem| (true, stem.end_offset, *stem)));
         }
@@ -59,7 +61,9 @@ impl Lineage {
     }
 
     pub(super) fn read_some(&mut self, store: &Store) -> Result<(), Fault> {
-        for (is_known, end, stem) in self.unread.split_off(self.unread.len().saturating_sub(READS_MAX)).into_iter().rev() {
+        for (is_known, end, stem) in
+            self.unread.split_off(self.unread.len().saturating_sub(READS_MAX)).into_iter().rev()
+        {
             let description = match store.description_of(self.folder, stem) {
                 Err(Fault::Damage(_)) => None,
                 read => Some(read?),

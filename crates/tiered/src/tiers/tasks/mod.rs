@@ -81,7 +81,9 @@ impl Look<'_> {
     /// not while `topic untier` copies them back, because Kafka's controllers make that command set the key too.
     pub(crate) fn ends_remote_part(&self, log: &Log) -> bool {
         let is_local = log.log_start_offset() == log.local_log_start_offset();
-        self.leads && !self.topic.is_enabled && if self.is_recalled() { is_local } else { self.topic.deletes_on_disable }
+        self.leads
+            && !self.topic.is_enabled
+            && if self.is_recalled() { is_local } else { self.topic.deletes_on_disable }
     }
 
     /// What stops the deletions, or the uploads of a topic whose own settings ask for them, or keeps a replica from its remote offsets.

@@ -136,7 +136,9 @@ impl Recall {
         let start = self.replica.with(|state| state.log.log_start_offset())?;
         while let Some(header) = header_at(batches).filter(|_| !self.later_aborts.is_empty()) {
             for (txn, first) in &mut self.later_aborts {
-                if header.producer_id == txn.producer_id && header.last_offset() >= txn.first_offset.max(start) {
+                if header.producer_id == txn.producer_id
+                    && header.last_offset() >= txn.first_offset.max(start)
+                {
                     first.get_or_insert(header.last_offset());
                 }
             }
@@ -151,9 +153,12 @@ impl Recall {
         let Range { start, end } = self.offsets;
         let local = self.replica.with(|state| state.log.try_aborted_transactions_in(start, end))??;
         let is_hidden = |txn: &AbortedTxn, first: Offset| {
-            local.iter().any(|it| it.producer_id == txn.producer_id && (it.first_offset..it.last_offset).contains(&first))
+            local.iter().any(|it| {
+                it.producer_id == txn.producer_id && (it.first_offset..it.last_offset).contains(&first)
+            })
         };
-        let exposed = self.later_aborts.iter().find(|(txn, first)| first.is_some_and(|first| !is_hidden(txn, first)));
+        let exposed =
+            self.later_aborts.iter().find(|(txn, first)| first.is_some_and(|first| !is_hidden(txn, first)));
         match exposed.map(|(txn, _)| txn) {
             None => Ok(()),
             Some(AbortedTxn { first_offset, .. }) => Err(Fault::Local(format!(

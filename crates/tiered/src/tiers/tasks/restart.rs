@@ -184,7 +184,9 @@ impl Restarting {
         let (_, holding) = read(holder)?;
         self.start.beginning.offset = holder.base_offset;
         match before.map(read).transpose()? {
-            Some((_, description)) if description.producers.is_usable() => self.start.beginning = description.into_beginning(),
+            Some((_, description)) if description.producers.is_usable() => {
+                self.start.beginning = description.into_beginning()
+            }
             Some((place, _)) => return Err(lacks_producers(&place)),
             None => {}
         }

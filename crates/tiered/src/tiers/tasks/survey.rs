@@ -32,7 +32,9 @@ pub(super) fn due(look: &Look<'_>, log: &mut Log) -> Option<Box<dyn Job>> {
         && tiers.claim.is_held(look.cx.now.mono)
         && tiers.files.order(look.folder()).is_none()
         && !tiers.strays.is_surveyed(look.folder(), leader_epoch);
-    is_due.then(|| Box::new(Survey { replica: Arc::clone(look.replica), leader_epoch, origin, listed: None }) as _)
+    is_due.then(|| {
+        Box::new(Survey { replica: Arc::clone(look.replica), leader_epoch, origin, listed: None }) as _
+    })
 }
 
 impl Job for Survey {
@@ -49,7 +51,8 @@ impl Job for Survey {
             lineage.read_some(&tiers.store)?;
             return Ok(Step::Again(0));
         }
-        let early = objects.iter().filter(|it| it.role == Role::Description && it.stem.end_offset <= self.origin);
+        let early =
+            objects.iter().filter(|it| it.role == Role::Description && it.stem.end_offset <= self.origin);
         let stems = early.map(|it| it.stem).chain(lineage.iter().flat_map(Lineage::strays));
         let mut sizes = BTreeMap::<Stem, u64>::from_iter(stems.map(|stem| (stem, 0)));
         objects.iter().for_each(|it| _ = sizes.entry(it.stem).and_modify(|bytes| *bytes += it.bytes));

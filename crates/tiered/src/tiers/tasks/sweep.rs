@@ -190,7 +190,9 @@ impl Sweep {
                 None => Some(evidence(look, &state.log)).filter(|_| look.peers.others.is_empty())?,
             };
             let interrupted = tiers.attempts.interrupted(self.folder);
-            Some(judge(evidence, &|stem| interrupted == Some(stem) || listed(stem).is_some_and(|it| it.id == stem.id)))
+            Some(judge(evidence, &|stem| {
+                interrupted == Some(stem) || listed(stem).is_some_and(|it| it.id == stem.id)
+            }))
         })?
     }
 
@@ -198,7 +200,8 @@ impl Sweep {
         let Some(evidence) = self.with_evidence(cx, tiers, |evidence, _| evidence) else {
             return Ok(Step::Nothing);
         };
-        let evidence = if evidence.holds_claim { evidence } else { Evidence { order: None, sweep: None, ..evidence } };
+        let evidence =
+            if evidence.holds_claim { evidence } else { Evidence { order: None, sweep: None, ..evidence } };
         self.listed_with = Some(evidence);
         if evidence.is_order_due() || evidence.due_sweep().is_some() {
             tiers.store.confirm()?;
@@ -230,7 +233,8 @@ impl Sweep {
             let judged = self.with_evidence(cx, tiers, |evidence, is_listed| {
                 let verdicts = self.objects.iter().take(JUDGED_MAX).map(|Listed { stem, role, .. }| {
                     let is_own = self.lineage.as_ref().is_none_or(|lineage| lineage.has(*stem));
-                    match verdict(*stem, *role, &Evidence { is_listed: is_listed(*stem), is_own, ..evidence }) {
+                    match verdict(*stem, *role, &Evidence { is_listed: is_listed(*stem), is_own, ..evidence })
+                    {
                         Verdict::DeleteUnlessDescribed if self.described.contains(stem) => Verdict::Keep,
                         verdict @ (Verdict::Keep | Verdict::Delete | Verdict::DeleteUnlessDescribed) => {
                             verdict
@@ -286,7 +290,9 @@ impl Sweep {
     }
 
     fn end(&mut self, cx: &mut Cx, tiers: &Tiers, listed_with: Evidence) -> Result<Step, Fault> {
-        if !tiers.claim.is_held(cx.now.mono) && (listed_with.is_order_due() || listed_with.due_sweep().is_some()) {
+        if !tiers.claim.is_held(cx.now.mono)
+            && (listed_with.is_order_due() || listed_with.due_sweep().is_some())
+        {
             return Ok(Step::Nothing);
         }
         if let Some(order) = listed_with.order.filter(|_| listed_with.is_order_due()) {
@@ -298,7 +304,11 @@ impl Sweep {
             tiers.files.end_order(self.folder, order);
         }
         let Some(replica) = &self.replica else { return Ok(Step::Nothing) };
-        if self.lineage.as_ref().is_some_and(|it| it.strays().any(|stem| !tiers.strays.has(self.folder, stem))) {
+        if self
+            .lineage
+            .as_ref()
+            .is_some_and(|it| it.strays().any(|stem| !tiers.strays.has(self.folder, stem)))
+        {
             tiers.strays.outdate(self.folder);
         }
         let now = cx.now;

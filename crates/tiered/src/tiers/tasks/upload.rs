@@ -274,7 +274,9 @@ pub(super) fn producers_at(
 /// Keeps the upload for the next interval if the store has failed. Returns `fault`.
 fn give_up_or_keep(tiers: &Tiers, begun: Begun, fault: Fault) -> Fault {
     match fault {
-        Fault::Outage(_) => tiers.attempts.interrupt(begun.place.folder, Begun { last_content: None, ..begun }),
+        Fault::Outage(_) => {
+            tiers.attempts.interrupt(begun.place.folder, Begun { last_content: None, ..begun })
+        }
         Fault::Damage(_) | Fault::Local(_) => abandon(tiers, &begun),
     }
     fault
@@ -285,7 +287,8 @@ fn give_up_or_keep(tiers: &Tiers, begun: Begun, fault: Fault) -> Fault {
 fn abandon(tiers: &Tiers, begun: &Begun) {
     let evidence = Evidence { is_abandoned: begun.blocks.is_some(), ..Evidence::default() };
     if verdict(begun.stem(), Role::Records, &evidence) == Verdict::Delete {
-        let _left = (0..=begun.objects).try_for_each(|index| tiers.store.objects.delete(&begun.place.records(index)));
+        let _left =
+            (0..=begun.objects).try_for_each(|index| tiers.store.objects.delete(&begun.place.records(index)));
     }
 }
 

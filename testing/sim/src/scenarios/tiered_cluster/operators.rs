@@ -34,7 +34,12 @@ impl Operator {
             self.world.note(&format!("fault: {} is untiered", self.topic));
             self.set_recalled(true).await;
             self.await_all(|log| log.log_start_offset() == log.local_log_start_offset()).await;
-            self.set(ResourceType::TOPIC, self.topic, &[(TIERED_KEY, Some("false")), (CONSENT_KEY, Some("true"))]).await;
+            self.set(
+                ResourceType::TOPIC,
+                self.topic,
+                &[(TIERED_KEY, Some("false")), (CONSENT_KEY, Some("true"))],
+            )
+            .await;
             self.set(ResourceType::TOPIC, self.topic, &[(CONSENT_KEY, None)]).await;
             self.await_all(|log| log.remote().is_none()).await;
             self.set_recalled(false).await;
@@ -51,12 +56,14 @@ impl Operator {
             let (id, cluster) = (self.rng.pick(&BROKERS), Rc::clone(&self.world.cluster));
             self.world.note(&format!("fault: broker {id} has a limit on the retention that the others lack"));
             if self.rng.one_in(2) {
-                self.set(ResourceType::BROKER, &id.to_string(), &[("log.retention.bytes", Some("1500"))]).await;
+                self.set(ResourceType::BROKER, &id.to_string(), &[("log.retention.bytes", Some("1500"))])
+                    .await;
                 self.world.sleep(self.rng.range(500, 2_000)).await;
                 self.set(ResourceType::BROKER, &id.to_string(), &[("log.retention.bytes", None)]).await;
                 continue;
             }
-            let ends = self.logs(|log| log.log_end_offset().0 - log.log_start_offset().0).into_iter().flatten();
+            let ends =
+                self.logs(|log| log.log_end_offset().0 - log.log_start_offset().0).into_iter().flatten();
             let limit = (ends.max().unwrap_or(0) + 20) * BATCH_BYTES_MAX;
             self.set(ResourceType::TOPIC, self.topic, &[("retention.bytes", Some(&limit.to_string()))]).await;
             self.world.sleep(200).await;
@@ -71,7 +78,8 @@ impl Operator {
 
     async fn set_recalled(&mut self, is_recalled: bool) {
         let id = self.world.cluster.image().topic_by_name(self.topic).expect("it is never deleted").id;
-        self.set(ResourceType::BROKER, "", &[(&recall_key(&id.to_string()), is_recalled.then_some("true"))]).await;
+        self.set(ResourceType::BROKER, "", &[(&recall_key(&id.to_string()), is_recalled.then_some("true"))])
+            .await;
     }
 
     /// `None` removes a key.
@@ -80,7 +88,8 @@ impl Operator {
         while self.world.cluster.is_quorum_stalled() {
             self.world.sleep(50).await;
         }
-        let mut request = requests::set_group_configs(name, &Vec::from_iter(changes.iter().map(|(key, _)| (*key, ""))));
+        let mut request =
+            requests::set_group_configs(name, &Vec::from_iter(changes.iter().map(|(key, _)| (*key, ""))));
         request.resources[0].resource_type = kind.0;
         for (config, (_, value)) in request.resources[0].configs.iter_mut().zip(changes) {
             (config.config_operation, config.value) = (value.is_none().into(), value.map(str::to_owned));
@@ -99,7 +108,8 @@ impl Operator {
     /// What each replica of the topic shows; `None` for one that cannot be asked.
     fn logs<T>(&self, show: impl Fn(&Log) -> T) -> Vec<Option<T>> {
         let cluster = &self.world.cluster;
-        let of_partition = |index| cluster.partition(self.topic, index).replicas.into_iter().map(move |id| (id.0, index));
+        let of_partition =
+            |index| cluster.partition(self.topic, index).replicas.into_iter().map(move |id| (id.0, index));
         let shown = PARTITIONS.into_iter().flat_map(of_partition).map(|(id, index)| {
             let broker = cluster.is_ready(id).then(|| cluster.node(id).broker())?;
             broker.replica(&TopicPartition::new(self.topic, index))?.with(|state| show(&state.log)).ok()

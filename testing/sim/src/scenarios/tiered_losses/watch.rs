@@ -88,7 +88,8 @@ impl Watch {
     }
 
     pub(super) fn look(&mut self, now: Millis, store: &TestStore, mark: &dyn Fn(&str)) {
-        let names = BTreeSet::from_iter(store.objects().into_keys().filter(|name| !name.starts_with(CLUSTER)));
+        let names =
+            BTreeSet::from_iter(store.objects().into_keys().filter(|name| !name.starts_with(CLUSTER)));
         for name in self.names.difference(&names) {
             let object = Object::of(name);
             let is_old = |at: Millis| now.since(at) >= self.delay_ms;
