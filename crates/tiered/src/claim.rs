@@ -2,8 +2,8 @@
 //!
 //! The directory and the store both have the directory's newest *claim*, which is a number and a random token. Each start replaces
 //! it with the next, and so do uploads from time to time. A copy therefore has an outdated claim, or else other files than the one
-//! that made the claim. Only the snapshot of a running node's device has neither. It makes the next claim, and waits long enough
-//! for the running node to dispute that.
+//! that made the claim. Only the snapshot of a running node's device has neither, and it looks like that node after a crash. So
+//! after a crash the next claim is *tentative*, and nothing is deleted until the original has had the time to dispute it.
 //!
 //! A copy goes on serving and uploading, because it may be all that is left after a loss.
 
@@ -21,6 +21,8 @@ use crate::store::{Fault, Store};
 const FILE: &str = "fencepost.remote-claim";
 const FOLDER: &str = "cluster";
 const BYTES_MAX: u64 = 1_024;
+/// The bit of a token that makes its claim tentative.
+const TENTATIVE: u64 = 2;
 
 /// What a directory knows of its claim.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -110,6 +112,10 @@ impl Claim {
         matches!(self.status(), Status::Held(from) if from <= now)
     }
 
+    pub(crate) fn is_tentative(&self) -> bool {
+        self.record().token & TENTATIVE != 0
+    }
+
     /// Asks the store whether objects may be deleted.
     pub(crate) fn confirm(&self, store: &Store) -> Result<bool, Fault> {
         let record = self.record();
@@ -132,21 +138,26 @@ impl Claim {
             return Ok(());
         }
         let status = if self.is_own(store, &record)? || !exists(store, &record.object(0))? {
-            let wait_ms = if self.was_clean || record.token == 0 { 0 } else { dispute_ms };
+            let is_firm = self.was_clean && (record.token | record.next_token) & TENTATIVE == 0;
+            let wait_ms = if is_firm || record.token == 0 { 0 } else { dispute_ms };
             if was_held { before } else { Status::Held(cx.now.mono.plus_ms(wait_ms)) }
         } else {
-            let next = record.number + 1;
-            if was_held && token(store, &record.object(next))?.is_some_and(|it| it != record.next_token) {
-                store.create(&record.dispute(next), sealed("disputed").into())?;
-            }
             let newest = numbers(store, &record)?.into_iter().max().unwrap_or(0);
-            Status::Outdated(newest, token(store, &record.object(newest))?.unwrap_or(0))
+            let rival = token(store, &record.object(newest))?.unwrap_or(0);
+            // An original that has restarted meanwhile no longer knows that it was running.
+            let may_be_original = was_held
+                || (before == Status::Unknown && record.inode == self.inode && rival & TENTATIVE != 0);
+            if may_be_original && newest > record.number && rival != record.next_token {
+                store.create(&record.dispute(newest), sealed("disputed").into())?;
+            }
+            Status::Outdated(newest, rival)
         };
         self.state.lock().1 = status;
         Ok(())
     }
 
-    /// Replaces a held claim with the next, which outdates all copies so far. Returns false if it is no longer held.
+    /// Replaces a held claim with the next, which outdates all copies so far. Returns false if it is no longer held, or if
+    /// it has only completed an earlier attempt, whose token a copy may know.
     pub(crate) fn renew(&self, cx: &Cx, store: &Store) -> Result<bool, Fault> {
         let mut record = self.record();
         if !self.is_own(store, &record)? {
@@ -156,7 +167,8 @@ impl Claim {
             }
             record = self.begin(cx, store, record)?;
         }
-        self.advance(cx, store, record).map(|()| true)
+        let is_fresh = record.next_token == 0;
+        self.advance(cx, store, record, !self.is_held(cx.now.mono)).map(|()| is_fresh)
     }
 
     /// Makes the claim 0. An earlier claim is forgotten only once that has succeeded, which shows that the store is a new one.
@@ -188,14 +200,14 @@ impl Claim {
         let oldest = numbers(store, &record)?.into_iter().filter(|it| *it > 0).min().unwrap_or(1);
         let record =
             Record { number: newest, token: 0, next_token: 0, oldest, inode: self.inode.clone(), ..record };
-        self.advance(cx, store, record)?;
+        self.advance(cx, store, record, false)?;
         self.state.lock().1 = Status::Held(cx.now.mono);
         Ok(())
     }
 
-    fn advance(&self, cx: &Cx, store: &Store, mut record: Record) -> Result<(), Fault> {
+    fn advance(&self, cx: &Cx, store: &Store, mut record: Record, is_tentative: bool) -> Result<(), Fault> {
         if record.next_token == 0 {
-            record.next_token = new_token(cx);
+            record.next_token = new_token(cx) | if is_tentative { TENTATIVE } else { 0 };
             self.save(&record)?;
         }
         let (number, token) = (record.number + 1, record.next_token);
@@ -244,7 +256,7 @@ impl Claim {
 }
 
 fn new_token(cx: &Cx) -> u64 {
-    cx.random() as u64 | 1
+    (cx.random() as u64 | 1) & !TENTATIVE
 }
 
 fn lost(name: &str) -> Fault {

@@ -127,7 +127,7 @@ impl TestStore {
         std::mem::take(&mut self.state().calls)
     }
 
-    /// What brokers have tried to delete since the last time.
+    /// The objects of segments that brokers have tried to delete since the last time.
     pub fn take_deleted(&self) -> Vec<String> {
         std::mem::take(&mut self.state().deleted)
     }
@@ -209,7 +209,7 @@ impl RemoteStore for TestStore {
     }
 
     fn delete(&self, name: &str) -> Result<(), StoreError> {
-        self.state().deleted.push(name.to_owned());
+        self.state().deleted.extend((!name.starts_with("cluster/")).then(|| name.to_owned()));
         self.call(StoreCall::Delete, name, |objects| drop(objects.remove(name)))
     }
 

@@ -29,8 +29,8 @@ pub(super) struct Watch {
     /// Whether a broker that holds its own claim has this one in its cluster.
     is_vouched: Arc<AtomicBool>,
     inventory: Inventory,
-    /// The interval of the last inventory that has measured all folders.
-    measured_in: Option<usize>,
+    /// The interval from which on the next inventory measures all folders.
+    measure_from: usize,
 }
 
 impl Watch {
@@ -104,7 +104,8 @@ impl Watch {
             // The first claim of a process stays until a rival has had the time to dispute it.
             Status::Held(_)
                 if !self.has_renewed
-                    || (tiers.claim.is_held(cx.now.mono) && tiers.has_uploaded.swap(false, SeqCst)) =>
+                    || (tiers.claim.is_held(cx.now.mono)
+                        && (tiers.has_uploaded.swap(false, SeqCst) || tiers.claim.is_tentative())) =>
             {
                 self.has_renewed |= tiers.claim.renew(cx, &tiers.store)?;
             }
@@ -140,10 +141,13 @@ impl Watch {
                 tiers.strays.outdate(folder);
             }
         }
-        let measures_all = self.measured_in.is_none_or(|at| self.intervals >= at + INVENTORY_INTERVALS);
+        let measures_all = self.intervals >= self.measure_from;
         if measures_all || self.inventory.has_suspects() {
             self.inventory.take(cx, tiers, measures_all)?;
-            self.measured_in = if measures_all { Some(self.intervals) } else { self.measured_in };
+        }
+        // A broker that has just started may not lead yet, so its first inventories follow each other sooner.
+        if measures_all {
+            self.measure_from = self.intervals + self.intervals.min(INVENTORY_INTERVALS);
         }
         Ok(())
     }

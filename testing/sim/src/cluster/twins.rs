@@ -38,7 +38,7 @@ pub(crate) struct Tree {
     outdated: BTreeMap<i32, BTreeSet<u64>>,
     /// The tip of each upload that a replica has listed.
     uploads: BTreeMap<u64, Tip>,
-    /// The highest offset below which a client has asked to delete, or a leader's retention has; `None` if that is not known.
+    /// The highest offset below which a client has asked to delete, or the retention of a twin has; `None` if that is not known.
     pub(crate) deleted_below: Option<Offset>,
 }
 
@@ -49,7 +49,8 @@ struct Sight {
     tip: Tip,
     leader_epoch: LeaderEpoch,
     leads: bool,
-    has_size_limit: bool,
+    /// Whether it applies a limit on the size: as the leader, or because it does not know the topic as tiered.
+    expires: bool,
 }
 
 impl Twins {
@@ -107,7 +108,7 @@ fn sight(state: &ReplicaState) -> Sight {
         tip: (end, log.leader_epoch_for(end.plus(-1))),
         leader_epoch: state.leader_epoch,
         leads: state.tenure().is_ok(),
-        has_size_limit: log.config().retention_bytes >= 0,
+        expires: log.config().retention_bytes >= 0 && (state.tenure().is_ok() || !state.config.is_tiered),
     }
 }
 
@@ -140,7 +141,7 @@ impl Tree {
         if now.leads {
             self.leaders.insert(now.leader_epoch, now.tip);
         }
-        if now.leads && now.has_size_limit {
+        if now.expires {
             self.deleted_below = self.deleted_below.map(|below| below.max(now.start));
         }
         assert!(

@@ -316,7 +316,7 @@ impl Run {
         self.note(&format!("fault: the marker at offset {end} is lost, and the coordinator's decision"));
         self.world.kill();
         let disk = &self.world.disk;
-        let is_own = |path: &String| path.starts_with(DIRECTORY);
+        let is_own = |path: &String| path.starts_with(DIRECTORY) || path == "fencepost.remote-claim";
         let files =
             Vec::from_iter(disk.files().into_iter().filter(is_own).map(|path| (disk.content(&path), path)));
         disk.restore(&before);
@@ -357,10 +357,13 @@ impl Run {
     /// Makes damage durable. A log has no directory before its first write.
     fn sync_directory(&self) {
         let disk = &self.world.disk;
-        for path in disk.files().into_iter().filter(|path| path.starts_with(DIRECTORY)) {
+        for path in
+            disk.files().into_iter().filter(|path| path.starts_with(DIRECTORY) || path.ends_with("-claim"))
+        {
             disk.open(&path).and_then(|file| file.sync()).expect("the disk works");
         }
         let _absent = disk.sync_dir(DIRECTORY.trim_end_matches('/'));
+        disk.sync_dir("").expect("the disk works");
     }
 
     /// Starts the broker, checks what it has kept, and aborts what is open.

@@ -92,9 +92,9 @@ fn a_leader_gives_up_nothing_of_a_topic_that_is_being_brought_back() {
     assert_eq!(([1, 2, 3].map(|id| rig.offsets(id)), rig.uploads()), ([[0, 0, 10]; 3], vec![]));
 }
 
-/// Broker 3 begins above the expired uploads, and has never listed one.
+/// Broker 3 begins above the expired uploads, and has never listed one. So nothing tells them from those of a lost history.
 #[test]
-fn a_new_replica_deletes_what_had_expired_before_it_came() {
+fn a_new_replica_names_what_had_expired_before_it_came() {
     for is_deleted in [false, true] {
         let rig = Rig::on(Cluster::with(3, &BROKER), &[1]);
         rig.write(10, "a");
@@ -108,8 +108,24 @@ fn a_new_replica_deletes_what_had_expired_before_it_came() {
         assert_eq!(rig.uploads().len(), 3);
         rig.cluster.store().repair();
         rig.pass(5);
-        assert_eq!(rig.uploads(), []);
+        let strays = rig.cluster.node(3).broker().tiered_report().unwrap().strays;
+        assert_eq!((rig.uploads().len(), strays.len()), if is_deleted { (0, 0) } else { (3, 1) });
     }
+}
+
+/// The description of a later upload proves that the expired ones are of the same history.
+#[test]
+fn a_new_replica_deletes_what_had_expired_before_it_came() {
+    let rig = Rig::on(Cluster::with(3, &BROKER), &[1]);
+    rig.write(13, "a");
+    rig.pass(2);
+    rig.cluster.store().fail(|call, _| (call == StoreCall::Delete).then_some(StoreFault::Error));
+    rig.delete_records(9);
+    rig.cluster.reassign("t", 0, &[3]);
+    rig.await_isr(&[3]);
+    rig.cluster.store().repair();
+    rig.pass(5);
+    assert_eq!(rig.uploads(), [(9, 12)]);
 }
 
 #[test]

@@ -89,7 +89,7 @@ fn a_broker_with_a_restored_disk_is_vouched_for_and_sweeps_again() {
     rig.kill(1);
     rig.cluster.disk(1, 0).restore(&snapshot);
     rig.cluster.start(1);
-    rig.await_isr(&[2, 3, 1]);
+    rig.cluster.run_until(|| rig.cluster.isr("t", 0).len() == 3);
     rig.cluster.move_leader("t", 0, 1);
     rig.delete_records(6);
     rig.pass(8);

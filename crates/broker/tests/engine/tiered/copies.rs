@@ -77,6 +77,20 @@ fn a_running_node_disputes_the_claim_of_its_snapshot() {
     assert_eq!((rig.read(), copy.report().copy.is_some()), (orders, true));
 }
 
+#[test]
+fn restarts_of_the_snapshot_and_of_its_original_end_no_dispute() {
+    let rig = Rig::new();
+    let orders = rig.orders();
+    rig.pass(12);
+    let copy = beside(&rig, rig.world.disk.copy());
+    copy.pass(1);
+    copy.world.stop_and_start();
+    copy.pass(1);
+    rig.crash(1);
+    delete_topic_and_wait(&copy, Some(&rig));
+    assert_eq!((rig.read(), copy.report().copy.is_some()), (orders, true));
+}
+
 /// Keys: fencepost.remote.log.take.over
 #[test]
 fn a_restored_directory_goes_on_and_deletes_once_it_has_taken_over() {

@@ -14,7 +14,7 @@ fn an_expired_segment_leaves_the_store_after_the_delay() {
     rig.pass(9);
     assert_eq!(rig.uploaded(), [0, 3, 6, 9]);
     // The delay does not begin again.
-    rig.crash(5);
+    rig.world.stop_and_start();
     rig.pass(11);
     assert_eq!((rig.uploaded(), rig.objects().len(), rig.offset(EARLIEST)), (vec![6, 9], 4, 6));
 }
@@ -128,7 +128,7 @@ fn a_deleted_topic_leaves_the_store_also_after_an_outage_and_a_restart() {
     rig.world.store.fail(move |call, _| {
         (call == StoreCall::List && std::mem::take(&mut is_blank)).then_some(StoreFault::Blank)
     });
-    rig.pass(6);
+    rig.pass(DISPUTE_INTERVALS + 6);
     assert_eq!((rig.uploaded(), rig.offsets_read()), (vec![0], vec![0, 1, 2, 3]));
     assert!(!rig.world.disk.files().contains(&"fencepost.remote-deletions".to_owned()));
 }
@@ -169,6 +169,7 @@ fn a_power_cut_in_a_topics_deletion_leaves_all_of_it_or_nothing() {
     let rig = Rig::new();
     let orders = rig.orders();
     rig.world.stop_and_start();
+    rig.pass(1);
     let (disk, objects) = (rig.world.disk.copy(), rig.world.store.objects());
     let request =
         DeleteTopicsRequest { topic_names: vec!["t".into()], timeout_ms: 1_000, ..Default::default() };
@@ -181,7 +182,7 @@ fn a_power_cut_in_a_topics_deletion_leaves_all_of_it_or_nothing() {
         rig.world.disk.crash(calls);
         rig.world.disk.faults.power_on();
         rig.world.start();
-        rig.pass(4);
+        rig.pass(DISPUTE_INTERVALS + 4);
         let is_deleted = rig.search("t", EARLIEST) == Err(ErrorCode::UnknownTopicOrPartition);
         if is_deleted {
             assert_eq!(rig.objects(), [""; 0], "after {calls} calls");
@@ -210,7 +211,7 @@ fn a_store_without_its_disk_is_not_taken_for_a_new_one_after_the_last_topic() {
     rig.pass(5);
     assert!(rig.world.store.objects().is_empty());
     rig.world.store.restore(objects);
-    rig.pass(5);
+    rig.pass(DISPUTE_INTERVALS + 5);
     assert_eq!(rig.objects(), [""; 0]);
 }
 

@@ -26,6 +26,8 @@ const EARLIEST_LOCAL: i64 = -4;
 const LATEST_TIERED: i64 = -5;
 const EARLIEST_PENDING: i64 = -6;
 const HOUR_MS: i32 = 3_600_000;
+/// The task intervals after a crash in which a node deletes nothing, because it could be the snapshot of a running one.
+const DISPUTE_INTERVALS: usize = 12;
 const LIST_FILE: &str = "t-0/fencepost.remote-segments";
 
 const BROKER: [(&str, &str); 8] = [

@@ -109,7 +109,7 @@ fn an_idle_node_makes_few_requests_and_its_check_rests() {
     rig.pass(30);
     rig.world.store.take_calls();
     rig.pass(80);
-    assert!(rig.world.store.take_calls().len() <= 16);
+    assert!(rig.world.store.take_calls().len() <= 18);
 }
 
 #[test]

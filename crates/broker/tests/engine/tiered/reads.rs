@@ -215,9 +215,9 @@ fn loads_keep_to_their_rate() {
 #[test]
 fn a_reader_that_goes_on_finds_its_next_blocks_loaded() {
     let rig = large(&[]);
-    (0..2).for_each(|offset| drop(rig.fetch("t", offset, 1 << 20)));
+    (0..3).for_each(|offset| drop(rig.fetch("t", offset, 1 << 20)));
     rig.world.store.hang();
-    assert_eq!(rig.consume("t", 2, 1 << 20).0.len(), 5);
+    assert_eq!(rig.consume("t", 3, 1 << 20).0.len(), 4);
 }
 
 #[test]

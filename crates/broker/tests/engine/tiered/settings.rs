@@ -32,7 +32,7 @@ fn a_directory_stays_as_it_is_until_it_has_a_tiered_topic() {
     world.advance_ms(2_000);
     assert!(
         world.disk.list(TIERED_DIRECTORY).is_err()
-            && !world.disk.files().iter().any(|path| path.contains("remote"))
+            && !world.disk.files().iter().any(|path| path.contains("remote") && !path.ends_with("-claim"))
     );
     world.create_topic_with("t", 1, &TOPIC);
     world.kill();
@@ -43,7 +43,7 @@ fn a_directory_stays_as_it_is_until_it_has_a_tiered_topic() {
 }
 
 #[test]
-fn only_a_foreign_or_unsafe_store_stops_a_start() {
+fn only_a_foreign_store_stops_a_start() {
     let start = |prepare: &dyn Fn(&World)| {
         let disk = TestDisk::new();
         // Another content gives the node another cluster id.
@@ -54,9 +54,6 @@ fn only_a_foreign_or_unsafe_store_stops_a_start() {
     };
     let others = Rig::new().world.store.objects();
     assert!(start(&|world| world.store.restore(others.clone())).unwrap_err().contains("belongs to cluster"));
-    let overwrites =
-        |world: &World| world.store.fail(|call, _| (call == StoreCall::Create).then_some(StoreFault::Blank));
-    assert!(start(&overwrites).unwrap_err().contains("created twice"));
     assert_eq!(start(&|world| world.store.fail(|_, _| Some(StoreFault::Error))), Ok(()));
     assert_eq!(start(&|world| world.store.put("cluster/id", Some("damaged".into()))), Ok(()));
 }

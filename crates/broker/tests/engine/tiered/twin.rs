@@ -138,7 +138,7 @@ impl Twins {
                 self.rig.pass(1);
             }
         }
-        self.rig.pass(8);
+        self.rig.pass(DISPUTE_INTERVALS + 8);
         assert_eq!(self.rig.offset(EARLIEST_LOCAL), self.rig.end(), "all is in the store");
         (self.deleted_below..=self.rig.end()).step_by(7).for_each(|offset| self.compare(offset, 200, true));
         self.check_searches();

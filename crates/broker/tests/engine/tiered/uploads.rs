@@ -127,12 +127,11 @@ fn an_archived_object_is_damage() {
 #[test]
 fn the_background_check_reads_at_its_rate_whatever_the_interval() {
     let rig = Rig::with(&[], &[("internal.segment.bytes", "5000000")]);
-    (0..6).for_each(|_| rig.write_to("t", rig.world.now().wall, &"x".repeat(900_000)));
+    (0..21).for_each(|_| rig.write_to("t", rig.world.now().wall, &"x".repeat(900_000)));
     rig.pass(1);
     rig.try_set("", &[("fencepost.remote.log.check.bytes.per.second", "45000000")]).unwrap();
-    rig.pass(4);
     rig.calls(StoreCall::Read);
-    for _ in 0..20 {
+    for _ in 0..40 {
         rig.world.advance_ms(50);
         rig.settle();
     }
@@ -349,7 +348,7 @@ fn a_limit_on_a_rate_ends_when_it_is_lifted() {
 
 /// Each attempt has new names, so those that fail would fill the store.
 #[test]
-fn failed_uploads_leave_no_objects_and_keep_their_cause() {
+fn failed_uploads_add_no_objects_and_keep_their_cause() {
     for failing in [".0000", ".description"] {
         let rig = Rig::with(&[("fencepost.remote.log.delete.delay.ms", "2000")], &[]);
         let fault = if failing == ".0000" { StoreFault::LostResponse } else { StoreFault::Error };
@@ -359,7 +358,7 @@ fn failed_uploads_leave_no_objects_and_keep_their_cause() {
         rig.write(4);
         rig.pass(12);
         assert!(rig.report().stalled[0].sentence.contains("has failed a call"), "{:?}", rig.report().stalled);
-        assert!(failing == ".description" || rig.objects().is_empty());
+        assert_eq!(rig.objects().len(), 1);
         rig.delete_records("t", 4);
         rig.pass(20);
         assert_eq!(rig.objects(), [""; 0], "{failing}");

@@ -85,7 +85,8 @@ impl Operator {
     /// `None` removes a key.
     async fn set(&mut self, kind: ResourceType, name: &str, changes: &[(&str, Option<&str>)]) {
         self.world.sleep(self.rng.below(50)).await;
-        while self.world.cluster.is_quorum_stalled() {
+        let (cluster, broker) = (&self.world.cluster, name.parse().ok());
+        while cluster.is_quorum_stalled() || broker.is_some_and(|id| cluster.is_fenced(id)) {
             self.world.sleep(50).await;
         }
         let mut request =
