@@ -241,16 +241,16 @@ impl Store {
         })
     }
 
-    /// Fails unless the object has this content. If its name is taken, an earlier attempt may have written it and lost its response.
-    /// But S3 also reports a conflict with a write that never completes.
+    /// Fails unless the object has this content.
     pub(crate) fn create(&self, name: &str, content: Bytes) -> Result<(), Fault> {
+        self.try_create(name, content)?.then_some(()).ok_or_else(|| conflict(name))
+    }
+
+    /// Returns whether the object has this content. If its name is taken, an earlier attempt may have written it and lost its
+    /// response. But S3 also reports a conflict with a write that never completes.
+    pub(crate) fn try_create(&self, name: &str, content: Bytes) -> Result<bool, Fault> {
         let range = 0..content.len() as u64 + 1;
-        if self.objects.create(name, content.clone())? || self.objects.read(name, range)? == Some(content) {
-            return Ok(());
-        }
-        Err(Fault::Outage(format!(
-            "cannot write {name} in the store: it reports a conflict with another write"
-        )))
+        Ok(self.objects.create(name, content.clone())? || self.objects.read(name, range)? == Some(content))
     }
 
     /// The objects of `folder` that a listing finds, with each description before its records.
@@ -354,6 +354,10 @@ impl Store {
     fn damage(&self, name: &str, what: &str) -> Fault {
         self.confirm().err().unwrap_or_else(|| Fault::Damage(format!("{name} {what}")))
     }
+}
+
+pub(crate) fn conflict(name: &str) -> Fault {
+    Fault::Outage(format!("cannot write {name} in the store: it reports a conflict with another write"))
 }
 
 fn in_epoch(

@@ -226,6 +226,8 @@ impl World {
     /// Handles a fatal engine error. The only valid cause is an injected sync failure.
     pub(crate) fn stopped_by_itself(&mut self, sentence: &str) {
         let has_failed_sync = self.node.as_ref().is_some_and(|node| node.has_failed_sync);
+        // A recall syncs its segment outside the rounds.
+        let has_failed_sync = has_failed_sync || sentence.contains(".log.tmp: simulated");
         assert!(
             self.faults.fail_sync_permille > 0 || has_failed_sync,
             "the broker stopped by itself: {sentence}"

@@ -316,6 +316,15 @@ groups:
       summary: '{{ $value }} remote segments have an object that is missing or damaged'
       description: Consumers stop there. Run `fencepost doctor` for the objects and their offsets.
       runbook_url: https://github.com/fencepost/fencepost/blob/main/docs/runbook.md#remote-store
+  - alert: FencepostRemoteObjectsStay
+    expr: fencepost_remote_stray_bytes{job="RELEASE"} > 0 or fencepost_remote_store_claimed{job="RELEASE"} == 0
+    for: 1d
+    labels:
+      severity: warning
+    annotations:
+      summary: The remote store keeps objects that no broker will delete
+      description: They cost only room. Run `fencepost doctor` for the way to remove them.
+      runbook_url: https://github.com/fencepost/fencepost/blob/main/docs/runbook.md#remote-store
   - alert: FencepostRemoteUploadHeld
     expr: fencepost_remote_held_bytes{job="RELEASE"} > 0
     for: 10m

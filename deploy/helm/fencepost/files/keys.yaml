@@ -95,6 +95,7 @@ fencepost.remote.log.delete.delay.ms: integer
 fencepost.remote.log.read.memory.bytes: integer
 fencepost.remote.log.recall.topics: text
 fencepost.remote.log.store: text
+fencepost.remote.log.take.over: text
 fencepost.reserve.bytes: integer
 fencepost.scrub.bytes.per.second: integer
 fencepost.scrub.interval.ms: integer

@@ -38,6 +38,8 @@ pub(crate) struct Tree {
     outdated: BTreeMap<i32, BTreeSet<u64>>,
     /// The tip of each upload that a replica has listed.
     uploads: BTreeMap<u64, Tip>,
+    /// The batches that a twin has deleted, or that a replica has brought back to its disk.
+    needless: BTreeSet<Tip>,
     /// The highest offset below which a client has asked to delete, or the retention of a twin has; `None` if that is not known.
     pub(crate) deleted_below: Option<Offset>,
 }
@@ -49,6 +51,7 @@ struct Sight {
     tip: Tip,
     leader_epoch: LeaderEpoch,
     leads: bool,
+    has_remote: bool,
     /// Whether it applies a limit on the size: as the leader, or because it does not know the topic as tiered.
     expires: bool,
 }
@@ -75,13 +78,18 @@ impl Twins {
                 let Some(replica) = cluster.node(id).broker().replica(name) else { continue };
                 let Ok(now) = replica.with(|state| sight(state)) else { continue };
                 let before = tree.replicas.insert(id, (Arc::downgrade(&replica), now));
+                let had_remote = before.as_ref().is_some_and(|(_, sight)| sight.has_remote);
+                // A process can die in the step in which it applies its retention.
+                if now.expires || before.as_ref().is_some_and(|(_, sight)| sight.expires) {
+                    tree.deleted_below = tree.deleted_below.map(|below| below.max(now.start));
+                }
                 let before =
                     before.filter(|(old, _)| old.as_ptr() == Arc::as_ptr(&replica)).map(|(_, sight)| sight);
                 if before == Some(now) && deleted.is_empty() {
                     continue;
                 }
                 let place = format!("{name} on broker {id}: {now:?} after {before:?}");
-                tree.follow(&replica, before, now, &place);
+                tree.follow(&replica, before, had_remote, now, &place);
                 let (assigned, uploads) = (assigned(), uploads(&replica, now));
                 tree.note_uploads(&replica);
                 tree.listed.entry(id).or_default().extend(uploads.iter().map(|it| it.id));
@@ -108,6 +116,7 @@ fn sight(state: &ReplicaState) -> Sight {
         tip: (end, log.leader_epoch_for(end.plus(-1))),
         leader_epoch: state.leader_epoch,
         leads: state.tenure().is_ok(),
+        has_remote: log.remote().is_some(),
         expires: log.config().retention_bytes >= 0 && (state.tenure().is_ok() || !state.config.is_tiered),
     }
 }
@@ -126,7 +135,14 @@ fn check_no_hole(replica: &Replica, now: Sight, place: &str) {
 }
 
 impl Tree {
-    fn follow(&mut self, replica: &Replica, before: Option<Sight>, now: Sight, place: &str) {
+    fn follow(
+        &mut self,
+        replica: &Replica,
+        before: Option<Sight>,
+        had_remote: bool,
+        now: Sight,
+        place: &str,
+    ) {
         let from = before.map(|it| it.tip).filter(|tip| tip.0 <= now.tip.0).map_or(Offset(0), |tip| tip.0);
         let epochs = replica.with(|state| state.log.leader_epochs().to_vec()).unwrap_or_default();
         let _unreadable = replica.for_each_batch(from, |batch| {
@@ -138,11 +154,13 @@ impl Tree {
             assert_eq!(known.bytes(), batch.bytes(), "two batches end at {tip:?}: {place}");
             Ok(())
         });
+        if before.is_none_or(|it| (it.start, it.has_remote) != (now.start, now.has_remote)) {
+            let end = if now.has_remote || !had_remote { now.start } else { now.tip.0 };
+            let passed = Vec::from_iter(self.chain(now.tip).map(|(tip, _)| tip).filter(|tip| tip.0 <= end));
+            self.needless.extend(passed);
+        }
         if now.leads {
             self.leaders.insert(now.leader_epoch, now.tip);
-        }
-        if now.expires {
-            self.deleted_below = self.deleted_below.map(|below| below.max(now.start));
         }
         assert!(
             self.deleted_below.is_none_or(|below| now.start <= below),
@@ -170,7 +188,7 @@ impl Tree {
         });
     }
 
-    /// Fails if the newest leader has another batch than this upload at its end, or none yet.
+    /// Fails if the newest leader has another batch than this upload at its end, or none yet, although no twin has let that batch go.
     fn check_not_given_up(&self, name: &TopicPartition, id: u64) {
         let (Some(&(end, Some(epoch))), Some(leader)) =
             (self.uploads.get(&id), self.leaders.values().next_back())
@@ -179,7 +197,7 @@ impl Tree {
         };
         let kept = self.chain(*leader).map(|(tip, _)| tip).find(|tip| tip.0 <= end);
         assert!(
-            kept.is_none_or(|kept| kept == (end, Some(epoch))),
+            kept.is_none_or(|kept| kept == (end, Some(epoch))) || self.needless.contains(&(end, Some(epoch))),
             "an upload of {name} that ends at {end} in epoch {epoch} was deleted, but the log has {kept:?} in its place"
         );
     }

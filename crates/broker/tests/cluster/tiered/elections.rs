@@ -103,6 +103,19 @@ fn a_reopened_transaction_holds_readers_back_and_its_abort_reaches_a_new_followe
     }
 }
 
+#[test]
+fn a_recall_ends_although_an_election_has_turned_an_abort_into_a_commit() {
+    let rig = reopened(&BROKER, |rig| {
+        let till = Writer::new(1);
+        rig.write_as(&till, 2, "doubtful");
+        Box::new(move |rig| rig.end(&till, false))
+    });
+    rig.end(&Writer::new(1), true);
+    rig.cluster.set_config(4, "", "fencepost.remote.log.recall.topics", "t");
+    rig.pass(3);
+    assert_eq!((rig.offsets(3)[1], rig.read(3)), (0, repeated(&[(1, "a"), (2, "doubtful"), (3, "b")])));
+}
+
 /// R2. The store has two uploads of the same records. That of the lost branch shows them as committed, and the other is damaged.
 #[test]
 fn an_upload_of_a_lost_branch_brings_back_no_aborted_records() {

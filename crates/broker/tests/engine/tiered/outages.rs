@@ -33,9 +33,26 @@ fn an_upload_goes_on_with_the_write_that_has_failed_as_soon_as_the_store_is_back
         assert_eq!((rig.local_bases(), rig.report().stalled.len()), (vec![0, 3], 1), "{fault:?}");
         rig.world.store.repair();
         rig.pass(2);
-        assert_eq!(called(&rig, StoreCall::Create).iter().filter(|it| it.ends_with(".0000")).count(), 1);
-        assert_eq!((rig.objects().len(), rig.local_bases(), rig.offsets_read().len()), (2, vec![3], 4));
+        let uploads = called(&rig, StoreCall::Create).iter().filter(|it| it.ends_with(".0000")).count();
+        assert!(uploads <= if fault == StoreFault::Conflict { 9 } else { 1 }, "{uploads} after {fault:?}");
+        assert_eq!((rig.uploaded(), rig.local_bases(), rig.offsets_read().len()), (vec![0], vec![3], 4));
+        rig.pass(8);
+        assert_eq!(rig.objects().len(), 2, "{fault:?}");
     }
+}
+
+#[test]
+fn a_name_that_stays_in_conflict_is_given_up() {
+    let (rig, mut refused) = (Rig::new(), None);
+    rig.world.store.fail(move |call, name| {
+        let is_first = call == StoreCall::Create
+            && name.ends_with(".description")
+            && refused.get_or_insert(name.to_owned()) == name;
+        is_first.then_some(StoreFault::Conflict)
+    });
+    rig.write(7);
+    rig.pass(3);
+    assert_eq!((rig.uploaded(), rig.local_bases()), (vec![0, 3], vec![6]));
 }
 
 #[test]

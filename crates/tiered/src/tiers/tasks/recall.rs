@@ -8,8 +8,9 @@ use std::sync::atomic::Ordering::SeqCst;
 
 use fencepost_engine::{Cx, Replica};
 use fencepost_partition::AbortedTxn;
+use fencepost_records::{Batches, EndTxnMarker};
 use fencepost_storage::{Beginning, Log, ProducerFiles, RecalledSegment, RemoteSegment};
-use fencepost_types::Offset;
+use fencepost_types::{Offset, TransactionResult};
 
 use super::{Job, Look, Step};
 use crate::format::blocks::{batches_within, header_at};
@@ -23,6 +24,8 @@ use crate::tiers::Tiers;
 const BLOCKS_MAX: usize = 8;
 /// The part of the disk that must stay free. A full one would stop the producers of all topics.
 const FREE_SHARE: u64 = 20;
+/// What the search for a marker reads under the replica's lock at once.
+const MARKER_SEARCH_BYTES: usize = 1 << 20;
 
 struct Recall {
     replica: Arc<Replica>,
@@ -157,13 +160,29 @@ impl Recall {
                 it.producer_id == txn.producer_id && (it.first_offset..it.last_offset).contains(&first)
             })
         };
-        let exposed =
-            self.later_aborts.iter().find(|(txn, first)| first.is_some_and(|first| !is_hidden(txn, first)));
-        match exposed.map(|(txn, _)| txn) {
-            None => Ok(()),
-            Some(AbortedTxn { first_offset, .. }) => Err(Fault::Local(format!(
-                "no local index lists the aborted transaction at offset {first_offset}, so its records stay in the remote store"
-            ))),
+        for (txn, first) in &self.later_aborts {
+            if first.is_some_and(|first| !is_hidden(txn, first)) && !self.is_committed_here(txn)? {
+                return Err(Fault::Local(format!(
+                    "no local index lists the aborted transaction at offset {}, so its records stay in the remote store",
+                    txn.first_offset
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether the producer's next marker on the disk is a commit. An unclean election has then lost the abort that the upload knew.
+    fn is_committed_here(&self, txn: &AbortedTxn) -> Result<bool, Fault> {
+        let mut next = self.offsets.end;
+        loop {
+            let read = self.replica.with(|state| state.log.read(next, MARKER_SEARCH_BYTES, state.log.high_watermark(), true))?;
+            let Some(slice) = read.ok().filter(|it| it.next_offset > next) else { return Ok(false) };
+            let mut own = Batches::new(slice.records).map_while(Result::ok).filter(|it| it.header().producer_id == txn.producer_id);
+            if let Some(batch) = own.find(|it| it.header().is_control()) {
+                let marker = batch.verify_crc().ok().and_then(|()| EndTxnMarker::from_batch(&batch).ok()?);
+                return Ok(marker.is_some_and(|it| it.result == TransactionResult::Commit));
+            }
+            next = slice.next_offset;
         }
     }
 

@@ -16,7 +16,7 @@ use crate::format::blocks::BlockBuilder;
 use crate::format::description::Description;
 use crate::format::names::{Folder, Place, Role, Stem};
 use crate::report::HeldUpload;
-use crate::store::Fault;
+use crate::store::{Fault, conflict};
 use crate::tiers::Tiers;
 
 struct Upload {
@@ -37,11 +37,19 @@ pub(crate) struct Begun {
     blocks: Option<BlockBuilder>,
     objects: u64,
     last_content: Option<Bytes>,
+    /// Whether the store has refused the name of the next object.
+    has_conflict: bool,
 }
 
 impl Begun {
     pub(crate) fn stem(&self) -> Stem {
         Stem::of(&self.place.upload)
+    }
+
+    fn create(&mut self, tiers: &Tiers, name: &str, content: Bytes) -> Result<(), Fault> {
+        self.has_conflict = false;
+        self.has_conflict = !tiers.store.try_create(name, content)?;
+        if self.has_conflict { Err(conflict(name)) } else { Ok(()) }
     }
 
     /// Whether the upload should go on: this broker still leads as it did, and the log start has not passed the segment.
@@ -135,12 +143,17 @@ impl Upload {
                 "nothing is uploaded, because broker {id} has not written to this remote store; check that all brokers have the same one"
             )));
         }
-        self.begun = tiers.attempts.resume(Folder::of(replica)).filter(|it| closed.is(&it.place.upload));
-        if self.begun.is_some() {
-            return Ok(Step::Again(0));
+        let (folder, interval_ms) = (Folder::of(replica), tiers.host.settings().task_interval_ms);
+        let begin_anew = || tiers.attempts.begin(cx.now.mono, interval_ms, folder, closed.base_offset);
+        match tiers.attempts.resume(folder).filter(|it| closed.is(&it.place.upload)) {
+            None => begin_anew()?,
+            // A name can stay in conflict for good, so the segment gets new names as often as it may be uploaded.
+            Some(begun) if begun.has_conflict && begin_anew().is_ok() => abandon(tiers, &begun),
+            Some(begun) => {
+                self.begun = Some(begun);
+                return Ok(Step::Again(0));
+            }
         }
-        let interval_ms = tiers.host.settings().task_interval_ms;
-        tiers.attempts.begin(cx.now.mono, interval_ms, Folder::of(replica), closed.base_offset)?;
         tiers.notes.count(&replica.name.topic, |it| it.copies += 1);
         tiers.mark_durably()?;
         // Only a tiered log is swept, and an upload that fails can leave objects.
@@ -184,6 +197,7 @@ impl Upload {
             blocks: Some(BlockBuilder::new(offsets)),
             objects: 0,
             last_content: None,
+            has_conflict: false,
         });
         Ok(Step::Again(0))
     }
@@ -212,9 +226,9 @@ impl Upload {
         let mut content = begun.last_content.take().filter(Bytes::is_unique).map_or_else(Vec::new, Vec::from);
         content.resize(bytes as usize, 0);
         begun.records.read_exact(position as usize, &mut content)?;
-        let content = begun.last_content.insert(content.into());
-        tiers.store.create(&begun.place.records(begun.objects), content.clone())?;
-        let checked = begun.blocks.iter_mut().try_for_each(|blocks| blocks.push(content));
+        let content = begun.last_content.insert(content.into()).clone();
+        begun.create(tiers, &begun.place.records(begun.objects), content.clone())?;
+        let checked = begun.blocks.iter_mut().try_for_each(|blocks| blocks.push(&content));
         checked.map_err(|why| damaged(self.closed.base_offset, &why))
     }
 
@@ -226,7 +240,7 @@ impl Upload {
                 blocks.iter().map(|it| it.largest_timestamp).fold(Millis::NONE, Millis::max);
             (begun.description.upload, begun.description.blocks) = (begun.place.upload, blocks);
         }
-        if let Err(fault) = tiers.store.create(&begun.place.description(), begun.description.encode()) {
+        if let Err(fault) = begun.create(tiers, &begun.place.description(), begun.description.encode()) {
             return Err(give_up_or_keep(tiers, begun, fault));
         }
         let Begun { tenure, place, .. } = begun;
