@@ -79,7 +79,7 @@ def _method(found: Measured) -> list[str]:
     partitions = [_cell(found, side, 'partitions') for side in SIDES]
     return [
         'Each side has one Apache Kafka controller, three replicas, `min.insync.replicas=2` and the default sessions and heartbeats. '
-        f'Neither syncs to disk, except when all die: then Fencepost has `fsync` and Kafka `{FLUSH}=1`. '
+        f'Fencepost syncs every write, which is its default. Kafka does so only when all die, with `{FLUSH}=1`. '
         f'Fencepost has {partitions[0]} partitions and Kafka {partitions[1]}, most of them in the internal topics.',
         f'Kafka has 1 GiB heaps and `{SHORT_BACK_OFF}`, and runs transactions for {found["kafka_warm_up_s"]:g} s first. '
         'A broker that was restarted gets only a few seconds to warm up again.',
@@ -87,7 +87,7 @@ def _method(found: Measured) -> list[str]:
         'A pause is the time between two commits.',
         f'The brokers are killed in turn, {found["rounds"]} times in all. Their machine stays up and refuses connections.',
         'A restart counts from the start of the new process until it lists itself in every ISR.',
-        f'When all die, the broker that stays away is killed {STAGGER_S:g} s after the others, which is the worst order for Kafka. The two start after all '
+        f'When all die, the broker that stays away is killed {STAGGER_S:g} s after the others, which is the worst order for both. The two start after all '
         f'sessions have ended, and once unfenced get {LEADERLESS_S} s to lead. If they do, every commit of both producers is looked for.',
         'Another program fills the ext4 image of one broker, and frees it once the producers go on. It fills it again when that broker leads again: '
         f'after {apart[0]} s for Fencepost, and {apart[1]} s for Kafka, which exits and is restarted.',

@@ -49,7 +49,7 @@ class Outages:
         self.disk = Disk(self, 'ext4', 250 * MIB)
         self.defer(self.cluster.close)
         self.cluster.start_quorum(1)
-        settings = [*PROMPT_DELETION, SHORT_BACK_OFF if self.is_kafka else 'fencepost.durability=page-cache']
+        settings = [*PROMPT_DELETION, *[SHORT_BACK_OFF] * self.is_kafka]
         self.nodes = [self.disk.host(self.cluster.broker(1, *settings, f'log.dirs={self.disk.data}')),
                       self.cluster.broker(2, *settings), self.cluster.broker(3, *settings)]
         for node in self.nodes:
@@ -130,8 +130,9 @@ class Outages:
 
     def kill_all_and_start_two(self) -> None:
         """It ends the producers, so it comes last."""
-        self._sync_every_write()
         self._make_whole()
+        for node in self.nodes if self.is_kafka else ():
+            set_flush_interval(node, 1)
         *returning, last = self.nodes
         for node in returning:
             node.kill()
@@ -156,17 +157,6 @@ class Outages:
             for ticker in self.tickers:
                 Producer(self.cluster, ticker.client).close()
             self._add('lost', sum(ticker.lost() for ticker in self.tickers))
-
-    def _sync_every_write(self) -> None:
-        self._make_whole()
-        for node in self.nodes:
-            if self.is_kafka:
-                set_flush_interval(node, 1)
-            else:
-                node.stop()
-                node.set('fencepost.durability=fsync')
-                node.start()
-                self.cluster.await_in_sync()
 
     @contextlib.contextmanager
     def _pauses(self, name: str) -> Iterator[None]:
