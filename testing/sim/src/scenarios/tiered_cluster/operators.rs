@@ -15,6 +15,8 @@ const TIERED_KEY: &str = "remote.storage.enable";
 const CONSENT_KEY: &str = "remote.log.delete.on.disable";
 /// More than a batch or a marker of this scenario takes.
 const BATCH_BYTES_MAX: i64 = 80;
+/// All operators begin to untier at multiples of this time.
+const ROUND_MS: u64 = 2_000;
 
 pub(super) struct Operator {
     world: Rc<ClusterWorld>,
@@ -30,7 +32,7 @@ impl Operator {
     /// Takes the steps of `fencepost topic untier`, and later turns tiering on again.
     pub(super) async fn untier(mut self) {
         while !self.world.is_at_peace.get() {
-            self.world.sleep(self.rng.range(500, 4_000)).await;
+            self.world.sleep(ROUND_MS - self.world.cluster.elapsed_ms() as u64 % ROUND_MS).await;
             self.world.note(&format!("fault: {} is untiered", self.topic));
             self.set_recalled(true).await;
             self.await_all(|log| log.log_start_offset() == log.local_log_start_offset()).await;
@@ -84,7 +86,7 @@ impl Operator {
 
     /// `None` removes a key.
     async fn set(&mut self, kind: ResourceType, name: &str, changes: &[(&str, Option<&str>)]) {
-        self.world.sleep(self.rng.below(50)).await;
+        self.world.sleep(self.rng.below(300)).await;
         let (cluster, broker) = (&self.world.cluster, name.parse().ok());
         while cluster.is_quorum_stalled() || broker.is_some_and(|id| cluster.is_fenced(id)) {
             self.world.sleep(50).await;
