@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use fencepost_config::{ConfigResource, ResourceType, TieredConfig, TieredTopicConfig, recall_key};
+use fencepost_config::{
+    ConfigResource, ResourceType, TieredConfig, TieredTopicConfig, is_recall_key, recall_key,
+};
 use fencepost_engine::{Cx, Replica, Replicas};
 use fencepost_metadata::Image;
 use fencepost_peers::{Channel, error_code};
@@ -210,7 +212,12 @@ impl Host for Settings {
 
     fn is_recalled(&self, id: Uuid) -> bool {
         let image = self.link.cluster.image();
-        image.configs().value(&ConfigResource::all_brokers(), &recall_key(&id.to_string())).is_some()
+        let Some(values) = image.configs().get(&ConfigResource::all_brokers()) else { return false };
+        // `topic untier` can turn tiering off only by name, and so for a topic that has just replaced its own.
+        let has_name = |name: &str| values.iter().any(|(key, value)| value == name && is_recall_key(key));
+        let is_off = || self.topic(id).is_some_and(|topic| !topic.is_enabled);
+        values.contains_key(&recall_key(&id.to_string()))
+            || (image.topic(id).is_some_and(|it| has_name(&it.name)) && is_off())
     }
 
     fn peers(&self, now: Nanos, replica: &Replica) -> Peers {

@@ -29,7 +29,7 @@ use crate::http::{Connector, is_true};
 const WRITER_RETRIES: Duration = Duration::from_secs(10);
 const READER_RETRIES: Duration = Duration::from_secs(60);
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
-/// The attempts that we make where `object_store` makes no retry: for calls to a directory, for uploads that the
+/// The attempts that we make where `object_store` makes no retry: for calls to a directory, for requests that the
 /// server has timed out, and for downloads and listings that break off after the response has begun.
 const ATTEMPTS_MAX: usize = 3;
 const ATTEMPT_PAUSE: Duration = Duration::from_millis(100);
@@ -256,12 +256,16 @@ fn advice(denial: &str, rights: &str) -> String {
     if has_other_cause { String::new() } else { format!("; check that the bucket gives {rights}") }
 }
 
+/// This has the status 400, which `object_store` does not repeat.
+fn has_timed_out(error: &Failure) -> bool {
+    error.to_string().contains("RequestTimeout")
+}
+
 async fn create(store: &dyn ObjectStore, path: &Path, content: Bytes) -> object_store::Result<bool> {
     let put = || async {
         match store.put_opts(path, content.clone().into(), PutMode::Create.into()).await {
             Err(Failure::AlreadyExists { .. }) => Ok(Ok(false)),
-            // This has the status 400, which `object_store` does not repeat.
-            Err(error) if error.to_string().contains("RequestTimeout") => Err(error),
+            Err(error) if has_timed_out(&error) => Err(error),
             put => Ok(put.map(|_| true)),
         }
     };
@@ -336,7 +340,7 @@ async fn list_bucket(
         let found = found.take(count);
         match found.map_ok(|object| (object.location.into(), object.size)).try_collect().await {
             // `object_store` has repeated the request, unless only the body of its response was at fault.
-            Err(error) if error.to_string().contains("list response") => Err(error),
+            Err(error) if error.to_string().contains("list response") || has_timed_out(&error) => Err(error),
             listed => Ok(listed),
         }
     };
@@ -399,7 +403,7 @@ impl Objects {
         self.spawn(READ, name, |store, path| async move {
             let read = || async {
                 match read_once(&*store, &path, range.clone()).await {
-                    Err(last) if is_remote => Ok(Err(last)),
+                    Err(last) if is_remote && !has_timed_out(&last) => Ok(Err(last)),
                     read => read.flatten().map(Ok),
                 }
             };

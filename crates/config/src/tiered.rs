@@ -57,7 +57,7 @@ typed_config! {
 }
 
 /// The setting of all brokers with which `topic untier` has one topic's remote segments brought back. Kafka's controllers accept no
-/// key of ours for a topic, and cannot append to a list of ours.
+/// key of ours for a topic, and cannot append to a list of ours. Its value is the topic's name.
 pub fn recall_key(topic_id: &str) -> String {
     format!("{RECALL_PREFIX}{topic_id}")
 }

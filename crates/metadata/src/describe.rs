@@ -298,7 +298,7 @@ fn other_entry(name: &str, mut synonyms: Vec<SynonymEntry>) -> ConfigEntry {
         Some((_, key)) => (Some(key.kind), key.documentation),
         None if is_rate => (Some(Kind::Long), "Most bytes a second for throttled replicas."),
         None if fencepost_config::is_recall_key(name) => {
-            (Some(Kind::Boolean), "Whether this topic comes back to the disk.")
+            (Some(Kind::String), "The name of a topic that comes back to the disk.")
         }
         // A client that writes back all that it has read needs the value of a removed key.
         None => (removed_key(name).map(|(kind, _)| kind), "Not a key of this broker."),

@@ -124,13 +124,21 @@ pub trait Disk: Send + Sync + fmt::Debug {
     }
 }
 
-/// Where a file is. The values are single lines of text, and only their equality has a meaning.
+/// Where a file is. The values are single lines of text.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FileIdentity {
-    /// Survives a reboot, and differs in a copy of the file.
+    /// Survives a reboot, and differs in a copy of the file. It may end with `@` and the seconds of [`Self::created_at`].
     pub inode: String,
     /// Differs on another machine, and after a reboot.
     pub boot: Option<String>,
+}
+
+impl FileIdentity {
+    /// When the file was created; 0 or `None` if its file system does not tell.
+    pub fn created_at(&self) -> Option<Millis> {
+        let seconds: f64 = self.inode.split_once('@')?.1.parse().ok()?;
+        Some(Millis((seconds * 1e3) as i64))
+    }
 }
 
 /// The capacity and free space of a disk.

@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 
 use fencepost_engine::{Cx, Lock};
 use fencepost_storage::{Disk, LogDir, write_atomically};
-use fencepost_types::{BrokerId, Nanos};
+use fencepost_types::{BrokerId, Millis, Nanos};
 
 use crate::format::{sealed, unsealed};
 use crate::store::{Fault, Store};
@@ -20,6 +20,10 @@ use crate::store::{Fault, Store};
 /// Beside the metadata log. Kafka and earlier releases ignore it.
 const FILE: &str = "fencepost.remote-claim";
 const FOLDER: &str = "cluster";
+/// Names the owner that has made the store's first claim. Any other needs a voucher, or a new broker of a copied cluster could delete.
+const FOUNDER: &str = "cluster/founder";
+/// Stands for the identity of files that were copied before their directory had a claim.
+const COPIED: &str = "copied";
 const BYTES_MAX: u64 = 1_024;
 /// The bit of a token that makes its claim tentative.
 const TENTATIVE: u64 = 2;
@@ -74,7 +78,7 @@ pub(crate) enum Status {
     Unknown,
     /// It may delete objects from this time on.
     Held(Nanos),
-    /// It is a copy, and the newest claim has this number and token.
+    /// It is a copy, or has yet to be vouched for. The newest claim has this number, and a takeover needs this token.
     Outdated(u64, u64),
 }
 
@@ -82,6 +86,7 @@ pub(crate) enum Status {
 pub(crate) struct Claim {
     disk: Arc<dyn Disk>,
     inode: String,
+    created_at: Option<Millis>,
     /// Whether the directory was stopped cleanly, and so is no snapshot of a running node.
     was_clean: bool,
     /// Whether a call has found the claim gone, so that the next examination must be thorough.
@@ -93,14 +98,27 @@ pub(crate) struct Claim {
 impl Claim {
     /// A file that is missing or damaged counts as that of a new directory.
     pub(crate) fn open(log_dir: &LogDir, id_in_cluster: Option<BrokerId>) -> Self {
-        let (disk, inode) = (Arc::clone(log_dir.disk()), log_dir.identity().inode);
+        let (disk, identity) = (Arc::clone(log_dir.disk()), log_dir.identity());
+        let (created_at, inode) = (identity.created_at(), identity.inode);
         let content = disk.open(FILE).and_then(|file| file.read(0, BYTES_MAX as usize)).unwrap_or_default();
         let record = Record::parse(&String::from_utf8_lossy(&content)).unwrap_or_else(|| Record {
             owner: id_in_cluster.map_or("node".into(), |id| id.to_string()),
             ..Record::default()
         });
         let state = Lock::new((record, Status::Unknown));
-        Self { disk, inode, was_clean: log_dir.was_clean(), is_doubted: false.into(), state }
+        Self { disk, inode, created_at, was_clean: log_dir.was_clean(), is_doubted: false.into(), state }
+    }
+
+    /// A directory of release 0.11.0 has no claim. It is a copy if its files are younger than the last upload that it lists.
+    pub(crate) fn note_last_upload(&self, uploaded_at: Millis) -> Result<(), Fault> {
+        let record = self.record();
+        let is_copy = record.inode.is_empty() && self.created_at.is_some_and(|at| at > uploaded_at);
+        if is_copy {
+            let record = Record { inode: COPIED.into(), ..record };
+            self.state.lock().0 = record.clone();
+            self.save(&record)?;
+        }
+        Ok(())
     }
 
     pub(crate) fn status(&self) -> Status {
@@ -120,8 +138,7 @@ impl Claim {
     pub(crate) fn confirm(&self, store: &Store) -> Result<bool, Fault> {
         let record = self.record();
         // A full store takes no first claim until something is deleted.
-        let is_own =
-            self.is_own(store, &record)? || (record.number == 0 && !exists(store, &record.object(0))?);
+        let is_own = self.is_own(store, &record)? || (record.number == 0 && may_begin(store, &record)?);
         self.is_doubted.fetch_or(!is_own, SeqCst);
         Ok(is_own)
     }
@@ -137,10 +154,15 @@ impl Claim {
         {
             return Ok(());
         }
-        let status = if self.is_own(store, &record)? || !exists(store, &record.object(0))? {
+        let status = if self.is_own(store, &record)? || may_begin(store, &record)? {
             let is_firm = self.was_clean && (record.token | record.next_token) & TENTATIVE == 0;
             let wait_ms = if is_firm || record.token == 0 { 0 } else { dispute_ms };
             if was_held { before } else { Status::Held(cx.now.mono.plus_ms(wait_ms)) }
+        } else if !exists(store, &record.object(0))? {
+            if record.inode == COPIED && founder(store)?.is_none() {
+                store.try_create(FOUNDER, sealed(&record.owner).into())?;
+            }
+            Status::Outdated(0, crc32c::crc32c(self.inode.as_bytes()).into())
         } else {
             let newest = numbers(store, &record)?.into_iter().max().unwrap_or(0);
             let rival = token(store, &record.object(newest))?.unwrap_or(0);
@@ -161,7 +183,10 @@ impl Claim {
     pub(crate) fn renew(&self, cx: &Cx, store: &Store) -> Result<bool, Fault> {
         let mut record = self.record();
         if !self.is_own(store, &record)? {
-            if exists(store, &record.object(0))? {
+            if founder(store)?.is_none() {
+                store.try_create(FOUNDER, sealed(&record.owner).into())?;
+            }
+            if !may_begin(store, &record)? {
                 self.is_doubted.store(true, SeqCst);
                 return Ok(false);
             }
@@ -197,6 +222,9 @@ impl Claim {
     /// Makes the claim after `newest`. The caller knows that the directory which has made that one is gone.
     pub(crate) fn take_over(&self, cx: &Cx, store: &Store, newest: u64) -> Result<(), Fault> {
         let record = self.record();
+        if !exists(store, &record.object(0))? {
+            store.try_create(&record.object(0), sealed(&new_token(cx).to_string()).into())?;
+        }
         let oldest = numbers(store, &record)?.into_iter().filter(|it| *it > 0).min().unwrap_or(1);
         let record =
             Record { number: newest, token: 0, next_token: 0, oldest, inode: self.inode.clone(), ..record };
@@ -253,6 +281,18 @@ impl Claim {
         self.state.lock().0 = record.clone();
         Ok(())
     }
+}
+
+/// Whether a directory may make its owner's first claim without a voucher.
+fn may_begin(store: &Store, record: &Record) -> Result<bool, Fault> {
+    Ok(record.inode != COPIED
+        && !exists(store, &record.object(0))?
+        && founder(store)?.is_none_or(|it| it == record.owner))
+}
+
+fn founder(store: &Store) -> Result<Option<String>, Fault> {
+    let content = store.objects.read(FOUNDER, 0..BYTES_MAX)?;
+    Ok(content.map(|content| unsealed(&String::from_utf8_lossy(&content)).unwrap_or_default().to_owned()))
 }
 
 fn new_token(cx: &Cx) -> u64 {

@@ -127,6 +127,8 @@ pub(crate) struct Notes {
 #[derive(Default)]
 struct State {
     outage: Option<String>,
+    /// The last read that has met an outage, with the first offset of its block.
+    unreadable: Option<(Place, Option<Offset>)>,
     counters: BTreeMap<TopicName, Counters>,
     stalled: BTreeMap<TopicPartition, String>,
     /// The orders that fail, of partitions that this node no longer has.
@@ -217,11 +219,18 @@ impl Notes {
                 self.emit(cx, ClusterEvent::RemoteDamaged, &self.damage_lines, Some(&place.name), &sentence);
             }
             Err(fault @ Fault::Outage(_)) => {
+                state.unreadable = Some((place.clone(), block.map(|block| block.start)));
                 drop(state);
                 self.note_store(cx, Err(fault.clone()));
             }
             Err(Fault::Local(_)) => {}
         }
+    }
+
+    /// The read that must succeed before the outage is over.
+    pub(crate) fn take_unreadable(&self) -> Option<(Place, Option<Offset>)> {
+        let unreadable = self.state.lock().unreadable.take();
+        unreadable.filter(|(place, _)| !self.is_deleted(place))
     }
 
     /// The description and all sizes of this upload are right.

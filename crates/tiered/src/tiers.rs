@@ -47,6 +47,8 @@ pub struct Tiers {
     pub(crate) notes: Arc<Notes>,
     pub(crate) files: NodeFiles,
     pub(crate) claim: Claim,
+    /// Whether the claim has been outdated for longer than another broker needs to vouch for this one.
+    is_unvouched: AtomicBool,
     pub(crate) strays: Strays,
     pub(crate) attempts: Attempts,
     /// Whether an upload has ended since the claim was renewed.
@@ -100,6 +102,7 @@ impl Tiers {
             files,
             attempts: Attempts::default(),
             has_uploaded: false.into(),
+            is_unvouched: false.into(),
             copy_pace: Lock::default(),
             recalling_bytes: Arc::default(),
             schedule: Lock::default(),
@@ -115,6 +118,16 @@ impl Tiers {
             let start = replica.with(|it| it.log.remote().is_none().then(|| it.log.log_start_offset()));
             let start = start.ok().flatten().filter(|start| start.0 > 0);
             self.first_starts.lock().extend(start.map(|start| (Folder::of(&replica), start)));
+        }
+        let last_upload = |replica: &Arc<Replica>| {
+            replica
+                .with(|it| it.log.remote()?.segments_from(Offset(0)).map(|it| it.uploaded_at).max())
+                .ok()?
+        };
+        if let Some(at) = self.replicas.all().iter().filter_map(last_upload).max()
+            && let Err(error) = self.claim.note_last_upload(at)
+        {
+            tracing::warn!(%error, "the claim on the remote store cannot be noted");
         }
         let tiers = Arc::clone(self);
         cx.every(self.host.settings().task_interval_ms, move |cx| tiers.look_at_all(cx));

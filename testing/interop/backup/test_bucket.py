@@ -139,11 +139,13 @@ def test_a_listing_may_pass_over_many_delete_markers(bucket, store, shop):
     assert listings == [it for it in bucket.requests[first:] if it.kind == 'LIST']
 
 
-def test_a_write_that_the_server_times_out_is_repeated(bucket, store, shop):
+@pytest.mark.parametrize('kind', ['PUT', 'GET', 'LIST'])
+def test_a_request_that_the_server_times_out_is_repeated(bucket, store, shop, kind):
     shop.write()
     seen = set()
-    bucket.trouble = lambda request: error(400, 'RequestTimeout') if request.kind == 'PUT' and not (request in seen or seen.add(request)) else None
-    store.take(shop.bootstrap, '--patience', '5s')
+    bucket.trouble = lambda request: error(400, 'RequestTimeout') if request.kind == kind and not (request in seen or seen.add(request)) else None
+    store.take(shop.bootstrap, '--patience', '30s')
+    seen.clear()
     store.restore(shop.restored.data)
     shop.check_restored()
 

@@ -76,10 +76,15 @@ def test_untier_ends_with_the_cause_if_an_object_is_lost(lab):
     assert orders.log_start(node) == 0
 
 
-def test_a_copy_of_the_directory_deletes_nothing(lab):
+@pytest.mark.parametrize('has_claims', [True, False])
+def test_a_copy_of_the_directory_deletes_nothing(lab, has_claims):
+    """Release 0.11.0 has made no claims."""
     node = brokers.fencepost(lab, 'fencepost.remote.log.delete.delay.ms=0')
     orders.fill(node)
     node.stop()
+    store = brokers.store_of(lab)
+    for path in () if has_claims else (node.data / 'fencepost.remote-claim', store / 'cluster/founder', *store.glob('cluster/claim-*')):
+        path.unlink()
     copy = lab.broker(*tiering.settings(brokers.store_of(lab)), 'fencepost.remote.log.delete.delay.ms=0', name='copy', start=False)
     shutil.copytree(node.data, copy.data, dirs_exist_ok=True)
     copy.start()
@@ -88,6 +93,8 @@ def test_a_copy_of_the_directory_deletes_nothing(lab):
     until('the warning', lambda: 'this log directory is a copy' in copy.output())
     node.start()
     assert orders.read(node) == COMMITTED
+    command(lab, node, 'topic', 'delete', TOPIC, '--yes')
+    until('the original to delete', lambda: not list(store.glob('*-0/*')))
 
 
 @pytest.mark.quick

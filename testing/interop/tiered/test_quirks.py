@@ -75,7 +75,7 @@ def test_a_missing_name_that_is_refused_points_to_the_right_to_list(lab, bucket)
 
 def test_the_folder_of_no_topic_is_named(lab, bucket):
     folder = f'{7:032x}-0'
-    bucket.replace({f'shop/{folder}/{0:020}-{9:020}-1-{1:016x}.0000': b'12345'})
+    bucket.replace({f'shop/{folder}/{0:020}-{9:020}-{1:013}-{1:016x}.0000': b'12345'})
     node = start(lab, bucket)
     await_finding(lab, node, f'5 bytes in the remote store belong to no tiered topic; to remove them, delete the folder {folder}/')
     assert metric(brokers.metrics_of(node), 'fencepost_remote_stray_bytes') == 5

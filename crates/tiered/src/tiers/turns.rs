@@ -13,8 +13,8 @@ use crate::store::Fault;
 
 #[derive(Default)]
 pub(super) struct Schedule {
-    /// Uploads and sweeps each have a queue of their own, so that they do not hold up the jobs that make room.
-    queues: [Queue; 3],
+    /// By [`Line`].
+    queues: [Queue; 4],
     /// The partitions whose turn waits or runs, each with whether a task interval has passed during that
     /// turn. If so, the turn tries the skipped kinds of job again, because a turn that always has an upload
     /// to do never ends.
@@ -29,14 +29,24 @@ pub(super) struct Schedule {
 struct Queue {
     waiting: VecDeque<Turn>,
     running: usize,
-    /// How many may run, if that is fewer than usual. After a failure the uploads go on one at a time and then more, because on a
+    /// How many may run, if that is fewer than usual. After a failure the interrupted uploads go on one at a time and then more, because on a
     /// slow link many at once would all time out.
     limit: Option<usize>,
 }
 
+/// Each has its own queue. So nothing holds up the jobs that make room, and a throttled topic does not hold up the uploads of another.
+#[derive(Clone, Copy)]
+enum Line {
+    Uploads,
+    /// Uploads that the store has interrupted.
+    Retries,
+    Sweeps,
+    Others,
+}
+
 impl Schedule {
-    fn queue(&mut self, kind: usize) -> &mut Queue {
-        &mut self.queues[usize::from(kind == UPLOAD_KIND) + 2 * usize::from(kind == SWEEP_KIND)]
+    fn queue(&mut self, line: Line) -> &mut Queue {
+        &mut self.queues[line as usize]
     }
 }
 
@@ -46,12 +56,22 @@ struct Turn {
     replica: Option<Arc<Replica>>,
     /// The index of its kind, and the job.
     job: (usize, Box<dyn Job>),
+    line: Line,
     /// The kinds that have failed or found nothing to do.
     skipped: [bool; KINDS.len()],
     failure: Option<String>,
 }
 
 impl Tiers {
+    fn line(&self, folder: Folder, kind: usize) -> Line {
+        match kind {
+            UPLOAD_KIND if self.attempts.interrupted(folder).is_some() => Line::Retries,
+            UPLOAD_KIND => Line::Uploads,
+            SWEEP_KIND => Line::Sweeps,
+            _ => Line::Others,
+        }
+    }
+
     pub(super) fn next_job(
         &self,
         cx: &Cx,
@@ -65,10 +85,12 @@ impl Tiers {
     }
 
     pub(super) fn enqueue(&self, folder: Folder, replica: Option<Arc<Replica>>, job: (usize, Box<dyn Job>)) {
+        let line = self.line(folder, job.0);
         let mut schedule = self.schedule.lock();
         if schedule.busy.insert(folder, true).is_none() {
             schedule.busy.insert(folder, false);
-            schedule.queue(job.0).waiting.push_back(Turn {
+            schedule.queue(line).waiting.push_back(Turn {
+                line,
                 folder,
                 replica,
                 job,
@@ -128,9 +150,9 @@ impl Tiers {
 
     /// Sends a sweep to the end of its queue after each step, so that a large one delays no other.
     fn give_way(self: Arc<Self>, cx: &Cx, turn: Turn, pause_ms: i64) {
-        self.schedule.lock().queue(SWEEP_KIND).running -= 1;
+        self.schedule.lock().queue(Line::Sweeps).running -= 1;
         let tiers = Arc::clone(&self);
-        let requeue = move || tiers.schedule.lock().queue(SWEEP_KIND).waiting.push_back(turn);
+        let requeue = move || tiers.schedule.lock().queue(Line::Sweeps).waiting.push_back(turn);
         if pause_ms == 0 {
             requeue();
         } else {
@@ -161,16 +183,17 @@ impl Tiers {
             }
             None => self.notes.note_order(cx, turn.folder, turn.failure.clone()),
         }
+        let next = next.map(|job| (self.line(turn.folder, job.0), job));
         let mut schedule = self.schedule.lock();
-        let queue = schedule.queue(turn.job.0);
-        queue.running -= 1;
+        schedule.queue(turn.line).running -= 1;
+        let queue = schedule.queue(Line::Retries);
         match result {
             Err(Fault::Outage(_)) if turn.job.0 == UPLOAD_KIND => queue.limit = Some(1),
-            Ok(true) => queue.limit = queue.limit.map(|limit| limit + 1),
-            Ok(false) | Err(_) => {}
+            Ok(true) if turn.job.0 == UPLOAD_KIND => queue.limit = queue.limit.map(|limit| limit + 1),
+            Ok(_) | Err(_) => {}
         }
         match next {
-            Some(job) => schedule.queue(job.0).waiting.push_back(Turn { job, ..turn }),
+            Some((line, job)) => schedule.queue(line).waiting.push_back(Turn { line, job, ..turn }),
             None => drop(schedule.busy.remove(&turn.folder)),
         }
         let wants_unmark = std::mem::take(&mut schedule.wants_unmark);

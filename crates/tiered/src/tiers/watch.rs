@@ -19,11 +19,15 @@ pub(super) const VOUCH: &str = "?vouch ";
 const CALM_INTERVALS: usize = 10;
 /// The task intervals after which a running node has disputed the claim of its snapshot.
 const DISPUTE_INTERVALS: i64 = CALM_INTERVALS as i64 + 2;
+/// The task intervals within which a new broker has found a voucher.
+const VOUCHER_INTERVALS: usize = 4;
 const INVENTORY_INTERVALS: usize = 12 * CALM_INTERVALS;
 
 #[derive(Default)]
 pub(super) struct Watch {
     intervals: usize,
+    /// For how many intervals the claim has been outdated.
+    outdated_intervals: usize,
     /// Whether this process has renewed the claim.
     has_renewed: bool,
     /// Whether a broker that holds its own claim has this one in its cluster.
@@ -45,6 +49,7 @@ impl Watch {
             let step = move |cx: &mut Cx| {
                 let was_held = tiers.claim.is_held(cx.now.mono);
                 self.step(cx, &tiers);
+                self.note_standing(&tiers);
                 if !was_held && tiers.claim.is_held(cx.now.mono) && !tiers.files.orders().is_empty() {
                     tiers.look_soon(cx);
                 }
@@ -73,16 +78,20 @@ impl Watch {
             let dispute_ms = tiers.host.settings().task_interval_ms.saturating_mul(DISPUTE_INTERVALS);
             tiers.claim.examine(cx, &tiers.store, dispute_ms)
         });
-        tiers.notes.note_store(cx, examined.clone());
+        // A store can serve its small objects and refuse the records, as when their key is disabled.
+        let unreadable = tiers.notes.take_unreadable().filter(|_| examined.is_ok());
+        let is_unreadable = unreadable.is_some_and(|(place, offset)| {
+            matches!(check::read(cx, tiers, &place, offset, 1, &mut 0), Err(Fault::Outage(_)))
+        });
+        if !is_unreadable {
+            tiers.notes.note_store(cx, examined.clone());
+        }
         if examined.is_err() {
             return;
         }
         // A full store takes no new claim, but can be read and swept.
         if let Err(fault) = self.settle_claim(cx, tiers) {
             tracing::debug!(%fault, "the claim on the remote store is not renewed");
-        }
-        if let Some(sentence) = tiers.copy_sentence().filter(|_| !matches!(status, Status::Outdated(..))) {
-            tracing::warn!("{sentence}");
         }
         let damaged = tiers.notes.damaged();
         if let Some(damaged) = damaged.get(self.intervals % damaged.len().max(1)) {
@@ -93,13 +102,23 @@ impl Watch {
         }
     }
 
+    fn note_standing(&mut self, tiers: &Tiers) {
+        let is_outdated = matches!(tiers.claim.status(), Status::Outdated(..));
+        self.outdated_intervals = if is_outdated { self.outdated_intervals + 1 } else { 0 };
+        let patience = tiers.host.id_in_cluster().map_or(0, |_| VOUCHER_INTERVALS);
+        let was_unvouched = tiers.is_unvouched.swap(self.outdated_intervals > patience, SeqCst);
+        if let Some(sentence) = tiers.copy_sentence().filter(|_| !was_unvouched) {
+            tracing::warn!("{sentence}");
+        }
+    }
+
     fn settle_claim(&mut self, cx: &Cx, tiers: &Tiers) -> Result<(), Fault> {
         match tiers.claim.status() {
             Status::Outdated(newest, token) if self.may_take_over(tiers, token) => {
                 tiers.claim.take_over(cx, &tiers.store, newest)?;
                 self.is_vouched.store(false, SeqCst);
                 self.has_renewed = true;
-                tracing::info!("this log directory has taken the remote store over from its original");
+                tracing::info!("this log directory may now delete from the remote store");
             }
             // The first claim of a process stays until a rival has had the time to dispute it.
             Status::Held(_)
@@ -119,14 +138,12 @@ impl Watch {
             || tiers.host.settings().take_over.as_deref() == Some(&format!("{token:016x}"))
     }
 
-    /// A broker whose disk was replaced or restored is no copy if the rest of its cluster is none. It asks one broker each time.
+    /// A broker that is new, or whose disk was replaced or restored, is no copy if the rest of its cluster is none.
     fn ask_for_voucher(&self, cx: &mut Cx, tiers: &Tiers) {
         let host = &tiers.host;
-        let Some(own) = host.id_in_cluster().filter(|_| tiers.copy_sentence().is_some()) else { return };
-        let mut others = host.live_brokers_with_store();
-        others.retain(|id| *id != own);
-        let asked = others.get(self.intervals % others.len().max(1));
-        if let Some((asked, incarnation)) = asked.zip(host.incarnation(cx.now.mono, own)) {
+        let Some(own) = host.id_in_cluster().filter(|_| self.outdated_intervals > 0) else { return };
+        let Some(incarnation) = host.incarnation(cx.now.mono, own) else { return };
+        for asked in host.live_brokers_with_store().iter().filter(|id| **id != own) {
             let is_vouched = Arc::clone(&self.is_vouched);
             let hear = move |_: &mut Cx, rows: Result<Vec<String>, _>| {
                 is_vouched.fetch_or(rows.is_ok_and(|rows| !rows.is_empty()), SeqCst);
@@ -167,7 +184,7 @@ impl Tiers {
     /// What an operator is told if this log directory is a copy.
     pub(super) fn copy_sentence(&self) -> Option<String> {
         let Status::Outdated(_, token) = self.claim.status() else { return None };
-        Some(format!(
+        self.is_unvouched.load(SeqCst).then(|| format!(
             "nothing is deleted from the remote store, because this log directory is a copy, or a copy of it has used the store; if \
              the other directory will never run again, run `fencepost config set --cluster fencepost.remote.log.take.over={token:016x}`"
         ))

@@ -131,3 +131,24 @@ fn a_recall_ends_on_a_replica_that_has_missed_the_beginning_of_an_abort() {
     rig.pass(3);
     assert_eq!((rig.offsets(2)[..2].to_vec(), rig.read(2)), (vec![4, 4], repeated(&[(11, "a")])));
 }
+
+/// Broker 3 has no claim yet, and the store has those of another cluster's brokers 1 and 2.
+#[test]
+fn a_new_broker_of_a_copied_cluster_deletes_nothing() {
+    let rig = Rig::on(Cluster::with(3, &BROKER), &[1, 2, 3]);
+    rig.write(10, "a");
+    rig.pass(2);
+    let (store, uploads) = (rig.cluster.store(), rig.uploads());
+    [1, 2, 3].into_iter().for_each(|id| rig.cluster.stop(id));
+    store.objects().keys().filter(|it| it.contains("/claim-3-")).for_each(|it| store.put(it, None));
+    let founder = String::from_utf8(store.objects()["cluster/founder"].to_vec()).unwrap();
+    assert!(!founder.starts_with('3'), "{founder}");
+    [1, 2, 3].into_iter().for_each(|id| {
+        fencepost_storage::Disk::remove(&rig.cluster.disk(id, 0), "fencepost.remote-claim").unwrap()
+    });
+    rig.cluster.start_all(&[1, 2, 3]);
+    rig.cluster.delete_topic("t");
+    rig.pass(8);
+    assert_eq!(rig.uploads(), uploads);
+    assert!(rig.cluster.node(3).broker().tiered_report().unwrap().copy.is_some());
+}

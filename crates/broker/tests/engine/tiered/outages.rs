@@ -156,3 +156,45 @@ fn a_topic_with_its_own_recall_loses_nothing_to_the_consent() {
     rig.pass(3);
     assert_eq!((rig.offset(EARLIEST_LOCAL), rig.offset(EARLIEST_PENDING), rig.read()), (0, -1, orders));
 }
+
+#[test]
+fn the_consent_that_was_meant_for_a_deleted_topic_costs_its_successor_nothing() {
+    let rig = Rig::new();
+    let orders = rig.orders();
+    rig.try_set("", &[(&fencepost_config::recall_key(&Uuid([7; 16]).to_string()), "t")]).unwrap();
+    rig.set(&[("remote.storage.enable", "false"), ("remote.log.delete.on.disable", "true")]);
+    rig.pass(5);
+    assert_eq!((rig.offset(EARLIEST_LOCAL), rig.read()), (0, orders));
+}
+
+#[test]
+fn an_outage_lasts_for_as_long_as_records_cannot_be_read() {
+    let rig = Rig::new();
+    rig.orders();
+    rig.world.store.fail(|_, name| name.ends_with(".0000").then_some(StoreFault::Error));
+    assert_eq!(rig.consume("t", 0, 1 << 20).1, Err(ErrorCode::KafkaStorageError));
+    for _ in 0..25 {
+        rig.pass(1);
+        assert!(rig.report().outage.is_some());
+    }
+    rig.world.store.repair();
+    rig.pass(2);
+    assert_eq!(rig.report().outage, None);
+}
+
+#[test]
+fn a_failing_upload_does_not_hold_up_that_of_another_topic() {
+    let rig = Rig::new();
+    rig.world.store.fail(|call, name| {
+        (call == StoreCall::Create && !name.starts_with("cluster")).then_some(StoreFault::Error)
+    });
+    rig.write(4);
+    rig.pass(2);
+    rig.world.create_topic_with("u", 1, &TOPIC);
+    (0..4).for_each(|_| rig.write_to("u", rig.world.now().wall, "x"));
+    rig.world.store.repair();
+    rig.world.store.hang();
+    rig.world.advance_ms(1_000);
+    // Both uploads have begun, beside the look at the store.
+    assert!(rig.world.store.held() >= 3, "{}", rig.world.store.held());
+}

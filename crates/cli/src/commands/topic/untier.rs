@@ -65,7 +65,7 @@ impl Command for Untier {
         if !is_tiered && own.is_empty() && of_broker(key).await?.is_none() {
             return change::report(session, vec![Outcome::new(topic, "is not tiered", 0, None)]);
         }
-        let recall = alter(ResourceType::BROKER, "", &[(key, SET, "true")]);
+        let recall = alter(ResourceType::BROKER, "", &[(key, SET, topic)]);
         // Kafka's controllers demand the consent. No broker acts on it while the recall's key is set, so that is set again with it.
         let mut turn_off = recall.clone();
         turn_off.resources.extend(
@@ -95,10 +95,25 @@ impl Command for Untier {
                  --cluster {key}`"
             ))
         };
-        await_zero(session, &inspector, topic, Left::RemoteOffsets).await.map_err(unfinished)?;
-        send(&cluster, &turn_off).await?;
-        send(&cluster, &withdraw).await?;
-        await_zero(session, &inspector, topic, Left::TieredReplicas).await.map_err(unfinished)?;
+        let is_there = async || {
+            let topics = cluster.metadata(Some(std::slice::from_ref(topic))).await?.topics;
+            Ok::<_, Failure>(topics.iter().any(|it| it.topic_id.to_string() == *id))
+        };
+        let mut copied = await_zero(session, &inspector, topic, Left::RemoteOffsets).await;
+        if copied.is_ok() && is_there().await? {
+            send(&cluster, &turn_off).await?;
+            send(&cluster, &withdraw).await?;
+            if is_there().await? {
+                copied = await_zero(session, &inspector, topic, Left::TieredReplicas).await;
+            }
+        }
+        if !is_there().await.map_err(unfinished)? {
+            send(&cluster, &end).await?;
+            return Err(Failure::found(format!("{topic} was deleted meanwhile")).hint(format!(
+                "if it was created again, it has all its records, but check its {TIERED_KEY}"
+            )));
+        }
+        copied.map_err(unfinished)?;
         send(&cluster, &end).await?;
         change::report(session, vec![Outcome::new(topic, "is on the disk", 0, None)])
     }

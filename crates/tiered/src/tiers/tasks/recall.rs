@@ -77,8 +77,14 @@ pub(super) fn due(look: &Look<'_>, log: &mut Log) -> Option<Box<dyn Job>> {
 impl Job for Recall {
     fn step(&mut self, cx: &mut Cx, tiers: &Tiers) -> Result<Step, Fault> {
         self.go_on(cx, tiers).map_err(|fault| {
-            if !self.is_left_behind {
+            if !self.is_left_behind && tiers.is_tiered(self.replica.topic_id) {
                 return fault;
+            }
+            if !self.is_left_behind {
+                return Fault::Local(format!(
+                    "{fault}. Tiering is off, but the topic is being brought back to the disk; to give its remote records up, unset the \
+                     cluster's setting that begins with fencepost.remote.log.recall"
+                ));
             }
             Fault::Local(format!(
                 "tiering is off, and this follower lacks the offsets below {0}: {fault}. If the store has lost them, reassign this \
@@ -175,9 +181,13 @@ impl Recall {
     fn is_committed_here(&self, txn: &AbortedTxn) -> Result<bool, Fault> {
         let mut next = self.offsets.end;
         loop {
-            let read = self.replica.with(|state| state.log.read(next, MARKER_SEARCH_BYTES, state.log.high_watermark(), true))?;
+            let read = self
+                .replica
+                .with(|state| state.log.read(next, MARKER_SEARCH_BYTES, state.log.high_watermark(), true))?;
             let Some(slice) = read.ok().filter(|it| it.next_offset > next) else { return Ok(false) };
-            let mut own = Batches::new(slice.records).map_while(Result::ok).filter(|it| it.header().producer_id == txn.producer_id);
+            let mut own = Batches::new(slice.records)
+                .map_while(Result::ok)
+                .filter(|it| it.header().producer_id == txn.producer_id);
             if let Some(batch) = own.find(|it| it.header().is_control()) {
                 let marker = batch.verify_crc().ok().and_then(|()| EndTxnMarker::from_batch(&batch).ok()?);
                 return Ok(marker.is_some_and(|it| it.result == TransactionResult::Commit));

@@ -80,8 +80,12 @@ impl Operator {
 
     async fn set_recalled(&mut self, is_recalled: bool) {
         let id = self.world.cluster.image().topic_by_name(self.topic).expect("it is never deleted").id;
-        self.set(ResourceType::BROKER, "", &[(&recall_key(&id.to_string()), is_recalled.then_some("true"))])
-            .await;
+        self.set(
+            ResourceType::BROKER,
+            "",
+            &[(&recall_key(&id.to_string()), is_recalled.then_some(self.topic))],
+        )
+        .await;
     }
 
     /// `None` removes a key.
