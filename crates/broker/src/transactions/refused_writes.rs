@@ -43,8 +43,11 @@ impl Digester {
     pub(crate) fn digests(&mut self, batch: &Batch, wanted: impl Fn(u32) -> bool) -> Vec<u32> {
         let records = batch.records().into_iter().flatten().map_while(Result::ok);
         let checksums = records.map(|it| {
-            let of_key = !crc32c::crc32c(it.key.as_deref().unwrap_or_default());
-            crc32c::crc32c_append(of_key, it.value.as_deref().unwrap_or_default())
+            let fields = [it.key.as_deref(), it.value.as_deref()];
+            fields.into_iter().fold(0, |checksum, field| {
+                let length = field.map_or(-1, |it| it.len() as i64).to_be_bytes();
+                crc32c::crc32c_append(crc32c::crc32c_append(checksum, &length), field.unwrap_or_default())
+            })
         });
         let numbered = checksums.filter(|it| wanted(*it)).map(|checksum| {
             let seen = self.0.entry(checksum).or_default();
@@ -189,6 +192,15 @@ impl Entry {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn runs_of_zeros_differ_by_their_length() {
+        let digests = [1, 5, 2_000].map(|length| {
+            let records = fencepost_kit::plain_batch(fencepost_types::Millis(0), &[&"\0".repeat(length)]);
+            Digester::default().digests(&Batch::parse(records).unwrap(), |_| true)
+        });
+        assert_eq!(BTreeSet::from(digests).len(), 3);
+    }
 
     /// Neither many partitions nor many transactions with retriable refusals displace a final one.
     #[test]
