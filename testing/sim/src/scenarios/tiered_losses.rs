@@ -147,7 +147,6 @@ impl Run {
     fn look_at_store(&mut self) {
         let marks = self.trace.notebook();
         self.watch.look(self.world.now().wall, &self.world.store, &|what| marks.mark(what));
-        self.world.store.take_calls();
         let is_uploaded = |txn: &Producer| {
             self.records.range(..self.watch.uploaded_end).any(|(_, id)| *id == txn.transactional_id)
         };

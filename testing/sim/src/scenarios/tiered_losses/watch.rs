@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use fencepost_kit::TestStore;
+use fencepost_kit::{StoreCall, TestStore};
 use fencepost_types::{Millis, Uuid};
 
 /// The folder with the cluster's id and the claims.
@@ -23,6 +23,8 @@ pub(super) struct Watch {
     unlisted: Vec<Range<i64>>,
     looked_at: Millis,
     names: BTreeSet<String>,
+    /// The descriptions that the broker has tried to write.
+    attempted: BTreeSet<String>,
 }
 
 /// What the name of an object says.
@@ -53,7 +55,7 @@ impl<'a> Object<'a> {
 
 impl Watch {
     pub(super) fn new(topic_id: Uuid, delay_ms: i64, now: Millis) -> Self {
-        let (deleted_topics, starts, unlisted, names) = Default::default();
+        let (deleted_topics, starts, unlisted, names, attempted) = Default::default();
         Self {
             topic_id,
             delay_ms,
@@ -64,6 +66,7 @@ impl Watch {
             unlisted,
             looked_at: now,
             names,
+            attempted,
         }
     }
 
@@ -88,6 +91,8 @@ impl Watch {
     }
 
     pub(super) fn look(&mut self, now: Millis, store: &TestStore, mark: &dyn Fn(&str)) {
+        let writes = store.take_calls().into_iter().filter(|(call, _)| *call == StoreCall::Create);
+        self.attempted.extend(writes.map(|(_, name)| name).filter(|name| name.ends_with(".description")));
         let names =
             BTreeSet::from_iter(store.objects().into_keys().filter(|name| !name.starts_with(CLUSTER)));
         for name in self.names.difference(&names) {
@@ -100,6 +105,8 @@ impl Watch {
                 object.is_description || names.contains(&format!("{}.description", object.stem));
             if self.deleted_topics.contains(&object.topic_id) {
                 mark("store: a deleted topic's object goes");
+            } else if !self.attempted.contains(&format!("{}.description", object.stem)) {
+                mark("store: an upload gives its objects up");
             } else if !is_described
                 && !self.names.contains(&format!("{}.description", object.stem))
                 && is_old(object.uploaded_at)
