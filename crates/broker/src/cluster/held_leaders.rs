@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use fencepost_engine::{Lock, Replicas};
+use fencepost_engine::{Lock, Replicas, TruncationTarget};
 use fencepost_metadata::image::LeaderRecoveryState;
 use fencepost_metadata::{Image, LocalChange, LocalChanges};
 use fencepost_partition::LogEnd;
@@ -32,6 +32,8 @@ pub(crate) struct Held {
     pub(crate) leader_epoch: LeaderEpoch,
     /// The broker whose log it copies, and where that ends.
     pub(crate) source: Option<(BrokerId, LogEnd)>,
+    /// The truncation that the source has asked for, and whether it has shown the same end since.
+    pub(crate) truncation: Option<(TruncationTarget, bool)>,
 }
 
 impl HeldLeaders {
@@ -76,6 +78,16 @@ impl HeldLeaders {
     /// The broker from which a replica copies: its source if it is held, or else `leader`.
     pub(crate) fn source(&self, name: &TopicPartition, topic_id: Uuid, leader: BrokerId) -> BrokerId {
         self.get(name, topic_id).and_then(|held| held.source).map_or(leader, |(source, _)| source)
+    }
+
+    /// Whether a replica may truncate now. A held one first has the request confirmed, because its source may have come back from a
+    /// snapshot after it has shown its end.
+    pub(crate) fn may_truncate(&self, key: &Key, target: TruncationTarget) -> bool {
+        let mut state = self.0.lock();
+        let Some(held) = state.held.get_mut(key) else { return true };
+        let is_confirmed = held.truncation == Some((target, true));
+        held.truncation = Some((target, is_confirmed));
+        is_confirmed
     }
 
     pub(crate) fn is_unproven(&self, key: &Key) -> bool {
@@ -148,7 +160,10 @@ impl State {
             return true;
         }
         let unchanged = was_held.filter(|held| held.leader_epoch == new.leader_epoch);
-        self.held.insert(key, unchanged.unwrap_or(Held { leader_epoch: new.leader_epoch, source: None }));
+        self.held.insert(
+            key,
+            unchanged.unwrap_or(Held { leader_epoch: new.leader_epoch, source: None, truncation: None }),
+        );
         false
     }
 }

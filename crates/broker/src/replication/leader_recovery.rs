@@ -136,7 +136,12 @@ impl LeaderRecovery {
             let is_overdue = now >= progress.since.plus_ms(PATIENCE_MS);
             let next = match self.step(&image, key, progress, is_overdue, logs) {
                 RecoveryStep::Lead => None,
-                RecoveryStep::Copy(source, end) => Some(Held { source: Some((source, end)), ..held }),
+                RecoveryStep::Copy(source, end) => {
+                    let source = Some((source, end));
+                    let confirmed =
+                        held.truncation.filter(|_| held.source == source).map(|(target, _)| (target, true));
+                    Some(Held { source, truncation: confirmed, ..held })
+                }
                 RecoveryStep::WaitFor(brokers) => {
                     if is_overdue && !std::mem::replace(&mut progress.is_reported, true) {
                         waits.push((&key.0, brokers));
@@ -146,7 +151,9 @@ impl LeaderRecovery {
             };
             if next != Some(held) && self.cluster.held_leaders.replace(key, held, next) {
                 changed.push(key.0.clone());
-                if let Some((source, end)) = next.and_then(|next| next.source) {
+                if let Some((source, end)) =
+                    next.and_then(|next| next.source).filter(|it| held.source != Some(*it))
+                {
                     self.copies.add(
                         cx,
                         &key.0,

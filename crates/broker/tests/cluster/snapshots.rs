@@ -5,7 +5,7 @@ use std::rc::Rc;
 use fencepost_kit::{Cluster, TestDisk, Verdict};
 use fencepost_protocol::messages::elect_leaders_request::TopicPartitions;
 use fencepost_protocol::messages::{
-    BrokerHeartbeatRequest, ElectLeadersRequest, FetchRequest, MetadataRequest,
+    BrokerHeartbeatRequest, ElectLeadersRequest, FetchRequest, ListOffsetsRequest, MetadataRequest,
 };
 use fencepost_types::{BrokerId, ErrorCode, TopicPartition};
 
@@ -96,6 +96,37 @@ fn no_snapshot_costs_a_record_after_a_blackout() {
             case.cluster.assert_replicas_equal("t", 0);
         }
     }
+}
+
+/// Broker 1 is elected, and begins to copy the uncommitted record of broker 2.
+#[test]
+fn a_source_that_goes_back_while_it_is_copied_truncates_nothing() {
+    let case = Case::new();
+    let cluster = &case.cluster;
+    cluster.move_leader("t", 0, 2);
+    cluster.intercept::<FetchRequest>(|it| if it.to == 2 { Verdict::Lose } else { Verdict::Pass });
+    cluster.advance_ms(1_000);
+    assert_eq!(cluster.produce("t", 0, 1, &["uncommitted"]), 0);
+    [3, 2, 1].into_iter().for_each(|id| cluster.power_cut(id, 1));
+    for broker_id in [3, 2, 1] {
+        let broker_epoch = cluster.broker_epoch(broker_id);
+        cluster.ask_controller(
+            1,
+            &BrokerHeartbeatRequest { broker_id, broker_epoch, want_fence: true, ..Default::default() },
+        );
+    }
+    cluster.clear_seen();
+    cluster.start_all(&[1, 2]);
+    cluster.run_until(|| cluster.seen::<FetchRequest>().iter().any(|it| (it.from, it.to) == (1, 2)));
+    assert_eq!((cluster.leader("t", 0), case.serves(1)), (1, false));
+    cluster.kill(2);
+    case.go_back(2);
+    cluster.heal();
+    cluster.intercept::<ListOffsetsRequest>(|it| if it.from == 1 { Verdict::Lose } else { Verdict::Pass });
+    cluster.start(2);
+    cluster.advance_ms(40_000);
+    cluster.heal();
+    assert_eq!(case.values_with(2), BOTH);
 }
 
 #[test]

@@ -232,6 +232,11 @@ impl Fetcher {
         target: TruncationTarget,
     ) -> Option<Truncation> {
         let replica = Arc::clone(&roster.paused(pause)?.replica);
+        let may_run =
+            self.shared.cluster.held_leaders.may_truncate(&(replica.name.clone(), replica.topic_id), target);
+        // A truncation for a position that the replica does not have only ends the pause.
+        let position =
+            if may_run { position } else { FetchPosition { fetch_offset: Offset::NONE, ..position } };
         let truncation = Truncation { replica, position, target, then: Box::new(|_| {}) };
         let end_in_store =
             self.shared.tiers.clone().and_then(|tiers| Some((tiers, truncation.end_in_store()?)));
