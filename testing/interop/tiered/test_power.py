@@ -135,9 +135,7 @@ class Rig:
         self.lab, self.chance, self.disk = lab, random.Random(f'{lab.seed} {victim} {kind} {durability}'), Disk(lab, kind)
         self.store = self.disk.data if victim == 'store' else brokers.store_of(lab)
         self.may_lose = victim == 'log' and durability == 'page-cache'
-        # A log that loses its end can lose a marker, or the coordinator's note of a transaction.
-        healing = ['fencepost.hanging.transactions=heal'] if self.may_lose else []
-        self.node = self.disk.host(lab.broker(*tiering.settings(self.store), f'fencepost.durability={durability}', *healing,
+        self.node = self.disk.host(lab.broker(*tiering.settings(self.store), f'fencepost.durability={durability}',
                                               name='disk/data' if victim == 'log' else 'broker', start=False))
         self.node.start()
         for topic in TOPICS:
@@ -204,7 +202,8 @@ class Rig:
         self.node.start()
         self.books.abort_open()
         if self.may_lose:
-            self.commit_unproven(PURGED, logged)
+            for topic in TOPICS:
+                self.decide_unproven(topic, logged)
         self.books.settle(safe_ends)
         assert self.may_lose or self.books.read(PURGED)[0] == self.purged
         self.set_local_retention('1')
@@ -212,13 +211,15 @@ class Rig:
         if self.may_lose:
             self.disk.sync()
 
-    def commit_unproven(self, topic, logged):
-        """After DeleteRecords, no topic can prove that a commit has lost its marker. The runbook then has the operator write it."""
+    def decide_unproven(self, topic, logged):
+        """Nothing proves the outcome if the coordinator has lost a transaction, or after DeleteRecords. The operator then asks the application."""
         pattern, done = rf'txn\.hanging_unproven.* topic="{topic}".*"may_be_committed" first_offset=(\d+)', set()
 
         def is_stable():
             for offset in set(re.findall(pattern, self.node.output().removeprefix(logged))) - done:
-                self.lab.run([self.lab.executable, 'txn', 'commit', f'{topic}/0', '--start-offset', offset, '--force', '--yes', '-b', self.node.bootstrap])
+                own = [it for it in self.books.recent if int(offset) in it.offsets[topic].values()]
+                verb = 'commit' if all(it.is_committed for it in own) else 'abort'
+                self.lab.run([self.lab.executable, 'txn', verb, f'{topic}/0', '--start-offset', offset, '--force', '--yes', '-b', self.node.bootstrap])
                 done.add(offset)
             with self.node.connect() as client:
                 return client.is_stable(topic)
