@@ -29,6 +29,7 @@ mod memory_limits;
 mod overrides;
 mod placeholder;
 mod properties;
+mod recall;
 mod redact;
 mod remedies;
 mod resolve;
@@ -54,6 +55,7 @@ pub use memory_limits::MemoryLimits;
 pub use overrides::{ConfigResource, ConfigValues, Configs, ResourceType};
 pub use placeholder::Placeholder;
 pub use properties::{PropertiesError, parse_properties};
+pub use recall::{is_recall_key, recall_key};
 pub use redact::{is_stray_line, redact};
 pub use remedies::{Prefixes, RemedyConfig};
 pub use resolve::{ConfigSource, ConfigView, SourcedValue, in_force};
@@ -65,7 +67,7 @@ pub use statics::listeners::{ListenerAddress, SecurityProtocol};
 pub use statics::protection::misspelt_protection;
 pub use statics::spelling::nearest_key;
 pub use statics::{ConfigError, IgnoredKey, StaticConfig};
-pub use tiered::{TieredConfig, TieredTopicConfig, check_topic_change, is_recall_key, recall_key};
+pub use tiered::{TieredConfig, TieredTopicConfig, check_topic_change};
 pub use topic::TopicConfig;
 pub use validate::{
     ConfigFault, LISTENERS, check_broker_changes, check_client_metrics, check_dynamic_broker_configs,

@@ -5,7 +5,7 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
-use fencepost_types::{ErrorCode, Uuid};
+use fencepost_types::ErrorCode;
 
 use crate::keys::{CleanupChoice, Scope};
 use crate::resolve::{ConfigView, in_force};
@@ -13,8 +13,6 @@ use crate::typed::typed_config;
 use crate::validate::{ConfigFault, check_topic_config};
 
 const TOPIC_KEY: &str = "remote.storage.enable";
-/// See [`recall_key`].
-const RECALL_PREFIX: &str = "fencepost.remote.log.recall.topic.";
 /// A local retention with this value is the topic's whole retention.
 const FOLLOWS_RETENTION: i64 = -2;
 
@@ -54,17 +52,6 @@ typed_config! {
         retention_bytes: i64 = "retention.bytes",
         cleanup_policy: Vec<CleanupChoice> = "cleanup.policy",
     }
-}
-
-/// The setting of all brokers with which `topic untier` has one topic's remote segments brought back. Kafka's controllers accept no
-/// key of ours for a topic, and cannot append to a list of ours. Its value is the topic's name.
-pub fn recall_key(topic_id: &str) -> String {
-    format!("{RECALL_PREFIX}{topic_id}")
-}
-
-/// Whether `name` is a [`recall_key`].
-pub fn is_recall_key(name: &str) -> bool {
-    name.strip_prefix(RECALL_PREFIX).and_then(Uuid::parse).is_some()
 }
 
 impl TieredConfig {

@@ -1,6 +1,8 @@
 //! The one way in which a log takes over what its remote offsets have left: the leader epochs and the producer state. Its local batches
 //! cannot rebuild those. A restart from the store, a move to another directory, a recall and the repair after a recovery all come here.
 
+use std::sync::Arc;
+
 use fencepost_types::{LeaderEpoch, Offset};
 
 use super::{Log, ProducerFiles, RecalledSegment};
@@ -40,6 +42,28 @@ impl Log {
         let before = self.epochs.entries().to_vec();
         self.begin_with(beginning)?;
         Ok(self.epochs.entries() != before)
+    }
+
+    /// Makes the segment of `beginning` the first, durably. Returns false if the log has changed so that the segment no longer
+    /// precedes it.
+    ///
+    /// Errors: the disk fails or is full.
+    pub fn end_recall(&mut self, beginning: Beginning) -> Result<bool, StorageError> {
+        self.check_online()?;
+        let Some(recalled) = &beginning.segment else { return Ok(false) };
+        let last = recalled.offsets.end.plus(-1);
+        let fits = self.offset_to_recall() == Some(last)
+            && self.remote().and_then(|it| it.earliest_at(last)).is_some_and(|(it, _)| it == recalled.upload)
+            && self.replacing.is_none()
+            && Arc::ptr_eq(&self.disk, &recalled.disk);
+        if !fits {
+            return Ok(false);
+        }
+        self.sync.owe_retirement(self.directory.clone());
+        self.begin_with(beginning)?;
+        self.keep_released();
+        self.write_abort_counts()?;
+        Ok(true)
     }
 
     /// Durably puts `beginning` in front of the log's segments. The segment comes last, so that no crash leaves it without the rest.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use fencepost_partition::AbortedTxn;
 use fencepost_types::{Now, Offset};
 
-use super::{Beginning, Log, RemoteSegment};
+use super::{Log, RemoteSegment};
 use crate::disk::{Disk, DiskResult, join, remove_if_there};
 use crate::error::StorageError;
 use crate::file_name::{FileKind, offset_file};
@@ -25,7 +25,7 @@ pub struct RecalledSegment {
     pub(super) disk: Arc<dyn Disk>,
     directory: String,
     index_interval_bytes: u64,
-    upload: RemoteSegment,
+    pub(super) upload: RemoteSegment,
     /// The offsets of this segment. They can be fewer than the upload's, if another replica rolled that
     /// segment.
     pub(super) offsets: Range<Offset>,
@@ -102,28 +102,6 @@ impl Log {
             journal: self.before_replacement(),
             segment: Some(segment),
         })
-    }
-
-    /// Makes the segment of `beginning` the first, durably. Returns false if the log has changed so that the segment no longer
-    /// precedes it.
-    ///
-    /// Errors: the disk fails or is full.
-    pub fn end_recall(&mut self, beginning: Beginning) -> Result<bool, StorageError> {
-        self.check_online()?;
-        let Some(recalled) = &beginning.segment else { return Ok(false) };
-        let last = recalled.offsets.end.plus(-1);
-        let fits = self.offset_to_recall() == Some(last)
-            && self.remote().and_then(|it| it.earliest_at(last)).is_some_and(|(it, _)| it == recalled.upload)
-            && self.replacing.is_none()
-            && Arc::ptr_eq(&self.disk, &recalled.disk);
-        if !fits {
-            return Ok(false);
-        }
-        self.sync.owe_retirement(self.directory.clone());
-        self.begin_with(beginning)?;
-        self.keep_released();
-        self.write_abort_counts()?;
-        Ok(true)
     }
 
     /// Gives a finished segment its names, which a sync of the directory makes durable.
