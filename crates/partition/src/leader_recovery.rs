@@ -35,7 +35,7 @@ impl LogEnd {
 pub enum OtherLog {
     /// Its broker is away, or has not responded.
     Unknown,
-    /// There is nothing to copy: the log is empty or offline, or a Java broker has it.
+    /// There is nothing to copy: the log is empty, or a Java broker has it.
     Unusable,
     /// It ends here, and cannot change during this leader epoch.
     EndsAt(LogEnd),

@@ -231,7 +231,10 @@ impl LeaderRecovery {
             OtherReplica { id, is_witness: witnesses.as_ref().is_none_or(|it| it.contains(&id)), log }
         };
         let others = Vec::from_iter(self.others(image, name).map(other));
-        let is_late = |it: &&OtherReplica| it.log == OtherLog::Unknown && image.is_alive(it.id);
+        let has_responded = |id| logs.get(&id).is_some_and(|logs| logs.contains_key(name));
+        let is_late = |it: &&OtherReplica| {
+            it.log == OtherLog::Unknown && image.is_alive(it.id) && !has_responded(it.id)
+        };
         let late = Vec::from_iter(others.iter().filter(is_late).map(|it| it.id));
         match RecoveryStep::decide(own, &others, awaited) {
             RecoveryStep::Lead if !late.is_empty() && !is_overdue => RecoveryStep::WaitFor(late),
@@ -271,7 +274,10 @@ fn logs_in(response: Result<ListOffsetsResponse, PeerError>) -> Logs {
     for topic in response.unwrap_or_default().topics {
         for row in topic.partitions {
             let code = error_code(row.error_code);
-            let log = if code == ErrorCode::KafkaStorageError || (code.is_none() && row.offset == 0) {
+            // An offline replica may have the last copy, so it is awaited like one whose broker is down.
+            let log = if code == ErrorCode::KafkaStorageError {
+                OtherLog::Unknown
+            } else if code.is_none() && row.offset == 0 {
                 OtherLog::Unusable
             } else if code.is_none() {
                 OtherLog::EndsAt(LogEnd {

@@ -2,12 +2,12 @@
 
 use std::rc::Rc;
 
-use fencepost_kit::{Cluster, TestDisk, Verdict};
+use fencepost_kit::{Cluster, TestDisk, Verdict, requests};
 use fencepost_protocol::messages::elect_leaders_request::TopicPartitions;
 use fencepost_protocol::messages::{
     BrokerHeartbeatRequest, ElectLeadersRequest, FetchRequest, ListOffsetsRequest, MetadataRequest,
 };
-use fencepost_types::{BrokerId, ErrorCode, TopicPartition};
+use fencepost_types::{BrokerId, ErrorCode, Offset, TopicPartition};
 
 const BOTH: [&str; 2] = ["early", "late"];
 const ELR: &str = "eligible.leader.replicas.version=1";
@@ -127,6 +127,64 @@ fn a_source_that_goes_back_while_it_is_copied_truncates_nothing() {
     cluster.advance_ms(40_000);
     cluster.heal();
     assert_eq!(case.values_with(2), BOTH);
+}
+
+#[test]
+fn a_witness_with_a_failing_disk_is_awaited() {
+    let case = Case::waiting();
+    case.cluster.rewrite::<ListOffsetsRequest>(|_, response| {
+        response
+            .topics
+            .iter_mut()
+            .flat_map(|it| &mut it.partitions)
+            .for_each(|it| it.error_code = ErrorCode::KafkaStorageError.code());
+    });
+    case.cluster.start(2);
+    case.cluster.advance_ms(10_000);
+    assert!(!case.serves(1));
+    case.cluster.heal();
+    assert_eq!(case.values_with(3), BOTH);
+}
+
+#[test]
+fn a_restored_leader_learns_the_epochs_that_begin_in_gaps() {
+    let cluster = Cluster::at_levels(3, &[("log.cleaner.backoff.ms", "100")], &[ELR]);
+    cluster.start_all(&[1, 2, 3]);
+    let configs = [
+        ("cleanup.policy", "compact"),
+        ("internal.segment.bytes", "100"),
+        ("min.cleanable.dirty.ratio", "0"),
+        ("min.insync.replicas", "2"),
+    ];
+    cluster.create_topic("t", &[&[1, 2, 3]], &configs);
+    let write = |count| {
+        for _ in 0..count {
+            let records = fencepost_kit::single_batch(cluster.wall(), Some(b"key"), b"value");
+            let request = requests::produce(None, -1, vec![("t", 0, records)]);
+            assert_eq!(
+                cluster.client(cluster.leader("t", 0)).call(9, &request).responses[0].partition_responses[0]
+                    .error_code,
+                0
+            );
+        }
+    };
+    write(1);
+    let snapshots = cluster.ids().into_iter().map(|id| cluster.disk(id, 0).copy()).collect();
+    write(2);
+    [2, 1].into_iter().for_each(|id| cluster.move_leader("t", 0, id));
+    write(4);
+    cluster.advance_ms(5_000);
+    let epochs = |id| {
+        let replica = cluster.node(id).broker().replica(&TopicPartition::new("t", 0)).unwrap();
+        replica.with(|it| it.log.leader_epoch_for(Offset(3))).unwrap()
+    };
+    let (before, case) = (epochs(2), Case { cluster: Rc::clone(&cluster), snapshots });
+    assert!(cluster.batches(2, "t", 0).iter().all(|it| it.base_offset() != Offset(3)));
+    case.black_out();
+    case.go_back(1);
+    cluster.start_all(&[1, 2]);
+    cluster.run_until(|| case.serves(1));
+    assert_eq!(epochs(1), before);
 }
 
 #[test]

@@ -26,8 +26,14 @@ pub(super) struct EpochSearch {
 }
 
 impl EpochSearch {
-    pub(super) fn new(pause: Pause, name: TopicPartition, position: FetchPosition) -> Self {
-        Self { pause, name, position, epoch: position.leader_epoch, starts: Vec::new() }
+    /// `epoch` is the newest of the log that is copied.
+    pub(super) fn new(
+        pause: Pause,
+        name: TopicPartition,
+        position: FetchPosition,
+        epoch: LeaderEpoch,
+    ) -> Self {
+        Self { pause, name, position, epoch, starts: Vec::new() }
     }
 
     /// An epoch begins where the one before it ends.

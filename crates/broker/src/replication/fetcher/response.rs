@@ -180,7 +180,15 @@ impl Fetcher {
         if batches.may_hide_epochs(position.fetch_offset, position.last_fetched_epoch) {
             let Some(starts) = entry.epoch_starts.clone() else {
                 let name = entry.replica.name.clone();
-                return aftermath.epoch_searches.push(EpochSearch::new(roster.pause(key), name, position));
+                // The source of a held leader is a follower, which has no answer for the current epoch.
+                let held = self.shared.cluster.held_leaders.get(&name, key.0);
+                let epoch = held.and_then(|it| it.source?.1.epoch).unwrap_or(position.leader_epoch);
+                return aftermath.epoch_searches.push(EpochSearch::new(
+                    roster.pause(key),
+                    name,
+                    position,
+                    epoch,
+                ));
             };
             batches = batches.with_leader_epochs(starts);
         }
