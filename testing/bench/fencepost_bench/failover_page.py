@@ -97,6 +97,8 @@ def _method(found: Measured) -> list[str]:
 
 def _outage(found: Measured, name: str) -> list[str]:
     ours, theirs = (_median(found, side, name) for side in SIDES)
+    if name == 'leaderless' and ours and theirs:
+        ours, theirs = (count / (_median(found, side, 'partitions') or 1) for count, side in zip((ours, theirs), SIDES, strict=True))
     bold = '**' if ours is not None and theirs is not None and theirs < ours else ''
     return [OUTAGE_ROWS[name], _cell(found, FENCEPOST, name), f'{bold}{_cell(found, KAFKA, name)}{bold}']
 
