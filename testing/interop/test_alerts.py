@@ -180,6 +180,9 @@ def test_a_remote_store_in_trouble(lab):
         (store / f'{blocked.topic_id.hex}-0').touch()
         write(node, 'blocked')
         producer.write('held', b'v')
+    with prometheus.fires('FencepostRemoteObjectsStay'):
+        (store / f'{7:032x}-0').mkdir()
+        (store / f'{7:032x}-0/{0:020}-{9:020}-{1:013}-{1:016x}.0000').write_bytes(b'stray')
     with prometheus.fires('FencepostRemoteStoreUnavailable'):
         store.rename(lab.folder / 'unmounted')
     prometheus.await_quiet('FencepostRemoteUploadsStalled')
