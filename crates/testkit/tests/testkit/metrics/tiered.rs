@@ -83,6 +83,16 @@ fn tiers(moved: &mut Moved) {
          kafka_server_brokertopicmetrics_remotecopylagbytes{topic=t} up
          kafka_server_brokertopicmetrics_remotecopylagsegments{topic=t} up",
     );
+    let stray = store.join(format!("{:032x}-0", 7));
+    fs::create_dir(&stray).unwrap();
+    fs::write(stray.join(format!("{:020}-{:020}-{:013}-{:016x}.0000", 0, 9, 1, 1)), "stray").unwrap();
+    watch.expect("fencepost_remote_stray_bytes 5");
+
+    // A copy of the directory would have replaced the newest claim.
+    let claims = fs::read_dir(store.join("cluster")).unwrap().map(|entry| entry.unwrap().path());
+    let is_later = |name: &str| name.contains("claim-node-") && !name.ends_with("-0");
+    claims.filter(|path| is_later(path.to_str().unwrap())).for_each(|path| fs::remove_file(path).unwrap());
+    watch.expect("fencepost_remote_store_claimed 0");
     fs::rename(&store, &away).unwrap();
     watch.expect("fencepost_remote_store_available 0");
 }
