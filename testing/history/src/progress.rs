@@ -28,7 +28,8 @@ pub(crate) fn check(facts: &Facts, found: &mut Vec<Anomaly>) {
         }
     }
     for (name, ends) in &all_ends {
-        if let Some(evidence) = going_back(ends) {
+        let deletions = facts.partitions.get(name).into_iter().flat_map(|it| &it.deletions);
+        if let Some(evidence) = going_back(ends, deletions.map(|(_, below)| *below).max()) {
             found.push(Anomaly::new(
                 Kind::WentBack,
                 format!("the ends of {name} contradict each other"),
@@ -75,7 +76,7 @@ pub(crate) fn check(facts: &Facts, found: &mut Vec<Anomaly>) {
 }
 
 /// Two sights of which the later is lower, though its leader is no older.
-fn going_back<'a>(all: &[Ends<'a>]) -> Option<[&'a Entry; 2]> {
+fn going_back<'a>(all: &[Ends<'a>], deleted_below: Option<i64>) -> Option<[&'a Entry; 2]> {
     // Only a sight that says something new needs to be compared with the later ones.
     let mut news: Vec<Ends> = Vec::new();
     for ends in all {
@@ -84,7 +85,13 @@ fn going_back<'a>(all: &[Ends<'a>]) -> Option<[&'a Entry; 2]> {
         }
         let mut earlier =
             news.iter().filter(|it| it.entry.at_us < ends.asked_us && it.leader_epoch <= ends.leader_epoch);
-        if let Some(higher) = earlier.find(|it| it.stable > ends.stable || it.high > ends.high) {
+        // As in Kafka, a transaction that began in deleted records holds the stable offset at the log start, and each replica applies
+        // its own retention. So a new leader can have a lower one.
+        let is_at_start =
+            |it: &Ends| it.leader_epoch < ends.leader_epoch && Some(ends.stable) <= deleted_below;
+        if let Some(higher) =
+            earlier.find(|it| (it.stable > ends.stable && !is_at_start(it)) || it.high > ends.high)
+        {
             return Some([higher.entry, ends.entry]);
         }
         let values = |it: &Ends| (it.leader_epoch, it.stable, it.high);
