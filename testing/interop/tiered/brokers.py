@@ -8,7 +8,8 @@ from fencepost_harness.paths import ROOT
 from fencepost_harness.process import Node, new_port
 from fencepost_harness.shell import sh
 
-RELEASE = '0.10.0'
+LAST_WITHOUT_TIERING = '0.10.0'
+FIRST_WITH_TIERING = '0.11.0'
 
 
 def store_of(lab: Lab) -> pathlib.Path:
@@ -27,12 +28,12 @@ def kafka(lab: Lab) -> Node:
     return lab.broker(*tiering.kafkas_settings(lab.folder / 'kafka-store'), name='kafka', kafka=True)
 
 
-def release_without_tiering() -> pathlib.Path:
-    """The executable of the last such release, which is built on first use."""
+def released(version: str) -> pathlib.Path:
+    """The executable of a release, which is built on first use."""
     def build(directory: pathlib.Path) -> None:
-        commit, tree = (ROOT / 'testing/releases' / RELEASE / 'commit').read_text().strip(), directory / 'tree'
+        commit, tree = (ROOT / 'testing/releases' / version / 'commit').read_text().strip(), directory / 'tree'
         sh(f'mkdir {tree}; git -C {ROOT} archive {commit} | tar -x -C {tree}')
         programs.cargo('build', '--locked', '--bin=fencepost', f'--manifest-path={tree}/Cargo.toml', f'--target-dir={tree}/target')
         shutil.move(tree / 'target/debug/fencepost', directory)
         shutil.rmtree(tree)
-    return programs.installed('fencepost', RELEASE, build) / 'fencepost'
+    return programs.installed('fencepost', version, build) / 'fencepost'

@@ -69,6 +69,11 @@ def add_broker(cluster, *settings):
     return cluster.broker(number, *tiering.settings(cluster.folder / 'store'), f'broker.rack=rack-{number}', BY_RACK, *settings)
 
 
+def run_release(node, version):
+    """Replaces the executable in the broker's command."""
+    node.launcher = ['sh', '-c', 'shift; exec "$0" "$@"', str(brokers.released(version))]
+
+
 def start_cluster(lab):
     # An earlier test's producer would create the topic again.
     cluster = lab.cluster(*REPLICATED, f'{SWITCH}=true', 'auto.create.topics.enable=false')
@@ -228,8 +233,7 @@ def test_a_broker_without_the_store_stops_the_uploads_and_gets_no_remote_partiti
     a, b, c = cluster.brokers[:3]
     other = cluster.broker(len(cluster.brokers) + 1, *tiering.PROMPT_RETENTION, f'{SWITCH}=false', 'broker.rack=other', java=kind == 'java')
     if kind == 'released':
-        # This replaces the executable in the broker's command.
-        other.launcher = ['sh', '-c', 'shift; exec "$0" "$@"', str(brokers.release_without_tiering())]
+        run_release(other, brokers.LAST_WITHOUT_TIERING)
     other.start()
     stored, history = uploads(cluster), fill(lab, cluster, a, b, other)
     await_finding(cluster, f'nothing is uploaded or deleted while broker {other.id} is a replica')
@@ -257,6 +261,34 @@ def test_a_broker_without_the_store_stops_the_uploads_and_gets_no_remote_partiti
     cluster.await_in_sync(TOPIC)
     history.check_remote(a, b, c)
     await_health(cluster)
+
+
+def test_a_cluster_with_remote_records_upgrades_one_broker_at_a_time(lab):
+    """In each mix of releases, every broker leads once, uploads, and serves what the others have uploaded."""
+    cluster = lab.cluster(*REPLICATED, f'{SWITCH}=true', 'fencepost.remote.log.delete.delay.ms=200')
+    nodes = [add_broker(cluster) for _ in range(3)]
+    launcher = nodes[0].launcher
+    for node in nodes:
+        run_release(node, brokers.FIRST_WITH_TIERING)
+    cluster.start(*nodes)
+    create_internal_topics(cluster)
+    history = fill(lab, cluster, *nodes)
+    history.check_remote(*nodes)
+    for node in nodes:
+        node.stop()
+        node.launcher = launcher
+        node.start()
+        cluster.await_in_sync()
+        for leader in nodes:
+            cluster.place(TOPIC, 0, leader, *(other for other in nodes if other is not leader))
+            history.extend()
+            await_release(*nodes)
+            assert orders.read(leader) == history.committed
+    history.check(nodes[-1])
+    await_health(cluster)
+    with cluster.entry().connect() as client:
+        client.delete_topics([TOPIC])
+    until('the objects of both releases to go', lambda: not uploads(cluster))
 
 
 def test_a_broker_with_another_directory_is_named_and_stops_the_uploads(lab, cluster):

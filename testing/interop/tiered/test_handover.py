@@ -32,7 +32,7 @@ def check_all_records(node):
 
 @pytest.mark.parametrize('ending', ['stop', 'kill'])
 def test_the_release_before_tiered_storage(lab, ending):
-    released = brokers.release_without_tiering()
+    released = brokers.released(brokers.LAST_WITHOUT_TIERING)
     node = brokers.fencepost(lab)
     old = lab.broker(*tiering.PROMPT_RETENTION, name='old', start=False)
     old.configure(released, node.data, *tiering.PROMPT_RETENTION, log=old.log)
