@@ -29,7 +29,7 @@ pub(super) const KEYS: &[Key] = &[
     key("max.connection.creation.rate", Int, Some("2147483647"), AtLeast(0), ClusterWide,
         "Most new connections a second, averaged over the quota windows; further ones wait. A listener can have its own in addition.").used(),
     key("max.connections", Int, Some("2147483647"), AtLeast(0), ClusterWide,
-        "Most connections at once; further ones wait until one ends. A listener can have its own in addition. Beyond 10000 they are closed, whatever is set.").used(),
+        "Most connections at once; further ones wait until one ends, or are closed on a cluster's inter-broker listener. A listener can have its own in addition. The limit on open files applies too.").used(),
     key("max.connections.per.ip", Int, Some("2147483647"), AtLeast(0), ClusterWide,
         "Most connections from one address; further ones are closed.").used(),
     key("max.connections.per.ip.overrides", String, Some(""), ConnectionLimits, ClusterWide,
