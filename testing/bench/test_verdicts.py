@@ -65,7 +65,7 @@ def test_the_everyday_rows_come_first_with_both_durabilities_and_the_library(fou
     found['parts']['gzip'] = part(**{side: [{'records_per_second': rate, 'record_cpu_us': us, 'library_us': 0.3}] for side, (rate, us) in sides.items()})
     text = ' '.join(pages(found).split())
     assert text.index('| 1,000 | 1,250 | 1.25 | 900 | 0.90 |') < text.index('| 2.0 | 0.50 | 0.25 | 0.30 | 0.70 |') < text.index('`txn-1`')
-    assert 'faster than a Fencepost that syncs each write, in these everyday loads: `gzip`.' in text
+    assert 'Compressed with gzip (`gzip`). That is so only if Fencepost syncs each write' in text
     assert terminal.slower(found) == ['gzip-fsync (0.90)']
 
 

@@ -128,13 +128,14 @@ def _warnings(found: Results) -> list[str]:
 
 
 def _losses(found: Results) -> list[str]:
-    cases = [_in_words(row) for row in ROWS if (results.lead(found, row) or 1) < 1]
+    lost = [row for row in ROWS if (results.lead(found, row) or 1) < 1]
+    cases = [_in_words(row) for row in lost]
     cases += [f'The load beside the transactions of `{name}` moves more data.' for name in distance_page.NEIGHBORS
               if (results.ratio(found, name, 'megabytes_per_second') or 1) < 1]
     if any(row.mode == 'visible' and (results.ratio(found, row.name, 'commit_us') or 1) > 1 for row in ROWS):
         cases.append('Over a network, its commit call returns sooner, because it [does not wait for the markers](#what-a-visible-commit-costs).')
-    if lost := [row.name for row in EVERYDAY if (results.ratio(found, row.name, results.rate(row), of=FENCEPOST + SYNCING) or 1) < 1]:
-        cases.append(f'Without syncing, it is faster than a Fencepost that syncs each write, in these everyday loads: {_listed(lost)}.')
+    cases += [f'{_in_words(row)} That is so only if Fencepost syncs each write, and Kafka does not.' for row in EVERYDAY
+              if row not in lost and (results.ratio(found, row.name, results.rate(row), of=FENCEPOST + SYNCING) or 1) < 1]
     return ['Kafka is faster in these cases:', '\n'.join(paragraph(case, '- ') for case in cases)] if cases else []
 
 

@@ -181,13 +181,13 @@ def segments(options: argparse.Namespace) -> Rows:
     with tempfile.TemporaryDirectory(dir=MEMORY) as memory, serving(options, pathlib.Path(memory, 'segments'), PAGE_CACHE) as node:
         # A segment takes one batch.
         create(node, 'many', *TIERED, 'internal.segment.bytes=200')
-        without = restart(options, node)
+        _, mib_without = restart(options, node)
         for done in range(0, options.segments, 1000):
             produce(node, 'many', min(1000, options.segments - done), VALUE[:100])
             await_uploads(node, 'many')
-        figures = {'no': without, f'{options.segments:,}': restart(options, node)}
-    return [(f'{what} with {count} remote segments, {unit}', figures[count][at], None)
-            for at, (what, unit) in enumerate([('Start', 's'), ('Peak memory after a start', 'MiB')]) for count in figures]
+        seconds, mib = restart(options, node)
+    return [(f'Start with {options.segments:,} remote segments, s', seconds, None), ('Peak memory after that start, MiB', mib, None),
+            ('The same without remote segments, MiB', mib_without, None)]
 
 
 def replaced(options: argparse.Namespace) -> Rows:
