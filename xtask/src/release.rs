@@ -285,7 +285,7 @@ mod tests {
             ("README.md", " docs"),
             ("docs/design/storage.md", " covers"),
             ("docs/cluster.md", " covers docs page-tests released-docs packages"),
-            ("docs/backup.md", " covers docs page-tests backup-page released-docs packages"),
+            ("examples/debezium.md", " backup-page"),
         ] {
             assert_eq!(again(with_page(page)), format!("advisories links{expected}"), "{page}");
         }

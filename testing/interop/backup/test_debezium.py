@@ -1,4 +1,4 @@
-"""The steps of "Sources that forget" in docs/backup.md, with Debezium and PostgreSQL. The commands are taken from the page."""
+"""The steps of examples/debezium.md, with Debezium and PostgreSQL. The commands are taken from the page."""
 import json
 import os
 import pathlib
@@ -22,7 +22,7 @@ POSTGRESQL = '17.6'
 # Long enough for a start of the worker, and the session of its predecessor.
 RECOVERY_S = 300
 TOPIC = 'shop.public.orders'
-SECTION = (ROOT / 'docs/backup.md').read_text().partition('\n### Sources that forget\n')[2].partition('\n#')[0]
+PAGE = (ROOT / 'examples/debezium.md').read_text()
 WORKER = '''
 exactly.once.source.support=enabled
 group.id=connect
@@ -52,8 +52,8 @@ STATEMENTS = {'c': "insert into orders values ({0}, '{1}')", 'u': "update orders
 
 
 def block(word):
-    """The one block of the section that has this word."""
-    [found] = [one['body'] for one in MARKUP.finditer(SECTION) if word in one['body']]
+    """The one block of the page that has this word."""
+    [found] = [one['body'] for one in MARKUP.finditer(PAGE) if word in one['body']]
     return found
 
 
@@ -136,7 +136,7 @@ class Shop:
 
 
 def test_a_slot_that_is_held_back_loses_nothing(lab, store):
-    shop = Shop(lab, dict([matches(SECTION, r'Set `(\S+)=(\S+)` in the connector').groups()]))
+    shop = Shop(lab, dict([matches(PAGE, r'Set `(\S+)=(\S+)` in the connector').groups()]))
     # The hardest case: the note is no older than the point's own position.
     position = until('a position', lambda: matches(shop.sh(block('lsn_commit')), r'^\d+$'))[0]
     store.take(shop.broker.bootstrap)

@@ -41,7 +41,7 @@ const READERS: &[(&str, &str, &str)] = &[
     ("testing/interop/dev/test_page.py", "docs/testing-with-fencepost.md", "docs"),
     ("testing/interop/test_monitoring.py", "docs/runbook.md", "monitoring"),
     ("testing/interop/test_tool_options.py", "docs/cli.md", "tools"),
-    ("testing/interop/backup/test_debezium.py", "docs/backup.md", "backup-page"),
+    ("testing/interop/backup/test_debezium.py", "examples/debezium.md", "backup-page"),
     ("testing/interop/secure/test_clients.py", "docs/security.md", "quick-secure secure"),
     ("testing/interop/kubernetes/chart.py", "docs/kubernetes.md", "chart-lint chart chart-short"),
     ("testing/interop/kubernetes/test_chart_files.py", "docs/configuration.md", "chart-lint"),
