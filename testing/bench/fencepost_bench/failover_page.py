@@ -53,7 +53,7 @@ class Measured(TypedDict):
 
 def text(found: Measured) -> str:
     is_disturbed = any(share > FOREIGN_SHARE_MAX for share in found['foreign_shares'].values())
-    outages = [_outage(found, name) for name in OUTAGE_ROWS]
+    outages = [_outage(found, name) for name in OUTAGE_ROWS if any(_median(found, side, name) is not None for side in SIDES)]
     return '\n\n'.join([
         '## When a broker fails',
         paragraph(f'`cargo xtask bench failover` measures this section and the next. Three Fencepost brokers and three of Apache Kafka '
