@@ -156,7 +156,7 @@ impl Command for Doctor {
 }
 
 fn verdict(findings: &[Finding]) -> Result<(), Failure> {
-    const HINT: &str = "docs/design/operator.md explains each check, under \"The checks of doctor\"";
+    const HINT: &str = "`fencepost help cli` explains each check, under \"Check a cluster\"";
     let [failed, skipped] = ["failed", "skipped"].map(|status| {
         let mut named = BTreeSet::new();
         listed(findings.iter().filter(|it| it.status == status && named.insert(it.check)).map(|it| it.check))
