@@ -28,8 +28,6 @@ OTHER_COMMANDS = {
     '`cargo xtask bench metadata`': 'The cost of a million metadata changes',
     '`cargo xtask interop cluster-measured`': 'Latency with three replicas, and 3,000 partitions',
     '`testing/bench/idle.py`': 'The start after a crash with 10,000 partitions and slow syncs, and the memory of an idle client',
-    '`testing/bench/timeouts.py`': 'How late a transaction times out',
-    '`testing/bench/rebalance.py`': 'Rebalances of large groups',
     '`testing/bench/streams_groups.py`': 'Streams groups, beside Kafka: the handover after a clean stop, and the processor time for 1,000 members',
 }
 # What the rows of each mode do. A row's own description relies on the table around it.

@@ -5,14 +5,10 @@ import subprocess
 import sys
 
 from fencepost_harness import paths
-from fencepost_harness.lab import NO_DELAY
-from fencepost_harness.process import Node
 
-# The arguments of each script. One that names {broker} gets a running one.
+# The arguments of each script.
 SHORT = {
     'idle': '{executable} {folder} --partitions=200 --clients=200',
-    'timeouts': '{broker} --transactions=20 --load=1 --longest=3000',
-    'rebalance': '{broker} {pid} --members=20 --groups=20',
     'streams_groups': '--fencepost={executable} --members=20 --rounds=1',
 }
 ARGUMENTS = SHORT | {'scale': '{executable} {folder}', 'security': '{executable} {folder} --runs={rounds}'}
@@ -24,17 +20,12 @@ def succeeds(name: str, options: argparse.Namespace) -> bool:
     print(f'\nbench: {name}', flush=True)
     folder = options.scratch / name
     folder.mkdir(parents=True)
-    values = vars(options) | {'folder': folder}
-    with Node(options.executable, folder / 'data', NO_DELAY) as node:
-        if '{broker}' in ARGUMENTS[name]:
-            node.start()
-            values |= {'broker': node.bootstrap, 'pid': node.child().pid}
-        arguments = [word.format(**values) for word in ARGUMENTS[name].split()]
-        try:
-            return subprocess.run([sys.executable, '-B', '-u', paths.ROOT / f'testing/bench/{name}.py', *arguments], timeout=RUN_S).returncode == 0
-        except subprocess.TimeoutExpired as error:
-            print(error)
-            return False
+    arguments = [word.format(**vars(options), folder=folder) for word in ARGUMENTS[name].split()]
+    try:
+        return subprocess.run([sys.executable, '-B', '-u', paths.ROOT / f'testing/bench/{name}.py', *arguments], timeout=RUN_S).returncode == 0
+    except subprocess.TimeoutExpired as error:
+        print(error)
+        return False
 
 
 def main() -> int:
