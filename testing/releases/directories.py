@@ -201,5 +201,5 @@ def go_on(broker: Broker, expected: dict[str, Any]) -> None:
     }
     compare({"committed values": ["before", "committed", "open", "behind", "later"], "staged offset": 5, "a new producer id": True}, outcome)
     if "jobs" in expected["topics"]:
-        jobs = run(broker.client, "consume", "jobs", "--share-group=workers", "-c", "2", "-f", "%s:%c ", "-b", broker.address)
+        jobs = run(broker.client, "consume", "jobs", "--share-group=workers", "-c", "2", "-f", "%s:%c ", "-b", broker.bootstrap)
         compare({"jobs and their deliveries": ["b:2", "c:1"]}, {"jobs and their deliveries": jobs.split()})

@@ -2,15 +2,18 @@
 
 import json
 import signal
-import socket
 import subprocess
+import sys
 import tempfile
-import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
+
+sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "harness"))
+
+from fencepost_harness.process import Node, NotStarted, new_port  # noqa: E402
+from fencepost_harness.waiting import POLL_S, within  # noqa: E402
 
 PATIENCE_S = 120
 
@@ -28,11 +31,8 @@ def run(binary: Path, *arguments: str) -> str:
 
 
 def until(what: str, holds: Callable[[], bool]) -> None:
-    end = time.monotonic() + PATIENCE_S
-    while not holds():
-        if time.monotonic() > end:
-            raise Broken(f"this never happens: {what}")
-        time.sleep(0.05)
+    if not within(PATIENCE_S, holds, POLL_S):
+        raise Broken(f"this never happens: {what}")
 
 
 def compare(expected: dict[str, Any], found: dict[str, Any]) -> None:
@@ -46,35 +46,24 @@ def only(row: dict[str, Any], fields: str) -> dict[str, Any]:
 
 
 def free_address() -> str:
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return f"127.0.0.1:{probe.getsockname()[1]}"
+    return f"127.0.0.1:{new_port()}"
 
 
-@dataclass
-class Broker:
-    process: subprocess.Popen[str]
-    address: str
+class Broker(Node):
     # The binary whose commands talk to the broker. The oldest release has none of its own.
     client: Path
-    log: Path
 
     def call(self, line: str, *more: str) -> Any:
         """The `data` of a command's JSON. `line` is split at blanks."""
-        return json.loads(run(self.client, *line.split(), *more, "-b", self.address, "-o", "json"))["data"]
+        return json.loads(run(self.client, *line.split(), *more, "-b", self.bootstrap, "-o", "json"))["data"]
 
     def raw(self, api: str, to: str, **request: Any) -> Any:
         """The response to one request. The command fails if it has an error code."""
-        return json.loads(run(self.client, "raw", api, json.dumps(request), "--to", to, "-b", self.address))
+        return json.loads(run(self.client, "raw", api, json.dumps(request), "--to", to, "-b", self.bootstrap))
 
     def stop(self) -> None:
-        self.process.send_signal(signal.SIGTERM)
-        if self.process.wait(PATIENCE_S) != 0:
-            raise Broken(f"the broker does not stop cleanly:\n{self.log.read_text()}")
-
-    def kill(self) -> None:
-        self.process.kill()
-        self.process.wait()
+        if self.end(signal.SIGTERM, PATIENCE_S) != 0:
+            raise Broken(f"the broker does not stop cleanly:\n{self.output()}")
 
 
 @contextmanager
@@ -82,16 +71,12 @@ def started(binary: Path, client: Path, command: Sequence[str], settings: Mappin
     """Runs `serve` or `dev` until the block ends. Relative paths in the command and the settings begin at `cwd`."""
     options = [word for key, value in settings.items() for word in ("-X", f"{key}={value}")]
     any_port = ["--port", "0"] if command[0] == "dev" else ["--listen", "127.0.0.1:0"]
-    line = [str(binary), *command, *any_port, *options]
-    with (
-        tempfile.NamedTemporaryFile() as log,
-        subprocess.Popen(line, cwd=cwd, env={}, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=log.file, text=True) as process,
-    ):
+    with tempfile.NamedTemporaryFile() as log, Broker(binary, "data", log=log.name) as broker:
+        broker.client = client
+        broker.command = [binary, *command, *any_port, *options]
+        broker.spawn(cwd=cwd, env={})
         try:
-            assert process.stdout
-            ready = process.stdout.readline().split()
-            if ready[:2] != ["fencepost", "ready"]:
-                raise Broken(f"the broker does not start: {ready}\n{Path(log.name).read_text()}")
-            yield Broker(process, ready[2], client, Path(log.name))
-        finally:
-            process.kill()
+            broker.wait_for_ready_line()
+        except NotStarted as error:
+            raise Broken(str(error)) from None
+        yield broker

@@ -12,10 +12,12 @@ import socket
 import subprocess
 import time
 from collections.abc import Callable, Iterator
-from typing import Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
-from .client import Client
 from .waiting import WAIT_S, equal, until
+
+if TYPE_CHECKING:
+    from .client import Client
 
 START_S = 180
 STOP_S = 60
@@ -150,7 +152,7 @@ class Node:
         stdout = self.child().stdout
         assert stdout
         seconds = self.wait_until(lambda: select.select([stdout], [], [], POLL_S)[0], limit_s, 0)
-        ready = re.match(r'fencepost ready (.*:(\d+))', stdout.readline().decode())
+        ready = re.match(r'fencepost ready (\S*:(\d+))', stdout.readline().decode())
         if not ready:
             raise NotStarted(f'the broker printed no ready line: {self.tail()}')
         self.bootstrap = ready[1]
@@ -167,8 +169,10 @@ class Node:
     def tail(self) -> str:
         return '\n'.join(self.output().splitlines()[-25:])
 
-    def connect(self, timeout_s: float = WAIT_S) -> Client:
+    def connect(self, timeout_s: float = WAIT_S) -> 'Client':
         """A raw client on a new connection."""
+        # It needs kafka-python, and testing/releases starts its brokers with a Python that has no packages.
+        from .client import Client
         return Client(self.port, timeout_s)
 
     @contextlib.contextmanager
