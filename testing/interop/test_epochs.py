@@ -6,10 +6,11 @@ transaction, and by a timeout. One run also kills the broker repeatedly. Only th
 committed record must be visible once, and the producer id must change.
 """
 import pytest
+from fencepost_harness.ledger import Ledger
 
-from turns import Java, Ledger, Librdkafka, Trouble
+from turns import PARTITIONS, Java, Librdkafka, Trouble, check, send, transaction
 
-PARTITIONS, FIRST_EPOCH, LAST_EPOCH = 4, 32_760, 32_766
+FIRST_EPOCH, LAST_EPOCH = 32_760, 32_766
 TRANSACTIONS, SHORT_MS, KILL_EVERY = 12, 5000, 3
 CLIENTS = ('java', 'old java', 'librdkafka')
 
@@ -21,7 +22,7 @@ class Run:
         self.node, self.level, self.kind = node, level, name
         self.bootstrap = f'127.0.0.1:{node.port}'
         self.topic = f'{name}-{level}-{way}'.replace(' ', '-')
-        self.probe, self.ledger = node.probe(), Ledger(PARTITIONS)
+        self.probe, self.ledger = node.probe(), Ledger()
         node.set_level(level)
         if self.probe.create_topic(self.topic, PARTITIONS) != 'NONE' or not self.probe.wait_topic(self.topic, PARTITIONS):
             raise Trouble('no topic')
@@ -42,7 +43,7 @@ class Run:
             if number and not raises:
                 self.client.open()
             between = self.kill if kill and number % KILL_EVERY == 1 else lambda: None
-            self.ledger.transaction(self.client, commit=number % 3 != 2, between=between)
+            transaction(self.ledger, self.client, commit=number % 3 != 2, between=between)
         self.rotated(first)
 
     def by_fencing(self, _):
@@ -53,7 +54,7 @@ class Run:
             self.left_open(number)
             self.client.close()
             self.client.open()
-        self.ledger.transaction(self.client)
+        transaction(self.ledger, self.client)
         self.rotated(first)
 
     def by_timeout(self, _):
@@ -73,14 +74,12 @@ class Run:
         else:
             raise Trouble(f'{self.topic}: a commit of what has timed out')
         self.client.open()
-        self.ledger.transaction(self.client)
+        transaction(self.ledger, self.client)
         self.rotated(first)
 
     def left_open(self, number):
-        value = self.ledger.value(self.client.name)
         self.client.begin()
-        self.client.send(number % PARTITIONS, value)
-        self.ledger.aborted[value] = number % PARTITIONS
+        self.ledger.aborted.add(send(self.ledger, self.client, number % PARTITIONS))
 
     def rotated(self, first):
         now = self.described()
@@ -93,7 +92,7 @@ class Run:
 
     def end(self):
         self.client.end()
-        return self.ledger.check(self.probe, self.bootstrap, self.topic)
+        check(self.ledger, self.probe, self.bootstrap, self.topic)
 
 
 @pytest.mark.check('epochs')

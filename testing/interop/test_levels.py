@@ -12,12 +12,12 @@ import threading
 
 import kprobe as k
 import pytest
+from fencepost_harness.ledger import Ledger
 from kprobe import UpdateFeaturesRequest
 
 from tools import Tools
-from turns import Java, Ledger, Librdkafka, Trouble
+from turns import PARTITIONS, Java, Librdkafka, Trouble, check, transaction
 
-PARTITIONS = 4
 LEVELS = (1, 0, 1, 2)
 
 
@@ -67,7 +67,7 @@ class Raw(threading.Thread):
             error, self.pid, self.epoch = self.probe.init_pid(self.name)
             self.told('init', error)
             while not self.stopping.is_set():
-                self.ledger.transaction(self, commit=random.random() < 0.8)
+                transaction(self.ledger, self, commit=random.random() < 0.8)
         except Exception as e:  # noqa: BLE001 - whatever it is, the run has failed
             self.trouble = e
 
@@ -95,7 +95,7 @@ def in_turns(clients, ledger, level):
     for client in clients:
         client.open()
         for commit in (True, False, True):
-            ledger.transaction(client, commit)
+            transaction(ledger, client, commit)
         if isinstance(client, Java):
             produce, end_txn = client.versions()
             is_version_2 = client.name == 'java' and level == 2
@@ -107,7 +107,7 @@ def in_turns(clients, ledger, level):
 def test_clients_survive_changes_of_the_level(lab):
     node = lab.broker()
     address = '127.0.0.1', node.port
-    probe, topic, ledger = k.Probe(*address), 'levels', Ledger(PARTITIONS)
+    probe, topic, ledger = k.Probe(*address), 'levels', Ledger()
     if probe.create_topic(topic, PARTITIONS) != 'NONE' or not probe.wait_topic(topic, PARTITIONS):
         raise Trouble('no topic')
     probe.find_coordinator('shared')
@@ -124,8 +124,8 @@ def test_clients_survive_changes_of_the_level(lab):
             client = clients[holder % len(clients)]
             holder += 1
             client.open()
-            ledger.transaction(client, between=lambda level=level, change=change: change(level))
-            ledger.transaction(client)
+            transaction(ledger, client, between=lambda level=level, change=change: change(level))
+            transaction(ledger, client)
             if probe.features().get('transaction.version', 0) != level:
                 raise Trouble(f'the level is {probe.features()}')
             if isinstance(client, Java):
@@ -138,5 +138,5 @@ def test_clients_survive_changes_of_the_level(lab):
             raise Trouble(f'{load.name}: {load.trouble!r} after {load.done} transactions')
     for client in clients:
         client.end()
-    confirmed = ledger.check(probe, node.bootstrap, topic)
-    lab.note(f'{confirmed} confirmed records visible once over {2 * len(LEVELS)} changes, {sum(load.done for load in loads)} raw transactions')
+    check(ledger, probe, node.bootstrap, topic)
+    lab.note(f'{len(ledger.acknowledged)} confirmed records visible once over {2 * len(LEVELS)} changes, {sum(load.done for load in loads)} raw transactions')

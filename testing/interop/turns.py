@@ -1,12 +1,13 @@
-"""Different clients that take turns on one transactional id, and a ledger of their results."""
+"""Different clients that take turns on one transactional id, and write their results into a ledger."""
 import random
 import subprocess
-import threading
 import time
 
 from fencepost_harness import programs
+from fencepost_harness.ledger import read_committed
 from fencepost_harness.release import NEWEST
 
+PARTITIONS = 4
 PATIENCE_S = 60
 TIMEOUT_MS = 60_000
 
@@ -104,68 +105,37 @@ class Librdkafka:
         self.close()
 
 
-class Ledger:
-    """Which values must be visible, and which must not."""
-
-    def __init__(self, partitions):
-        self.partitions, self.confirmed, self.aborted, self.count, self.lock = partitions, {}, {}, 0, threading.Lock()
-
-    def value(self, of):
-        with self.lock:
-            self.count += 1
-            return f'{of.replace(" ", "-")}-{self.count}'
-
-    def transaction(self, client, commit=True, between=lambda: None):
-        """Runs one transaction over two partitions, calling `between` in the middle."""
-        values = {partition: self.value(client.name) for partition in random.sample(range(self.partitions), 2)}
-        client.begin()
-        for number, (partition, value) in enumerate(values.items()):
-            client.send(partition, value)
-            if number == 0:
-                between()
-        if commit:
-            client.commit()
-        else:
-            client.abort()
-        with self.lock:
-            for partition, value in values.items():
-                (self.confirmed if commit else self.aborted)[value] = partition
-
-    def check(self, probe, bootstrap, topic):
-        """Checks that every committed value appears once, no aborted one appears, and nothing is open."""
-        deadline = time.monotonic() + 10
-        while open_ones := probe.list_txns(states=['Ongoing', 'PrepareCommit', 'PrepareAbort'])[1]:
-            if time.monotonic() > deadline:
-                raise Trouble(f'still open: {open_ones}')
-            time.sleep(0.05)
-        for partition in range(self.partitions):
-            end = probe.hw(topic, partition)
-            if probe.wait_lso(topic, end, partition) < end:
-                raise Trouble(f'the last stable offset of partition {partition} is behind')
-        seen = read_committed(bootstrap, topic, self.partitions)
-        values = [value for _, value in seen]
-        missing = [value for value, partition in self.confirmed.items() if (partition, value) not in seen]
-        if missing or len(values) != len(set(values)) or set(values) & set(self.aborted):
-            raise Trouble(f'missing {missing}, twice {len(values) - len(set(values))}, aborted {set(values) & set(self.aborted)}')
-        return len(self.confirmed)
+def send(ledger, client, partition):
+    """Sends a new value, and returns its entry in the ledger."""
+    entry = partition, f'{client.name.replace(" ", "-")}-{next(ledger.numbers)}'
+    ledger.sent.add(entry)
+    client.send(*entry)
+    return entry
 
 
-def read_committed(bootstrap, topic, partitions):
-    """Returns (partition, value) for every record that a read_committed consumer gets."""
-    from confluent_kafka import Consumer, KafkaError, TopicPartition
-    consumer = Consumer({'bootstrap.servers': bootstrap, 'group.id': 'turns', 'isolation.level': 'read_committed', 'log_level': 2,
-                         'auto.offset.reset': 'earliest', 'enable.auto.commit': False, 'enable.partition.eof': True})
-    consumer.assign([TopicPartition(topic, partition, 0) for partition in range(partitions)])
-    seen, ended, deadline = [], set(), time.monotonic() + PATIENCE_S
-    while len(ended) < partitions and time.monotonic() < deadline:
-        one = consumer.poll(1)
-        if one is None:
-            continue
-        if one.error() is None:
-            seen.append((one.partition(), one.value().decode()))
-        elif one.error().code() == KafkaError._PARTITION_EOF:
-            ended.add(one.partition())
-    consumer.close()
-    if len(ended) < partitions:
-        raise Trouble('the reader did not reach the end')
-    return seen
+def transaction(ledger, client, commit=True, between=lambda: None):
+    """Runs one transaction over two partitions, calling `between` in the middle."""
+    first, second = random.sample(range(PARTITIONS), 2)
+    client.begin()
+    entries = [send(ledger, client, first)]
+    between()
+    entries.append(send(ledger, client, second))
+    if commit:
+        client.commit()
+    else:
+        client.abort()
+    (ledger.acknowledged if commit else ledger.aborted).update(entries)
+
+
+def check(ledger, probe, bootstrap, topic):
+    """Checks that nothing is open, every committed value appears once, and no aborted one appears."""
+    deadline = time.monotonic() + 10
+    while open_ones := probe.list_txns(states=['Ongoing', 'PrepareCommit', 'PrepareAbort'])[1]:
+        if time.monotonic() > deadline:
+            raise Trouble(f'still open: {open_ones}')
+        time.sleep(0.05)
+    for partition in range(PARTITIONS):
+        end = probe.hw(topic, partition)
+        if probe.wait_lso(topic, end, partition) < end:
+            raise Trouble(f'the last stable offset of partition {partition} is behind')
+    ledger.compare(read_committed({'bootstrap.servers': bootstrap, 'log_level': 2}, topic, PARTITIONS))

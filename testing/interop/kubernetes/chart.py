@@ -8,7 +8,7 @@ import socket
 import ssl
 from typing import Any
 
-from fencepost_harness.ledger import Ledger, secured
+from fencepost_harness.ledger import LedgerWriter, secured
 from fencepost_harness.paths import ROOT
 from fencepost_harness.shell import sh
 
@@ -75,8 +75,8 @@ class Release:
         """The same login for our commands."""
         return ' '.join(f'-X {key}={value}' for key, value in self.login(user).items())
 
-    def ledger(self, user: str = 'admin') -> Ledger:
-        return Ledger(self.bootstrap, self.login(user) if 'auth' in self.values else {}, interval_s=0.5)
+    def ledger(self, user: str = 'admin') -> LedgerWriter:
+        return LedgerWriter(self.bootstrap, self.login(user) if 'auth' in self.values else {}, interval_s=0.5)
 
     def issue(self, subject: str, *services: str) -> None:
         """Writes a new certificate into the Secret `tls`, for this release and for further services."""

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from fencepost_harness.lab import Lab
-from fencepost_harness.ledger import Ledger
+from fencepost_harness.ledger import LedgerWriter
 from fencepost_harness.paths import ROOT
 from fencepost_harness.waiting import until, within
 
@@ -61,8 +61,8 @@ class Installation(Space):
         assert within(PATIENCE_S, lambda: text in self.run(command).stdout, POLL_S), f'{name} has not logged {text}'
 
     @contextlib.contextmanager
-    def ledger(self, lab: Lab) -> Iterator[Ledger]:
-        with Ledger(self.bootstrap) as ledger:
+    def ledger(self, lab: Lab) -> Iterator[LedgerWriter]:
+        with LedgerWriter(self.bootstrap) as ledger:
             yield ledger
         lab.note(str(ledger))
 

@@ -1,6 +1,6 @@
 """The controller's unit, and a cluster that is set up by the manual's steps."""
 import pytest
-from fencepost_harness.ledger import Ledger
+from fencepost_harness.ledger import LedgerWriter
 from fencepost_harness.release import FRUGAL
 from fencepost_harness.waiting import until
 from one_command.mirror import Mirror
@@ -62,7 +62,7 @@ def test_three_machines(lab, new_machine):
     for index, machine in enumerate(machines):
         await_controller(machine)
         machine.follow('Join a cluster as a service', HOST=HOSTS[index], NODE_ID=index + 1, **CLUSTER)
-    with Ledger(BROKERS) as ledger:
+    with LedgerWriter(BROKERS) as ledger:
         await_whole(first)
         before = second.show('MainPID', CONTROLLER)
         second.sh(f'{INSTALL} --reinstall')

@@ -2,7 +2,7 @@
 import shutil
 
 import pytest
-from fencepost_harness.ledger import Ledger
+from fencepost_harness.ledger import LedgerWriter
 from fencepost_harness.waiting import until
 
 from .machine import BACKUP, BROKER, INSTALL, SETTINGS
@@ -27,7 +27,7 @@ def await_point(machine):
 
 
 def test_reinstall(machine):
-    with Ledger(BROKER):
+    with LedgerWriter(BROKER):
         before = machine.show('MainPID')
         machine.sh(f'echo num.partitions=5 >> {SETTINGS}; {INSTALL} --reinstall; grep num.partitions=5 {SETTINGS}')
         assert machine.is_up() and machine.show('MainPID') != before and 'last_shutdown=clean' in machine.log()
@@ -53,7 +53,7 @@ def test_reinstall_with_a_backup(machine):
 
 @pytest.mark.parametrize('target', ['same', pytest.param('new', marks=pytest.mark.quick)])
 def test_backup_and_restore(machine, new_machine, target):
-    with Ledger(BROKER) as ledger:
+    with LedgerWriter(BROKER) as ledger:
         start_backup(machine)
     # The next point may have begun before the last commit.
     await_point(machine)
@@ -77,7 +77,7 @@ def test_a_new_machine_takes_a_first_administrator(machine):
 
 
 def test_remove_and_purge(machine):
-    with Ledger(BROKER) as ledger:
+    with LedgerWriter(BROKER) as ledger:
         pass
     machine.sh(f'apt-get remove -qy fencepost; test -z "$(pgrep -u fencepost)"; {INSTALL}; fencepost health')
     machine.sh(f'apt-get purge -qy fencepost; test -z "$(pgrep -u fencepost; find /etc -name "fencepost*")"; {INSTALL}')

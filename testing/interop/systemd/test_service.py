@@ -2,7 +2,7 @@
 import json
 
 import pytest
-from fencepost_harness.ledger import Ledger
+from fencepost_harness.ledger import LedgerWriter
 from fencepost_harness.waiting import matches, until
 
 from .machine import BROKER, SETTINGS
@@ -15,13 +15,13 @@ def test_install(machine):
     machine.sh('systemctl is-enabled fencepost')
     assert machine.sh('systemd-analyze verify fencepost{,-backup,-controller}.service 2>&1') == ''
     machine.sh(f'cd /proc/{machine.show("MainPID")}; grep -P "Seccomp:\\t2" status; grep " / ro," mountinfo')
-    with Ledger(BROKER):
+    with LedgerWriter(BROKER):
         machine.sh('fencepost doctor; fencepost bench produce --yes -n 20000 -z zstd; fencepost bench consume')
 
 
 @pytest.mark.quick
 def test_stop_kill_reboot(lab, machine):
-    with Ledger(BROKER) as ledger:
+    with LedgerWriter(BROKER) as ledger:
         machine.sh('systemctl stop fencepost; test ! -e /var/lib/fencepost/fencepost.journal; systemctl start fencepost; fencepost health')
         assert ledger.commits_within(90) and 'last_shutdown=clean' in machine.log()
         machine.sh('systemctl kill --kill-who main -s KILL fencepost')
@@ -33,7 +33,7 @@ def test_stop_kill_reboot(lab, machine):
 
 
 def test_watchdog(lab, machine):
-    with Ledger(BROKER) as ledger:
+    with LedgerWriter(BROKER) as ledger:
         machine.sh('systemctl kill -s STOP fencepost')
         until('the restart', lambda: machine.show('NRestarts') == '1' and machine.is_up())
     lab.note(str(ledger))
