@@ -26,9 +26,9 @@ def commit(host, port):
     """Runs one whole transaction. Fails on any error code."""
     probe = k.Probe(host, port)
     if probe.create_topic(TOPIC) not in ('NONE', 'TOPIC_ALREADY_EXISTS'):
-        raise k.Closed('the topic is refused')
+        raise ConnectionError('the topic is refused')
     if not probe.wait_topic(TOPIC) or probe.find_coordinator(TXN)[0] != 'NONE':
-        raise k.Closed('no leader or coordinator')
+        raise ConnectionError('no leader or coordinator')
     error, pid, epoch = probe.init_pid(TXN)
     if error == 'NONE':
         error = set(probe.add_partitions(TXN, pid, epoch, {TOPIC: [0]}).values()).pop()
@@ -37,13 +37,13 @@ def commit(host, port):
     if error == 'NONE':
         error = probe.end_txn(TXN, pid, epoch, True)[0]
     if error != 'NONE':
-        raise k.Closed(error)
+        raise ConnectionError(error)
 
 
 def commits(port):
     try:
         commit('127.0.0.1', port)
-    except (OSError, k.Closed):
+    except OSError:
         return False
     return True
 

@@ -4,7 +4,7 @@ import signal
 from collections.abc import Callable
 
 from fencepost_harness.process import Node
-from kafka.record.default_records import DefaultRecordBatchBuilder
+from fencepost_harness.records import batch
 
 MIB = 1 << 20
 PATIENCE_MS = 900_000
@@ -22,12 +22,10 @@ def retained_mib(node: Node, count: int) -> dict[str, float]:
     batches, figures = count * MIB // 1024, {}
     with node.connect() as client:
         client.create_topic('t', [[1]], 'index.interval.bytes=512', 'message.timestamp.type=LogAppendTime', f'segment.bytes={80 * MIB}')
-        batch = DefaultRecordBatchBuilder(2, 0, False, -1, -1, -1, MIB)
-        batch.append(0, None, None, bytes(950), [])
-        data = {'name': 't', 'partition_data': [{'index': 0, 'records': bytes(batch.build())}]}
+        data = {'name': 't', 'partition_data': [{'index': 0, 'records': batch([bytes(950)])}]}
         produce = client.frame('Produce', 9, acks=-1, timeout_ms=PATIENCE_MS, topic_data=[data])
         for _ in range(batches):
-            client.exchange(produce)
+            client.connection.raw(produce)
         assert client.list_offset('t') == batches
     figures['after writing'] = heap_mib(node)
     for step, how in (('after a start from kill -9', signal.SIGKILL), ('after a clean start', signal.SIGTERM)):

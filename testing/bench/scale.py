@@ -16,7 +16,7 @@ from collections.abc import Callable, Iterator, Sequence
 import heap
 from fencepost_harness.client import Client, Identity, check
 from fencepost_harness.process import Node
-from kafka.record.default_records import DefaultRecordBatchBuilder
+from fencepost_harness.records import batch
 
 FACTORS = (1, 10, 100)
 # Larger maps are deeper and miss the processor's caches. Quadratic work would show as a factor of ten.
@@ -81,9 +81,7 @@ def write_to_each(client: Client, topics: Sequence[str]) -> None:
     """One record of an idempotent producer for each partition, so that each log has producer state to save."""
     producer = client.call('InitProducerId', 4, transactional_id=None, transaction_timeout_ms=MINUTE_MS)
     check(producer.error_code)
-    batch = DefaultRecordBatchBuilder(2, 0, False, producer.producer_id, producer.producer_epoch, 0, MIB)
-    batch.append(0, None, None, b'x', [])
-    records = bytes(batch.build())
+    records = batch([b'x'], producer.producer_id, producer.producer_epoch, 0)
     parts = [{'index': index, 'records': records} for index in range(PARTITIONS_PER_TOPIC)]
     for topic in topics:
         response = client.call('Produce', 9, acks=-1, timeout_ms=MINUTE_MS, topic_data=[{'name': topic, 'partition_data': parts}])
@@ -135,7 +133,7 @@ def connections(run: Run, count: int) -> None:
             for other in others:
                 other.socket.sendall(fetch)
             client.produce('idle', 0, b'wanted')
-            assert all(b'wanted' in other.exchange(b'') for other in others)
+            assert all(b'wanted' in other.connection.raw(b'') for other in others)
         with run.step('stop with all connected', count):
             run.node.stop()
 
@@ -189,13 +187,11 @@ def log_mib(run: Run, count: int) -> None:
     with run.connect() as client:
         client.create_topic('t', [[1]])
         value = bytes(MIB // batches_per_mib)
-        batch = DefaultRecordBatchBuilder(2, 0, False, -1, -1, -1, MIB)
-        batch.append(0, None, None, value, [])
-        data = {'name': 't', 'partition_data': [{'index': 0, 'records': bytes(batch.build())}]}
+        data = {'name': 't', 'partition_data': [{'index': 0, 'records': batch([value])}]}
         produce = Client.frame('Produce', 9, acks=-1, timeout_ms=MINUTE_MS, topic_data=[data])
         with run.step('write', count):
             for _ in range(count * batches_per_mib):
-                client.exchange(produce)
+                client.connection.raw(produce)
     run.restart_after_kill(count)
     run.restart_cleanly(count)
     with run.connect() as client:

@@ -5,6 +5,8 @@ import struct
 import time
 from collections.abc import Iterable
 
+from fencepost_harness.wire import Reader, compact, compact_array, frame
+
 API_KEY = 88
 VERSION = 1
 JOIN = 0
@@ -20,55 +22,22 @@ NO_STRUCT = b'\xff'
 STRUCT = b'\1'
 
 
-def uvarint(number: int) -> bytes:
-    return bytes([number]) if number < 0x80 else bytes([number & 0x7f | 0x80]) + uvarint(number >> 7)
-
-
-def text(value: str) -> bytes:
-    return uvarint(len(value) + 1) + value.encode()
-
-
-def array(items: list[bytes]) -> bytes:
-    return uvarint(len(items) + 1) + b''.join(items)
-
-
 def topology(sources: Iterable[str]) -> bytes:
     """A stateful subtopology for each source. As for a table, the source is its own changelog."""
-    def subtopology(number: int, source: str) -> bytes:
-        changelog = text(source) + struct.pack('>ih', 0, 0) + EMPTY + TAGS
-        return text(str(number)) + array([text(source)]) + EMPTY + array([changelog]) + EMPTY * 3 + TAGS
-    return STRUCT + struct.pack('>i', 0) + array([subtopology(*each) for each in enumerate(sources)]) + TAGS
+    def changelog(source: str) -> bytes:
+        return compact(source) + struct.pack('>ih', 0, 0) + EMPTY + TAGS
+    subtopologies = [compact(str(number)) + compact_array([source], compact) + EMPTY + compact_array([source], changelog) + EMPTY * 3 + TAGS
+                     for number, source in enumerate(sources)]
+    return STRUCT + struct.pack('>i', 0) + compact_array(subtopologies, bytes) + TAGS
 
 
-@dataclasses.dataclass
-class Reader:
-    response: bytes
-    at: int
-
-    def skip(self, size: int) -> bytes:
-        self.at += size
-        return self.response[self.at - size:self.at]
-
-    def number(self, size: int) -> int:
-        return int.from_bytes(self.skip(size), 'big', signed=True)
-
-    def uvarint(self) -> int:
-        byte = self.skip(1)[0]
-        return byte if byte < 0x80 else byte & 0x7f | self.uvarint() << 7
-
-    def length(self) -> int:
-        return max(self.uvarint() - 1, 0)
-
-    def text(self) -> bytes:
-        return self.skip(self.length())
-
-    def task_count(self) -> int:
-        count = 0
-        for _ in range(self.length()):
-            self.text()
-            count += len(self.skip(4 * self.length())) // 4
-            self.skip(len(TAGS))
-        return count
+def task_count(reader: Reader) -> int:
+    count = 0
+    for _ in range(reader.length(is_flexible=True)):
+        reader.compact_string()
+        count += len(reader.raw(4 * reader.length(is_flexible=True))) // 4
+        reader.tags()
+    return count
 
 
 class Thread:
@@ -92,8 +61,7 @@ class Thread:
         reader, writer = await asyncio.open_connection('127.0.0.1', self.group.port)
         try:
             while self.epoch != LEAVE:
-                request = self.request()
-                writer.write(struct.pack('>i', len(request)) + request)
+                writer.write(frame(self.request()))
                 size, = struct.unpack('>i', await reader.readexactly(4))
                 await asyncio.sleep(self.follow(await reader.readexactly(size)))
         finally:
@@ -102,11 +70,11 @@ class Thread:
     def request(self) -> bytes:
         header = struct.pack('>hhih', API_KEY, VERSION, 0, -1) + TAGS
         epochs = struct.pack('>ii', LEAVE if self.is_leaving else self.epoch, self.endpoint_epoch)
-        start = header + text(self.group.name) + text(f'thread-{self.number:015}') + epochs + NULL * 2
+        start = header + compact(self.group.name) + compact(f'thread-{self.number:015}') + epochs + NULL * 2
         process = f'process-{self.number // THREADS_PER_PROCESS}'
-        endpoint = STRUCT + text(process) + struct.pack('>H', 80) + TAGS if self.group.has_endpoints else NO_STRUCT
+        endpoint = STRUCT + compact(process) + struct.pack('>H', 80) + TAGS if self.group.has_endpoints else NO_STRUCT
         if self.epoch == JOIN:
-            middle = struct.pack('>i', REBALANCE_TIMEOUT_MS) + self.group.topology + self.lists + text(process) + endpoint
+            middle = struct.pack('>i', REBALANCE_TIMEOUT_MS) + self.group.topology + self.lists + compact(process) + endpoint
         else:
             middle = struct.pack('>i', -1) + NO_STRUCT + (self.lists if self.must_report else NULL * 3) + NULL + NO_STRUCT
         no_shutdown = b'\0'
@@ -114,34 +82,35 @@ class Thread:
 
     def follow(self, response: bytes) -> float:
         """Applies a response, and returns the seconds until the next heartbeat."""
+        reader = Reader(response)
         # The correlation id, the header's tags and the throttle time come first.
-        reader = Reader(response, 9)
-        error = reader.number(2)
+        reader.raw(9)
+        error = reader.take('h')
         if error in COORDINATOR_ERRORS:
             return 0.1
-        message = reader.text()
+        message = reader.compact_string()
         assert not error, f'StreamsGroupHeartbeat: {error} {message!r}'
         self.group.heartbeats += 1
-        reader.text()
-        self.epoch = reader.number(4)
-        self.interval_s = reader.number(4) / 1000
+        reader.compact_string()
+        self.epoch = reader.take('i')
+        self.interval_s = reader.take('i') / 1000
         # The interval for task offsets, and the acceptable lag.
-        reader.skip(4 + 8)
-        for _ in range(reader.length()):
-            reader.skip(1)
-            reader.text()
-            reader.skip(len(TAGS))
-        lists_at = reader.at
-        active, standby, _ = (reader.task_count() for _ in range(3))
-        lists = response[lists_at:reader.at]
+        reader.raw(4 + 8)
+        for _ in range(reader.length(is_flexible=True)):
+            reader.raw(1)
+            reader.compact_string()
+            reader.tags()
+        lists_at = reader.position
+        active, standby, _ = (task_count(reader) for _ in range(3))
+        lists = response[lists_at:reader.position]
         self.must_report = lists not in (NULL * 3, self.lists)
         if self.must_report:
             self.lists = lists
             self.active = active
             self.standby = standby
         # Whether a description of the topology is required.
-        reader.skip(1)
-        self.endpoint_epoch = reader.number(4)
+        reader.raw(1)
+        self.endpoint_epoch = reader.take('i')
         return 0 if self.must_report else self.interval_s
 
 

@@ -140,8 +140,8 @@ def test_a_missing_topic_for_dead_letters(lab):
         client.call('IncrementalAlterConfigs', 1, resources=[{'resource_type': GROUP_RESOURCE, 'resource_name': 'queue', 'configs': configs}])
         offsets = [{'topic_name': 'orders', 'partitions': [{'partition_index': 0, 'start_offset': 0}]}]
         node.probe().find_coordinator('queue', k.GROUP)
-        [topic] = until('the group', lambda: schema.call(client.socket, 'AlterShareGroupOffsets', 0, group_id='queue', topics=offsets)['responses'])
-        session = ShareSession(client.socket, 'queue', 'member', topic['topic_id'])
+        [topic] = until('the group', lambda: schema.call(client.connection, 'AlterShareGroupOffsets', 0, group_id='queue', topics=offsets)['responses'])
+        session = ShareSession(client.connection, 'queue', 'member', topic['topic_id'])
         until('the record', lambda: any(one['acquired_records'] for one in partitions_of(session.fetch())))
         session.acknowledge((0, 0, REJECT))
 

@@ -3,9 +3,9 @@ import struct
 import subprocess
 
 import pytest
-from fencepost_harness.client import read_frame
 from fencepost_harness.crowd import crowd
 from fencepost_harness.waiting import WAIT_S
+from fencepost_harness.wire import read_frame
 
 CONNECTIONS = 200
 PARTITIONS = 500

@@ -51,7 +51,7 @@ class Writer(threading.Thread):
     def run(self):
         try:
             self.write(k.Probe('127.0.0.1', self.port))
-        except (OSError, k.Closed):
+        except OSError:
             pass  # The broker has stopped. An unacknowledged commit may or may not survive.
 
     def write(self, probe):

@@ -5,8 +5,9 @@ import struct
 import time
 from collections.abc import Callable, Iterator
 
-from fencepost_harness.client import SIZE, Client, check
+from fencepost_harness.client import Client, check
 from fencepost_harness.waiting import background, equal
+from fencepost_harness.wire import SIZE
 
 from . import machine, memory
 from .brokers import Brokers

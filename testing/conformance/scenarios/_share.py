@@ -1,6 +1,4 @@
 """Verbs for share groups (KIP-932). An acquired range is noted as `0-9x2`: offsets 0 to 9, in their second delivery."""
-import pathlib
-import sys
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any
 
@@ -9,14 +7,11 @@ from kafka.record.memory_records import MemoryRecords
 import kprobe as k
 from _ask import ask
 from _groups import OFFSETS, RETRY, Groups, poll
+from fencepost_harness import schema
+from fencepost_harness.schema import Struct
+from fencepost_harness.share import (ACCEPT, CLOSE, GAP, RECORD_LIMIT, REJECT, RELEASE, RENEW, SHARE, SHARE_STATE, SHORT_MS, Acknowledgement, ShareSession,
+                                     partitions_of, state_key)
 from scenario import Run
-
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness'))
-
-from fencepost_harness import schema  # noqa: E402
-from fencepost_harness.schema import Struct  # noqa: E402
-from fencepost_harness.share import (ACCEPT, CLOSE, GAP, RECORD_LIMIT, REJECT, RELEASE, RENEW, SHARE, SHARE_STATE, SHORT_MS,  # noqa: E402
-                                     Acknowledgement, ShareSession, partitions_of, state_key)
 
 __all__ = ['ACCEPT', 'CLOSE', 'GAP', 'RECORD_LIMIT', 'REJECT', 'RELEASE', 'RENEW', 'SHARE', 'SHARE_STATE', 'SHORT_MS', 'partitions_of', 'state_key']
 
@@ -71,7 +66,7 @@ class Queue:
         assert self.verbs.configure(self.group, **configs) == 'NONE'
 
     def call(self, api: str, version: int | None = None, **fields: Any) -> Struct:
-        return schema.call(self.run.p.conn.sock, api, VERSIONS.get(api, 1) if version is None else version, **fields)
+        return schema.call(self.run.p.conn, api, VERSIONS.get(api, 1) if version is None else version, **{'client_id': 'harness', **fields})
 
     def note(self, label: str, value: object) -> None:
         self.run.note(label, value if isinstance(value, str) else repr(self.plain(value)))
@@ -202,7 +197,7 @@ class Consumer(ShareSession):
     """A share session on its own connection, which notes the answers."""
 
     def __init__(self, queue: Queue, member: str) -> None:
-        super().__init__(queue.run.fresh().conn.sock, queue.group, member, queue.id)
+        super().__init__(queue.run.fresh().conn, queue.group, member, queue.id)
         self.run = queue.run
 
     def takes(self, label: str, *acknowledgements: Acknowledgement, **fields: Any) -> None:

@@ -6,6 +6,7 @@ import re
 import struct
 
 import kprobe as k
+from fencepost_harness.wire import compact
 from scenario import scenario
 
 CREATE_TOKEN, RENEW_TOKEN, EXPIRE_TOKEN, DESCRIBE_TOKEN = 38, 39, 40, 41
@@ -15,52 +16,11 @@ DAY_MS = 86400000
 
 def ask(run, api_key, version, body, flexible=True):
     """One request with a body as bytes; the answer's body, a reader of it."""
-    header = struct.pack('>hhih', api_key, version, 7, 1) + b'c' + (b'\0' if flexible else b'')
-    frame = header + body
-    answer = run.p.conn.raw(struct.pack('>i', len(frame)) + frame)
-    assert struct.unpack('>i', answer[:4])[0] == 7
-    return Reader(answer[5 if flexible else 4:])
+    return run.p.conn.call_body(api_key, version, body, flexible)
 
 
-class Reader:
-    """Takes values off the front of an answer."""
-
-    def __init__(self, data):
-        self.data = data
-
-    def take(self, form):
-        """One number."""
-        size = struct.calcsize('>' + form)
-        value, = struct.unpack('>' + form, self.data[:size])
-        self.data = self.data[size:]
-        return value
-
-    def error(self):
-        """A code by its name."""
-        return k.error_name(self.take('h'))
-
-    def text(self):
-        """A compact nullable text, shorter than 127 bytes or of two length bytes."""
-        first = self.take('B')
-        length = first if first < 128 else (first & 127) | self.take('B') << 7
-        if length == 0:
-            return None
-        value, self.data = self.data[:length - 1].decode(), self.data[length - 1:]
-        return value
-
-    def rest(self):
-        """What is left."""
-        return self.data.hex()
-
-
-def compact(data):
-    """A compact text or bytes; None is null."""
-    return b'\0' if data is None else bytes([len(data) + 1]) + data
-
-
-def short(data):
-    """A text before flexible versions."""
-    return struct.pack('>h', len(data)) + data
+def error(answer):
+    return k.error_name(answer.take('h'))
 
 
 @scenario('admin-tokens-without-secret', 'delegation tokens on a broker without a secret for them')
@@ -71,26 +31,26 @@ def tokens_without_secret(run):
         renewers = b'\1' if flexible else struct.pack('>i', 0)
         tags = b'\0' if flexible else b''
         answer = ask(run, CREATE_TOKEN, version, owner + renewers + struct.pack('>q', DAY_MS) + tags, flexible)
-        run.note('create v%d' % version, [answer.error(), answer.rest()])
+        run.note('create v%d' % version, [error(answer), answer.rest().hex()])
         everyone = b'\0' if flexible else struct.pack('>i', -1)
         answer = ask(run, DESCRIBE_TOKEN, version, everyone + tags, flexible)
-        run.note('describe v%d' % version, [answer.error(), answer.rest()])
+        run.note('describe v%d' % version, [error(answer), answer.rest().hex()])
         nobody = b'\1' if flexible else struct.pack('>i', 0)
         answer = ask(run, DESCRIBE_TOKEN, version, nobody + tags, flexible)
-        run.note('describe of no owners v%d' % version, [answer.error(), answer.rest()])
+        run.note('describe of no owners v%d' % version, [error(answer), answer.rest().hex()])
     for version in (1, 2):
         flexible = version > 1
         hmac = compact(b'ab') if flexible else struct.pack('>i', 2) + b'ab'
         body = hmac + struct.pack('>q', DAY_MS) + (b'\0' if flexible else b'')
         for name, api_key in (('renew', RENEW_TOKEN), ('expire', EXPIRE_TOKEN)):
             answer = ask(run, api_key, version, body, flexible)
-            run.note('%s v%d' % (name, version), [answer.error(), answer.rest()])
+            run.note('%s v%d' % (name, version), [error(answer), answer.rest().hex()])
 
 
 def refusal(answer):
     """Throttle time, error, text without the cluster's own id, and what is left."""
-    throttle, error, text = answer.take('i'), answer.error(), answer.text()
-    return [throttle, error, text and re.sub(r'(the cluster id ").*"', r'\1…"', text), answer.rest()]
+    throttle, name, text = answer.take('i'), error(answer), answer.compact_string()
+    return [throttle, name, text and re.sub(r'(the cluster id ").*"', r'\1…"', text), answer.rest().hex()]
 
 
 @scenario('admin-unregister-nobody', 'UnregisterBroker and UnregisterController of ids that nobody has')

@@ -7,7 +7,9 @@ import struct
 from typing import Any
 
 import kprobe as k
-from _groups import OFFSETS, Groups, Reader, _keyed_batches, carr, cstr, flexible_call, poll
+from _groups import OFFSETS, Groups, keyed, poll
+from fencepost_harness.records import CONTROL, batches
+from fencepost_harness.wire import Reader, compact, compact_array
 from scenario import Run, scenario
 
 PAIRS = [{'key': str, 'value': str}]
@@ -41,8 +43,8 @@ def encode(layout: Any, value: Any) -> bytes:
     if isinstance(layout, tuple):
         return b'\xff' if value is None else b'\1' + encode(layout[0], value)
     if isinstance(layout, list):
-        return bytes(carr(value, lambda item: encode(layout[0], item)))
-    return bytes(cstr(value)) if layout is str else struct.pack('>' + layout, value or 0)
+        return compact_array(value, lambda item: encode(layout[0], item))
+    return compact(value) if layout is str else struct.pack('>' + layout, value or 0)
 
 
 def decode(layout: Any, reader: Reader) -> Any:
@@ -53,8 +55,8 @@ def decode(layout: Any, reader: Reader) -> Any:
     if isinstance(layout, tuple):
         return None if reader.take('b') < 0 else decode(layout[0], reader)
     if isinstance(layout, list):
-        return reader.carr(lambda: decode(layout[0], reader))
-    return reader.cstr() if layout is str else reader.take(layout)
+        return reader.array(lambda: decode(layout[0], reader))
+    return reader.compact_string() if layout is str else reader.take(layout)
 
 
 def tasks(*numbers: int) -> list[dict[str, Any]]:
@@ -101,7 +103,7 @@ class Application:
         """A heartbeat with null fields. At epoch 0 it is a join, by a process with the member's name."""
         join = {'rebalance_ms': 30_000, 'topology': {'subtopologies': self.subtopologies}, 'process': member, **owning()}
         request = {'group': self.group, 'member': member, 'epoch': epoch, 'rebalance_ms': -1, **(join if epoch == 0 else {}), **fields}
-        response = decode(HEARTBEAT_RESPONSE, flexible_call(self.run.p.conn, 88, 1, encode(HEARTBEAT, request)))
+        response = decode(HEARTBEAT_RESPONSE, self.run.p.conn.call_body(88, 1, encode(HEARTBEAT, request)))
         return dict(response, error=k.error_name(response['error']), message=None)
 
     def beat(self, label: str, member: str, epoch: int, **fields: Any) -> None:
@@ -110,7 +112,7 @@ class Application:
 
     def describe(self) -> dict[str, Any]:
         request = encode({'groups': [str], 'operations': '?', 'description': '?'}, {'groups': [self.group], 'description': True})
-        group: dict[str, Any] = decode({'throttle': 'i', 'groups': [DESCRIBED]}, flexible_call(self.run.p.conn, 89, 1, request))['groups'][0]
+        group: dict[str, Any] = decode({'throttle': 'i', 'groups': [DESCRIBED]}, self.run.p.conn.call_body(89, 1, request))['groups'][0]
         group['members'].sort(key=lambda member: member['member'])
         return group
 
@@ -123,8 +125,8 @@ class Application:
                                                   session_epoch=-1, topics=[fetch.FetchTopic(topic=OFFSETS, partitions=[part])],
                                                   forgotten_topics_data=[], rack_id=''))
         lines = []
-        for batch in _keyed_batches(response.responses[0].partitions[0].records):
-            for _, key, value in batch.get('keyed', ()):
+        for batch in batches(response.responses[0].partitions[0].records):
+            for key, value in () if batch.attributes & CONTROL else keyed(batch):
                 if self.group.encode() in key:
                     shown = bytearray(value or b'')
                     del shown[VARYING.get(key[1], slice(0))]

@@ -4,7 +4,8 @@ import struct
 
 from _groups import poll
 from _share import Queue
-from cluster_apis import ask, compact, refusal
+from cluster_apis import ask, error, refusal
+from fencepost_harness.wire import compact
 from scenario import scenario
 
 GROUP, MEMBER = compact(b'g'), compact(b'm')
@@ -23,7 +24,7 @@ def switched_off(run, feature):
 def set_level(run, feature, level):
     update = b'\2' + compact(feature.encode()) + struct.pack('>hb', level, 1 if level else 2) + b'\0'
     answer = ask(run, 57, 2, struct.pack('>i', 5000) + update + b'\0\0')
-    assert (answer.take('i'), answer.error()) == (0, 'NONE')
+    assert (answer.take('i'), error(answer)) == (0, 'NONE')
     poll(run.p.features, lambda levels: levels.get(feature, 0) == level)
 
 
@@ -37,7 +38,7 @@ def share_requests(run):
     body = GROUP + MEMBER + struct.pack('>i', 0) + b'\0\0\0'
     run.note('heartbeat', refusal(ask(run, 76, 1, body)))
     answer = ask(run, 77, 1, b'\3' + GROUP + compact(b'h') + b'\0\0')
-    run.note('describe', [answer.take('i'), answer.take('B') - 1, answer.error(), answer.text(), answer.rest()])
+    run.note('describe', [answer.take('i'), answer.take('B') - 1, error(answer), answer.compact_string(), answer.rest().hex()])
     for version in (1, 2):
         sizes = struct.pack('>iiiiii', 0, 10, 1, 1000, 10, 10)
         body = GROUP + MEMBER + sizes + (b'\0\0' if version == 2 else b'') + b'\1\1\0'
@@ -45,7 +46,7 @@ def share_requests(run):
         body = GROUP + MEMBER + struct.pack('>i', 0) + (b'\0' if version == 2 else b'') + b'\1\0'
         run.note('acknowledge v%d' % version, refusal(ask(run, 79, version, body)))
     answer = ask(run, 90, 0, b'\2' + GROUP + b'\1\0\0')
-    run.note('describe offsets', answer.rest())
+    run.note('describe offsets', answer.rest().hex())
     body = GROUP + b'\2' + compact(b't') + b'\2' + struct.pack('>iq', 0, 0) + b'\0\0\0'
     run.note('alter offsets', refusal(ask(run, 91, 0, body)))
     body = GROUP + b'\2' + compact(b't') + b'\0\0'
@@ -78,6 +79,6 @@ def streams_requests(run):
         run.note('heartbeat v%d' % version, refusal(ask(run, 88, version, body)))
         body = b'\2' + GROUP + b'\0' + (b'\0' if version else b'') + b'\0'
         answer = ask(run, 89, version, body)
-        run.note('describe v%d' % version, [answer.take('i'), answer.take('B') - 1, answer.error(), answer.text(), answer.rest()])
+        run.note('describe v%d' % version, [answer.take('i'), answer.take('B') - 1, error(answer), answer.compact_string(), answer.rest().hex()])
     body = GROUP + MEMBER + struct.pack('>i', 0) + b'\1\1\0' + b'\0'
     run.note('topology', refusal(ask(run, 93, 0, body)))

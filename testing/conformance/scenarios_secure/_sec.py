@@ -32,7 +32,6 @@ import ssl
 import struct
 import subprocess
 import sys
-import time
 
 HERE = pathlib.Path(__file__).resolve().parent
 sys.path[:0] = [p for p in (str(HERE.parent),) if p not in sys.path]
@@ -40,7 +39,9 @@ sys.path += [p for p in (str(HERE.parent / 'scenarios'),) if p not in sys.path]
 
 import kprobe as k  # noqa: E402
 from scenario import Skip  # noqa: E402
-from _ask import ask, build, errors_in, tidy, ZERO  # noqa: E402,F401
+from _ask import ask, errors_in, tidy, wait as poll, ZERO  # noqa: E402,F401
+from fencepost_harness.client import build  # noqa: E402
+from fencepost_harness.wire import Connection, frame  # noqa: E402
 
 PLAINTEXT, SASL, SASLTLS, MTLS, SHORT, TLS = 0, 2, 3, 4, 5, 6
 PASSWORDS = dict(alice='alice-secret', bob='bob-secret', root='root-secret', jürgen='pässwörd', empty='')
@@ -102,13 +103,7 @@ def certs():
 
 
 def wait(step, wanted, seconds=10):
-    """Poll ``step`` until ``wanted(value)``; the last value."""
-    deadline = time.time() + seconds
-    while True:
-        value = step()
-        if wanted(value) or time.time() > deadline:
-            return value
-        time.sleep(0.005)
+    return poll(step, wanted, seconds, pause=0.005)
 
 
 # ---------------------------------------------------------------- connections
@@ -122,21 +117,17 @@ def outcome(step):
         return step()
     except ssl.SSLError:
         return REFUSED
-    except (k.Closed, ConnectionError):
+    except ConnectionError:
         return CLOSED
     except socket.timeout:
         return SILENT
 
 
-class Link(k.Conn):
+class Link(Connection):
     """A connection to a listener, ``offset`` ports from the first; TLS where a context is given."""
 
     def __init__(self, r, offset=SASL, tls=None, source=None, timeout_s=10, server_name='localhost', client_id='kprobe'):
-        self.sock = socket.create_connection((r.host, r.port + offset), timeout=timeout_s, source_address=source and (source, 0))
-        self.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        self.client_id, self.corr = client_id, 0
-        if tls:
-            self.sock = tls.wrap_socket(self.sock, server_hostname=server_name)
+        super().__init__(r.host, r.port + offset, timeout_s, client_id, tls, server_name, source)
 
     # ---- SASL, one step each
 
@@ -156,14 +147,13 @@ class Link(k.Conn):
 
     def bare(self, data):
         """A SASL token without a Kafka header, as after SaslHandshake 0; the answered bytes."""
-        return self.raw(struct.pack('>i', len(data)) + data)
+        return self.raw(frame(data))
 
     def versions(self, version=3, name='kprobe'):
         """ApiVersions: its error code, which is at one place in every version."""
         self.send(k.ApiVersionsRequest[version](client_software_name=name, client_software_version='1')
                   if version >= 3 else k.ApiVersionsRequest[version]())
-        size, = struct.unpack('>i', self._read(4))
-        return k.error_name(struct.unpack('>h', self._read(size)[4:6])[0])
+        return k.error_name(struct.unpack('>h', self.response()[4:6])[0])
 
     def serves(self):
         """Whether an ordinary request (ListOffsets of nothing) is answered."""

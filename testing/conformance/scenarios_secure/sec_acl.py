@@ -108,7 +108,7 @@ def _(r):
         try:
             r.attempt(label, lambda: create_acls(r.p, [tuple(row)]))
         except Exception as e:  # noqa: BLE001 - the schema may refuse to write it
-            r.note(label, 'not sent' if not isinstance(e, (k.Closed, ConnectionError)) else 'closed')
+            r.note(label, 'not sent' if not isinstance(e, ConnectionError) else 'closed')
     only_acls(r)
 
 

@@ -8,6 +8,7 @@ import kprobe as k
 from scenario import scenario
 from _ask import id_kind
 from _groups import Groups
+from fencepost_harness.wire import read_exactly
 from _sec import (Login, Stage, ZERO, acl, ask, create_acls, delete_acls, describe_acls, errors_in, only_acls, scram_user,
                   wait, MECHANISMS)
 
@@ -80,8 +81,8 @@ def _(r):
     part = P.TopicProduceData.PartitionProduceData(index=0, records=k.batch([b'x']))
     s.u.conn.send(P[9](transactional_id=None, acks=0, timeout_ms=5000, topic_data=[P.TopicProduceData(name=s.t, partition_data=[part])]))
     try:
-        s.u.conn._read(4)
-    except (k.Closed, ConnectionError):
+        read_exactly(s.u.conn.socket, 4)
+    except ConnectionError:
         r.note('then', 'CONNECTION_CLOSED')
     r.note('written', r.p.hw(s.t))
 
@@ -431,7 +432,7 @@ authz('add-partitions-internal', 'internal topics count as unauthorised, even wi
 def verify(s, version=4):
     try:
         return s.u.add_partitions_batch([(s.x, s.pid, s.epoch, True, {s.t: [0]})], version)
-    except (k.Closed, ConnectionError):
+    except ConnectionError:
         s.u = Login(s.r)
         return 'CONNECTION_CLOSED'
 

@@ -91,7 +91,7 @@ def _(r):
         r.note('produce', produce(u, s.t))
         r.note('answered at once', time.time() - began < 1)
         r.note('written', r.p.hw(s.t))
-        u.conn.sock.settimeout(0.5)
+        u.conn.socket.settimeout(0.5)
         r.note('next request', outcome(lambda: u.list_offset(s.t)))
         r.note('another connection, another request', v.list_offset(s.t))
         r.note('another connection, produce', produce(v, s.t))
@@ -108,7 +108,7 @@ def _(r):
         part = P.TopicProduceData.PartitionProduceData(index=0, records=k.batch([b'x' * 5000]))
         u.conn.send(P[9](transactional_id=None, acks=0, timeout_ms=5000, topic_data=[P.TopicProduceData(name=s.t, partition_data=[part])]))
         r.note('written', wait(lambda: r.p.hw(s.t), lambda n: n == 1))
-        u.conn.sock.settimeout(0.5)
+        u.conn.socket.settimeout(0.5)
         r.note('next request', outcome(lambda: u.list_offset(s.t)))
 
 
@@ -122,7 +122,7 @@ def _(r):
         began = time.time()
         r.note('fetch', fetch(u, s.t))
         r.note('answered at once', time.time() - began < 1)
-        u.conn.sock.settimeout(0.5)
+        u.conn.socket.settimeout(0.5)
         r.note('next request', outcome(lambda: u.list_offset(s.t)))
     r.note('without the quota', fetch(login(s), s.t))
 

@@ -6,7 +6,8 @@ import time
 
 import kprobe as k
 from scenario import scenario
-from _ask import frame, header
+from _ask import header
+from fencepost_harness.wire import frame
 from _sec import (PASSWORDS, SASL, SHORT, Link, Login, Scram, build, acl, errors_in, only_acls, outcome, said,
                   scram_gone, scram_user, tidy)
 
@@ -282,7 +283,7 @@ def _(r):
     for data in (header(17, 1) + b'\0\5PLAIN', header(36, 1) + struct.pack('>i', 19) + b'\0alice\0alice-secret'):
         data = frame(data)
         for i in range(len(data) - 1):
-            link.raw(data[i:i + 1], answer=False)
+            link.socket.sendall(data[i:i + 1])
         r.note('error', k.error_name(struct.unpack('>h', link.raw(data[-1:])[4:6])[0]))
     r.note('then', link.serves())
 

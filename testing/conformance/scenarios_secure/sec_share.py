@@ -27,7 +27,7 @@ def _(r):
     s, q = Stage(r, topic=False), Queue(r)
     q.produce(1, 1)
     a = q.consumer()
-    a.connection = Login(r).conn.sock
+    a.connection = Login(r).conn
     with_rights(s, q, ('', 'group DESCRIBE + topic READ', 'group READ + topic DESCRIBE', 'group READ + topic READ'), lambda: brief(a.fetch(max_records=1)))
     with_rights(s, q, ('topic READ', 'group READ'),
                 lambda: [brief(a.fetch(partitions=())), brief(a.fetch((0, 0, ACCEPT))), brief(a.acknowledge((0, 0, ACCEPT)))])

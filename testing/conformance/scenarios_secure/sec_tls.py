@@ -5,7 +5,8 @@ import struct
 
 import kprobe as k
 from scenario import scenario
-from _ask import frame, header
+from _ask import header
+from fencepost_harness.wire import frame
 from _sec import (MTLS, SASL, SASLTLS, TLS, Link, Login, Scram, acl, ask, context, only_acls, outcome, said, scram_user)
 
 TLS12, TLS13 = ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3
@@ -67,7 +68,7 @@ def _(r):
 def _(r):
     for offset, cert in ((TLS, None), (MTLS, 'chief'), (SASLTLS, None)):
         link = Link(r, offset, context(cert))
-        shown = link.sock.getpeercert()
+        shown = link.socket.getpeercert()
         r.note('subject', [x for part in shown['subject'] for x in part])
         r.note('names', shown['subjectAltName'])
     r.note('by address', outcome(lambda: Link(r, TLS, context(), server_name='127.0.0.1').versions()))
@@ -192,7 +193,7 @@ def _(r):
     for _ in range(5):
         link = Link(r, TLS, context())
         link.versions()
-        raw = socket.socket(fileno=link.sock.detach())
+        raw = socket.socket(fileno=link.socket.detach())
         raw.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack('ii', 1, 0))
         raw.close()
     r.note('others', hello(r, TLS))

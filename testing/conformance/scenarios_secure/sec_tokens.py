@@ -1,12 +1,11 @@
 """Delegation tokens (KIP-48, KIP-373). kafka-python has no schemas for these APIs, so the messages are coded here."""
 import base64
-import io
 import struct
 import time
 
 import kprobe as k
-from _ask import frame, header
 from _sec import MTLS, PLAINTEXT, SHORT, TLS, Link, Login, Scram, acl, context, only_acls, outcome, said, scram_user, wait
+from fencepost_harness.wire import Reader, compact, compact_array
 from scenario import Skip, scenario
 
 CREATE, RENEW, EXPIRE, DESCRIBE = 38, 39, 40, 41
@@ -15,36 +14,31 @@ ERRORS = {61: 'AUTH_DISABLED', 62: 'NOT_FOUND', 63: 'OWNER_MISMATCH', 64: 'REQUE
 HOUR = 3_600_000
 
 
-def compact(data):
-    """Every length here fits one byte."""
-    return bytes([len(data) + 1]) + data
-
-
 def principal(text):
     return b''.join(compact(part.encode()) for part in text.split(':')) if text else b'\0\0'
 
 
 def principals(texts):
-    return b'\0' if texts is None else bytes([len(texts) + 1]) + b''.join(principal(text) + b'\0' for text in texts)
+    return compact_array(texts, lambda text: principal(text) + b'\0')
 
 
-class Response(io.BytesIO):
+class Response(Reader):
     def __init__(self, link, api, version, body):
-        super().__init__(link.raw(frame(header(api, version, True) + body + b'\0'))[5:])
-        code, = struct.unpack('>h', self.read(2))
+        super().__init__(link.call_body(api, version, body + b'\0').rest())
+        code = self.take('h')
         self.error = ERRORS.get(code) or k.error_name(code)
 
     def long(self):
-        return struct.unpack('>q', self.read(8))[0]
+        return self.take('q')
 
     def blob(self):
-        return self.read(self.read(1)[0] - 1)
+        return self.raw(self.length(True))
 
     def principal(self):
         return (self.blob() + b':' + self.blob()).decode()
 
     def structs(self, read):
-        return [(read(), self.read(1))[0] for _ in range(self.read(1)[0] - 1)]
+        return self.array(lambda: (read(), self.tags())[0])
 
     def token(self):
         return dict(owner=self.principal(), requester=self.principal(), issued=self.long(), expiry=self.long(), end=self.long(),

@@ -1,18 +1,17 @@
 """A raw client on one connection. Each method sends one request and never retries. An error code raises `Refused`."""
 import dataclasses
-import socket
 import ssl
-import struct
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from concurrent.futures import Future
 from typing import Any, NamedTuple, TypeVar
 
 from kafka import errors
-from kafka.protocol import admin, consumer, metadata, producer
-from kafka.record.default_records import DefaultRecordBatchBuilder
+from kafka.protocol import admin, consumer, metadata, producer, sasl
 from kafka.record.memory_records import MemoryRecords
 
+from . import records
 from .waiting import WAIT_S, background, until
+from .wire import CLIENT_ID, Connection, encode
 
 T = TypeVar('T')
 
@@ -24,9 +23,12 @@ TOPIC_RESOURCE = 2
 BROKER_RESOURCE = 4
 TIMEOUT_MS = 30_000
 BYTES_MAX = 1 << 20
-SIZE = struct.Struct('>i')
-# kafka-python has older names for these codes.
-NAMES = {0: 'NONE', 6: 'NOT_LEADER_OR_FOLLOWER'}
+# Kafka's names of the error codes. kafka-python lacks the last ones, and has older names for the first.
+ERRORS = {code: str(error.message) for code, error in errors.kafka_errors.items()} | {
+    -1: 'UNKNOWN_SERVER_ERROR', 0: 'NONE', 6: 'NOT_LEADER_OR_FOLLOWER', 10: 'MESSAGE_TOO_LARGE', 17: 'INVALID_TOPIC_EXCEPTION',
+    39: 'INVALID_REPLICA_ASSIGNMENT', 128: 'INVALID_REGULAR_EXPRESSION', 129: 'REBOOTSTRAP_REQUIRED', 130: 'STREAMS_INVALID_TOPOLOGY',
+    131: 'STREAMS_INVALID_TOPOLOGY_EPOCH', 132: 'STREAMS_TOPOLOGY_FENCED', 133: 'SHARE_SESSION_LIMIT_REACHED', 134: 'GROUP_DELETION_FAILED',
+    135: 'STREAMS_TOPOLOGY_DESCRIPTION_UPDATE_FAILED', 136: 'CONTROLLER_ID_NOT_REGISTERED'}
 
 
 class Refused(AssertionError):
@@ -60,7 +62,7 @@ class Identity:
 
 
 def error_name(code: int) -> str:
-    return NAMES.get(code) or str(errors.for_code(code).message)
+    return ERRORS.get(code, f'ERROR_{code}')
 
 
 def check(*codes: int) -> None:
@@ -79,28 +81,29 @@ def outcome(action: Callable[[], object]) -> str:
     return 'NONE'
 
 
+def coordinator_partition(key: str, partitions: int) -> int:
+    """The partition of a coordinator's topic that has a group or transactional id. It follows from Java's `String.hashCode`."""
+    units = key.encode('utf-16-be')
+    code = 0
+    for at in range(0, len(units), 2):
+        code = (31 * code + int.from_bytes(units[at:at + 2], 'big')) % 2**32
+    # The magnitude of the signed code. Kafka takes 0 for the lowest one, which has none.
+    return min(code, 2**32 - code) % 2**31 % partitions
+
+
+def request_class(api: str) -> Any:
+    name = f'{api}Request'
+    return next(getattr(module, name) for module in (admin, consumer, metadata, producer, sasl) if hasattr(module, name))
+
+
 def api_key(api: str) -> int:
-    return int(_message_class(f'{api}Request').API_KEY)
+    return int(request_class(api).API_KEY)
 
 
-def read_frame(source: socket.socket) -> bytes:
-    """One request or response, with its size."""
-    head = _read(source, SIZE.size)
-    return head + _read(source, SIZE.unpack(head)[0])
-
-
-def _read(source: socket.socket, size: int) -> bytes:
-    data = bytearray()
-    while len(data) < size:
-        part = source.recv(min(size - len(data), BYTES_MAX))
-        if not part:
-            raise ConnectionResetError('the peer closed the connection')
-        data += part
-    return bytes(data)
-
-
-def _message_class(name: str) -> Any:
-    return next(getattr(module, name) for module in (admin, consumer, metadata, producer) if hasattr(module, name))
+def build(api: str, version: int, /, **fields: object) -> Any:
+    """Any request that kafka-python has a schema for. Structs are given as dicts."""
+    schema = request_class(api)
+    return schema[version](**_structs(schema, fields))
 
 
 def _structs(parent: Any, values: Mapping[str, Any]) -> dict[str, Any]:
@@ -110,6 +113,8 @@ def _structs(parent: Any, values: Mapping[str, Any]) -> dict[str, Any]:
         field = parent.fields[name]
         if value is not None and field.is_struct_array():
             built[name] = [field.data_class(**_structs(field, entry)) for entry in value]
+        elif value is not None and field.is_struct():
+            built[name] = field.data_class(**_structs(field, value))
     return built
 
 
@@ -117,11 +122,8 @@ class Client:
     """As a context manager it closes the connection on exit."""
 
     def __init__(self, port: int, timeout_s: float = WAIT_S, host: str = '127.0.0.1', tls: ssl.SSLContext | None = None) -> None:
-        self.socket = socket.create_connection((host, port), timeout_s)
-        self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        if tls:
-            self.socket = tls.wrap_socket(self.socket, server_hostname=host)
-        self.requests_sent = 0
+        self.connection = Connection(host, port, timeout_s, tls=tls)
+        self.socket = self.connection.socket
 
     def __enter__(self) -> 'Client':
         return self
@@ -129,30 +131,20 @@ class Client:
     def __exit__(self, *_: object) -> None:
         self.socket.close()
 
-    def exchange(self, frame: bytes) -> bytes:
-        """Sends a request with its size, and returns the response with its size."""
-        self.socket.sendall(frame)
-        self.requests_sent += 1
-        return read_frame(self.socket)
-
     @staticmethod
-    def frame(api: str, version: int, correlation_id: int = 0, **fields: object) -> bytes:
+    def frame(api: str, version: int, **fields: object) -> bytes:
         """The request of `call` with its size, for sending it many times."""
-        schema = _message_class(f'{api}Request')
-        request = schema[version](**_structs(schema, fields))
-        request.with_header(correlation_id=correlation_id, client_id='harness')
-        return bytes(request.encode(framed=True, header=True))
+        return encode(build(api, version, **fields), 0, CLIENT_ID)
 
     def call(self, api: str, version: int, **fields: object) -> Any:
-        """Sends any request that kafka-python has a schema for. Structs are given as dicts. Error codes are not checked."""
-        frame = self.exchange(self.frame(api, version, self.requests_sent, **fields))
-        return _message_class(f'{api}Response')[version].decode(frame, framed=True, header=True)
+        """Sends the request of `build`. Error codes are not checked."""
+        return self.connection.call(build(api, version, **fields))
 
     def begin(self, action: Callable[['Client'], T]) -> Future[T]:
         """Runs an action in the background, and returns as soon as its first request has been sent."""
-        before = self.requests_sent
+        before = self.connection.correlation_id
         future = background(lambda: action(self))
-        until('the request to be sent', lambda: self.requests_sent > before or future.done())
+        until('the request to be sent', lambda: self.connection.correlation_id > before or future.done())
         return future
 
     def metadata(self, topics: Iterable[str] | None = None, create: bool = False) -> Any:
@@ -227,9 +219,8 @@ class Client:
 
     def produce(self, topic: str, partition: int, value: bytes, who: Identity | None = None, sequence: int = -1, timeout_ms: int = TIMEOUT_MS) -> int:
         """Writes one record with acks=all, and returns its offset."""
-        batch = DefaultRecordBatchBuilder(2, 0, bool(who), who.producer_id if who else -1, who.epoch if who else -1, sequence, BYTES_MAX)
-        batch.append(0, None, None, value, [])
-        data = {'name': topic, 'partition_data': [{'index': partition, 'records': bytes(batch.build())}]}
+        batch = records.batch([value], who.producer_id if who else -1, who.epoch if who else -1, sequence, transactional=bool(who))
+        data = {'name': topic, 'partition_data': [{'index': partition, 'records': batch}]}
         response = self.call('Produce', 12 if who and who.version == 2 else 9, transactional_id=who and who.transactional_id, acks=-1,
                              timeout_ms=timeout_ms, topic_data=[data])
         result = response.responses[0].partition_responses[0]

@@ -6,8 +6,9 @@ import threading
 import time
 from collections.abc import Callable
 
-from .client import api_key, read_frame
+from .client import api_key
 from .waiting import POLL_S
+from .wire import read_frame
 
 # The size, API key, version and correlation id of a request, and the size and correlation id of a response.
 REQUEST = struct.Struct('>ihhi')

@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable
 from typing import TypeVar
 
-from .client import GROUP, TRANSACTION, Client, Refused
+from .client import GROUP, TRANSACTION, Client, Refused, coordinator_partition
 from .cluster import OFFSETS, STATE, Cluster
 from .waiting import WAIT_S, background, equal, until
 
@@ -26,14 +26,7 @@ def key_in(cluster: Cluster, topic: str, partition: int, prefix: str) -> str:
     """A transactional id or group id that belongs to this partition of a coordinator's topic."""
     count = len(cluster.entry().partitions(topic))
     keys = (f'{prefix}-{number}' for number in itertools.count())
-    return next(key for key in keys if abs(_java_hash(key)) % count == partition)
-
-
-def _java_hash(text: str) -> int:
-    value = 0
-    for character in text:
-        value = (31 * value + ord(character)) % 2**32
-    return value - 2**32 if value >= 2**31 else value
+    return next(key for key in keys if coordinator_partition(key, count) == partition)
 
 
 def create_internal_topics(cluster: Cluster) -> None:

@@ -1,11 +1,11 @@
 """A raw share session (KIP-932) on one topic."""
 import base64
-import socket
 from collections.abc import Iterable, Sequence
 from typing import Any
 
 from . import schema
 from .schema import Struct
+from .wire import Connection
 
 SHARE_STATE = '__share_group_state'
 SHARE = 2
@@ -32,7 +32,7 @@ def partitions_of(response: Struct) -> list[Struct]:
 class ShareSession:
     """Counts the session's epoch. Keyword arguments replace fields of the request. Acknowledgements are for the first of `partitions`."""
 
-    def __init__(self, connection: socket.socket, group: str, member: str, topic_id: bytes) -> None:
+    def __init__(self, connection: Connection, group: str, member: str, topic_id: bytes) -> None:
         self.connection = connection
         self.group = group
         self.member = member

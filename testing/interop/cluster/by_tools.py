@@ -1,5 +1,4 @@
 """The harness's cluster as these scenarios use it: with the verbs of kprobe, and administered through Kafka's tools."""
-import contextlib
 import json
 
 from fencepost_harness import cluster
@@ -13,11 +12,8 @@ class Member(cluster.Member):
     def ask(self, verb, *arguments, **options):
         """Calls a method of the raw client, or sends a request, on a new connection."""
         probe = self.probe()
-        with contextlib.closing(probe.conn):
-            try:
-                return getattr(probe, verb)(*arguments, **options) if isinstance(verb, str) else probe.conn.call(verb)
-            except k.Closed as error:
-                raise ConnectionResetError(error) from error
+        with probe.conn:
+            return getattr(probe, verb)(*arguments, **options) if isinstance(verb, str) else probe.conn.call(verb)
 
     def write(self, topic, *values, keys=None, **options):
         """Produces one batch without retries, and returns the name of the error."""

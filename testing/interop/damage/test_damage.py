@@ -23,6 +23,8 @@ import types
 
 import kprobe as k
 import pytest
+from fencepost_harness import wire
+from fencepost_harness.records import batches as whole_batches
 from fencepost_harness.process import new_port
 
 from . import broker as b
@@ -89,8 +91,7 @@ def make_template(options, name):
 @functools.cache
 def encoded(build, *arguments):
     request = build(*arguments)
-    request.with_header(correlation_id=1, client_id='damage')
-    return bytes(request.encode(framed=True, header=True)), k.ResponseClassRegistry.get_response_class(request.header)
+    return wire.encode(request, 1, 'damage'), request.header.get_response_class()
 
 
 @functools.lru_cache(maxsize=CACHED_MAX)
@@ -131,11 +132,12 @@ def take(data, at):
             return batches, at, 'a batch with a wrong head'
         if end > len(data):
             break
-        if k.crc32c(data[pos + 21:end]) != struct.unpack_from('>I', data, pos + 17)[0]:
+        whole, = whole_batches(data[pos:end])
+        if not whole.has_valid_crc():
             return batches, at, 'a wrong checksum'
-        batch, = k.parse_batches(data[pos:end])
+        batch = k.described(whole)
         if batch['last'] >= at:
-            batches.append({**batch, 'leader_epoch': struct.unpack_from('>i', data, pos + 12)[0]})
+            batches.append(batch)
             at = batch['last'] + 1
         pos = end
     return batches, at, None
@@ -344,7 +346,7 @@ def judge(options, template, name, byte, bit, before):
             raise Failure(f'the second start is refused, the first was not: {why}') from None
         broker.stop()
         check_cuts(broker.output(), options.directory / template)
-    except (OSError, k.Closed) as trouble:
+    except OSError as trouble:
         raise Failure(f'no answer: {trouble!r}') from trouble
     finally:
         broker.kill()

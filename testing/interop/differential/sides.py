@@ -9,8 +9,7 @@ import time
 import uuid
 
 import kprobe as k
-from _ask import ask, topic_id
-from _produce import poll
+from _ask import ask, topic_id, wait
 
 COME_AGAIN = {'CONCURRENT_TRANSACTIONS', 'COORDINATOR_LOAD_IN_PROGRESS', 'COORDINATOR_NOT_AVAILABLE', 'NOT_COORDINATOR', 'NOT_ENOUGH_REPLICAS',
               'NOT_LEADER_OR_FOLLOWER'}
@@ -76,7 +75,7 @@ class Side:
         # Kafka 4.4 takes any first sequence on a partition that has never held a record, and Fencepost does not (KAFKA-15591).
         first = k.batch([b'first'], timestamp=timestamp)
         for index in range(partitions):
-            error = poll(lambda index=index: probe.produce(self.topic, first, index)[0], lambda error: error == 'NONE')
+            error = wait(lambda index=index: probe.produce(self.topic, first, index)[0], lambda error: error == 'NONE')
             assert error == 'NONE', (self.name, error)
 
     def close(self):
@@ -89,7 +88,7 @@ class Side:
         while True:
             try:
                 answer = self.seen(ask(self.probes[connection], api, version, **given))
-            except (k.Closed, OSError) as error:
+            except OSError as error:
                 self.probes[connection] = self.node.probe()
                 return NO_ANSWER if isinstance(error, TimeoutError) else CLOSED
             if not COME_AGAIN & errors(answer) or time.monotonic() > deadline:

@@ -1,48 +1,32 @@
 """The ids of share and streams groups that Java has created stay taken while Fencepost coordinates, so that Java can load the log again."""
-import struct
-
 import pytest
+from fencepost_harness import schema
 from fencepost_harness.client import GROUP, error_name
 from fencepost_harness.cluster import OFFSETS
 from fencepost_harness.session import RETRIABLE, Session
 from fencepost_harness.waiting import equal, until
 
-# kafka-python has no schemas for the three heartbeats, so they are written out here. A zero byte is a null, or an empty section of tags.
-NULL = TAGS = b'\0'
-EMPTY = b'\1'
-REBALANCE_TIMEOUT = struct.pack('>i', 300_000)
+REBALANCE_TIMEOUT_MS = 300_000
 
 
-def text(value):
-    return bytes([len(value) + 1]) + value.encode()
-
-
-def one(item):
-    return b'\2' + item
-
-
-def heartbeat(client, key, version, group, rest):
+def heartbeat(client, api, version, group, **fields):
     """Joins a group with epoch 0, and returns the name of the error."""
-    request = struct.pack('>hhih', key, version, 0, -1) + TAGS + text(group) + text('AAAAAAAAAAAAAAAAAAAAAg') + struct.pack('>i', 0) + rest + TAGS
-    response = client.exchange(struct.pack('>i', len(request)) + request)
-    # The size, correlation id, tags and throttle time come first.
-    return error_name(struct.unpack_from('>h', response, 13)[0])
+    return schema.call(client.connection, api, version, group_id=group, member_id='AAAAAAAAAAAAAAAAAAAAAg', **fields)['error_code']
 
 
 def join_share_group(client, group):
-    return heartbeat(client, 76, 1, group, NULL + one(text('absent')))
+    return heartbeat(client, 'ShareGroupHeartbeat', 1, group, subscribed_topic_names=['absent'])
 
 
 def join_streams_group(client, group):
-    subtopology = text('0') + one(text('absent')) + EMPTY * 5 + TAGS
-    topology = b'\1' + struct.pack('>i', 0) + one(subtopology) + TAGS
-    no_endpoint = b'\xff'
-    rest = struct.pack('>i', 0) + NULL * 2 + REBALANCE_TIMEOUT + topology + EMPTY * 3 + text('process') + no_endpoint + NULL * 3 + b'\0'
-    return heartbeat(client, 88, 0, group, rest)
+    topology = {'subtopologies': [{'subtopology_id': '0', 'source_topics': ['absent']}]}
+    return heartbeat(client, 'StreamsGroupHeartbeat', 0, group, rebalance_timeout_ms=REBALANCE_TIMEOUT_MS, topology=topology, active_tasks=[],
+                     standby_tasks=[], warmup_tasks=[], process_id='process')
 
 
 def join_consumer_group(client, group):
-    return heartbeat(client, 68, 1, group, NULL * 2 + REBALANCE_TIMEOUT + one(text('absent')) + NULL * 2 + EMPTY)
+    return heartbeat(client, 'ConsumerGroupHeartbeat', 1, group, rebalance_timeout_ms=REBALANCE_TIMEOUT_MS, subscribed_topic_names=['absent'],
+                     topic_partitions=[])
 
 
 def join_classic_group(client, group):

@@ -3,6 +3,9 @@ import itertools
 import zlib
 from collections.abc import Callable, Iterator
 
+from fencepost_harness import records
+from fencepost_harness.wire import uvarint
+
 Cases = Iterator[tuple[str, bytes]]
 
 
@@ -10,14 +13,8 @@ def little(number: int, size: int = 4) -> bytes:
     return number.to_bytes(size, 'little')
 
 
-def varint(number: int, size: int = 1) -> bytes:
-    """Takes at least `size` bytes."""
-    return bytes([number]) if number < 0x80 and size <= 1 else bytes([number & 0x7f | 0x80]) + varint(number >> 7, size - 1)
-
-
 def record(size: int) -> bytes:
-    body = b'\0\0\0\1' + varint(2 * size) + b'a' * size + b'\0'
-    return varint(2 * len(body)) + body
+    return records.record(b'a' * size)
 
 
 PLAIN = record(7)
@@ -71,7 +68,7 @@ def gzip() -> Cases:
 
 def snappy() -> Cases:
     def raw(plain: bytes, size_bytes: int = 1) -> bytes:
-        return varint(len(plain), size_bytes) + bytes([len(plain) - 1 << 2]) + plain
+        return uvarint(len(plain), size_bytes) + bytes([len(plain) - 1 << 2]) + plain
 
     def chunk(block: bytes) -> bytes:
         return len(block).to_bytes(4, 'big') + block
@@ -86,10 +83,10 @@ def snappy() -> Cases:
     yield from everywhere(lambda part: chunk(raw(part)), fillers, head())
     for versions in (0, 1), (-1, 1), (2, 2), (1, 0), (1 << 24, 1 << 24):
         yield f'versions {versions}', head(*versions) + chunk(raw(PLAIN))
-    size = varint(len(PLAIN))
+    size = uvarint(len(PLAIN))
     blocks = {f'a size of {n} bytes': raw(PLAIN, n) for n in (1, 2, 5, 6, 10, 11)}
     blocks |= {f'a literal with a length of {n} bytes': size + bytes([59 + n << 2]) + little(len(PLAIN) - 1, n) + PLAIN for n in (1, 2, 3, 4)}
-    blocks |= {f'a size that is off by {n}': varint(len(PLAIN) + n) + raw(PLAIN)[1:] for n in (-1, 1, 1 << 32, 1 << 64)}
+    blocks |= {f'a size that is off by {n}': uvarint(len(PLAIN) + n) + raw(PLAIN)[1:] for n in (-1, 1, 1 << 32, 1 << 64)}
     for (tag, width), offset in itertools.product(((9, 1), (22, 2), (23, 4)), (0, 1, 8)):
         blocks[f'offset {offset} in {width} bytes'] = size + raw(PLAIN[:7])[1:] + bytes([tag]) + little(offset, width) + b'\0\0'
     blocks['two blocks as one'] = raw(PLAIN[:7]) + raw(PLAIN[7:])

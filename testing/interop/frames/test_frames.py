@@ -1,11 +1,10 @@
 """What Apache Kafka and its Java reader make of unusual compressed payloads. `--record` rewrites the file that the Rust tests read."""
 import pathlib
 import re
-import struct
 
+from fencepost_harness.records import raw_batch
 from fencepost_harness.release import NEWEST
 from fencepost_harness.waiting import until
-from kafka.record.util import calc_crc32c
 
 from .payloads import CODECS
 
@@ -14,8 +13,7 @@ RECORDED = HERE.parents[2] / 'crates/records/testdata/frames.tsv'
 
 
 def batch(codec, payload):
-    checked = struct.pack('>hiqqqhii', codec, 0, -1, -1, -1, -1, -1, 1) + payload
-    return struct.pack('>qiibI', 0, len(checked) + 9, -1, 2, calc_crc32c(checked)) + checked
+    return raw_batch(payload, 0, 1, attributes=codec, base_ts=-1)
 
 
 def error_codes(node, batches):

@@ -12,12 +12,12 @@ import struct
 import subprocess
 import time
 
+from fencepost_harness import schema
+from fencepost_harness.wire import frame
 from secured import MECHANISM, PASSWORD, USER, Secured, connect, log_in, sec
 
-from .cases import Hurt
-from .wire import encode, framed
+from .cases import CLIENT_ID, Hurt
 
-Closed = sec.k.Closed
 ATTACKER = '127.0.0.2'
 HELD, HANDSHAKES, PASSWORDS, RENEGOTIATIONS, AT_ONCE = 2_000, 3_000, 10_000, 20, 250
 # Just below sasl.server.max.receive.size.
@@ -71,10 +71,10 @@ def attack(case, node):
 def drained(link, deadline):
     """Returns what the broker sends until it closes the connection."""
     data = b''
-    link.sock.settimeout(max(0.01, deadline - time.monotonic()))
+    link.socket.settimeout(max(0.01, deadline - time.monotonic()))
     try:
         with contextlib.closing(link), contextlib.suppress(ConnectionError, ssl.SSLError):
-            while piece := link.sock.recv(4096):
+            while piece := link.socket.recv(4096):
                 data += piece
     except TimeoutError:
         raise Hurt('a connection without a login stays open') from None
@@ -83,10 +83,10 @@ def drained(link, deadline):
 
 def push(link, data):
     """Sends as much as the socket takes at once. The broker may have closed it."""
-    link.sock.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, LARGE)
-    link.sock.setblocking(False)
+    link.socket.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, LARGE)
+    link.socket.setblocking(False)
     with contextlib.suppress(BlockingIOError, ConnectionError):
-        link.sock.sendall(data)
+        link.socket.sendall(data)
     return link
 
 
@@ -131,10 +131,10 @@ def handshake_flood(node):
     for _ in range(HANDSHAKES // AT_ONCE):
         burst = [node.open('SASLTLS') for _ in range(AT_ONCE)]
         for link in burst:
-            link.sock.sendall(hello)
+            link.socket.sendall(hello)
         for link in burst:
             with contextlib.closing(link):
-                if link.sock.recv(1) != b'\x16':
+                if link.socket.recv(1) != b'\x16':
                     raise Hurt('a hello got no handshake record')
     return [], f'{HANDSHAKES} handshakes in {time.monotonic() - began:.1f} s'
 
@@ -173,8 +173,8 @@ def giant_scram(node):
     if error != 'UNACCEPTABLE_CREDENTIAL' or b'i=2147483647' in held[0].token(f'n,,n={USER},r=x,i=2147483647'.encode())[2]:
         raise Hurt('a giant iteration count was accepted')
     for first in (f'n={USER},r=' + 'x' * LARGE, f'n={"x" * LARGE},r=x', f'n={USER},r=x' + ',a=b' * (LARGE // 4)):
-        frame = framed(encode('SaslAuthenticate', 2, {'auth_bytes': f'n,,{first}'.encode()}))
-        held += [push(node.open('SASL', mechanism=MECHANISM), frame) for _ in range(AT_ONCE)]
+        request = schema.request_frame('SaslAuthenticate', 2, CLIENT_ID, auth_bytes=f'n,,{first}'.encode())
+        held += [push(node.open('SASL', mechanism=MECHANISM), request) for _ in range(AT_ONCE)]
     return held, f'{3 * AT_ONCE} first messages of {LARGE // 1000} kB'
 
 
@@ -196,7 +196,7 @@ def alpn(node):
     """S7: hellos that offer other application protocols, up to 50 kB of them. None may be selected."""
     def selected(context):
         with contextlib.closing(node.open('SASLTLS', context)) as link:
-            return link.sock.selected_alpn_protocol() or link.versions()
+            return link.socket.selected_alpn_protocol() or link.versions()
     for protocols, refusals in ((['h2', 'http/1.1'], ()), (['acme-tls/1'], ()), ([f'{n:0250}' for n in range(200)], (sec.REFUSED, sec.CLOSED))):
         context = node.context()
         context.set_alpn_protocols(protocols)
@@ -209,7 +209,7 @@ def wrong_protocol(node):
     def is_dropped(attempt):
         listener, data = attempt
         return drained(push(node.open(listener), data), time.monotonic() + 5)[:1] in (b'', b'\x15')
-    hello, request = client_hello(node), framed(encode('ApiVersions', 0, {}))
+    hello, request = client_hello(node), schema.request_frame('ApiVersions', 0, CLIENT_ID)
     attempts = [('PLAINTEXT', hello), ('SASL', hello), ('SASLTLS', request), ('MTLS', b'GET / HTTP/1.1\r\n\r\n')] * AT_ONCE
     expect(is_dropped, attempts, True, threads=10)
     return [], f'{len(attempts)} connections closed'
@@ -224,11 +224,11 @@ def half_open(node):
     # On a slow machine the first ones reach their deadline before the last have begun.
     closed = select.poll()
     for link in held:
-        closed.register(link.sock, select.POLLRDHUP)
+        closed.register(link.socket, select.POLLRDHUP)
     return held, f'{HELD} logins, {HELD - len(closed.poll(0))} of them open at once'
 
 
 def half_sent(node):
     """S9: logins that send all but the last byte of a frame near the limit."""
-    frame = framed(bytes(LARGE))[:-1]
-    return [push(node.open('SASL', mechanism='PLAIN'), frame) for _ in range(HELD)], f'{HELD} unfinished frames of {LARGE // 1000} kB'
+    unfinished = frame(bytes(LARGE))[:-1]
+    return [push(node.open('SASL', mechanism='PLAIN'), unfinished) for _ in range(HELD)], f'{HELD} unfinished frames of {LARGE // 1000} kB'

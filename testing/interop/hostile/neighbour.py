@@ -4,8 +4,8 @@ import time
 
 import secured
 
-from .cases import Hurt
-from .wire import Client, create, produce, simple
+from . import cases
+from .cases import Hurt, create, produce, simple
 
 EVERY_S, PATIENCE_S, TOPIC = 0.02, 20, 'neighbour'
 # This limit only ends a test that hangs.
@@ -38,24 +38,22 @@ class Neighbour:
 
 
 def connect(port, ca):
-    client = Client(port, timeout=PATIENCE_S)
-    if ca:
-        client.close()
-        client.socket = secured.log_in(port, ca).sock
-    create(client, [(TOPIC, 1)])
+    client = secured.log_in(port, ca) if ca else cases.connect(port, PATIENCE_S)
+    client.client_id = cases.CLIENT_ID
+    create(client, TOPIC)
     return client
 
 
 def keep_producing(pipe, port, ca):
     times_ms, errors = [], []
-    client, records = connect(port, ca), simple([b'x' * 100])
-    while produce(client, TOPIC, records)['error_code']:
+    client, records = connect(port, ca), simple(b'x' * 100)
+    while produce(client, TOPIC, records) != 'NONE':
         time.sleep(EVERY_S)  # The topic is new.
     pipe.send('served')
     while not pipe.poll(EVERY_S):
         begin = time.monotonic()
         try:
-            if code := produce(client, TOPIC, records)['error_code']:
+            if (code := produce(client, TOPIC, records)) != 'NONE':
                 errors.append(f'error {code}')
         except (OSError, ValueError) as e:
             errors.append(f'{type(e).__name__} {e}')

@@ -161,7 +161,7 @@ def test_case(lab, name, case, bound_mb):
     wrong = None
     try:
         words = attack(lab, node, case)
-    except (cases.Hurt, OSError, ValueError, logins.Closed) as error:
+    except (cases.Hurt, OSError, ValueError) as error:
         words = wrong = f'{type(error).__name__}: {error}'
     time.sleep(SETTLE_S)
     figures = neighbour.figures()

@@ -12,6 +12,7 @@ import kafka_tables
 from fencepost_harness import programs
 from fencepost_harness.paths import CACHE
 from fencepost_harness.release import NEWEST, Release
+from fencepost_harness.schema import SCHEMA
 
 
 def describe(release: Release, program: str) -> str:
@@ -20,7 +21,7 @@ def describe(release: Release, program: str) -> str:
 
 
 def differences(release: Release) -> list[str]:
-    return [*kafka_schema.differences(kafka_schema.SCHEMA.read_text(), describe(release, 'DumpSchemas')),
+    return [*kafka_schema.differences(SCHEMA.read_text(), describe(release, 'DumpSchemas')),
             *kafka_tables.differences(describe(release, 'DumpTables'))]
 
 
@@ -32,7 +33,7 @@ def main() -> int:
     with programs.locked('maven'):
         release = Release(options.kafka, CACHE / 'compare-jars.log')
     if options.merge:
-        kafka_schema.SCHEMA.write_text(kafka_schema.merge(kafka_schema.SCHEMA.read_text(), describe(release, 'DumpSchemas')))
+        SCHEMA.write_text(kafka_schema.merge(SCHEMA.read_text(), describe(release, 'DumpSchemas')))
     found = differences(release)
     print(*found, f'{len(found)} differences from Kafka {options.kafka}', sep='\n')
     return int(bool(found))

@@ -1,11 +1,9 @@
 """Compares crates/protocol/schema/schema.txt with the messages in Kafka's jars, and merges those into it."""
-import dataclasses
 import re
 from collections.abc import Iterator
 
-from fencepost_harness.paths import ROOT
+from fencepost_harness.schema import Field, Message, parse
 
-SCHEMA = ROOT / 'crates/protocol/schema/schema.txt'
 OWN_TAG = 'tag:18000@'
 OWN_MARKS = ('no-codec', 'tags-last')
 # The jars name no log for these two kinds of record, and no control type, so the log and the key in schema.txt are our own.
@@ -24,60 +22,6 @@ OVERRIDES: dict[str, dict[str, str | None]] = {
     # Fencepost also reads a null here.
     'ShareFetchResponse.responses.partitions.records': {'null': '1+'},
 }
-
-
-@dataclasses.dataclass
-class Field:
-    name: str
-    type: str
-    versions: str
-    options: dict[str, str]
-    fields: list['Field'] = dataclasses.field(default_factory=list)
-
-    def line(self) -> str:
-        return ' '.join([self.type, self.versions, *(f'{name}:{self.options[name]}' for name in ('null', 'tag', 'default') if name in self.options)])
-
-    def is_own(self) -> bool:
-        return OWN_TAG in self.line()
-
-
-@dataclasses.dataclass
-class Message:
-    kind: str
-    key: int
-    name: str
-    marks: list[str]
-    versions: str
-    flexible: str
-    fields: list[Field] = dataclasses.field(default_factory=list)
-
-    def line(self) -> str:
-        return ' '.join([self.kind, str(self.key), self.name, *self.marks, 'versions', self.versions, 'flexible', self.flexible])
-
-
-Messages = dict[str, Message]
-
-
-def ours() -> Messages:
-    return parse(SCHEMA.read_text())
-
-
-def parse(text: str) -> Messages:
-    messages: Messages = {}
-    parents: list[Message | Field] = []
-    for line in text.splitlines():
-        words = line.partition('#')[0].split()
-        if not words:
-            continue
-        depth = (len(line) - len(line.lstrip())) // 2
-        if depth:
-            field = Field(words[0], words[1], words[2], dict(word.partition(':')[::2] for word in words[3:]))
-            parents[depth - 1].fields.append(field)
-            parents[depth:] = [field]
-        else:
-            messages[words[2]] = Message(words[0], int(words[1]), words[2], words[3:-4], words[-3], words[-1])
-            parents = [messages[words[2]]]
-    return messages
 
 
 def merge(text: str, kafkas: str) -> str:
@@ -128,8 +72,8 @@ def _merge_fields(path: str, old: list[Field], new: list[Field]) -> list[Field]:
     fields = [field for field in fields if field.name not in tagged]
     at = 0
     for field in old:
-        if field.is_own() or field.name in tagged:
-            fields.insert(at, field if field.is_own() else tagged[field.name])
+        if (is_own := OWN_TAG in field.line()) or field.name in tagged:
+            fields.insert(at, field if is_own else tagged[field.name])
         at = next((index + 1 for index, one in enumerate(fields) if one.name == field.name), at)
     return fields
 

@@ -1,5 +1,6 @@
 """Compares our messages, error codes, configuration keys and feature levels with those in Kafka's jars."""
 import pytest
+from fencepost_harness.schema import SCHEMA
 
 import compare_jars
 import kafka_schema
@@ -56,7 +57,7 @@ def test_the_differences_from_an_earlier_release_are_named(lab):
 
 @pytest.mark.kafka('4.3.1')
 def test_a_merge_of_the_newest_release_into_an_earlier_one_gives_our_schema(lab):
-    ours = kafka_schema.SCHEMA.read_text()
+    ours = SCHEMA.read_text()
     earlier = kafka_schema.merge(ours, compare_jars.describe(lab.release(), 'DumpSchemas'))
     assert earlier != ours
     assert kafka_schema.merge(earlier, compare_jars.describe(lab.release(compare_jars.NEWEST), 'DumpSchemas')) == ours

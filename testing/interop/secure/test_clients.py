@@ -11,9 +11,9 @@ import time
 from unittest import mock
 
 import pytest
+from fencepost_harness import schema
 from fencepost_harness.paths import KAFKA, ROOT
 
-from hostile import wire
 from matrix.clients import adapter
 from matrix.python import confluent_client, remote, scenarios
 from matrix.python.contract import PATIENCE_S, Broken, ensure, expired
@@ -114,11 +114,8 @@ QUICK = {'librdkafka': ('scram', 'mtls', 'scram-refused'), 'franz-go': ('mtls', 
 
 def delegation_token(node):
     """The id and password of a new token of the user."""
-    client = wire.Client(node.port)
-    client.close()
-    client.socket = log_in(node.ports['SASLTLS'], node.ca).sock
-    token = client.call('CreateDelegationToken', 2, {'renewers': [], 'max_lifetime_ms': -1})
-    ensure(token['error_code'] == 0, token)
+    token = schema.call(log_in(node.ports['SASLTLS'], node.ca), 'CreateDelegationToken', 2, renewers=[], max_lifetime_ms=-1)
+    ensure(token['error_code'] == 'NONE', token)
     return token['token_id'], base64.b64encode(token['hmac']).decode()
 
 

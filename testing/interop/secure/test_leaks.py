@@ -74,7 +74,7 @@ def test_each_broker_of_a_cluster_closes_a_deleted_users_idle_connection(lab):
         link.handshake(MECHANISM)
         equal(sec.Scram(link, MECHANISM, USER, PASSWORD).run()[-1][0], 'NONE')
     ask(lab, brokers[0].bootstrap, f'user delete {USER} --yes')
-    equal([link.sock.recv(1) for link in links], [b'', b''])
+    equal([link.socket.recv(1) for link in links], [b'', b''])
     matches(run(lab, f'config set --cluster fencepost.console.acces=off --yes -b {brokers[0].bootstrap}').stderr, 'did you mean fencepost.console.access')
 
 

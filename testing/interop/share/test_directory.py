@@ -47,7 +47,7 @@ def test_an_existing_directory_gets_them_when_the_feature_is_raised(lab, ending)
     node.restart()
     with node.connect() as client:
         assert client.feature('share.version') == 0
-        refused = schema.call(client.socket, 'ShareGroupHeartbeat', 1, group_id='workers', member_id='a', subscribed_topic_names=[JOBS])
+        refused = schema.call(client.connection, 'ShareGroupHeartbeat', 1, group_id='workers', member_id='a', subscribed_topic_names=[JOBS])
         assert refused['error_code'] == 'UNSUPPORTED_VERSION'
         assert SHARE_STATE not in client.partitions()
         client.set_feature('share.version', 2)

@@ -36,7 +36,7 @@ def configure(client: Client, group: str, *settings: str) -> None:
 
 def offsets(coordinator: Client, group: str) -> list[Struct]:
     """The start offset and lag of each share partition."""
-    found = schema.call(coordinator.socket, 'DescribeShareGroupOffsets', 1, groups=[{'group_id': group}])['groups'][0]
+    found = schema.call(coordinator.connection, 'DescribeShareGroupOffsets', 1, groups=[{'group_id': group}])['groups'][0]
     partitions = [one for topic in found['topics'] for one in topic['partitions']]
     equal({one['error_code'] for one in (found, *partitions)}, {'NONE'})
     return partitions
@@ -74,7 +74,7 @@ class Turns:
         aborted, = self._transact(False, b'aborted')
         answers = dict.fromkeys(self.released, ACCEPT) | {released: RELEASE, accepted: ACCEPT, rejected: REJECT}
         with self._leader(JOBS).connect() as leader:
-            session = ShareSession(leader.socket, self.group, 'a', self.topic_id)
+            session = ShareSession(leader.connection, self.group, 'a', self.topic_id)
             counts: list[tuple[int, int]] = []
 
             def has_all() -> bool:
@@ -126,7 +126,7 @@ class Turns:
             found = client.call('FindCoordinator', 6, key_type=SHARE, coordinator_keys=[state_key(group, self.topic_id)]).coordinators[0]
         check(found.error_code)
         with self.node(found.node_id).connect() as client:
-            response = schema.call(client.socket, 'ReadShareGroupStateSummary', 1, group_id=group, topics=[{'topic_id': self.topic_id, 'partitions': [{}]}])
+            response = schema.call(client.connection, 'ReadShareGroupStateSummary', 1, group_id=group, topics=[{'topic_id': self.topic_id, 'partitions': [{}]}])
         summary: Struct = response['results'][0]['partitions'][0]
         equal(summary['error_code'], 'NONE')
         return summary
@@ -136,7 +136,7 @@ class Turns:
 
     def _ask(self, group: str, api: str, version: int, **fields: Any) -> Struct:
         def ask(client: Client) -> Struct:
-            response = schema.call(client.socket, api, version, group_id=group, **fields)
+            response = schema.call(client.connection, api, version, group_id=group, **fields)
             assert response['error_code'] not in RETRIABLE, response
             return response
         response = self._at_coordinator(group, GROUP, ask)

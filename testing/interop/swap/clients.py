@@ -151,7 +151,7 @@ class SteadyWriter:
                 answer = call(self.probe)
                 if answer[0] not in NOT_YET:
                     return answer
-            except (OSError, k.Closed):
+            except OSError:
                 if self.probe:
                     self.probe.conn.close()
                 self.probe = None

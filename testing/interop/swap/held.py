@@ -109,7 +109,7 @@ class Held:
         while time.time() < began + ANSWER_S:
             try:
                 now = self.view(node.probe())
-            except (OSError, k.Closed):
+            except OSError:
                 pass
             if now == before:
                 unstable = {error for error, _ in now[2][1].values()}

@@ -3,6 +3,7 @@ import pathlib
 import struct
 
 import kprobe
+from fencepost_harness.client import coordinator_partition
 from fencepost_harness.waiting import until
 
 from . import formats
@@ -107,7 +108,7 @@ def record(recording: Recording) -> None:
         'partition_count': 1, 'seeded_by_hand': seeds, 'transaction_version_from_offset': dict(zip('012', levels, strict=True)),
         'records': txn_log(recording, folder), 'described_before_kill': before, 'described_after_restart': after,
         'files': formats.partition(folder, payload=False),
-        'partition_of': {n: formats.java_hash_partition(n, 50) for n in names + ['\u00e9t\u00e9', '\U0001f600', 'polygenelubricants']}})
+        'partition_of': {n: coordinator_partition(n, 50) for n in names + ['\u00e9t\u00e9', '\U0001f600', 'polygenelubricants']}})
 
 
 def txn_log(recording: Recording, folder: pathlib.Path) -> list[Json]:

@@ -6,12 +6,12 @@ import pathlib
 import struct
 from typing import Any
 
-import kprobe
-from kafka import codec as codecs
+from fencepost_harness import records
+from fencepost_harness.wire import Reader
+from kafka.record.util import calc_crc32c
 
 Json = dict[str, Any]
 
-DECODERS = {'none': bytes, 'gzip': codecs.gzip_decode, 'snappy': codecs.snappy_decode, 'lz4': codecs.lz4_decode, 'zstd': codecs.zstd_decode}
 STATES = ['Empty', 'Ongoing', 'PrepareCommit', 'PrepareAbort', 'CompleteCommit', 'CompleteAbort', 'Dead', 'PrepareEpochFence']
 
 
@@ -19,45 +19,6 @@ def text(b: bytes | None) -> str | None:
     if b is None:
         return None
     return b.decode('ascii') if all(32 <= c < 127 for c in b) else 'hex:' + b.hex()
-
-
-class Reader:
-    def __init__(self, data: bytes) -> None:
-        self.data = bytes(data)
-        self.position = 0
-
-    def take(self, n: int) -> bytes:
-        assert 0 <= n <= len(self.data) - self.position, 'truncated'
-        self.position += n
-        return self.data[self.position - n:self.position]
-
-    def num(self, fmt: str) -> int:
-        v, = struct.unpack('>' + fmt, self.take(struct.calcsize('>' + fmt)))
-        return int(v)
-
-    def uvarint(self) -> int:
-        out = shift = 0
-        while True:
-            b = self.take(1)[0]
-            out |= (b & 0x7F) << shift
-            shift += 7
-            if b < 0x80:
-                return out
-
-    def varint(self) -> int:
-        n = self.uvarint()
-        return (n >> 1) ^ -(n & 1)
-
-    def string(self) -> str | None:
-        n = self.num('h')
-        return None if n < 0 else self.take(n).decode()
-
-    def cstring(self) -> str | None:
-        n = self.uvarint()
-        return None if n == 0 else self.take(n - 1).decode()
-
-    def rest(self) -> int:
-        return len(self.data) - self.position
 
 
 def control(key: bytes, value: bytes) -> Json:
@@ -72,56 +33,28 @@ def control(key: bytes, value: bytes) -> Json:
     return out
 
 
-def batches(data: bytes, payload: bool = True, raw: bool = False) -> list[Json]:
+def batches(data: bytes, payload: bool = True) -> list[Json]:
     """Every whole batch; stops at the first thing that cannot be one and says so in the last entry."""
     out, pos = [], 0
-    while pos < len(data):
-        if pos + 61 > len(data):
-            out.append({'position': pos, 'torn_bytes': len(data) - pos})
-            break
-        base, size, leader_epoch, magic, crc = struct.unpack_from('>qiibI', data, pos)
-        end = pos + 12 + size
-        if size < 49 or end > len(data):
-            out.append({'position': pos, 'zeros' if not any(data[pos:]) else 'torn_bytes': len(data) - pos})
-            break
-        attrs, delta, base_ts, max_ts, pid, epoch, seq, count = struct.unpack_from('>hiqqqhii', data, pos + 21)
-        codec = list(DECODERS)[attrs & 7]
-        b: Json = {'position': pos, 'size': 12 + size, 'base_offset': base, 'last_offset': base + delta, 'leader_epoch': leader_epoch,
-                   'magic': magic, 'crc': crc, 'crc_ok': kprobe.crc32c(data[pos + 21:end]) == crc, 'codec': codec,
-                   'timestamp_type': 'LogAppendTime' if attrs & 8 else 'CreateTime', 'transactional': bool(attrs & 16),
-                   'control': bool(attrs & 32), 'delete_horizon': bool(attrs & 64), 'base_timestamp': base_ts,
-                   'max_timestamp': max_ts, 'producer_id': pid, 'producer_epoch': epoch, 'base_sequence': seq, 'count': count}
-        reader, records = Reader(DECODERS[codec](data[pos + 61:end])), []
-        for _ in range(count):
-            length = reader.varint()
-            start = reader.position
-            attributes, ts_delta, off_delta = reader.num('b'), reader.varint(), reader.varint()
-            n = reader.varint()
-            key = None if n < 0 else reader.take(n)
-            n = reader.varint()
-            value = None if n < 0 else reader.take(n)
-            headers = []
-            for _ in range(reader.varint()):
-                name = reader.take(reader.varint()).decode()
-                n = reader.varint()
-                headers.append([name, text(None if n < 0 else reader.take(n))])
-            assert reader.position - start == length and attributes == 0
-            rec = {'offset': base + off_delta, 'timestamp': max_ts if attrs & 8 else base_ts + ts_delta}
-            # A batch holds one transaction marker, but may hold several of KRaft's control records.
-            if b['control']:
-                assert key and value
-                b['marker'] = control(key, value) if count == 1 else b.get('marker', []) + [control(key, value)]
-            rec.update(key=text(key), value=text(value), headers=headers)
-            if raw:
-                rec['raw'] = (key, value)
-            records.append(rec)
-        assert reader.rest() == 0, 'bytes left over in the batch at %d' % base
+    for one in records.batches(data, may_be_damaged=True):
+        b: Json = {'position': pos, 'size': len(one.data), 'base_offset': one.base_offset, 'last_offset': one.last_offset, 'leader_epoch': one.leader_epoch,
+                   'magic': one.magic, 'crc': one.crc, 'crc_ok': one.has_valid_crc(), 'codec': one.codec,
+                   'timestamp_type': 'LogAppendTime' if one.attributes & records.LOG_APPEND_TIME else 'CreateTime',
+                   'transactional': bool(one.attributes & records.TRANSACTIONAL), 'control': bool(one.attributes & records.CONTROL),
+                   'delete_horizon': bool(one.attributes & records.DELETE_HORIZON), 'base_timestamp': one.base_timestamp, 'max_timestamp': one.max_timestamp,
+                   'producer_id': one.producer_id, 'producer_epoch': one.producer_epoch, 'base_sequence': one.base_sequence, 'count': one.record_count}
+        found = one.records()
+        # A batch holds one transaction marker, but may hold several of KRaft's control records.
+        for rec in found if b['control'] else ():
+            assert rec.key and rec.value
+            b['marker'] = control(rec.key, rec.value) if len(found) == 1 else b.get('marker', []) + [control(rec.key, rec.value)]
         if payload and not b['control']:
-            b['records'] = records
-        elif raw:
-            b['records'] = records
+            b['records'] = [{'offset': rec.offset, 'timestamp': rec.timestamp, 'key': text(rec.key), 'value': text(rec.value),
+                             'headers': [[name.decode(), text(value)] for name, value in rec.headers]} for rec in found]
         out.append(b)
-        pos = end
+        pos += len(one.data)
+    if rest := data[pos:]:
+        out.append({'position': pos, 'torn_bytes' if len(rest) < records.HEADER_BYTES or any(rest) else 'zeros': len(rest)})
     return out
 
 
@@ -145,7 +78,7 @@ def txnindex(data: bytes) -> list[Json]:
 
 def snapshot(data: bytes) -> list[Json]:
     version, crc, n = struct.unpack_from('>hIi', data)
-    assert version == 1 and crc == kprobe.crc32c(data[6:]) and len(data) == 10 + 46 * n
+    assert version == 1 and crc == calc_crc32c(data[6:]) and len(data) == 10 + 46 * n
     names = ('producer_id', 'producer_epoch', 'last_sequence', 'last_offset', 'offset_delta', 'timestamp',
              'coordinator_epoch', 'current_txn_first_offset')
     return [dict(zip(names, struct.unpack_from('>qhiqiqiq', data, 10 + 46 * i), strict=True)) for i in range(n)]
@@ -214,37 +147,26 @@ def check_indexes(folder: pathlib.Path) -> None:
 def txn_value(data: bytes) -> Json:
     """__transaction_state value, versions 0 and 1."""
     reader = Reader(data)
-    version = reader.num('h')
-    out: Json = {'version': version, 'producer_id': reader.num('q'), 'producer_epoch': reader.num('h'), 'timeout_ms': reader.num('i')}
-    out['state'] = STATES[reader.num('b')]
+    version = reader.take('h')
+    out: Json = {'version': version, 'producer_id': reader.take('q'), 'producer_epoch': reader.take('h'), 'timeout_ms': reader.take('i')}
+    out['state'] = STATES[reader.take('b')]
     flexible = version >= 1
-    n = reader.uvarint() - 1 if flexible else reader.num('i')
+    n = reader.length(flexible)
     parts = {}
     for _ in range(max(n, 0)):
-        topic = reader.cstring() if flexible else reader.string()
-        parts[topic] = [reader.num('i') for _ in range(reader.uvarint() - 1 if flexible else reader.num('i'))]
+        topic = reader.string(flexible)
+        parts[topic] = [reader.take('i') for _ in range(reader.length(flexible))]
         assert not flexible or reader.uvarint() == 0
-    out.update(partitions=None if n < 0 else parts, last_update_ms=reader.num('q'), start_ms=reader.num('q'))
+    out.update(partitions=None if n < 0 else parts, last_update_ms=reader.take('q'), start_ms=reader.take('q'))
     if flexible:
         tags = {}
-        for _ in range(reader.uvarint()):
-            tag, size = reader.uvarint(), reader.uvarint()
+        for tag, field in reader.tags().items():
             name, fmt = {0: ('previous_producer_id', 'q'), 1: ('next_producer_id', 'q'), 2: ('client_transaction_version', 'h'),
                          3: ('next_producer_epoch', 'h')}[tag]
-            assert size == struct.calcsize('>' + fmt)
-            tags[name] = reader.num(fmt)
+            tags[name], = struct.unpack('>' + fmt, field)
         out['tags'] = tags
-    assert reader.rest() == 0
+    assert not reader.rest()
     return out
-
-
-def java_hash_partition(name: str, count: int) -> int:
-    h = 0
-    units = name.encode('utf-16-be')
-    for i in range(0, len(units), 2):
-        h = (31 * h + (units[i] << 8 | units[i + 1])) & 0xFFFFFFFF
-    h = h - (1 << 32) if h >> 31 else h
-    return (0 if h == -(1 << 31) else abs(h)) % count
 
 
 def replay(found: list[Json], until: int) -> tuple[dict[int, Json], list[Json]]:
@@ -295,5 +217,5 @@ def check_state(folder: pathlib.Path) -> None:
 
 def raw_records(folder: pathlib.Path) -> dict[int, tuple[bytes, bytes | None]]:
     """The key and value of each record of a coordinator's partition, by offset."""
-    found = [b for log in sorted(folder.glob('*.log')) for b in whole(batches(log.read_bytes(), raw=True))]
-    return {record['offset']: record['raw'] for b in found if not b['control'] for record in b['records']}
+    found = [b for log in sorted(folder.glob('*.log')) for b in records.batches(log.read_bytes(), may_be_damaged=True)]
+    return {record.offset: (record.key or b'', record.value) for b in found if not b.attributes & records.CONTROL for record in b.records()}

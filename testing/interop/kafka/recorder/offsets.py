@@ -2,6 +2,7 @@
 from typing import Any
 
 import kprobe
+from fencepost_harness.client import coordinator_partition
 from kafka.protocol.consumer import OffsetCommitRequest
 
 from . import formats
@@ -121,7 +122,7 @@ def record(recording: Recording) -> None:
     copy(node.log_dir / folder.name, folder)
     formats.check_indexes(folder)
     put(out / 'expect.json', {'live': view, 'offset_fetch': fetched, 'files': formats.partition(folder, payload=False),
-                              'partition_of': {group: formats.java_hash_partition(group, 50) for group in groups}})
+                              'partition_of': {group: coordinator_partition(group, 50) for group in groups}})
 
 
 def offset_commit(client: Any, group: str, partition: int, offset: int, version: int, retention_ms: int = -1, metadata: str = '',

@@ -199,7 +199,7 @@ class Txn:
         self.add(topic, partition)
         sequence = self.sequences.get((topic, partition), 0)
         batch = kprobe.batch([None if value is None else value.encode() for value in values], self.pid, self.epoch, sequence, transactional=True,
-                             timestamp=time_ms or TIME_MS + sequence, keys=keys and [key.encode() for key in keys])
+                             timestamp=time_ms or TIME_MS + sequence, keys=[key.encode() for key in keys or ()])
 
         def final_answer() -> Any:
             answer = self.node.client.produce(topic, batch, partition, txn_id=self.name, version=12 if self.version == 2 else 11)

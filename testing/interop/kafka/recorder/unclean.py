@@ -175,7 +175,7 @@ def recovered(node: KafkaNode, data: pathlib.Path, topics: list[str]) -> Json:
             continue
         try:
             response = node.client.fetch(topic, 8, isolation=kprobe.READ_COMMITTED, max_wait_ms=0, max_bytes=1 << 20)
-        except (kprobe.Closed, OSError):
+        except OSError:
             node.client, response = node.probe(), {'error': 'CONNECTION_CLOSED', 'batches': [], 'aborted': []}
         out[topic]['fetch_read_committed_at_8'] = {'error': response['error'], 'batches': [[b['base'], b['last']] for b in response['batches']],
                                                    'aborted': [[int(x), y] for x, y in response['aborted']]}

@@ -4,9 +4,9 @@ import re
 import struct
 import time
 
-import kafka_schema
 import kprobe
 from confluent_kafka import Consumer, Producer, TopicPartition
+from fencepost_harness import schema
 from fencepost_harness.waiting import until
 
 from .formats import Json
@@ -118,7 +118,7 @@ def record(recording: Recording) -> None:
 
 def selection(recorded: list[tuple[int, bool, bytes]], steps: list[tuple[int, str]]) -> Json:
     """The first few exchanges of each step, API and version. `steps` has the number of frames before each step."""
-    names = {message.key: message.name.removesuffix('Request') for message in kafka_schema.ours().values() if message.kind == 'request'}
+    names = {message.key: message.name.removesuffix('Request') for message in schema.messages().values() if message.kind == 'request'}
     exchanges: list[Json] = []
     waiting: dict[tuple[int, bytes], Json] = {}
     for number, (connection, is_response, sized) in enumerate(recorded):
