@@ -43,7 +43,9 @@ def test_both_brokers_take_turns(lab):
 def test_an_existing_directory_gets_them_when_the_feature_is_raised(lab, ending):
     with tarfile.open(LAST_WITHOUT / f'{ending}.tar.xz') as archive:
         archive.extractall(lab.folder, filter='data')
-    node = lab.broker(*SETTINGS, name='data')
+    # The directory has ACLs, and a broker without an authorizer refuses to start on it.
+    authorizer = 'authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer', 'super.users=User:ANONYMOUS'
+    node = lab.broker(*SETTINGS, *authorizer, name='data')
     node.restart()
     with node.connect() as client:
         assert client.feature('share.version') == 0
