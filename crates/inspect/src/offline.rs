@@ -20,6 +20,8 @@ pub struct OfflinePartition {
     pub live: Vec<i32>,
     /// The others.
     pub absent: Vec<i32>,
+    /// The live brokers that do not tell where their logs end, usually because the replica's disk has failed.
+    pub unreadable: Vec<i32>,
     /// The live broker with the longest log, and where that ends.
     pub longest: Option<(i32, i64)>,
 }
@@ -61,19 +63,23 @@ impl Inspector {
         let mut logs = BTreeMap::<TopicPartition, Vec<(i32, i64, i32)>>::new();
         for (id, response) in join_all(live.iter().map(ask)).await.into_iter().flatten() {
             for topic in response.topics {
-                for row in topic.partitions.iter().filter(|row| row.error_code == 0 && row.offset > 0) {
+                for row in topic.partitions.iter().filter(|row| row.error_code == 0) {
                     let name = TopicPartition::new(&*topic.name, row.partition_index);
                     logs.entry(name).or_default().push((row.leader_epoch, row.offset, id));
                 }
             }
         }
         let describe = |(partition, state): (TopicPartition, metadata_response::Partitions)| {
-            let (live, absent) = state.replica_nodes.iter().partition(|id| live.contains(id));
-            let logs = logs.remove(&partition).unwrap_or_default();
+            let (live, absent): (Vec<i32>, _) = state.replica_nodes.iter().partition(|id| live.contains(id));
+            let mut logs = logs.remove(&partition).unwrap_or_default();
+            let is_unreadable = |id: &i32| logs.iter().all(|(_, _, answered)| answered != id);
+            let unreadable = live.iter().copied().filter(is_unreadable).collect();
+            logs.retain(|(_, end, _)| *end > 0);
             // A Java broker reports the current leader epoch, and not that of its last batch.
             let has_epochs = logs.iter().all(|(epoch, ..)| *epoch < state.leader_epoch);
             let longest = logs.into_iter().max_by_key(|&(epoch, end, _)| (has_epochs.then_some(epoch), end));
-            OfflinePartition { partition, live, absent, longest: longest.map(|(_, end, id)| (id, end)) }
+            let longest = longest.map(|(_, end, id)| (id, end));
+            OfflinePartition { partition, live, absent, unreadable, longest }
         };
         Ok(offline.into_iter().map(describe).collect())
     }

@@ -124,6 +124,36 @@ def test_doctor_names_the_longest_log_and_its_election(lab, is_elected):
 
 
 @pytest.mark.newest
+def test_a_witness_without_its_disk_is_awaited(lab):
+    """The only replica with the records is offline on a live broker. `doctor` says so, and the records return with the disk."""
+    cluster = lab.cluster()
+    restored, witness = cluster.broker(11), cluster.broker(12, formatted=False)
+    witness.set(f'log.dirs={witness.folder}/first,{witness.folder}/second', f'metadata.log.dir={witness.data}')
+    witness.format()
+    start(cluster, restored, witness)
+    cluster.start(cluster.broker(14))
+    restored.pause()
+    shutil.copytree(restored.data, lab.folder / 'snapshot')
+    restored.resume()
+    write(cluster, VALUES)
+    black_out(cluster, [witness, restored])
+    shutil.rmtree(restored.data)
+    (lab.folder / 'snapshot').rename(restored.data)
+    [disk] = (replica.parent for replica in witness.folder.glob(f'*/{TOPIC}-0'))
+    away = disk.rename(lab.folder / 'away')
+    disk.touch()
+    cluster.start(witness, restored)
+    until('a diagnosis', lambda: matches(run(cluster, restored, 'doctor'), f'(?s){TOPIC}/0 is offline; broker {witness.id} cannot read its replica'
+                                         f'.*bring back the disk of broker {witness.id}.*loses what only it has'))
+    witness.stop()
+    disk.unlink()
+    away.rename(disk)
+    witness.start()
+    cluster.await_in_sync(TOPIC)
+    await_values(cluster, VALUES)
+
+
+@pytest.mark.newest
 def test_lost_tail(lab):
     """An eligible leader replica loses acknowledged records without a reboot. It returns first, and is not elected."""
     cluster = lab.cluster()

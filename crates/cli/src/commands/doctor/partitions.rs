@@ -30,13 +30,23 @@ fn describe(inspector: &Inspector, offline: &OfflinePartition) -> Option<Finding
         return None;
     }
     let name = positions::name(&offline.partition);
+    let elect = inspector.command(&["leader", "elect", &name, "--unclean"]);
+    if !offline.unreadable.is_empty() {
+        let brokers = listed(offline.unreadable.iter().map(i32::to_string));
+        let detail = format!(
+            "{name} is offline; broker {brokers} cannot read its replica, which may have the only copy of records"
+        );
+        let advice = format!(
+            "bring back the disk of broker {brokers}, and restart it; `{elect}` goes on without that replica, and loses what only it has"
+        );
+        return Some(Finding::ok(CHECK, detail).fail_if(true, &advice));
+    }
     let longest = match offline.longest {
         Some((broker, end)) => {
             format!("of its live replicas, broker {broker} has the longest log, up to offset {end}")
         }
         None => "no live replica has a record".to_owned(),
     };
-    let elect = inspector.command(&["leader", "elect", &name, "--unclean"]);
     let advice = match &offline.absent[..] {
         [] => format!("if it stays so, the brokers' logs say why; `{elect}` goes on with the longest log"),
         absent => format!(
