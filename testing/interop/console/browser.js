@@ -153,7 +153,7 @@ async function keyboardAlone(page) {
   assert.equal((await page.evaluate(audit)).scheme, 'dark');
   await page.keyboard.type('/orders\n');
   await page.waitForURL(/topic=orders/);
-  for (const [control, text] of [['orders/0', 'Runbook'], ['Abort in', 'cannot be undone'], ['Abort', 'has its abort marker'], ['Show', 'Nothing is held back']]) {
+  for (const [control, text] of [['orders/0', 'Runbook'], ['Abort in', 'cannot be undone'], ['Abort', 'has its marker'], ['Show', 'Nothing is held back']]) {
     await activate(page, 'Skip to content');
     await activate(page, control);
     await says(page, text);
