@@ -44,7 +44,8 @@ UNCOUNTED_CALLS = {'futex', 'sched_yield', 'epoll_wait', 'epoll_pwait', 'clock_n
 # The socket's buffers decide in how many pieces a large frame moves. For such an operation these are left out, and the margins doubled.
 SOCKET_CALLS = {'recvfrom', 'recvmsg', 'sendto', 'sendmsg', 'writev', 'sendfile', 'sendfile64'}
 SYSTEM_CALL = re.compile(r'^SYSCALL\[([\d,]+)\]\( *\d+\) (?:sys_)?(\w*) ?(.*)', re.MULTILINE)
-WOULD_BLOCK = 'Failure(0xb)'
+# Results that depend on how soon the client sends again: a read finds the socket empty, and a write after a pause first reads one byte of its page.
+TIMED_RESULTS = {'recvfrom': 'Failure(0xb)', 'preadv2': 'Success(0x1)'}
 # The arguments of the write to an eventfd that wakes a network thread.
 WAKE_UP = re.compile(r'\( \d+, \w+, 8 \)')
 # Rust's allocator, and the C library's below it. An optimized build inlines the first.
@@ -150,15 +151,13 @@ def repeat(client: pathlib.Path, node: Node, arguments: str, operations: int) ->
 
 def system_calls(trace: str) -> Iterator[str]:
     """The calls whose number does not depend on timing. A call that may block has its result on the next line of its thread."""
-    reading = set()
+    reading: dict[str, str] = {}
     for thread, name, rest in SYSTEM_CALL.findall(trace):
-        if name == 'recvfrom':
-            reading.add(thread)
-        elif thread in reading:
-            reading.remove(thread)
-            # Whether a read finds the socket empty depends on how soon the client sends again.
-            if WOULD_BLOCK not in rest:
-                yield 'recvfrom'
+        if name in TIMED_RESULTS:
+            reading[thread] = name
+        elif call := reading.pop(thread, None):
+            if TIMED_RESULTS[call] not in rest:
+                yield call
         elif name and name not in UNCOUNTED_CALLS and not (name == 'write' and WAKE_UP.match(rest)):
             yield name
 
