@@ -123,3 +123,20 @@ fn joiners_are_text() {
         assert!(broker.ok(command).contains(key), "{command}");
     }
 }
+
+/// The matches come in several parts, and each format still has one header and every match once.
+#[test]
+fn a_long_search_is_printed_as_it_goes() {
+    let broker = Broker::start();
+    shell(&broker, "seq -f hit%g 10100 | fencepost produce t/0").ok();
+    let search = |format: &str| broker.ok(&format!("topic search t --text hit --limit 10050 -o {format}"));
+    let expected = Vec::from_iter((0..10_050).map(|offset| offset.to_string()));
+    for (format, separator) in [("table", ' '), ("csv", ',')] {
+        let printed = search(format);
+        let offsets = printed.lines().skip(1).map(|line| line.split(separator).next().unwrap());
+        assert!(offsets.eq(&expected), "{format}");
+    }
+    assert_eq!(search("ndjson").lines().count(), expected.len());
+    let document = broker.json("topic search t --text hit --limit 10050");
+    assert_eq!(document["matches"].as_array().unwrap().len(), expected.len());
+}

@@ -46,24 +46,47 @@ impl Inspector {
     ///
     /// Differs from Kafka: an id without an open transaction passes no filter on the duration.
     pub async fn transactions(&self, filter: &TransactionFilter) -> Result<Transactions> {
+        Ok(self.first_transactions(filter, usize::MAX).await?.0)
+    }
+
+    /// [`Self::transactions`] with at most `idle_max` ids that have no open transaction. It also returns the ids that follow them,
+    /// for [`Self::next_transactions`].
+    pub async fn first_transactions(
+        &self,
+        filter: &TransactionFilter,
+        idle_max: usize,
+    ) -> Result<(Transactions, Vec<String>)> {
         let mut omissions = Omissions::default();
         let (open, idle) = self.matching_ids(filter, &mut omissions).await?;
+        let total = open.len() + idle.len();
         // The order depends on the age of every open one, but not on anything about the others.
         let limit = filter.limit.unwrap_or(usize::MAX);
-        let idle_wanted = idle.len().min(limit.saturating_sub(open.len()));
-        let left_out = idle.len() - idle_wanted;
-        let ids: Vec<String> = open.into_iter().chain(idle.into_iter().take(idle_wanted)).collect();
-        let mut transactions = Vec::new();
-        for (id, result) in self.after(&omissions).describe(&ids).await {
+        let mut idle = idle.into_iter().take(limit.saturating_sub(open.len()));
+        let ids: Vec<String> = open.into_iter().chain(idle.by_ref().take(idle_max)).collect();
+        let mut view = Transactions { at_ms: 0, total, transactions: Vec::new(), omissions: omissions.0 };
+        self.next_transactions(&mut view, filter, &ids).await;
+        view.transactions.truncate(limit);
+        Ok((view, idle.collect()))
+    }
+
+    /// Replaces the transactions of `view` with those of `ids`. An id that fails or no longer matches leaves its total.
+    pub async fn next_transactions(
+        &self,
+        view: &mut Transactions,
+        filter: &TransactionFilter,
+        ids: &[String],
+    ) {
+        let mut omissions = Omissions(std::mem::take(&mut view.omissions));
+        view.transactions.clear();
+        for (id, result) in self.after(&omissions).describe(ids).await {
             match result {
-                Ok(found) => transactions.extend(found.filter(|it| still_matches(it, filter))),
+                Ok(found) => view.transactions.extend(found.filter(|it| still_matches(it, filter))),
                 Err(error) => omissions.failed(format!("transactional id {id}"), &error),
             }
         }
-        transactions.sort_by_key(|it| it.started_at_ms.unwrap_or(i64::MAX));
-        let total = transactions.len() + left_out;
-        transactions.truncate(limit);
-        Ok(Transactions { at_ms: self.now_ms(), total, transactions, omissions: omissions.0 })
+        view.transactions.sort_by_key(|it| it.started_at_ms.unwrap_or(i64::MAX));
+        view.total -= ids.len().saturating_sub(view.transactions.len());
+        (view.at_ms, view.omissions) = (self.now_ms(), omissions.0);
     }
 
     /// One id. Needs DESCRIBE on it.

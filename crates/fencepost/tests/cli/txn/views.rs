@@ -4,7 +4,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use fencepost_client::consumer::Isolation;
-use fencepost_inspect::view::{AbortTarget, Outcome, Scope, Window};
+use fencepost_inspect::view::{AbortTarget, Outcome, Scope, TransactionFilter, Transactions, Window};
 use fencepost_inspect::{InspectError, limits, text};
 use fencepost_protocol::messages::{DeleteRecordsRequest, delete_records_request};
 use fencepost_protocol::{ApiKey, ResponseBody};
@@ -213,4 +213,22 @@ fn quoting_survives_a_shell() {
         [999, -1_000, 192_000, 3_600_000, 90_000_000].map(text::duration),
         ["999ms", "-1s", "3m 12s", "1h", "1d 1h"]
     );
+}
+
+/// The open id comes first, the limit applies to all parts together, and the total counts what it leaves out.
+#[tokio::test]
+async fn a_list_of_ids_comes_in_parts() {
+    let broker = start();
+    for id in ["a", "b", "c", "d"] {
+        end(&broker, &mut begin(&broker, id, 0), Commit);
+    }
+    let _open = begin(&broker, "z", 0);
+    let (it, filter) = (inspector(&broker), TransactionFilter { limit: Some(4), ..Default::default() });
+    let ids =
+        |view: &Transactions| Vec::from_iter(view.transactions.iter().map(|it| it.transactional_id.clone()));
+    let (mut view, rest) = it.first_transactions(&filter, 1).await.unwrap();
+    assert_eq!(ids(&view), ["z", "a"]);
+    it.next_transactions(&mut view, &filter, &rest).await;
+    assert_eq!(ids(&view), ["b", "c"]);
+    assert_eq!(view.total, 5);
 }

@@ -13,6 +13,8 @@ use crate::prelude::*;
 
 /// The matches of the search of a topic by default.
 const TOPIC_MATCHES: u32 = 1_000;
+/// A search prints its matches once it has this many, or after a few seconds.
+const HELD_MATCHES_MAX: usize = 5_000;
 
 #[derive(Args)]
 pub(super) struct Records {
@@ -214,12 +216,22 @@ impl Search {
         }
         let (total, limit) = (view.offsets_left(), self.limit.unwrap_or(TOPIC_MATCHES) as usize);
         let progress = session.progress("offsets", Some(total));
-        while !view.unsearched.is_empty() && view.matches.len() < limit {
-            inspector.search_on(&mut view, self.query(), limit).await?;
+        let (streams, mut printed) = (session.streams_rows(), 0);
+        let held_max = if streams { HELD_MATCHES_MAX } else { limit };
+        while !view.unsearched.is_empty() && printed + view.matches.len() < limit {
+            inspector.search_on(&mut view, self.query(), held_max.min(limit - printed)).await?;
             progress.set_position(total - view.offsets_left());
+            if streams && !view.matches.is_empty() {
+                progress.suspend(|| {
+                    if printed == 0 { session.print(&view) } else { session.print_more(&view) }
+                })?;
+                printed += view.matches.drain(..).len();
+            }
         }
         drop(progress);
-        session.print(&view)?;
+        if printed == 0 {
+            session.print(&view)?;
+        }
         if !view.unsearched.is_empty() {
             let left = view.offsets_left();
             session.warn(format!(

@@ -163,6 +163,16 @@ impl Session {
         self.printer.borrow_mut().view(serde_json::to_string(view))
     }
 
+    /// Whether the rows of a view with one table can be printed in parts, with [`Self::print_more`].
+    pub(crate) fn streams_rows(&self) -> bool {
+        self.printer.borrow().can_continue()
+    }
+
+    /// Prints the rows of `view` below those of the last one. A closed pipe is a failure with exit code 0 and no message.
+    pub(crate) fn print_more(&self, view: &impl Serialize) -> Result<(), Failure> {
+        self.printer.borrow_mut().more(serde_json::to_string(view))
+    }
+
     /// Prints the tables of several views, which stay on the screen together during a watch.
     pub(crate) fn print_together(&self, views: impl Iterator<Item = impl Serialize>) -> Result<(), Failure> {
         self.printer.borrow_mut().views(views.map(|view| serde_json::to_string(&view)).collect())

@@ -12,6 +12,9 @@ use fencepost_types::TRANSACTION_STATE_NAMES;
 use super::arguments::{Id, is_table, millis};
 use crate::prelude::*;
 
+/// A list describes and prints this many idle ids at a time.
+const HELD_IDS_MAX: usize = 5_000;
+
 /// The states that a list can show. A dead id is never listed.
 fn states() -> impl Iterator<Item = &'static str> {
     TRANSACTION_STATE_NAMES.into_iter().filter(|name| *name != "Dead")
@@ -66,10 +69,20 @@ impl Command for List {
             pattern: self.pattern.clone(),
             limit: self.limit,
         };
-        let view = session.inspector().await?.transactions(&filter).await?;
+        // The warning about producer ids needs all rows, and there is at most one for each of them.
+        let streams = session.streams_rows() && filter.producer_ids.is_empty();
+        let inspector = session.inspector().await?;
+        let (mut view, rest) =
+            inspector.first_transactions(&filter, if streams { HELD_IDS_MAX } else { usize::MAX }).await?;
         session.print(&view)?;
-        if view.total > view.transactions.len() && is_table(session) {
-            session.note(format!("Showing {} of {} ids.", view.transactions.len(), view.total));
+        let mut shown = view.transactions.len();
+        for ids in rest.chunks(HELD_IDS_MAX) {
+            inspector.next_transactions(&mut view, &filter, ids).await;
+            session.print_more(&view)?;
+            shown += view.transactions.len();
+        }
+        if view.total > shown && is_table(session) {
+            session.note(format!("Showing {shown} of {} ids.", view.total));
         }
         if view.omissions.is_empty() {
             warn_of_unmatched(session, &filter, &view);

@@ -91,6 +91,16 @@ impl Printer {
         }
     }
 
+    /// Whether [`Self::more`] can continue a view. JSON and YAML are one document, with fields behind the rows.
+    pub(crate) fn can_continue(&self) -> bool {
+        !matches!(self.text.format, Format::Json | Format::Yaml)
+    }
+
+    pub(crate) fn more(&mut self, json: serde_json::Result<String>) -> Result<(), Failure> {
+        let written = self.text.more(&Value::parse(&json.map_err(io::Error::from)?), &mut self.out);
+        self.check(written).and_then(|()| self.flush())
+    }
+
     pub(crate) fn item(&mut self, json: serde_json::Result<String>) -> Result<(), Failure> {
         self.has_written = true;
         let written = self.text.item(&json.map_err(io::Error::from)?, &mut self.out);
@@ -168,6 +178,15 @@ impl Renderer {
                 yaml::document(out, self.spec.path, view)
             }
             Format::Ndjson | Format::Csv => self.rows(view, is_first, out),
+        }
+    }
+
+    /// The rows of `view`, as further rows of the last one.
+    fn more(&mut self, view: &Value, out: &mut impl Write) -> io::Result<()> {
+        match self.format {
+            Format::Table | Format::Wide => self.layout.more(&self.spec.tables[0], view, out),
+            Format::Ndjson | Format::Csv => self.rows(view, false, out),
+            Format::Json | Format::Yaml => unreachable!("a document cannot be continued"),
         }
     }
 

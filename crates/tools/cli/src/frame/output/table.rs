@@ -93,16 +93,33 @@ impl Layout {
         if is_first {
             self.begin(spec, table);
         }
-        let cells = self.cells();
-        if let Some(screen) = self.screen {
-            return out
-                .write_all(self.fitted(table, (item, ""), vec![self.line(&cells, item)], screen).as_bytes());
-        }
-        if is_first {
+        if is_first && self.screen.is_none() {
             self.add_header();
         }
-        self.add_row(&cells, item);
-        self.write_pending(out)
+        self.append(table, (item, ""), out)
+    }
+
+    /// Continues the only table of the last view.
+    pub(super) fn more(&mut self, table: &Table, view: &Value, out: &mut impl Write) -> io::Result<()> {
+        self.at_ms = view["at_ms"].as_i64();
+        self.append(table, (view, table.path), out)
+    }
+
+    /// Writes the rows at a path of a value into the current table.
+    fn append(
+        &mut self,
+        table: &Table,
+        (value, path): (&Value, &str),
+        out: &mut impl Write,
+    ) -> io::Result<()> {
+        let cells = self.cells();
+        let Some(screen) = self.screen else {
+            fields::each(value, path, &mut |row| self.add_row(&cells, row));
+            return self.write_pending(out);
+        };
+        let mut lines = Vec::new();
+        fields::each(value, path, &mut |row| lines.push(self.line(&cells, row)));
+        out.write_all(self.fitted(table, (value, path), lines, screen).as_bytes())
     }
 
     /// Makes it the current table, and returns whether it is a list.
