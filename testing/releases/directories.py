@@ -33,6 +33,7 @@ SETTINGS = {
 }
 SECURITY = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users": "User:ANONYMOUS"}
 SERVE = ["serve", "--data", "data"]
+LOADED = "loaded"
 
 
 def fill(broker: Broker, has_security: bool) -> None:
@@ -99,16 +100,30 @@ def fill_share_group(broker: Broker) -> None:
     broker.call("consume jobs --share-group workers -c 1 --release")
 
 
+def fill_loaded(broker: Broker) -> None:
+    """A topic that a restore has loaded into the running broker. It begins above offset 0, and has a gap where records were aborted."""
+    broker.call("topic create original")
+    broker.call("produce original a b")
+    broker.call("produce original c --transactional-id loader --end abort")
+    broker.call("produce original d --transactional-id loader")
+    broker.call("topic delete-records original --before 1 -y")
+    with tempfile.TemporaryDirectory() as scratch:
+        broker.call("backup take --topic original", f"{scratch}/store")
+        run(broker.client, "backup", "restore", f"{scratch}/store", "--into", broker.bootstrap, "--topic", "original", "--as", LOADED)
+    broker.call("topic delete original -y")
+
+
 def contents(broker: Broker, has_security: bool) -> dict[str, Any]:
     """What clients see."""
     found: dict[str, Any] = {"topics": sorted(it["name"] for it in broker.call("topic list")["topics"])}
-    for topic in ["orders", "trimmed", "table"]:
+    loaded = [LOADED] if LOADED in found["topics"] else []
+    for topic in ["orders", "trimmed", "table", *loaded]:
         view = broker.call("topic describe", topic)
         found[f"id of {topic}"] = view["summary"]["topic_id"]
         found[f"offsets of {topic}"] = [only(it, "log_start_offset last_stable_offset high_watermark") for it in view["partitions"]]
         configs = broker.call("config get -t", topic)["configs"]
         found[f"settings of {topic}"] = {it["name"]: it["value"] for it in configs if "topic" in it["source"].lower()}
-    for partition in ["orders/0", "orders/1", "trimmed/0"]:
+    for partition in ["orders/0", "orders/1", "trimmed/0", *(f"{topic}/0" for topic in loaded)]:
         records = broker.call("consume -e --isolation read_uncommitted --show-markers", partition)
         found[f"records of {partition}"] = [only(it, "offset timestamp_ms status key value headers") for it in records]
     # The cleaner may go on, so only the newest value of each key counts.
@@ -144,6 +159,7 @@ def filled(binary: Path, client: Path, has_security: bool, is_tiered: bool, root
     with started(binary, client, SERVE, settings, root) as broker:
         fill(broker, has_security)
         if is_tiered:
+            fill_loaded(broker)
             tiered_topics.fill_disk(broker, root)
         yield broker
 
@@ -200,6 +216,11 @@ def go_on(broker: Broker, expected: dict[str, Any]) -> None:
         > identity["producer_id"],
     }
     compare({"committed values": ["before", "committed", "open", "behind", "later"], "staged offset": 5, "a new producer id": True}, outcome)
+    if LOADED in expected["topics"]:
+        broker.call("produce", LOADED, "e")
+        records = [(it["offset"], it["value"]) for it in broker.call("consume -e", LOADED)]
+        next_offset = expected[f"offsets of {LOADED}"][0]["high_watermark"]
+        compare({"loaded records": [(1, "b"), (4, "d"), (next_offset, "e")]}, {"loaded records": records})
     if "jobs" in expected["topics"]:
         jobs = run(broker.client, "consume", "jobs", "--share-group=workers", "-c", "2", "-f", "%s:%c ", "-b", broker.bootstrap)
         compare({"jobs and their deliveries": ["b:2", "c:1"]}, {"jobs and their deliveries": jobs.split()})
