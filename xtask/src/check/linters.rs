@@ -13,9 +13,9 @@ pub const REQUIREMENTS: &str = "testing/lint/requirements.txt";
 const GO_MODULES: [&str; 3] =
     ["testing/interop/matrix/go", "testing/interop/testcontainers/go", "examples/go"];
 const ACTIONLINT: &str = "1.7.12";
-const CHECKSTYLE: &str = "10.26.1";
+const CHECKSTYLE: &str = "14.6.0";
 const LYCHEE: &str = "0.23.0";
-const OXLINT: &str = "1.99.0";
+const OXLINT: &str = "1.101.0";
 
 /// Runs ruff on all Python, and mypy on all that `testing/mypy.ini` does not exclude.
 pub fn python() -> Result<()> {
