@@ -28,7 +28,7 @@ esac
 for argument; do
   shift
   case "$argument" in
-    --emit=* | --json=*) ;;
+    --emit=* | --json=* | --force-warn=unused_crate_dependencies) ;;
     *) set -- "$@" "$argument" ;;
   esac
 done

@@ -20,8 +20,7 @@ use crate::{tools, workspace};
 
 /// Links the C library statically. This cannot go in `.cargo/config.toml`: without `--target`, which moves
 /// the build directory, it would also apply to procedural macros, which must be shared objects.
-/// The flags of that file are replaced, and so repeated here.
-pub const STATIC_FLAGS: [&str; 2] = ["-Ctarget-feature=+crt-static", "-Csymbol-mangling-version=v0"];
+pub const STATIC_FLAGS: [&str; 1] = ["-Ctarget-feature=+crt-static"];
 /// Names an executable that all tasks take for the shipped one.
 pub const GIVEN: &str = "FENCEPOST_DIST";
 /// The Linux target that Rust links with lld.
@@ -245,10 +244,7 @@ fn is_whole(content: &[u8]) -> Result<()> {
             true => part.dynamic(endian, content)?.unwrap_or_default(),
             false => &[],
         };
-        ensure!(
-            entries.iter().all(|entry| entry.tag32(endian) != Some(elf::DT_NEEDED)),
-            "it needs shared objects"
-        );
+        ensure!(entries.iter().all(|entry| entry.d_tag(endian) != elf::DT_NEEDED), "it needs shared objects");
     }
     Ok(())
 }

@@ -90,7 +90,7 @@ def main() -> None:
     options = parser.parse_args()
     patterns = dict.fromkeys(pattern(name) for names in hot_functions(options.executable, options.scratch) for name in names)
     if not any('fencepost_broker' in one for one in patterns):
-        raise SystemExit('the executable needs its symbols, and the flags of .cargo/config.toml')
+        raise SystemExit('the executable needs its symbols')
     LIST.write_text(HEADING + ''.join(f'{one}\n' for one in patterns))
     print(f'{len(patterns)} functions are in {LIST.relative_to(ROOT)}')
 

@@ -1,7 +1,5 @@
 //! A partition leader: the wiring around [`ProducerStates`], and a reader with `read_committed`.
 
-use std::convert::Infallible;
-
 use fencepost_partition::{
     AbortedTxn, AppendOrigin, BatchContent, BatchFacts, ProducerStates, Staged, VerificationGuard,
     collect_aborted,
@@ -42,8 +40,7 @@ impl Partition {
 
     pub(crate) fn read_committed(&self) -> Vec<Record> {
         let end = self.last_stable_offset();
-        let Ok(aborted) =
-            collect_aborted(Offset(0), end, self.aborted.iter().copied().map(Ok::<_, Infallible>));
+        let Ok(aborted) = collect_aborted(Offset(0), end, self.aborted.iter().copied().map(Ok::<_, !>));
         let is_aborted = |offset: &Offset, producer_id: ProducerId| {
             let mut own = aborted.iter().filter(|txn| txn.producer_id == producer_id);
             own.any(|txn| (txn.first_offset..txn.last_offset).contains(offset))

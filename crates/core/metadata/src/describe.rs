@@ -269,7 +269,7 @@ fn entry(key: &'static Key, chain: Vec<SourcedValue>, read_only: bool, shows_syn
         .filter(|_| shows_synonyms)
         .map(|sourced| SynonymEntry {
             name: sourced.name.to_string(),
-            value: Some(sourced.value).filter(|_| !is_sensitive),
+            value: (!is_sensitive).then_some(sourced.value),
             source: sourced.source,
         })
         .collect();

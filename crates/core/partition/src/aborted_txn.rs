@@ -59,8 +59,8 @@ impl AbortedTxn {
         bytes[..2].copy_from_slice(&VERSION.to_be_bytes());
         let numbers =
             [self.producer_id.0, self.first_offset.0, self.last_offset.0, self.last_stable_offset.0];
-        for (field, number) in bytes[2..].chunks_exact_mut(8).zip(numbers) {
-            field.copy_from_slice(&number.to_be_bytes());
+        for (field, number) in bytes[2..].as_chunks_mut().0.iter_mut().zip(numbers) {
+            *field = number.to_be_bytes();
         }
         bytes
     }

@@ -2,7 +2,6 @@
 //! `testdata/golden/*/log.txt` holds the batches and a live broker's responses.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
 use std::fs;
 use std::path::PathBuf;
 
@@ -274,8 +273,7 @@ fn fetches_name_the_aborted_transactions() {
             let upper_bound = last.next_offset();
             let segment = partition.segments.iter().rfind(|base| **base <= fetch.from).unwrap();
             let entries = aborted.iter().filter(|entry| entry.last_offset >= *segment);
-            let Ok(found) =
-                collect_aborted(fetch.from, upper_bound, entries.map(|entry| Ok::<_, Infallible>(*entry)));
+            let Ok(found) = collect_aborted(fetch.from, upper_bound, entries.map(|entry| Ok::<_, !>(*entry)));
             let named: BTreeSet<_> =
                 found.iter().map(|entry| (entry.producer_id.0, entry.first_offset.0)).collect();
             let needed: BTreeSet<_> = aborted

@@ -3,7 +3,6 @@
 //! matches a naive scan of the log.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
 
 use fencepost_partition::{
     AbortedTxn, AppendOrigin, BatchContent, BatchFacts, Marker, ProducerStates, Staged, VerificationGuard,
@@ -309,7 +308,7 @@ impl Replica {
                 let (from, to) = (from.base_offset, to.next_offset());
                 // The index of the segment read, and of the later ones.
                 let entries = self.aborted.iter().filter(|entry| entry.last_offset >= from);
-                let Ok(found) = collect_aborted(from, to, entries.map(|entry| Ok::<_, Infallible>(*entry)));
+                let Ok(found) = collect_aborted(from, to, entries.map(|entry| Ok::<_, !>(*entry)));
                 let found: Vec<_> =
                     found.iter().map(|entry| (entry.first_offset, entry.producer_id)).collect();
                 let is_hidden = |txn: &&Txn| {

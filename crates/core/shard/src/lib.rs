@@ -47,7 +47,7 @@ pub trait Shard {
     type Request;
     /// A record in the shard's log.
     type Record: Record;
-    /// A change to the soft state. Shards without soft state use [`core::convert::Infallible`].
+    /// A change to the soft state. Shards without soft state use `!`.
     type Soft;
     /// The result of a request, delivered once the records are durable.
     type Reply;

@@ -25,7 +25,7 @@ pub fn builder(tls: &TlsConfig) -> Result<ClientBuilder, String> {
         }
     });
     Ok(ClientBuilder::new()
-        .use_preconfigured_tls(rustls_config(tls, offer(&[])?)?)
+        .tls_backend_preconfigured(rustls_config(tls, offer(&[])?)?)
         .redirect(redirects)
         .referer(false)
         .user_agent(USER_AGENT))
@@ -42,7 +42,7 @@ pub fn direct(url: &Url, mut properties: Vec<(String, String)>) -> Result<Client
         Some(tls) => offer(&properties).and_then(|offer| rustls_config(&tls, offer)),
         None => trusting_nobody(),
     };
-    let builder = ClientBuilder::new().use_preconfigured_tls(tls.map_err(ClientError::Config)?);
+    let builder = ClientBuilder::new().tls_backend_preconfigured(tls.map_err(ClientError::Config)?);
     let builder =
         builder.no_proxy().redirect(Policy::none()).pool_max_idle_per_host(0).user_agent(USER_AGENT);
     builder.build().map_err(|error| ClientError::Config(describe(error)))

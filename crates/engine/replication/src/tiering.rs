@@ -189,7 +189,7 @@ impl Host for Settings {
     }
 
     fn id_in_cluster(&self) -> Option<BrokerId> {
-        Some(self.link.cluster.node_id).filter(|_| !self.link.cluster.is_standalone())
+        (!self.link.cluster.is_standalone()).then_some(self.link.cluster.node_id)
     }
 
     fn brokers_with_store(&self) -> Vec<BrokerId> {

@@ -655,7 +655,7 @@ fn wrong_indexes_are_made_anew() {
     killed().with(&first("index"), |index| index.truncate(index.len() - 1)).recovers_to(60, "an odd size");
     let garbage = |index: &mut Vec<u8>| index.fill(0xff);
     killed().with(&first("index"), garbage).with(&first("timeindex"), garbage).recovers_to(60, "0xFF");
-    let shift = |index: &mut Vec<u8>| index.chunks_exact_mut(8).for_each(|entry| entry[7] += 1);
+    let shift = |index: &mut Vec<u8>| index.as_chunks_mut::<8>().0.iter_mut().for_each(|entry| entry[7] += 1);
     killed().with(&first("index"), shift).recovers_to(60, "every position one too high");
     killed().without(".txnindex").recovers_to(60, "no transaction index");
     killed().with(&first("txnindex"), |index| index.truncate(index.len() - 1)).recovers_to(60, "a torn one");

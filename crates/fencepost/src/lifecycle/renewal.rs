@@ -30,9 +30,9 @@ impl Renewable {
     }
 
     /// Applies each renewal. An unusable one is reported once, and the previous certificates stay.
-    pub(super) async fn follow(&self, server: &Server) -> std::convert::Infallible {
+    pub(super) async fn follow(&self, server: &Server) -> ! {
         if !self.written.iter().any(|(key, _)| is_pem_key(key)) {
-            return std::future::pending().await;
+            std::future::pending::<!>().await
         }
         let mut last = None;
         loop {

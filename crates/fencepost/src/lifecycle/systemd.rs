@@ -2,7 +2,6 @@
 //!
 //! Source: sd_notify(3).
 
-use std::convert::Infallible;
 use std::fmt::Write as _;
 use std::io;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
@@ -37,9 +36,9 @@ impl Systemd {
     }
 
     /// Pings the watchdog, but only while the broker is alive. systemd restarts it when the pings stop.
-    pub async fn feed_watchdog(&self, health: &Health) -> Infallible {
+    pub async fn feed_watchdog(&self, health: &Health) -> ! {
         let (Some(_), Some(interval)) = (&self.0, watchdog_interval()) else {
-            return std::future::pending().await;
+            std::future::pending::<!>().await
         };
         loop {
             let checkup = health.check();

@@ -1,6 +1,5 @@
 use alloc::string::ToString;
 use alloc::vec::Vec;
-use core::convert::Infallible;
 
 use fencepost_types::{Offset, ProducerId};
 
@@ -16,7 +15,7 @@ fn entry(producer_id: i64, first: i64, last: i64, stable: i64) -> AbortedTxn {
 }
 
 fn collect(from: i64, upper_bound: i64, entries: &[AbortedTxn]) -> Vec<(i64, i64)> {
-    let entries = entries.iter().map(|entry| Ok::<_, Infallible>(*entry));
+    let entries = entries.iter().map(|entry| Ok::<_, !>(*entry));
     let Ok(found) = collect_aborted(Offset(from), Offset(upper_bound), entries);
     found.iter().map(|entry| (entry.producer_id.0, entry.first_offset.0)).collect()
 }
@@ -74,7 +73,7 @@ fn the_walk_stops_on_the_last_stable_offset_alone() {
     let read = core::cell::Cell::new(0);
     let counted = entries.iter().map(|entry| {
         read.set(read.get() + 1);
-        Ok::<_, Infallible>(*entry)
+        Ok::<_, !>(*entry)
     });
     let Ok(found) = collect_aborted(Offset(0), Offset(5), counted);
     assert_eq!((found.len(), read.get()), (1, 3));

@@ -123,11 +123,11 @@ impl Writer {
             let block = core::mem::take(&mut self.pending);
             self.write_block(&block);
         }
-        let mut blocks = plain.chunks_exact(BLOCK_BYTES);
-        for block in &mut blocks {
+        let (blocks, rest) = plain.as_chunks::<BLOCK_BYTES>();
+        for block in blocks {
             self.write_block(block);
         }
-        self.pending.extend_from_slice(blocks.remainder());
+        self.pending.extend_from_slice(rest);
     }
 
     pub(super) fn bytes_out(&self) -> usize {

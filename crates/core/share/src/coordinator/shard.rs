@@ -1,7 +1,6 @@
 //! The state machine of one partition of `__share_group_state`.
 
 use alloc::collections::BTreeMap;
-use core::convert::Infallible;
 
 use fencepost_shard::{Decision, LogPosition, Shard, Token};
 use fencepost_types::{Deadline, Now, Offset};
@@ -72,7 +71,7 @@ impl ShareShard {
 impl Shard for ShareShard {
     type Request = Request;
     type Record = ShareRecord;
-    type Soft = Infallible;
+    type Soft = !;
     type Reply = Reply;
     type Refusal = Refusal;
 
@@ -81,7 +80,7 @@ impl Shard for ShareShard {
         now: Now,
         token: Token,
         request: &Request,
-    ) -> Result<Decision<ShareRecord, Infallible, Reply>, Refusal> {
+    ) -> Result<Decision<ShareRecord, !, Reply>, Refusal> {
         match request {
             Request::Partition { key, operation, exists } => {
                 let target = Target {
@@ -114,7 +113,7 @@ impl Shard for ShareShard {
         }
     }
 
-    fn absorb(&mut self, _: Now, soft: Infallible) {
+    fn absorb(&mut self, _: Now, soft: !) {
         match soft {}
     }
 

@@ -44,7 +44,7 @@ impl ReceiveBudget {
 
     fn take(&self, bytes: usize) -> bool {
         let reduced = |free: usize| (bytes <= free / STEPS_LEFT_MIN).then(|| free - bytes);
-        self.free_bytes.fetch_update(Relaxed, Relaxed, reduced).is_ok()
+        self.free_bytes.try_update(Relaxed, Relaxed, reduced).is_ok()
     }
 
     fn is_scarce(&self) -> bool {

@@ -74,7 +74,7 @@ impl Leases {
         let raised = Lease { peak_bytes: bytes, until };
         let sum_max = if bytes > SMALL_BYTES_MAX { reserve_bytes / 4 * 3 } else { reserve_bytes };
         let add = |sum| Some(sum + raised.bytes() - leased_bytes).filter(|sum| *sum <= sum_max);
-        if bytes > 0 && self.bytes.fetch_update(Relaxed, Relaxed, add).is_ok() {
+        if bytes > 0 && self.bytes.try_update(Relaxed, Relaxed, add).is_ok() {
             leases.insert(hash, raised);
         }
     }

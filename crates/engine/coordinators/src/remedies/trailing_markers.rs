@@ -99,7 +99,7 @@ impl TrailingMarkers {
         for (slot, lookup) in lookups.into_iter().enumerate() {
             let admit = |count| (count < LOOKUPS_MAX).then_some(count + 1);
             match lookup
-                .filter(|_| self.lookups.fetch_update(Ordering::Relaxed, Ordering::Relaxed, admit).is_ok())
+                .filter(|_| self.lookups.try_update(Ordering::Relaxed, Ordering::Relaxed, admit).is_ok())
             {
                 None => found.put(cx, slot, None),
                 Some((leader, lookup)) if leader == self.cluster.node_id => own.push((slot, lookup)),

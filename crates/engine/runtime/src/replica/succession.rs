@@ -56,7 +56,7 @@ impl Gate {
 
     fn enter(&self, side: i64) -> Option<Ticket> {
         let entered =
-            self.0.fetch_update(SeqCst, SeqCst, |count| (count.signum() != -side).then_some(count + side));
+            self.0.try_update(SeqCst, SeqCst, |count| (count.signum() != -side).then_some(count + side));
         entered.ok().map(|_| Ticket(Arc::clone(&self.0), side))
     }
 }

@@ -1,6 +1,5 @@
 //! Shards through elections and resignations, shown with the smallest possible coordinator: a counter.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -35,7 +34,7 @@ enum Request {
 impl Shard for Counter {
     type Request = Request;
     type Record = Incremented;
-    type Soft = Infallible;
+    type Soft = !;
     type Reply = Option<u32>;
     type Refusal = Full;
 
@@ -44,7 +43,7 @@ impl Shard for Counter {
         _: Now,
         token: Token,
         request: &Request,
-    ) -> Result<Decision<Incremented, Infallible, Option<u32>>, Full> {
+    ) -> Result<Decision<Incremented, !, Option<u32>>, Full> {
         match request {
             Request::Increment if self.0 == 3 => Err(Full),
             Request::Increment => Ok(Decision::write(vec![Incremented], token, Some(self.0 + 1))),
@@ -60,7 +59,7 @@ impl Shard for Counter {
         self.0 += 1;
     }
 
-    fn absorb(&mut self, _: Now, _: Infallible) {}
+    fn absorb(&mut self, _: Now, _: !) {}
 
     fn next_deadline(&self) -> Option<Deadline> {
         Some(Deadline::Mono(later(1_000 * (1 + i64::from(self.0))).mono))

@@ -2,7 +2,6 @@
 //!
 //! Differs from Kafka, which stores each index as an object without a checksum. A missing `.txnindex` there passes for an empty one.
 
-use std::convert::Infallible;
 use std::ops::Range;
 
 use bytes::Bytes;
@@ -52,8 +51,7 @@ impl Description {
     /// The aborted transactions that overlap `offsets`.
     pub(crate) fn aborted_in(&self, offsets: &Range<Offset>) -> Vec<AbortedTxn> {
         let later = &self.aborted[self.aborted.partition_point(|txn| txn.last_offset < offsets.start)..];
-        let Ok(found) =
-            collect_aborted(offsets.start, offsets.end, later.iter().copied().map(Ok::<_, Infallible>));
+        let Ok(found) = collect_aborted(offsets.start, offsets.end, later.iter().copied().map(Ok::<_, !>));
         found
     }
 

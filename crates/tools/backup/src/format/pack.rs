@@ -167,7 +167,7 @@ impl Pack {
         let is_complete = index.len() as u64 == self.object.bytes - index_start;
         let index = is_complete.then(|| proven_rows(index)).flatten().ok_or_else(damage)?;
         let (mut rows, mut position) = (Vec::new(), 0);
-        for mut row in index.chunks_exact(ROW_BYTES) {
+        for mut row in index.as_chunks::<ROW_BYTES>().0.iter().map(|row| &row[..]) {
             let piece = Piece {
                 chain: row.get_u64(),
                 from_offset: row.get_i64(),

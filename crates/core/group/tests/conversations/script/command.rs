@@ -168,7 +168,7 @@ impl World {
         for word in &line.words[2..] {
             let Some((place, value)) = word.split_once('=') else { continue };
             let (topic, partition) = place.split_once('/').expect("topic/partition");
-            let (offset, metadata) = value.split_once(':').map_or((value, ""), |pair| pair);
+            let (offset, metadata) = value.split_once(':').unwrap_or((value, ""));
             let partition = PartitionOffset {
                 partition: PartitionIndex(partition.parse().expect("a partition")),
                 offset: Offset(offset.parse().expect("an offset")),

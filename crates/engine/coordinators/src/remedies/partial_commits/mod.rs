@@ -274,7 +274,7 @@ impl PartialCommits {
     ) {
         let (this, bytes) = (Arc::clone(self), QUESTION_BYTES + line.len());
         let admit = |waiting| (waiting < WAITING_BYTES_MAX).then_some(waiting + bytes);
-        if line.len() > LINE_BYTES_MAX || self.waiting_bytes.fetch_update(Relaxed, Relaxed, admit).is_err() {
+        if line.len() > LINE_BYTES_MAX || self.waiting_bytes.try_update(Relaxed, Relaxed, admit).is_err() {
             return then(cx, Err(ErrorCode::NetworkException));
         }
         questions.ask(cx, broker, line, move |cx, reply| {

@@ -3,7 +3,6 @@
 //! Source: Kafka ShareCoordinatorService.
 
 use std::collections::BTreeSet;
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -162,7 +161,7 @@ impl ShardHost for ShareStateHost {
         cx: &Cx,
         shard: &ShareShard,
         request: &Request,
-        _: &Decision<ShareRecord, Infallible, Reply>,
+        _: &Decision<ShareRecord, !, Reply>,
     ) -> Result<(), ErrorCode> {
         let Request::Partition { key, operation: Operation::Initialize(..), .. } = request else {
             return Ok(());

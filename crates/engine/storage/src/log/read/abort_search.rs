@@ -1,7 +1,5 @@
 //! Collects the aborted transactions of a read. Old index entries are on disk, and are read without the log's lock.
 
-use std::convert::Infallible;
-
 use fencepost_partition::{AbortedTxn, collect_aborted};
 use fencepost_types::Offset;
 
@@ -108,7 +106,7 @@ impl AbortSearch {
         // The last entry of a block tells whether the search must go on behind it.
         let entries = known.map(|(entry, block)| {
             unread.extend(block);
-            Ok::<_, Infallible>(entry)
+            Ok::<_, !>(entry)
         });
         let Ok(found) = collect_aborted(from, upper_bound, entries);
         Self { from, upper_bound, ceiling: None, found, is_remote: false, unread, failure, lease: None }
@@ -149,7 +147,7 @@ impl AbortSearch {
             Ok(Some(mut entries)) => {
                 // The last one was in memory.
                 entries.pop();
-                let entries = entries.into_iter().map(Ok::<_, Infallible>);
+                let entries = entries.into_iter().map(Ok::<_, !>);
                 let Ok(found) = collect_aborted(self.from, self.upper_bound, entries);
                 self.found.extend(found);
             }

@@ -47,8 +47,8 @@ impl Record {
         };
         let mut bytes = [0; RECORD_BYTES];
         bytes[..4].copy_from_slice(&kind.to_be_bytes());
-        for (field, number) in bytes[4..].chunks_exact_mut(8).zip(numbers) {
-            field.copy_from_slice(&number.to_be_bytes());
+        for (field, number) in bytes[4..].as_chunks_mut().0.iter_mut().zip(numbers) {
+            *field = number.to_be_bytes();
         }
         let checksum = crc32c::crc32c(&bytes[..CHECKSUM_AT]);
         bytes[CHECKSUM_AT..].copy_from_slice(&checksum.to_be_bytes());

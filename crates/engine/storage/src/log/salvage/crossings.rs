@@ -55,8 +55,8 @@ pub(super) fn crossings(
     let mut replay = Replay::before(disk, rules, survey.holes[0].offsets.start)?;
     let from = replay.producers.map_end_offset();
     let mut holes = survey.holes.iter().zip(remains).enumerate().peekable();
-    for at in rules.files.holding(from).clamp(survey.first, survey.holes[0].segment)..=survey.end.0 {
-        let source = &rules.files.segments[at];
+    let first = rules.files.holding(from).clamp(survey.first, survey.holes[0].segment);
+    for (at, source) in rules.files.segments.iter().enumerate().take(survey.end.0 + 1).skip(first) {
         let end = if at == survey.end.0 { survey.end.1 } else { source.bytes };
         let mut walk = Scan::walk(&*source.file, 0, end);
         loop {

@@ -118,8 +118,9 @@ impl Log {
         self.replayed_from = replayed_from;
         let from = loaded?;
         let mut parts = Vec::new();
-        for at in self.floor_index(from).unwrap_or(0)..=last {
-            let segment = &self.segments[at];
+        for (at, segment) in
+            self.segments.iter().enumerate().take(last + 1).skip(self.floor_index(from).unwrap_or(0))
+        {
             let Some(first) = find_batch(segment, from)? else { continue };
             let end = if at == last { position } else { segment.bytes };
             parts.push(Part {

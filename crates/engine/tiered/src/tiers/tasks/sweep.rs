@@ -187,7 +187,7 @@ impl Sweep {
                 |stem: Stem| state.log.remote().and_then(|remote| remote.segment_at(stem.base_offset));
             let evidence = match &self.others {
                 Some(others) => others.limit(look, evidence(look, &state.log))?,
-                None => Some(evidence(look, &state.log)).filter(|_| look.peers.others.is_empty())?,
+                None => look.peers.others.is_empty().then(|| evidence(look, &state.log))?,
             };
             let interrupted = tiers.attempts.interrupted(self.folder);
             Some(judge(evidence, &|stem| {

@@ -178,7 +178,7 @@ impl Command for Produce {
         let format = LineFormat::new(session, self.key_separator.as_deref(), &properties)?;
         let delivery = self.delivery(session)?;
         let mut batching =
-            Batching::new(session, Some(self.compression.value).filter(|_| self.compression.is_given))?;
+            Batching::new(session, self.compression.is_given.then_some(self.compression.value))?;
         batching.send_bytes_max = batching.send_bytes_max.min(self.batch_bytes);
         let mut encoder = self.encoding.encoder(session, &self.place.topic)?;
         if !encoder.encodes_text() {
@@ -320,7 +320,7 @@ fn batch_bytes(text: &str) -> Result<usize, String> {
     bytes.ok_or_else(|| format!("expected at most {}MiB", LINE_BYTES_MAX >> 20))
 }
 
-fn header(text: &str) -> Result<RecordHeader, std::convert::Infallible> {
+fn header(text: &str) -> Result<RecordHeader, !> {
     let (key, value) = text.split_once('=').unzip();
     Ok(RecordHeader {
         key: key.unwrap_or(text).to_owned().into(),
