@@ -108,7 +108,7 @@ def fill_loaded(broker: Broker) -> None:
     broker.call("produce original d --transactional-id loader")
     broker.call("topic delete-records original --before 1 -y")
     with tempfile.TemporaryDirectory() as scratch:
-        broker.call("backup take --topic original", f"{scratch}/store")
+        broker.call("backup take", f"{scratch}/store")
         run(broker.client, "backup", "restore", f"{scratch}/store", "--into", broker.bootstrap, "--topic", "original", "--as", LOADED)
     broker.call("topic delete original -y")
 
