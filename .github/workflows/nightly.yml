@@ -10,7 +10,7 @@ permissions:
 
 env:
   # The compiler's profile in xtask fits only this version.
-  RUSTUP_TOOLCHAIN: 1.95.0
+  RUSTUP_TOOLCHAIN: 1.100.1
   OPEN_FAILURES: testing/releases/open-failures.jsonl
   KEPT_FAILURES: target/xtask/results/open-failures.jsonl
 
@@ -24,6 +24,21 @@ jobs:
           # Some parts compare with the last release.
           fetch-depth: 0
           persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version-file: .python-version
+      - uses: actions/setup-java@v5
+        with:
+          distribution: temurin
+          java-version: 25
+      - uses: actions/setup-go@v6
+        with:
+          go-version-file: testing/interop/matrix/go/go.mod
+          cache: false
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 26
+      # With it, xtask installs what the runner lacks, such as Maven 3.10.
       - uses: mamba-org/setup-micromamba@v2
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component clippy,rustfmt,llvm-tools
       # With the earlier results, each night continues with the parts that have waited longest.
