@@ -1,17 +1,17 @@
 """Gives a backup's store a long history, so that nobody has to wait for days. Source: crates/tools/backup/src/format, format 1.
 
-It calls the system's libxxhash and libzstd, which apt itself needs.
+It calls the system's libxxhash, which apt itself needs.
 """
 import ctypes
 import functools
 import json
 from collections.abc import Mapping
+from compression import zstd
 from typing import Any
 
 # The default of `backup run`.
 EVERY_MS = 5000
 FULL_EVERY = 64
-CHANGES_BYTES_MAX = 1 << 20
 MAPS = ('chains', 'renewals', 'packs')
 # A zstd frame with a window of 128 KiB, which is also the most that its one raw block can hold.
 FRAME_HEAD = b'\x28\xb5\x2f\xfd\x00\x38'
@@ -73,22 +73,19 @@ def _entry(head: Mapping[str, Any], body: bytes) -> bytes:
 
 
 @functools.cache
-def _function(library: str, name: str, result: Any) -> Any:
-    function = ctypes.CDLL(library)[name]
-    function.restype = result
+def _xxh3() -> Any:
+    function = ctypes.CDLL('libxxhash.so.0').XXH3_128bits
+    function.restype = _Wide
     return function
 
 
 def _checksum(content: bytes) -> int:
-    wide = _function('libxxhash.so.0', 'XXH3_128bits', _Wide)(content, ctypes.c_size_t(len(content)))
+    wide = _xxh3()(content, ctypes.c_size_t(len(content)))
     return int(wide.high << 64 | wide.low)
 
 
 def _changes(entry: bytes) -> Any:
-    body, room = entry.partition(b'\n')[2], ctypes.create_string_buffer(CHANGES_BYTES_MAX)
-    size = _function('libzstd.so.1', 'ZSTD_decompress', ctypes.c_size_t)(room, ctypes.c_size_t(len(room)), body, ctypes.c_size_t(len(body)))
-    assert size <= len(room), 'the entry cannot be decompressed'
-    return json.loads(room.raw[:size])
+    return json.loads(zstd.decompress(entry.partition(b'\n')[2]))
 
 
 def _frame(content: bytes) -> bytes:

@@ -1,6 +1,5 @@
 """Namespaces and cgroups of a test's own, with no route out, for programs that expect to own a machine: Kubernetes and systemd."""
 import contextlib
-import ctypes
 import os
 import pathlib
 import subprocess
@@ -11,8 +10,6 @@ from unittest import mock
 import pytest
 
 ENCLOSE = pathlib.Path(__file__).resolve().with_name('enclose.sh')
-CLONE_FS = 0x200
-CLONE_NEWNS = 0x20000
 
 
 def cannot_run(why: str) -> NoReturn:
@@ -54,10 +51,10 @@ def network_of(pid: int, resolver: pathlib.Path | None = None) -> Iterator[None]
         undo.enter_context(mock.patch.dict(os.environ, direct, clear=True))
         undo.enter_context(_returning('net'))
         with open(f'/proc/{pid}/ns/net') as network:
-            _call('setns', network.fileno(), 0)
+            os.setns(network)
         if resolver:
             undo.enter_context(_returning('mnt'))
-            _call('unshare', CLONE_NEWNS)
+            os.unshare(os.CLONE_NEWNS)
             subprocess.run(['mount', '--make-rprivate', '/'], check=True)
             subprocess.run(['mount', '--bind', resolver, '/etc/resolv.conf'], check=True)
         yield
@@ -72,15 +69,9 @@ def _returning(kind: str) -> Iterator[None]:
             yield
         finally:
             # A thread cannot change its mount namespace while it shares its working directory with another.
-            _call('unshare', CLONE_FS)
-            _call('setns', namespace.fileno(), 0)
+            os.unshare(os.CLONE_FS)
+            os.setns(namespace)
             os.chdir(directory)
-
-
-def _call(function: str, *arguments: int) -> None:
-    """Python has these system calls only from 3.12 on."""
-    if getattr(ctypes.CDLL(None, use_errno=True), function)(*arguments) != 0:
-        raise OSError(f'{function}: {os.strerror(ctypes.get_errno())}')
 
 
 def _child(pid: int) -> int:

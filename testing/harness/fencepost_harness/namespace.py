@@ -1,11 +1,8 @@
 """Linux namespaces that have no name, so nothing is left of one after its last process."""
 import contextlib
-import ctypes
 import os
 import subprocess
 from collections.abc import Iterator
-
-CLONE_NEWNET = 0x40000000
 
 
 class Namespace:
@@ -42,13 +39,8 @@ class NetworkNamespace(Namespace):
     def entered(self) -> Iterator[None]:
         """Within the block, the calling thread is on this network. The sockets, threads and programs that it makes stay there."""
         with open('/proc/thread-self/ns/net') as outside, open(f'/proc/{self.pid}/ns/net') as inside:
-            _enter(inside.fileno())
+            os.setns(inside, os.CLONE_NEWNET)
             try:
                 yield
             finally:
-                _enter(outside.fileno())
-
-
-def _enter(descriptor: int) -> None:
-    if ctypes.CDLL(None, use_errno=True).setns(descriptor, CLONE_NEWNET):
-        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+                os.setns(outside, os.CLONE_NEWNET)
