@@ -68,6 +68,8 @@ def maven(project: str, version: str = NEWEST) -> str:
     mark = built / 'source.txt'
     with locked('maven'):
         if not mark.exists() or mark.read_text() != source:
+            # Maven would leave the jars of earlier versions on the class path.
+            shutil.rmtree(built / 'jars', ignore_errors=True)
             subprocess.run(['mvn', '-q', '-B', '-Dstyle.color=never', 'compile', 'dependency:copy-dependencies', '-DincludeScope=runtime',
                             '-f', INTEROP / project / 'pom.xml', f'-Dkafka.version={version}', f'-Doutput.directory={built}',
                             f'-DoutputDirectory={built}/jars'], check=True)
