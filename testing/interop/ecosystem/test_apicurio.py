@@ -12,6 +12,7 @@ from .program import RECOVERY_S, Program
 
 pytestmark = pytest.mark.only_ours
 
+# The newest release whose server can be fetched with Maven.
 APICURIO = '2.3.1.Final'
 COMPATIBLE = '/apis/ccompat/v6'
 NATIVE = '/apis/registry/v2'

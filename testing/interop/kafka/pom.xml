@@ -7,6 +7,7 @@
   <packaging>pom</packaging>
   <properties>
     <kafka.version>4.4.0</kafka.version>
+    <!-- The tests serve these jars to `fencepost controller`, so this is the version in its jars.txt. -->
     <log4j.version>2.25.1</log4j.version>
   </properties>
   <dependencies>

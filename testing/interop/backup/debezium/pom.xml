@@ -6,7 +6,7 @@
   <version>1</version>
   <packaging>pom</packaging>
   <properties>
-    <connect.version>4.3.1</connect.version>
+    <connect.version>4.4.0</connect.version>
     <debezium.version>3.7.1.Final</debezium.version>
     <output.directory>${project.basedir}/target</output.directory>
   </properties>
@@ -24,7 +24,13 @@
     <dependency>
       <groupId>org.slf4j</groupId>
       <artifactId>slf4j-jdk14</artifactId>
-      <version>1.7.36</version>
+      <version>2.0.20</version>
+    </dependency>
+    <!-- Otherwise Maven picks version 1 of the API, which ignores this provider. -->
+    <dependency>
+      <groupId>org.slf4j</groupId>
+      <artifactId>slf4j-api</artifactId>
+      <version>2.0.20</version>
     </dependency>
   </dependencies>
   <build>

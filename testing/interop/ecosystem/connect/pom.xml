@@ -6,7 +6,8 @@
   <version>1</version>
   <packaging>pom</packaging>
   <properties>
-    <connect.version>4.3.1</connect.version>
+    <!-- connect-mirror has no release 4.4.0, and uses internals of the runtime. -->
+    <connect.version>4.3.2</connect.version>
     <debezium.version>3.7.1.Final</debezium.version>
     <output.directory>${project.basedir}/target</output.directory>
   </properties>
@@ -34,7 +35,13 @@
     <dependency>
       <groupId>org.slf4j</groupId>
       <artifactId>slf4j-simple</artifactId>
-      <version>1.7.36</version>
+      <version>2.0.20</version>
+    </dependency>
+    <!-- Otherwise Maven picks version 1 of the API, which ignores this provider. -->
+    <dependency>
+      <groupId>org.slf4j</groupId>
+      <artifactId>slf4j-api</artifactId>
+      <version>2.0.20</version>
     </dependency>
   </dependencies>
   <build>

@@ -5,9 +5,9 @@
   <artifactId>spring</artifactId>
   <version>1</version>
   <properties>
-    <maven.compiler.release>17</maven.compiler.release>
+    <maven.compiler.release>25</maven.compiler.release>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
-    <boot.version>4.0.0</boot.version>
+    <boot.version>4.2.0</boot.version>
     <output.directory>${project.basedir}/target</output.directory>
   </properties>
   <dependencies>
@@ -27,7 +27,7 @@
     <plugins>
       <plugin>
         <artifactId>maven-compiler-plugin</artifactId>
-        <version>3.14.0</version>
+        <version>3.16.0</version>
       </plugin>
     </plugins>
   </build>
