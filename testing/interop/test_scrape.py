@@ -43,7 +43,8 @@ def test_a_scrape_of_many_partitions(lab, detail):
     for topic in range(partitions // TOPIC_PARTITIONS):
         probe.create_topic(f'orders-{topic}', TOPIC_PARTITIONS)
     probe.produce('orders-0', k.batch([b'creates the files']))
-    with multiprocessing.Pool(1) as pool:
+    # A worker that is not forked would import this module while the producer is timed.
+    with multiprocessing.get_context('fork').Pool(1) as pool:
         alone, scraping = produce(probe, lambda: True), pool.apply_async(scrape, [target])
         beside, (took_ms, series, size) = produce(probe, scraping.ready), scraping.get()
     lab.note(f'{partitions} partitions, per partition {detail}: {series} series, {size / 1e6:.1f} MB in {took_ms:.0f} ms; '
