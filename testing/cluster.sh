@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs three Apache Kafka controllers and three Fencepost brokers on this machine. It needs Java 17, and Maven to fetch Kafka once.
+# Runs three Apache Kafka controllers and three Fencepost brokers on this machine. It needs Java 25, and Maven to fetch Kafka once.
 #
 #   cluster.sh start DIR [KEY=VALUE]…   start the nodes that are not running; the settings are for the brokers of a new DIR
 #   cluster.sh stop DIR                 stop the brokers, then the controllers; the data stays
