@@ -45,13 +45,19 @@ class Producer:
             self.inner.init_transactions(CALL_S)
 
     async def send(self, topic, records):
-        errors = []
+        failure = None
+
+        # After a fatal error, the library calls this with that exception pending. A call in here would turn it into a SystemError.
+        def delivered(error, _):
+            nonlocal failure
+            failure = failure or error
+
         for r in records:
-            self.inner.produce(topic, r.value, r.key, r.partition, headers={'h': r.header}, on_delivery=lambda e, _: e and errors.append(e))
+            self.inner.produce(topic, r.value, r.key, r.partition, headers={'h': r.header}, on_delivery=delivered)
         if self.inner.flush(CALL_S):
             raise Broken('records are left in the producer')
-        if errors:
-            raise ck.KafkaException(errors[0])
+        if failure:
+            raise ck.KafkaException(failure)
 
     async def begin(self):
         self.inner.begin_transaction()
