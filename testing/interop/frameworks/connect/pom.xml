@@ -6,7 +6,8 @@
   <version>1</version>
   <packaging>pom</packaging>
   <properties>
-    <connect.version>4.4.0</connect.version>
+    <!-- connect-file has no release 4.4.0, and does not run on that client. -->
+    <connect.version>4.3.2</connect.version>
     <output.directory>${project.basedir}/target</output.directory>
   </properties>
   <dependencies>
@@ -15,11 +16,10 @@
       <artifactId>connect-runtime</artifactId>
       <version>${connect.version}</version>
     </dependency>
-    <!-- It has no release 4.4.0. -->
     <dependency>
       <groupId>org.apache.kafka</groupId>
       <artifactId>connect-file</artifactId>
-      <version>4.3.2</version>
+      <version>${connect.version}</version>
     </dependency>
     <dependency>
       <groupId>org.slf4j</groupId>
