@@ -157,7 +157,7 @@ class_of() {
 
 run() {
   exec java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -XX:-UsePerfData -XX:+UnlockDiagnosticVMOptions -XX:-BytecodeVerificationRemote \
-    "$logging" -cp "$cache/jars/*" "$@"
+    --enable-native-access=ALL-UNNAMED "$logging" -cp "$cache/jars/*" "$@"
 }
 
 tool() {

@@ -19,6 +19,8 @@ FRUGAL = ['-Xms128m', '-Xmx512m', '-XX:+UseSerialGC', '-XX:TieredStopAtLevel=1',
 # The options of Kafka's start script.
 PRODUCTION = ['-Xms1g', '-Xmx1g', '-XX:+UseG1GC', '-XX:MaxGCPauseMillis=20', '-XX:InitiatingHeapOccupancyPercent=35',
               '-XX:+ExplicitGCInvokesConcurrent', '-XX:MaxInlineLevel=15']
+# Otherwise Java prints a warning among a tool's output when it loads a codec.
+NATIVE = '--enable-native-access=ALL-UNNAMED'
 CALL_S = 300
 
 
@@ -39,7 +41,7 @@ class Release:
     def java(self, main: str, production: bool = False, classes: object = None) -> list[str]:
         """The command that runs a class. `classes` is added to the class path."""
         shared = [f'-XX:SharedArchiveFile={self.archive}'] if self.archive.exists() else []
-        return ['java', *(PRODUCTION if production else FRUGAL + shared), '-Xlog:disable', '-Dlog4j2.disableJmx=true',
+        return ['java', *(PRODUCTION if production else FRUGAL + shared), NATIVE, '-Xlog:disable', '-Dlog4j2.disableJmx=true',
                 f'-Dlog4j2.configurationFile={KAFKA.parent}/kafka/log4j2.properties', '-cp', f'{self.jars}:{classes}' if classes else self.jars, main]
 
     def share_classes(self, pid: int) -> None:
