@@ -45,7 +45,7 @@ struct Objects {
 
 fn main() -> Result<()> {
     let client = Client::new(&std::env::args().nth(1).context("arguments: BOOTSTRAP")?)?;
-    let version = format!("0.39.0 (librdkafka {})", rdkafka::util::get_rdkafka_version().1);
+    let version = format!("0.40.0 (librdkafka {})", rdkafka::util::get_rdkafka_version().1);
     println!("{}", json!({ "name": "rdkafka (Rust)", "version": version, "codecs": CODECS }));
     let mut objects = Objects::default();
     for line in std::io::stdin().lines() {
