@@ -3,6 +3,7 @@
 //! A response reads its large ranges only when the socket takes them, in pieces that ignore the batches, and perhaps from the device
 //! again. So the verification keeps a checksum of each chunk, and every later read is compared with those.
 
+use std::cell::Cell;
 use std::ops::Range;
 
 use crate::disk::{DiskFile, DiskResult};
@@ -12,9 +13,16 @@ use fencepost_records::{HEADER_BYTES, LOG_OVERHEAD_BYTES};
 const CHUNK_BYTES: usize = 4 * 1024;
 /// Bytes that a verification reads at a time. It holds these and one batch.
 const WINDOW_BYTES: usize = 32 * CHUNK_BYTES;
+/// A thread keeps its buffer for the next verification, unless a large batch has made it larger than this.
+const KEPT_BYTES_MAX: usize = 4 * WINDOW_BYTES;
 const LENGTH_AT: usize = 8;
 const CRC_AT: usize = 17;
 const CHECKSUMMED_FROM: usize = 21;
+
+thread_local! {
+    /// A buffer of this size would be mapped and zeroed anew for each verification.
+    static WINDOW: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
+}
 
 /// Consecutive batches in a file that were intact when they were read.
 #[derive(Debug)]
@@ -31,19 +39,35 @@ pub(crate) struct BrokenAt(pub(crate) u64);
 impl CheckedRange {
     /// Reads and verifies the batches at `positions`.
     pub(crate) fn verify(file: &dyn DiskFile, positions: Range<u64>) -> DiskResult<Result<Self, BrokenAt>> {
-        let (mut chunks, mut unverified, mut intact_end) = (Vec::new(), Vec::new(), positions.start);
+        let mut buffer = WINDOW.take();
+        let verified = Self::verify_in(&mut buffer, file, positions);
+        if buffer.len() <= KEPT_BYTES_MAX {
+            WINDOW.set(buffer);
+        }
+        verified
+    }
+
+    fn verify_in(
+        buffer: &mut Vec<u8>,
+        file: &dyn DiskFile,
+        positions: Range<u64>,
+    ) -> DiskResult<Result<Self, BrokenAt>> {
+        // The buffer begins with the `kept` bytes that follow `intact_end`.
+        let (mut chunks, mut kept, mut intact_end) = (Vec::new(), 0, positions.start);
         for position in positions.clone().step_by(WINDOW_BYTES) {
-            let (kept, wanted) =
-                (unverified.len(), (positions.end - position).min(WINDOW_BYTES as u64) as usize);
-            unverified.resize(kept + wanted, 0);
-            let read = file.read_at(position, &mut unverified[kept..])?;
-            unverified.truncate(kept + read);
-            chunks.extend(unverified[kept..].chunks(CHUNK_BYTES).map(crc32c::crc32c));
-            let intact = intact_bytes(&unverified);
+            let wanted = (positions.end - position).min(WINDOW_BYTES as u64) as usize;
+            buffer.resize(buffer.len().max(kept + wanted), 0);
+            let read = file.read_at(position, &mut buffer[kept..kept + wanted])?;
+            chunks.extend(buffer[kept..kept + read].chunks(CHUNK_BYTES).map(crc32c::crc32c));
+            let intact = intact_bytes(&buffer[..kept + read]);
             intact_end += intact as u64;
-            unverified.drain(..intact);
+            if intact > 0 {
+                buffer.copy_within(intact..kept + read, 0);
+            }
+            kept = kept + read - intact;
+            let unverified = &buffer[..kept];
             let may_be_incomplete = unverified.len() < LOG_OVERHEAD_BYTES
-                || batch_bytes(&unverified).is_some_and(|bytes| {
+                || batch_bytes(unverified).is_some_and(|bytes| {
                     bytes > unverified.len() && intact_end + bytes as u64 <= positions.end
                 });
             if read < wanted || !may_be_incomplete {
