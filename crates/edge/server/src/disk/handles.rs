@@ -19,6 +19,7 @@ use fencepost_lock::Lock;
 use fencepost_storage::FAILED_SYNC_FILE;
 use rustix::io::Errno;
 
+use super::page_cache;
 use crate::handle_budget::{self, sure_share};
 use crate::threads::network_threads::waiting_for_disk;
 
@@ -218,6 +219,7 @@ impl Handles {
     }
 
     fn put(&self, names: &mut Names, cached: &Arc<CachedFile>, file: Arc<File>) {
+        page_cache::prepare(&file);
         *cached.file.write().unwrap_or_else(PoisonError::into_inner) = Some(file);
         cached.is_used.store(true, Ordering::Relaxed);
         let open = self.open.fetch_add(1, Ordering::SeqCst) + 1;

@@ -441,6 +441,18 @@ mod tests {
         assert_eq!(disk.create("a-0/x.log").unwrap().bytes().unwrap(), 0);
     }
 
+    /// With `relatime`, a read would move an access time that is older than the last write.
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn a_read_leaves_the_inode_alone() {
+        let (_directory, disk) = disk();
+        let file = disk.create("x").unwrap();
+        file.write_at(0, &[b"one"]).unwrap();
+        File::open(disk.at("x")).unwrap().set_times(fs::FileTimes::new().set_accessed(UNIX_EPOCH)).unwrap();
+        assert_eq!(file.read(0, 3).unwrap(), &b"one"[..]);
+        assert_eq!(disk.at("x").metadata().unwrap().accessed().unwrap(), UNIX_EPOCH);
+    }
+
     /// A write with more slices than one system call accepts is still complete.
     #[test]
     fn many_slices_are_written() {

@@ -7,6 +7,8 @@ use std::time::{Duration, Instant};
 
 use fencepost_lock::Lock;
 
+pub(super) use system::prepare;
+
 /// A read from memory takes less than this, plus a nanosecond for each byte.
 const FAST_READ_MAX: Duration = Duration::from_micros(300);
 /// The slowness from which no read counts as one from memory. A single slow read may only have been preempted.
@@ -113,7 +115,7 @@ mod system {
     use std::path::Path;
     use std::time::Instant;
 
-    use rustix::fs::{Advice, fadvise};
+    use rustix::fs::{Advice, OFlags, fadvise, fcntl_setfl};
     use rustix::io::{ReadWriteFlags, preadv2};
 
     use super::{FileSystem, LastWarm};
@@ -125,6 +127,14 @@ mod system {
     /// The largest folio. The kernel evicts only whole ones.
     const UNIT_BYTES: u64 = 2 << 20;
     const READ_AHEAD_BYTES_MAX: u64 = 32 << 20;
+
+    /// Makes the reads of a file that has just been opened cheaper. Only its owner may set the flag, and reads work without either.
+    pub(in crate::disk) fn prepare(file: &File) {
+        // Even with `relatime`, the first read after each write would update the inode.
+        let _ = fcntl_setfl(file, OFlags::NOATIME);
+        // This doubles the read-ahead, so that the device works on the next Fetch while this one is verified and sent.
+        let _ = fadvise(file, 0, None, Advice::Sequential);
+    }
 
     pub(super) fn file_system(directory: &Path) -> FileSystem {
         match rustix::fs::statfs(directory).map(|system| system.f_type) {
@@ -243,6 +253,8 @@ mod system {
     use std::path::Path;
 
     use super::{FileSystem, LastWarm};
+
+    pub(in crate::disk) fn prepare(_: &File) {}
 
     pub(super) fn file_system(_: &Path) -> FileSystem {
         FileSystem::Other
