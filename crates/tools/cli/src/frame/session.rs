@@ -18,7 +18,7 @@ use serde::Serialize;
 use crate::frame::failure::{Exit, Failure};
 use crate::frame::names::{Name, similar};
 use crate::frame::options::{Change, Connection, Format, Options};
-use crate::frame::output::{Printer, wrap};
+use crate::frame::output::{Printer, Value, wrap};
 use crate::frame::plan::{DryRun, Plan};
 use crate::frame::settings::{Settings, TIMEOUT_DEFAULT};
 use crate::frame::spec::{Declaration, Spec, Table};
@@ -191,6 +191,11 @@ impl Session {
     /// Prints one element of the list that the command's spec declares. It is buffered.
     pub(crate) fn print_item(&self, item: &impl Serialize) -> Result<(), Failure> {
         self.printer.borrow_mut().item(serde_json::to_string(item))
+    }
+
+    /// [`Self::print_item`] for any format but JSON, without the detour through JSON text.
+    pub(crate) fn print_item_tree(&self, item: Value) -> Result<(), Failure> {
+        self.printer.borrow_mut().item_tree(item)
     }
 
     /// Writes to stdout without escaping. It is buffered. A closed pipe is a failure with exit code 0 and no message.

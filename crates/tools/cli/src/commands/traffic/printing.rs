@@ -20,6 +20,7 @@ use super::escapes::separator;
 use super::pattern::{Line, Pattern};
 use super::properties::{self, LineProperties, class};
 use super::reader::name;
+use crate::frame::output::Value as Tree;
 use crate::prelude::*;
 use exact::Exact;
 use mirror::Mirror;
@@ -105,6 +106,37 @@ fencepost_inspect::view! {
         value: Data,
         /// An array of objects with `key` and `value`.
         headers: Value,
+    }
+}
+
+impl Consumed {
+    /// What its JSON would be parsed to, unless a part is decoded. Writing and parsing that text would double the cost of a record.
+    fn tree(&self) -> Option<Tree<'_>> {
+        let Self {
+            topic,
+            partition,
+            offset,
+            timestamp_ms,
+            status,
+            producer_id,
+            producer_epoch,
+            key,
+            value,
+            headers,
+        } = self;
+        let (Data::Plain(key), Data::Plain(value)) = (key, value) else { return None };
+        Some(Tree::object([
+            ("topic", Tree::String(topic.into())),
+            ("partition", Tree::Number((*partition).into())),
+            ("offset", Tree::Number((*offset).into())),
+            ("timestamp_ms", Tree::Number((*timestamp_ms).into())),
+            ("status", Tree::String((*status).into())),
+            ("producer_id", Tree::Number((*producer_id).into())),
+            ("producer_epoch", Tree::Number((*producer_epoch).into())),
+            ("key", Tree::of(key)),
+            ("value", Tree::of(value)),
+            ("headers", Tree::of(headers)),
+        ]))
     }
 }
 
@@ -239,7 +271,7 @@ impl<'a> Printer<'a> {
             return self.session.write(&self.line.bytes);
         }
         let [key, value] = std::mem::take(&mut self.line.decoded);
-        self.session.print_item(&Consumed {
+        let consumed = Consumed {
             topic: partition.topic.to_string(),
             partition: partition.partition.0,
             offset: it.offset.0,
@@ -250,7 +282,12 @@ impl<'a> Printer<'a> {
             key: self.data(it.record.key.as_deref(), key),
             value: self.data(it.record.value.as_deref(), value),
             headers: json::headers(&it.record.headers),
-        })
+        };
+        let is_json = matches!(self.session.format(), Format::Json | Format::Ndjson);
+        match (!is_json).then(|| consumed.tree()).flatten() {
+            Some(tree) => self.session.print_item_tree(tree),
+            None => self.session.print_item(&consumed),
+        }
     }
 
     fn data(&self, bytes: Option<&[u8]>, decoded: Option<String>) -> Data {
@@ -350,4 +387,31 @@ impl Warnings {
 
 fn without_schema_id(why: &str) -> &str {
     why.strip_prefix("schema ").and_then(|rest| rest.split_once(": ")).map_or(why, |(_, cause)| cause)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn the_tree_of_a_record_is_its_json() {
+        let consumed = Consumed {
+            topic: "orders".into(),
+            partition: 1,
+            offset: i64::MAX,
+            timestamp_ms: -1,
+            status: "plain",
+            producer_id: 4,
+            producer_epoch: 5,
+            key: Data::Plain(json::bytes(Some(b"\xff"))),
+            value: Data::Plain(json!("a \"text\"")),
+            headers: json!([{"key": "h", "value": null}]),
+        };
+        assert_eq!(
+            serde_json::to_string(&consumed.tree()).unwrap(),
+            serde_json::to_string(&consumed).unwrap()
+        );
+    }
 }

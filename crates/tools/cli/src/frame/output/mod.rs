@@ -21,7 +21,7 @@ use crate::frame::options::{Format, Options};
 use crate::frame::spec::{Spec, Table};
 use crate::frame::terminal;
 use table::Layout;
-use value::Value;
+pub(crate) use value::Value;
 
 const CLEAR_SCREEN: &str = "\x1b[H\x1b[2J";
 const BUFFER_BYTES: usize = 64 << 10;
@@ -104,6 +104,12 @@ impl Printer {
     pub(crate) fn item(&mut self, json: serde_json::Result<String>) -> Result<(), Failure> {
         self.has_written = true;
         let written = self.text.item(&json.map_err(io::Error::from)?, &mut self.out);
+        self.check(written)
+    }
+
+    pub(crate) fn item_tree(&mut self, item: Value) -> Result<(), Failure> {
+        self.has_written = true;
+        let written = self.text.item_tree(item, &mut self.out);
         self.check(written)
     }
 
@@ -192,22 +198,31 @@ impl Renderer {
 
     /// JSON is passed on as text, because parsing it would round the numbers in a record.
     fn item(&mut self, json: &str, out: &mut impl Write) -> io::Result<()> {
-        let is_first = !std::mem::replace(&mut self.is_streaming, true);
-        let command = self.spec.path;
         match self.format {
-            Format::Table | Format::Wide => self.layout.item(&self.spec, &Value::parse(json), is_first, out),
-            Format::Json if is_first => {
+            Format::Json if !std::mem::replace(&mut self.is_streaming, true) => {
                 write!(
                     out,
-                    "{{\"version\":{OUTPUT_VERSION},\"command\":\"{command}\",\"data\":[\n{}",
+                    "{{\"version\":{OUTPUT_VERSION},\"command\":\"{}\",\"data\":[\n{}",
+                    self.spec.path,
                     printable_json(json)
                 )
             }
             Format::Json => write!(out, ",\n{}", printable_json(json)),
             Format::Ndjson if self.row.0.is_empty() => writeln!(out, "{}", printable_json(json)),
-            Format::Yaml if is_first => yaml::document(out, command, &Value::List(vec![Value::parse(json)])),
-            Format::Yaml => yaml::item(out, &Value::parse(json), 0),
-            Format::Ndjson | Format::Csv => self.rows(&Value::parse(json), is_first, out),
+            Format::Table | Format::Wide | Format::Yaml | Format::Ndjson | Format::Csv => {
+                self.item_tree(Value::parse(json), out)
+            }
+        }
+    }
+
+    fn item_tree(&mut self, item: Value, out: &mut impl Write) -> io::Result<()> {
+        let is_first = !std::mem::replace(&mut self.is_streaming, true);
+        match self.format {
+            Format::Table | Format::Wide => self.layout.item(&self.spec, &item, is_first, out),
+            Format::Yaml if is_first => yaml::document(out, self.spec.path, &Value::List(vec![item])),
+            Format::Yaml => yaml::item(out, &item, 0),
+            Format::Ndjson | Format::Csv => self.rows(&item, is_first, out),
+            Format::Json => unreachable!("JSON is passed on as text"),
         }
     }
 

@@ -12,7 +12,7 @@ use serde_json::value::RawValue;
 /// A tree is many times as large as its text, so the elements of a longer list are parsed one at a time.
 const PARSED_BYTES_MAX: usize = 16 << 10;
 
-pub(super) enum Value<'a> {
+pub(crate) enum Value<'a> {
     Null,
     Bool(bool),
     Number(Number),
@@ -24,7 +24,7 @@ pub(super) enum Value<'a> {
 
 /// A string that is copied only if it has escapes.
 #[derive(Deserialize, Serialize)]
-pub(super) struct Text<'a>(#[serde(borrow)] pub(super) Cow<'a, str>);
+pub(crate) struct Text<'a>(#[serde(borrow)] pub(super) Cow<'a, str>);
 
 impl<'a> Value<'a> {
     /// `json` is our own, and so is valid.
@@ -35,6 +35,14 @@ impl<'a> Value<'a> {
             Some(_) | None => serde_json::from_str(json),
         };
         parsed.expect("a view serializes as JSON")
+    }
+
+    pub(crate) fn object(fields: impl IntoIterator<Item = (&'static str, Self)>) -> Self {
+        Self::Object(fields.into_iter().map(|(name, value)| (Text(name.into()), value)).collect())
+    }
+
+    pub(crate) fn of(json: &'a serde_json::Value) -> Self {
+        Self::deserialize(json).expect("a value is any JSON")
     }
 
     /// Visits the elements of a list, or else the value itself.

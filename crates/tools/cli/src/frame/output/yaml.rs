@@ -105,10 +105,12 @@ fn string(out: &mut impl Write, text: &str) -> io::Result<()> {
 fn is_plain(text: &str) -> bool {
     let begins_well = text.starts_with(|c: char| c.is_alphabetic() || c == '/')
         || text.starts_with("__") && text.contains(char::is_alphabetic);
+    let is_harmless =
+        |c: char| c.is_alphanumeric() || matches!(c, '_' | '-' | '.' | '/' | '=' | '+' | ',' | ' ');
+    // Most strings are the names of fields, which need no decoding.
+    let is_name = text.bytes().fold(true, |all, byte| all & matches!(byte, b'a'..=b'z' | b'_'));
     begins_well
-        && text
-            .chars()
-            .all(|c| c.is_alphanumeric() || matches!(c, '_' | '-' | '.' | '/' | '=' | '+' | ',' | ' '))
+        && (is_name || text.chars().all(is_harmless))
         && !text.ends_with(' ')
         && !RESERVED.iter().any(|word| word.eq_ignore_ascii_case(text))
 }
