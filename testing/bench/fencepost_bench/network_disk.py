@@ -43,7 +43,8 @@ class OnNetworkDisk(Brokers):
         self._trace = folder / 'syncs.txt'
         node = stack.enter_context(Node(executable, self.disk.data, *settings, port=new_port(), log=f'{folder}.log'))
         # Without setpriv, the broker would outlive a kill of strace.
-        node.launcher = [*self.disk.launcher, 'strace', '-qqfy', '--seccomp-bpf', f'--output={self._trace}', '--trace=fsync,fdatasync',
+        # strace stops a new thread at every call until that has made a traced one, so the first call of each thread is traced too.
+        node.launcher = [*self.disk.launcher, 'strace', '-qqfy', '--seccomp-bpf', f'--output={self._trace}', '--trace=fsync,fdatasync,set_robust_list',
                          f'--inject=fsync,fdatasync:delay_exit={SYNC_DELAY_US}', 'setpriv', '--pdeathsig=KILL']
         node.start()
         super().__init__([node], folder)
