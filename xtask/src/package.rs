@@ -11,7 +11,6 @@ use crate::summary::Summary;
 use crate::{conformance, dist, prerequisites, process, python, tools, workspace};
 
 const NAMES: [&str; 5] = ["executable", "image", "deb", "wheel", "install"];
-const MATURIN: &str = "1.12.6";
 const CARGO_DEB: &str = "3.8.0";
 /// Time limit for the checks of one package.
 const CHECKS_MAX: Duration = Duration::from_mins(20);
@@ -105,7 +104,7 @@ fn wheel(scratch: &Path, executable: &Path, output: &Path) -> Result<()> {
         format!("[package]\nname = 'fencepost'\nversion = '{version}'\nedition = '2024'\n[workspace]\n");
     fs::write(empty.join("Cargo.toml"), manifest)?;
     fs::write(empty.join("src/main.rs"), "fn main() {}\n")?;
-    let mut maturin = tools::rust("maturin", MATURIN)?;
+    let mut maturin = tools::command(interpreter()?.with_file_name("maturin"));
     maturin.current_dir(&project).env("CARGO_TARGET_DIR", "target").env("FENCEPOST_DIST", executable);
     maturin.env("CARGO_ENCODED_RUSTFLAGS", format!("-Clinker={}", project.join("link.sh").display()));
     tools::run(maturin.args(["build", "--out", "out", "--compatibility", "manylinux2014"]))?;
