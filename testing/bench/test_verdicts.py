@@ -83,7 +83,7 @@ def test_the_readme_has_the_rate_of_the_default_durability(found):
 
 def test_the_readme_has_ranges_and_no_kafka_that_is_still_warming(found):
     marks = '<!-- figures: begin -->\n<!-- figures: end -->'
-    assert {name for _, name, _ in everyday_page.HEADLINES} == {*IN_README, results.START}
+    assert {name for _, name, *_ in everyday_page.HEADLINES} == {*IN_README, results.START}
     assert '| 2,000 (1,000–3,000) | 500 |' in everyday_page.with_figures(marks, found)
     for name in ('fsync-java-txn', 'small'):
         found['parts'][name]['warm_up'] = {'seconds': 9, 'is_steady': False}
@@ -108,7 +108,7 @@ def test_a_row_that_can_have_no_delay_says_why_and_starts_nothing():
 
 
 def test_the_rows_with_a_delay_share_their_warm_ups_on_loopback(tmp_path):
-    lab = Lab({}, tmp_path, mock.Mock(), mock.Mock(), 80, IN_README)
+    lab = Lab({}, tmp_path, mock.Mock(), mock.Mock(), 80, ['rtt2-txn'])
     lab.running['kafka'] = (BY_NAME['rtt2-txn'].setup, mock.Mock(), mock.Mock())
     with mock.patch.object(warming, 'warm') as warm:
         for name in ('rtt0-txn', 'rtt2-txn', 'rtt2-bulk', 'rtt20-txn-64', 'rtt20-bulk'):

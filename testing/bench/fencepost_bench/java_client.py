@@ -28,9 +28,10 @@ class JavaClient:
         self.process.kill()
         self.process.wait()
 
-    def measure(self, row: Row, brokers: Brokers, topic: str, warm_up_s: float, seconds: float, operations_max: int = 0) -> Sample:
+    def measure(self, row: Row, brokers: Brokers, topic: str, warm_up_s: float, seconds: float, operations_max: int = 0, bootstrap: str = '') -> Sample:
         first = brokers.offsets(topic)
-        words: list[object] = [row.mode, brokers.bootstrap, topic, row.size, warm_up_s, seconds, operations_max or row.operations_max, RECORDS_PER_S]
+        bootstrap = bootstrap or brokers.bootstrap
+        words: list[object] = [row.mode, bootstrap, topic, row.size, warm_up_s, seconds, operations_max or row.operations_max, RECORDS_PER_S]
         if row.stream:
             words += [row.batch, row.stream.codec, row.stream.consumers]
             if row.stream.has_tls:

@@ -45,7 +45,7 @@ WARM_UP_FACTORS = {Setup.PAGE_CACHE: 1, Setup.DEFAULT_BACK_OFF: 0.5, Setup.CLUST
 # The bound for each row's own load, as a share of that.
 ROW_WARM_UP_SHARE = 0.3
 # These rows run code that no earlier row has run, or run it too seldom to reach the compilers' thresholds soon.
-SLOW_ROW_SHARES = {'tls': 0.75, 'share-1': 0.75, 'share-16': 0.4, 'default-txn-1': 0.4, 'rdkafka-copy': 0.5, 'fsync-rdkafka-copy': 0.5}
+SLOW_ROW_SHARES = {'share-1': 0.75, 'share-16': 0.4, 'default-txn-1': 0.4, 'rdkafka-copy': 0.5, 'fsync-rdkafka-copy': 0.5}
 # These loads run the same code as a row that spends most of its time on the disk.
 STAND_INS = {'sustained': BULK, 'catch-up': BY_NAME['fetch']}
 # A delay leaves the compilers little to count. So the rows with one share three warm-ups without it.

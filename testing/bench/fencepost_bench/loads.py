@@ -7,7 +7,7 @@ import pathlib
 from fencepost_harness.release import Release
 from fencepost_harness.waiting import WAIT_S
 
-from . import distance, libraries, librdkafka, machine, memory, sustained, syncs, wide
+from . import distance, libraries, librdkafka, machine, memory, null_broker, sustained, syncs, wide
 from .brokers import Brokers
 from .java_client import JavaClient
 from .link import Link
@@ -73,6 +73,15 @@ class Loads:
         # Each transaction has left a record and a marker, also those outside the measured time.
         transactions = (brokers.offsets(topic) - first) / 2
         return {figure: count / transactions for figure, count in counts.items()}
+
+    def producer_limit(self, row: Row, brokers: Brokers, seconds: float) -> Sample:
+        """The rate of the row's producer without its consumers, and with a broker that does nothing."""
+        assert row.stream
+        alone = dataclasses.replace(row, stream=dataclasses.replace(row.stream, consumers=0))
+        topic = self._topic(row, brokers)
+        with null_broker.listening(brokers.nodes[0].port) as address:
+            sample = self._java().measure(alone, brokers, topic, min(seconds, CROWDED_WARM_UP_S), seconds, bootstrap=address)
+        return {'producer_limit': sample['records_per_second']}
 
     def _java(self) -> JavaClient:
         if not self.java or self.java.process.poll() is not None:

@@ -232,7 +232,8 @@ def _method(found: Results) -> str:
         f'{warming.COMPILING_SHARE_MAX:.0%} of that time. The bound is {method["kafka_warm_up_s"]:g} s at first and '
         f'{method["kafka_warm_up_s"] * ROW_WARM_UP_SHARE:.0f} s for a row, or up to {method["kafka_warm_up_s"] * max(SLOW_ROW_SHARES.values()):.0f} s '
         f'for one that warms slowly. Three brokers get {WARM_UP_FACTORS[Setup.CLUSTER]:g} times as much. '
-        f'The rows of the README get up to {method["kafka_warm_up_s"] * FULL_WARM_UP_FACTOR:g} s, and count only with a warm Kafka. '
+        f'The everyday loads and the rows of the README get up to {method["kafka_warm_up_s"] * FULL_WARM_UP_FACTOR:g} s. '
+        'The README shows only a warm Kafka. '
         f'{f"{STILL_WARMING} marks the rows that" if results.still_warming(found) else "No row"} hit the bound.',
         'The `rtt` rows share three such warm-ups on loopback: transactions of 12 producers, bulk writes, and reads. For the delay, a routing rule leads '
         f"every TCP packet through a program that holds it for half of the round trip, so TCP's windows are real. The link has an MTU of {delay.MTU:,} "

@@ -94,6 +94,11 @@ class Row:
         return self.setup is not Setup.DEFAULT_BACK_OFF and self.mode == 'txn' and self.client is not Client.LIBRDKAFKA
 
     @property
+    def has_producer_limit(self) -> bool:
+        """Whether its producer may set the pace, and the broker that does nothing can stand in for its brokers."""
+        return self.stream is not None and self.stream.consumers == 1 and not self.setup.is_cluster
+
+    @property
     def unit(self) -> str:
         """What follows its main figure. Operations a second need nothing."""
         if self.is_timed:
@@ -184,8 +189,10 @@ ROWS = (
     *sorted(DISTANT, key=lambda row: row.round_trip_ms or 0),
 )
 # The README quotes these rows, so their Kafka must be fully warm.
-IN_README = ('lz4', 'fsync-java-txn', 'rtt2-txn')
+IN_README = ('lz4', 'fsync-java-txn', 'replicated-fsync-1')
 BY_NAME = {row.name: row for row in ROWS}
 EVERYDAY = [row for row in ROWS if row.stream]
+# These rows give Kafka as long a warm-up as it needs.
+FULLY_WARM = (*IN_README, *(row.name for row in EVERYDAY))
 AT_FIXED_RATE = [row for row in ROWS if row.mode == 'latency']
 AT_FULL_LOAD = [row for row in ROWS if not (row.is_timed or row.stream or row.is_distant)]

@@ -18,7 +18,7 @@ from .lab import Lab, stand_in
 from .loads import Loads
 from .markdown import PAGE
 from .results import EARLIER, FENCEPOST, KAFKA, LIMITS, PARTS, START, SYNCING, Method, Part, Results, Sample
-from .rows import BY_NAME, EVERYDAY, IN_README, LATENCY_ROUNDS, STREAM_ROUNDS, Client, Row, Setup
+from .rows import BY_NAME, EVERYDAY, FULLY_WARM, LATENCY_ROUNDS, STREAM_ROUNDS, Client, Row, Setup
 
 FULL = Method(rounds=3, seconds=2, kafka_warm_up_s=80)
 QUICK = Method(rounds=1, seconds=1, kafka_warm_up_s=15)
@@ -92,6 +92,10 @@ class Run:
             with self._guarded(FENCEPOST):
                 sample(FENCEPOST, java_warm_up_s, is_warm_up=True)
         self._rounds(list(brokers), sample)
+        if row.has_producer_limit and FENCEPOST in self.part['samples']:
+            with self._guarded(FENCEPOST):
+                for taken in self.part['samples'][FENCEPOST]:
+                    taken |= self.lab.loads.producer_limit(row, brokers[FENCEPOST], seconds)
         if row.counts_calls and syncs.can_count():
             for side in self.part['samples'].keys() - {KAFKA}:
                 with self._guarded(side):
@@ -158,7 +162,7 @@ def measure(options: argparse.Namespace, found: Results, saved: pathlib.Path) ->
         loads = stack.enter_context(contextlib.closing(Loads(options.executable, kafka, FILL_ROUNDS * found['method']['seconds'])))
         # Nothing can be downloaded from here on.
         stack.enter_context(loads.link.opened())
-        fully_warm = () if options.quick else IN_README
+        fully_warm = () if options.quick else FULLY_WARM
         lab = stack.enter_context(contextlib.closing(Lab(executables, options.scratch, kafka, loads, found['method']['kafka_warm_up_s'], fully_warm)))
         run = Run(lab, found['method'])
         began = time.monotonic()

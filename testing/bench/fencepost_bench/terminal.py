@@ -39,7 +39,7 @@ def table(found: Results) -> str:
                           number(results.median(found, row.name, FENCEPOST, 'own_cpu_us')),
                           f'{found["parts"][row.name]["foreign_share"]:.0%}'])
     widths = [max(map(len, column)) for column in zip(*lines, strict=True)]
-    text = '\n'.join('  '.join([line[0].ljust(widths[0]), *map(str.rjust, line[1:], widths[1:])]) for line in lines)
+    text = '\n'.join('  '.join([line[0].ljust(widths[0]), *map(str.rjust, line[1:], widths[1:], strict=True)]) for line in lines)
     return f'{text}\n\nSlower than the earlier build: {", ".join(slower(found)) or "no row"}' if has_earlier else text
 
 
