@@ -11,6 +11,7 @@ import os
 import pathlib
 import re
 import resource
+import shlex
 import shutil
 import subprocess
 import sys
@@ -83,7 +84,10 @@ LINES = {
     'cluster replicas': '',
     'cluster can-stop': '1',
     'reassign plan': 'wide --to 1',
+    'reassign run': '{folder}/plan.json --dry-run',
     'reassign status': '',
+    'reassign wait': '--all',
+    'reassign cancel': '--all --dry-run',
     'leader elect': '--all --dry-run',
     'log-dir list': '',
     'log-dir replicas': '',
@@ -94,6 +98,13 @@ LINES = {
     'doctor': '',
     'wait lso': 'long',
 }
+# The same work with kcat, as a line of the shell. `bench tools` has the comparison with Kafka's tools.
+KCAT = 'kcat'
+WITH_KCAT = {
+    'consume': '{kcat} -C -t long -e -J',
+    'produce': '{kcat} -P -t other -l {folder}/records',
+    'topic search': '{kcat} -C -t long -e -J | grep -c order-1',
+}
 # These find something wrong with the node, which has one replica and an open transaction.
 MAY_FAIL = ('cluster can-stop', 'doctor', 'txn advise')
 NOT_TIMED = {
@@ -102,8 +113,7 @@ NOT_TIMED = {
         'acl create', 'user set', 'user delete', 'quota set', 'quota delete', 'config', 'cluster quorum', 'cluster unregister', 'cluster features',
         'cluster set-feature', 'cluster api-versions', 'raw', 'wait ready', 'fault', 'context', 'explain', 'completion', 'cheat', 'version', 'help'],
     'They run until they are stopped, or measure by themselves.': ['serve', 'dev', 'verify', 'controller', 'console', 'backup run', 'bench'],
-    'They need several brokers, or a damaged log.': [
-        'cluster grow', 'cluster recover', 'cluster replicate', 'reassign run', 'reassign drain', 'reassign wait', 'reassign cancel', 'repair'],
+    'They need several brokers, or a damaged log.': ['cluster grow', 'cluster recover', 'cluster replicate', 'reassign drain', 'repair'],
 }
 ROUTES = [
     'stuck', 'hanging', 'lag', 'advice', 'partition?topic=wide&partition=0', 'timeline?topic=long&partition=0', 'txn?topic=long&partition=0&offset=0',
@@ -133,6 +143,8 @@ class Stage:
         declared = {'topics': topics, 'acls': [f'u:read:topic:t{it}' for it in numbers], 'users': {f'u{it}': 'secret' for it in numbers},
                     'quotas': [{'user': f'u{it}', 'producer_byte_rate': 1 << 30} for it in numbers]}
         (self.folder / 'declared.json').write_text(json.dumps(declared))
+        moves = [{'topic': 'wide', 'partition': it, 'replicas': [1]} for it in numbers]
+        (self.folder / 'plan.json').write_text(json.dumps({'version': 1, 'partitions': moves}))
         with (self.folder / 'records').open('w') as file:
             for it in range(self.count * RECORDS_PER_THING):
                 print(json.dumps({'id': f'order-{it}', 'total': it * 7919 % 1000, 'note': 'a line of text, with "quotes"'}), file=file)
@@ -158,19 +170,25 @@ class Stage:
         self.runs += 1
         lists = {name: ' '.join(f'{letter}{it}' for it in range(self.count)) for name, letter in (('topics', 't'), ('new_topics', 'n'), ('groups', 'g'))}
         words = line.format(folder=self.folder, count=self.count, records=self.count * RECORDS_PER_THING, run=self.runs, **lists).split()
-        before_s = self.broker_s()
-        with tempfile.TemporaryFile() as errors:
-            child = subprocess.Popen(['timeout', str(RUN_S), self.node.command[0], *command.split(), *words], stdin=subprocess.DEVNULL,
-                                     stdout=subprocess.DEVNULL, stderr=errors, env=os.environ | {'FENCEPOST_BROKERS': self.node.bootstrap})
-            _, status, usage = os.wait4(child.pid, 0)
-            child.returncode = os.waitstatus_to_exitcode(status)
-            errors.seek(0)
-            assert child.returncode in (0, int(command in MAY_FAIL)), f'{command} {line}: {child.returncode}: {errors.read(2000)!r}'
-        cost = Cost(usage.ru_utime + usage.ru_stime + self.broker_s() - before_s, usage.ru_maxrss / 1024)
+        cost = self.cost([self.node.command[0], *command.split(), *words], may_fail=command in MAY_FAIL)
         print(f'  {command} {line}, {self.count}: {cost.seconds:.3f} s, {cost.peak_mib:.0f} MiB', file=sys.stderr, flush=True)
         for made in ('store', 'restored'):
             shutil.rmtree(self.folder / f'{made}-{self.runs}', ignore_errors=True)
         return cost
+
+    def run_kcat(self, line: str) -> Cost:
+        return self.cost(['sh', '-c', line.format(kcat=f'kcat -q -b {self.node.bootstrap}', folder=shlex.quote(str(self.folder)))])
+
+    def cost(self, words: list[str], may_fail: bool = False) -> Cost:
+        before_s = self.broker_s()
+        with tempfile.TemporaryFile() as errors:
+            child = subprocess.Popen(['timeout', str(RUN_S), *words], stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=errors,
+                                     env=os.environ | {'FENCEPOST_BROKERS': self.node.bootstrap})
+            _, status, usage = os.wait4(child.pid, 0)
+            child.returncode = os.waitstatus_to_exitcode(status)
+            errors.seek(0)
+            assert child.returncode in (0, int(may_fail)), f'{words[:8]}: {child.returncode}: {errors.read(2000)!r}'
+        return Cost(usage.ru_utime + usage.ru_stime + self.broker_s() - before_s, usage.ru_maxrss / 1024)
 
     def get(self, path: str) -> Cost:
         before_s = self.broker_s()
@@ -201,6 +219,8 @@ def measure(stage: Stage, only: str) -> dict[str, dict[str, Cost]]:
         if re.search(only, command):
             lines = {it: f'{line} -o {it}' for it in OWN_FORMATS.get(command, FORMATS)} or {'json': line}
             found[command] = {name: min(stage.run(command, it) for _ in range(ROUNDS)) for name, it in lines.items()}
+            if command in WITH_KCAT:
+                found[command][KCAT] = min(stage.run_kcat(WITH_KCAT[command]) for _ in range(ROUNDS))
     for route in ROUTES:
         if re.search(only, f'/{route}'):
             found[f'/{route}'] = {'json': stage.get(f'v1/{route}')} | ({} if route in ONLY_JSON else {'page': stage.get(route)})
@@ -236,6 +256,8 @@ def main() -> int:
         small, (first, *others) = found[0][name], large
         rest = ', '.join(f'{it} {1000 * large[it].seconds:.0f}' for it in others)
         print(f'| {name} | {1000 * small[first].seconds:.0f} | {1000 * large[first].seconds:.0f} | {max(it.peak_mib for it in large.values()):.0f} | {rest} |')
+        if (peer := large.pop(KCAT, None)) and large[first].seconds > peer.seconds:
+            misses.append(f'{name} takes {large[first].seconds / peer.seconds:.1f} times as long as with kcat')
         for it, cost in large.items():
             if cost.seconds > GROWTH_MAX * max(small[it].seconds, FLOOR_S):
                 failures.append(f'{name} as {it} takes {cost.seconds / small[it].seconds:.0f} times as long for ten times the work')

@@ -147,6 +147,9 @@ pub fn run(options: &Bench) -> Result<Summary> {
                 }
             }
         }
+        if matches!(options.name, Some(Name::Scale | Name::Scripts)) {
+            prerequisites::install_program("kcat", &["kcat"])?;
+        }
         command.arg("--executable").arg(executable.map_or_else(dist::shipped, existing)?);
         if options.name != Some(Name::Scale) {
             Program::Kafka.prepare()?;
