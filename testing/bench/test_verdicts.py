@@ -63,8 +63,9 @@ def test_a_process_that_ends_counts_only_with_its_new_work():
 def test_the_everyday_rows_come_first_with_both_durabilities_and_the_library(found):
     sides = {'kafka': (1000, 2), 'fencepost': (1250, 0.5), 'fencepost-fsync': (900, 0.7), 'earlier-fsync': (1000, 1)}
     found['parts']['gzip'] = part(**{side: [{'records_per_second': rate, 'record_cpu_us': us, 'library_us': 0.3}] for side, (rate, us) in sides.items()})
+    found['parts']['gzip']['samples']['fencepost'][0]['producer_limit'] = 1400
     text = ' '.join(pages(found).split())
-    assert text.index('| 1,000 | 1,250 | 1.25 | 900 | 0.90 |') < text.index('| 2.0 | 0.50 | 0.25 | 0.30 | 0.70 |') < text.index('`txn-1`')
+    assert text.index('| 1,000 | 900 | 0.90 | 1,250 | 1.25 | 1,400 |') < text.index('| 2.0 | 0.70 | 0.35 | 0.50 | 0.25 | 0.30 |') < text.index('`txn-1`')
     assert 'Compressed with gzip (`gzip`). That is so only if Fencepost syncs each write' in text
     assert terminal.slower(found) == ['gzip-fsync (0.90)']
 
@@ -78,7 +79,7 @@ def test_the_page_explains_a_faster_rate_with_syncs_only_if_there_is_one(found):
 def test_the_readme_has_the_rate_of_the_default_durability(found):
     found['parts']['lz4']['samples']['fencepost-fsync'] = [{'records_per_second': 268_000}]
     readme = everyday_page.with_figures('<!-- figures: begin -->\n<!-- figures: end -->', found)
-    assert 'Fencepost reaches 268,000 records a second' in ' '.join(readme.split())
+    assert 'records a second | 268,000 |' in readme.split('|---|---:|---:|')[1].strip().splitlines()[0]
 
 
 def test_the_readme_has_ranges_and_no_kafka_that_is_still_warming(found):
