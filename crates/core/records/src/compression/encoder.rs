@@ -82,7 +82,11 @@ impl Encoder {
             Self::Plain(out) => out,
             Self::Gzip(encoder) => encoder.finish().expect(MEMORY),
             Self::Snappy(writer) => writer.finish(),
-            Self::Lz4(encoder) => encoder.finish().expect(MEMORY),
+            Self::Lz4(mut encoder) => {
+                // Without this, a frame of one block would get its size in the header, which Kafka's frames lack.
+                encoder.flush().expect(MEMORY);
+                encoder.finish().expect(MEMORY)
+            }
             Self::Zstd(encoder) => encoder.finish().expect(MEMORY),
         }
     }
