@@ -16,7 +16,7 @@ class Database:
             import psycopg
             self.connection = psycopg.connect(self.url, autocommit=True)
         else:
-            self.connection = sqlite3.connect(os.path.join(os.getenv('FENCEPOST_RUN_DIR', '.'), 'db'), LOCK_WAIT_S, isolation_level=None)
+            self.connection = sqlite3.connect(os.path.join(os.getenv('FENCEPOST_RUN_DIR', '.'), 'db'), timeout=LOCK_WAIT_S, isolation_level=None)
 
     def execute(self, statement: str, *values: object) -> Any:
         return self.connection.execute(statement.replace('?', '%s') if self.url else statement, values)
