@@ -145,7 +145,9 @@ fn a_planted_bug_is_found_and_shrunk() {
     let (seed, kind) = (0..200).find_map(found).expect("the checker finds the bug");
     let simulate = |arguments: &[&str]| {
         // A compiler wrapper in `sh` drops Cargo's variable for it, whose name has a hyphen.
-        let command = std::env::current_exe().unwrap().parent().unwrap().with_file_name("fencepost-sim");
+        let test = std::env::current_exe().unwrap();
+        let command =
+            test.ancestors().map(|folder| folder.join("fencepost-sim")).find(|file| file.is_file()).unwrap();
         let output = Command::new(command).args(arguments).env("RUST_BACKTRACE", "0").output().unwrap();
         assert_eq!(output.status.code(), Some(1));
         String::from_utf8(output.stdout).unwrap()

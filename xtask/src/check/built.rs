@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
+use std::path::Path;
 
 use anyhow::Result;
 use serde_json::Value;
@@ -19,14 +20,16 @@ pub fn fuzz_targets() -> Result<()> {
     let messages = messages()?;
     let manifest = fs::read_to_string(workspace::root().join("testing/fuzz/Cargo.toml"))?.replace('-', "_");
     let dependencies = libraries(&messages, |name| manifest.contains(&format!("\n{name} = ")));
+    // Each crate is built into a folder of its own, where the compiler finds the indirect dependencies.
+    let files = messages.iter().filter_map(|it| it["filenames"][0].as_str());
+    let folders: BTreeSet<&Path> = files.filter_map(|file| Path::new(file).parent()).collect();
     let scratch = workspace::scratch("fuzz-targets")?;
     let lint = |file: &str, arguments: &[&str]| {
         let mut clippy = tools::command("clippy-driver");
         clippy.args(["--edition=2024", "--emit=metadata", "-Dwarnings", file]).args(arguments);
         clippy.env("CLIPPY_CONF_DIR", workspace::root().join("testing/fuzz"));
         clippy.arg("--out-dir").arg(&scratch).arg("-L").arg(&scratch);
-        // Only for indirect dependencies, because `cargo xtask check fuzz` leaves the real libfuzzer_sys there.
-        clippy.arg(format!("-Ldependency={}", workspace::target_dir().join("debug/deps").display()));
+        clippy.args(folders.iter().map(|folder| format!("-Ldependency={}", folder.display())));
         tools::run(clippy.args(dependencies.iter().map(|(name, file)| format!("--extern={name}={file}"))))
     };
     lint("testing/lint/libfuzzer_sys.rs", &["--crate-type=lib"])?;

@@ -308,7 +308,9 @@ fn a_malformed_history() {
 #[test]
 fn the_command_judges_several_files_as_one_history() {
     // A compiler wrapper in `sh` drops Cargo's variable for it, whose name has a hyphen.
-    let command = std::env::current_exe().unwrap().parent().unwrap().with_file_name("fencepost-history");
+    let test = std::env::current_exe().unwrap();
+    let command =
+        test.ancestors().map(|folder| folder.join("fencepost-history")).find(|file| file.is_file()).unwrap();
     let run = |name: &str, texts: &[String]| {
         let paths = (0..texts.len()).map(|at| format!("{}/{name}-{at}.jsonl", env!("CARGO_TARGET_TMPDIR")));
         // allow(disk): the command reads files.
