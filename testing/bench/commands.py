@@ -170,7 +170,7 @@ class Stage:
         self.runs += 1
         lists = {name: ' '.join(f'{letter}{it}' for it in range(self.count)) for name, letter in (('topics', 't'), ('new_topics', 'n'), ('groups', 'g'))}
         words = line.format(folder=self.folder, count=self.count, records=self.count * RECORDS_PER_THING, run=self.runs, **lists).split()
-        cost = self.cost([self.node.command[0], *command.split(), *words], may_fail=command in MAY_FAIL)
+        cost = self.cost([str(self.node.command[0]), *command.split(), *words], may_fail=command in MAY_FAIL)
         print(f'  {command} {line}, {self.count}: {cost.seconds:.3f} s, {cost.peak_mib:.0f} MiB', file=sys.stderr, flush=True)
         for made in ('store', 'restored'):
             shutil.rmtree(self.folder / f'{made}-{self.runs}', ignore_errors=True)
