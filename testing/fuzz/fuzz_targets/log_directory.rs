@@ -52,7 +52,7 @@ fn seal(path: &str, content: &mut [u8]) {
         Some("log" | "checkpoint") => fencepost_fuzz::seal_batches(content),
         Some("snapshot" | "window") => fencepost_fuzz::seal(content, 2),
         Some("journal") => {
-            for sector in content.chunks_exact_mut(SECTOR_BYTES).skip(1) {
+            for sector in content.as_chunks_mut::<SECTOR_BYTES>().0.iter_mut().skip(1) {
                 let crc = crc32c::crc32c(&sector[..SECTOR_CRC_AT]);
                 sector[SECTOR_CRC_AT..][..4].copy_from_slice(&crc.to_be_bytes());
             }

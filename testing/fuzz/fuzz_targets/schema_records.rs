@@ -13,7 +13,7 @@ fuzz_target!(|input: &[u8]| {
     let texts = String::from_utf8_lossy(&input[..end]);
     let texts: Vec<&str> = texts.split('\x01').collect();
     let [format, root, references @ ..] = &texts[..] else { return };
-    let references: Vec<_> = references.chunks_exact(2).map(|pair| (pair[0], pair[1])).collect();
+    let references: Vec<_> = references.as_chunks().0.iter().map(|&[a, b]| (a, b)).collect();
     let (Ok(schema), record) = (compile(format, root, &references), &input[end + 1..]) else { return };
     let _refused = schema.write(&String::from_utf8_lossy(record), Model::New(None), &mut Vec::new());
     if let Ok(Reading { json, .. }) = schema.read(record, None) {
