@@ -63,10 +63,11 @@ def test_a_process_that_ends_counts_only_with_its_new_work():
 def test_the_everyday_rows_come_first_with_both_durabilities_and_the_library(found):
     sides = {'kafka': (1000, 2), 'fencepost': (1250, 0.5), 'fencepost-fsync': (900, 0.7), 'earlier-fsync': (1000, 1)}
     found['parts']['gzip'] = part(**{side: [{'records_per_second': rate, 'record_cpu_us': us, 'library_us': 0.3}] for side, (rate, us) in sides.items()})
-    found['parts']['gzip']['samples']['fencepost'][0]['producer_limit'] = 1400
+    found['parts']['gzip']['samples']['fencepost'][0].update(producer_limit=1400, syncing_limit=1100)
     text = ' '.join(pages(found).split())
-    assert text.index('| 1,000 | 900 | 0.90 | 1,250 | 1.25 | 1,400 |') < text.index('| 2.0 | 0.70 | 0.35 | 0.50 | 0.25 | 0.30 |') < text.index('`txn-1`')
-    assert 'Compressed with gzip (`gzip`). That is so only if Fencepost syncs each write' in text
+    assert text.index('| 1,000 | 900 | 0.90 | 1,100 | 1,250 | 1.25 | 1,400 |') < text.index('| 2.0 | 0.70 | 0.35 | 0.50 | 0.25 | 0.30 |')
+    assert text.index('| 2.0 | 0.70 |') < text.index('`txn-1`')
+    assert 'Everyday loads, in which only Fencepost waits for the disk: `gzip`.' in text
     assert terminal.slower(found) == ['gzip-fsync (0.90)']
 
 
@@ -110,7 +111,7 @@ def test_a_row_that_can_have_no_delay_says_why_and_starts_nothing():
 
 def test_the_rows_with_a_delay_share_their_warm_ups_on_loopback(tmp_path):
     lab = Lab({}, tmp_path, mock.Mock(), mock.Mock(), 80, ['rtt2-txn'])
-    lab.running['kafka'] = (BY_NAME['rtt2-txn'].setup, mock.Mock(), mock.Mock())
+    lab.running['kafka'] = (BY_NAME['replicated-txn'].setup, mock.Mock(), mock.Mock())
     with mock.patch.object(warming, 'warm') as warm:
         for name in ('rtt0-txn', 'rtt2-txn', 'rtt2-bulk', 'rtt20-txn-64', 'rtt20-bulk'):
             lab.warm_kafka(BY_NAME[name])

@@ -13,7 +13,8 @@ def sections(found: Results) -> list[str]:
     return [
         '## Over a network',
         paragraph('The other sections use loopback, where processor time decides. Between zones or regions, round trips decide. Here each side has three '
-                  'brokers that do not sync, and every connection of a client, a broker or the controller has the round trip that the name of the row '
+                  'brokers with its default durability, so only Fencepost syncs. '
+                  'Every connection of a client, a broker or the controller has the round trip that the name of the row '
                   'gives in milliseconds. The `rtt0` rows run the same loads on plain loopback. In a cluster over three zones, some of these connections '
                   "would stay within a zone. *Link* is the shortest round trip that was measured between the rounds. A ratio above 1 means that "
                   'Fencepost is faster, and a cell with two figures is Fencepost / Kafka.'),
@@ -67,12 +68,15 @@ def _rates(found: Results) -> list[str]:
                   'with `batch.size=900000`. The Java clients leave the size of their socket buffers to the system. Readers and the new replica get '
                   "cached data from a partition that has no other follower. Fencepost's own commands run with their defaults, and only against "
                   f'Fencepost. Each moves {distance.OWN_BYTES / 1e6:g} MB, and its rate includes its start and its end.'),
+        paragraph('In a cluster, Fencepost [copies fetched records](design/engine.md#fetched-records) that Kafka sends from the page cache, so that no '
+                  'truncation can change a response on its way. On loopback, that copy shows in the rate of a single consumer.'),
         table(['Row', 'Load', 'Link, ms', 'Fencepost, MB/s', 'Kafka, MB/s', 'Ratio', 'Peak memory of a broker, MiB'],
               lines + [neighbor(BY_NAME[name]) for name in NEIGHBORS], text_columns=2),
     ]
 
 
 def _network_disk(found: Results) -> list[str]:
+    limit_us = results.median(found, WIDE.name, FENCEPOST, 'limit_us')
     counts = [number(results.median(found, WIDE.name, FENCEPOST, figure)) for figure in ('journal_syncs', 'device_bytes_per_byte')]
     return [
         '## On a network disk',
@@ -81,9 +85,11 @@ def _network_disk(found: Results) -> list[str]:
                   f'transactions. Fencepost syncs to ext4 on a loop device, and strace adds {network_disk.SYNC_DELAY_US / US_PER_MS:g} ms to each sync. '
                   f'Kafka does not sync. The bytes on the device are counted after the first {wide.GROWTH_TRANSACTIONS} transactions, and include '
                   'writing everything back at the end of each round.'),
-        table(['Row', 'Fencepost, ms for a transaction', 'Kafka, ms', 'Ratio', "The journal's syncs for a transaction",
+        paragraph('The client has only five requests in flight, so it waits for the disk at least once for every five partitions. The *limit* is its '
+                  'time with a broker that stores no record, and only delays the response to each Produce by as much as strace adds.'),
+        table(['Row', 'Fencepost, ms for a transaction', 'Kafka, ms', 'Ratio', 'Limit, ms', "The journal's syncs for a transaction",
                'Bytes on the device for a byte of records', 'Peak memory, MiB: Fencepost / Kafka'],
-              [[label(found, WIDE), *_main_figures(found, WIDE), *counts, _pair(found, WIDE, 'peak_mib')]]),
+              [[label(found, WIDE), *_main_figures(found, WIDE), number(limit_us and limit_us / US_PER_MS), *counts, _pair(found, WIDE, 'peak_mib')]]),
     ]
 
 

@@ -10,7 +10,8 @@ from .rows import BY_NAME, EVERYDAY, STREAM_ROUNDS, Row
 README_FIGURES = re.compile(r'(?<=<!-- figures: begin -->\n).*?(?=<!-- figures: end -->)', re.DOTALL)
 DEFAULT = FENCEPOST + SYNCING
 OURS = (DEFAULT, FENCEPOST)
-BOTH_DURABILITIES = ('Fencepost, `fsync`', 'Ratio', 'Fencepost, `page-cache`', 'Ratio')
+DURABILITIES = ('Fencepost, `fsync`', 'Fencepost, `page-cache`')
+LIMIT_OF = {DEFAULT: 'syncing_limit', FENCEPOST: 'producer_limit'}
 # Each has its part, Fencepost's side in it, and its figure. Fencepost syncs in all of them.
 HEADLINES = (
     ('A Java producer with lz4, 5,000 records in a transaction: records a second', 'lz4', DEFAULT, 'records_per_second'),
@@ -30,16 +31,17 @@ def section(found: Results) -> list[str]:
                   f'{usual.batch:,} records in a transaction and `batch.size=65536`. A Java consumer with `read_committed` follows it. Where a row has '
                   'several consumers, each reads every record. Fencepost runs with its default, `fsync`, and with `page-cache`. Kafka does not sync. '
                   f'A round takes {STREAM_ROUNDS * found["method"]["seconds"]:g} s.'),
-        paragraph('The clients take most of the machine here, so they limit what a faster broker can add to the rate. *Limit* is the rate of the '
-                  'producer alone, with a broker that acknowledges every request at once and stores nothing. The rates are in records a second.'),
-        table(['Row', 'Load', 'Kafka', *BOTH_DURABILITIES, 'Limit'],
-              [[label(found, row), row.about, rate_cell(found, row, KAFKA), *_rates(found, row),
-                number(results.median(found, row.name, FENCEPOST, 'producer_limit'))] for row in EVERYDAY], text_columns=2),
+        paragraph('The rates are in records a second. The clients take most of the machine here, so they limit what a faster broker can add. A *limit* is '
+                  'the rate of the producer alone, without a consumer, against a broker that does nothing but acknowledge. For `fsync`, that broker '
+                  'first writes the requests to one file and syncs it, because the producer must wait for the disk before it can commit.'),
+        table(['Row', 'Load', 'Kafka', *(it for name in DURABILITIES for it in (name, 'Ratio', 'Limit'))],
+              [[label(found, row), row.about, rate_cell(found, row, KAFKA), *_rates(found, row)] for row in EVERYDAY], text_columns=2),
         paragraph("The brokers' processor time says more. A broker must decompress every batch to check its records. *Library* is the time that "
                   "Fencepost's library for the codec takes for the same batches with nothing around it, which is the least that the broker could need. "
                   'For `tls`, it is the time of AES-256-GCM for one pass in and two out. The times are medians, and vary between '
                   'the rounds as the rates do. Memory is the peak of the largest broker.'),
-        table(['Row', 'Kafka, µs for a record', *BOTH_DURABILITIES, 'Library', 'Memory, MiB: Kafka / `fsync` / `page-cache`'],
+        table(['Row', 'Kafka, µs for a record', *(it for name in DURABILITIES for it in (name, 'Ratio')), 'Library',
+               'Memory, MiB: Kafka / `fsync` / `page-cache`'],
               [_costs(found, row) for row in EVERYDAY]),
     ]
 
@@ -70,7 +72,10 @@ def _ratio(value: float | None) -> str:
 
 
 def _rates(found: Results, row: Row) -> list[str]:
-    return [cell for side in OURS for cell in (rate_cell(found, row, side), _ratio(results.ratio(found, row.name, results.rate(row), of=side)))]
+    def cells(side: str) -> list[str]:
+        ratio = results.ratio(found, row.name, results.rate(row), of=side)
+        return [rate_cell(found, row, side), _ratio(ratio), number(results.median(found, row.name, FENCEPOST, LIMIT_OF[side]))]
+    return [cell for side in OURS for cell in cells(side)]
 
 
 def _costs(found: Results, row: Row) -> list[str]:

@@ -11,6 +11,7 @@ from . import distance, libraries, librdkafka, machine, memory, null_broker, sus
 from .brokers import Brokers
 from .java_client import JavaClient
 from .link import Link
+from .network_disk import SYNC_DELAY_US
 from .prebuilt import load
 from .results import Sample
 from .rows import BULK, CLUSTER_BROKERS, WIDE_PARTITIONS, WRITTEN_BYTES_MAX, Client, Row
@@ -75,13 +76,19 @@ class Loads:
         return {figure: count / transactions for figure, count in counts.items()}
 
     def producer_limit(self, row: Row, brokers: Brokers, seconds: float) -> Sample:
-        """The rate of the row's producer without its consumers, and with a broker that does nothing."""
-        assert row.stream
+        """What the row's producer reaches with a broker that does nothing, and without its consumers."""
+        topic, port = self._topic(row, brokers), brokers.nodes[0].port
+        if not row.stream:
+            with null_broker.listening(port, null_broker.delaying(SYNC_DELAY_US / 1e6)) as address:
+                return {'limit_us': wide.median_us(row, address, topic, seconds)}
         alone = dataclasses.replace(row, stream=dataclasses.replace(row.stream, consumers=0))
-        topic = self._topic(row, brokers)
-        with null_broker.listening(brokers.nodes[0].port) as address:
-            sample = self._java().measure(alone, brokers, topic, min(seconds, CROWDED_WARM_UP_S), seconds, bootstrap=address)
-        return {'producer_limit': sample['records_per_second']}
+
+        def rate(store: null_broker.Store) -> float:
+            with null_broker.listening(port, store) as address:
+                return self._java().measure(alone, brokers, topic, min(seconds, CROWDED_WARM_UP_S), seconds, bootstrap=address)['records_per_second']
+        os.sync()
+        with null_broker.syncing(brokers.folder / 'limit') as syncing:
+            return {'producer_limit': rate(null_broker.nowhere), 'syncing_limit': rate(syncing)}
 
     def _java(self) -> JavaClient:
         if not self.java or self.java.process.poll() is not None:

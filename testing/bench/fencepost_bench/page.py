@@ -128,13 +128,13 @@ def _warnings(found: Results) -> list[str]:
 
 def _losses(found: Results) -> list[str]:
     lost = [row for row in ROWS if (results.lead(found, row) or 1) < 1]
-    cases = [_in_words(row) for row in lost]
+    by_syncs = [row for row in EVERYDAY if row not in lost and (results.ratio(found, row.name, results.rate(row), of=FENCEPOST + SYNCING) or 1) < 1]
+    cases = [f'Everyday loads, in which only Fencepost waits for the disk: {_listed([row.name for row in by_syncs])}.'] if by_syncs else []
+    cases += [_in_words(row) for row in lost]
     cases += [f'The load beside the transactions of `{name}` moves more data.' for name in distance_page.NEIGHBORS
               if (results.ratio(found, name, 'megabytes_per_second') or 1) < 1]
     if any(row.mode == 'visible' and (results.ratio(found, row.name, 'commit_us') or 1) > 1 for row in ROWS):
         cases.append('Over a network, its commit call returns sooner, because it [does not wait for the markers](#what-a-visible-commit-costs).')
-    cases += [f'{_in_words(row)} That is so only if Fencepost syncs each write, and Kafka does not.' for row in EVERYDAY
-              if row not in lost and (results.ratio(found, row.name, results.rate(row), of=FENCEPOST + SYNCING) or 1) < 1]
     return ['Kafka is faster in these cases:', '\n'.join(paragraph(case, '- ') for case in cases)] if cases else []
 
 
@@ -243,7 +243,7 @@ def _method(found: Results) -> str:
         f'It has a 1 GiB heap and `{SHORT_BACK_OFF}`. With the default of 20 ms, '
         'a transaction often waits that long for the previous one to complete; `default-txn-1` shows the effect, after a shorter warm-up.',
         f"The `fsync-` rows compare `fencepost.durability=fsync`, the default, with Kafka's `{FLUSH}=1`. "
-        'The `replicated-fsync-` rows and `wide` compare it with a Kafka that does not sync. All others compare '
+        'The everyday loads, the `rtt` and `replicated-fsync-` rows and `wide` compare it with a Kafka that does not sync. All others compare '
         "`fencepost.durability=page-cache` with Kafka's default, which does not wait for the disk either.",
         'Except for the reader of `catch-up` and the `rtt` rows, rows without Java or librdkafka use `fencepost bench load`, which sends prebuilt requests '
         'and so leaves most of the processors to the broker. Each client has its own '

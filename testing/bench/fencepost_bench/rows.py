@@ -96,7 +96,7 @@ class Row:
     @property
     def has_producer_limit(self) -> bool:
         """Whether its producer may set the pace, and the broker that does nothing can stand in for its brokers."""
-        return self.stream is not None and self.stream.consumers == 1 and not self.setup.is_cluster
+        return self.mode == 'wide' or (self.stream is not None and self.stream.consumers == 1 and not self.setup.is_cluster)
 
     @property
     def unit(self) -> str:
@@ -129,7 +129,7 @@ def _everyday(name: str, about: str, stream: Stream, records: int = 5000, setup:
 
 def _distant(name: str, about: str, mode: str, round_trips_ms: tuple[int, ...], clients: int = 1, size: int = 100) -> list[Row]:
     client = Client.OWN if mode.startswith('own-') else Client.JAVA
-    return [Row(f'rtt{ms}-{name}', about, Setup.CLUSTER, mode, clients, size=size, client=client, round_trip_ms=ms) for ms in round_trips_ms]
+    return [Row(f'rtt{ms}-{name}', about, Setup.CLUSTER_FSYNC, mode, clients, size=size, client=client, round_trip_ms=ms) for ms in round_trips_ms]
 
 
 DISTANT = (

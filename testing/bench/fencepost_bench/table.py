@@ -95,7 +95,7 @@ class Run:
         if row.has_producer_limit and FENCEPOST in self.part['samples']:
             with self._guarded(FENCEPOST):
                 for taken in self.part['samples'][FENCEPOST]:
-                    taken |= self.lab.loads.producer_limit(row, brokers[FENCEPOST], seconds)
+                    taken |= self.lab.loads.producer_limit(row, brokers[FENCEPOST], self.method['seconds'])
         if row.counts_calls and syncs.can_count():
             for side in self.part['samples'].keys() - {KAFKA}:
                 with self._guarded(side):

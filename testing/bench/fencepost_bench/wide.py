@@ -3,6 +3,7 @@ import math
 import os
 import statistics
 import time
+from collections.abc import Callable
 
 from confluent_kafka import KafkaException, Producer
 from fencepost_harness.waiting import WAIT_S, equal, until
@@ -32,8 +33,15 @@ def measure(row: Row, brokers: Brokers, topic: str, seconds: float) -> Sample:
         raise ClientFailed(f'librdkafka: {error}') from None
 
 
-def _measure(row: Row, brokers: Brokers, topic: str, count: int) -> Sample:
-    producer = Producer({'bootstrap.servers': brokers.bootstrap, 'transactional.id': topic, 'linger.ms': 100, 'log_level': 0})
+def median_us(row: Row, bootstrap: str, topic: str, seconds: float) -> float:
+    """The time of a transaction, without a check of the log."""
+    commit_s = _committer(row, bootstrap, topic)
+    return 1e6 * statistics.median(commit_s() for _ in range(transactions(seconds)))
+
+
+def _committer(row: Row, bootstrap: str, topic: str) -> Callable[[], float]:
+    """A new producer, as a function that runs one transaction and returns its time."""
+    producer = Producer({'bootstrap.servers': bootstrap, 'transactional.id': topic, 'linger.ms': 100, 'log_level': 0})
     producer.list_topics(topic, WAIT_S)
     producer.init_transactions(WAIT_S)
     value = os.urandom(row.size)
@@ -47,6 +55,11 @@ def _measure(row: Row, brokers: Brokers, topic: str, count: int) -> Sample:
         took_s = time.perf_counter() - began
         time.sleep(PAUSE_S)
         return took_s
+    return commit_s
+
+
+def _measure(row: Row, brokers: Brokers, topic: str, count: int) -> Sample:
+    commit_s = _committer(row, brokers.bootstrap, topic)
 
     def totals() -> Sample:
         found = {'broker_cpu_us': 1e6 * machine.processor_s(brokers.pids)}
