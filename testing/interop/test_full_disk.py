@@ -147,6 +147,8 @@ def test_nothing_acknowledged_is_lost(lab):
     free = os.statvfs(root)
     ballast.unlink()
     for writer in writers:
+        # A commit without the refused record would be half a transaction, so the writer repeats that record, as every client does.
+        until(f'{writer.name}: the refused record cannot be written', writer.write)
         # A failed EndTxn may still have taken effect, but retrying the same one is safe.
         until(f'{writer.name}: the open transaction cannot be ended', lambda w=writer: w.end(True))
         until(f'{writer.name}: nothing can be written', writer.write)
