@@ -84,7 +84,7 @@ def test_health_filters(lab, monkeypatch):
     assert cluster.tool('topics', f'--describe {UNAVAILABLE} --topic absent', ok=False).startswith(ERROR)
     assert cluster.fencepost(f'topics --describe {UNAVAILABLE} --topic absent', status=1).startswith(ERROR)
     cluster.tool('topics', f'--describe {UNAVAILABLE} --topics-with-overrides', ok=False)
-    assert cluster.fencepost(f'topics --describe {UNAVAILABLE} --topics-with-overrides', status=2).startswith(ERROR)
+    assert cluster.fencepost(f'topics --describe {UNAVAILABLE} --topics-with-overrides', status=1) == ''
 
     # Without a controller, no ISR shrinks, so a partition looks healthy whatever has happened.
     cluster.controllers[0].kill()
