@@ -137,9 +137,12 @@ def test_the_admin_listener_tells_health_that_a_leader_refuses_writes(lab):
     leader, follower = cluster.start(cluster.broker(1), cluster.broker(2))
     with leader.connect() as client:
         client.create_topic('strict', [[1, 2]], 'min.insync.replicas=2')
+        until('a write', lambda: client.produce('strict', 0, b'tea') >= 0)
 
     def health():
         return subprocess.run([lab.executable, 'health', '--admin', leader.settings['fencepost.metrics.listener']], capture_output=True, text=True, check=False)
     until('health', lambda: health().returncode == 0)
     follower.stop()
     until('the refusal', lambda: 'some partitions refuse writes' in health().stderr)
+    cluster.start(follower)
+    until('health again', lambda: health().returncode == 0)
