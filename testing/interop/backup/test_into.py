@@ -383,7 +383,7 @@ def test_a_running_backup_of_the_target_takes_a_topic_once_it_is_open(lab, store
     fencepost(lab, target.bootstrap, 'topic create other')
     second.run(target.bootstrap)
     store.call('restore', '--into', target.bootstrap, '--keep-closed')
-    until('a point without the topic', lambda: equal(second.view('list')[-1]['excluded_topics'], 1))
+    until('a point without the topic', lambda: equal([point['excluded_topics'] for point in second.view('list')[-1:]], [1]))
     store.call('restore', '--into', target.bootstrap)
     until('a point with the topic', lambda: equal(second.view('list')[-1]['excluded_topics'], 0))
     assert in_directory(lab, second, ['orders']) == in_directory(lab, store, ['orders'])
