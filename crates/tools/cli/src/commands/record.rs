@@ -216,22 +216,22 @@ impl Search {
         }
         let (total, limit) = (view.offsets_left(), self.limit.unwrap_or(TOPIC_MATCHES) as usize);
         let progress = session.progress("offsets", Some(total));
-        let (streams, mut printed) = (session.streams_rows(), 0);
-        let held_max = if streams { HELD_MATCHES_MAX } else { limit };
-        while !view.unsearched.is_empty() && printed + view.matches.len() < limit {
-            inspector.search_on(&mut view, self.query(), held_max.min(limit - printed)).await?;
-            progress.set_position(total - view.offsets_left());
-            if streams && !view.matches.is_empty() {
-                progress.suspend(|| {
-                    if printed == 0 { session.print(&view) } else { session.print_more(&view) }
-                })?;
+        let (mut printed, mut searched) = (0, Ok(()));
+        while searched.is_ok() && !view.unsearched.is_empty() && printed + view.matches.len() < limit {
+            if !view.matches.is_empty() {
+                progress.suspend(|| session.print_part(&view))?;
                 printed += view.matches.drain(..).len();
             }
+            searched =
+                inspector.search_on(&mut view, self.query(), HELD_MATCHES_MAX.min(limit - printed)).await;
+            progress.set_position(total - view.offsets_left());
         }
         drop(progress);
-        if printed == 0 {
+        // After a failure, a document that has begun still gets its end, which says what is unsearched.
+        if searched.is_ok() || printed > 0 {
             session.print(&view)?;
         }
+        searched?;
         if !view.unsearched.is_empty() {
             let left = view.offsets_left();
             session.warn(format!(

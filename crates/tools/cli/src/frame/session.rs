@@ -163,14 +163,10 @@ impl Session {
         self.printer.borrow_mut().view(serde_json::to_string(view))
     }
 
-    /// Whether the rows of a view with one table can be printed in parts, with [`Self::print_more`].
-    pub(crate) fn streams_rows(&self) -> bool {
-        self.printer.borrow().can_continue()
-    }
-
-    /// Prints the rows of `view` below those of the last one. A closed pipe is a failure with exit code 0 and no message.
-    pub(crate) fn print_more(&self, view: &impl Serialize) -> Result<(), Failure> {
-        self.printer.borrow_mut().more(serde_json::to_string(view))
+    /// Prints the rows that a view with one table has so far. [`Self::print`] must follow, with the last rows and the final
+    /// values of the other fields. A closed pipe is a failure with exit code 0 and no message.
+    pub(crate) fn print_part(&self, view: &impl Serialize) -> Result<(), Failure> {
+        self.printer.borrow_mut().part(serde_json::to_string(view))
     }
 
     /// Prints the tables of several views, which stay on the screen together during a watch.

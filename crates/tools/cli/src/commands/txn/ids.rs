@@ -70,17 +70,16 @@ impl Command for List {
             limit: self.limit,
         };
         // The warning about producer ids needs all rows, and there is at most one for each of them.
-        let streams = session.streams_rows() && filter.producer_ids.is_empty();
+        let held_max = if filter.producer_ids.is_empty() { HELD_IDS_MAX } else { usize::MAX };
         let inspector = session.inspector().await?;
-        let (mut view, rest) =
-            inspector.first_transactions(&filter, if streams { HELD_IDS_MAX } else { usize::MAX }).await?;
-        session.print(&view)?;
+        let (mut view, rest) = inspector.first_transactions(&filter, held_max).await?;
         let mut shown = view.transactions.len();
         for ids in rest.chunks(HELD_IDS_MAX) {
+            session.print_part(&view)?;
             inspector.next_transactions(&mut view, &filter, ids).await;
-            session.print_more(&view)?;
             shown += view.transactions.len();
         }
+        session.print(&view)?;
         if view.total > shown && is_table(session) {
             session.note(format!("Showing {shown} of {} ids.", view.total));
         }

@@ -1,6 +1,7 @@
 //! Prints views in every format. A view arrives as JSON text, so this code exists once for all their types.
 
 mod cell;
+mod document;
 pub(crate) mod fields;
 pub(crate) mod grid;
 mod table;
@@ -20,6 +21,7 @@ use crate::frame::failure::{Exit, Failure};
 use crate::frame::options::{Format, Options};
 use crate::frame::spec::{Spec, Table};
 use crate::frame::terminal;
+use document::OpenDocument;
 use table::Layout;
 pub(crate) use value::Value;
 
@@ -68,13 +70,31 @@ impl Printer {
     }
 
     pub(crate) fn views(&mut self, jsons: serde_json::Result<Vec<String>>) -> Result<(), Failure> {
-        // The terminal may be resized during a watch.
-        self.text.layout.screen = terminal::width();
         let jsons = jsons.map_err(io::Error::from)?;
-        let written = if self.clears_screen {
+        match self.print(&jsons, true) {
+            Err(failure) if failure.exit != Exit::Ok => Err(failure),
+            Ok(()) | Err(_) => Ok(()),
+        }
+    }
+
+    pub(crate) fn part(&mut self, json: serde_json::Result<String>) -> Result<(), Failure> {
+        let json = json.map_err(io::Error::from)?;
+        self.print(&[json], false)
+    }
+
+    /// Unless `is_complete`, the next call continues the view.
+    fn print(&mut self, jsons: &[String], is_complete: bool) -> Result<(), Failure> {
+        let is_new = self.text.open.is_none();
+        if is_new {
+            // The terminal may be resized during a watch.
+            self.text.layout.screen = terminal::width();
+        }
+        let written = if self.clears_screen && is_new {
             // In one write, so that the screen does not flicker.
             let mut tables = Vec::new();
-            jsons.iter().try_for_each(|json| self.text.view(&Value::parse(json), &mut tables))?;
+            jsons
+                .iter()
+                .try_for_each(|json| self.text.print(&Value::parse(json), is_complete, &mut tables))?;
             let title = format!(
                 "{CLEAR_SCREEN}fencepost {}, {}\n\n",
                 self.text.spec.path,
@@ -82,22 +102,9 @@ impl Printer {
             );
             self.out.write_all(&[title.as_bytes(), tables.trim_ascii_start()].concat())
         } else {
-            jsons.iter().try_for_each(|json| self.text.view(&Value::parse(json), &mut self.out))
+            jsons.iter().try_for_each(|json| self.text.print(&Value::parse(json), is_complete, &mut self.out))
         };
         self.has_written = true;
-        match self.check(written).and_then(|()| self.flush()) {
-            Err(failure) if failure.exit != Exit::Ok => Err(failure),
-            Ok(()) | Err(_) => Ok(()),
-        }
-    }
-
-    /// Whether [`Self::more`] can continue a view. JSON and YAML are one document, with fields behind the rows.
-    pub(crate) fn can_continue(&self) -> bool {
-        !matches!(self.text.format, Format::Json | Format::Yaml)
-    }
-
-    pub(crate) fn more(&mut self, json: serde_json::Result<String>) -> Result<(), Failure> {
-        let written = self.text.more(&Value::parse(&json.map_err(io::Error::from)?), &mut self.out);
         self.check(written).and_then(|()| self.flush())
     }
 
@@ -160,12 +167,58 @@ struct Renderer {
     is_streaming: bool,
     /// The result of [`row_of`].
     row: (&'static str, Vec<String>),
+    open: Option<OpenView>,
+}
+
+/// A view of which some rows are written, and more may follow.
+enum OpenView {
+    /// A table, NDJSON or CSV.
+    Rows,
+    Document(OpenDocument),
 }
 
 impl Renderer {
     fn new(spec: Spec, format: Format, has_color: bool) -> Self {
         let layout = Layout::new(format == Format::Wide, has_color);
-        Self { spec, format, layout, is_first: true, is_streaming: false, row: row_of(&spec) }
+        Self { spec, format, layout, is_first: true, is_streaming: false, row: row_of(&spec), open: None }
+    }
+
+    /// Writes a view, or continues the open one with its rows. Unless `is_complete`, it stays open.
+    fn print(&mut self, view: &Value, is_complete: bool, out: &mut impl Write) -> io::Result<()> {
+        let mut open = match self.open.take() {
+            None if is_complete => return self.view(view, out),
+            None => return self.begin(view, out),
+            Some(OpenView::Document(document)) if is_complete => return document.end(view, out),
+            Some(open) => open,
+        };
+        match &mut open {
+            OpenView::Document(document) => document.rows(view, out)?,
+            OpenView::Rows if matches!(self.format, Format::Table | Format::Wide) => {
+                self.layout.more(&self.spec.tables[0], view, out)?;
+            }
+            OpenView::Rows => self.rows(view, false, out)?,
+        }
+        self.open = (!is_complete).then_some(open);
+        Ok(())
+    }
+
+    /// Opens a view with its first rows.
+    fn begin(&mut self, view: &Value, out: &mut impl Write) -> io::Result<()> {
+        let (command, path) = (self.spec.path, self.row.0);
+        let mut document = match self.format {
+            Format::Json => OpenDocument::json(command, path, out)?,
+            Format::Yaml => {
+                out.write_all(if std::mem::take(&mut self.is_first) { b"" } else { b"---\n" })?;
+                OpenDocument::yaml(command, path, out)?
+            }
+            Format::Table | Format::Wide | Format::Ndjson | Format::Csv => {
+                self.open = Some(OpenView::Rows);
+                return self.view(view, out);
+            }
+        };
+        document.rows(view, out)?;
+        self.open = Some(OpenView::Document(document));
+        Ok(())
     }
 
     fn view(&mut self, view: &Value, out: &mut impl Write) -> io::Result<()> {
@@ -184,15 +237,6 @@ impl Renderer {
                 yaml::document(out, self.spec.path, view)
             }
             Format::Ndjson | Format::Csv => self.rows(view, is_first, out),
-        }
-    }
-
-    /// The rows of `view`, as further rows of the last one.
-    fn more(&mut self, view: &Value, out: &mut impl Write) -> io::Result<()> {
-        match self.format {
-            Format::Table | Format::Wide => self.layout.more(&self.spec.tables[0], view, out),
-            Format::Ndjson | Format::Csv => self.rows(view, false, out),
-            Format::Json | Format::Yaml => unreachable!("a document cannot be continued"),
         }
     }
 

@@ -130,6 +130,40 @@ fn a_stream_equals_its_list() {
     );
 }
 
+/// A view that is printed in parts, any of which may be empty, has the text of the whole view. Its other fields are those of the last part.
+#[test]
+fn the_parts_of_a_view_equal_the_whole() {
+    fencepost_inspect::view! {
+        struct Listing {
+            /// The rows.
+            rows: Vec<Row>,
+            /// A field that changes until the end.
+            total: usize,
+            /// A list behind the rows.
+            omissions: Vec<Owner>,
+        }
+    }
+    const LISTING: Spec = Spec::new("row list", "").prints::<Listing>(&[Table::new("rows", "name")]);
+    let print = |format, parts: &[usize]| {
+        let (mut renderer, mut out, mut total) = (Renderer::new(LISTING, format, false), Vec::new(), 0);
+        // The second view is that of a watch.
+        for (at, count) in parts.iter().enumerate().cycle().take(2 * parts.len()) {
+            total += count;
+            let rows =
+                (0..*count).map(|_| Row { name: "a\u{9b}", ..rows().into_iter().next_back().unwrap() });
+            let omissions = vec![Owner { idle_ms: total as i64, ids: Vec::new() }];
+            let json = serde_json::to_string(&Listing { rows: rows.collect(), total, omissions }).unwrap();
+            renderer.print(&Value::parse(&json), at + 1 == parts.len(), &mut out).unwrap();
+        }
+        String::from_utf8(out).unwrap()
+    };
+    for format in <Format as clap::ValueEnum>::value_variants() {
+        for parts in [&[1, 1][..], &[0, 0], &[0, 2, 0], &[400, 0, 400]] {
+            assert_eq!(print(*format, parts), print(*format, &[parts.iter().sum()]), "{parts:?}");
+        }
+    }
+}
+
 fn on_screen(screen: usize) -> Renderer {
     let mut renderer = Renderer::new(SPEC, Format::Table, false);
     renderer.layout.screen = Some(screen);

@@ -66,6 +66,12 @@ impl<'a> Value<'a> {
         if let Self::Number(number) = self { number.as_i64() } else { None }
     }
 
+    /// The fields of an object, in their order.
+    pub(super) fn fields(&self) -> impl Iterator<Item = (&str, &Self)> {
+        let fields = if let Self::Object(fields) = self { &fields[..] } else { &[] };
+        fields.iter().map(|(name, value)| (&*name.0, value))
+    }
+
     pub(super) fn get(&self, name: &str) -> Option<&Self> {
         let Self::Object(fields) = self else { return None };
         fields.iter().find(|(it, _)| it.0 == name).map(|(_, value)| value)

@@ -14,8 +14,13 @@ const KEY_BYTES_MAX: usize = 128;
 
 /// The output of `command`, in its envelope.
 pub(super) fn document(out: &mut impl Write, command: &str, data: &Value) -> io::Result<()> {
-    writeln!(out, "version: {OUTPUT_VERSION}\ncommand: {command}")?;
+    envelope(out, command)?;
     field(out, "data", data, 0)
+}
+
+/// The fields before `data`.
+pub(super) fn envelope(out: &mut impl Write, command: &str) -> io::Result<()> {
+    writeln!(out, "version: {OUTPUT_VERSION}\ncommand: {command}")
 }
 
 /// Writes `value` and a line end. Its first line goes on from what is written, and the others begin after `indent` blanks.
@@ -53,7 +58,8 @@ pub(super) fn item(out: &mut impl Write, value: &Value, indent: usize) -> io::Re
     write(out, value, indent + 2)
 }
 
-fn field(out: &mut impl Write, name: &str, value: &Value, indent: usize) -> io::Result<()> {
+/// One field of an object.
+pub(super) fn field(out: &mut impl Write, name: &str, value: &Value, indent: usize) -> io::Result<()> {
     if name.len() > KEY_BYTES_MAX {
         out.write_all(b"? ")?;
         string(out, name)?;
