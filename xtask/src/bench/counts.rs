@@ -27,6 +27,7 @@ pub fn run(executable: Option<&Path>, records: bool, is_shipped: bool) -> Result
     let python = interop::interpreter()?;
     let mut tests = module(&python, "pytest");
     tests.args(["--quiet", "-p", "no:cacheprovider", "testing/bench/test_verdicts.py"]);
+    tests.arg("testing/bench/test_null_broker.py");
     tools::run(tests.env("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1"))?;
     let mut command = module(&python, "fencepost_bench.counts");
     command.arg("--executable").arg(executable);
