@@ -1,8 +1,12 @@
 //! `topic record` and `topic search`.
 
+use std::io::{BufRead, BufReader, Read};
+use std::process::Stdio;
+
 use serde_json::json;
 
-use crate::support::{Broker, column};
+use crate::conventions::on_terminal;
+use crate::support::{Broker, Ran, column};
 use crate::traffic::shell;
 
 #[test]
@@ -139,4 +143,52 @@ fn a_long_search_is_printed_as_it_goes() {
     assert_eq!(search("ndjson").lines().count(), expected.len());
     let document = broker.json("topic search t --text hit --limit 10050");
     assert_eq!(document["matches"].as_array().unwrap().len(), expected.len());
+    let yaml: serde_json::Value = fencepost_input::read_yaml(&search("yaml")).unwrap();
+    assert_eq!(yaml["data"]["matches"], document["matches"]);
+}
+
+/// A part of JSON ends within a line, into which no progress bar may be drawn.
+#[test]
+fn a_long_search_leaves_its_json_whole_on_a_terminal() {
+    let broker = Broker::start();
+    shell(&broker, "seq -f hit%g 5100 | fencepost produce t/0").ok();
+    let line = "stty cols 80 rows 24; fencepost topic search t --text hit --limit 9999 -o json";
+    let screen = on_terminal(&broker, line, "").stdout;
+    let document: serde_json::Value = serde_json::from_str(&screen[screen.find('{').unwrap()..]).unwrap();
+    assert_eq!(document["data"]["matches"].as_array().unwrap().len(), 5_100);
+}
+
+/// Searches two partitions with 5,100 matches each, and runs `change` while the first part of the output waits for its reader.
+fn search_during(change: &str) -> Ran {
+    let broker = Broker::start();
+    broker.ok("topic create t -p 2");
+    shell(&broker, "for it in 0 1; do seq -f hit%g 5100 | fencepost produce t/$it; done").ok();
+    let mut search = broker.command("topic search t --text hit --limit 99999 --timeout 3s -o json");
+    let mut search = search.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    let (mut printed, mut stdout) = (BufReader::new(search.stdout.take().unwrap()), String::new());
+    printed.read_line(&mut stdout).unwrap();
+    broker.ok(change);
+    printed.read_to_string(&mut stdout).unwrap();
+    let ended = search.wait_with_output().unwrap();
+    Ran { code: ended.status.code().unwrap(), stdout, stderr: String::from_utf8(ended.stderr).unwrap() }
+}
+
+/// Retention does the same to any search that takes long enough.
+#[test]
+fn a_search_goes_on_behind_records_that_are_deleted_meanwhile() {
+    let ran = search_during("topic delete-records t --before 5090 --yes");
+    let view = ran.data();
+    let offsets = Vec::from_iter((0..5_000).chain(5_090..5_100).chain(5_090..5_100));
+    assert_eq!(column(&column(&view["matches"], "record"), "offset"), json!(offsets));
+    assert_eq!((ran.code, &view["unsearched"], &view["omissions"]), (0, &json!([]), &json!([])));
+}
+
+/// A script can go on from `unsearched`, without a gap or a repetition.
+#[test]
+fn a_search_that_fails_midway_ends_its_document_with_what_is_left() {
+    let ran = search_during("topic delete t --yes");
+    let view = ran.data();
+    assert_eq!((ran.code, view["matches"].as_array().unwrap().len()), (4, 5_000));
+    assert_eq!(column(&view["unsearched"], "from_offset"), json!([5_000, 0]));
+    assert_eq!(column(&view["omissions"], "what"), json!(["partition t/0"]));
 }

@@ -5,6 +5,7 @@ use fencepost_inspect::Inspector;
 use fencepost_inspect::limits::{RECORDS_MAX, SEARCH_OFFSETS_MAX};
 use fencepost_inspect::view::{self, Partition, Query, Scope, TopicRecords, WholeRecord, Window};
 use fencepost_types::TopicPartition;
+use indicatif::ProgressBar;
 
 use super::positions::{Position, warn_beyond_end};
 use crate::frame::decoding::Decoding;
@@ -215,10 +216,14 @@ impl Search {
             it.end_offset = it.end_offset.min(it.from_offset.saturating_add(count));
         }
         let (total, limit) = (view.offsets_left(), self.limit.unwrap_or(TOPIC_MATCHES) as usize);
-        let progress = session.progress("offsets", Some(total));
+        let mut progress = session.progress("offsets", Some(total));
         let (mut printed, mut searched) = (0, Ok(()));
         while searched.is_ok() && !view.unsearched.is_empty() && printed + view.matches.len() < limit {
             if !view.matches.is_empty() {
+                if session.part_ends_within_line() {
+                    // The bar would be drawn into that line.
+                    progress = ProgressBar::hidden();
+                }
                 progress.suspend(|| session.print_part(&view))?;
                 printed += view.matches.drain(..).len();
             }

@@ -169,6 +169,11 @@ impl Session {
         self.printer.borrow_mut().part(serde_json::to_string(view))
     }
 
+    /// Whether [`Self::print_part`] leaves a terminal's cursor within a line. In JSON, the next part decides on a comma there.
+    pub(crate) fn part_ends_within_line(&self) -> bool {
+        self.options.output.output == Some(Format::Json) && io::stdout().is_terminal()
+    }
+
     /// Prints the tables of several views, which stay on the screen together during a watch.
     pub(crate) fn print_together(&self, views: impl Iterator<Item = impl Serialize>) -> Result<(), Failure> {
         self.printer.borrow_mut().views(views.map(|view| serde_json::to_string(&view)).collect())

@@ -31,26 +31,52 @@ impl Inspector {
         Ok(Search { unsearched, omissions: omissions.0, ..Search::new(extent) })
     }
 
-    /// Goes on with a search, partition by partition, for a few seconds or until it has `matches_max` matches.
+    /// Goes on with a search, partition by partition, for a few seconds or until it has `matches_max` matches. It skips
+    /// the records that were deleted since the search began. After an error, `search` still says what is left.
     pub async fn search_on(&self, search: &mut Search, query: Query<'_>, matches_max: usize) -> Result<()> {
         query.check()?;
         let (began, mut omissions) = (Instant::now(), Omissions(search.omissions.clone()));
         let mut left = VecDeque::from(search.unsearched.clone());
         left.retain(|it| it.from_offset < it.end_offset);
+        let mut searched = Ok(());
         while search.matches.len() < matches_max
             && began.elapsed() < TOPIC_TIME_MAX
             && let Some(asked) = left.pop_front()
         {
             let purpose =
                 Purpose::Search(query, (matches_max - search.matches.len()).min(WINDOW_MATCHES_MAX));
-            let found = self.scan_or_local(&asked, purpose, &mut omissions).await?.into_search();
-            if found.extent.end_offset < asked.end_offset {
-                left.push_front(Extent { from_offset: found.extent.end_offset, ..asked });
+            let rest = match self.scan_or_local(&asked, purpose, &mut omissions).await {
+                Ok(scan) => {
+                    let found = scan.into_search();
+                    let rest = Extent { from_offset: found.extent.end_offset, ..asked };
+                    search.add(found);
+                    rest
+                }
+                Err(error) => match self.log_start_beyond(&asked, &error).await {
+                    Some(start) => Extent { log_start_offset: start, from_offset: start, ..asked },
+                    None => {
+                        omissions.partition(&key(&asked), &error);
+                        left.push_front(asked);
+                        searched = Err(error.into());
+                        break;
+                    }
+                },
+            };
+            if rest.from_offset < rest.end_offset {
+                left.push_front(rest);
             }
-            search.add(found);
         }
         (search.unsearched, search.omissions) = (left.into(), omissions.0);
-        Ok(())
+        searched
+    }
+
+    /// The new log start, if the read of `extent` has failed because retention or DeleteRecords has overtaken it.
+    async fn log_start_beyond(&self, extent: &Extent, error: &ClientError) -> Option<i64> {
+        if error.code() != Some(ErrorCode::OffsetOutOfRange) {
+            return None;
+        }
+        let start = self.offsets(&[key(extent)], Bound::LogStart).await.into_values().next()?.ok()?;
+        (start.0 > extent.from_offset).then_some(start.0)
     }
 
     /// The newest `count` records of a topic, whatever their outcome, without markers. They end before the first record of

@@ -127,7 +127,7 @@ crate::view! {
         pub matches: Vec<Match>,
         /// What was searched in each partition.
         pub searched: Vec<Extent>,
-        /// What a search of a whole topic has left, because it reached a limit.
+        /// What a search of a whole topic has left, because it reached a limit or failed.
         pub unsearched: Vec<Extent>,
         /// The first record that names a schema but was searched only as bytes, and why.
         pub undecoded: Option<String>,
