@@ -86,7 +86,8 @@ def _network_disk(found: Results) -> list[str]:
                   f'Kafka does not sync. The bytes on the device are counted after the first {wide.GROWTH_TRANSACTIONS} transactions, and include '
                   'writing everything back at the end of each round.'),
         paragraph('The client has only five requests in flight, so it waits for the disk at least once for every five partitions. The *limit* is its '
-                  'time with a broker that stores no record, and only delays the response to each Produce by as much as strace adds.'),
+                  'time with a broker that stores no record, and only delays the response to each Produce by the time that it takes '
+                  'to overwrite and sync one page of that disk, with what strace adds.'),
         table(['Row', 'Fencepost, ms for a transaction', 'Kafka, ms', 'Ratio', 'Limit, ms', "The journal's syncs for a transaction",
                'Bytes on the device for a byte of records', 'Peak memory, MiB: Fencepost / Kafka'],
               [[label(found, WIDE), *_main_figures(found, WIDE), number(limit_us and limit_us / US_PER_MS), *counts, _pair(found, WIDE, 'peak_mib')]]),

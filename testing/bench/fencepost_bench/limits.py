@@ -19,7 +19,7 @@ WRITTEN_BLOCKS = 256
 def measure(folder: pathlib.Path, seconds: float) -> Sample:
     path = folder / 'limit'
     try:
-        return {'round_trip_us': 1e6 * _exchange_s(MESSAGE_BYTES, seconds), 'sync_us': 1e6 * _sync_s(path, seconds),
+        return {'round_trip_us': 1e6 * _exchange_s(MESSAGE_BYTES, seconds), 'sync_us': 1e6 * sync_s(path, seconds),
                 'socket_mb_s': BLOCK_BYTES / 1e6 / _exchange_s(BLOCK_BYTES, seconds), 'file_mb_s': BLOCK_BYTES / 1e6 / _write_s(path)}
     finally:
         path.unlink(missing_ok=True)
@@ -86,7 +86,7 @@ def _exchange_s(size: int, seconds: float) -> float:
     return each_s
 
 
-def _sync_s(path: pathlib.Path, seconds: float) -> float:
+def sync_s(path: pathlib.Path, seconds: float) -> float:
     """Overwriting a page is the cheapest durable write, because the file system has nothing of its own to record."""
     page = os.urandom(PAGE_BYTES)
     with path.open('wb', buffering=0) as file:

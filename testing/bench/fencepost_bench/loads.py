@@ -11,7 +11,7 @@ from . import distance, libraries, librdkafka, machine, memory, null_broker, sus
 from .brokers import Brokers
 from .java_client import JavaClient
 from .link import Link
-from .network_disk import SYNC_DELAY_US
+from .network_disk import OnNetworkDisk
 from .prebuilt import load
 from .results import Sample
 from .rows import BULK, CLUSTER_BROKERS, WIDE_PARTITIONS, WRITTEN_BYTES_MAX, Client, Row
@@ -78,9 +78,10 @@ class Loads:
     def producer_limit(self, row: Row, brokers: Brokers, seconds: float) -> Sample:
         """What the row's producer reaches with a broker that does nothing, and without its consumers."""
         topic, port = self._topic(row, brokers), brokers.nodes[0].port
-        if not row.stream:
-            with null_broker.listening(port, null_broker.delaying(SYNC_DELAY_US / 1e6)) as address:
+        if isinstance(brokers, OnNetworkDisk):
+            with null_broker.listening(port, null_broker.delaying(brokers.sync_s())) as address:
                 return {'limit_us': wide.median_us(row, address, topic, seconds)}
+        assert row.stream, f'{row.name} has no limit'
         alone = dataclasses.replace(row, stream=dataclasses.replace(row.stream, consumers=0))
 
         def rate(store: null_broker.Store) -> float:

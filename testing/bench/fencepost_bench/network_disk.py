@@ -11,10 +11,12 @@ import pytest
 from fencepost_harness.disk import MIB, Disk
 from fencepost_harness.process import Node, new_port
 
+from . import limits
 from .brokers import Brokers
 
 SYNC_DELAY_US = 1000
 IMAGE_BYTES = 2048 * MIB
+MEASURED_SYNCS_S = 0.3
 
 
 @dataclasses.dataclass
@@ -53,6 +55,14 @@ class OnNetworkDisk(Brokers):
     @property
     def pids(self) -> list[int]:
         return [self._pid]
+
+    def sync_s(self) -> float:
+        """The time of the cheapest durable write to its disk, with the delay."""
+        path = self.disk.data / 'limit'
+        try:
+            return limits.sync_s(path, MEASURED_SYNCS_S) + SYNC_DELAY_US / 1e6
+        finally:
+            path.unlink(missing_ok=True)
 
     def journal_syncs(self) -> int:
         return self._trace.read_text().count('/fencepost.journal>')
