@@ -86,7 +86,7 @@ def text(ours: Figures, theirs: Figures, machine: str) -> str:
                   f'machine: {machine}. Each figure is a pause in seconds: the median of {len(ours[ELECTION])} rounds, and their range.'),
         table(['Producer', 'Fencepost', 'Kafka'], [[row, cell(ours[row]), cell(theirs[row])] for row in ours]),
         paragraph('Each broker in turn is frozen with SIGSTOP, so each transactional producer loses its coordinator in one round of three. Both sides have one '
-                  'controller, three replicas, `min.insync.replicas=2` and the default session of 9 s, and neither syncs to disk. Each producer writes '
+                  'controller, three replicas, `min.insync.replicas=2` and the default session of 9 s. Only Fencepost syncs to disk. Each producer writes '
                   f'to a partition on every broker, waits for the result, and pauses for {PAUSE_MS} ms. One that gives up is started again. '
                   'The short timeouts are [the recommended ones](clients.md#timeouts-for-a-cluster).'),
     ])

@@ -20,8 +20,7 @@ from .markdown import SECTIONS_PAGE, number, paragraph, table
 GOALS = {5: 1 / 20, 5_000: 1 / 2}
 # The options of kafka-run-class.sh.
 JVM = ['-Xmx256M', '-XX:+UseG1GC', '-XX:MaxGCPauseMillis=20', '-XX:InitiatingHeapOccupancyPercent=35', '-XX:MaxInlineLevel=15']
-SETTINGS = ('authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer', 'super.users=User:ANONYMOUS',
-            'fencepost.durability=page-cache')
+SETTINGS = ('authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer', 'super.users=User:ANONYMOUS')
 RUN_S = 600
 # Each row has its label in the page, and its line. The producers come last, because they add records.
 LINES = {
