@@ -18,10 +18,12 @@ import sys
 import tempfile
 import time
 import urllib.request
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from fencepost_harness import paths
+from fencepost_harness.cluster import Cluster
 from fencepost_harness.process import Node, new_port
+from fencepost_harness.release import NEWEST, Release
 
 SIZES = (500, 5_000)
 RECORDS_PER_THING = 100
@@ -98,6 +100,15 @@ LINES = {
     'doctor': '',
     'wait lso': 'long',
 }
+# The same node once it has stopped, with a changed byte in each partition of `wide`.
+STOPPED_LINES = {
+    'repair': '--data {folder}/data --dry-run',
+    'cluster grow': '--data {folder}/data --controllers a:9093,b:9093,c:9093 --brokers a:9092,b:9092,c:9092 --dry-run',
+}
+# Three brokers, with {count} topics of one replica.
+CLUSTER_LINES = {'cluster replicate': '--dry-run', 'reassign drain': '1 --dry-run'}
+STOPPED_CLUSTER_LINES = {'cluster recover': '--config {folder}/1/server.properties --out {folder}/recovered-{run}'}
+ALL_LINES = LINES | STOPPED_LINES | CLUSTER_LINES | STOPPED_CLUSTER_LINES
 # The same work with kcat, as a line of the shell. `bench tools` has the comparison with Kafka's tools.
 KCAT = 'kcat'
 WITH_KCAT = {
@@ -105,15 +116,14 @@ WITH_KCAT = {
     'produce': '{kcat} -P -t other -l {folder}/records',
     'topic search': '{kcat} -C -t long -e -J | grep -c order-1',
 }
-# These find something wrong with the node, which has one replica and an open transaction.
-MAY_FAIL = ('cluster can-stop', 'doctor', 'txn advise')
+# These find something wrong with the node, which has one replica, an open transaction, and in the end damaged logs.
+MAY_FAIL = ('cluster can-stop', 'doctor', 'txn advise', 'repair')
 NOT_TIMED = {
     'They act on one thing.': [
         'format', 'links', 'log-dir mark-restored', 'log-dir move', 'txn abort', 'txn commit', 'topic untier', 'topic record', 'group tasks', 'group skip',
         'acl create', 'user set', 'user delete', 'quota set', 'quota delete', 'config', 'cluster quorum', 'cluster unregister', 'cluster features',
         'cluster set-feature', 'cluster api-versions', 'raw', 'wait ready', 'fault', 'context', 'explain', 'completion', 'cheat', 'version', 'help'],
     'They run until they are stopped, or measure by themselves.': ['serve', 'dev', 'verify', 'controller', 'console', 'backup run', 'bench'],
-    'They need several brokers, or a damaged log.': ['cluster grow', 'cluster recover', 'cluster replicate', 'reassign drain', 'repair'],
 }
 ROUTES = [
     'stuck', 'hanging', 'lag', 'advice', 'partition?topic=wide&partition=0', 'timeline?topic=long&partition=0', 'txn?topic=long&partition=0&offset=0',
@@ -131,11 +141,15 @@ class Cost:
     peak_mib: float = 0.0
 
 
-class Stage:
-    """A node with `count` of each thing."""
+# By command or route, and then by format. The first format is the one that the others are compared with.
+type Costs = dict[str, dict[str, Cost]]
 
-    def __init__(self, node: Node, folder: pathlib.Path, count: int, console_port: int) -> None:
-        self.node, self.folder, self.count, self.console_port, self.runs = node, folder, count, console_port, 0
+
+class Stage:
+    """Brokers with `count` of each thing. Commands ask the first."""
+
+    def __init__(self, nodes: Sequence[Node], folder: pathlib.Path, count: int, console_port: int = 0) -> None:
+        self.nodes, self.node, self.folder, self.count, self.console_port, self.runs = nodes, nodes[0], folder, count, console_port, 0
 
     def fill(self) -> None:
         numbers = range(self.count)
@@ -162,9 +176,26 @@ class Stage:
                 client.produce('wide', it, b'held', holder, 0)
         self.run('backup take', '{folder}/store')
 
+    def fill_cluster(self) -> None:
+        topics = [{'name': f't{it}', 'partitions': 1, 'replication_factor': 1} for it in range(self.count)]
+        (self.folder / 'declared.json').write_text(json.dumps({'topics': topics}))
+        self.run('apply', '{folder}/declared.json --yes')
+
+    def stop(self) -> None:
+        for node in self.nodes:
+            node.stop()
+
+    def damage(self) -> None:
+        for it in range(self.count):
+            segment = self.folder / f'data/wide-{it}/{0:020}.log'
+            segment.write_bytes(segment.read_bytes().replace(b'record', b'rECord'))
+        line = [str(self.node.command[0]), 'repair', '--data', str(self.folder / 'data'), '--dry-run', '-o', 'json']
+        damaged = json.loads(subprocess.run(line, check=False, capture_output=True).stdout)['data']['partitions']
+        assert len(damaged) == self.count, f'{len(damaged)} partitions are damaged'
+
     def broker_s(self) -> float:
         # Linux's clock of another process, as clock_getcpuclockid(3) makes it.
-        return time.clock_gettime((~self.node.child().pid << 3) | 2)
+        return sum(time.clock_gettime((~node.child().pid << 3) | 2) for node in self.nodes if node.alive())
 
     def run(self, command: str, line: str) -> Cost:
         self.runs += 1
@@ -172,7 +203,7 @@ class Stage:
         words = line.format(folder=self.folder, count=self.count, records=self.count * RECORDS_PER_THING, run=self.runs, **lists).split()
         cost = self.cost([str(self.node.command[0]), *command.split(), *words], may_fail=command in MAY_FAIL)
         print(f'  {command} {line}, {self.count}: {cost.seconds:.3f} s, {cost.peak_mib:.0f} MiB', file=sys.stderr, flush=True)
-        for made in ('store', 'restored'):
+        for made in ('store', 'restored', 'recovered'):
             shutil.rmtree(self.folder / f'{made}-{self.runs}', ignore_errors=True)
         return cost
 
@@ -205,22 +236,53 @@ def staged(executable: pathlib.Path, folder: pathlib.Path, count: int) -> Iterat
     try:
         with Node(executable, folder / 'data', *SETTINGS, f'fencepost.admin.listener=127.0.0.1:{port}', log=folder / 'broker.log') as node:
             node.start()
-            stage = Stage(node, folder, count, port)
+            stage = Stage([node], folder, count, port)
             stage.fill()
             yield stage
     finally:
         shutil.rmtree(folder)
 
 
-def measure(stage: Stage, only: str) -> dict[str, dict[str, Cost]]:
-    """The cost of each line and route, by format. The first format is the one that the others are compared with."""
+@contextlib.contextmanager
+def staged_cluster(executable: pathlib.Path, folder: pathlib.Path, count: int) -> Iterator[Stage]:
+    try:
+        with (contextlib.closing(Release(NEWEST, folder.with_suffix('.log'))) as kafka,
+              contextlib.closing(Cluster(kafka, executable, folder, ())) as cluster):
+            cluster.start_quorum(1)
+            stage = Stage(cluster.start(*(cluster.broker(it, 'fencepost.scrub.bytes.per.second=0') for it in (1, 2, 3))), folder, count)
+            stage.fill_cluster()
+            yield stage
+    finally:
+        shutil.rmtree(folder)
+
+
+def measure(executable: pathlib.Path, folder: pathlib.Path, count: int, only: str) -> Costs:
+    with staged(executable, folder, count) as stage:
+        found = measure_lines(stage, LINES, only) | measure_routes(stage, only)
+        stage.stop()
+        stage.damage()
+        found |= measure_lines(stage, STOPPED_LINES, only)
+    if any(re.search(only, it) for it in CLUSTER_LINES | STOPPED_CLUSTER_LINES):
+        with staged_cluster(executable, folder, count) as stage:
+            found |= measure_lines(stage, CLUSTER_LINES, only)
+            stage.stop()
+            found |= measure_lines(stage, STOPPED_CLUSTER_LINES, only)
+    return found
+
+
+def measure_lines(stage: Stage, commands: dict[str, str], only: str) -> Costs:
     found = {}
-    for command, line in LINES.items():
+    for command, line in commands.items():
         if re.search(only, command):
             lines = {it: f'{line} -o {it}' for it in OWN_FORMATS.get(command, FORMATS)} or {'json': line}
             found[command] = {name: min(stage.run(command, it) for _ in range(ROUNDS)) for name, it in lines.items()}
             if command in WITH_KCAT:
                 found[command][KCAT] = min(stage.run_kcat(WITH_KCAT[command]) for _ in range(ROUNDS))
+    return found
+
+
+def measure_routes(stage: Stage, only: str) -> Costs:
+    found = {}
     for route in ROUTES:
         if re.search(only, f'/{route}'):
             found[f'/{route}'] = {'json': stage.get(f'v1/{route}')} | ({} if route in ONLY_JSON else {'page': stage.get(route)})
@@ -230,7 +292,7 @@ def measure(stage: Stage, only: str) -> dict[str, dict[str, Cost]]:
 def unlisted(executable: pathlib.Path) -> list[str]:
     """The commands and routes that no table of this file has."""
     page = subprocess.run([executable, 'help', 'commands', '--markdown'], check=True, capture_output=True, text=True).stdout
-    listed = {*LINES, *(it for some in NOT_TIMED.values() for it in some)}
+    listed = {*ALL_LINES, *(it for some in NOT_TIMED.values() for it in some)}
     commands = [it for it in re.findall(r'^## ([a-z].*)', page, re.MULTILINE) if it not in listed and it.split()[0] not in listed]
     table = (paths.ROOT / 'crates/tools/console/src/pages/mod.rs').read_text()
     routes = re.findall(r'^ +"(\w+)" in "\w+": (?!Change)', table, re.MULTILINE)
@@ -247,10 +309,8 @@ def main() -> int:
     _, handles_max = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (handles_max, handles_max))
     failures = [f'{it} is neither timed nor listed as not timed' for it in unlisted(options.executable)]
-    found, misses = [], []
-    for count in SIZES:
-        with staged(options.executable, options.scratch / str(count), count) as stage:
-            found.append(measure(stage, options.only))
+    found = [measure(options.executable, options.scratch / str(count), count, options.only) for count in SIZES]
+    misses = []
     print(f'| command or route | ms for {SIZES[0]:,} | for {SIZES[1]:,} | MiB | the other formats, ms for {SIZES[1]:,} |\n|---|---:|---:|---:|---|')
     for name, large in found[1].items():
         small, (first, *others) = found[0][name], large
@@ -262,7 +322,7 @@ def main() -> int:
             if cost.seconds > GROWTH_MAX * max(small[it].seconds, FLOOR_S):
                 failures.append(f'{name} as {it} takes {cost.seconds / small[it].seconds:.0f} times as long for ten times the work')
             # A page may show more than its JSON has.
-            if name in LINES and cost.seconds > FORMAT_COST_MAX * max(large[first].seconds, FLOOR_S):
+            if name in ALL_LINES and cost.seconds > FORMAT_COST_MAX * max(large[first].seconds, FLOOR_S):
                 misses.append(f'{name} as {it} takes {cost.seconds / large[first].seconds:.1f} times as long as in {first}')
     for line in [*(f'MISSED {it}' for it in misses), *(f'FAILED {it}' for it in failures)]:
         print(line)

@@ -151,9 +151,7 @@ pub fn run(options: &Bench) -> Result<Summary> {
             prerequisites::install_program("kcat", &["kcat"])?;
         }
         command.arg("--executable").arg(executable.map_or_else(dist::shipped, existing)?);
-        if options.name != Some(Name::Scale) {
-            Program::Kafka.prepare()?;
-        }
+        Program::Kafka.prepare()?;
     }
     let name = options.name.and_then(|name| name.to_possible_value());
     let scratch =
