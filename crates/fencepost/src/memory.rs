@@ -1,4 +1,4 @@
-//! Tunes the C library's allocator to return memory to the operating system.
+//! Tunes when the C library's allocator returns memory to the operating system.
 
 /// A buffer of at least this size gets its own mapping, which is unmapped when the buffer is freed. Typical
 /// requests and responses are smaller.
@@ -18,6 +18,25 @@ pub fn give_large_buffers_back() {
         // SAFETY: the value is within the allowed range, and no other thread is running yet.
         let is_taken = unsafe { libc::mallopt(libc::M_MMAP_THRESHOLD, MAPPED_BYTES_MIN) };
         assert_eq!(is_taken, 1, "the allocator rejected an mmap threshold of {MAPPED_BYTES_MIN} bytes");
+    }
+}
+
+/// Lets the allocator reuse buffers of a few megabytes, for a command that takes several for each request and then ends.
+///
+/// After [`give_large_buffers_back`], each of their pages costs a fault, and those take most of such a command's time.
+pub fn reuse_large_buffers() {
+    #[cfg(all(target_os = "linux", target_env = "gnu"))]
+    #[allow(unsafe_code, reason = "the allocator's settings have no safe interface")]
+    {
+        const POOLED_BYTES_MAX: i32 = 4 << 20;
+        const KEPT_BYTES_MAX: i32 = 32 << 20;
+        for (setting, bytes) in
+            [(libc::M_MMAP_THRESHOLD, POOLED_BYTES_MAX), (libc::M_TRIM_THRESHOLD, KEPT_BYTES_MAX)]
+        {
+            // SAFETY: the values are within the allowed ranges. Each is one word, and another thread may use its old or its new value.
+            let is_taken = unsafe { libc::mallopt(setting, bytes) };
+            assert_eq!(is_taken, 1, "the allocator rejected a threshold of {bytes} bytes");
+        }
     }
 }
 

@@ -12,6 +12,7 @@ use fencepost_server::{Storage, open_disk};
 
 use super::operator::Operator;
 use super::store::{Location, failure, millis, tell_time};
+use crate::memory;
 use crate::serve::{SettingsArguments, read_settings};
 
 const LOAD_TABLE: &[Table] = &[Table::new("", "point TIME=!time_ms cluster_id topics copied_bytes open")];
@@ -119,6 +120,7 @@ impl Command for Restore {
 
     async fn run(&self, session: &Session) -> Result<(), Failure> {
         if self.into.is_some() {
+            memory::reuse_large_buffers();
             Box::pin(self.load(session)).await
         } else {
             Box::pin(self.write(session)).await
