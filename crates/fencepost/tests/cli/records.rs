@@ -167,7 +167,7 @@ fn search_during(change: &str) -> Ran {
     let mut search = search.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     let (mut printed, mut stdout) = (BufReader::new(search.stdout.take().unwrap()), String::new());
     printed.read_line(&mut stdout).unwrap();
-    broker.ok(change);
+    shell(&broker, change).ok();
     printed.read_to_string(&mut stdout).unwrap();
     let ended = search.wait_with_output().unwrap();
     Ran { code: ended.status.code().unwrap(), stdout, stderr: String::from_utf8(ended.stderr).unwrap() }
@@ -176,19 +176,20 @@ fn search_during(change: &str) -> Ran {
 /// Retention does the same to any search that takes long enough.
 #[test]
 fn a_search_goes_on_behind_records_that_are_deleted_meanwhile() {
-    let ran = search_during("topic delete-records t --before 5090 --yes");
+    let ran = search_during("fencepost topic delete-records t --before 5090 --yes");
     let view = ran.data();
     let offsets = Vec::from_iter((0..5_000).chain(5_090..5_100).chain(5_090..5_100));
     assert_eq!(column(&column(&view["matches"], "record"), "offset"), json!(offsets));
     assert_eq!((ran.code, &view["unsearched"], &view["omissions"]), (0, &json!([]), &json!([])));
 }
 
-/// A script can go on from `unsearched`, without a gap or a repetition.
+/// A script can go on from `unsearched`, without a gap or a repetition. Only the second partition is gone, so the search gets
+/// further after its first part, and then fails.
 #[test]
 fn a_search_that_fails_midway_ends_its_document_with_what_is_left() {
-    let ran = search_during("topic delete t --yes");
+    let ran = search_during("fencepost topic delete t --yes && seq -f hit%g 5100 | fencepost produce t/0");
     let view = ran.data();
-    assert_eq!((ran.code, view["matches"].as_array().unwrap().len()), (4, 5_000));
-    assert_eq!(column(&view["unsearched"], "from_offset"), json!([5_000, 0]));
-    assert_eq!(column(&view["omissions"], "what"), json!(["partition t/0"]));
+    assert_eq!((ran.code, view["matches"].as_array().unwrap().len()), (4, 5_100));
+    assert_eq!(column(&view["unsearched"], "partition"), json!([1]));
+    assert_eq!(column(&view["omissions"], "what"), json!(["partition t/1"]));
 }
