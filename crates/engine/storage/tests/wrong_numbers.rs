@@ -160,7 +160,8 @@ fn an_epoch_that_rises_in_an_older_batch_is_not_served() {
     let disk = written();
     set_epoch(&disk, 1, 64);
     let log = reopen(&disk, true, 6).unwrap();
-    assert!(log.read(Offset(0), usize::MAX, Offset(6), true).is_err());
+    assert_eq!(log.read(Offset(0), usize::MAX, Offset(6), true).unwrap().next_offset, Offset(1));
+    assert!(log.read(Offset(1), usize::MAX, Offset(6), true).is_err());
     assert!(log.read(Offset(2), usize::MAX, Offset(6), true).is_ok());
 }
 

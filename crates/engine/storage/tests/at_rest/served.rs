@@ -1,7 +1,7 @@
 //! No read returns a damaged batch, although no scrub has found it yet.
 
 use fencepost_kit::TestDisk;
-use fencepost_storage::{BatchListing, FilePart, LogConfig, LogRecords};
+use fencepost_storage::{BatchListing, FilePart, Log, LogConfig, LogRecords};
 use fencepost_types::Offset;
 
 use crate::common::*;
@@ -29,6 +29,13 @@ fn whole_part(writer: &Writer<TestDisk>) -> FilePart {
     }
 }
 
+/// Where a share group's listing from `from` ends; `None` if it fails.
+fn listed_end(log: &Log, from: Offset) -> Option<Offset> {
+    let mut listing = BatchListing::begin(log, from..END, END, 1 << 20).unwrap().unwrap();
+    listing.read();
+    listing.finish(log).ok().map(|_| listing.offsets().end)
+}
+
 /// That holds for a read into memory, for a range that is left in the file, and for a share group's listing.
 /// Covers: damage/old-batch
 #[test]
@@ -40,11 +47,31 @@ fn a_read_ends_before_a_damaged_batch_and_fails_at_it() {
             let expected = (from != damaged).then_some(if from < damaged { damaged } else { END });
             let read = read_both(&log, from, 1 << 20, END, true);
             assert_eq!(read.ok().map(|slice| slice.next_offset), expected, "{damaged}, from {from}");
-            let mut listing = BatchListing::begin(&log, from..END, END, 1 << 20).unwrap().unwrap();
-            listing.read();
-            assert_eq!(listing.finish(&log).ok().map(|_| listing.offsets().end), expected);
+            assert_eq!(listed_end(&log, from), expected);
         }
         disk.flip_bits(SEGMENT, end - 3, 1);
+    }
+}
+
+/// The checksum covers none of these bytes: two of the base offset, three of the length, and one of the leader epoch.
+/// Covers: damage/old-batch-header
+#[test]
+fn a_damaged_header_holds_back_no_batch_before_it() {
+    let (Writer { disk, log, .. }, ends) = written();
+    for (damaged, start) in (1..END.0).map(Offset).zip(ends) {
+        for (byte, is_fresh) in [0, 7, 8, 10, 11, 12].into_iter().flat_map(|it| [(it, false), (it, true)]) {
+            disk.faults.set_fresh(is_fresh);
+            disk.flip_bits(SEGMENT, start + byte, 2);
+            for from in (0..damaged.0).map(Offset) {
+                let case = format!("byte {byte} of {damaged}, from {from}, fresh: {is_fresh}");
+                let read = read_both(&log, from, 1 << 20, END, true);
+                assert_eq!(read.ok().map(|slice| slice.next_offset), Some(damaged), "{case}");
+                assert_eq!(listed_end(&log, from), Some(damaged), "{case}");
+            }
+            assert!(read_both(&log, damaged, 1 << 20, END, true).is_err(), "byte {byte} of {damaged}");
+            assert_eq!(listed_end(&log, damaged), None, "byte {byte} of {damaged}");
+            disk.flip_bits(SEGMENT, start + byte, 2);
+        }
     }
 }
 

@@ -174,14 +174,17 @@ impl Extent {
         self.first_position <= batch.position && batch.end() <= self.bytes
     }
 
-    /// Reads the whole batches of the range, up to one with a wrong checksum.
+    /// Reads the whole batches of the range, up to a damaged one.
     pub(in crate::log) fn read(&self, file: &dyn DiskFile, wanted: &Wanted) -> Result<ReadSlice, Fault> {
         let read = file.read(wanted.first.position, wanted.available)?;
         if read.len() < wanted.available {
             return Err(Fault::NoBatchAt(wanted.first.position + read.len() as u64));
         }
         let header_at = |at| Ok(read.get(at..).and_then(|rest| rest.first_chunk().copied()));
-        let slice = self.whole_batches(file, wanted, header_at)?;
+        let slice = match self.whole_batches(file, wanted, header_at)? {
+            Ok(slice) => slice,
+            Err(broken) => return self.read(file, &wanted.before(broken)?),
+        };
         match intact_bytes(&read[..slice.records]) {
             intact if intact == slice.records => Ok(slice.with(|whole| read.slice(..whole))),
             intact => self.read(file, &wanted.before(BrokenAt(wanted.first.position + intact as u64))?),
@@ -198,6 +201,10 @@ impl Extent {
             let mut headers = Headers { file, wanted, buffer, buffer_at: 0, buffered: 0, count: 0 };
             self.whole_batches(file, wanted, |at| headers.at(at))
         })?;
+        let slice = match slice {
+            Ok(slice) => slice,
+            Err(broken) => return self.measure(file, &wanted.before(broken)?),
+        };
         let start = wanted.first.position;
         match file_part::check(file, start..start + slice.records as u64)? {
             Ok(checked) => Ok(slice.with(|bytes| (bytes, checked))),
@@ -244,14 +251,14 @@ impl Extent {
         Ok(Some(batch))
     }
 
-    /// The number of bytes in the range that form whole batches below the bound. `header_at` returns the header at a
-    /// position relative to the first batch, or `None` if it extends past the range.
+    /// The number of bytes in the range that form whole batches below the bound, or where damage begins in it. `header_at` returns
+    /// the header at a position relative to the first batch, or `None` if it extends past the range.
     fn whole_batches(
         &self,
         file: &dyn DiskFile,
         wanted: &Wanted,
         mut header_at: impl FnMut(usize) -> DiskResult<Option<[u8; HEADER_BYTES]>>,
-    ) -> Result<ReadSlice<usize>, Fault> {
+    ) -> DiskResult<Result<ReadSlice<usize>, BrokenAt>> {
         let end_position = wanted.first.position + wanted.available as u64;
         let mut slice = ReadSlice::empty(0, wanted.offset, self.base_offset, end_position);
         let mut previous = None::<BatchHeader>;
@@ -266,7 +273,7 @@ impl Extent {
                 unparsed => match old_messages.old_message_at(position, end_position)? {
                     Some(header) => header,
                     None if unparsed.is_none() => break,
-                    None => return Err(Fault::NoBatchAt(position)),
+                    None => return self.damage_before(file, position, previous).map(Err),
                 },
             };
             // The checksum does not cover the base offset, so a client could not detect this corruption.
@@ -280,7 +287,7 @@ impl Extent {
                 }
             };
             if !goes_on || header.last_offset() >= self.end_offset || header.leader_epoch > wanted.epoch_max {
-                return Err(Fault::NoBatchAt(position));
+                return self.damage_before(file, position, previous).map(Err);
             }
             previous = Some(header);
             if header.last_offset() >= wanted.end_bound {
@@ -299,7 +306,23 @@ impl Extent {
             slice.records += header.total_bytes();
             slice.has_records |= !is_emptied(&header);
         }
-        Ok(slice)
+        Ok(Ok(slice))
+    }
+
+    /// Where the damage begins if the header at `position` is wrong. The cause may be the length of the `previous` batch.
+    fn damage_before(
+        &self,
+        file: &dyn DiskFile,
+        position: u64,
+        previous: Option<BatchHeader>,
+    ) -> DiskResult<BrokenAt> {
+        let Some(previous) = previous else { return Ok(BrokenAt(position)) };
+        let start = position - previous.total_bytes() as u64;
+        let mut scan = Scan::search(file, start, self.bytes);
+        Ok(match scan.next()? {
+            Some(batch) if scan.is_intact(&batch)? => BrokenAt(position),
+            Some(_) | None => BrokenAt(start),
+        })
     }
 
     /// Whether the batch at `position`, after an offset gap such as compaction leaves, does not overlap the next one.

@@ -135,16 +135,19 @@ impl BatchListing {
         self.extent.restart(&mut scan, first.position);
         let mut next = scan.next()?;
         while let Some(batch) = next.filter(|batch| batch.header.last_offset() < self.end_bound) {
-            if batch.header.leader_epoch > self.epoch_max {
-                return Err(Fault::NoBatchAt(batch.position));
-            }
-            // A header counts only if the next one fits behind it, because no checksum covers its offset and length.
+            // No checksum covers a header's offset and length. The next header confirms both. Without it, the previous batch must
+            // confirm the offset, and the checksum the length.
             next = scan.next()?;
             let is_before_gap = next.is_some_and(|next| next.header.base_offset > batch.header.next_offset());
-            if (next.is_none() && scan.position() < self.extent.bytes)
-                || (is_before_gap && !scan.is_intact(&batch)?)
+            let is_before_damage = next.is_none() && scan.position() < self.extent.bytes;
+            if batch.header.leader_epoch > self.epoch_max
+                || (is_before_damage && batch.header.base_offset != self.next_offset)
+                || ((is_before_gap || is_before_damage) && !scan.is_intact(&batch)?)
             {
-                return Err(Fault::NoBatchAt(batch.position));
+                if self.batches.is_empty() {
+                    return Err(Fault::NoBatchAt(batch.position));
+                }
+                break;
             }
             self.batches.push(batch);
             self.next_offset = batch.header.next_offset();
