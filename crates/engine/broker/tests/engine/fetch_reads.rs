@@ -53,12 +53,16 @@ fn a_header_that_is_damaged_later_is_not_served() {
     for (count, value_bytes) in [(500, 1_000), (6, 130_000)] {
         let world = world_with_topic();
         let batch_bytes = write(&world, count, value_bytes);
-        let code = || row(&world.client().send(12, &fetch("t", 0, 0, READ_UNCOMMITTED))).error_code;
-        assert_eq!(code(), 0);
-        world.disk.flip_bits(SEGMENT, (count - 2) * batch_bytes + 7, 4);
-        let cached = code();
-        world.disk.faults.miss_cache(1);
-        assert!(cached != 0 && code() == cached, "{cached}");
+        let from = |offset| row(&world.client().send(12, &fetch("t", 0, offset as i64, READ_UNCOMMITTED)));
+        assert_eq!(from(0).records.unwrap().len(), count * batch_bytes);
+        let damaged = count - 2;
+        world.disk.flip_bits(SEGMENT, damaged * batch_bytes + 7, 4);
+        for (offset, expected) in [(0, Some(damaged * batch_bytes)), (damaged, None)] {
+            let cached = from(offset);
+            world.disk.faults.miss_cache(1);
+            assert!(from(offset) == cached);
+            assert_eq!((cached.error_code == 0).then(|| cached.records.unwrap().len()), expected);
+        }
     }
 }
 
