@@ -157,7 +157,12 @@ impl Replica {
             return Err(Setback::Truncate(TruncationTarget::LeaderStart(log_start_offset)));
         }
         let (start_before, end_before) = (state.log.log_start_offset(), state.log.log_end_offset());
-        let appended = match state.log.continue_copy(cx.now, batches, position.leader_epoch, high_watermark) {
+        // The leader cannot report a divergence below its log start, so the uploads there may be those of a lost history.
+        let may_be_given_up = end_before <= log_start_offset && self.is_in_doubt(position);
+        let expired = if may_be_given_up { state.log.expire_unproven_uploads() } else { Ok(()) };
+        let continued = expired
+            .and_then(|()| state.log.continue_copy(cx.now, batches, position.leader_epoch, high_watermark));
+        let appended = match continued {
             Ok(true) => state.log.append_as_follower(cx.now, batches),
             Ok(false) => return Err(Setback::Truncate(TruncationTarget::LeaderStart(log_start_offset))),
             Err(error) => Err(error.into()),
@@ -203,6 +208,11 @@ impl Replica {
         let lag = high_watermark.0.saturating_sub(end.0).max(0);
         self.note_caught_up(cx, lag == 0);
         setback.map_or(Ok(Followed { lag, new_log_start: (start > start_before).then_some(start) }), Err)
+    }
+
+    /// Whether an unclean election may have followed the last batch before `position`.
+    fn is_in_doubt(&self, position: FetchPosition) -> bool {
+        self.set.isr_host().is_some_and(|host| host.doubts_elections_after(self, position.last_fetched_epoch))
     }
 
     pub(super) fn after_truncation(&self, cx: &mut Cx, state: &mut ReplicaState) {
@@ -292,9 +302,8 @@ impl Truncation {
     /// Where the records begin that may be committed, and that only this replica may have. Its own high watermark does not show
     /// all that is committed: it trails the leader's, and after a crash it is that of the last checkpoint.
     fn last_copy_from(&self, state: &ReplicaState) -> Option<Offset> {
-        let (high_watermark, epoch) = (state.log.high_watermark(), self.position.last_fetched_epoch);
-        let is_in_doubt =
-            self.replica.set.isr_host().is_some_and(|host| host.doubts_elections_after(&self.replica, epoch));
+        let (high_watermark, is_in_doubt) =
+            (state.log.high_watermark(), self.replica.is_in_doubt(self.position));
         let from = match self.target {
             TruncationTarget::Divergence(..) | TruncationTarget::LeaderEnd(_) => {
                 Some(self.kept_end(state)).filter(|kept_end| *kept_end < high_watermark || is_in_doubt)

@@ -233,3 +233,35 @@ fn a_log_start_that_keeps_moving_keeps_no_follower_out_of_the_isr() {
     rig.await_isr(&[1, 2]);
     assert!((1..30).contains(&rig.offsets(1)[0]), "{:?}", rig.offsets(1));
 }
+
+/// The leader has forgotten the epochs below its log start, so it has the others truncate only to that start.
+#[test]
+fn a_lost_history_stays_if_the_log_start_has_passed_the_divergence() {
+    for (start, loses_power) in [(20, false), (21, false), (21, true)] {
+        let rig = Rig::new();
+        let names = || BTreeSet::from_iter(rig.cluster.store().objects().into_keys());
+        rig.write(10, "a");
+        rig.pass(2);
+        let common = names();
+        rig.kill(3);
+        rig.write(20, "lost");
+        rig.pass(2);
+        let lost = &names() - &common;
+        rig.elect_unclean(3);
+        rig.write(15, "b");
+        rig.delete_records(start);
+        [1, 2].into_iter().for_each(|id| rig.cluster.start(id));
+        rig.await_isr(&[1, 2, 3]);
+        if loses_power {
+            rig.cluster.power_cut(1, 0);
+            rig.cluster.start(1);
+            rig.pass(15);
+            rig.cluster.move_leader("t", 0, 1);
+        }
+        rig.pass(15);
+        let uploads = |names: BTreeSet<String>| names.into_iter().filter(|it| it.ends_with(".description"));
+        assert_eq!(Vec::from_iter(uploads(&lost - &names())), [""; 0], "log start {start}");
+        assert_eq!((uploads(lost).count(), uploads(&common & &names()).count()), (6, 0));
+        assert_eq!(rig.read(rig.leader()), repeated(&[(25 - start as usize, "b")]));
+    }
+}

@@ -292,6 +292,19 @@ impl Log {
         Ok(self.forget(|upload| upload.id == id, Offset(i64::MAX))?)
     }
 
+    /// Durably moves the log start to the log end, for a follower that cannot know whether its uploads are of its leader's history.
+    /// None of them becomes [`RemoteLog::last_expired`], which would let a sweep delete them. Errors: the disk fails or is full.
+    pub fn expire_unproven_uploads(&mut self) -> Result<(), StorageError> {
+        self.check_online()?;
+        let Some(remote) = self.remote.as_deref_mut().filter(|it| !it.segments.is_empty()) else {
+            return Ok(());
+        };
+        remote.segments.clear();
+        remote.must_rewrite = true;
+        self.start_at(self.log_end_offset);
+        Ok(self.rewrite_remote_file()?)
+    }
+
     /// Forgets what the list says about a history that a truncation to `end` gives up.
     pub(super) fn forget_remote_beyond(&mut self, end: Offset) -> DiskResult<()> {
         self.forget(|upload| upload.end_offset > end, end)
