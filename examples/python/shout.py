@@ -30,6 +30,8 @@ def main(brokers: str, instance: str) -> None:
         'transactional.id': f'shout-{instance}',
         # After a broker's restart, librdkafka can wait for the group's coordinator until some connection closes.
         'connections.max.idle.ms': 5_000,
+        # That does not help with a single broker, which librdkafka must therefore not forget while it is down.
+        'metadata.recovery.strategy': 'rebootstrap' if ',' in brokers else 'none',
         **TIMEOUTS,
     })
     # Fences an earlier process with this name, and ends its transaction.

@@ -14,6 +14,7 @@ from collections.abc import Callable
 from typing import Any
 
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
+from fencepost_harness.librdkafka import against_stalls
 from fencepost_harness.session import Session
 
 from .logs import PARTITIONS, client_settings, read
@@ -23,8 +24,6 @@ PURGE_EVERY = 7
 BATCH_MAX = 500
 POLL_S = 0.1
 CALL_S = 60
-# exactly_once/programs/copying_loop.py says why.
-AGAINST_STALLS = {'connections.max.idle.ms': 5000}
 
 
 def poll(consumer: Consumer) -> list[Any]:
@@ -34,7 +33,7 @@ def poll(consumer: Consumer) -> list[Any]:
 
 
 def transact(bootstrap: str, name: str, consumer: Consumer) -> None:
-    producer = Producer(client_settings(bootstrap) | AGAINST_STALLS | {'transactional.id': name})
+    producer = Producer(client_settings(bootstrap) | against_stalls(bootstrap) | {'transactional.id': name})
     producer.init_transactions(CALL_S)
     source = 'middle' if name == 'counted' else 'numbers'
     session = Session(bootstrap)

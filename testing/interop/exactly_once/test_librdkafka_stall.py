@@ -1,10 +1,9 @@
-"""The runbook's remedy for librdkafka's stall in send_offsets_to_transaction. Without it, this test hangs on Java brokers too."""
+"""The runbook's remedy for librdkafka's stall in send_offsets_to_transaction. Without it, these tests hang on Java brokers too."""
 from confluent_kafka import Consumer, Producer, TopicPartition
 from fencepost_harness.cluster import OFFSETS, STATE
+from fencepost_harness.librdkafka import AGAINST_STALLS, against_stalls
 from fencepost_harness.session import Session
 from fencepost_harness.waiting import WAIT_S, background, until
-
-from programs.copying_loop import AGAINST_STALLS
 
 
 def test_librdkafka_finds_the_next_group_coordinator(rig):
@@ -32,3 +31,26 @@ def test_librdkafka_finds_the_next_group_coordinator(rig):
     background(lambda: commit(2)).result(WAIT_S)
     with Session(cluster) as session:
         assert session.stable_offset(group, topic) == 2
+
+
+def test_librdkafka_goes_on_after_restarts_of_its_only_broker(lab):
+    """Without `metadata.recovery.strategy=none`, some of these producers stall at a restart."""
+    node = lab.broker()
+    member = Consumer({'group.id': 'teas', 'log_level': 0}).consumer_group_metadata()
+    settings = {'bootstrap.servers': node.bootstrap, 'log_level': 0, 'reconnect.backoff.max.ms': 500, **against_stalls(node.bootstrap)}
+    producers = [Producer({**settings, 'transactional.id': f'tea-{number}'}) for number in range(12)]
+
+    def commit(producer, offset):
+        if offset == 1:
+            producer.init_transactions(WAIT_S)
+        producer.begin_transaction()
+        producer.produce('orders', b'tea', partition=0)
+        producer.send_offsets_to_transaction([TopicPartition('orders', 0, offset)], member, WAIT_S)
+        producer.commit_transaction(WAIT_S)
+
+    for offset in range(1, 5):
+        for done in [background(lambda producer=producer, offset=offset: commit(producer, offset)) for producer in producers]:
+            done.result(WAIT_S)
+        node.restart()
+    with Session(node.bootstrap) as session:
+        assert session.stable_offset('teas', 'orders') == 4

@@ -11,8 +11,8 @@ import subprocess
 import time
 
 import pytest
-from exactly_once.programs.copying_loop import AGAINST_STALLS
 from fencepost_harness.cluster import OFFSETS, STATE, ids
+from fencepost_harness.librdkafka import AGAINST_STALLS
 from fencepost_harness.machines import REQUEST_S, Machines
 from fencepost_harness.network import CLIENTS
 from fencepost_harness.session import create_internal_topics

@@ -9,9 +9,9 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
-from exactly_once.programs.copying_loop import AGAINST_STALLS
 from fencepost_harness.cluster import REPLICATED, Cluster, Member
 from fencepost_harness.lab import Lab
+from fencepost_harness.librdkafka import AGAINST_STALLS
 from fencepost_harness.process import Node
 from fencepost_harness.release import FRUGAL
 from fencepost_harness.session import create_internal_topics

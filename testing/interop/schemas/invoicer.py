@@ -8,6 +8,7 @@ from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.schema_registry import SchemaRegistryClient
 from confluent_kafka.schema_registry.avro import AvroDeserializer, AvroSerializer
 from confluent_kafka.serialization import MessageField, SerializationContext
+from fencepost_harness.librdkafka import against_stalls
 
 INVOICE = {'type': 'record', 'name': 'Invoice',
            'fields': [{'name': 'order', 'type': 'long'}, {'name': 'größe', 'type': 'string'}, {'name': 'at', 'type': 'long'}]}
@@ -16,7 +17,7 @@ INVOICE = {'type': 'record', 'name': 'Invoice',
 def main(is_apart: bool) -> None:
     brokers, registry = os.environ['FENCEPOST_BROKERS'], SchemaRegistryClient({'url': os.environ['FENCEPOST_SCHEMA_REGISTRY_URL']})
     read, write = AvroDeserializer(registry), AvroSerializer(registry, json.dumps(INVOICE))
-    producer = Producer({'bootstrap.servers': brokers, 'transactional.id': os.environ['FENCEPOST_INSTANCE'], 'connections.max.idle.ms': 5000})
+    producer = Producer({'bootstrap.servers': brokers, 'transactional.id': os.environ['FENCEPOST_INSTANCE'], **against_stalls(brokers)})
     producer.init_transactions()
     consumer = Consumer({'bootstrap.servers': brokers, 'group.id': 'invoicer', 'enable.auto.commit': False, 'auto.offset.reset': 'earliest'})
     consumer.subscribe(['orders'])

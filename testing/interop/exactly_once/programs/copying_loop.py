@@ -5,15 +5,12 @@ import threading
 from collections.abc import Callable
 
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaException, Message, Producer, TopicPartition
+from fencepost_harness.librdkafka import against_stalls
 
 ABORT_EVERY = 5
 BATCH_MAX = 100
 POLL_S = 0.2
 CALL_S = 60
-# Since 2.10, a producer keeps waiting for its group's coordinator after that broker has left the metadata, whatever the timeout
-# (confluentinc/librdkafka#5511). It looks for the successor only when one of its connections opens or closes, and this setting
-# makes that happen. All other settings are the defaults.
-AGAINST_STALLS = {'connections.max.idle.ms': 5000}
 
 
 def retrying(action: Callable[[float], object]) -> None:
@@ -30,7 +27,7 @@ class Loop:
     def __init__(self, bootstrap: str, source: str, name: str) -> None:
         self.name = name
         self.batch: list[Message] = []
-        self.producer = Producer({'bootstrap.servers': bootstrap, 'transactional.id': name, **AGAINST_STALLS})
+        self.producer = Producer({'bootstrap.servers': bootstrap, 'transactional.id': name, **against_stalls(bootstrap)})
         self.consumer = Consumer({'bootstrap.servers': bootstrap, 'group.id': name, 'enable.auto.commit': False, 'auto.offset.reset': 'earliest'})
         # After a rebalance the consumer starts again from the committed offsets.
         self.consumer.subscribe([source], on_revoke=lambda *_: self.batch.clear())

@@ -24,6 +24,7 @@ class Application:
             'bootstrap.servers': brokers,
             'transactional.id': str(uuid.uuid4()) if 'random-id' in TRAITS else os.environ['FENCEPOST_INSTANCE'],
             'connections.max.idle.ms': 0 if 'no-idle-limit' in TRAITS else 5_000,
+            'metadata.recovery.strategy': 'rebootstrap' if 'no-idle-limit' in TRAITS else 'none',
         })
         self.producer.init_transactions()
         if TRAITS & {'greets', 'audit'}:

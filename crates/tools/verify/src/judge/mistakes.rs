@@ -34,7 +34,7 @@ pub(super) fn mistake(
         }
         Finding::Stall if run.exits > 1 => "The application cannot start from what the fault left behind.",
         Finding::Stall if is_disconnect && run.habits.is_librdkafka && sends(ApiKey::EndTxn) => {
-            "librdkafka waits for a coordinator whose connection is gone. Set connections.max.idle.ms=5000 on the producer."
+            "librdkafka waits for a coordinator whose connection is gone. Set connections.max.idle.ms=5000 on the producer, and with a single broker also metadata.recovery.strategy=none."
         }
         Finding::Stall => {
             "An error is swallowed or retried for ever, or a batch is never flushed. Abort and rewind after an abortable error, and exit after a fatal one."
