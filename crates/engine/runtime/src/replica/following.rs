@@ -105,6 +105,8 @@ pub(super) struct Following {
     pub(super) leader_start: Option<(LeaderEpoch, Offset)>,
     /// The leader that the metadata names in that epoch.
     leader: Option<(LeaderEpoch, BrokerId)>,
+    /// The last epoch in which a leader still had this log's last offset, and found no divergence.
+    matched_in: Option<LeaderEpoch>,
 }
 
 impl Following {
@@ -158,7 +160,13 @@ impl Replica {
         }
         let (start_before, end_before) = (state.log.log_start_offset(), state.log.log_end_offset());
         // The leader cannot report a divergence below its log start, so the uploads there may be those of a lost history.
-        let may_be_given_up = end_before <= log_start_offset && self.is_in_doubt(position);
+        let is_compared = log_start_offset < end_before;
+        if is_compared {
+            state.following.matched_in = Some(position.leader_epoch);
+        }
+        let proven_in =
+            state.following.matched_in.unwrap_or(LeaderEpoch::NONE).max(position.last_fetched_epoch);
+        let may_be_given_up = !is_compared && self.doubts_elections_after(proven_in);
         let expired = if may_be_given_up { state.log.expire_unproven_uploads() } else { Ok(()) };
         let continued = expired
             .and_then(|()| state.log.continue_copy(cx.now, batches, position.leader_epoch, high_watermark));
@@ -210,9 +218,9 @@ impl Replica {
         setback.map_or(Ok(Followed { lag, new_log_start: (start > start_before).then_some(start) }), Err)
     }
 
-    /// Whether an unclean election may have followed the last batch before `position`.
-    fn is_in_doubt(&self, position: FetchPosition) -> bool {
-        self.set.isr_host().is_some_and(|host| host.doubts_elections_after(self, position.last_fetched_epoch))
+    /// Whether an unclean election may have followed `epoch`.
+    fn doubts_elections_after(&self, epoch: LeaderEpoch) -> bool {
+        self.set.isr_host().is_some_and(|host| host.doubts_elections_after(self, epoch))
     }
 
     pub(super) fn after_truncation(&self, cx: &mut Cx, state: &mut ReplicaState) {
@@ -302,8 +310,10 @@ impl Truncation {
     /// Where the records begin that may be committed, and that only this replica may have. Its own high watermark does not show
     /// all that is committed: it trails the leader's, and after a crash it is that of the last checkpoint.
     fn last_copy_from(&self, state: &ReplicaState) -> Option<Offset> {
-        let (high_watermark, is_in_doubt) =
-            (state.log.high_watermark(), self.replica.is_in_doubt(self.position));
+        let (high_watermark, is_in_doubt) = (
+            state.log.high_watermark(),
+            self.replica.doubts_elections_after(self.position.last_fetched_epoch),
+        );
         let from = match self.target {
             TruncationTarget::Divergence(..) | TruncationTarget::LeaderEnd(_) => {
                 Some(self.kept_end(state)).filter(|kept_end| *kept_end < high_watermark || is_in_doubt)

@@ -265,3 +265,55 @@ fn a_lost_history_stays_if_the_log_start_has_passed_the_divergence() {
         assert_eq!(rig.read(rig.leader()), repeated(&[(25 - start as usize, "b")]));
     }
 }
+
+/// A broker that starts from a snapshot has not seen the earlier elections. After the move, only the follower can vouch for the uploads.
+#[test]
+fn an_idle_topic_leaves_the_store_if_its_leader_is_drained_after_the_expiry() {
+    let settings = [&BROKER[..], &[("metadata.log.max.record.bytes.between.snapshots", "1")]].concat();
+    let rig = Rig::on(Cluster::with(3, &settings), &[1, 2]);
+    rig.write(10, "a");
+    rig.pass(2);
+    [2, 1].into_iter().for_each(|id| rig.cluster.move_leader("t", 0, id));
+    rig.pass(2);
+    rig.kill(2);
+    rig.cluster.start(2);
+    rig.await_isr(&[1, 2]);
+    rig.cluster.store().fail(|call, _| (call == StoreCall::Delete).then_some(StoreFault::Error));
+    rig.delete_records(10);
+    rig.cluster.reassign("t", 0, &[2, 3]);
+    rig.await_isr(&[2, 3]);
+    assert_eq!(rig.uploads().len(), 3);
+    rig.cluster.store().repair();
+    rig.pass(30);
+    assert_eq!((rig.uploads(), rig.troubles(2)), (vec![], String::new()));
+}
+
+/// Broker 2 stays up, so it remembers that the old leader has accepted its log.
+#[test]
+fn a_comparison_before_an_unclean_election_vouches_for_no_lost_upload() {
+    let rig = Rig::new();
+    let names = || {
+        BTreeSet::from_iter(
+            rig.cluster.store().objects().into_keys().filter(|it| it.ends_with(".description")),
+        )
+    };
+    rig.write(10, "a");
+    rig.pass(2);
+    let common = names();
+    rig.kill(3);
+    rig.write(20, "lost");
+    rig.pass(2);
+    let lost = &names() - &common;
+    [1, 2].into_iter().for_each(|id| rig.cluster.isolate(id));
+    rig.cluster.run_until(|| rig.cluster.is_fenced(1) && rig.cluster.is_fenced(2));
+    rig.cluster.start(3);
+    rig.cluster.elect_unclean("t", 0);
+    rig.cluster.run_until(|| rig.leader() == 3);
+    rig.pass(1);
+    rig.write(25, "b");
+    rig.delete_records(30);
+    rig.cluster.heal();
+    rig.await_isr(&[1, 2, 3]);
+    rig.pass(15);
+    assert_eq!((lost.len(), &lost - &names(), &common & &names()), (6, BTreeSet::new(), BTreeSet::new()));
+}
