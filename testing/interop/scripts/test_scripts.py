@@ -106,6 +106,11 @@ def in_order(text):
     return re.sub(r'(?m)(^(Current|Adding) ACLs.*\n(\t.*\n)+\n)+', lambda run: '\n\n'.join(sorted(run[0].split('\n\n')[:-1])) + '\n\n', text)
 
 
+def with_sorted_mechanisms(text):
+    """Both tools print a user's SCRAM mechanisms in the order of the response, which differs between two Kafka brokers."""
+    return re.sub(r'(SCRAM-SHA-512=iterations=\d+), (SCRAM-SHA-256=iterations=\d+)', r'\2, \1', text)
+
+
 def replay(lab, name, side):
     """The transcript `name`, as this side gives it."""
     node, work, steps = side.node, lab.folder / f'work-{side.node.port}', []
@@ -166,7 +171,7 @@ def test_kafkas_tools_still_print_that(lab, name):
 @pytest.mark.parametrize('name', TRANSCRIPTS)
 def test_both_print_the_same_against_apache_kafka(lab, name):
     sides = side(lab, with_jars, 'theirs', True), side(lab, with_links, 'ours', True)
-    assert_same(*(re.sub(OF_KAFKA, '<varies>', replay(lab, name, it)) for it in sides))
+    assert_same(*(re.sub(OF_KAFKA, '<varies>', with_sorted_mechanisms(replay(lab, name, it))) for it in sides))
 
 
 def options_in(text):

@@ -96,8 +96,8 @@ async fn select(options: &Topics, script: &Script) -> Result<(Vec<metadata_respo
     }
     let mut topics = options.matching(script).await?;
     options.require_any(&topics)?;
-    // The admin client copies its map of the topics twice.
-    for capacity in [topics.len(), topics.len() * 4 / 3 + 1, topics.len()] {
+    // The admin client copies its map of the topics twice. The capacity of the first copy is that of Java 19 and later.
+    for capacity in [topics.len(), (topics.len() * 4).div_ceil(3), topics.len()] {
         java::sized_hash_order(&mut topics, capacity, |it| java_string_hash(name_of(it)));
     }
     Ok((topics, false))
