@@ -3,7 +3,7 @@
 
 use fencepost_inspect::text::{duration, timestamp};
 use fencepost_inspect::view::{Outcome, Span, Timeline};
-use maud::{Markup, PreEscaped, html};
+use maud::{Html, html};
 
 use super::parts::{clip_middle, record_line, transaction_url};
 use crate::url::Url;
@@ -60,7 +60,7 @@ struct Chart<'a> {
 }
 
 /// The chart with its legend.
-pub(crate) fn timeline(view: &Timeline, by_time: bool, is_hanging: IsHanging) -> Markup {
+pub(crate) fn timeline(view: &Timeline, by_time: bool, is_hanging: IsHanging) -> Html {
     let chart = Chart::new(view, by_time, is_hanging);
     let mut paths: [(String, String); LOOKS.len()] = Default::default();
     for span in &view.spans {
@@ -151,7 +151,7 @@ impl<'a> Chart<'a> {
         (self.x(start), middle(lane), (self.x(end.unwrap_or(self.high)) - self.x(start)).max(2))
     }
 
-    fn grid(&self) -> Markup {
+    fn grid(&self) -> Html {
         let range = self.high - self.low;
         let decimal = (0..18).flat_map(|power| [1, 2, 5].map(|digit| digit * 10_i64.pow(power)));
         let clock =
@@ -184,7 +184,7 @@ impl<'a> Chart<'a> {
     }
 
     /// The last stable offset and the high watermark as lines. One outside the window is an arrow at its edge.
-    fn watermarks(&self) -> Markup {
+    fn watermarks(&self) -> Html {
         let extent = &self.view.extent;
         let holder = by_urgency(self.view).next().filter(|it| it.outcome == Outcome::Undecided);
         let (stable, high) = match self.by_time {
@@ -209,7 +209,7 @@ impl<'a> Chart<'a> {
     }
 
     /// An invisible link over each bar, which shows the first records on hover.
-    fn tooltips(&self, is_hanging: IsHanging) -> Markup {
+    fn tooltips(&self, is_hanging: IsHanging) -> Html {
         let mut all = String::new();
         for span in by_urgency(self.view) {
             let (x, y, width) = self.place(span);
@@ -222,13 +222,14 @@ impl<'a> Chart<'a> {
                     }
                     rect x=(x - 2) y=(y - 12) width=(width + 12) height="24" {}
                 }
-            };
-            if all.len() + link.0.len() > TOOLTIP_BYTES_MAX {
+            }
+            .into_string();
+            if all.len() + link.len() > TOOLTIP_BYTES_MAX {
                 break;
             }
-            all += &link.0;
+            all += &link;
         }
-        PreEscaped(all)
+        Html::from_already_escaped(all)
     }
 }
 

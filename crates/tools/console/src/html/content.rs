@@ -2,10 +2,8 @@
 //!
 //! Indenting can multiply the size, so the output is cut into parts as it is made, and only one part is kept.
 
-use std::fmt::Write;
-
 use fencepost_inspect::text::escape;
-use maud::{Escaper, Markup, PreEscaped, html};
+use maud::{Html, ToHtml, html};
 use serde::de::IgnoredAny;
 
 use crate::limits::{INDENT_LEVELS_MAX, PART_BYTES_MAX};
@@ -45,7 +43,7 @@ fn is_json(text: &str) -> bool {
 
 /// One part of the output.
 pub(crate) struct Part {
-    pub markup: Markup,
+    pub markup: Html,
     /// Counted from 0.
     pub index: usize,
     pub is_last: bool,
@@ -61,7 +59,11 @@ pub(crate) fn part(bytes: &[u8], form: Form, index: usize) -> Part {
     }
     .is_some();
     out.set_class(None);
-    Part { markup: html! { pre.card { code { (PreEscaped(out.html)) } } }, index: out.index, is_last }
+    Part {
+        markup: html! { pre.card { code { (Html::from_already_escaped(out.html)) } } },
+        index: out.index,
+        is_last,
+    }
 }
 
 /// Escapes text and cuts it into parts. Its methods return `None` when there is more than the wanted part takes.
@@ -89,7 +91,7 @@ impl Output {
         match c {
             '\n' | '\t' | ' ' => self.html.push(c),
             _ if c.is_ascii_alphanumeric() => self.html.push(c),
-            _ => Escaper::new(&mut self.html).write_str(&escape(c.encode_utf8(&mut [0; 4]))).ok()?,
+            _ => self.html += &escape(c.encode_utf8(&mut [0; 4])).to_html().into_string(),
         }
         let limit = if c == '\n' { PART_BYTES_MAX - LINE_BYTES_MAX } else { PART_BYTES_MAX };
         self.is_complete = self.html.len() >= limit;

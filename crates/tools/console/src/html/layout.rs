@@ -2,7 +2,7 @@
 
 use fencepost_inspect::text::{now_ms, timestamp};
 use fencepost_inspect::view::Partition;
-use maud::{DOCTYPE, Markup, html};
+use maud::{DOCTYPE, Html, html};
 
 use super::parts::{self, Tone, choices, clip, command, field, form, name, notice, prose};
 use crate::limits::NAME_CHARS_MAX;
@@ -25,7 +25,7 @@ const SECTIONS: [(&str, &str); 9] = [
 
 impl Visit {
     /// A page that shows a view. `about` is one line below the title.
-    pub fn page(&self, title: &str, about: &str, source: &Source, body: Markup) -> Result<Reply> {
+    pub fn page(&self, title: &str, about: &str, source: &Source, body: Html) -> Result<Reply> {
         let main = html! {
             div.title { div { h1 { (name(title)) } p { (about) } } (parts::source(source)) }
             (body)
@@ -34,13 +34,7 @@ impl Visit {
     }
 
     /// One of the pages of a topic.
-    pub(crate) fn topic_page(
-        &self,
-        topic: &str,
-        about: &str,
-        source: &Source,
-        body: Markup,
-    ) -> Result<Reply> {
+    pub(crate) fn topic_page(&self, topic: &str, about: &str, source: &Source, body: Html) -> Result<Reply> {
         let tabs = [("Partitions", "topic"), ("Records", "records"), ("Search", "search")]
             .map(|(text, page)| (text, Url::new(page).with("topic", &topic), page == self.url.page));
         self.page(topic, about, source, html! { (choices("tabs", "Views of the topic", &tabs)) (body) })
@@ -52,7 +46,7 @@ impl Visit {
         it: &Partition,
         about: &str,
         source: &Source,
-        body: Markup,
+        body: Html,
     ) -> Result<Reply> {
         let current = match self.url.page {
             "record" => "records",
@@ -78,12 +72,12 @@ impl Visit {
     }
 
     /// A confirmation or its result. It never refreshes itself.
-    pub fn dialog(&self, title: &str, body: Markup) -> Result<Reply> {
+    pub fn dialog(&self, title: &str, body: Html) -> Result<Reply> {
         let main = html! { section.card.dialog { h1 { (name(title)) } (body) } (self.footer()) };
         Ok(Reply::Page(document(title, self.section, false, main)))
     }
 
-    fn footer(&self) -> Markup {
+    fn footer(&self) -> Html {
         html! {
             footer {
                 span { (name(&self.inspector.cluster().config().bootstrap.join(", "))) }
@@ -111,7 +105,7 @@ pub(crate) fn problem(problem: &Problem) -> String {
     document(title, "", false, main)
 }
 
-fn document(title: &str, section: &str, can_refresh: bool, main: Markup) -> String {
+fn document(title: &str, section: &str, can_refresh: bool, main: Html) -> String {
     let sections = SECTIONS.map(|(page, text)| (text, Url::new(page), page == section));
     let page = html! {
         (DOCTYPE)

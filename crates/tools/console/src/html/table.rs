@@ -1,6 +1,6 @@
 //! A table that shows one page of its rows.
 
-use maud::{Markup, PreEscaped, html};
+use maud::{Html, html};
 
 use crate::limits::{ROWS_MAX, TABLE_BYTES_MAX};
 use crate::url::Url;
@@ -61,11 +61,11 @@ impl<'a> Table<'a> {
     }
 
     /// `cells` gives one cell for each column.
-    pub fn show<T>(&self, url: &Url, rows: &[T], cells: impl Fn(&T) -> Vec<Markup>) -> Markup {
+    pub fn show<T>(&self, url: &Url, rows: &[T], cells: impl Fn(&T) -> Vec<Html>) -> Html {
         self.render(url, rows.len(), &|at| cells(&rows[at]))
     }
 
-    fn render(&self, url: &Url, count: usize, cells: &dyn Fn(usize) -> Vec<Markup>) -> Markup {
+    fn render(&self, url: &Url, count: usize, cells: &dyn Fn(usize) -> Vec<Html>) -> Html {
         if count == 0 {
             return html! { p.empty { (self.empty) } };
         }
@@ -89,7 +89,7 @@ impl<'a> Table<'a> {
             div.scroll {
                 table class=[self.is_stacked.then_some("stacked")] aria-label=(self.label) {
                     thead { tr { @for (title, class) in columns() { th scope="col" class=[class] { (title) } } } }
-                    tbody { (PreEscaped(body)) }
+                    tbody { (Html::from_already_escaped(body)) }
                 }
             }
             @if first > 0 || end < total {

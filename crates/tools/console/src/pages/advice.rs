@@ -1,7 +1,7 @@
 //! The findings of `txn advise`.
 
 use fencepost_inspect::view::Finding;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::html::parts::*;
 use crate::html::table::Table;
@@ -38,7 +38,7 @@ pub(super) async fn all(visit: &Visit) -> Result<Reply> {
     )
 }
 
-fn row(it: &Finding) -> Vec<Markup> {
+fn row(it: &Finding) -> Vec<Html> {
     let tone = match it.level {
         "failure" => Tone::Bad,
         "warning" => Tone::Warn,

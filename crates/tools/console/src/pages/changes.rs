@@ -5,7 +5,7 @@ use std::fmt::Display;
 use axum::http::StatusCode;
 use fencepost_inspect::InspectError;
 use fencepost_inspect::view::{AbortTarget, Verdict};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::html::parts::*;
 use crate::problem::{Problem, Result};
@@ -111,14 +111,14 @@ fn shown_producer(visit: &Visit) -> Result<(i64, i16)> {
     Ok((visit.url.require_number("producer_id")?, visit.url.require_number("producer_epoch")?))
 }
 
-fn hidden(fields: &[(&str, &dyn Display)]) -> Markup {
+fn hidden(fields: &[(&str, &dyn Display)]) -> Html {
     html! { @for (name, value) in fields { input type="hidden" name=(name) value=(value.to_string()); } }
 }
 
-fn sentence(phrase: &str) -> Markup {
+fn sentence(phrase: &str) -> Html {
     html! { (prose(phrase)) "." }
 }
 
-fn done(title: &str, result: &str, back: &Url) -> Markup {
+fn done(title: &str, result: &str, back: &Url) -> Html {
     html! { (notice(Tone::Good, title, prose(result))) a.button href=(back) { "Show its state" } }
 }

@@ -6,7 +6,7 @@ use fencepost_inspect::text;
 use fencepost_inspect::view::{
     ConfigResource, Omission, Overview, ReplicaState, Replication, TopicContents, TransactionFilter,
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::html::parts::{self, *};
 use crate::html::table::Table;
@@ -53,7 +53,7 @@ pub(super) async fn topics(visit: &Visit) -> Result<Reply> {
 }
 
 /// The size of a tiered topic says that it leaves the remote store out.
-fn sizes(it: &TopicContents) -> Markup {
+fn sizes(it: &TopicContents) -> Html {
     let is_tiered = it
         .settings
         .iter()
@@ -61,19 +61,19 @@ fn sizes(it: &TopicContents) -> Markup {
     html! { (size(it.size_bytes)) @if is_tiered { " local" small { (size(it.remote_bytes)) " remote" } } }
 }
 
-async fn loading(visit: &Visit, only: Option<&str>) -> Markup {
+async fn loading(visit: &Visit, only: Option<&str>) -> Html {
     let all = visit.inspector.loading_topics(only).await.unwrap_or_default();
     let mut lines = all.iter().map(|it| prose(&format!("{}; {}", it.state, it.advice)));
     html! { @if !all.is_empty() { (notice(Tone::Warn, "Closed for a restore", few(&mut lines))) } }
 }
 
 /// Why some figures are dashes. Most users lack the right to sizes, so this is no warning.
-fn unavailable(all: &[Omission]) -> Markup {
+fn unavailable(all: &[Omission]) -> Html {
     let mut lines = all.iter().map(|it| html! { small { "Not shown: " (clip(&it.to_string(), 300)) } });
     html! { @if !all.is_empty() { div.tools { div { (few(&mut lines)) } } } }
 }
 
-fn replicas(it: &TopicContents) -> Markup {
+fn replicas(it: &TopicContents) -> Html {
     match (it.offline, it.under_replicated) {
         (0, 0) => badge(Tone::Good, "in sync"),
         (0, count) => badge(Tone::Warn, &format!("{count} under-replicated")),
@@ -229,7 +229,7 @@ fn replication_source(visit: &Visit) -> Source {
 }
 
 /// The metadata lists only live brokers, so one that is down is known only by its replicas.
-fn brokers(url: &Url, view: &Overview, replication: &Replication) -> Markup {
+fn brokers(url: &Url, view: &Overview, replication: &Replication) -> Html {
     let columns = "Broker|Address|Rack|State|#Leaders|#Preferred leaders|#Replicas|#Lagging|#Size";
     Table::new("Brokers", columns, "No broker was found.").show(url, &replication.brokers, |it| {
         let known = view.brokers.iter().find(|broker| broker.broker_id == it.broker_id);
@@ -254,7 +254,7 @@ fn brokers(url: &Url, view: &Overview, replication: &Replication) -> Markup {
     })
 }
 
-fn lagging(url: &Url, view: &Replication) -> Markup {
+fn lagging(url: &Url, view: &Replication) -> Html {
     let columns = "Partition|#Broker|#Leader|State|#Offsets behind";
     Table::new("Replicas that lag", columns, "Every replica is in sync.").third().show(
         url,
@@ -322,7 +322,7 @@ pub(super) async fn protocol(visit: &Visit) -> Result<Reply> {
     )
 }
 
-fn features(url: &Url, view: &Overview) -> Markup {
+fn features(url: &Url, view: &Overview) -> Html {
     let table = Table::new(
         "Features",
         "Feature|#Level|#Lowest supported|#Highest supported",

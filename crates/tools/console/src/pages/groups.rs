@@ -1,7 +1,7 @@
 //! Groups with both kinds of lag.
 
 use fencepost_inspect::view::{Group, GroupOffset, StreamsTask};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::html::parts::*;
 use crate::html::table::Table;
@@ -55,7 +55,7 @@ pub(super) async fn one(visit: &Visit) -> Result<Reply> {
     visit.page(id, "A group's offsets and members.", &source, body)
 }
 
-fn group(url: &Url, group: &Group) -> Markup {
+fn group(url: &Url, group: &Group) -> Html {
     let is_behind =
         |it: &&GroupOffset| it.lag_to_high_watermark != Some(0) || it.unstable || it.note.is_some();
     let shown: Vec<_> = group
@@ -105,7 +105,7 @@ fn group(url: &Url, group: &Group) -> Markup {
     }
 }
 
-fn tasks(url: &Url, tasks: &[StreamsTask]) -> Markup {
+fn tasks(url: &Url, tasks: &[StreamsTask]) -> Html {
     let table = Table::new("Tasks", "Task|Reads|Member|Standbys|Moving to", "No task is assigned.").third();
     table.show(url, tasks, |it| {
         vec![
@@ -118,7 +118,7 @@ fn tasks(url: &Url, tasks: &[StreamsTask]) -> Markup {
     })
 }
 
-fn staged(it: &GroupOffset) -> Markup {
+fn staged(it: &GroupOffset) -> Html {
     if it.unstable && it.staged.is_empty() {
         return badge(Tone::Open, "by an open transaction");
     }

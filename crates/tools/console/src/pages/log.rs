@@ -6,7 +6,7 @@ use fencepost_inspect::units;
 use fencepost_inspect::view::{
     Excerpt, Extent, Outcome, Partition, Producer, Query, Record, Scope, Search, Span, Timeline, Window,
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::html::chart;
 use crate::html::parts::*;
@@ -163,7 +163,7 @@ pub(super) fn query(visit: &Visit) -> Result<(Option<Query<'_>>, Vec<String>)> {
     Ok((Some(query), options.into_iter().flatten().collect()))
 }
 
-pub(super) fn matches(url: &Url, view: &Search, query: Query) -> Markup {
+pub(super) fn matches(url: &Url, view: &Search, query: Query) -> Html {
     let table = Table::new(
         "Matches",
         "#Partition|#Offset|Outcome|Key|Found in|Match|Timestamp",
@@ -233,7 +233,7 @@ pub(super) async fn producers(visit: &Visit) -> Result<Reply> {
     visit.partition_page(&partition, "The producers that this partition remembers.", &source, body)
 }
 
-fn batches(producer: &Producer) -> Markup {
+fn batches(producer: &Producer) -> Html {
     or_dash(producer.batches.as_ref().filter(|all| !all.is_empty()).map(|all| html! {
         @for it in all.iter().take(BATCHES_MAX) {
             small { "sequences " (it.first_sequence) "–" (it.last_sequence) " at offsets " (it.first_offset) "–" (it.last_offset) }
@@ -277,7 +277,7 @@ pub(super) fn time(url: &Url) -> Result<Option<i64>> {
 }
 
 /// The forms that lead to an offset or a time. `view` is the parameter of the page's switch.
-fn jump(url: &Url, view: &str) -> Markup {
+fn jump(url: &Url, view: &str) -> Html {
     let kept = ["topic", "partition", "count", view];
     html! {
         div.jump {
@@ -287,7 +287,7 @@ fn jump(url: &Url, view: &str) -> Markup {
     }
 }
 
-pub(super) fn record_link(partition: &Partition, offset: i64) -> Markup {
+pub(super) fn record_link(partition: &Partition, offset: i64) -> Html {
     html! { a href=(Url::of_partition("record", &partition.topic, partition.partition).with("offset", &offset)) { (offset) } }
 }
 
@@ -299,11 +299,11 @@ fn about(it: &Extent) -> String {
 }
 
 /// A link to another window, or its place if there is none.
-pub(super) fn step(text: &str, url: &Url, is_possible: bool) -> Markup {
+pub(super) fn step(text: &str, url: &Url, is_possible: bool) -> Html {
     html! { @if is_possible { a.button href=(url.without("skip").without("at")) { (text) } } @else { span.button { (text) } } }
 }
 
-fn pan(url: &Url, it: &Extent) -> Markup {
+fn pan(url: &Url, it: &Extent) -> Html {
     let before = |offset: i64| url.without("from").with("before", &offset);
     html! {
         (step("← Earlier", &before(it.from_offset), it.from_offset > it.log_start_offset))
@@ -313,7 +313,7 @@ fn pan(url: &Url, it: &Extent) -> Markup {
 }
 
 /// Zooms around the middle of the window.
-fn zoom(url: &Url, view: &Timeline) -> Markup {
+fn zoom(url: &Url, view: &Timeline) -> Html {
     let it = &view.extent;
     let shown = it.end_offset.saturating_sub(it.from_offset);
     let to = |count: i64| {
@@ -328,15 +328,15 @@ fn zoom(url: &Url, view: &Timeline) -> Markup {
     }
 }
 
-pub(super) fn key(record: &Record) -> Markup {
+pub(super) fn key(record: &Record) -> Html {
     excerpt(record.key.as_ref(), NAME_CHARS_MAX)
 }
 
-pub(super) fn value(record: &Record) -> Markup {
+pub(super) fn value(record: &Record) -> Html {
     excerpt(record.value.as_ref(), VALUE_CHARS_MAX)
 }
 
-fn excerpt(excerpt: Option<&Excerpt>, chars_max: usize) -> Markup {
+fn excerpt(excerpt: Option<&Excerpt>, chars_max: usize) -> Html {
     or_dash(excerpt.map(|it| {
         html! {
             code class=[(it.text.len() > WORD_BYTES_MAX).then_some("long")] { (clip(&it.text, chars_max)) }

@@ -3,7 +3,7 @@
 use fencepost_inspect::limits::RECORD_BYTES_MAX;
 use fencepost_inspect::text;
 use fencepost_inspect::view::{Content, WholeRecord};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::html::content::{self, Form};
 use crate::html::parts::*;
@@ -55,7 +55,7 @@ pub(super) async fn one(visit: &Visit) -> Result<Reply> {
     visit.partition_page(&partition, &format!("The record at offset {offset}."), &source, body)
 }
 
-fn summary(view: &WholeRecord, own: &Url) -> Markup {
+fn summary(view: &WholeRecord, own: &Url) -> Html {
     let producer = view
         .producer_id
         .zip(view.producer_epoch)
@@ -100,7 +100,7 @@ fn beginning(content: &Content) -> String {
 }
 
 /// The beginning of a key or header, with a link to all of it unless that is the same.
-fn preview(content: Option<&Content>, whole: &Url) -> Markup {
+fn preview(content: Option<&Content>, whole: &Url) -> Html {
     let Some(content) = content else { return html! { span.dim { "null" } } };
     let shown = beginning(content);
     let is_all = shown.as_bytes() == content.data.0
@@ -109,7 +109,7 @@ fn preview(content: Option<&Content>, whole: &Url) -> Markup {
     html! { code { (shown) } @if !is_all { small { a href=(whole) { "open " (text::size(content.size_bytes as i64)) } } } }
 }
 
-fn pane(visit: &Visit, own: &Url, field: &str, title: &str, content: &Content, view: &WholeRecord) -> Markup {
+fn pane(visit: &Visit, own: &Url, field: &str, title: &str, content: &Content, view: &WholeRecord) -> Html {
     let (decoded, type_name, warning) = match field {
         "key" => (view.decoded_key.as_ref(), &view.key_type, &view.key_warning),
         "value" => (view.decoded_value.as_ref(), &view.value_type, &view.value_warning),

@@ -3,7 +3,7 @@
 use fencepost_inspect::text;
 use fencepost_inspect::view::{HeldPartition, OpenTransaction, Scope, Verdict};
 use fencepost_transaction::{HangingReason, Remedy};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::html::parts::*;
 use crate::html::table::Table;
@@ -92,7 +92,7 @@ pub(super) async fn partition(visit: &Visit) -> Result<Reply> {
     visit.partition_page(&partition, "Who holds this partition back, and what to do.", &source, body)
 }
 
-fn held(visit: &Visit, it: &HeldPartition, now_ms: i64) -> Markup {
+fn held(visit: &Visit, it: &HeldPartition, now_ms: i64) -> Html {
     let ((tone, title), step) = (verdict(it.holder.verdict), &it.next_step);
     // The step for a transaction without a timeout advises against any abort, so only the page of its id offers to fence it.
     let may_be_prepared = it.holder.verdict == Verdict::Ongoing && it.holder.timeout_left_ms.is_none();
@@ -130,7 +130,7 @@ fn held(visit: &Visit, it: &HeldPartition, now_ms: i64) -> Markup {
 }
 
 /// The groups and the other transactions behind the holder.
-fn behind(visit: &Visit, it: &HeldPartition, now_ms: i64) -> Markup {
+fn behind(visit: &Visit, it: &HeldPartition, now_ms: i64) -> Html {
     let groups = Table::new("Groups behind it", "Group|#Committed offset", "No waiting group was found.");
     let groups = groups.show(&visit.url, &it.waiting_groups, |it| {
         vec![link("group", "id", &it.group_id), number(it.committed_offset)]
@@ -155,12 +155,12 @@ fn behind(visit: &Visit, it: &HeldPartition, now_ms: i64) -> Markup {
     }
 }
 
-fn abort_button(visit: &Visit, it: &OpenTransaction) -> Markup {
+fn abort_button(visit: &Visit, it: &OpenTransaction) -> Html {
     let url = Url::of_partition("abort", &it.topic, it.partition).with("start_offset", &it.start_offset);
     html! { @if visit.may_change && !it.is_committed() { a.button href=(url) { "Abort in this partition…" } } }
 }
 
-fn all_clear() -> Markup {
+fn all_clear() -> Html {
     notice(Tone::Good, "Nothing is held back", plain(&"Every consumer can read up to the high watermark."))
 }
 

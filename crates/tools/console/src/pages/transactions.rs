@@ -4,7 +4,7 @@ use fencepost_inspect::InspectError;
 use fencepost_inspect::limits::EVENTS_MAX;
 use fencepost_inspect::text;
 use fencepost_inspect::view::{Event, Events, MarkerState, Transaction, TransactionFilter};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::html::parts::*;
 use crate::html::table::Table;
@@ -146,7 +146,7 @@ fn history_source(visit: &Visit, id: &str) -> Source {
     visit.source("txn history", Some(id), &[]).at(Url::new("history").with("id", &id))
 }
 
-fn events(url: &Url, view: &Events) -> Markup {
+fn events(url: &Url, view: &Events) -> Html {
     let newest_first: Vec<&Event> = view.events.iter().rev().collect();
     let table = Table::new(
         "Events",
@@ -173,7 +173,7 @@ fn events(url: &Url, view: &Events) -> Markup {
     html! { (omissions(&view.omissions)) (table) }
 }
 
-fn timeout_left(it: &Transaction) -> Markup {
+fn timeout_left(it: &Transaction) -> Html {
     if it.never_times_out() {
         return plain(&"no timeout");
     }

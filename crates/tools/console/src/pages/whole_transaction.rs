@@ -3,7 +3,7 @@
 use fencepost_inspect::limits::RECORDS_MAX;
 use fencepost_inspect::text::timestamp;
 use fencepost_inspect::view::{Partition, WholeTransaction};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::log::{key, record_link, value};
 use crate::html::parts::*;
@@ -40,7 +40,7 @@ pub(super) async fn one(visit: &Visit) -> Result<Reply> {
     )
 }
 
-fn summary(view: &WholeTransaction) -> Markup {
+fn summary(view: &WholeTransaction) -> Html {
     facts(&[
         (
             "Transactional id",
@@ -59,7 +59,7 @@ fn summary(view: &WholeTransaction) -> Markup {
     ])
 }
 
-fn partitions(url: &Url, view: &WholeTransaction) -> Markup {
+fn partitions(url: &Url, view: &WholeTransaction) -> Html {
     Table::new("Partitions", "Partition|#First offset|#Marker|#Records", "").second().show(
         url,
         &view.partitions,
@@ -74,7 +74,7 @@ fn partitions(url: &Url, view: &WholeTransaction) -> Markup {
     )
 }
 
-fn records(url: &Url, view: &WholeTransaction) -> Markup {
+fn records(url: &Url, view: &WholeTransaction) -> Html {
     let total = usize::try_from(view.record_count).unwrap_or(0);
     let table = Table::new("Records", "Partition|#Offset|Key|Value|Timestamp", "It has no records.");
     let table = table.of(total.min(TRANSACTION_RECORDS_MAX)).show(url, &view.records, |it| {
