@@ -1,19 +1,16 @@
 //! `cargo xtask cross`: builds for other platforms, on Linux on x86-64.
-//!
-//! Conda-forge lacks their standard libraries for some releases of Rust, so cargo compiles those from its `rust-src`.
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{env, fs};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use clap::Subcommand;
 
 use crate::summary::Summary;
 use crate::{dist, prerequisites, tools, workspace};
 
-const RUST: &str = concat!(env!("CARGO_PKG_RUST_VERSION"), ".0");
 const ARM64: &str = "aarch64-unknown-linux-gnu";
 const ARM64_GCC: &str = "aarch64-linux-gnu-gcc";
 const MACOS: &str = "aarch64-apple-darwin";
@@ -85,18 +82,11 @@ fn check_for_macos() -> Result<()> {
 }
 
 fn cargo(verb: &str, target: &str) -> Result<Command> {
-    let rust = tools::installed("rust", RUST, |directory| {
-        let [compiler, source, library] =
-            ["rust", "rust-src", "rust-std-x86_64-unknown-linux-gnu"].map(|name| format!("{name}=={RUST}"));
-        // They would bring a C compiler of their own.
-        tools::conda(directory, &["--no-deps", &compiler, &source, &library])
-    })?;
-    let mut command = workspace::building(Command::new(rust.join("bin/cargo")));
+    tools::run(tools::command("rustup").args(["target", "add", target]))
+        .with_context(|| format!("installing the standard library for {target} with rustup"))?;
+    let mut command = workspace::cargo();
     command.args([verb, "--quiet", "--locked", "--package", "fencepost", "--target", target]);
-    command.arg("-Zbuild-std=std,panic_abort").env("RUSTC_BOOTSTRAP", "1");
-    command.env("RUSTC", rust.join("bin/rustc")).env("CARGO_TARGET_DIR", target_dir());
-    // Rustup points this at its own compiler's libraries.
-    command.env_remove("LD_LIBRARY_PATH");
+    command.env("CARGO_TARGET_DIR", target_dir());
     command.env("CARGO_PROFILE_DEV_DEBUG", "false").env("CARGO_INCREMENTAL", "0");
     Ok(command)
 }
