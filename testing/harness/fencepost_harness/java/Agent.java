@@ -102,5 +102,9 @@ final class Agent {
             throw new Error("the tool exits");
         });
         exit.getMethod("setExitProcedure", procedure).invoke(null, trap);
+        // Shutdown hooks are dropped, because those of earlier tools would print into the output of the tool that ends the JVM.
+        Class<?> adder = Class.forName(exit.getName() + "$ShutdownHookAdder");
+        Object dropper = Proxy.newProxyInstance(exit.getClassLoader(), new Class<?>[] {adder}, (proxy, method, values) -> null);
+        exit.getMethod("setShutdownHookAdder", adder).invoke(null, dropper);
     }
 }
