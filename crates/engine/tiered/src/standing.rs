@@ -11,7 +11,7 @@ use fencepost_runtime::{Cx, Replica, ReplicaState, Replicas};
 use fencepost_storage::RemoteSegment;
 use fencepost_types::{LeaderEpoch, Millis, Offset, ProducerId, TopicName, TopicPartition};
 
-use crate::format::names::{Folder, Stem};
+use crate::format::names::Folder;
 
 /// The most uploads in one answer.
 pub(crate) const UPLOADS_MAX: usize = 2_000;
@@ -34,8 +34,8 @@ pub(crate) struct Standing {
     pub(crate) origin: Option<Offset>,
     /// When the oldest of all its uploads began.
     pub(crate) first_uploaded_at: Option<Millis>,
-    /// Its last upload that has expired. Release 0.11.0 does not tell that.
-    pub(crate) last_expired: Option<Stem>,
+    /// Its last upload that has expired. Releases before 0.12.1 do not tell all of that.
+    pub(crate) last_expired: Option<RemoteSegment>,
     /// The uploads, each with the leader epoch of its last offset. Two logs that have the same epoch at that
     /// offset are equal up to it.
     pub(crate) uploads: Vec<(RemoteSegment, LeaderEpoch)>,
@@ -89,7 +89,7 @@ impl Standing {
             local_start: log.local_log_start_offset(),
             origin: log.remote().map(|remote| remote.origin()),
             first_uploaded_at: uploads(Offset(0)).map(|it| it.uploaded_at).min(),
-            last_expired: log.remote().and_then(|remote| remote.last_expired()).map(Stem::of),
+            last_expired: log.remote().and_then(|remote| remote.last_expired()).copied(),
             uploads: page.map(|it| (*it, last_epoch(it).unwrap_or(LeaderEpoch::NONE))).collect(),
             late_aborts: log.remote().map(|remote| remote.late_aborts().to_vec()).unwrap_or_default(),
         }
@@ -104,11 +104,10 @@ impl Standing {
             (self.leader_epoch.0.into(), self.log_start_offset.0, self.local_start.0);
         let mut numbers =
             vec![epoch, start, local_start, origin.unwrap_or(NONE), uploaded_at.unwrap_or(NONE)];
-        numbers.extend(
-            self.last_expired
-                .iter()
-                .flat_map(|it| [it.base_offset.0, it.end_offset.0, it.uploaded_at.0, it.id.cast_signed()]),
-        );
+        if let Some(it) = self.last_expired {
+            numbers.extend([it.base_offset.0, it.end_offset.0, it.uploaded_at.0, it.id.cast_signed()]);
+            numbers.extend([it.bytes.cast_signed(), it.largest_timestamp.0]);
+        }
         let log = row("log", &numbers);
         let uploads = self.uploads.iter().map(|(it, epoch)| {
             let (bytes, id) = (it.bytes.cast_signed(), it.id.cast_signed());
@@ -129,11 +128,8 @@ impl Standing {
             let numbers: Vec<i64> = words.split(' ').map(|word| word.parse().ok()).collect::<Option<_>>()?;
             match (kind, &numbers[..]) {
                 ("log", &[epoch, start @ (0..), local_start @ (0..), origin, uploaded_at, ref rest @ ..]) => {
-                    let last_expired = rest.first_chunk().map(|&[base, end, at, id]| Stem {
-                        base_offset: Offset(base),
-                        end_offset: Offset(end),
-                        uploaded_at: Millis(at),
-                        id: id.cast_unsigned(),
+                    let last_expired = rest.first_chunk().and_then(|&[base, end, at, id, bytes, largest]| {
+                        segment([base, end, bytes, largest, at, id])
                     });
                     standing = Some(Self {
                         leader_epoch: LeaderEpoch(epoch.try_into().ok()?),
@@ -147,9 +143,7 @@ impl Standing {
                     });
                 }
                 ("upload", &[base, end, bytes, largest, at, id, epoch, ..]) => {
-                    let (offsets, times) = (Offset(base)..Offset(end), (Millis(largest), Millis(at)));
-                    let upload =
-                        RemoteSegment::new(offsets, bytes.cast_unsigned(), times, id.cast_unsigned())?;
+                    let upload = segment([base, end, bytes, largest, at, id])?;
                     standing.as_mut()?.uploads.push((upload, LeaderEpoch(epoch.try_into().ok()?)));
                 }
                 ("abort", &[producer_id, first @ (0..), last, last_stable, ..]) => {
@@ -167,14 +161,19 @@ impl Standing {
     }
 }
 
+fn segment([base, end, bytes, largest, at, id]: [i64; 6]) -> Option<RemoteSegment> {
+    let (offsets, times) = (Offset(base)..Offset(end), (Millis(largest), Millis(at)));
+    RemoteSegment::new(offsets, bytes.cast_unsigned(), times, id.cast_unsigned())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn an_answer_is_read_whole_or_not_at_all() {
-        let rows =
-            ["log 3 10 40 0 7 0 10 6 -4", "upload 10 40 900 -1 7 -5 2", "abort 8 12 45 46"].map(String::from);
+        let rows = ["log 3 10 40 0 7 0 10 6 -4 300 5", "upload 10 40 900 -1 7 -5 2", "abort 8 12 45 46"]
+            .map(String::from);
         assert_eq!(Standing::parse(&rows).unwrap().rows(), rows);
         for wrong in ["upload 40 10 900 -1 7 -5 2", "abort 8 12", "other 1", "abort 8 x 45 46", ""] {
             assert_eq!(Standing::parse(&[rows[0].clone(), wrong.into()]), None, "{wrong}");

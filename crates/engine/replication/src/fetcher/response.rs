@@ -9,9 +9,9 @@ use fencepost_cluster::incarnation::has_store;
 use fencepost_cluster::peers::PeerError;
 use fencepost_config::is_internal;
 use fencepost_protocol::messages::{FetchResponse, fetch_response};
-use fencepost_runtime::{Cx, FetchPosition, Lane, Replica, Setback, Truncation, TruncationTarget};
+use fencepost_runtime::{Cx, FetchPosition, Lane, Replica, Setback, Task, Truncation, TruncationTarget};
 use fencepost_storage::FetchedBatches;
-use fencepost_tiered::Restart;
+use fencepost_tiered::{Restart, Tiers};
 use fencepost_types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex};
 
 use super::class::large_bytes;
@@ -192,7 +192,13 @@ impl Fetcher {
             };
             batches = batches.with_leader_epochs(starts);
         }
+        let has_missed_expiry = entry.is_returning() && position.log_start_offset.0 < part.log_start_offset;
         match self.append(cx, entry, position, &part, &batches, aftermath) {
+            Ok(()) if has_missed_expiry && let Some(tiers) = self.tiers_of(&entry.replica) => {
+                let (replica, pause) = (Arc::clone(&entry.replica), roster.pause(key));
+                let resume = self.then(move |fetcher, cx, _, ()| fetcher.resume_after(cx, pause, 0));
+                return tiers.inherit(cx, replica, |cx| resume(cx, ()));
+            }
             Ok(()) | Err(Setback::Outdated) => return roster.make_due(key),
             Err(Setback::Truncate(target)) => {
                 let pause = roster.pause(key);
@@ -255,7 +261,19 @@ impl Fetcher {
             }
             fetcher.back_off(cx, &mut state.roster, pause.key, &"its log does not match the leader's");
         });
-        Some(Truncation { then: Box::new(move |cx| then(cx, ())), ..truncation })
+        let replica = Arc::clone(&truncation.replica);
+        let starts_over =
+            matches!(target, TruncationTarget::LeaderStart(_) | TruncationTarget::BatchStart(_));
+        let then: Task = match self.tiers_of(&replica).filter(|_| starts_over) {
+            Some(tiers) => Box::new(move |cx| tiers.inherit(cx, replica, |cx| then(cx, ()))),
+            None => Box::new(|cx| then(cx, ())),
+        };
+        Some(Truncation { then, ..truncation })
+    }
+
+    /// `None` unless the replica's topic is tiered.
+    fn tiers_of(&self, replica: &Replica) -> Option<Arc<Tiers>> {
+        self.shared.tiers.clone().filter(|tiers| tiers.is_tiered(replica.topic_id))
     }
 
     /// Leaves one partition out for a while. The others go on.

@@ -75,6 +75,11 @@ impl Entry {
         self.lag.map_or(!self.began_in_sync, |lag| lag > 0) && self.is_throttled()
     }
 
+    /// Whether it began this epoch outside the ISR, and has had no good response since.
+    pub(super) fn is_returning(&self) -> bool {
+        self.lag.is_none() && !self.began_in_sync
+    }
+
     pub(super) fn is_of(&self, replica: &Arc<Replica>, leader_epoch: LeaderEpoch) -> bool {
         Arc::ptr_eq(&self.replica, replica) && self.leader_epoch == leader_epoch
     }

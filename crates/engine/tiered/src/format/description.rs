@@ -48,6 +48,20 @@ impl Description {
         self.leader_epochs.iter().rfind(|(_, start)| *start <= offset).map(|(epoch, _)| *epoch)
     }
 
+    /// Its leader epochs, and then those of a log that starts at or above its end. The offsets between the two have
+    /// [`LeaderEpoch::NONE`], because its last epoch would otherwise seem to reach uploads that an unclean election has lost.
+    pub(crate) fn epochs_followed_by(self, later: &[(LeaderEpoch, Offset)]) -> Vec<(LeaderEpoch, Offset)> {
+        let (mut epochs, end) = (self.leader_epochs, self.upload.end_offset);
+        match later {
+            [(first, _), rest @ ..] if epochs.last().is_some_and(|(last, _)| last == first) => {
+                epochs.extend(rest)
+            }
+            [(_, start), ..] if *start == end => epochs.extend(later),
+            _ => epochs.extend([(LeaderEpoch::NONE, end)].iter().chain(later)),
+        }
+        epochs
+    }
+
     /// The aborted transactions that overlap `offsets`.
     pub(crate) fn aborted_in(&self, offsets: &Range<Offset>) -> Vec<AbortedTxn> {
         let later = &self.aborted[self.aborted.partition_point(|txn| txn.last_offset < offsets.start)..];
@@ -204,6 +218,20 @@ mod tests {
         }
         (0..content.len())
             .for_each(|end| assert_eq!(Description::decode(&content.slice(..end)), None, "cut at {end}"));
+    }
+
+    #[test]
+    fn the_epochs_of_an_expired_upload_reach_no_further_than_is_known() {
+        let followed_by = |later: &[(i32, i64)]| {
+            let later =
+                Vec::from_iter(later.iter().map(|&(epoch, start)| (LeaderEpoch(epoch), Offset(start))));
+            Vec::from_iter(
+                sample().epochs_followed_by(&later).iter().map(|(epoch, start)| (epoch.0, start.0)),
+            )
+        };
+        assert_eq!(followed_by(&[(2, 35), (3, 40)]), [(0, 0), (2, 12), (3, 40)]);
+        assert_eq!(followed_by(&[(3, 30)]), [(0, 0), (2, 12), (3, 30)]);
+        assert_eq!(followed_by(&[(3, 35)]), [(0, 0), (2, 12), (-1, 30), (3, 35)]);
     }
 
     /// R2: the transaction of producer 3 has neither its first batch nor its marker in the segment.

@@ -7,7 +7,7 @@ use fencepost_storage::Log;
 use fencepost_types::{BrokerId, ErrorCode, LeaderEpoch};
 
 use super::Tiers;
-use super::tasks::{Look, Restart, restart};
+use super::tasks::{Inherit, Job, Look, Restart, restart};
 use super::watch::VOUCH;
 use crate::format::names::Folder;
 use crate::standing::{Question, Standing};
@@ -52,9 +52,34 @@ impl Tiers {
         });
     }
 
+    /// Asks the leader for its last expired upload at once, for a follower whose log start has jumped. The follower waits for `then`
+    /// before it fetches again, because that Fetch can end a reassignment and remove the leader. `then` runs after a failure too,
+    /// and the follower asks again in its next turn.
+    pub fn inherit(
+        self: &Arc<Self>,
+        cx: &mut Cx,
+        replica: Arc<Replica>,
+        then: impl FnOnce(&mut Cx) + Send + 'static,
+    ) {
+        let tiers = Arc::clone(self);
+        cx.push(move |cx| {
+            // What it has heard may have gone with its log.
+            tiers.inherited.lock().remove(&Folder::of(&replica));
+            let job = tiers.look(cx, &replica, |look, state| Inherit::due(look, &state.log));
+            let Some(mut job) = job.flatten() else { return then(cx) };
+            Arc::clone(&tiers).ask(cx, &[job.leader], &job.question(), move |cx, answers| {
+                job.hear(answers.ok().flatten().unwrap_or_default());
+                cx.disk_work_after(0, move |cx| {
+                    let _repeated = job.step(cx, &tiers);
+                    then(cx);
+                });
+            });
+        });
+    }
+
     /// Makes a replica tiered that has begun above offset 0. It may never upload, but only a tiered log is
     /// swept, so the expired uploads of earlier leaders would otherwise stay.
-    pub(super) fn inherit(&self, cx: &mut Cx, replica: &Arc<Replica>) {
+    pub(super) fn make_tiered(&self, cx: &mut Cx, replica: &Arc<Replica>) {
         let lacks_list = |log: &Log| log.remote().is_none() && log.log_start_offset().0 > 0;
         let is_due = |log: &Log| lacks_list(log) && self.is_tiered(replica.topic_id);
         if self.host.id_in_cluster().is_some()

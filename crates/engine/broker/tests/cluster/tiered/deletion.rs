@@ -92,27 +92,6 @@ fn a_leader_gives_up_nothing_of_a_topic_that_is_being_brought_back() {
     assert_eq!(([1, 2, 3].map(|id| rig.offsets(id)), rig.uploads()), ([[0, 0, 10]; 3], vec![]));
 }
 
-/// Broker 3 begins above the expired uploads, and has never listed one. So nothing tells them from those of a lost history.
-#[test]
-fn a_new_replica_names_what_had_expired_before_it_came() {
-    for is_deleted in [false, true] {
-        let rig = Rig::on(Cluster::with(3, &BROKER), &[1]);
-        rig.write(10, "a");
-        rig.pass(2);
-        rig.cluster.store().fail(|call, _| (call == StoreCall::Delete).then_some(StoreFault::Error));
-        rig.delete_records(10);
-        rig.cluster.reassign("t", 0, &[3]);
-        rig.await_isr(&[3]);
-        is_deleted.then(|| rig.cluster.delete_topic("t"));
-        rig.pass(1);
-        assert_eq!(rig.uploads().len(), 3);
-        rig.cluster.store().repair();
-        rig.pass(5);
-        let strays = rig.cluster.node(3).broker().tiered_report().unwrap().strays;
-        assert_eq!((rig.uploads().len(), strays.len()), if is_deleted { (0, 0) } else { (3, 1) });
-    }
-}
-
 /// The description of a later upload proves that the expired ones are of the same history.
 #[test]
 fn a_new_replica_deletes_what_had_expired_before_it_came() {
@@ -266,7 +245,8 @@ fn a_lost_history_stays_if_the_log_start_has_passed_the_divergence() {
     }
 }
 
-/// A broker that starts from a snapshot has not seen the earlier elections. After the move, only the follower can vouch for the uploads.
+/// A broker that starts from a snapshot has not seen the earlier elections. The leader answers no question, so only the follower's
+/// own list can vouch for the uploads.
 #[test]
 fn an_idle_topic_leaves_the_store_if_its_leader_is_drained_after_the_expiry() {
     let settings = [&BROKER[..], &[("metadata.log.max.record.bytes.between.snapshots", "1")]].concat();
@@ -279,10 +259,12 @@ fn an_idle_topic_leaves_the_store_if_its_leader_is_drained_after_the_expiry() {
     rig.cluster.start(2);
     rig.await_isr(&[1, 2]);
     rig.cluster.store().fail(|call, _| (call == StoreCall::Delete).then_some(StoreFault::Error));
+    rig.cluster.intercept::<ListTransactionsRequest>(|_| Verdict::Lose);
     rig.delete_records(10);
     rig.cluster.reassign("t", 0, &[2, 3]);
     rig.await_isr(&[2, 3]);
     assert_eq!(rig.uploads().len(), 3);
+    rig.cluster.heal();
     rig.cluster.store().repair();
     rig.pass(30);
     assert_eq!((rig.uploads(), rig.troubles(2)), (vec![], String::new()));

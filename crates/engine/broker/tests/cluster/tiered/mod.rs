@@ -2,6 +2,7 @@
 
 mod deletion;
 mod elections;
+mod expired;
 mod followers;
 mod owners;
 mod sharing;

@@ -347,6 +347,17 @@ impl Log {
         Ok(())
     }
 
+    /// Durably makes the leader's [`RemoteLog::last_expired`] this follower's, if the upload has expired here too, and this log
+    /// knows none that ends as late. Errors: the disk fails or is full.
+    pub fn note_expired_upload(&mut self, upload: RemoteSegment) -> Result<(), StorageError> {
+        self.check_online()?;
+        let end = upload.end_offset;
+        let is_last = |it: &&mut RemoteLog| it.highest_end_offset() < Some(end) && end <= it.start;
+        let Some(remote) = self.remote.as_deref_mut().filter(is_last) else { return Ok(()) };
+        (remote.last_expired, remote.must_rewrite) = (Some(upload), true);
+        Ok(self.rewrite_remote_file()?)
+    }
+
     /// Notes a late abort: an aborted transaction that the uploads of its first records do not list, because
     /// the log lost its first marker after they were made. Once the new abort marker has left the disk, only
     /// this note hides those records. No segment leaves the disk before the note is durable.

@@ -3,6 +3,7 @@
 
 mod adopt;
 mod epochs;
+mod inherit;
 mod lineage;
 mod mirror;
 mod recall;
@@ -27,6 +28,7 @@ use crate::standing::{Question, Standing};
 use crate::store::Fault;
 use crate::tiers::Tiers;
 
+pub(crate) use inherit::Inherit;
 pub use restart::Restart;
 pub(crate) use sweep::Sweep;
 
@@ -126,7 +128,7 @@ impl Look<'_> {
 type Due = fn(&Look<'_>, &mut Log) -> Option<Box<dyn Job>>;
 
 /// The kinds of job, by priority. Those that make room come before an upload, which fails while the store is full.
-pub(crate) const KINDS: [Due; 10] = [
+pub(crate) const KINDS: [Due; 11] = [
     epochs::due,
     adopt::due,
     mirror::due_for_damage,
@@ -137,6 +139,7 @@ pub(crate) const KINDS: [Due; 10] = [
     sweep::due,
     upload::due,
     survey::due,
+    inherit::due,
 ];
 pub(crate) const SWEEP_KIND: usize = 7;
 pub(crate) const UPLOAD_KIND: usize = 8;

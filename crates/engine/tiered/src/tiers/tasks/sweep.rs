@@ -221,7 +221,7 @@ impl Sweep {
     fn lineage(&self, tiers: &Tiers, order: Option<Order>) -> Result<Lineage, Fault> {
         let answers = self.others.iter().flat_map(|others| others.answers.iter().flatten());
         let ordered = order.and_then(|order| if let Order::TurnedOff(_, last) = order { last } else { None });
-        let known = answers.filter_map(|it| it.last_expired).chain(ordered);
+        let known = answers.filter_map(|it| it.last_expired.as_ref()).map(Stem::of).chain(ordered);
         Lineage::new(tiers, self.folder, self.replica.as_deref(), self.objects.iter(), known)
     }
 

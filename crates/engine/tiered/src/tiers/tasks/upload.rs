@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering::SeqCst;
 use bytes::Bytes;
 use fencepost_config::{TRANSACTION_STATE_TOPIC, TieredTopicConfig};
 use fencepost_runtime::{Cx, Replica, ReplicaState, Tenure};
-use fencepost_storage::{ClosedSegment, FilePart, Log, ProducerFiles, RemoteSegment};
+use fencepost_storage::{ClosedSegment, FilePart, Log, ProducerFiles, RemoteLog, RemoteSegment};
 use fencepost_types::{BrokerId, Millis, Offset};
 
 use super::{Job, Look, Step};
@@ -163,9 +163,17 @@ impl Upload {
         if replica.change_tiers(cx, begin)??.is_none() {
             return Ok(Step::Nothing);
         }
-        let Some(mut export) = replica.with(|state| state.log.export(&closed))?? else {
-            return Ok(Step::Nothing);
-        };
+        let (export, expired) = replica.with(|state| {
+            let is_first = |it: &&RemoteLog| it.segments_in(Offset(0)..closed.base_offset).next().is_none();
+            let expired = state.log.remote().filter(is_first).and_then(RemoteLog::last_expired).copied();
+            (state.log.export(&closed), expired.filter(|_| tiers.host.id_in_cluster().is_some()))
+        })?;
+        let Some(mut export) = export? else { return Ok(Step::Nothing) };
+        // The log has dropped the epochs of its expired uploads, which a sweep needs after this one has expired too. Their
+        // description is gone once they are swept, and a failure to read it must not hold up the upload.
+        if let Some(Ok(before)) = expired.map(|it| tiers.store.description(&Place::new(replica, it))) {
+            export.leader_epochs = before.epochs_followed_by(&export.leader_epochs);
+        }
         export.aborts.read();
         let Some(producers) = producers_at(cx, replica, closed.end_offset)? else { return Ok(Step::Nothing) };
         let Some(mut aborted) = replica.with(|state| export.aborts.finish(&state.log))?? else {

@@ -1,0 +1,63 @@
+//! Gives a follower that lists no upload its leader's [last expired one](fencepost_storage::RemoteLog::last_expired). If it leads
+//! next, nothing else would tell the expired uploads from those of a lost history, and no sweep would delete them.
+
+use std::sync::Arc;
+
+use fencepost_runtime::{Cx, Replica};
+use fencepost_storage::Log;
+use fencepost_types::{BrokerId, LeaderEpoch, Offset};
+
+use super::{Job, Look, Step};
+use crate::format::names::Folder;
+use crate::standing::{Question, Standing};
+use crate::store::Fault;
+use crate::tiers::Tiers;
+
+pub(crate) struct Inherit {
+    replica: Arc<Replica>,
+    pub(crate) leader: BrokerId,
+    /// The follower's leader epoch and log start. It asks once for each.
+    at: (LeaderEpoch, Offset),
+    answer: Option<Standing>,
+}
+
+pub(super) fn due(look: &Look<'_>, log: &mut Log) -> Option<Box<dyn Job>> {
+    Inherit::due(look, log).map(|job| Box::new(job) as _)
+}
+
+impl Inherit {
+    pub(crate) fn due(look: &Look<'_>, log: &Log) -> Option<Self> {
+        let leader = look.peers.leader.filter(|_| !look.leads && look.topic.is_enabled)?;
+        let at = (look.leader_epoch, log.log_start_offset());
+        let known_end = log.remote().and_then(|remote| remote.highest_end_offset()).unwrap_or_default();
+        let is_due = known_end < at.1 && look.tiers.inherited.lock().get(&look.folder()) != Some(&at);
+        is_due.then(|| Self { replica: Arc::clone(look.replica), leader, at, answer: None })
+    }
+
+    pub(crate) fn question(&self) -> Question {
+        Question::new(&self.replica, Offset(i64::MAX))
+    }
+}
+
+impl Job for Inherit {
+    fn step(&mut self, cx: &mut Cx, tiers: &Tiers) -> Result<Step, Fault> {
+        let Some(answer) = self.answer.take() else {
+            return Ok(Step::Ask(vec![self.leader], self.question()));
+        };
+        if answer.leader_epoch != self.at.0 {
+            return Ok(Step::Nothing);
+        }
+        if let Some(upload) = answer.last_expired {
+            tiers.make_tiered(cx, &self.replica);
+            // A power cut must not leave the list beyond the end of the log.
+            self.replica.sync_acknowledged(cx)?;
+            self.replica.change_tiers(cx, |log| log.note_expired_upload(upload))??;
+        }
+        tiers.inherited.lock().insert(Folder::of(&self.replica), self.at);
+        Ok(Step::Nothing)
+    }
+
+    fn hear(&mut self, mut answers: Vec<Standing>) {
+        self.answer = answers.pop();
+    }
+}
