@@ -62,8 +62,6 @@ pub struct Tiers {
     schedule: Lock<Schedule>,
     /// The followers whose topic's tiering is off, and whose leader of that epoch has no remote part any more. The lock is a leaf.
     left_behind: Lock<BTreeMap<Folder, LeaderEpoch>>,
-    /// The leader epoch and the log start at which a follower has last heard of its leader's expired uploads. The lock is a leaf.
-    inherited: Lock<BTreeMap<Folder, (LeaderEpoch, Offset)>>,
     /// The log starts of the replicas that had no remote part when the broker started. The lock is a leaf.
     first_starts: Lock<BTreeMap<Folder, Offset>>,
     /// Until when a broker is not asked, because it has let a question wait. The lock is a leaf.
@@ -110,7 +108,6 @@ impl Tiers {
             recalling_bytes: Arc::default(),
             schedule: Lock::default(),
             left_behind: Lock::default(),
-            inherited: Lock::default(),
             first_starts: Lock::default(),
             silent_until: Lock::default(),
         }))
@@ -398,7 +395,6 @@ impl Tiers {
         let folders: BTreeSet<_> = replicas.iter().map(|it| Folder::of(it)).collect();
         self.attempts.retain(&folders);
         self.strays.retain(&folders);
-        self.inherited.lock().retain(|folder, _| folders.contains(folder));
         self.left_behind
             .lock()
             .retain(|folder, _| folders.contains(folder) && !self.is_tiered(folder.topic_id));

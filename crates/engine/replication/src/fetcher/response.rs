@@ -195,9 +195,7 @@ impl Fetcher {
         let has_missed_expiry = entry.is_returning() && position.log_start_offset.0 < part.log_start_offset;
         match self.append(cx, entry, position, &part, &batches, aftermath) {
             Ok(()) if has_missed_expiry && let Some(tiers) = self.tiers_of(&entry.replica) => {
-                let (replica, pause) = (Arc::clone(&entry.replica), roster.pause(key));
-                let resume = self.then(move |fetcher, cx, _, ()| fetcher.resume_after(cx, pause, 0));
-                return tiers.inherit(cx, replica, |cx| resume(cx, ()));
+                return self.inherit(cx, &tiers, Arc::clone(&entry.replica), roster.pause(key));
             }
             Ok(()) | Err(Setback::Outdated) => return roster.make_due(key),
             Err(Setback::Truncate(target)) => {
@@ -271,8 +269,14 @@ impl Fetcher {
         Some(Truncation { then, ..truncation })
     }
 
+    /// Ends `pause` after [`Tiers::inherit`].
+    pub(super) fn inherit(&self, cx: &mut Cx, tiers: &Arc<Tiers>, replica: Arc<Replica>, pause: Pause) {
+        let resume = self.then(move |fetcher, cx, _, ()| fetcher.resume_after(cx, pause, 0));
+        tiers.inherit(cx, replica, |cx| resume(cx, ()));
+    }
+
     /// `None` unless the replica's topic is tiered.
-    fn tiers_of(&self, replica: &Replica) -> Option<Arc<Tiers>> {
+    pub(super) fn tiers_of(&self, replica: &Replica) -> Option<Arc<Tiers>> {
         self.shared.tiers.clone().filter(|tiers| tiers.is_tiered(replica.topic_id))
     }
 

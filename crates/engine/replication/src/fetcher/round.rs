@@ -119,6 +119,10 @@ impl Fetcher {
                     has_grown = true;
                     if own.replica.take_full() && !own.is_in_sync {
                         self.stand_back(cx, state.roster.pause(*key));
+                    } else if !own.is_in_sync
+                        && let Some(tiers) = self.tiers_of(&own.replica)
+                    {
+                        self.inherit(cx, &tiers, Arc::clone(&own.replica), state.roster.pause(*key));
                     }
                 }
                 Some(_) => {}

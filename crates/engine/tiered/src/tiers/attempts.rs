@@ -60,6 +60,11 @@ impl Attempts {
         Ok(())
     }
 
+    /// Whether another upload of the partition's segment may follow this one without a pause.
+    pub(crate) fn has_prompt_left(&self, folder: Folder) -> bool {
+        self.0.lock().get(&folder).is_some_and(|it| it.count < PROMPT_ATTEMPTS)
+    }
+
     pub(crate) fn note_failure(&self, folder: Folder, fault: &Fault) {
         if let Some(attempt) = self.0.lock().get_mut(&folder) {
             attempt.failure = Some(fault.clone());

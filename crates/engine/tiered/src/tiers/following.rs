@@ -52,7 +52,7 @@ impl Tiers {
         });
     }
 
-    /// Asks the leader for its last expired upload at once, for a follower whose log start has jumped. The follower waits for `then`
+    /// Asks the leader for its last expired upload at once, for a follower that is about to join the ISR. The follower waits for `then`
     /// before it fetches again, because that Fetch can end a reassignment and remove the leader. `then` runs after a failure too,
     /// and the follower asks again in its next turn.
     pub fn inherit(
@@ -63,10 +63,10 @@ impl Tiers {
     ) {
         let tiers = Arc::clone(self);
         cx.push(move |cx| {
-            // What it has heard may have gone with its log.
-            tiers.inherited.lock().remove(&Folder::of(&replica));
             let job = tiers.look(cx, &replica, |look, state| Inherit::due(look, &state.log));
             let Some(mut job) = job.flatten() else { return then(cx) };
+            // This may be the last chance to ask, and no turn waits for the answer.
+            tiers.silent_until.lock().remove(&job.leader);
             Arc::clone(&tiers).ask(cx, &[job.leader], &job.question(), move |cx, answers| {
                 job.hear(answers.ok().flatten().unwrap_or_default());
                 cx.disk_work_after(0, move |cx| {

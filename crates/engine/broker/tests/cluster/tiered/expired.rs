@@ -1,6 +1,7 @@
 //! Expired uploads leave the store, whatever happens to their partition before the sweep.
 
 use fencepost_kit::Verdict;
+use fencepost_types::Offset;
 
 use super::*;
 
@@ -88,6 +89,76 @@ fn a_follower_asks_again_for_the_last_of_them() {
     rig.pass(45);
     rig.move_to(&[2]);
     rig.assert_swept(3, &[]);
+}
+
+#[test]
+fn a_new_replica_asks_the_successor_of_a_leader_that_has_died() {
+    let rig = Rig::unswept(Cluster::with(3, &BROKER), &[1, 2]);
+    rig.delete_records(10);
+    rig.pass(1);
+    rig.cluster
+        .intercept::<ListTransactionsRequest>(|it| if it.to == 1 { Verdict::Lose } else { Verdict::Pass });
+    rig.cluster.reassign("t", 0, &[3]);
+    rig.pass(1);
+    assert_eq!((rig.offsets(3)[0], rig.cluster.isr("t", 0)), (10, vec![1, 2]));
+    rig.kill(1);
+    rig.await_isr(&[3]);
+    rig.assert_swept(3, &[]);
+}
+
+#[test]
+fn a_new_replica_asks_a_leader_that_was_silent_a_moment_ago() {
+    let rig = Rig::unswept(Cluster::with(3, &BROKER), &[1]);
+    rig.delete_records(10);
+    rig.cluster.intercept::<ListTransactionsRequest>(|_| Verdict::Lose);
+    rig.move_to(&[1, 2]);
+    rig.cluster.heal();
+    rig.move_to(&[1]);
+    rig.move_to(&[2]);
+    rig.assert_swept(3, &[]);
+}
+
+/// The log start passes the fourth upload while its description is written, so no replica ever lists it.
+#[test]
+fn one_that_has_expired_on_its_way_to_the_store_goes_too() {
+    let rig = Rig::unswept(Cluster::with(3, &BROKER), &[1, 2]);
+    let leader = rig.cluster.node(1).broker().replica(&TopicPartition::new("t", 0)).unwrap();
+    rig.cluster.store().fail(move |call, name| {
+        if call == StoreCall::Create && name.ends_with(".description") {
+            leader.with(|it| it.log.delete_records(Offset(13)).unwrap()).unwrap();
+        }
+        (call == StoreCall::Delete).then_some(StoreFault::Error)
+    });
+    rig.write(3, "b");
+    rig.pass(2);
+    rig.move_to(&[2]);
+    rig.assert_swept(4, &[]);
+}
+
+#[test]
+fn an_upload_waits_only_a_while_for_the_description_of_the_last_of_them() {
+    for (mut failures, left) in [(2, 0), (u32::MAX, 3)] {
+        let rig = Rig::unswept(Cluster::with(3, &BROKER), &[1, 2]);
+        rig.cluster.move_leader("t", 0, 2);
+        rig.delete_records(10);
+        // No sweep reads it while broker 1 is away.
+        rig.kill(1);
+        rig.pass(2);
+        rig.cluster.store().fail(move |call, name| {
+            let is_failing =
+                call == StoreCall::Read && name.contains("/00000000000000000006-") && failures > 0;
+            failures -= u32::from(is_failing);
+            is_failing.then_some(StoreFault::Error)
+        });
+        rig.write(4, "b");
+        rig.pass(3);
+        assert_eq!(rig.uploads()[3..], [(10, 13)]);
+        rig.delete_records(14);
+        rig.cluster.store().repair();
+        rig.cluster.start(1);
+        rig.pass(15);
+        assert_eq!(rig.uploads().len(), left);
+    }
 }
 
 /// The log has dropped the epoch of the first uploads before it makes the next.

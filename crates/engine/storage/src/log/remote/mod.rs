@@ -347,7 +347,7 @@ impl Log {
         Ok(())
     }
 
-    /// Durably makes the leader's [`RemoteLog::last_expired`] this follower's, if the upload has expired here too, and this log
+    /// Durably makes an upload that this log never listed its [`RemoteLog::last_expired`], if it has expired here, and the log
     /// knows none that ends as late. Errors: the disk fails or is full.
     pub fn note_expired_upload(&mut self, upload: RemoteSegment) -> Result<(), StorageError> {
         self.check_online()?;

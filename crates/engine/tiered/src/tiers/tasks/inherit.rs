@@ -5,10 +5,9 @@ use std::sync::Arc;
 
 use fencepost_runtime::{Cx, Replica};
 use fencepost_storage::Log;
-use fencepost_types::{BrokerId, LeaderEpoch, Offset};
+use fencepost_types::{BrokerId, Offset};
 
 use super::{Job, Look, Step};
-use crate::format::names::Folder;
 use crate::standing::{Question, Standing};
 use crate::store::Fault;
 use crate::tiers::Tiers;
@@ -16,8 +15,8 @@ use crate::tiers::Tiers;
 pub(crate) struct Inherit {
     replica: Arc<Replica>,
     pub(crate) leader: BrokerId,
-    /// The follower's leader epoch and log start. It asks once for each.
-    at: (LeaderEpoch, Offset),
+    /// Where the last upload ends that the follower knows.
+    known_end: Offset,
     answer: Option<Standing>,
 }
 
@@ -28,10 +27,9 @@ pub(super) fn due(look: &Look<'_>, log: &mut Log) -> Option<Box<dyn Job>> {
 impl Inherit {
     pub(crate) fn due(look: &Look<'_>, log: &Log) -> Option<Self> {
         let leader = look.peers.leader.filter(|_| !look.leads && look.topic.is_enabled)?;
-        let at = (look.leader_epoch, log.log_start_offset());
         let known_end = log.remote().and_then(|remote| remote.highest_end_offset()).unwrap_or_default();
-        let is_due = known_end < at.1 && look.tiers.inherited.lock().get(&look.folder()) != Some(&at);
-        is_due.then(|| Self { replica: Arc::clone(look.replica), leader, at, answer: None })
+        let is_due = known_end < log.log_start_offset();
+        is_due.then(|| Self { replica: Arc::clone(look.replica), leader, known_end, answer: None })
     }
 
     pub(crate) fn question(&self) -> Question {
@@ -44,16 +42,12 @@ impl Job for Inherit {
         let Some(answer) = self.answer.take() else {
             return Ok(Step::Ask(vec![self.leader], self.question()));
         };
-        if answer.leader_epoch != self.at.0 {
-            return Ok(Step::Nothing);
-        }
-        if let Some(upload) = answer.last_expired {
+        if let Some(upload) = answer.last_expired.filter(|it| it.end_offset > self.known_end) {
             tiers.make_tiered(cx, &self.replica);
             // A power cut must not leave the list beyond the end of the log.
             self.replica.sync_acknowledged(cx)?;
             self.replica.change_tiers(cx, |log| log.note_expired_upload(upload))??;
         }
-        tiers.inherited.lock().insert(Folder::of(&self.replica), self.at);
         Ok(Step::Nothing)
     }
 

@@ -170,9 +170,13 @@ impl Upload {
         })?;
         let Some(mut export) = export? else { return Ok(Step::Nothing) };
         // The log has dropped the epochs of its expired uploads, which a sweep needs after this one has expired too. Their
-        // description is gone once they are swept, and a failure to read it must not hold up the upload.
-        if let Some(Ok(before)) = expired.map(|it| tiers.store.description(&Place::new(replica, it))) {
-            export.leader_epochs = before.epochs_followed_by(&export.leader_epochs);
+        // description is gone once they are swept. One that stays unreadable must not stop the uploads for good.
+        match expired.map(|it| tiers.store.description(&Place::new(replica, it))) {
+            Some(Ok(before)) => export.leader_epochs = before.epochs_followed_by(&export.leader_epochs),
+            Some(Err(outage @ Fault::Outage(_))) if tiers.attempts.has_prompt_left(folder) => {
+                return Err(outage);
+            }
+            Some(Err(_)) | None => {}
         }
         export.aborts.read();
         let Some(producers) = producers_at(cx, replica, closed.end_offset)? else { return Ok(Step::Nothing) };
@@ -253,6 +257,9 @@ impl Upload {
         }
         let Begun { tenure, place, .. } = begun;
         let is_added = self.replica.change_tiers_in(cx, Some(tenure), |log| {
+            if place.upload.end_offset <= log.log_start_offset() {
+                return log.note_expired_upload(place.upload).map(|()| false);
+            }
             let mut there = log.closed_segments_from(self.closed.base_offset);
             let is_there = there.next().is_some_and(|it| it.is(&place.upload));
             drop(there);
