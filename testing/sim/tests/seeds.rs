@@ -37,7 +37,7 @@ fn seeds_differ_and_everything_happens() {
 #[test]
 fn healing_loses_no_commit() {
     let summaries: Vec<_> =
-        (0..2 * SEEDS).map(|seed| Scenario::Hanging.run(seed, Trace::new(false))).collect();
+        (0..4 * SEEDS).map(|seed| Scenario::Hanging.run(seed, Trace::new(false))).collect();
     assert!(summaries.iter().any(|run| run.committed > 0 && run.aborted > 0 && run.accidents > 0));
 }
 
@@ -181,7 +181,7 @@ fn tiered_topics_outlast_losses() {
 /// In a cluster, each tiered replica keeps and serves what its twin without tiering has.
 #[test]
 fn tiered_replicas_agree_with_their_twins() {
-    for seed in 0..3 * SEEDS {
+    for seed in 0..6 * SEEDS {
         Scenario::ClusterTiered.run(seed, Trace::new(false));
     }
 }

@@ -757,7 +757,9 @@ fn a_flipped_offset_or_length_among_the_newest_batches_is_not_served() {
     for batch in &batches_of(&disk, FILE)[..bound.0 as usize] {
         starts.push(starts[starts.len() - 1] + batch.bytes().len());
     }
-    for damaged in 0..bound.0 as usize {
+    // The checksums of fresh batches are not verified if they stay in the file.
+    for (damaged, is_fresh) in (0..bound.0 as usize).flat_map(|it| [(it, false), (it, true)]) {
+        disk.faults.set_fresh(is_fresh);
         for bit in 0..8 * OFFSET_AND_LENGTH_BYTES {
             let flip = || disk.flip_bits(FILE, starts[damaged] + bit / 8, 1 << (bit % 8));
             flip();

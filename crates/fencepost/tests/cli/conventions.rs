@@ -20,6 +20,7 @@ pub fn beside(program: &str) -> Command {
     let mut command = Command::new(program);
     command
         .env_clear()
+        .envs(crate::support::mutation())
         .env("PATH", format!("{}:{}", directory.display(), std::env::var("PATH").unwrap()))
         .current_dir("/");
     command

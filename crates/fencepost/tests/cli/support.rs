@@ -61,9 +61,13 @@ impl Deref for Broker {
 pub fn command(line: &str) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_fencepost"));
     command.args(shlex::split(line).unwrap()).env_clear().current_dir("/").stdin(Stdio::null());
-    // `cargo xtask mutate` turns a planted bug on with this.
-    command.envs(std::env::vars_os().filter(|(name, _)| name == "FENCEPOST_MUTATION"));
+    command.envs(mutation());
     command
+}
+
+/// The variable with which `cargo xtask mutate` turns a planted bug on.
+pub fn mutation() -> impl Iterator<Item = (std::ffi::OsString, std::ffi::OsString)> {
+    std::env::vars_os().filter(|(name, _)| name == "FENCEPOST_MUTATION")
 }
 
 pub fn run(line: &str) -> Ran {

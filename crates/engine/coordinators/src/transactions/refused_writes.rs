@@ -210,6 +210,28 @@ mod tests {
         assert_eq!(BTreeSet::from(digests).len(), 3);
     }
 
+    /// A retry is no replacement, although the leader may have refused that sequence for good in an earlier transaction.
+    #[test]
+    fn only_a_final_refusal_counts_as_replaced() {
+        let is_replaced_after = |code| {
+            let table = RefusedWrites::default();
+            for (code, is_replaced) in [(code, false), (ErrorCode::None, true)] {
+                let write = RefusedWrite {
+                    partition: TopicPartition::new("t", 0),
+                    last_sequence: Sequence(0),
+                    code,
+                    is_replaced,
+                    digests: [].into(),
+                    first_sequence: Sequence(0),
+                };
+                table.add(Nanos(0), PartitionIndex(0), ProducerId(1), write);
+            }
+            table.of(ProducerId(1))[0].is_replaced
+        };
+        let codes = [ErrorCode::OutOfOrderSequenceNumber, ErrorCode::MessageTooLarge];
+        assert_eq!(codes.map(is_replaced_after), [false, true]);
+    }
+
     /// Neither many partitions nor many transactions with retriable refusals displace a final one.
     #[test]
     fn the_table_is_bounded() {

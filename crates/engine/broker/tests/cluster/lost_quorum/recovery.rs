@@ -67,6 +67,10 @@ fn the_longest_log_leads() {
     assert_eq!(c.produce("t", 0, -1, &["c"]), 0);
     stop_all(&c, &[]);
     c.heal();
+    // A leader would copy what it lacks, but only from a replica that is running then.
+    let image = rebuild_metadata(&inventories(&c, &ALL), &[]).unwrap().image;
+    let partition = image.topic_by_name("t").unwrap().partitions.values().next().unwrap();
+    assert_eq!(Vec::from_iter(partition.complete_replicas()), [1, 2].map(BrokerId));
     recover(&c, &inventories(&c, &ALL));
     assert_eq!(c.values("t", 0), ["a", "b", "c", "new"]);
 }

@@ -292,7 +292,8 @@ fn a_comparison_before_an_unclean_election_vouches_for_no_lost_upload() {
     rig.cluster.elect_unclean("t", 0);
     rig.cluster.run_until(|| rig.leader() == 3);
     rig.pass(1);
-    rig.write(25, "b");
+    // Offset 30 stays on the leader's disk, or the followers would begin anew in the store.
+    rig.write(21, "b");
     rig.delete_records(30);
     rig.cluster.heal();
     rig.await_isr(&[1, 2, 3]);

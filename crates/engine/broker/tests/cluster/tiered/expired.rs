@@ -67,7 +67,9 @@ fn they_go_if_the_only_remaining_replica_has_missed_the_expiry() {
         let rig = Rig::unswept(Cluster::with(3, &settings), &[1, 2]);
         [2, 1].into_iter().for_each(|id| rig.cluster.move_leader("t", 0, id));
         rig.pass(2);
-        rig.kill(2);
+        // After a kill its high watermark would be behind, and it would start over in both cases.
+        rig.cluster.stop(2);
+        rig.await_isr(&[1]);
         rig.write(missed, "b");
         rig.pass(2);
         rig.delete_records(10 + missed as i64);

@@ -101,15 +101,13 @@ fn records_without_a_description_go_only_after_two_reads_have_missed_it() {
     for name in [name(1, "0000"), name(1, "0001#1"), name(2, "0000"), foreign.clone()] {
         rig.world.store.put(&name, Some("x".into()));
     }
-    let (late, mut is_missed) = (name(2, "description"), false);
-    let (store, appearing) = (rig.world.store.clone(), late.clone());
-    rig.world.store.fail(move |call, name| {
-        (call == StoreCall::Read && name == appearing && !std::mem::replace(&mut is_missed, true))
-            .then_some(StoreFault::Blank)
-    });
-    while !store.take_calls().iter().any(|(call, _)| *call == StoreCall::List) {
-        rig.pass(1);
-    }
+    let (late, store) = (name(2, "description"), &rig.world.store);
+    let is_missed = |_: &usize| {
+        rig.world.advance_ms(100);
+        rig.settle();
+        store.take_calls().contains(&(StoreCall::Read, late.clone()))
+    };
+    (0..100).find(is_missed).expect("a sweep looks for the description");
     store.put(&late, Some("x".into()));
     rig.pass(10);
     assert_eq!(rig.objects()[2..], [name(2, "0000"), late, foreign]);
@@ -119,14 +117,16 @@ fn records_without_a_description_go_only_after_two_reads_have_missed_it() {
 fn a_deleted_topic_leaves_the_store_also_after_an_outage_and_a_restart() {
     let rig = Rig::new();
     rig.orders();
+    let folder = rig.objects()[0].split_once('/').unwrap().0.to_owned();
     rig.outage();
     assert_eq!(rig.world.delete_topic("t"), 0);
     rig.world.create_topic_with("t", 1, &TOPIC);
     rig.write(4);
     rig.crash(7);
     let mut is_blank = true;
-    rig.world.store.fail(move |call, _| {
-        (call == StoreCall::List && std::mem::take(&mut is_blank)).then_some(StoreFault::Blank)
+    rig.world.store.fail(move |call, name| {
+        (call == StoreCall::List && name == folder && std::mem::take(&mut is_blank))
+            .then_some(StoreFault::Blank)
     });
     rig.pass(DISPUTE_INTERVALS + 6);
     assert_eq!((rig.uploaded(), rig.offsets_read()), (vec![0], vec![0, 1, 2, 3]));
@@ -160,7 +160,7 @@ fn the_uploads_of_a_log_that_has_lost_its_list_stay_in_the_store() {
     }
     rig.world.start();
     rig.write(3);
-    rig.pass(5);
+    rig.pass(DISPUTE_INTERVALS + 5);
     assert_eq!(rig.uploaded(), [0, 3, 6]);
 }
 
