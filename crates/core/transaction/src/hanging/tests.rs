@@ -48,6 +48,7 @@ const TABLE: &str = "
     PrepareCommit 5 p written                          | 5 5          | not_added await_end
     PrepareAbort 5 p refused                           |              | marker_refused complete
     PrepareAbort 5 p refused                           | 5 9          | marker_refused abort
+    PrepareAbort 5 p refused                           | 5 5 old unread | marker_refused abort
     PrepareCommit 5 p refused                          | 5 5          | marker_refused commit
     PrepareCommit 6 p v2 refused                       | 5 5          | marker_refused commit
     PrepareCommit 6 p v2 refused                       | 6 6          | marker_refused abort
@@ -169,7 +170,14 @@ fn look_back(history: History, epoch: ProducerEpoch, batches: &str) -> History {
     for (kind, epoch) in batches.split_whitespace().map(|batch| batch.split_at(1)) {
         if let Ok(epoch) = epoch.parse() {
             let result = if kind == "c" { TransactionResult::Commit } else { TransactionResult::Abort };
-            search.read(at..at.next(), (P, ProducerEpoch(epoch)), (kind != "d").then_some(result));
+            search.read(
+                at..at.next(),
+                (P, ProducerEpoch(epoch)),
+                matches!(kind, "a" | "c").then_some(result),
+            );
+            if kind == "f" {
+                search.read_first_batch((P, ProducerEpoch(epoch)));
+            }
         }
         at = at.next();
     }
@@ -353,4 +361,54 @@ fn a_marker_that_skips_an_epoch_is_of_a_later_transaction() {
     let later = [4, 5, 6, 7].map(|epoch| is_later_marker(ProducerEpoch(5), ProducerEpoch(epoch)));
     assert_eq!(later, [false, false, false, true]);
     assert!(!is_later_marker(ProducerEpoch::MAX, ProducerEpoch::MAX));
+}
+
+/// Whether a transaction of epoch 5 before the one that began at time 3 lacks its marker. The digit that ends a record of the
+/// coordinator's `log` is its transaction's start. The `batches` are those of [`TABLE`], or `f` for data with the sequence 0.
+fn lacks_earlier_marker(log: &str, batches: &str) -> bool {
+    let epoch = ProducerEpoch(5);
+    let mut decisions = HistorySearch::new(P, partition(), epoch..=epoch).before(Millis(3));
+    for (offset, record) in (0..).zip(log.split(',')) {
+        let words: Vec<_> = record.split_whitespace().collect();
+        let (start, words) = words.split_last().unwrap();
+        let mut value = value(words).unwrap();
+        value.txn.start = Millis(start.parse().unwrap());
+        decisions.read(Offset(offset), &value);
+    }
+    decisions.end_log(Offset(0));
+    look_back(decisions.history(), epoch, batches).lacks_earlier_marker()
+}
+
+/// Below version 2 an epoch has many transactions, and only their number shows that a marker was lost.
+#[test]
+fn an_earlier_transaction_lacks_its_marker_only_by_a_whole_count() {
+    let two =
+        "PrepareCommit 5 p 1, CompleteCommit 5 1, PrepareAbort 5 p 2, Ongoing 5 p 3, PrepareCommit 5 p 3";
+    for (log, batches, lacks) in [
+        (two, "f5 c5 d5 a5", false),
+        (two, "f5 c5 d5", true),
+        (two, "f5 c4 d5 a5", true),
+        // The marker may be in offsets that are gone, unless those precede the epoch.
+        (two, "gap d5 a5", false),
+        (two, "gap f4 d5 a5", false),
+        (two, "gap f5 a5", true),
+        (two, "f5 gap d5 a5", false),
+        (two, "gap f5 a5 gap", false),
+        // A decision counts once, and only for its own partitions and epoch.
+        ("PrepareCommit 5 p 1, PrepareCommit 5 p 1, Ongoing 5 p 3", "f5 c5", false),
+        ("PrepareCommit 5 p 1, Ongoing 5 p 3", "f5", true),
+        ("PrepareCommit 5 1, Ongoing 5 p 3", "f5", false),
+        ("PrepareCommit 4 p 1, Ongoing 5 p 3", "f5", false),
+        ("PrepareCommit 5 p v2 1, Ongoing 5 p 3", "f5", false),
+        // Nothing is known to precede a transaction that the log lacks.
+        ("PrepareCommit 5 p 1, Ongoing 5 p 2", "f5", false),
+    ] {
+        assert_eq!(lacks_earlier_marker(log, batches), lacks, "{log} < {batches}");
+    }
+}
+
+#[test]
+fn a_history_is_final_once_the_log_has_a_later_epoch() {
+    let is_final = |log| load(log, ProducerEpoch(5)..=ProducerEpoch(5)).1.history().is_final();
+    assert_eq!(["CompleteAbort 5", "CompleteAbort 5, Empty 6"].map(is_final), [false, true]);
 }
