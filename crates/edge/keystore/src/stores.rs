@@ -29,8 +29,8 @@ pub fn read_keystore(bytes: &[u8], store_password: &str, key_password: &str) -> 
     } else if let Some(sections) = pem_sections(bytes)? {
         (pem_key(&sections, key_password)?, pem_certificates(sections))
     } else {
-        let store =
-            KeyStore::from_pkcs12(bytes, store_password, Pkcs12ImportPolicy::Strict).map_err(not_pkcs12)?;
+        let store = KeyStore::from_pkcs12(pkcs12(bytes), store_password, Pkcs12ImportPolicy::Strict)
+            .map_err(not_pkcs12)?;
         let (_, entry) = store.private_key_chain().ok_or("has no private key with a certificate")?;
         let chain = entry.certs().iter().map(|certificate| certificate.as_der().to_vec().into()).collect();
         (PrivateKeyDer::Pkcs8(entry.key().as_der().to_vec().into()), chain)
@@ -57,7 +57,7 @@ pub fn read_truststore(bytes: &[u8], password: &str) -> Result<Vec<CertificateDe
     } else if let Some(sections) = pem_sections(bytes)? {
         pem_certificates(sections)
     } else {
-        let archive = Pkcs12Archive::from_pkcs12(bytes, password).map_err(not_pkcs12)?;
+        let archive = Pkcs12Archive::from_pkcs12(pkcs12(bytes), password).map_err(not_pkcs12)?;
         // Java trusts what keytool has marked and a key's own certificate, but not that key's issuers. OpenSSL marks nothing.
         let is_bundle = archive.keys.is_empty() && archive.certs.iter().all(|bag| !bag.trusted);
         let bags = archive.certs.iter().filter(|bag| is_bundle || bag.trusted || bag.local_key_id.is_some());
@@ -81,6 +81,11 @@ pub fn parse_all<'a>(
 ) -> Result<Vec<X509Certificate<'a>>, &'static str> {
     certificates.first().ok_or(NO_CERTIFICATE)?;
     certificates.iter().map(|bytes| parse(bytes).ok_or(BAD_CERTIFICATE)).collect()
+}
+
+/// Java ignores what follows a PKCS#12 store, such as the line break that a script has added.
+fn pkcs12(bytes: &[u8]) -> &[u8] {
+    der::first(bytes).map_or(bytes, |store| store.bytes)
 }
 
 fn not_pkcs12(error: p12_keystore::error::Error) -> String {

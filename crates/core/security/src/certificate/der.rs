@@ -43,7 +43,8 @@ pub fn children(tag: u8, bytes: &[u8]) -> Option<Vec<Element<'_>>> {
     Some(found)
 }
 
-fn first(bytes: &[u8]) -> Option<Element<'_>> {
+/// The element with which `bytes` begin; `None` unless it is well-formed.
+pub fn first(bytes: &[u8]) -> Option<Element<'_>> {
     let (&[tag, size], rest) = bytes.split_first_chunk()?;
     let (length, header) = match size {
         0..=0x7f => (usize::from(size), 2),

@@ -24,6 +24,7 @@ fn files_of_openssl_and_keytool_are_read() {
         "cat server.crt pbes1.key > store",
         "cp server.p12 store",
         "cp legacy.p12 store",
+        "echo >> trust.p12; cp server.p12 store; echo >> store",
         // Self-signed, so it replaces what the client trusts.
         "cp keytool.p12 store; cp keytool.crt ca.crt",
     ] {
