@@ -46,6 +46,7 @@ impl From<ClientError> for Problem {
         let status = match error.kind() {
             ErrorKind::Config => StatusCode::BAD_REQUEST,
             ErrorKind::Unsupported => StatusCode::NOT_IMPLEMENTED,
+            ErrorKind::Refused if code == Some(ErrorCode::InvalidTopicException) => StatusCode::BAD_REQUEST,
             ErrorKind::Refused if code.is_some_and(|it| it.name().ends_with("AUTHORIZATION_FAILED")) => {
                 StatusCode::FORBIDDEN
             }

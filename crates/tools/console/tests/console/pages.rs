@@ -273,6 +273,8 @@ fn bad_parameters_get_a_message() {
         ("nothing", 404),
         ("v1/abort", 404),
         ("topic?topic=none", 404),
+        ("topic?topic=a%20b", 400),
+        ("records?topic=a%20b", 400),
         ("transaction?id=none", 404),
         ("records?topic=orders&partition=2", 404),
         ("timeline?topic=orders", 400),
