@@ -118,6 +118,11 @@ impl Fetcher {
         Truncation::schedule(cx, aftermath.truncations);
         self.find_range(cx, roster, aftermath.out_of_range);
         self.find_epochs(cx, aftermath.epoch_searches);
+        for (replica, _) in &aftermath.log_starts {
+            if let Some(tiers) = self.tiers_of(replica) {
+                tiers.inherit_soon(cx, Arc::clone(replica));
+            }
+        }
         if !aftermath.log_starts.is_empty() {
             // A failure is logged, and the periodic checkpoint makes up for it.
             self.shared.log_starts.checkpoint(cx, aftermath.log_starts, |_, _| {});

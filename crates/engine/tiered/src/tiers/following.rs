@@ -7,7 +7,7 @@ use fencepost_storage::Log;
 use fencepost_types::{BrokerId, ErrorCode, LeaderEpoch};
 
 use super::Tiers;
-use super::tasks::{Inherit, Job, Look, Restart, restart};
+use super::tasks::{INHERIT_KIND, Inherit, Job, Look, Restart, restart};
 use super::watch::VOUCH;
 use crate::format::names::Folder;
 use crate::standing::{Question, Standing};
@@ -74,6 +74,19 @@ impl Tiers {
                     then(cx);
                 });
             });
+        });
+    }
+
+    /// Queues that question for a follower whose log start has risen, because it may be elected before its next turn. It goes on
+    /// fetching meanwhile.
+    pub fn inherit_soon(self: &Arc<Self>, cx: &mut Cx, replica: Arc<Replica>) {
+        let tiers = Arc::clone(self);
+        cx.push(move |cx| {
+            let job = tiers.look(cx, &replica, |look, state| Inherit::due(look, &state.log));
+            if let Some(job) = job.flatten() {
+                tiers.enqueue(Folder::of(&replica), Some(replica), (INHERIT_KIND, Box::new(job)));
+                tiers.pump(cx);
+            }
         });
     }
 

@@ -93,6 +93,43 @@ fn a_follower_asks_again_for_the_last_of_them() {
     rig.assert_swept(3, &[]);
 }
 
+/// The upload, its expiry and the election all fall between two turns of the follower.
+#[test]
+fn they_go_if_the_follower_leads_before_it_has_heard_of_them() {
+    let settings = [&BROKER[..], &[("remote.log.manager.task.interval.ms", "5000")]].concat();
+    let rig = Rig::on(Cluster::with(3, &settings), &[1, 2]);
+    rig.write(4, "a");
+    rig.cluster.run_until(|| rig.offsets(1)[1] == 3);
+    assert_eq!(rig.offsets(2), [0, 0, 4]);
+    rig.cluster.store().fail(|call, _| (call == StoreCall::Delete).then_some(StoreFault::Error));
+    rig.delete_records(4);
+    rig.cluster.move_leader("t", 0, 2);
+    rig.pass(1);
+    rig.write(6, "b");
+    rig.pass(10);
+    rig.delete_records(10);
+    rig.assert_swept(2, &[]);
+}
+
+/// The questions of thousands of idle partitions would otherwise delay the work of the others for good.
+#[test]
+fn an_idle_follower_stops_asking_for_the_last_of_them() {
+    let rig = Rig::on(Cluster::with(3, &BROKER), &[1, 2]);
+    let questions = Rc::new(Cell::new(0));
+    let counter = Rc::clone(&questions);
+    rig.cluster.intercept::<ListTransactionsRequest>(move |it| {
+        let is_about_t = it.request.event_filter.as_ref().is_some_and(|it| it.names[1].starts_with("t "));
+        counter.update(|count| count + i32::from(it.from == 2 && is_about_t));
+        Verdict::Pass
+    });
+    for end in [1, 2] {
+        rig.write(1, "a");
+        rig.delete_records(end);
+        rig.pass(10);
+        assert_eq!(questions.take(), 3, "with the log start {end}");
+    }
+}
+
 #[test]
 fn a_new_replica_asks_the_successor_of_a_leader_that_has_died() {
     let rig = Rig::unswept(Cluster::with(3, &BROKER), &[1, 2]);

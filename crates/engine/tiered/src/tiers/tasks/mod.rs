@@ -28,7 +28,7 @@ use crate::standing::{Question, Standing};
 use crate::store::Fault;
 use crate::tiers::Tiers;
 
-pub(crate) use inherit::Inherit;
+pub(crate) use inherit::{Answers, Inherit};
 pub use restart::Restart;
 pub(crate) use sweep::Sweep;
 
@@ -143,3 +143,4 @@ pub(crate) const KINDS: [Due; 11] = [
 ];
 pub(crate) const SWEEP_KIND: usize = 7;
 pub(crate) const UPLOAD_KIND: usize = 8;
+pub(crate) const INHERIT_KIND: usize = 10;
