@@ -101,6 +101,10 @@ fn pem_sections(bytes: &[u8]) -> Result<Option<Vec<Section>>, &'static str> {
         return Err("is in Java's JCEKS format, which Fencepost does not read; convert it with \
                     `keytool -importkeystore -srckeystore OLD -destkeystore NEW.p12 -deststoretype PKCS12`");
     }
+    // A PKCS#12 store has its version after the tag and the length. Java reads no PEM that is appended to it.
+    if bytes.starts_with(&[SEQUENCE]) && bytes.array_windows().take(7).any(|it| *it == [INTEGER, 1, 3]) {
+        return Ok(None);
+    }
     // PEM is ASCII, so without its NUL bytes this is also the text of a file in UTF-16.
     let text = String::from_utf8_lossy(bytes).replace('\0', "").replace('\u{a0}', " ");
     let mut sections = Vec::new();

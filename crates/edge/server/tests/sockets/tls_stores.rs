@@ -41,6 +41,20 @@ fn files_of_openssl_and_keytool_are_read() {
     }
 }
 
+#[test]
+fn pem_after_a_pkcs12_store_is_ignored() {
+    let pki = Pki::recorded();
+    pki.issue("stranger", None, &[HOST]);
+    pki.run("cat stranger.crt | tee -a server.p12 >> trust.p12");
+    let server = pki.server(&[
+        "ssl.keystore.location=@/server.p12\nssl.keystore.password=stored",
+        "ssl.truststore.location=@/trust.p12\nssl.truststore.password=trusted",
+        "ssl.client.auth=required",
+    ]);
+    let server = server.unwrap();
+    assert_eq!(["server", "stranger"].map(|name| pki.admits(&server, Some(name))[1]), [true, false]);
+}
+
 /// The key has a password of its own, and a trust store needs none.
 #[test]
 fn jks_stores_are_read() {
