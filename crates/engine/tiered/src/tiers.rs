@@ -34,7 +34,7 @@ use attempts::Attempts;
 use check::Check;
 use strays::Strays;
 pub use tasks::Restart;
-use tasks::{Answers, KINDS, Look, SWEEP_KIND, Sweep, upload};
+use tasks::{KINDS, Look, SWEEP_KIND, Sweep, upload};
 use turns::Schedule;
 use watch::Watch;
 
@@ -52,7 +52,6 @@ pub struct Tiers {
     is_unvouched: AtomicBool,
     pub(crate) strays: Strays,
     pub(crate) attempts: Attempts,
-    answers: Answers,
     /// Whether an upload has ended since the claim was renewed.
     pub(crate) has_uploaded: AtomicBool,
     /// The rate limit that all uploads share. Its lock is a leaf.
@@ -103,7 +102,6 @@ impl Tiers {
             notes,
             files,
             attempts: Attempts::default(),
-            answers: Answers::default(),
             has_uploaded: false.into(),
             is_unvouched: false.into(),
             copy_pace: Lock::default(),
@@ -397,7 +395,6 @@ impl Tiers {
         let folders: BTreeSet<_> = replicas.iter().map(|it| Folder::of(it)).collect();
         self.attempts.retain(&folders);
         self.strays.retain(&folders);
-        self.answers.retain(&folders);
         self.left_behind
             .lock()
             .retain(|folder, _| folders.contains(folder) && !self.is_tiered(folder.topic_id));

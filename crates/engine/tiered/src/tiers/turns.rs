@@ -7,14 +7,14 @@ use std::sync::Arc;
 use fencepost_runtime::{Cx, Lane, Replica};
 
 use super::Tiers;
-use super::tasks::{Job, KINDS, SWEEP_KIND, Step, UPLOAD_KIND};
+use super::tasks::{INHERIT_KIND, Job, KINDS, SWEEP_KIND, Step, UPLOAD_KIND};
 use crate::format::names::Folder;
 use crate::store::Fault;
 
 #[derive(Default)]
 pub(super) struct Schedule {
     /// By [`Line`].
-    queues: [Queue; 4],
+    queues: [Queue; 5],
     /// The partitions whose turn waits or runs, each with whether a task interval has passed during that
     /// turn. If so, the turn tries the skipped kinds of job again, because a turn that always has an upload
     /// to do never ends.
@@ -41,6 +41,8 @@ enum Line {
     /// Uploads that the store has interrupted.
     Retries,
     Sweeps,
+    /// The questions for the last expired upload, which every idle partition may ask in every turn.
+    Inherits,
     Others,
 }
 
@@ -68,6 +70,7 @@ impl Tiers {
             UPLOAD_KIND if self.attempts.interrupted(folder).is_some() => Line::Retries,
             UPLOAD_KIND => Line::Uploads,
             SWEEP_KIND => Line::Sweeps,
+            INHERIT_KIND => Line::Inherits,
             _ => Line::Others,
         }
     }

@@ -111,23 +111,19 @@ fn they_go_if_the_follower_leads_before_it_has_heard_of_them() {
     rig.assert_swept(2, &[]);
 }
 
-/// The questions of thousands of idle partitions would otherwise delay the work of the others for good.
+/// One unanswered question and one thread stand for thousands of partitions on a slow link.
 #[test]
-fn an_idle_follower_stops_asking_for_the_last_of_them() {
-    let rig = Rig::on(Cluster::with(3, &BROKER), &[1, 2]);
-    let questions = Rc::new(Cell::new(0));
-    let counter = Rc::clone(&questions);
-    rig.cluster.intercept::<ListTransactionsRequest>(move |it| {
-        let is_about_t = it.request.event_filter.as_ref().is_some_and(|it| it.names[1].starts_with("t "));
-        counter.update(|count| count + i32::from(it.from == 2 && is_about_t));
-        Verdict::Pass
-    });
-    for end in [1, 2] {
-        rig.write(1, "a");
-        rig.delete_records(end);
-        rig.pass(10);
-        assert_eq!(questions.take(), 3, "with the log start {end}");
-    }
+fn a_question_for_the_last_of_them_holds_up_no_other_topic() {
+    let settings = [&BROKER[..], &[("remote.log.manager.copier.thread.pool.size", "1")]].concat();
+    let rig = Rig::on(Cluster::with(3, &settings), &[1, 2]);
+    rig.cluster.create_topic("u", &[&[2]], &TOPIC);
+    rig.write(1, "a");
+    rig.pass(2);
+    rig.cluster.intercept::<ListTransactionsRequest>(|_| Verdict::HoldResponse);
+    rig.delete_records(1);
+    (0..10).for_each(|_| assert_eq!(rig.cluster.produce("u", 0, -1, &["a"]), 0));
+    rig.pass(1);
+    assert_eq!(rig.uploads(), [(0, 3), (3, 6), (6, 9)]);
 }
 
 #[test]

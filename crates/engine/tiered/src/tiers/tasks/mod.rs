@@ -28,7 +28,7 @@ use crate::standing::{Question, Standing};
 use crate::store::Fault;
 use crate::tiers::Tiers;
 
-pub(crate) use inherit::{Answers, Inherit};
+pub(crate) use inherit::Inherit;
 pub use restart::Restart;
 pub(crate) use sweep::Sweep;
 
