@@ -59,7 +59,8 @@ fn they_go_with_a_topic_that_is_deleted_after_a_move() {
     assert_eq!(rig.uploads(), []);
 }
 
-/// The follower returns with its log end at the leader's start, or below it, and the move that has waited for it ends at once.
+/// The follower returns with its log end at the leader's start, or below it, and the move that has waited for it ends with its next
+/// Fetch. Its question is slower than that Fetch would be.
 #[test]
 fn they_go_if_the_only_remaining_replica_has_missed_the_expiry() {
     for (missed, uploads) in [(0, 3), (6, 5)] {
@@ -74,7 +75,11 @@ fn they_go_if_the_only_remaining_replica_has_missed_the_expiry() {
         rig.pass(2);
         rig.delete_records(10 + missed as i64);
         rig.cluster.reassign("t", 0, &[2]);
+        rig.cluster.intercept::<ListTransactionsRequest>(|_| Verdict::Hold);
         rig.cluster.start(2);
+        rig.cluster.run_until(|| rig.offsets(2)[0] == 10 + missed as i64);
+        rig.pass(1);
+        rig.cluster.heal();
         rig.await_isr(&[2]);
         rig.assert_swept(uploads, &[]);
     }
