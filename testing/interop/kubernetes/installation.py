@@ -47,12 +47,17 @@ def install(version: str) -> dict[str, pathlib.Path]:
                        cwd=directory, check=True)
 
     programs.debian('podman')
-    base = ROOT / 'deploy/image-base.sh'
     found = {'bin': programs.installed('kubernetes', f'{version}-helm-{HELM}', kubernetes) / 'prefix/bin'}
     found['runtime'] = programs.installed('containerd', 'debian', runtime)
-    found['base'] = programs.installed('image-base', digest(base), lambda directory: sh(f'{base} {directory}')) / 'base'
+    found['base'] = image_base(ROOT / 'deploy')
     found['kafka'] = programs.installed('kafka-files', f'{NEWEST}-{digest(SETUP / "kafka-files.sh")}', kafka) / 'root'
     return found
+
+
+def image_base(deploy: pathlib.Path) -> pathlib.Path:
+    """The files that the Dockerfile in `deploy` expects in the folder `base`."""
+    script = deploy / 'image-base.sh'
+    return programs.installed('image-base', digest(script), lambda directory: sh(f'{script} {directory}')) / 'base'
 
 
 def digest(*files: pathlib.Path) -> str:

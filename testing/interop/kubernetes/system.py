@@ -14,7 +14,7 @@ from fencepost_harness.shell import LIMIT_S
 from fencepost_harness.waiting import equal, until
 
 from . import api
-from .installation import SETUP, check_machine, digest, install
+from .installation import SETUP, check_machine, digest, image_base, install
 
 # A pool has a node for each of these. A test's pods stay in one pool.
 ZONES = ('a', 'b', 'c', 'a')
@@ -57,6 +57,7 @@ class Kubernetes:
                 context.mkdir(parents=True, exist_ok=True)
                 for recipe in recipes:
                     shutil.copy(recipe, context)
+                subprocess.run(['cp', '-aT', image_base(deploy), context / 'base'], check=True)
                 subprocess.run(['strip', '-o', context / 'fencepost', executable], check=True)
                 self.inside(f'setup/images.sh {tag}')
                 (context / 'loaded').touch()

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# images.sh TAG: builds both images from the Dockerfiles and the executable in images/TAG, and gives them to every node.
+# images.sh TAG: builds both images from the Dockerfiles, the base and the executable in images/TAG, and gives them to every node.
 # They also get the tag TAG-next, to upgrade to. It runs in the control plane's enclosure and directory.
 set -euo pipefail
 context=images/$1
@@ -37,9 +37,11 @@ if ! podman image exists "docker.io/$apache"; then
   deliver pause:latest - "$(realpath base)" <<< $'FROM scratch\nCOPY . /\nUSER 65535\nENTRYPOINT ["/usr/bin/busybox", "sleep", "1000000"]'
   build "$apache" - "$(realpath kafka)" <<< $'FROM scratch\nCOPY . /\nENV PATH=/usr/bin JAVA_HOME=/opt/java JDK_JAVA_OPTIONS=@/opt/java/options'
 fi
-cp -a base/. "$context/base"
-# The shipped executable is static. Any other needs its libraries, which Java has brought into the controller's image.
-{ ldd "$context/fencepost" | grep -oP '\s\K/\S+' || true; } | xargs --no-run-if-empty cp -L --parents -t "$context/base"
+# The shipped executable is static. Any other needs the loader and its libraries, which the controller's image already has.
+# The image lacks this machine's cache of library paths, so the libraries go to a folder that the loader always searches.
+libraries=$(ldd "$context/fencepost" || true)
+{ grep -oP '^\s\K/\S+' <<< "$libraries" || true; } | xargs --no-run-if-empty cp -L --parents -t "$context/base"
+{ grep -oP '=> \K/\S+' <<< "$libraries" || true; } | xargs --no-run-if-empty install -D -t "$context/base/usr/lib"
 deliver "fencepost:$1" "$context/Dockerfile" "$context"
 deliver "fencepost-controller:$1" "$context/Dockerfile.controller" "$context"
 # The nodes' copies would take gigabytes of disk and page cache.

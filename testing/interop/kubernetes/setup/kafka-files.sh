@@ -9,6 +9,8 @@ ln -s usr/bin root/bin
 for applet in $(root/bin/busybox --list); do [ -e "root/bin/$applet" ] || ln -s busybox "root/bin/$applet"; done
 tar -C "$java" -ch --ignore-failed-read --exclude={src.zip,ct.sym,'*.jsa'} bin/java conf lib release | tar -C root/opt/java -x
 ldd "$java"/{bin/java,lib/server/libjvm.so,lib/libzip.so} | grep -oP '\s\K/\S+' | grep -v "^$java" | sort -u | xargs cp -L --parents -t root
+# A Fencepost that is not static needs this library besides those of Java.
+install -D -t root/usr/lib "$(cc -print-file-name=libgcc_s.so.1)"
 cp "$2"/*.jar root/opt/kafka/libs
 rm -f root/opt/kafka/libs/rocksdb*
 
