@@ -60,6 +60,13 @@ impl Fetcher {
             let Some(entry) = roster.paused(pause) else { continue };
             let mut truncate = |target| truncations.extend(self.truncation(roster, pause, position, target));
             match (bound, offset_of(response, &entry.replica.name)) {
+                // An empty log that began again at the leader's end would never get the records below it, and would lose them by leading.
+                // So it starts over like a new replica. Differs from Kafka.
+                (Bound::End, Ok(end))
+                    if end < position.fetch_offset && position.log_start_offset == position.fetch_offset =>
+                {
+                    truncate(TruncationTarget::LeaderStart(Offset(0)))
+                }
                 (Bound::End, Ok(end)) if end < position.fetch_offset => {
                     truncate(TruncationTarget::LeaderEnd(end))
                 }
