@@ -18,7 +18,7 @@ use fencepost_protocol::inquiry::{self, Subject};
 use fencepost_runtime::{Cx, Replica, Replicas};
 use fencepost_storage::StorageError;
 use fencepost_tiered::{
-    Host, LogReader, OnAnswer, Peers, RemoteStore, Report, Tiers, Trouble, has_tiered_topics,
+    Concern, Host, LogReader, OnAnswer, Peers, RemoteStore, Report, Tiers, Trouble, has_tiered_topics,
 };
 use fencepost_types::{BrokerId, Nanos, PartitionIndex, TopicName, TopicPartition, Uuid};
 
@@ -249,9 +249,13 @@ impl Host for Settings {
         Some((topic.name.clone(), replicas.iter().copied().filter(|id| !lacks_store(&image, *id)).collect()))
     }
 
-    fn ask(&self, cx: &mut Cx, broker: BrokerId, question: String, then: OnAnswer) {
+    fn ask(&self, cx: &mut Cx, broker: BrokerId, concern: Concern, question: String, then: OnAnswer) {
+        let channel = match concern {
+            Concern::LastExpired => Channel::ExpiredUploads,
+            Concern::Others => Channel::Tiers,
+        };
         let request = Subject::TIERS.request(&[question]);
-        self.link.call(cx, broker, Channel::Tiers, request, Inquiry::VERSIONS, |cx, response| {
+        self.link.call(cx, broker, channel, request, Inquiry::VERSIONS, |cx, response| {
             let rows = response.and_then(|response| {
                 success(error_code(response.error_code))?;
                 Ok(inquiry::events(response).into_iter().map(|it| it.message).collect())

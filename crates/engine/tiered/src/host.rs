@@ -40,7 +40,16 @@ pub trait Host: Send + Sync {
     -> Option<(TopicName, Vec<BrokerId>)>;
 
     /// Sends a question once.
-    fn ask(&self, cx: &mut Cx, broker: BrokerId, question: String, then: OnAnswer);
+    fn ask(&self, cx: &mut Cx, broker: BrokerId, concern: Concern, question: String, then: OnAnswer);
+}
+
+/// What a question is about. Each concern has its own connection, so that one cannot use up the time of the other.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Concern {
+    /// The last expired upload, for which every idle partition may ask in every turn, and after every DeleteRecords.
+    LastExpired,
+    /// Anything else. Local retention and deletions wait for these answers.
+    Others,
 }
 
 /// The other replicas of a partition.

@@ -40,7 +40,7 @@ mod store;
 mod tiers;
 
 pub use format::names::is_folder_of_store;
-pub use host::{Host, OnAnswer, Peers};
+pub use host::{Concern, Host, OnAnswer, Peers};
 pub use node_files::has_tiered_topics;
 pub use reads::{Demand, Found, LogReader, RemoteBatches, RemoteWait, Scope, TimeQuery, TimeSearch};
 pub use report::{Counters, HeldUpload, Report, TopicReport, Trouble};

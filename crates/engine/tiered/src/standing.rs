@@ -12,10 +12,13 @@ use fencepost_storage::RemoteSegment;
 use fencepost_types::{LeaderEpoch, Millis, Offset, ProducerId, TopicName, TopicPartition};
 
 use crate::format::names::Folder;
+use crate::host::Concern;
 
 /// The most uploads in one answer.
 pub(crate) const UPLOADS_MAX: usize = 2_000;
 const NONE: i64 = -1;
+/// No upload lies beyond this offset.
+const BEYOND_ALL: Offset = Offset(i64::MAX);
 
 /// `TOPIC FOLDER OFFSET`.
 pub(crate) struct Question {
@@ -46,6 +49,15 @@ impl Question {
     /// Asks for the uploads from this offset on.
     pub(crate) fn new(replica: &Replica, from: Offset) -> Self {
         Self { topic: replica.name.topic.clone(), folder: Folder::of(replica), from: Some(from) }
+    }
+
+    /// Asks only for the last expired upload.
+    pub(crate) fn for_last_expired(replica: &Replica) -> Self {
+        Self::new(replica, BEYOND_ALL)
+    }
+
+    pub(crate) fn concern(&self) -> Concern {
+        if self.from == Some(BEYOND_ALL) { Concern::LastExpired } else { Concern::Others }
     }
 
     /// Asks for a durable log start.

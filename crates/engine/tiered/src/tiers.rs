@@ -24,7 +24,7 @@ use fencepost_types::{BrokerId, LeaderEpoch, Nanos, Offset, Uuid};
 use crate::claim::Claim;
 use crate::deletion::Order;
 use crate::format::names::{Folder, Stem};
-use crate::host::Host;
+use crate::host::{Concern, Host};
 use crate::node_files::NodeFiles;
 use crate::pace::Pace;
 use crate::reads::{LogReader, RemoteReads};
@@ -64,8 +64,8 @@ pub struct Tiers {
     left_behind: Lock<BTreeMap<Folder, LeaderEpoch>>,
     /// The log starts of the replicas that had no remote part when the broker started. The lock is a leaf.
     first_starts: Lock<BTreeMap<Folder, Offset>>,
-    /// Until when a broker is not asked, because it has let a question wait. The lock is a leaf.
-    silent_until: Lock<BTreeMap<BrokerId, Nanos>>,
+    /// Until when a broker is not asked about a concern, because it has let such a question wait. The lock is a leaf.
+    silent_until: Lock<BTreeMap<(BrokerId, Concern), Nanos>>,
 }
 
 impl Tiers {

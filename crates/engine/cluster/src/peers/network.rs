@@ -81,6 +81,8 @@ pub enum Channel {
     Refusals,
     /// Those about the uploads of tiered partitions, whose responses can be long.
     Tiers,
+    /// Those about their last expired uploads, which are many, and which local retention must not wait for.
+    ExpiredUploads,
     /// A share partition's dead letters.
     DeadLetters,
     /// The calls of a backup's cut. Producers wait for them.
@@ -144,7 +146,7 @@ impl Channel {
             Self::Watch => format!("broker-{node}-watcher"),
             Self::Health => HEALTH_CLIENT_ID.to_owned(),
             Self::Inquiries | Self::Refusals | Self::Cut => format!("broker-{node}-inquirer"),
-            Self::Tiers => format!("broker-{node}-fetcher-65515"),
+            Self::Tiers | Self::ExpiredUploads => format!("broker-{node}-fetcher-65515"),
             Self::DeadLetters => format!("broker-{node}-dead-letters"),
             Self::ShareState(_) => format!("Persister-client-{node}"),
         }

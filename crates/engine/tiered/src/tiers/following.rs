@@ -10,6 +10,7 @@ use super::Tiers;
 use super::tasks::{INHERIT_KIND, Inherit, Job, Look, Restart, restart};
 use super::watch::VOUCH;
 use crate::format::names::Folder;
+use crate::host::Concern;
 use crate::standing::{Question, Standing};
 use crate::store::Fault;
 
@@ -42,7 +43,7 @@ impl Tiers {
         cx.push(move |cx| {
             // The leader has just responded to a Fetch, so it no longer counts as silent.
             let (folder, leader) = (Folder::of(&replica), tiers.host.peers(cx.now.mono, &replica).leader);
-            tiers.silent_until.lock().retain(|id, _| Some(*id) != leader);
+            tiers.silent_until.lock().retain(|(id, _), _| Some(*id) != leader);
             let job =
                 tiers.look(cx, &replica, |look, state| restart::job(look, &state.log, leader_epoch, restart));
             if let Some(job) = job.flatten().filter(|_| !tiers.schedule.lock().busy.contains_key(&folder)) {
@@ -66,7 +67,7 @@ impl Tiers {
             let job = tiers.look(cx, &replica, |look, state| Inherit::due(look, &state.log));
             let Some(mut job) = job.flatten() else { return then(cx) };
             // This may be the last chance to ask, and no turn waits for the answer.
-            tiers.silent_until.lock().remove(&job.leader);
+            tiers.silent_until.lock().remove(&(job.leader, Concern::LastExpired));
             Arc::clone(&tiers).ask(cx, &[job.leader], &job.question(), move |cx, answers| {
                 job.hear(answers.ok().flatten().unwrap_or_default());
                 cx.disk_work_after(0, move |cx| {
@@ -139,8 +140,10 @@ impl Tiers {
         question: &Question,
         then: impl FnOnce(&mut Cx, Result<Option<Vec<Standing>>, Fault>) + Send + 'static,
     ) {
-        let asked_at = cx.now.mono;
-        if brokers.iter().any(|id| self.silent_until.lock().get(id).is_some_and(|until| asked_at < *until)) {
+        let (asked_at, concern) = (cx.now.mono, question.concern());
+        let is_silent =
+            |id| self.silent_until.lock().get(&(id, concern)).is_some_and(|until| asked_at < *until);
+        if brokers.iter().copied().any(is_silent) {
             return cx.push(|cx| then(cx, Ok(None)));
         }
         let answers = Gather::new(cx, brokers.len(), |cx, answers: Vec<Result<Option<Standing>, Fault>>| {
@@ -153,7 +156,7 @@ impl Tiers {
             };
             let hear = move |cx: &mut Cx, rows: Result<Vec<String>, ErrorCode>| {
                 if rows.is_err() && cx.now.mono >= asked_at.plus_ms(SILENCE_MS) {
-                    tiers.silent_until.lock().insert(id, cx.now.mono.plus_ms(UNASKED_MS));
+                    tiers.silent_until.lock().insert((id, concern), cx.now.mono.plus_ms(UNASKED_MS));
                 }
                 let answer = match rows {
                     Err(ErrorCode::NetworkException) => Ok(None),
@@ -165,7 +168,7 @@ impl Tiers {
                 };
                 answers.put(cx, slot, answer);
             };
-            self.host.ask(cx, id, question.to_string(), Box::new(hear));
+            self.host.ask(cx, id, concern, question.to_string(), Box::new(hear));
         }
     }
 }

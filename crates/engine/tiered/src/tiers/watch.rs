@@ -11,6 +11,7 @@ use fencepost_types::BrokerId;
 use super::inventory::Inventory;
 use super::{Tiers, check};
 use crate::claim::Status;
+use crate::host::Concern;
 use crate::store::Fault;
 
 /// Begins the question with which a broker asks another to vouch for it.
@@ -148,7 +149,7 @@ impl Watch {
             let hear = move |_: &mut Cx, rows: Result<Vec<String>, _>| {
                 is_vouched.fetch_or(rows.is_ok_and(|rows| !rows.is_empty()), SeqCst);
             };
-            host.ask(cx, *asked, format!("{VOUCH}{own} {incarnation}"), Box::new(hear));
+            host.ask(cx, *asked, Concern::Others, format!("{VOUCH}{own} {incarnation}"), Box::new(hear));
         }
     }
 

@@ -20,6 +20,18 @@ impl Rig {
         self.await_isr(replicas);
     }
 
+    /// `others` decides the fate of all other questions.
+    fn hold_answers_about_the_last_expired(&self, others: fn() -> Verdict<ListTransactionsResponse>) {
+        self.cluster.intercept::<ListTransactionsRequest>(move |it| {
+            let mut questions = it.request.event_filter.iter().flat_map(|filter| &filter.names);
+            if questions.any(|text| text.ends_with(&i64::MAX.to_string())) {
+                Verdict::HoldResponse
+            } else {
+                others()
+            }
+        });
+    }
+
     fn strays(&self) -> usize {
         self.cluster.node(self.leader()).broker().tiered_report().unwrap().strays.len()
     }
@@ -239,4 +251,45 @@ fn their_epochs_vouch_for_no_lost_upload() {
     rig.move_to(&[3]);
     rig.pass(15);
     assert_eq!((rig.uploads(), rig.strays()), (vec![(9, 12)], 1));
+}
+
+/// The leader is too slow for the questions about `t`, as with many partitions on a slow link. Broker 2 must still learn the uploads of `u`.
+#[test]
+fn unanswered_questions_for_the_last_of_them_hold_up_no_local_retention() {
+    let rig = Rig::on(Cluster::with(3, &BROKER), &[1, 2]);
+    rig.cluster.create_topic("u", &[&[1, 2]], &TOPIC);
+    rig.write(1, "a");
+    rig.hold_answers_about_the_last_expired(|| Verdict::Pass);
+    rig.delete_records(1);
+    let replica = rig.cluster.node(2).broker().replica(&TopicPartition::new("u", 0)).unwrap();
+    // The question waits during the first rounds, and has timed out in the later ones.
+    for round in 1..5 {
+        (0..6).for_each(|_| assert_eq!(rig.cluster.produce("u", 0, -1, &["a"]), 0));
+        rig.pass(2);
+        assert_eq!(replica.with(|it| it.log.local_log_start_offset()), Ok(Offset(6 * round - 3)));
+    }
+}
+
+/// The answer to the question after the first DeleteRecords is under way while the second expires the upload, which the follower has
+/// never listed.
+#[test]
+fn they_go_if_they_expire_during_a_question() {
+    let settings = [&BROKER[..], &[("remote.log.manager.task.interval.ms", "5000")]].concat();
+    let rig = Rig::on(Cluster::with(3, &settings), &[1, 2]);
+    rig.hold_answers_about_the_last_expired(|| Verdict::Respond(ListTransactionsResponse::default()));
+    rig.write(4, "a");
+    rig.cluster.run_until(|| rig.offsets(1)[1] == 3);
+    rig.cluster.store().fail(|call, _| (call == StoreCall::Delete).then_some(StoreFault::Error));
+    for offset in [1, 4] {
+        rig.delete_records(offset);
+        rig.pass(1);
+    }
+    rig.cluster.heal();
+    rig.cluster.advance_ms(100);
+    rig.cluster.move_leader("t", 0, 2);
+    rig.pass(1);
+    rig.write(6, "b");
+    rig.pass(10);
+    rig.delete_records(10);
+    rig.assert_swept(2, &[]);
 }

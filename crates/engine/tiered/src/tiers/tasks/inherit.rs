@@ -17,6 +17,8 @@ pub(crate) struct Inherit {
     pub(crate) leader: BrokerId,
     /// Where the last upload ends that the follower knows.
     known_end: Offset,
+    /// The follower's log start before the question.
+    log_start: Offset,
     answer: Option<Standing>,
 }
 
@@ -28,12 +30,18 @@ impl Inherit {
     pub(crate) fn due(look: &Look<'_>, log: &Log) -> Option<Self> {
         let leader = look.peers.leader.filter(|_| !look.leads && look.topic.is_enabled)?;
         let known_end = log.remote().and_then(|remote| remote.highest_end_offset()).unwrap_or_default();
-        let is_due = known_end < log.log_start_offset();
-        is_due.then(|| Self { replica: Arc::clone(look.replica), leader, known_end, answer: None })
+        let log_start = log.log_start_offset();
+        (known_end < log_start).then(|| Self {
+            replica: Arc::clone(look.replica),
+            leader,
+            known_end,
+            log_start,
+            answer: None,
+        })
     }
 
     pub(crate) fn question(&self) -> Question {
-        Question::new(&self.replica, Offset(i64::MAX))
+        Question::for_last_expired(&self.replica)
     }
 }
 
@@ -48,7 +56,9 @@ impl Job for Inherit {
             self.replica.sync_acknowledged(cx)?;
             self.replica.change_tiers(cx, |log| log.note_expired_upload(upload))??;
         }
-        Ok(Step::Nothing)
+        // If the log start has risen meanwhile, the answer may be older than an expiry, so the turn may ask again.
+        let has_risen = self.replica.with(|state| state.log.log_start_offset() > self.log_start)?;
+        Ok(if has_risen { Step::Done } else { Step::Nothing })
     }
 
     fn hear(&mut self, mut answers: Vec<Standing>) {
