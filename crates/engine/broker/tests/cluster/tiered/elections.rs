@@ -35,7 +35,8 @@ fn nobody_reads_the_uploads_of_a_lost_branch() {
         });
         rig.cluster.start(2);
         rig.cluster.run_until(|| rig.offsets(2)[2] < 10);
-        assert_eq!(rig.offsets(2)[2], common as i64);
+        let [start, _, end] = rig.offsets(2);
+        assert_eq!((start, end), (0, common as i64));
         rig.cluster.heal();
         rig.write(12, "new");
         rig.pass(2);
