@@ -30,7 +30,7 @@ pub fn read_file(path: &Path, bytes_max: u64) -> io::Result<String> {
 }
 
 /// [`read_file`] for a format with comments, where an invalid byte does no harm. Each becomes U+FFFD, so the parser must pass its
-/// values to [`check_decoded`].
+/// values to `check_decoded`.
 pub fn read_commented(path: &Path, bytes_max: u64) -> io::Result<String> {
     Ok(with_plain_line_ends(&String::from_utf8_lossy(&read_bytes(File::open(path)?, bytes_max)?)))
 }

@@ -44,7 +44,7 @@ pub fn restarts(broker: &Broker) -> i16 {
     broker.features.get(RESTARTS_FEATURE).map_or(0, |range| range.max)
 }
 
-/// See [`STORE_FEATURE`].
+/// See `STORE_FEATURE`.
 pub fn has_store(broker: &Broker) -> bool {
     broker.features.contains_key(STORE_FEATURE)
 }

@@ -1,4 +1,4 @@
-//! Requests to other brokers that carry many entries. What becomes due while no [line](lines) is free shares the next request.
+//! Requests to other brokers that carry many entries. What becomes due while no line is free shares the next request.
 //!
 //! The entries of one key leave in order, and each only after the one before it has ended. Those of different keys may overtake
 //! each other.

@@ -25,7 +25,7 @@ pub(crate) trait CoordinatorHost: ShardHost {
 
 /// The shards of one coordinator, whatever their type.
 pub trait Coordinator: Applier {
-    /// See [`CoordinatorHost::internal_topic`].
+    /// See `CoordinatorHost::internal_topic`.
     fn internal_topic(&self, config: &BrokerConfig) -> Option<InternalTopic>;
 
     /// Fails the requests that wait for other clients.

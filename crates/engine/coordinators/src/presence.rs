@@ -267,7 +267,7 @@ impl Presence {
         lookups.collect()
     }
 
-    /// The evidence for [`Self::of`]. If there is too much, the open connections and the last closed ones are kept.
+    /// The evidence for `Self::of`. If there is too much, the open connections and the last closed ones are kept.
     pub fn sightings(&self, id: &str, (producer_id, epoch): Producer) -> Vec<Sighting> {
         let id: Arc<str> = clip(id).into();
         let range = (Arc::clone(&id), ConnectionId(0))..=(Arc::clone(&id), ConnectionId(u64::MAX));

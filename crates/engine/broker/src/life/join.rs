@@ -1,4 +1,4 @@
-//! The startup of a broker in a cluster. Events drive it, after [`Broker::start_with`] has returned.
+//! The startup of a broker in a cluster. Events drive it, after `Broker::start_with` has returned.
 //!
 //! ```text
 //! read the metadata log ─► register ─► see the registration ─► recover the logs ─► ask to be unfenced ─► see that ─► Running

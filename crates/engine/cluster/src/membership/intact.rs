@@ -7,7 +7,7 @@
 //! Intact or not, it may *resume* the registration if it can show that the process has ended. That spares it the wait for the old
 //! session.
 //!
-//! [`judge`] decides before the registration. [`Found::has_all_up_to`] checks each log after its recovery, while the broker is still
+//! `judge` decides before the registration. [`Found::has_all_up_to`] checks each log after its recovery, while the broker is still
 //! fenced and can take its claim back.
 
 #[cfg(test)]

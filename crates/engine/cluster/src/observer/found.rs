@@ -150,7 +150,7 @@ impl Found {
     }
 }
 
-/// The newest metadata that a stopped broker has, whether or not it was committed. Errors: as [`Found::read`].
+/// The newest metadata that a stopped broker has, whether or not it was committed. Errors: as `Found::read`.
 pub fn last_image(log_dir: &LogDir, node_id: BrokerId) -> Result<Image, StartError> {
     let Found { mut log, standalone, .. } = Found::read(log_dir, node_id)?;
     log.commit(log.end().0).map_err(|error| StartError::Metadata(error.to_string()))?;

@@ -7,7 +7,7 @@
 //! ```
 //!
 //! Each request is sent by the continuation of the previous one, so there is never more than one. Nothing goes to the right
-//! until [`Continuity`] has found that the quorum knows all that this broker does.
+//! until `Continuity` has found that the quorum knows all that this broker does.
 
 mod backlog;
 mod contact;

@@ -77,7 +77,7 @@ fn is_earlier(state: &ReplicaState, producer_id: ProducerId, epoch: ProducerEpoc
 }
 
 impl Detector {
-    /// Calls `then` once `next` may write to `replica`. Errors: those of [`Self::try_settle`].
+    /// Calls `then` once `next` may write to `replica`. Errors: those of `Self::try_settle`.
     pub fn settle(
         self: &Arc<Self>,
         cx: &mut Cx,

@@ -1,7 +1,7 @@
 //! Which groups are known to read committed.
 //!
 //! A Fetch names no group, and no request of a group names an isolation level. So the group's coordinator remembers its clients,
-//! each leader remembers how its clients fetch, and a [hash of the client](client_hash) joins the two.
+//! each leader remembers how its clients fetch, and a hash of the client joins the two.
 
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::atomic::{AtomicU8, Ordering::Relaxed};

@@ -1,4 +1,4 @@
-//! The fetchers, which copy the logs that this broker follows. There is one for each leader, stripe and [class].
+//! The fetchers, which copy the logs that this broker follows. There is one for each leader, stripe and class.
 //!
 //! ```text
 //! image ─► Fetchers: which leader ─► roster.rs: what has changed ─► round.rs: Fetch ─► response.rs ─► Replica

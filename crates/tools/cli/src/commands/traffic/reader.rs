@@ -37,7 +37,7 @@ type Visit<'a> = &'a mut dyn FnMut(&TopicPartition, Classified, &Decoder) -> Con
 pub enum Start {
     /// At this offset, or at the log start if that is later.
     At(i64),
-    /// At the end, from where [`Reader::go_back`] passes this many records.
+    /// At the end, from where `Reader::go_back` passes this many records.
     BeforeEnd(i64),
     /// At the first record of this time or later.
     Time(i64),
