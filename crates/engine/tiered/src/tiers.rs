@@ -58,6 +58,8 @@ pub struct Tiers {
     pub(crate) copy_pace: Lock<Pace>,
     /// The bytes that the running recalls have yet to write.
     pub(crate) recalling_bytes: Arc<AtomicU64>,
+    /// The bytes that recalls have brought back since the broker's start.
+    pub(crate) recalled_bytes: AtomicU64,
     /// Its lock is a leaf.
     schedule: Lock<Schedule>,
     /// The followers whose topic's tiering is off, and whose leader of that epoch has no remote part any more. The lock is a leaf.
@@ -106,6 +108,7 @@ impl Tiers {
             is_unvouched: false.into(),
             copy_pace: Lock::default(),
             recalling_bytes: Arc::default(),
+            recalled_bytes: AtomicU64::default(),
             schedule: Lock::default(),
             left_behind: Lock::default(),
             first_starts: Lock::default(),

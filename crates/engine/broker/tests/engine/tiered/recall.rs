@@ -136,11 +136,26 @@ fn messages_of_the_formats_0_and_1_go_to_the_store_and_come_back() {
     assert_eq!(rig.world.disk.content(&path), segment);
 }
 
+/// A node with `count` remote segments of one large record each.
+fn with_large_segments(count: usize) -> Rig {
+    let rig = Rig::with(&[], &[("internal.segment.bytes", "70000")]);
+    (0..=count).for_each(|_| rig.write_to("t", rig.world.now().wall, &"x".repeat(60_000)));
+    rig.pass(2);
+    assert_eq!(rig.offset(EARLIEST_LOCAL), count as i64);
+    rig
+}
+
+/// Another program takes all but `free_bytes` of the disk.
+fn leave(rig: &Rig, free_bytes: usize, total_bytes: u64) {
+    rig.world.disk.put("other", &vec![0; free_bytes]);
+    rig.world.disk.set_capacity(total_bytes);
+    rig.world.disk.fill();
+    rig.world.disk.remove("other").unwrap();
+}
+
 #[test]
 fn a_recall_stops_when_producers_take_its_room() {
-    let rig = Rig::new();
-    rig.write(4);
-    rig.pass(2);
+    let rig = with_large_segments(1);
     rig.world.store.hang();
     rig.try_set("", &RECALL).unwrap();
     rig.pass(1);
@@ -148,14 +163,26 @@ fn a_recall_stops_when_producers_take_its_room() {
         rig.world.store.release_one(0);
         rig.settle();
     }
-    // Another program leaves 1 MiB of 1 GiB.
-    rig.world.disk.put("other", &vec![0; 1 << 20]);
-    rig.world.disk.set_capacity(1 << 30);
-    rig.world.disk.fill();
-    rig.world.disk.remove("other").unwrap();
+    leave(&rig, 1 << 20, 1 << 30);
     rig.world.store.repair();
     rig.pass(2);
     assert!(rig.report().stalled[0].sentence.contains("no room"));
+}
+
+/// The ten segments have 0.6 MB together.
+#[test]
+fn a_recall_leaves_a_twentieth_of_the_disk_free_or_takes_only_a_twentieth_of_what_is_free() {
+    for (free_bytes, total_bytes, local_start) in
+        [(16 << 20, 1 << 40, 0), (4 << 20, 1 << 40, 7), (2 << 20, 20 << 20, 0), (1 << 20, 20 << 20, 10)]
+    {
+        let rig = with_large_segments(10);
+        leave(&rig, free_bytes, total_bytes);
+        rig.try_set("", &RECALL).unwrap();
+        rig.pass(60);
+        let lacks_room = rig.report().stalled.iter().any(|it| it.sentence.contains("no room"));
+        let found = (rig.offset(EARLIEST_LOCAL), lacks_room);
+        assert_eq!(found, (local_start, local_start > 0), "{free_bytes} of {total_bytes}");
+    }
 }
 
 /// `topic untier` withdraws its consent as soon as the log has no remote part.

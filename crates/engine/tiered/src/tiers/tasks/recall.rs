@@ -110,7 +110,7 @@ impl Recall {
         let all = &all[..all.partition_point(|block| block.offsets.start < self.offsets.end)];
         let (blocks, mut bytes) = (&all[done..all.len().min(done + BLOCKS_MAX)], 0);
         if !blocks.is_empty() {
-            self.check_space()?;
+            self.check_space(tiers)?;
         }
         for block in blocks {
             let content = tiers.store.block(&place, block);
@@ -133,7 +133,11 @@ impl Recall {
         let (offset, leader_epochs) = (self.offsets.start, description.leader_epochs);
         let beginning = Beginning { offset, leader_epochs, producers, segment: Some(files) };
         let is_back = self.replica.change_tiers(cx, |log| log.end_recall(beginning))??;
-        Ok(if is_back { Step::Done } else { Step::Nothing })
+        if !is_back {
+            return Ok(Step::Nothing);
+        }
+        tiers.recalled_bytes.fetch_add(self.upload.bytes, SeqCst);
+        Ok(Step::Done)
     }
 
     fn set_unwritten(&mut self, bytes: u64) {
@@ -196,12 +200,14 @@ impl Recall {
         }
     }
 
-    /// Fails unless the disk has room for all running recalls, and keeps a share free for the producers.
-    fn check_space(&mut self) -> Result<(), Fault> {
+    /// Fails unless the disk has room for all running recalls, and keeps a share free for the producers. A large disk with less than
+    /// that share still has much room, so the recalls may together take the same share of what is free.
+    fn check_space(&mut self, tiers: &Tiers) -> Result<(), Fault> {
         let space = self.replica.directory().map(|it| it.log_dir.disk().space()).transpose()?.flatten();
-        if space
-            .is_some_and(|it| it.usable_bytes < self.unwritten.0.load(SeqCst) + it.total_bytes / FREE_SHARE)
-        {
+        let unwritten = self.unwritten.0.load(SeqCst);
+        let taken = tiers.recalled_bytes.load(SeqCst) + unwritten;
+        let kept = |total_bytes: u64| (total_bytes / FREE_SHARE).min(taken.saturating_mul(FREE_SHARE));
+        if space.is_some_and(|it| it.usable_bytes < unwritten + kept(it.total_bytes)) {
             self.set_unwritten(0);
             return Err(Fault::Local(
                 "the disk has no room for the remote segments; a twentieth of it stays free".into(),
@@ -212,7 +218,7 @@ impl Recall {
 
     fn begin(&mut self, cx: &Cx, tiers: &Tiers, place: &Place) -> Result<Step, Fault> {
         self.set_unwritten(self.upload.bytes);
-        self.check_space()?;
+        self.check_space(tiers)?;
         let last = self.offsets.start.plus(-1);
         if last >= self.replica.with(|state| state.log.log_start_offset())? {
             let lacks = || Fault::Local(format!("its list of remote segments lacks offset {last}"));
