@@ -34,7 +34,7 @@ pub(super) struct Configs {
     entity_default: Vec<String>,
     #[command(flatten)]
     short: Option<ShortForms>,
-    /// The values to store. Brackets keep a list together: a=1,b=[x,y].
+    #[arg(help = "The values to store. Brackets keep a list together: a=1,b=[x,y]")]
     #[arg(long, value_name = "KEY=VALUE,…", conflicts_with = "add_config_file")]
     add_config: Option<String>,
     /// A properties file of such values.
