@@ -15,6 +15,16 @@ impl Rig {
         rig
     }
 
+    /// Broker 2 takes over at offset 4, and its own uploads expire too.
+    fn assert_swept_by_next_leader(&self) {
+        self.cluster.move_leader("t", 0, 2);
+        self.pass(1);
+        self.write(6, "b");
+        self.pass(10);
+        self.delete_records(10);
+        self.assert_swept(2, &[]);
+    }
+
     fn move_to(&self, replicas: &[i32]) {
         self.cluster.reassign("t", 0, replicas);
         self.await_isr(replicas);
@@ -120,12 +130,7 @@ fn they_go_if_the_follower_leads_before_it_has_heard_of_them() {
     assert_eq!(rig.offsets(2), [0, 0, 4]);
     rig.cluster.store().fail(|call, _| (call == StoreCall::Delete).then_some(StoreFault::Error));
     rig.delete_records(4);
-    rig.cluster.move_leader("t", 0, 2);
-    rig.pass(1);
-    rig.write(6, "b");
-    rig.pass(10);
-    rig.delete_records(10);
-    rig.assert_swept(2, &[]);
+    rig.assert_swept_by_next_leader();
 }
 
 /// One unanswered question and one thread stand for thousands of partitions on a slow link.
@@ -286,10 +291,5 @@ fn they_go_if_they_expire_during_a_question() {
     }
     rig.cluster.heal();
     rig.cluster.advance_ms(100);
-    rig.cluster.move_leader("t", 0, 2);
-    rig.pass(1);
-    rig.write(6, "b");
-    rig.pass(10);
-    rig.delete_records(10);
-    rig.assert_swept(2, &[]);
+    rig.assert_swept_by_next_leader();
 }
