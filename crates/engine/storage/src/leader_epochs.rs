@@ -8,12 +8,15 @@ use fencepost_types::{LeaderEpoch, Offset};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct LeaderEpochs {
     entries: Vec<(LeaderEpoch, Offset)>,
+    /// The file's epoch at the end of an empty log, if recovery has left no entry. It may be outdated, so it must not rank this log
+    /// against others. It only lets a leader report a divergence.
+    unconfirmed: Option<(LeaderEpoch, Offset)>,
 }
 
 impl LeaderEpochs {
     /// Builds the cache from the checkpoint file's entries.
     pub(crate) fn new(entries: Vec<(LeaderEpoch, Offset)>) -> Self {
-        Self { entries }
+        Self { entries, unconfirmed: None }
     }
 
     pub(crate) fn entries(&self) -> &[(LeaderEpoch, Offset)] {
@@ -23,6 +26,17 @@ impl LeaderEpochs {
     /// The newest epoch.
     pub(crate) fn latest(&self) -> Option<LeaderEpoch> {
         self.entries.last().map(|(epoch, _)| *epoch)
+    }
+
+    /// Notes the epoch that `listed` has at the log's `end`, if no entry is left.
+    pub(crate) fn note_unconfirmed(&mut self, listed: &Self, end: Offset) {
+        let is_needed = self.entries.is_empty() && end > Offset(0);
+        self.unconfirmed = listed.epoch_for(end).filter(|_| is_needed).map(|epoch| (epoch, end));
+    }
+
+    /// That epoch, while the log still ends there.
+    pub(crate) fn unconfirmed_at(&self, end: Offset) -> Option<LeaderEpoch> {
+        self.unconfirmed.filter(|(_, at)| *at == end).map(|(epoch, _)| epoch)
     }
 
     /// Records that `epoch` begins at `start`, if it is the newest. Removes entries at or after `start`, which have no
@@ -52,6 +66,7 @@ impl LeaderEpochs {
     /// Removes entries that start at or after `end`. Returns whether anything changed.
     pub(crate) fn truncate_from_end(&mut self, end: Offset) -> bool {
         let before = self.entries.len();
+        self.unconfirmed.take_if(|(_, at)| *at >= end);
         self.entries.retain(|(_, start)| *start < end);
         before != self.entries.len()
     }

@@ -178,3 +178,24 @@ fn a_wrong_number_in_the_epoch_file_is_corrected() {
         assert_eq!(log.recovery_report().rebuilt, [EPOCHS]);
     }
 }
+
+/// A leader cannot compare an epoch that it has never heard of, so such a follower would never go on.
+#[test]
+fn an_emptied_log_names_its_listed_epoch_after_a_crash_unless_that_is_impossible() {
+    for (listed, named) in [(2, Some(LeaderEpoch(2))), (66, None)] {
+        let disk = MemoryDisk::new();
+        let open = |recovery| {
+            let config = LogConfig { is_replicated: true, ..config() };
+            Log::open(Arc::new(disk.clone()), partition("t-0"), Uuid::from_u128(77), config, recovery, at(T))
+        };
+        let mut log = open(clean()).unwrap();
+        log.truncate_fully_and_start_at(Offset(16), at(T)).unwrap();
+        drop(log);
+        write(&disk, EPOCHS, format!("0\n1\n{listed} 16\n").as_bytes());
+        let mut log = open(Recovery { clean: false, ..clean() }).unwrap();
+        log.check_leader_epoch(LeaderEpoch(4)).unwrap();
+        assert_eq!((log.last_fetched_epoch(), log.latest_leader_epoch()), (named, None));
+        log.truncate_to(Offset(16), at(T)).unwrap();
+        assert_eq!(log.last_fetched_epoch(), None);
+    }
+}

@@ -155,10 +155,7 @@ impl Replica {
         if !state.is_at(position) {
             return Err(Setback::Outdated);
         }
-        if state.has_unverifiable_tail(high_watermark, log_start_offset)
-            || (state.has_unverifiable_start(high_watermark, log_start_offset)
-                && self.doubts_elections_after(LeaderEpoch::NONE))
-        {
+        if state.has_unverifiable_tail(high_watermark, log_start_offset) {
             return Err(Setback::Truncate(TruncationTarget::LeaderStart(log_start_offset)));
         }
         let (start_before, end_before) = (state.log.log_start_offset(), state.log.log_end_offset());
@@ -464,18 +461,6 @@ impl ReplicaState {
         self.log.high_watermark() < leader_start.min(end)
             && can_start_over
             && self.log.last_fetched_epoch() != Some(self.leader_epoch)
-    }
-
-    /// Whether this log is empty above the leader's log start, with no epoch to compare. An unclean election may have put new records
-    /// below it, which would be lost when it leads. Below the leader's high watermark it cannot be in the ISR, so it may start over.
-    ///
-    /// Differs from Kafka, whose follower goes on from there.
-    fn has_unverifiable_start(&self, leader_high_watermark: Offset, leader_start: Offset) -> bool {
-        let (start, end) = (self.log.log_start_offset(), self.log.log_end_offset());
-        start == end
-            && self.log.last_fetched_epoch().is_none()
-            && leader_start < start
-            && end < leader_high_watermark
     }
 
     fn is_at(&self, position: FetchPosition) -> bool {

@@ -2,6 +2,7 @@
 
 mod deletion;
 mod elections;
+mod emptied;
 mod expired;
 mod followers;
 mod owners;

@@ -152,26 +152,3 @@ fn a_new_broker_of_a_copied_cluster_deletes_nothing() {
     assert_eq!(rig.uploads(), uploads);
     assert!(rig.cluster.node(3).broker().tiered_report().unwrap().copy.is_some());
 }
-
-/// Broker 1 returns with an empty log at offset 16, so no epoch shows where it has diverged. The elected log ends before that offset, or after it.
-#[test]
-fn an_emptied_replica_copies_all_that_an_uncleanly_elected_leader_has() {
-    for (is_tiered, written) in [("true", 7), ("false", 7), ("true", 22), ("false", 22)] {
-        let rig = Rig { cluster: Cluster::with(3, &BROKER) };
-        let settings = [TOPIC[0], ("remote.storage.enable", is_tiered), TOPIC[3]];
-        rig.cluster.create_topic("t", &[&[1, 2]], &settings);
-        rig.write(4, "a");
-        rig.kill(2);
-        rig.write(12, "lost");
-        rig.pass(2);
-        rig.delete_records(16);
-        rig.pass(2);
-        rig.elect_unclean(2);
-        rig.write(written, "b");
-        rig.cluster.start(1);
-        rig.cluster.run_until(|| rig.cluster.isr("t", 0).len() == 2);
-        rig.cluster.move_leader("t", 0, 1);
-        rig.pass(15);
-        assert_eq!(rig.read(1), repeated(&[(4, "a"), (written, "b")]), "{is_tiered}, {written}");
-    }
-}

@@ -18,7 +18,7 @@ impl Log {
     ///
     /// Errors: [`StorageError::Corrupt`] if a batch has one.
     pub fn check_leader_epoch(&mut self, leader_epoch: LeaderEpoch) -> Result<(), StorageError> {
-        if self.epochs.latest() <= Some(leader_epoch) {
+        if self.epochs.latest().or(self.last_fetched_epoch()) <= Some(leader_epoch) {
             return Ok(());
         }
         self.rebuild_epochs()?;

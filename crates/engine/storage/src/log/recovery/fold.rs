@@ -31,7 +31,9 @@ impl Log {
         } else if self.topic_id != Uuid::METADATA_TOPIC {
             self.check_epochs(&listed, recovery)?;
         }
-        self.restore_epochs_in_gaps(&listed)
+        self.restore_epochs_in_gaps(&listed)?;
+        self.epochs.note_unconfirmed(&listed, self.segments.last().map_or(Offset(0), |last| last.end_offset));
+        Ok(())
     }
 
     fn fold_segments(&mut self, first_recovered: usize, now: Millis) -> Result<(), StorageError> {

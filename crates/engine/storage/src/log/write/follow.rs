@@ -63,7 +63,7 @@ impl Log {
 
     /// The epoch that a Fetch from the log end names: that of the last batch, or the newest known if the log is empty.
     pub fn last_fetched_epoch(&self) -> Option<LeaderEpoch> {
-        self.last_batch_epoch().or(self.epochs.latest())
+        self.last_batch_epoch().or(self.epochs.latest()).or(self.epochs.unconfirmed_at(self.log_end_offset))
     }
 
     /// Where to truncate if the leader's newest epoch up to [`Log::last_fetched_epoch`] is `epoch`, and ends at `end_offset`.
