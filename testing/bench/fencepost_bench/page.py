@@ -81,7 +81,7 @@ def summary(found: Results) -> str:
 def all_rows(found: Results) -> str:
     blocks = [
         '# Benchmarks',
-        paragraph(f'These loads belong to the run of [the performance page]({pathlib.Path(PAGE).name}), which names the machine and the build.'),
+        paragraph(f'These loads ran on the machine and with the build that [the performance page]({pathlib.Path(PAGE).name}) names.'),
         *distance_page.sections(found),
         '## Throughput',
         paragraph('These loads use small transactions or clients that cost little, so they show the limits of the broker itself. A rate is in transactions '
