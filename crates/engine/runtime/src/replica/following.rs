@@ -322,7 +322,7 @@ impl Truncation {
             TruncationTarget::LeaderStart(start) => (high_watermark < start && is_in_doubt).then_some(start),
             TruncationTarget::BatchStart(_) => None,
         };
-        from.filter(|from| *from < state.log.log_end_offset())
+        from.filter(|from| state.log.log_start_offset().max(*from) < state.log.log_end_offset())
     }
 
     /// One that has much to replay does that on a disk thread, and runs afterwards. Any other is returned.

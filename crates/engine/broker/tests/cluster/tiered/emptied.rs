@@ -1,5 +1,7 @@
 //! A replica whose records are all deleted returns to a leader that has missed the deletion. The topic is tiered, or not.
 
+use fencepost_storage::Disk;
+
 use super::*;
 
 impl Rig {
@@ -79,4 +81,32 @@ fn it_keeps_the_deletion_that_a_cleanly_elected_leader_has_missed() {
     rig.cluster.reassign("t", 0, &[1, 2, 3]);
     rig.cluster.run_until(|| rig.cluster.isr("t", 0).len() == 2);
     assert_eq!(rig.read_after_return(), ["new"]);
+}
+
+/// No broker deletes that copy. The deleted records are still in the segment, because retention has not checked it yet.
+#[test]
+fn the_copy_of_its_diverged_records_leaves_out_the_deleted_ones() {
+    for kept in [0, 3] {
+        let rig = Rig { cluster: Cluster::with(3, &[]) };
+        rig.cluster.create_topic("t", &[&[1, 2]], &[TOPIC[3]]);
+        rig.write(4, "erased");
+        rig.kill(2);
+        rig.write(12, "erased");
+        rig.write(kept, "diverged");
+        rig.delete_records(16);
+        // A clean stop makes the log start durable.
+        rig.cluster.stop(1);
+        rig.cluster.start(1);
+        rig.cluster.run_until(|| rig.leader() == 1);
+        rig.elect_unclean(2);
+        rig.write(22, "b");
+        assert_eq!(rig.read_after_return(), repeated(&[(22, "b")]));
+
+        let disk = rig.cluster.disk(1, 0);
+        assert_eq!(disk.list("").unwrap().iter().any(|it| it.name.ends_with("-stray")), kept > 0);
+        let files = disk.files().into_iter().filter(|path| path.contains("-stray/"));
+        let bytes: Vec<u8> = files.flat_map(|path| disk.content(&path)).collect();
+        let copy = String::from_utf8_lossy(&bytes);
+        assert_eq!(["erased", "diverged"].map(|value| copy.matches(value).count()), [0, kept]);
+    }
 }

@@ -24,9 +24,9 @@ pub struct TailCopy {
 }
 
 impl Log {
-    /// Plans a copy of what a truncation to `end` would remove. `unique` is 128 random bits.
+    /// Plans a copy of what a truncation to `end` would remove, without the batches below the log start. `unique` is 128 random bits.
     pub fn copy_of_tail(&self, end: Offset, unique: u128) -> Result<TailCopy, StorageError> {
-        let new_end = self.find_new_end(end)?;
+        let new_end = self.end_of_batches_below(end.max(self.log_start_offset))?;
         let segments = self.segments.iter().skip(new_end.as_ref().map_or(0, |new| new.segment));
         let mut parts: Vec<_> = segments
             .map(|segment| (segment.base_offset, Arc::clone(&segment.log), 0..segment.bytes))

@@ -113,6 +113,11 @@ impl Log {
 
     /// The end of the last batch below `end`; `None` if that is below the log start.
     pub(in crate::log) fn find_new_end(&self, end: Offset) -> Result<Option<NewEnd>, StorageError> {
+        Ok(self.end_of_batches_below(end)?.filter(|new| new.offset >= self.log_start_offset))
+    }
+
+    /// The same without regard to the log start; `None` if `end` is below the first segment.
+    pub(super) fn end_of_batches_below(&self, end: Offset) -> Result<Option<NewEnd>, StorageError> {
         let Some(at) = self.floor_index(end) else { return Ok(None) };
         let segment = &self.segments[at];
         let from = match segment.offset_index.floor(end.0 - 1 - segment.base_offset.0) {
@@ -128,7 +133,7 @@ impl Log {
             }
             (new.position, new.offset) = (batch.end(), batch.header.next_offset());
         }
-        Ok((new.offset >= self.log_start_offset).then_some(new))
+        Ok(Some(new))
     }
 
     /// Durably removes the segments from index `first` on, and the snapshots from `first_snapshot` on.
