@@ -207,14 +207,7 @@ fn a_late_fetch_does_not_complete_a_copy() {
 #[test]
 fn a_complete_copy_is_elected_although_its_leader_is_gone() {
     let cluster = cluster(2, "1");
-    cluster.advance_ms(1_000);
-    cluster.intercept::<AlterPartitionRequest>(|_| Verdict::Hold);
-    ruin(&cluster, 2);
-    cluster.run_until(|| kept(&cluster, 2).len() == 1);
-    cluster.advance_ms(1_000);
-    cluster.heal();
-    cluster.cut(2, QUORUM);
-    cluster.run_until(|| is_in_sync(&cluster, 2));
+    rejoin_unawares(&cluster);
     cluster.begin_stop(1);
     cluster.run_until(|| cluster.leader("t", 0) == -1);
     assert_eq!((cluster.isr("t", 0), cluster.node(2).broker().incomplete_replicas()), (vec![2], 1));
@@ -222,6 +215,83 @@ fn a_complete_copy_is_elected_although_its_leader_is_gone() {
     cluster.run_until(|| cluster.leader("t", 0) == 2);
     cluster.advance_ms(1_000);
     assert_eq!(cluster.values("t", 0), VALUES);
+}
+
+/// Broker 2 copies its log again, and joins the ISR while it gets no metadata.
+fn rejoin_unawares(cluster: &Cluster) {
+    cluster.advance_ms(1_000);
+    cluster.intercept::<AlterPartitionRequest>(|_| Verdict::Hold);
+    ruin(cluster, 2);
+    cluster.run_until(|| kept(cluster, 2).len() == 1);
+    cluster.advance_ms(1_000);
+    cluster.heal();
+    cluster.cut(2, QUORUM);
+    cluster.run_until(|| is_in_sync(cluster, 2));
+}
+
+/// Broker 2 is fenced, and stays eligible. Then broker `leader` goes for good, and broker 2 gets all the updates as one.
+fn outlive(cluster: &Cluster, leader: i32) {
+    cluster.run_until(|| !is_in_sync(cluster, 2));
+    cluster.kill(leader);
+    cluster.run_until(|| cluster.leader("t", 0) == -1);
+    assert!(cluster.partition("t", 0).eligible_leader_replicas.contains(&BrokerId(2)));
+    assert_eq!(cluster.node(2).broker().incomplete_replicas(), 1);
+    cluster.heal();
+    cluster.run_until(|| cluster.leader("t", 0) == 2);
+    cluster.advance_ms(1_000);
+    assert_eq!(cluster.values("t", 0), VALUES);
+}
+
+/// The replica never sees itself in the ISR. Its leader has written nothing, so the copy has no batch of that leader's epoch.
+#[test]
+fn a_copy_that_has_become_eligible_is_elected() {
+    let cluster = cluster(3, "2");
+    cluster.move_leader("t", 0, 3);
+    rejoin_unawares(&cluster);
+    cluster.stop(1);
+    outlive(&cluster, 3);
+}
+
+/// The replica is eligible before and after its time in the ISR, so no update shows that it was there.
+#[test]
+fn a_copy_that_has_stayed_eligible_is_elected() {
+    let cluster = cluster(2, "2");
+    rejoin_unawares(&cluster);
+    outlive(&cluster, 1);
+}
+
+/// Below the minimum ISR, a new leader keeps the high watermark that it had as a follower. A copy that has reached it lacks `d`.
+#[test]
+fn a_copy_up_to_an_outdated_high_watermark_is_not_elected() {
+    let cluster = Cluster::stopped(3, &[("replica.fetch.max.bytes", "1")]);
+    cluster.start_all(&[1, 2, 3]);
+    cluster.create_topic("t", &[&[1, 3, 2]], &[("min.insync.replicas", "3")]);
+    VALUES.into_iter().for_each(|value| assert_eq!(cluster.produce("t", 0, -1, &[value]), 0));
+    cluster.advance_ms(1_000);
+    let first_three = cluster.disk(1, 0).content(SEGMENT);
+    let starts_at = |fetch: &FetchRequest, offset| {
+        fetch.topics.iter().flat_map(|it| &it.partitions).any(|it| it.fetch_offset == offset)
+    };
+    cluster.intercept::<FetchRequest>(move |seen| match (seen.from, seen.to) {
+        (3, 1) if starts_at(&seen.request, 4) => Verdict::HoldResponse,
+        (2, 3) if starts_at(&seen.request, 3) => Verdict::Lose,
+        _ => Verdict::Pass,
+    });
+    assert_eq!(cluster.produce("t", 0, -1, &["d"]), 0);
+    cluster.kill(1);
+    cluster.run_until(|| cluster.leader("t", 0) == 3);
+    ruin(&cluster, 2);
+    cluster.run_until(|| kept(&cluster, 2).len() == 1);
+    cluster.advance_ms(2_000);
+    assert_eq!(cluster.disk(2, 0).content(SEGMENT), first_three);
+    cluster.stop(3);
+    cluster.advance_ms(30_000);
+    assert!(cluster.partition("t", 0).eligible_leader_replicas.contains(&BrokerId(2)));
+    assert_eq!(cluster.leader("t", 0), -1);
+    cluster.heal();
+    cluster.start_all(&[1, 3]);
+    heals(&cluster, 2);
+    assert_eq!(cluster.values("t", 0), ["a", "b", "c", "d"]);
 }
 
 /// The replica has left the ISR by then, so no change of the metadata prompts the second attempt.

@@ -61,6 +61,8 @@ impl Assignments {
             let candidates = [&partition.isr, &partition.eligible_leader_replicas, &partition.last_known_elr];
             if partition.leader != id && partition.isr.contains(&id) {
                 replica.seen_in_sync();
+            } else if !partition.has_leader() && partition.eligible_leader_replicas.contains(&id) {
+                replica.seen_eligible();
             } else if !partition.has_leader() && !candidates.iter().any(|it| it.contains(&id)) {
                 replica.seen_without_leader();
             }

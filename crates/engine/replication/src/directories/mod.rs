@@ -11,8 +11,8 @@ use std::sync::{Arc, Weak};
 use fencepost_cluster::appliers::{Applier, Change, Publisher, name_of};
 use fencepost_cluster::peers::ControllerLink;
 use fencepost_cluster::view::ClusterView;
-use fencepost_metadata::MetadataVersion;
 use fencepost_metadata::image::{LOST, Partition};
+use fencepost_metadata::{MetadataVersion, PartitionDelta};
 use fencepost_runtime::{Cleaner, Cx, Directory, DirectoryWatcher, MoveHost, Mover, Replica, Replicas};
 use fencepost_storage::StorageError;
 use fencepost_types::{Nanos, TopicPartition, Uuid};
@@ -54,11 +54,19 @@ impl Directories {
 
 impl Applier for Directories {
     fn apply(&self, cx: &mut Cx, change: &Change) -> Result<(), StorageError> {
+        let id = self.cluster.node_id;
         for local in change.local.leaders.iter().chain(&change.local.followers) {
-            self.assignments.check(cx, name_of(local));
+            let (name, PartitionDelta { old, new, .. }) = (name_of(local), &local.partition);
+            // Only a member of the ISR becomes an eligible leader, but one update can hold both steps.
+            if new.eligible_leader_replicas.contains(&id)
+                && old.as_ref().is_some_and(|old| old.complete_replicas().all(|it| it != id))
+                && let Some(replica) = self.replicas.get(&name)
+            {
+                replica.seen_in_sync();
+            }
+            self.assignments.check(cx, name);
         }
-        let registered =
-            change.image.broker(self.cluster.node_id).map_or(&[][..], |own| &own.cordoned_directories);
+        let registered = change.image.broker(id).map_or(&[][..], |own| &own.cordoned_directories);
         let is_unreported =
             |it: &Directory| it.is_online() && it.is_cordoned() != registered.contains(&it.id());
         if change.image.metadata_version() >= Some(MetadataVersion::CORDONED_DIRECTORIES)

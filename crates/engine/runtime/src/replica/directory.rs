@@ -73,6 +73,8 @@ pub(super) struct Healing {
     pub(super) is_incomplete: AtomicBool,
     /// Whether it reached the high watermark of its leader's last response.
     pub(super) has_caught_up: AtomicBool,
+    /// Whether its log had a batch of the leader's epoch at that response.
+    pub(super) has_reached_epoch: AtomicBool,
     /// See [`Replica::has_reached_leader`](super::Replica::has_reached_leader).
     pub(super) has_reached_leader: AtomicBool,
     /// How often this process has copied the partition again.

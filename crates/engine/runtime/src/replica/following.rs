@@ -214,7 +214,7 @@ impl Replica {
             self.after_growth(cx, &mut state);
         }
         let lag = high_watermark.0.saturating_sub(end.0).max(0);
-        self.note_caught_up(cx, lag == 0);
+        self.note_caught_up(cx, lag == 0, state.log.latest_leader_epoch() == Some(position.leader_epoch));
         setback.map_or(Ok(Followed { lag, new_log_start: (start > start_before).then_some(start) }), Err)
     }
 

@@ -86,7 +86,7 @@ impl Replicas {
 }
 
 impl Replica {
-    /// Whether it has replaced a damaged or lost log, and has not been in the ISR since. It must not be elected.
+    /// Whether it has replaced a damaged or lost log, and is not yet known to have all committed records. It must not be elected.
     pub fn is_incomplete(&self) -> bool {
         self.home.healing.is_incomplete.load(SeqCst)
     }
@@ -96,7 +96,7 @@ impl Replica {
         self.home.healing.has_reached_leader.load(SeqCst)
     }
 
-    /// Notes that the metadata has this follower in the ISR. That alone does not make it complete: a Fetch from before the damage
+    /// Notes that this follower is or has just been in the ISR. That alone does not make it complete: a Fetch from before the damage
     /// may have reached the leader late.
     pub fn seen_in_sync(&self) {
         let healing = &self.home.healing;
@@ -105,6 +105,14 @@ impl Replica {
             && healing.is_incomplete.swap(false, SeqCst)
         {
             tracing::info!(partition = %self.name, "a replica is complete again");
+        }
+    }
+
+    /// Notes that the partition has no leader, and that this replica is an eligible one, perhaps from before the damage. It is complete
+    /// if it has what a leader asks of a new member of the ISR. The high watermark is not enough, because a new leader's can lag.
+    pub fn seen_eligible(&self) {
+        if self.home.healing.has_reached_epoch.load(SeqCst) {
+            self.seen_in_sync();
         }
     }
 
@@ -119,15 +127,15 @@ impl Replica {
     }
 
     /// Takes the result of a leader's response.
-    pub(super) fn note_caught_up(&self, cx: &mut Cx, has_caught_up: bool) {
+    pub(super) fn note_caught_up(&self, cx: &mut Cx, has_caught_up: bool, has_reached_epoch: bool) {
         if has_caught_up && !self.has_reached_leader() {
             self.home.healing.has_reached_leader.store(true, SeqCst);
         }
-        if self.is_incomplete()
-            && !self.home.healing.has_caught_up.swap(has_caught_up, SeqCst)
-            && has_caught_up
-        {
-            self.tell_directory_watcher(cx);
+        if self.is_incomplete() {
+            self.home.healing.has_reached_epoch.store(has_reached_epoch, SeqCst);
+            if !self.home.healing.has_caught_up.swap(has_caught_up, SeqCst) && has_caught_up {
+                self.tell_directory_watcher(cx);
+            }
         }
     }
 
