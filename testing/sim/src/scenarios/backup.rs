@@ -164,9 +164,7 @@ fn has_part(stage: &Stage, rng: &mut Rng) -> bool {
 }
 
 fn transactions(stage: &Rc<Stage>, rng: &mut Rng) -> Vec<Option<Actor>> {
-    // Below version 2 a late marker can end the next transaction (KIP-890).
-    let has_late_markers = matches!(&stage.handle, Handle::Cluster(world) if world.has_late_requests);
-    let dialects = [Dialect::V2, if has_late_markers { Dialect::V2 } else { Dialect::V1 }];
+    let dialects = [Dialect::V2, Dialect::V1];
     // A new replica learns of a producer only from the records that are left, and the clocks are minutes apart.
     let retention =
         if stage.handle.is_cluster() { ("retention.bytes", "4000") } else { ("retention.ms", "300") };

@@ -96,12 +96,7 @@ fn run_with_tellers(
     let mut all: Vec<Actor> = vec![Box::pin(disturb(Rc::clone(&world)))];
     all.extend(auditor(&stage, &bench));
     for number in 0..tellers {
-        let mut habits = habits(&mut rng, number);
-        // Below version 2 a late marker can end the next transaction (KIP-890).
-        if world.has_late_requests {
-            habits.dialect = Dialect::V2;
-        }
-        all.extend(teller(&stage, habits));
+        all.extend(teller(&stage, habits(&mut rng, number)));
     }
     Extras::of(seed).run_beside(&world, &stage, all);
     finish(&stage, &bench, &[], 0);

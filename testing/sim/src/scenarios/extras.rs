@@ -55,7 +55,7 @@ impl Extras {
         world.note(&format!("{self:?}"));
         world.is_calm.set(self.is_calm);
         if self.has_pipeline {
-            actors.extend(pipeline(world, stage, self.rng.fork()));
+            actors.extend(pipeline(stage, self.rng.fork()));
         }
         if self.pauses_brokers {
             actors.extend(stage.cast("long-pauses", pause_brokers(Rc::clone(world), self.rng.fork())));
@@ -77,7 +77,7 @@ impl Extras {
 }
 
 /// A feeder and two or three workers.
-fn pipeline(world: &ClusterWorld, stage: &Rc<Stage>, mut rng: Rng) -> Vec<Actor> {
+fn pipeline(stage: &Rc<Stage>, mut rng: Rng) -> Vec<Actor> {
     use Protocol::{Classic, Consumer};
     stage.create_topic(INPUT, &[]);
     stage.create_topic(COPIERS.output, &[]);
@@ -87,8 +87,7 @@ fn pipeline(world: &ClusterWorld, stage: &Rc<Stage>, mut rng: Rng) -> Vec<Actor>
     let feed = async move { Writer::new(&own_stage, FEEDER, Some(own_rng)).plain(INPUT, 1).await };
     let mut actors = Vec::from_iter(stage.cast(FEEDER, feed));
     for (number, protocol) in protocols.into_iter().enumerate().take(rng.pick(&[2, 3])) {
-        // Below version 2 a late marker can end the next transaction (KIP-890).
-        let dialect = if !world.has_late_requests && rng.one_in(2) { Dialect::V1 } else { Dialect::V2 };
+        let dialect = if rng.one_in(2) { Dialect::V1 } else { Dialect::V2 };
         actors.extend(pipeline.worker(number, Habits::new(protocol, dialect)));
     }
     actors

@@ -39,7 +39,7 @@ pub(super) fn run(seed: u64, trace: Trace) -> Summary {
     let faults = Faults::any(&mut rng, settings.durability);
     let world = World::new(rng.bits(), faults, settings, trace);
     let (stage, bench) = (Stage::new(Handle::new(&world)), Bench::default());
-    stage.run(cast(&stage, &bench, &mut rng, &[Dialect::V1, Dialect::V2]));
+    stage.run(cast(&stage, &bench, &mut rng));
     world.borrow_mut().make_peace();
     stage.run(deaths(&stage));
     finish(&stage, &bench, &[Accident::ProcessKill], 0);
@@ -54,9 +54,7 @@ pub(super) fn run_in_cluster(seed: u64, trace: Trace) -> Summary {
     let world = ClusterWorld::new(rng.fork(), promise, &SETTINGS, trace);
     let (stage, bench) = (Stage::new(Handle::Cluster(Rc::clone(&world))), Bench::default());
     world.create_internal_topics();
-    // Below version 2 a late marker can end the next transaction (KIP-890).
-    let dialects: &[_] = if world.has_late_requests { &[Dialect::V2] } else { &[Dialect::V1, Dialect::V2] };
-    let mut all = cast(&stage, &bench, &mut rng, dialects);
+    let mut all = cast(&stage, &bench, &mut rng);
     all.push(Box::pin(disturb(Rc::clone(&world))));
     stage.run(all);
     let healed = Rc::clone(&world);
@@ -69,7 +67,7 @@ pub(super) fn run_in_cluster(seed: u64, trace: Trace) -> Summary {
     world.summary(stage.outcomes())
 }
 
-fn cast(stage: &Rc<Stage>, bench: &Bench, rng: &mut Rng, dialects: &[Dialect]) -> Vec<Actor> {
+fn cast(stage: &Rc<Stage>, bench: &Bench, rng: &mut Rng) -> Vec<Actor> {
     stage.create_topic(TOPIC, &[]);
     let mut remedies = stage.remedies.borrow_mut();
     remedies.never_expire = vec![SINK.to_owned()];
@@ -82,7 +80,7 @@ fn cast(stage: &Rc<Stage>, bench: &Bench, rng: &mut Rng, dialects: &[Dialect]) -
             (0..rng.range(2, 6)).map(|_| rng.pick(&[Fate::Idles, Fate::Returns, Fate::Dies])).collect();
         // A fault may hide a death, so each has a successor.
         fates.push(Fate::Returns);
-        all.extend(leaver(stage, format!("{role}-{number}"), rng.pick(dialects), fates));
+        all.extend(leaver(stage, format!("{role}-{number}"), rng.pick(&[Dialect::V1, Dialect::V2]), fates));
     }
     all
 }

@@ -17,7 +17,6 @@ use super::{Summary, bank};
 use crate::actors::{Actor, Handle};
 use crate::cast::borrower::{Borrower, LOCK_MS};
 use crate::cast::ending::finish;
-use crate::cast::producer::Dialect;
 use crate::cast::reader::Bench;
 use crate::cast::resetter::Resetter;
 use crate::cast::stage::{PARTITIONS, Stage};
@@ -56,7 +55,7 @@ pub(super) fn run(seed: u64, trace: Trace, resets: Resets) -> Summary {
     let world = World::new(rng.bits(), faults, settings, trace);
     let stage = Stage::new(Handle::new(&world));
     create_groups(&stage, rng.pick(&["", "dlq.queue"]));
-    let mut all = cast(&stage, &mut rng, false, resets);
+    let mut all = cast(&stage, &mut rng, resets);
     all.extend(resetters(&stage, resets, true));
     let handle = stage.handle.clone();
     all.push(Box::pin(async move {
@@ -82,7 +81,7 @@ pub(super) fn run_in_cluster(seed: u64, trace: Trace, resets: Resets) -> Summary
     let cluster = &world.cluster;
     create_internal_topics(&world);
     create_groups(&stage, "");
-    let mut all = cast(&stage, &mut rng, world.has_late_requests, resets);
+    let mut all = cast(&stage, &mut rng, resets);
     // The protocol cannot fence a request that is on the network for the whole of a deletion, so such runs hold none back.
     let may_delete = resets == Resets::Often && rng.one_in(2);
     all.extend(resetters(&stage, resets, may_delete));
@@ -189,16 +188,11 @@ fn create_groups(stage: &Rc<Stage>, dead_letter_topic: &str) {
     }
 }
 
-fn cast(stage: &Rc<Stage>, rng: &mut Rng, has_late_requests: bool, resets: Resets) -> Vec<Actor> {
+fn cast(stage: &Rc<Stage>, rng: &mut Rng, resets: Resets) -> Vec<Actor> {
     let mut all = Vec::new();
     for number in 0..rng.range(1, 4) {
         let habits = bank::habits(rng, number);
-        // Below version 2 a late marker can end the next transaction (KIP-890).
-        let dialect = if has_late_requests { Dialect::V2 } else { habits.dialect };
-        all.extend(teller(
-            stage,
-            Habits { topic: QUEUE, dialect, group: None, stops_at_peace: true, ..habits },
-        ));
+        all.extend(teller(stage, Habits { topic: QUEUE, group: None, stops_at_peace: true, ..habits }));
     }
     if !rng.one_in(3) {
         all.extend(Writer::new(stage, "idempotent", None).pipelining(TopicPartition::new(QUEUE, 0)));

@@ -54,8 +54,7 @@ pub(super) fn run(seed: u64, trace: Trace) -> Summary {
     let mut all: Vec<Actor> =
         vec![Box::pin(sicken(Rc::clone(&world), Rc::clone(&stage), sickness, rng.fork()))];
     all.extend(auditor(&stage, &bench));
-    // Below version 2 a late marker can end the next transaction (KIP-890).
-    let dialect = if world.has_late_requests { Dialect::V2 } else { rng.pick(&[Dialect::V1, Dialect::V2]) };
+    let dialect = rng.pick(&[Dialect::V1, Dialect::V2]);
     let steady = Habits::new("teller", STEADY, ACCOUNTS, dialect, TRANSFERS_MAX, 2_000);
     let group = Some("steady".to_owned());
     all.extend(teller(

@@ -15,7 +15,6 @@ use super::bank::{ACCOUNTS, auditor, habits};
 use super::replication::EVENTS;
 use crate::actors::{Actor, Handle};
 use crate::cast::ending::finish;
-use crate::cast::producer::Dialect;
 use crate::cast::reader::Bench;
 use crate::cast::stage::{PARTITIONS, Stage};
 use crate::cast::teller::{Habits, TRANSFERS_MAX, teller};
@@ -59,7 +58,7 @@ pub(super) fn run(seed: u64, trace: Trace) -> Summary {
 
     let bench = Bench::default();
     let ledger = Rc::new(RefCell::new(Ledger::new(&world, partitions())));
-    let mut actors = writers(&world, &stage, &mut rng);
+    let mut actors = writers(&stage, &mut rng);
     actors.extend(auditor(&stage, &bench));
     actors.push(Box::pin(strain(Rc::clone(&world), rng.fork())));
     if !rng.one_in(3) {
@@ -92,18 +91,13 @@ fn draw_replicas(count: usize, rng: &mut Rng) -> Vec<i32> {
     (0..count).map(|_| left.remove(rng.up_to(left.len() - 1))).collect()
 }
 
-fn writers(world: &ClusterWorld, stage: &Rc<Stage>, rng: &mut Rng) -> Vec<Actor> {
+fn writers(stage: &Rc<Stage>, rng: &mut Rng) -> Vec<Actor> {
     let plain = Writer::new(stage, "plain", Some(rng.fork()));
     let mut actors = Vec::from_iter(stage.cast("plain", plain.plain(EVENTS, 3)));
     for number in 0..rng.range(1, 3) {
         let drawn = habits(rng, number);
-        // Below version 2 a late marker can end the next transaction (KIP-890).
-        let dialect = if world.has_late_requests { Dialect::V2 } else { drawn.dialect };
         let transfers = TRANSFERS_MAX - 1;
-        actors.extend(teller(
-            stage,
-            Habits { dialect, transfers, stops_at_peace: true, pause_ms_max: 200, ..drawn },
-        ));
+        actors.extend(teller(stage, Habits { transfers, stops_at_peace: true, pause_ms_max: 200, ..drawn }));
     }
     let pace = rng.pick(&[Pace::Steady, Pace::Bursts, Pace::AtFences]);
     for (number, name) in partitions().enumerate().skip(rng.pick(&[0, 0, 2, 3, 4])) {

@@ -94,10 +94,12 @@ fn a_successor_finishes_the_commit() {
         assert_eq!(transaction_state(&cluster.client(2), "x"), "CompleteCommit");
         assert_eq!(committed_values(&cluster.client(3), "t", 0), ["x"]);
         assert_eq!(committed_offset(&cluster.client(2), "g", "t", true), (7, 0));
+        // Below version 2, the first marker on a connection is doubtful.
+        let expected: &[_] = if end_version == 5 { &[(1, 0), (2, 1)] } else { &[(1, 0), (2, 1), (2, 1)] };
         let sent = cluster.seen::<WriteTxnMarkersRequest>().into_iter();
         assert_eq!(
             sent.map(|it| (it.from, it.request.markers[0].coordinator_epoch)).collect::<Vec<_>>(),
-            [(1, 0), (2, 1)]
+            expected
         );
         cluster.check();
     }

@@ -18,6 +18,7 @@ mod healing;
 mod hung_disk;
 mod journal;
 mod lag;
+mod late_markers;
 mod leader;
 mod lifecycle;
 mod lost_quorum;

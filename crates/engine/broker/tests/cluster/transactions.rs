@@ -34,8 +34,9 @@ fn the_leader_asks_a_remote_coordinator() {
         asked.map(|it| it.request.transactions[0].verify_only).collect::<Vec<_>>(),
         [true, true, true, false]
     );
+    // The first marker is doubtful, so it is sent twice.
     let sent = cluster.seen::<WriteTxnMarkersRequest>().into_iter();
-    assert_eq!(sent.map(|it| it.request.markers[0].transaction_version).collect::<Vec<_>>(), [0, 2]);
+    assert_eq!(sent.map(|it| it.request.markers[0].transaction_version).collect::<Vec<_>>(), [0, 0, 2]);
     assert_eq!(emitted(&cluster, 3, Kind::AdminAbort), 0);
     Producer::start(cluster.client(1), "old");
     assert_eq!(write(&cluster, &old, 11, "fenced"), ErrorCode::InvalidProducerEpoch);
@@ -75,6 +76,7 @@ fn a_late_verification_is_void() {
         cluster.settle();
         if code == ErrorCode::InvalidTxnState {
             producer.end(3, false);
+            cluster.run_until(|| transaction_state(&producer.client, "x") == "CompleteAbort");
         } else {
             [2, 3].into_iter().for_each(|id| cluster.move_leader("t", 0, id));
         }
@@ -200,7 +202,7 @@ fn no_marker_is_sent_after_the_unload() {
     crate::distance::refuse_probes(&cluster);
     cluster
         .intercept::<WriteTxnMarkersRequest>(|it| if it.from == 1 { Verdict::Hold } else { Verdict::Pass });
-    producers.iter().for_each(|producer| producer.end(4, true));
+    producers.iter().for_each(|producer| producer.end(5, true));
     cluster.move_leader(TRANSACTION_STATE_TOPIC, 0, 2);
     cluster.advance_ms(2_000);
     assert_eq!(committed_values(&cluster.client(3), "t", 0), ["in flight", "waiting"]);

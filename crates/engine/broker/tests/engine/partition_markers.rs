@@ -158,7 +158,7 @@ fn a_repeated_marker_is_written_again() {
 }
 
 /// A late marker arrives after the next transaction has written to the partition. Under version 2 it is
-/// rejected. Under versions 0 and 1 the leader cannot detect it, and it ends the next transaction
+/// rejected. Under versions 0 and 1 an operator's marker is not doubted, and it ends the next transaction
 /// (producer-state trap 39, §7.5).
 /// Covers: producer-state trap 39
 #[test]

@@ -10,10 +10,11 @@ use fencepost_shard::ordering::{Outcome, Purpose, wait_for};
 use fencepost_storage::MarkerAppend;
 use fencepost_transaction::{MarkerAction, marker_action};
 use fencepost_types::{
-    CoordinatorEpoch, ErrorCode, Offset, ProducerEpoch, ProducerId, TopicName, TopicPartition,
+    CoordinatorEpoch, ErrorCode, Nanos, Offset, ProducerEpoch, ProducerId, TopicName, TopicPartition,
     TransactionResult,
 };
 
+use super::late_markers::LastMarkers;
 use super::marker_origin::{BeforeMarker, MarkerOrigin};
 pub(crate) use super::unfinished_markers::Appended;
 use super::unfinished_markers::UnfinishedMarkers;
@@ -47,6 +48,7 @@ pub struct LocalMarkers {
     groups: Arc<GroupCoordinator>,
     written: AtomicU64,
     unfinished: Arc<UnfinishedMarkers>,
+    last_markers: LastMarkers,
     pub(super) visibility: Arc<Visibility>,
     pub probe: ProbeSlot,
     /// Set during startup.
@@ -65,6 +67,7 @@ impl LocalMarkers {
             groups,
             written: AtomicU64::new(0),
             unfinished: Arc::default(),
+            last_markers: LastMarkers::default(),
             visibility: Arc::default(),
             probe: ProbeSlot::default(),
             settler: OnceLock::new(),
@@ -98,16 +101,27 @@ impl LocalMarkers {
 
     /// [`Self::write`] for a request of another broker's coordinator, which has more markers waiting. A partition with
     /// a silent follower fails at once, so that it does not hold them back. For a rejected marker, `waive` may name a
-    /// record that stands in for it.
+    /// record that stands in for it. `sent_after` is when a coordinator's previous request arrived on the same connection.
     pub fn write_batch(
         &self,
         cx: &mut Cx,
         request: &WriteTxnMarkersRequest,
+        sent_after: Option<Nanos>,
         origin: &MarkerOrigin,
         codes: &Arc<Gather<ErrorCode>>,
         waive: impl Fn(&Cx, &TopicPartition, MarkerAppend) -> Option<Appended>,
     ) {
+        // All are judged first, because a marker for one partition would make that for the next doubtful.
+        let doubtful = Vec::from_iter(marker_appends(request).map(|(name, marker)| {
+            let judged = sent_after.zip(self.replicas.get(&name));
+            judged.is_some_and(|(after, replica)| self.last_markers.is_doubtful(&replica, marker, after))
+        }));
         for (slot, (name, marker)) in marker_appends(request).enumerate() {
+            if doubtful[slot] {
+                codes.put(cx, slot, ErrorCode::RequestTimedOut);
+                continue;
+            }
+            self.last_markers.note(marker.producer_id, cx.now.mono);
             let end = self.ending(&name, marker, codes, slot);
             let first_copy = self.unfinished.find(&name, marker);
             let appended = first_copy.map_or_else(|| self.append(cx, &name, marker, origin, None), Ok);

@@ -14,6 +14,7 @@ pub mod attempt;
 mod budget;
 mod completing;
 pub mod hold;
+pub mod late_markers;
 pub mod local_markers;
 pub mod log_search;
 pub mod marker_origin;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use fencepost_partition::{Isr, PartitionState};
 use fencepost_storage::Log;
-use fencepost_types::{ErrorCode, LeaderEpoch, Offset};
+use fencepost_types::{ErrorCode, LeaderEpoch, Nanos, Offset};
 
 use super::{Replica, ReplicaState};
 use crate::kernel::Cx;
@@ -157,6 +157,11 @@ impl ReplicaState {
     /// Where the log ended when the latest tenure began.
     pub fn tenure_start(&self) -> Offset {
         self.tenure_start
+    }
+
+    /// When a leader's tenure began.
+    pub fn leads_since(&self) -> Nanos {
+        self.leading.contacts.since
     }
 
     pub(super) fn take_offline(&mut self, cx: &mut Cx, code: ErrorCode) {

@@ -68,7 +68,7 @@ impl Aging {
             let habits = teller::Habits {
                 in_flight_max: rng.pick(&[1, 2, 5]),
                 pause_ms_max: rng.pick(&[3, 20, 100]),
-                ..teller_habits(rng, stage, "teller", number, TOPIC)
+                ..teller_habits(rng, "teller", number, TOPIC)
             };
             actors.push(teller(stage, habits));
         }

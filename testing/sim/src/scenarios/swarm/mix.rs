@@ -80,7 +80,7 @@ impl Mix {
     pub(super) fn actors(&mut self, stage: &Rc<Stage>, bench: &Bench) -> Vec<Actor> {
         let is_compacted = self.rng.one_in(2);
         let topics = self.create_topics(stage, is_compacted);
-        let duties = self.duties(stage, is_compacted);
+        let duties = self.duties(is_compacted);
         let has_scratch = duties.iter().any(|duty| matches!(duty, Duty::RecreateTopic));
         self.prepare(stage, has_scratch);
 
@@ -145,9 +145,8 @@ impl Mix {
         topics.into_iter().map(|(name, ..)| name).collect()
     }
 
-    fn duties(&mut self, stage: &Stage, is_compacted: bool) -> Vec<Duty> {
-        let mut duties = vec![Duty::Fence, Duty::Configure(COUNTERS.group), Duty::Quota];
-        duties.extend(bears_old_versions(stage).then_some(Duty::Feature));
+    fn duties(&mut self, is_compacted: bool) -> Vec<Duty> {
+        let mut duties = vec![Duty::Fence, Duty::Configure(COUNTERS.group), Duty::Quota, Duty::Feature];
         if self.has_tellers {
             duties.extend([Duty::Abort(ACCOUNTS), Duty::RecreateTopic]);
             duties.extend((!is_compacted).then_some(Duty::DeleteRecords(ACCOUNTS)));
@@ -158,8 +157,8 @@ impl Mix {
 
     /// What an operator does before the clients start.
     fn prepare(&mut self, stage: &Rc<Stage>, has_scratch: bool) {
-        let level = bears_old_versions(stage).then(|| self.rng.pick(&[0, 1, 2, 2, 2, 2]));
-        let (level, has_scram) = (level.filter(|it| *it < 2), self.logins.contains(&Some(Mechanism::Scram)));
+        let level = Some(self.rng.pick(&[0, 1, 2, 2, 2, 2])).filter(|it| *it < 2);
+        let has_scram = self.logins.contains(&Some(Mechanism::Scram));
         let mut operator = Operator::new(stage, "admin").patient();
         stage.handle.run(vec![Box::pin(async move {
             if let Some(level) = level {
@@ -179,7 +178,7 @@ impl Mix {
         let (count, has_twins) = (self.rng.range(1, 4), self.rng.one_in(3));
         let mut twins_init_once = None;
         let cast = |number| {
-            let mut habits = teller_habits(&mut self.rng, stage, "teller", number, ACCOUNTS);
+            let mut habits = teller_habits(&mut self.rng, "teller", number, ACCOUNTS);
             habits.scribbles_one_in = if has_scratch { 3 } else { 0 };
             if has_twins && number < 2 {
                 habits.transactional_id = "twins".to_owned();
@@ -223,7 +222,7 @@ impl Mix {
             actors.push(stage.cast(FEEDER, Writer::new(stage, FEEDER, None).plain(INPUT, 3)));
         }
         if is_transactional {
-            actors.push(teller(stage, teller_habits(&mut self.rng, stage, FEEDER, 1, INPUT)));
+            actors.push(teller(stage, teller_habits(&mut self.rng, FEEDER, 1, INPUT)));
         }
         actors
     }
@@ -238,7 +237,7 @@ impl Mix {
         let count = self.rng.pick(&[1, 2, 2, 3, 3]);
         let cast = |(number, protocol)| {
             let rng = &mut self.rng;
-            let dialect = if bears_old_versions(stage) && rng.one_in(3) { Dialect::V1 } else { Dialect::V2 };
+            let dialect = if rng.one_in(3) { Dialect::V1 } else { Dialect::V2 };
             let habits = pipeline::Habits {
                 dawdles_one_in: rng.pick(&[0, 6, 16]),
                 // A classic member that has joined again has a new generation, and nothing more to show.
@@ -253,15 +252,8 @@ impl Mix {
     }
 }
 
-pub(super) fn teller_habits(
-    rng: &mut Rng,
-    stage: &Stage,
-    role: &str,
-    number: u64,
-    topic: &'static str,
-) -> teller::Habits {
-    let old: &[Dialect] = if bears_old_versions(stage) { &[Dialect::V0, Dialect::V1] } else { &[] };
-    let dialect = rng.pick(&[old, &[Dialect::V2, Dialect::V2, Dialect::TwoPhase]].concat());
+pub(super) fn teller_habits(rng: &mut Rng, role: &str, number: u64, topic: &'static str) -> teller::Habits {
+    let dialect = rng.pick(&[Dialect::V0, Dialect::V1, Dialect::V2, Dialect::V2, Dialect::TwoPhase]);
     let dawdle_ms = rng.pick(&[100, 300, 900]);
     let times_out = dialect == Dialect::TwoPhase || !rng.one_in(3);
     let timeout_ms = if times_out { dawdle_ms } else { ENDLESS_MS };
@@ -275,9 +267,4 @@ pub(super) fn teller_habits(
         vanishes: rng.one_in(2) && times_out && dialect != Dialect::TwoPhase,
         ..teller::Habits::new(role, number, topic, dialect, TRANSFERS_MAX - 1, timeout_ms)
     }
-}
-
-/// Below version 2 a late marker can end the next transaction (KIP-890).
-fn bears_old_versions(stage: &Stage) -> bool {
-    !matches!(&stage.handle, Handle::Cluster(world) if world.has_late_requests)
 }

@@ -15,6 +15,7 @@ use fencepost_cluster::access::listeners::Listener;
 use fencepost_coordinators::presence::ConnectionUses;
 use fencepost_coordinators::probe::RequestProbe;
 use fencepost_coordinators::remedies::isolation::FetchCounts;
+use fencepost_coordinators::transactions::late_markers::LastMarkerRequest;
 use fencepost_coordinators::transactions::refused_batches::RefusedBatches;
 use fencepost_events::{Client, clip};
 use fencepost_lock::Lock;
@@ -227,6 +228,7 @@ pub struct Connection {
     pub(in crate::api) notes: ConnectionNotes,
     pub(super) commits: CommitSeries,
     pub(in crate::api) refused_batches: RefusedBatches,
+    pub(in crate::api) last_marker_request: LastMarkerRequest,
     pub(in crate::api) fetch_counts: FetchCounts,
     order: Lock<Order>,
     /// Whether `order.works` is above 0 or the connection is muted, readable without the lock.
@@ -281,6 +283,7 @@ impl Connection {
             notes: ConnectionNotes::default(),
             commits: CommitSeries::default(),
             refused_batches: RefusedBatches::default(),
+            last_marker_request: LastMarkerRequest::default(),
             fetch_counts: FetchCounts::default(),
             order,
             is_at_work,

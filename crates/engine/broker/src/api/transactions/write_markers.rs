@@ -50,6 +50,7 @@ pub(crate) fn write_txn_markers(
     let named: Vec<_> = marker_appends(&request).map(|(name, marker)| (marker.producer_id, name)).collect();
     request.markers.iter().for_each(|it| node.transactions.host.note_marker(ProducerId(it.producer_id)));
     let is_admin = !(claims_coordinator && rights.allows(Right::Cluster(Operation::ClusterAction), CLUSTER));
+    let sent_after = claims_coordinator.then(|| exchange.connection.last_marker_request.replace(cx.now.mono));
     let asker = exchange.asker(None);
     let aborts = marker_appends(&request)
         .enumerate()
@@ -66,7 +67,7 @@ pub(crate) fn write_txn_markers(
         exchange.respond(response(named, codes));
     });
     if claims_coordinator || !(is_standalone || is_single) {
-        node.markers.write_batch(cx, &request, &origin, &codes, |cx, name, marker| {
+        node.markers.write_batch(cx, &request, sent_after, &origin, &codes, |cx, name, marker| {
             node.hanging.waive(cx, name, marker)
         });
     } else {
