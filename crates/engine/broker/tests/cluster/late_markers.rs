@@ -2,9 +2,10 @@
 
 use std::rc::Rc;
 
-use fencepost_kit::requests::{self, transaction_state};
-use fencepost_kit::{Cluster, Producer, Verdict};
-use fencepost_protocol::messages::{FetchRequest, WriteTxnMarkersRequest};
+use fencepost_kit::requests::{self, marker, transaction_state, write_markers};
+use fencepost_kit::{Client, Cluster, Producer, Verdict, decode_response};
+use fencepost_protocol::encode_request;
+use fencepost_protocol::messages::{ApiVersionsRequest, FetchRequest, WriteTxnMarkersRequest};
 use fencepost_types::ErrorCode;
 
 use crate::coordinators::{begun, coordinated, write};
@@ -94,5 +95,47 @@ fn only_the_first_old_marker_for_a_new_leader_is_sent_twice() {
             cluster.advance_ms(100);
         }
         assert_eq!(cluster.seen::<WriteTxnMarkersRequest>().len(), expected);
+    }
+}
+
+/// Sends an abort of version 1 as broker 2's coordinator would, a moment after whatever came before.
+fn abort(cluster: &Cluster, connection: &Client, producer_id: i64) -> ErrorCode {
+    cluster.advance_ms(1);
+    let request = write_markers(vec![marker((producer_id, 0), false, 0, &[("t", 0)])]);
+    let outcome = connection
+        .send_frame(encode_request(9, Some("broker-2-txn-marker-sender"), 2, &request).into_bytes());
+    let response = decode_response::<WriteTxnMarkersRequest>(2, 9, outcome.frame());
+    ErrorCode::from_code(response.markers[0].topics[0].partitions[0].error_code).unwrap()
+}
+
+fn lone_leader() -> Rc<Cluster> {
+    let cluster = Cluster::with(1, &[("fencepost.durability", "page-cache")]);
+    cluster.create_topic("t", &[&[1]], &[]);
+    cluster
+}
+
+/// Otherwise a busy producer would keep the transaction of another from ending.
+#[test]
+fn the_markers_of_other_producers_raise_no_doubt() {
+    let cluster = lone_leader();
+    let (slow, busy) = (cluster.client(1), cluster.client(1));
+    for connection in [&slow, &busy] {
+        assert_eq!(abort(&cluster, connection, 7), ErrorCode::RequestTimedOut);
+    }
+    for other in (0..20).map(|power| 7 + (1 << power)) {
+        assert_eq!(abort(&cluster, &busy, other), ErrorCode::None);
+    }
+    assert_eq!(abort(&cluster, &slow, 7), ErrorCode::None);
+}
+
+/// Otherwise no marker would get through a proxy that closes each connection after one.
+#[test]
+fn a_marker_right_after_api_versions_is_not_doubtful() {
+    let cluster = lone_leader();
+    for _ in 0..2 {
+        cluster.advance_ms(1);
+        let connection = cluster.client(1);
+        connection.call(0, &ApiVersionsRequest::default());
+        assert_eq!(abort(&cluster, &connection, 7), ErrorCode::None);
     }
 }

@@ -121,7 +121,7 @@ impl LocalMarkers {
                 codes.put(cx, slot, ErrorCode::RequestTimedOut);
                 continue;
             }
-            self.last_markers.note(marker.producer_id, cx.now.mono);
+            self.last_markers.note(marker, cx.now.mono);
             let end = self.ending(&name, marker, codes, slot);
             let first_copy = self.unfinished.find(&name, marker);
             let appended = first_copy.map_or_else(|| self.append(cx, &name, marker, origin, None), Ok);

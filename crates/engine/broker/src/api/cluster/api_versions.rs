@@ -23,6 +23,7 @@ pub(crate) fn api_versions(node: &Node, cx: &mut Cx, exchange: Exchange, request
     if let Some(id) = watcher.map(BrokerId).filter(|id| node.cluster.borrow_image().broker(*id).is_some()) {
         node.cluster.traffic.note_watch(cx.now.mono, id, exchange.connection.id);
     }
+    exchange.connection.last_marker_request.replace(cx.now.mono);
     let response = response(node, &exchange.connection, exchange.version(), &request);
     exchange.respond(response);
 }
